@@ -49,55 +49,71 @@ pub enum WalMode {
 }
 
 /// The description of an option: its name, its accepted values, and its default.
-pub struct Key {
+pub struct OptionInfo {
     pub name: &'static str,
     pub takes: &'static str,
     pub default: &'static str,
 }
 
 /// All keys of `picodata.start`.
-pub const KEYS: &[Key] = &[
-    Key { name: "name", takes: "the instance's name, unique in the cluster", default: "required" },
-    Key {
+pub const KEYS: &[OptionInfo] = &[
+    OptionInfo { name: "name", takes: "the instance's name, unique in the cluster", default: "required" },
+    OptionInfo {
         name: "cluster",
         takes: "the cluster's name; an instance never joins one of another name",
         default: "'demo'",
     },
-    Key { name: "data_dir", takes: "the folder for this instance's data; created if missing", default: "the name" },
-    Key { name: "listen", takes: "the address to listen on", default: "'127.0.0.1:3301'" },
-    Key { name: "advertise", takes: "the address that others reach it by", default: "listen" },
-    Key { name: "peers", takes: "one address, or a list of them, to find the cluster by", default: "{advertise}" },
-    Key { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
-    Key { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
-    Key { name: "labels", takes: "a table such as {kind='compute'}", default: "{}" },
-    Key { name: "replaces", takes: "the name of a dead instance whose place this one takes", default: "none" },
-    Key {
+    OptionInfo {
+        name: "data_dir",
+        takes: "the folder for this instance's data; created if missing",
+        default: "the name",
+    },
+    OptionInfo { name: "listen", takes: "the address to listen on", default: "'127.0.0.1:3301'" },
+    OptionInfo { name: "advertise", takes: "the address that others reach it by", default: "listen" },
+    OptionInfo {
+        name: "peers",
+        takes: "one address, or a list of them, to find the cluster by",
+        default: "{advertise}",
+    },
+    OptionInfo { name: "tier", takes: "the tier that the instance belongs to", default: "'default'" },
+    OptionInfo { name: "failure_domain", takes: "a table such as {zone='a', rack='3'}", default: "{}" },
+    OptionInfo { name: "labels", takes: "a table such as {kind='compute'}", default: "{}" },
+    OptionInfo { name: "replaces", takes: "the name of a dead instance whose place this one takes", default: "none" },
+    OptionInfo {
         name: "replication_factor",
         takes: "instances per replicaset, 1 to 31, when this instance bootstraps",
         default: "1",
     },
-    Key {
+    OptionInfo {
         name: "bucket_count",
         takes: "buckets of the tier, 1 to 1000000, when this instance bootstraps",
         default: "3000",
     },
-    Key { name: "admin_password", takes: "the password of the user admin", default: "none: admin cannot log in" },
-    Key {
+    OptionInfo {
+        name: "admin_password",
+        takes: "the password of the user admin",
+        default: "none: admin cannot log in",
+    },
+    OptionInfo {
         name: "cluster_secret",
         takes: "the secret with which instances authenticate each other",
         default: "the cluster's name, on loopback only",
     },
-    Key {
+    OptionInfo {
         name: "memtx_memory",
         takes: "bytes for memtx tables, or a size such as '2G'; 33554432 to 4398046510080",
         default: "1073741824",
     },
-    Key { name: "wal_mode", takes: "'write' or 'fsync'", default: "'write'" },
-    Key { name: "log", takes: "a file name, or 'pipe: ...'", default: "standard error" },
-    Key { name: "log_level", takes: "0 to 7, or a name such as 'warn', 'info' or 'debug'", default: "5" },
-    Key { name: "audit", takes: "a file name", default: "none" },
-    Key { name: "sql_threads", takes: "threads for SQL, 1 to 128", default: "the number of processors" },
-    Key { name: "join_timeout", takes: "seconds to search for the cluster before giving up", default: "no limit" },
+    OptionInfo { name: "wal_mode", takes: "'write' or 'fsync'", default: "'write'" },
+    OptionInfo { name: "log", takes: "a file name, or 'pipe: ...'", default: "standard error" },
+    OptionInfo { name: "log_level", takes: "0 to 7, or a name such as 'warn', 'info' or 'debug'", default: "5" },
+    OptionInfo { name: "audit", takes: "a file name", default: "none" },
+    OptionInfo { name: "sql_threads", takes: "threads for SQL, 1 to 128", default: "the number of processors" },
+    OptionInfo {
+        name: "join_timeout",
+        takes: "seconds to search for the cluster before giving up",
+        default: "no limit",
+    },
 ];
 
 /// Keys whose values must not appear in messages.
@@ -110,11 +126,11 @@ const MEMTX_BYTES_MAX: i64 = 4_398_046_510_080;
 const LOG_LEVELS: [&str; 8] = ["fatal", "syserror", "error", "crit", "warn", "info", "verbose", "debug"];
 
 /// The decoded options that have not been read yet, by key.
-struct Table {
-    values: BTreeMap<String, Item>,
+struct RawOptions {
+    values: BTreeMap<String, RawOption>,
 }
 
-enum Item {
+enum RawOption {
     Scalar(Value),
     Strings(Vec<String>),
     Map(BTreeMap<String, String>),
@@ -125,8 +141,8 @@ impl Config {
     ///
     /// Errors: `Config`, naming the key and its accepted values.
     pub fn read(options: &[u8], processors: usize) -> Result<Self> {
-        let mut table = Table::read(options)?;
-        let name = table.string("name")?.ok_or_else(|| wrong("name", "is missing"))?;
+        let mut table = RawOptions::read(options)?;
+        let name = table.string("name")?.ok_or_else(|| option_error("name", "is missing"))?;
         check_name("name", &name)?;
         let cluster = table.string("cluster")?.unwrap_or_else(|| "demo".into());
         check_name("cluster", &cluster)?;
@@ -134,12 +150,15 @@ impl Config {
         let advertise = match table.address("advertise")? {
             Some(address) => address,
             None if listen.is_unspecified() => {
-                return Err(wrong("advertise", "is needed when listen is an address that others cannot connect to"));
+                return Err(option_error(
+                    "advertise",
+                    "is needed when listen is an address that others cannot connect to",
+                ));
             }
             None => listen.clone(),
         };
         if advertise.is_unspecified() {
-            return Err(wrong("advertise", "is an address that others cannot connect to"));
+            return Err(option_error("advertise", "is an address that others cannot connect to"));
         }
         let peers = table.addresses("peers")?.unwrap_or_else(|| vec![advertise.clone()]);
         let admin_password = table.string("admin_password")?;
@@ -164,7 +183,7 @@ impl Config {
             wal_mode: match table.string("wal_mode")?.as_deref() {
                 None | Some("write") => WalMode::Write,
                 Some("fsync") => WalMode::Fsync,
-                Some(_) => return Err(wrong("wal_mode", "is neither 'write' nor 'fsync'")),
+                Some(_) => return Err(option_error("wal_mode", "is neither 'write' nor 'fsync'")),
             },
             log: table.path("log")?,
             log_level: table.integer("log_level", 0, 7)?.unwrap_or(5) as u8,
@@ -183,9 +202,9 @@ impl Config {
 fn check_safety(listen: &Address, admin_password: Option<&str>, secret: Option<&str>) -> Result<()> {
     for (key, value) in [("admin_password", admin_password), ("cluster_secret", secret)] {
         match value {
-            Some("") => return Err(wrong(key, "is empty")),
+            Some("") => return Err(option_error(key, "is empty")),
             None if !listen.is_loopback() => {
-                return Err(wrong(key, "is needed to listen on an address other than loopback"));
+                return Err(option_error(key, "is needed to listen on an address other than loopback"));
             }
             _ => {}
         }
@@ -196,7 +215,7 @@ fn check_safety(listen: &Address, admin_password: Option<&str>, secret: Option<&
 fn check_name(key: &str, name: &str) -> Result<()> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(fits) {
-        return Err(wrong(
+        return Err(option_error(
             key,
             &format!("must be 1 to {NAME_BYTES_MAX} characters from a-z, A-Z, 0-9, '_', '-' and '.', not \"{name}\""),
         ));
@@ -204,7 +223,7 @@ fn check_name(key: &str, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn wrong(key: &str, why: &str) -> Error {
+fn option_error(key: &str, why: &str) -> Error {
     let error = Error::new(Code::Config, format!("picodata.start: {key} {why}"));
     match KEYS.iter().find(|k| k.name == key) {
         Some(key) => error.with_hint(format!("{} takes {}", key.name, key.takes)),
@@ -212,7 +231,7 @@ fn wrong(key: &str, why: &str) -> Error {
     }
 }
 
-impl Table {
+impl RawOptions {
     fn read(options: &[u8]) -> Result<Self> {
         let mut reader = Reader::new(options);
         let not_a_table = |_| Error::new(Code::Config, "picodata.start takes one table of options");
@@ -234,11 +253,11 @@ impl Table {
             let item = match known.name {
                 "peers" => read_strings(&mut reader),
                 "failure_domain" | "labels" => read_map(key, &mut reader),
-                _ => reader.value().map(Item::Scalar),
+                _ => reader.value().map(RawOption::Scalar),
             };
             let item = item.map_err(|error| match error.code {
                 Code::Config => error,
-                _ => wrong(known.name, "has a value of the wrong type"),
+                _ => option_error(known.name, "has a value of the wrong type"),
             })?;
             values.insert(key.to_owned(), item);
         }
@@ -247,10 +266,10 @@ impl Table {
 
     fn scalar(&mut self, key: &str) -> Option<Value> {
         match self.values.remove(key)? {
-            Item::Scalar(Value::Null) => None,
-            Item::Scalar(value) => Some(value),
+            RawOption::Scalar(Value::Null) => None,
+            RawOption::Scalar(value) => Some(value),
             // The kinds are fixed by `read`.
-            Item::Strings(_) | Item::Map(_) => None,
+            RawOption::Strings(_) | RawOption::Map(_) => None,
         }
     }
 
@@ -258,8 +277,10 @@ impl Table {
         match self.scalar(key) {
             None => Ok(None),
             Some(Value::Text(text)) => Ok(Some(text)),
-            Some(_) if SECRETS.contains(&key) => Err(wrong(key, "must be a string").with_hint("write it in quotes")),
-            Some(other) => Err(wrong(key, &format!("must be a string, not {other}"))),
+            Some(_) if SECRETS.contains(&key) => {
+                Err(option_error(key, "must be a string").with_hint("write it in quotes"))
+            }
+            Some(other) => Err(option_error(key, &format!("must be a string, not {other}"))),
         }
     }
 
@@ -267,7 +288,7 @@ impl Table {
     fn path(&mut self, key: &str) -> Result<Option<String>> {
         let path = self.string(key)?;
         match path {
-            Some(path) if path == "~" || path.starts_with("~/") => Err(wrong(key, &format!("cannot be {path}"))
+            Some(path) if path == "~" || path.starts_with("~/") => Err(option_error(key, &format!("cannot be {path}"))
                 .with_hint("write the home folder in full; a folder that is called ~ is ./~")),
             path => Ok(path),
         }
@@ -290,10 +311,10 @@ impl Table {
             None => return Ok(None),
             Some(Value::Integer(i)) => i,
             Some(Value::Double(d)) if d.fract() == 0.0 && d.abs() < 1e15 => d as i64,
-            Some(other) => return Err(wrong(key, &format!("must be an integer, not {other}"))),
+            Some(other) => return Err(option_error(key, &format!("must be an integer, not {other}"))),
         };
         if !(min..=max).contains(&number) {
-            return Err(wrong(key, &format!("cannot be {number}")));
+            return Err(option_error(key, &format!("cannot be {number}")));
         }
         Ok(Some(number))
     }
@@ -303,21 +324,21 @@ impl Table {
             None => Ok(None),
             Some(Value::Integer(i)) if i > 0 => Ok(Some(i as f64)),
             Some(Value::Double(d)) if d > 0.0 => Ok(Some(d)),
-            Some(other) => Err(wrong(key, &format!("must be a positive number of seconds, not {other}"))),
+            Some(other) => Err(option_error(key, &format!("must be a positive number of seconds, not {other}"))),
         }
     }
 
     fn address(&mut self, key: &str) -> Result<Option<Address>> {
-        self.string(key)?.map(|text| text.parse().map_err(|e| in_key(key, e))).transpose()
+        self.string(key)?.map(|text| text.parse().map_err(|e| with_option_name(key, e))).transpose()
     }
 
     fn addresses(&mut self, key: &str) -> Result<Option<Vec<Address>>> {
-        let Some(Item::Strings(texts)) = self.values.remove(key) else { return Ok(None) };
+        let Some(RawOption::Strings(texts)) = self.values.remove(key) else { return Ok(None) };
         if texts.is_empty() || texts.len() > PEERS_MAX {
-            return Err(wrong(key, &format!("must have 1 to {PEERS_MAX} addresses, not {}", texts.len())));
+            return Err(option_error(key, &format!("must have 1 to {PEERS_MAX} addresses, not {}", texts.len())));
         }
         let mut addresses: Vec<Address> =
-            texts.iter().map(|text| text.parse().map_err(|e| in_key(key, e))).collect::<Result<_>>()?;
+            texts.iter().map(|text| text.parse().map_err(|e| with_option_name(key, e))).collect::<Result<_>>()?;
         addresses.sort();
         addresses.dedup();
         Ok(Some(addresses))
@@ -325,7 +346,7 @@ impl Table {
 
     fn map(&mut self, key: &str) -> Result<BTreeMap<String, String>> {
         match self.values.remove(key) {
-            Some(Item::Map(map)) => Ok(map),
+            Some(RawOption::Map(map)) => Ok(map),
             _ => Ok(BTreeMap::new()),
         }
     }
@@ -339,7 +360,7 @@ impl Table {
     }
 }
 
-fn in_key(key: &str, error: Error) -> Error {
+fn with_option_name(key: &str, error: Error) -> Error {
     Error { message: format!("picodata.start: {key}: {}", error.message), ..error }
 }
 
@@ -358,17 +379,17 @@ fn log_level(name: &str) -> Option<i64> {
     LOG_LEVELS.iter().position(|known| known.eq_ignore_ascii_case(name)).map(|level| level as i64)
 }
 
-fn read_strings(reader: &mut Reader<'_>) -> Result<Item> {
+fn read_strings(reader: &mut Reader<'_>) -> Result<RawOption> {
     if reader.take_nil() {
-        return Ok(Item::Scalar(Value::Null));
+        return Ok(RawOption::Scalar(Value::Null));
     }
     let count = if Reader::new(reader.rest()).str().is_ok() { 1 } else { reader.array_len()? };
-    (0..count).map(|_| reader.str().map(str::to_owned)).collect::<Result<_>>().map(Item::Strings)
+    (0..count).map(|_| reader.str().map(str::to_owned)).collect::<Result<_>>().map(RawOption::Strings)
 }
 
-fn read_map(key: &str, reader: &mut Reader<'_>) -> Result<Item> {
+fn read_map(key: &str, reader: &mut Reader<'_>) -> Result<RawOption> {
     if reader.take_nil() || reader.peek()? == 0x90 && reader.array_len()? == 0 {
-        return Ok(Item::Map(BTreeMap::new()));
+        return Ok(RawOption::Map(BTreeMap::new()));
     }
     let count = reader.map_len()?;
     let pairs = (0..count).map(|_| {
@@ -377,10 +398,10 @@ fn read_map(key: &str, reader: &mut Reader<'_>) -> Result<Item> {
             Ok(Value::Text(text)) => Ok((name, text)),
             Ok(Value::Integer(number)) => Ok((name, number.to_string())),
             Ok(Value::Boolean(flag)) => Ok((name, flag.to_string())),
-            _ => Err(wrong(key, &format!("needs a string for \"{name}\""))),
+            _ => Err(option_error(key, &format!("needs a string for \"{name}\""))),
         }
     });
-    pairs.collect::<Result<_>>().map(Item::Map)
+    pairs.collect::<Result<_>>().map(RawOption::Map)
 }
 
 #[cfg(test)]
@@ -393,7 +414,7 @@ mod tests {
         write_map_len(&mut out, pairs.len());
         for (key, value) in pairs {
             write_str(&mut out, key);
-            value.write_shown(&mut out);
+            value.write_external(&mut out);
         }
         out
     }

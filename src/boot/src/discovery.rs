@@ -46,14 +46,14 @@ pub struct Introduction {
 
 impl Hello {
     /// Whether the caller is a member of the named cluster and expects the named instance at this address.
-    pub fn looks_for(&self, cluster: &str, name: &str) -> bool {
+    pub fn expects_instance(&self, cluster: &str, name: &str) -> bool {
         self.cluster == cluster && self.introduction.as_ref().is_some_and(|its| its.expects.contains(name))
     }
 }
 
 /// The response to a `Hello`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum HelloResponse {
     /// The responder has no data either, and is looking for a cluster.
     Waiting { name: String, known: BTreeSet<Address> },
     /// The responder is creating the cluster: retry later.
@@ -72,9 +72,9 @@ pub enum Answer {
 
 /// The next step of discovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum DiscoveryDecision {
     /// Send a `Hello` to these addresses, possibly again.
-    Ask(BTreeSet<Address>),
+    Contact(BTreeSet<Address>),
     Bootstrap,
     Join {
         cluster_id: String,
@@ -89,7 +89,7 @@ pub struct Discovery {
     name: String,
     address: Address,
     known: BTreeSet<Address>,
-    answers: BTreeMap<Address, Answer>,
+    answers: BTreeMap<Address, HelloResponse>,
     bootstrapping: bool,
 }
 
@@ -122,11 +122,11 @@ impl Discovery {
     ///
     /// Errors: `ForeignCluster`; `NameTaken` and `Config` when another waiting process has our name or our address;
     /// `NotReady` if the caller is a member, which mistakes this process for another one.
-    pub fn asked(&mut self, hello: &Hello) -> Result<Answer> {
+    pub fn on_request(&mut self, hello: &Hello) -> Result<HelloResponse> {
         check_cluster(&self.cluster, &hello.cluster)?;
         if hello.introduction.is_some() {
             // This lets an instance that lost its data find its cluster even if `peers` lists none of the members.
-            if hello.looks_for(&self.cluster, &self.name) {
+            if hello.expects_instance(&self.cluster, &self.name) {
                 self.learn([&hello.address]);
             }
             return Err(Error::new(Code::NotReady, format!("instance \"{}\" is starting without data", self.name)));
@@ -141,22 +141,22 @@ impl Discovery {
             ));
         }
         if self.bootstrapping {
-            return Ok(Answer::Bootstrapping);
+            return Ok(HelloResponse::Bootstrapping);
         }
         self.learn(hello.known.iter().chain([&hello.address]));
-        Ok(Answer::Waiting { name: self.name.clone(), known: self.known.clone() })
+        Ok(HelloResponse::Waiting { name: self.name.clone(), known: self.known.clone() })
     }
 
     /// Records another process's response.
-    pub fn answered(&mut self, from: Address, answer: Answer) {
-        if let Answer::Waiting { known, .. } = &answer {
+    pub fn on_response(&mut self, from: Address, answer: HelloResponse) {
+        if let HelloResponse::Waiting { known, .. } = &answer {
             self.learn(known);
         }
         self.answers.insert(from, answer);
     }
 
     /// Discards the earlier response of a process that has failed to respond.
-    pub fn failed(&mut self, from: &Address) {
+    pub fn on_failure(&mut self, from: &Address) {
         self.answers.remove(from);
     }
 
@@ -172,29 +172,29 @@ impl Discovery {
 
     fn is_own(&self, address: &Address) -> bool {
         *address == self.address
-            || matches!(self.answers.get(address), Some(Answer::Waiting { name, .. }) if *name == self.name)
+            || matches!(self.answers.get(address), Some(HelloResponse::Waiting { name, .. }) if *name == self.name)
     }
 
     /// Decides the next step from the responses so far. `Bootstrap` is final. Without `may_found` the process only
     /// joins.
-    pub fn decide(&mut self, may_found: bool) -> Decision {
+    pub fn decide(&mut self, may_found: bool) -> DiscoveryDecision {
         let member = self.answers.values().find_map(|answer| match answer {
-            Answer::Member { cluster_id, members, .. } => Some((cluster_id.clone(), members.clone())),
+            HelloResponse::Member { cluster_id, members, .. } => Some((cluster_id.clone(), members.clone())),
             _ => None,
         });
         if let Some((cluster_id, members)) = member {
-            return Decision::Join { cluster_id, members };
+            return DiscoveryDecision::Join { cluster_id, members };
         }
         if self.bootstrapping {
-            return Decision::Bootstrap;
+            return DiscoveryDecision::Bootstrap;
         }
-        let agrees = |address: &Address| matches!(self.answers.get(address), Some(Answer::Waiting { known, .. }) if *known == self.known);
+        let agrees = |address: &Address| matches!(self.answers.get(address), Some(HelloResponse::Waiting { known, .. }) if *known == self.known);
         let others: BTreeSet<Address> = self.known.iter().filter(|a| **a != self.address).cloned().collect();
         if may_found && self.is_own(self.founder()) && others.iter().all(agrees) {
             self.bootstrapping = true;
-            return Decision::Bootstrap;
+            return DiscoveryDecision::Bootstrap;
         }
-        Decision::Ask(others)
+        DiscoveryDecision::Contact(others)
     }
 
     fn learn<'a>(&mut self, addresses: impl IntoIterator<Item = &'a Address>) {
@@ -256,12 +256,12 @@ mod tests {
             }
             if action == peers.len() {
                 match nodes[caller].decide(true) {
-                    Decision::Bootstrap => {
+                    DiscoveryDecision::Bootstrap => {
                         bootstrapped.push(caller);
                         member_of[caller] = Some(caller);
                     }
-                    Decision::Join { cluster_id, .. } => member_of[caller] = cluster_id.parse().ok(),
-                    Decision::Ask(_) => {}
+                    DiscoveryDecision::Join { cluster_id, .. } => member_of[caller] = cluster_id.parse().ok(),
+                    DiscoveryDecision::Contact(_) => {}
                 }
                 continue;
             }
@@ -272,11 +272,11 @@ mod tests {
             let hello = nodes[caller].hello();
             let answer = match member_of[action] {
                 Some(cluster) => {
-                    Answer::Member { cluster_id: cluster.to_string(), members: BTreeSet::new(), name: None }
+                    HelloResponse::Member { cluster_id: cluster.to_string(), members: BTreeSet::new(), name: None }
                 }
-                None => nodes[action].asked(&hello).unwrap(),
+                None => nodes[action].on_request(&hello).unwrap(),
             };
-            nodes[caller].answered(target, answer);
+            nodes[caller].on_response(target, answer);
         }
         assert!(member_of.iter().all(Option::is_some), "everyone ends up somewhere: {member_of:?}");
         bootstrapped
@@ -299,33 +299,39 @@ mod tests {
     #[test]
     fn nobody_bootstraps_while_a_peer_is_silent() {
         let mut node = Discovery::new("c", "i1", address(1), [address(2)]);
-        assert!(matches!(node.decide(true), Decision::Ask(_)));
-        node.answered(address(2), Answer::Waiting { name: "i2".into(), known: [address(1), address(2)].into() });
-        node.failed(&address(2));
-        assert!(matches!(node.decide(true), Decision::Ask(_)));
-        node.answered(address(2), Answer::Waiting { name: "i2".into(), known: [address(1), address(2)].into() });
-        assert_eq!(node.decide(true), Decision::Bootstrap);
+        assert!(matches!(node.decide(true), DiscoveryDecision::Contact(_)));
+        node.on_response(
+            address(2),
+            HelloResponse::Waiting { name: "i2".into(), known: [address(1), address(2)].into() },
+        );
+        node.on_failure(&address(2));
+        assert!(matches!(node.decide(true), DiscoveryDecision::Contact(_)));
+        node.on_response(
+            address(2),
+            HelloResponse::Waiting { name: "i2".into(), known: [address(1), address(2)].into() },
+        );
+        assert_eq!(node.decide(true), DiscoveryDecision::Bootstrap);
     }
 
     #[test]
     fn other_clusters_and_duplicate_names_or_addresses_are_refused() {
         let mut node = Discovery::new("c", "i1", address(1), []);
         let hello = |cluster: &str, name: &str, port| Discovery::new(cluster, name, address(port), []).hello();
-        assert_eq!(node.asked(&hello("other", "i2", 2)).unwrap_err().code, Code::ForeignCluster);
-        assert_eq!(node.asked(&hello("c", "i1", 2)).unwrap_err().code, Code::NameTaken);
-        assert_eq!(node.asked(&hello("c", "i2", 1)).unwrap_err().code, Code::Config);
-        assert!(node.asked(&hello("c", "i2", 2)).is_ok());
+        assert_eq!(node.on_request(&hello("other", "i2", 2)).unwrap_err().code, Code::ForeignCluster);
+        assert_eq!(node.on_request(&hello("c", "i1", 2)).unwrap_err().code, Code::NameTaken);
+        assert_eq!(node.on_request(&hello("c", "i2", 1)).unwrap_err().code, Code::Config);
+        assert!(node.on_request(&hello("c", "i2", 2)).is_ok());
     }
 
     #[test]
     fn a_process_recognizes_itself_under_another_address() {
         let mut node = Discovery::new("c", "i1", "localhost:1".parse().unwrap(), [address(1)]);
-        assert_eq!(node.decide(true), Decision::Ask([address(1)].into()));
-        let answer = node.asked(&node.hello()).unwrap();
-        node.answered(address(1), answer);
+        assert_eq!(node.decide(true), DiscoveryDecision::Contact([address(1)].into()));
+        let answer = node.on_request(&node.hello()).unwrap();
+        node.on_response(address(1), answer);
         assert!(node.is_alone());
-        assert!(matches!(node.decide(false), Decision::Ask(_)));
-        assert_eq!(node.decide(true), Decision::Bootstrap);
+        assert!(matches!(node.decide(false), DiscoveryDecision::Contact(_)));
+        assert_eq!(node.decide(true), DiscoveryDecision::Bootstrap);
     }
 
     #[test]
@@ -335,10 +341,10 @@ mod tests {
             let introduction = Some(Introduction { caller, expects: [expected.to_owned()].into() });
             let hello = Hello { introduction, ..Discovery::new("c", "i2", address(2), []).hello() };
             let mut node = Discovery::new("c", "i1", address(1), []);
-            assert_eq!(node.asked(&hello).unwrap_err().code, Code::NotReady);
+            assert_eq!(node.on_request(&hello).unwrap_err().code, Code::NotReady);
             node.decide(true)
         };
-        assert_eq!(call("i1"), Decision::Ask([address(2)].into()));
-        assert_eq!(call("i7"), Decision::Bootstrap);
+        assert_eq!(call("i1"), DiscoveryDecision::Contact([address(2)].into()));
+        assert_eq!(call("i7"), DiscoveryDecision::Bootstrap);
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub const FILE_NAME: &str = "picodata.followed";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Followed {
+pub struct LastFollowed {
     /// The last term whose master the instance followed or was, or a later one.
     pub term: u64,
     /// Identifies the machine's boot during which this was written. The file is not synced, so after a power loss it
@@ -20,7 +20,7 @@ pub struct Followed {
     pub members: BTreeSet<Address>,
 }
 
-impl Followed {
+impl LastFollowed {
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
         rmp_serde::to_vec_named(self).map_err(|e| Error::internal(format!("{FILE_NAME} cannot be encoded: {e}")))
     }
@@ -38,10 +38,10 @@ mod tests {
     #[test]
     fn the_file_round_trips_and_invalid_bytes_are_ignored() {
         let members = BTreeSet::from(["localhost:3301".parse().unwrap()]);
-        let followed = Followed { term: 7, machine: u64::MAX >> 4, members };
+        let followed = LastFollowed { term: 7, machine: u64::MAX >> 4, members };
         let bytes = followed.to_bytes().unwrap();
-        assert_eq!(Followed::from_bytes(&bytes), Some(followed));
-        assert_eq!(Followed::from_bytes(&bytes[..bytes.len() - 3]), None);
-        assert_eq!(Followed::from_bytes(b"junk"), None);
+        assert_eq!(LastFollowed::from_bytes(&bytes), Some(followed));
+        assert_eq!(LastFollowed::from_bytes(&bytes[..bytes.len() - 3]), None);
+        assert_eq!(LastFollowed::from_bytes(b"junk"), None);
     }
 }

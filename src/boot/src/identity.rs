@@ -14,7 +14,7 @@ pub const FILE_NAME: &str = "picodata.identity";
 
 /// The instance's progress in joining a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stage {
+pub enum JoinStage {
     /// Requesting to join: nothing in the folder needs to be kept.
     Joining,
     /// A member that has discarded its data and requests to rejoin. Nothing in the folder needs to be kept. It never
@@ -55,7 +55,7 @@ pub struct Identity {
     pub cluster: String,
     pub name: String,
     pub instance_uuid: String,
-    pub stage: Stage,
+    pub stage: JoinStage,
     /// Whether the first member of a replicaset is still creating its storage. Until then nothing in the folder needs
     /// to be kept.
     #[serde(default)]
@@ -76,7 +76,7 @@ impl Identity {
             cluster: config.cluster.clone(),
             name: config.name.clone(),
             instance_uuid,
-            stage: Stage::Joining,
+            stage: JoinStage::Joining,
             is_making_storage: false,
             called_by: None,
             is_backup: false,
@@ -102,24 +102,24 @@ impl Identity {
 
     /// Returns the identity that this instance presents to others; None while it is not a member.
     pub fn member(&self) -> Option<Member> {
-        let Stage::Member { cluster_id, raft_id, .. } = self.stage.clone() else { return None };
+        let JoinStage::Member { cluster_id, raft_id, .. } = self.stage.clone() else { return None };
         Some(Member { cluster_id, name: self.name.clone(), uuid: self.instance_uuid.clone(), raft_id })
     }
 
     /// Returns this member's identity after it has discarded its data.
-    pub fn anew(&self, instance_uuid: String, cluster_id: &str, members: BTreeSet<Address>) -> Self {
+    pub fn for_rejoin(&self, instance_uuid: String, cluster_id: &str, members: BTreeSet<Address>) -> Self {
         let replaces = self.instance_uuid.clone();
-        let stage = Stage::Rejoining { cluster_id: cluster_id.to_owned(), replaces, members };
+        let stage = JoinStage::Rejoining { cluster_id: cluster_id.to_owned(), replaces, members };
         Self { instance_uuid, stage, ..self.clone() }
     }
 
     /// Returns this member's identity after its Raft log became unusable; None if it is not a member. `raft_id` is the
     /// id that the cluster knows it by.
     pub fn without_log(&self, raft_id: u64, members: BTreeSet<Address>) -> Option<Self> {
-        let Stage::Member { cluster_id, replicaset_uuid, joined_in, .. } = self.stage.clone() else {
+        let JoinStage::Member { cluster_id, replicaset_uuid, joined_in, .. } = self.stage.clone() else {
             return None;
         };
-        let stage = Stage::WithoutLog { cluster_id, raft_id, replicaset_uuid, joined_in, members };
+        let stage = JoinStage::WithoutLog { cluster_id, raft_id, replicaset_uuid, joined_in, members };
         Some(Self { stage, ..self.clone() })
     }
 
@@ -151,7 +151,7 @@ mod tests {
         let options = [&[0x81, 0xa4][..], b"name", &[0xa2], b"i1"].concat();
         let config = Config::read(&options, 1).unwrap();
         let mut identity = Identity::new(&config, "u".into());
-        identity.stage = Stage::Member {
+        identity.stage = JoinStage::Member {
             cluster_id: "c".into(),
             raft_id: 3,
             replicaset_uuid: "r".into(),
@@ -167,7 +167,7 @@ mod tests {
             Code::ForeignCluster
         );
         let without_log = back.without_log(3, BTreeSet::new()).unwrap();
-        assert!(matches!(&without_log.stage, Stage::WithoutLog { joined_in: 2, .. }));
+        assert!(matches!(&without_log.stage, JoinStage::WithoutLog { joined_in: 2, .. }));
         assert_eq!(read(&without_log).unwrap(), without_log);
         assert_eq!(without_log.without_log(3, BTreeSet::new()), None);
         let of_format = |number| read(&Identity { version: Format(number), ..back.clone() });

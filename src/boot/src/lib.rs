@@ -15,7 +15,7 @@ mod yaml_spacing;
 
 pub use address::Address;
 pub use config::Config;
-pub use discovery::{Answer, Decision, Discovery, Hello, Introduction};
-pub use followed::Followed;
+pub use discovery::{Discovery, DiscoveryDecision, Hello, HelloResponse, Introduction};
+pub use followed::LastFollowed;
 pub use identity::Identity;
 pub use member::Member;

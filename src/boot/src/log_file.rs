@@ -21,45 +21,45 @@ const BLOCK_BYTES_MAX: u64 = 1 << 30;
 const KEY_TYPE: u64 = 0;
 const KEY_MEMBER: u64 = 2;
 const KEY_ROW: u64 = 3;
-const TYPE_NOTHING: u64 = 12;
+const TYPE_NOP: u64 = 12;
 
 /// Returns the last LSN of each member. Compressed blocks are skipped, so the result is a lower bound. A partly written
 /// block is ignored.
 ///
 /// Errors: `Storage`; `Corrupted` for content that this version of Tarantool does not write.
-pub fn rows(mut file: impl BufRead) -> Result<BTreeMap<u32, u64>> {
-    let mut rows = head(&mut file)?;
+pub fn final_vclock(mut file: impl BufRead) -> Result<BTreeMap<u32, u64>> {
+    let mut rows = read_header(&mut file)?;
     let mut bytes = Vec::new();
-    while let Some((is_compressed, len)) = block(&mut file)? {
+    while let Some((is_compressed, len)) = read_block_header(&mut file)? {
         bytes.clear();
-        let read = file.by_ref().take(len).read_to_end(&mut bytes).map_err(failed)?;
+        let read = file.by_ref().take(len).read_to_end(&mut bytes).map_err(read_error)?;
         if (read as u64) < len {
             break;
         }
         if !is_compressed {
-            count(&bytes, &mut rows).map_err(|_| strange("a row"))?;
+            count_rows(&bytes, &mut rows).map_err(|_| format_error("a row"))?;
         }
     }
     Ok(rows)
 }
 
 /// Reads the header and returns its vector clock.
-fn head(file: &mut impl BufRead) -> Result<BTreeMap<u32, u64>> {
+fn read_header(file: &mut impl BufRead) -> Result<BTreeMap<u32, u64>> {
     let mut clock = None;
     for at in 0..HEAD_LINES_MAX {
         let mut line = Vec::new();
-        file.by_ref().take(HEAD_LINE_BYTES_MAX).read_until(b'\n', &mut line).map_err(failed)?;
-        let line = std::str::from_utf8(&line).map_err(|_| strange("the head"))?.trim_end();
+        file.by_ref().take(HEAD_LINE_BYTES_MAX).read_until(b'\n', &mut line).map_err(read_error)?;
+        let line = std::str::from_utf8(&line).map_err(|_| format_error("the head"))?.trim_end();
         match (at, line) {
-            (1, version) if version != VERSION => return Err(strange("the version")),
+            (1, version) if version != VERSION => return Err(format_error("the version")),
             (_, "") => break,
             _ => {}
         }
         if let Some(text) = line.strip_prefix(CLOCK) {
-            clock = Some(parse_clock(text).ok_or_else(|| strange("the clock"))?);
+            clock = Some(parse_clock(text).ok_or_else(|| format_error("the clock"))?);
         }
     }
-    clock.ok_or_else(|| strange("the head"))
+    clock.ok_or_else(|| format_error("the head"))
 }
 
 /// Parses a vector clock such as `{1: 20, 3: 4}`.
@@ -74,24 +74,24 @@ fn parse_clock(text: &str) -> Option<BTreeMap<u32, u64>> {
 }
 
 /// Reads a block header and returns whether the block is compressed, and its length; None at the end of the file.
-fn block(file: &mut impl Read) -> Result<Option<(bool, u64)>> {
+fn read_block_header(file: &mut impl Read) -> Result<Option<(bool, u64)>> {
     let mut head = [0; BLOCK_HEAD_BYTES];
     match file.read_exact(&mut head) {
         Ok(()) => {}
         // A partly written block, or the end marker.
         Err(e) if e.kind() == ErrorKind::UnexpectedEof => return Ok(None),
-        Err(e) => return Err(failed(e)),
+        Err(e) => return Err(read_error(e)),
     }
     let is_compressed = match [head[0], head[1], head[2], head[3]] {
         MARK_OF_ROWS => false,
         MARK_OF_COMPRESSED_ROWS => true,
-        _ => return Err(strange("a block")),
+        _ => return Err(format_error("a block")),
     };
     let len = Reader::new(&head[4..]).uint().ok().filter(|len| *len <= BLOCK_BYTES_MAX);
-    len.map(|len| Some((is_compressed, len))).ok_or_else(|| strange("the length of a block"))
+    len.map(|len| Some((is_compressed, len))).ok_or_else(|| format_error("the length of a block"))
 }
 
-fn count(block: &[u8], rows: &mut BTreeMap<u32, u64>) -> Result<()> {
+fn count_rows(block: &[u8], rows: &mut BTreeMap<u32, u64>) -> Result<()> {
     let mut reader = Reader::new(block);
     while !reader.is_empty() {
         let (mut kind, mut member, mut row) = (0, 0, 0);
@@ -103,20 +103,20 @@ fn count(block: &[u8], rows: &mut BTreeMap<u32, u64>) -> Result<()> {
                 _ => reader.skip()?,
             }
         }
-        if kind != TYPE_NOTHING && !reader.is_empty() {
+        if kind != TYPE_NOP && !reader.is_empty() {
             reader.skip()?;
         }
-        let known = rows.entry(u32::try_from(member).map_err(|_| strange("a member"))?).or_default();
+        let known = rows.entry(u32::try_from(member).map_err(|_| format_error("a member"))?).or_default();
         *known = row.max(*known);
     }
     Ok(())
 }
 
-fn failed(error: std::io::Error) -> Error {
+fn read_error(error: std::io::Error) -> Error {
     Error::new(Code::Storage, format!("a log file cannot be read: {error}"))
 }
 
-fn strange(what: &str) -> Error {
+fn format_error(what: &str) -> Error {
     Error::new(Code::Corrupted, format!("{what} of a log file is not in the format that this Tarantool version writes"))
 }
 
@@ -136,7 +136,7 @@ mod tests {
         }
         write_uint(out, 4);
         write_double(out, 1.5);
-        if kind != TYPE_NOTHING {
+        if kind != TYPE_NOP {
             write_map_len(out, 1);
             write_uint(out, 16);
             write_uint(out, 512);
@@ -153,7 +153,7 @@ mod tests {
     fn file() -> Vec<u8> {
         let (mut first, mut second) = (Vec::new(), Vec::new());
         row(&mut first, 3, 1, 6);
-        row(&mut first, TYPE_NOTHING, 1, 8);
+        row(&mut first, TYPE_NOP, 1, 8);
         row(&mut second, 2, 2, 1);
         let compressed = in_block(MARK_OF_COMPRESSED_ROWS, b"whatever it is");
         [HEAD.as_bytes(), &in_block(MARK_OF_ROWS, &first), &compressed, &in_block(MARK_OF_ROWS, &second)].concat()
@@ -162,12 +162,12 @@ mod tests {
     #[test]
     fn the_last_row_of_each_member_counts() {
         let all = BTreeMap::from([(0, 9), (1, 8), (2, 1), (3, 7)]);
-        assert_eq!(rows(&file()[..]).unwrap(), all);
+        assert_eq!(final_vclock(&file()[..]).unwrap(), all);
         let ended = [&file()[..], &[0xd5, 0x10, 0xad, 0xed]].concat();
-        assert_eq!(rows(&ended[..]).unwrap(), all);
+        assert_eq!(final_vclock(&ended[..]).unwrap(), all);
         // The last block was being written.
-        assert_eq!(rows(&file()[..file().len() - 1]).unwrap(), BTreeMap::from([(0, 9), (1, 8), (3, 7)]));
-        assert_eq!(rows(HEAD.as_bytes()).unwrap(), BTreeMap::from([(0, 9), (1, 5), (3, 7)]));
+        assert_eq!(final_vclock(&file()[..file().len() - 1]).unwrap(), BTreeMap::from([(0, 9), (1, 8), (3, 7)]));
+        assert_eq!(final_vclock(HEAD.as_bytes()).unwrap(), BTreeMap::from([(0, 9), (1, 5), (3, 7)]));
     }
 
     #[test]
@@ -175,12 +175,12 @@ mod tests {
         let broken: [&[u8]; 4] =
             [b"", b"XLOG\n0.14\nVClock: {}\n\n", b"XLOG\n0.13\nVClock: 1\n\n", b"XLOG\n0.13\n\nVClock: {}\n\n"];
         for file in broken {
-            assert_eq!(rows(file).unwrap_err().code, Code::Corrupted);
+            assert_eq!(final_vclock(file).unwrap_err().code, Code::Corrupted);
         }
         let junk = [HEAD.as_bytes(), &[7; 40]].concat();
-        assert_eq!(rows(&junk[..]).unwrap_err().code, Code::Corrupted);
+        assert_eq!(final_vclock(&junk[..]).unwrap_err().code, Code::Corrupted);
         let junk_rows = [HEAD.as_bytes(), &in_block(MARK_OF_ROWS, b"abc")].concat();
-        assert_eq!(rows(&junk_rows[..]).unwrap_err().code, Code::Corrupted);
+        assert_eq!(final_vclock(&junk_rows[..]).unwrap_err().code, Code::Corrupted);
     }
 
     proptest! {
@@ -188,7 +188,7 @@ mod tests {
         fn no_bytes_cause_a_panic(at in 0..file().len(), byte: u8, cut in 0..file().len()) {
             let mut bytes = file();
             bytes[at] = byte;
-            let _ = rows(&bytes[..bytes.len() - cut]);
+            let _ = final_vclock(&bytes[..bytes.len() - cut]);
         }
     }
 }

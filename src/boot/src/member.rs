@@ -18,7 +18,7 @@ pub struct Member {
 
 /// The catalog's record of the instance with the caller's name.
 #[derive(Clone, Copy, Debug)]
-pub struct Record<'a> {
+pub struct InstanceRecord<'a> {
     pub uuid: &'a str,
     pub raft_id: RaftId,
     pub is_expelled: bool,
@@ -38,7 +38,7 @@ impl Member {
     /// `record` was written is accepted; Raft ids only grow, which distinguishes the two cases.
     ///
     /// Errors: `ForeignCluster`; `NameTaken` for a caller that was expelled or replaced.
-    pub fn admit(&self, caller: &Member, record: Option<Record<'_>>) -> Result<()> {
+    pub fn admit(&self, caller: &Member, record: Option<InstanceRecord<'_>>) -> Result<()> {
         self.check_cluster_id(&caller.cluster_id)?;
         let refuse = |why: &str| Err(Error::new(Code::NameTaken, format!("instance \"{}\" {why}", caller.name)));
         match record.filter(|record| record.raft_id >= caller.raft_id) {
@@ -58,27 +58,33 @@ mod tests {
         Member { cluster_id: cluster_id.into(), name: "i1".into(), uuid: uuid.into(), raft_id }
     }
 
-    fn verdict(caller: &Member, record: Option<Record<'_>>) -> Option<Code> {
+    fn verdict(caller: &Member, record: Option<InstanceRecord<'_>>) -> Option<Code> {
         member("c", "own", 2).admit(caller, record).err().map(|error| error.code)
     }
 
     #[test]
     fn only_current_members_of_the_same_cluster_are_served() {
-        let record = Record { uuid: "u", raft_id: 5, is_expelled: false };
+        let record = InstanceRecord { uuid: "u", raft_id: 5, is_expelled: false };
         assert_eq!(verdict(&member("c", "u", 5), Some(record)), None);
         assert_eq!(verdict(&member("other", "u", 5), Some(record)), Some(Code::ForeignCluster));
         assert_eq!(verdict(&member("other", "u", 5), None), Some(Code::ForeignCluster));
         for former in [member("c", "replaced", 4), member("c", "replaced", 5), member("c", "u", 4)] {
             assert_eq!(verdict(&former, Some(record)), Some(Code::NameTaken), "{former:?}");
         }
-        assert_eq!(verdict(&member("c", "u", 5), Some(Record { is_expelled: true, ..record })), Some(Code::NameTaken));
+        assert_eq!(
+            verdict(&member("c", "u", 5), Some(InstanceRecord { is_expelled: true, ..record })),
+            Some(Code::NameTaken)
+        );
     }
 
     #[test]
     fn an_outdated_catalog_does_not_reject_newer_members() {
         assert_eq!(verdict(&member("c", "new", 6), None), None);
         for is_expelled in [false, true] {
-            assert_eq!(verdict(&member("c", "new", 6), Some(Record { uuid: "u", raft_id: 5, is_expelled })), None);
+            assert_eq!(
+                verdict(&member("c", "new", 6), Some(InstanceRecord { uuid: "u", raft_id: 5, is_expelled })),
+                None
+            );
         }
     }
 }

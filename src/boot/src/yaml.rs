@@ -35,7 +35,7 @@ pub enum Node {
 ///
 /// Errors: `Config`, with the line.
 pub fn parse(text: &str, variables: Option<Variables<'_>>) -> Result<Node> {
-    let text = yaml_spacing::completed(text);
+    let text = yaml_spacing::with_missing_spaces(text);
     let mut reader = Reader {
         parser: Parser::new_from_str(&text),
         variables,
@@ -52,17 +52,19 @@ pub fn parse(text: &str, variables: Option<Variables<'_>>) -> Result<Node> {
             event => match (reader.line, reader.node(event, 0)?) {
                 (_, node) if node.is_empty() => {}
                 (_, node) if root.is_empty() => root = node,
-                (line, _) => return Err(wrong(line, "a second document begins").with_hint("remove the line `---`")),
+                (line, _) => {
+                    return Err(line_error(line, "a second document begins").with_hint("remove the line `---`"));
+                }
             },
         }
     }
     match reader.unused_anchors.into_values().next() {
-        Some(line) => Err(wrong(line, "a value that begins with & is an anchor in YAML").with_hint(QUOTE_IT)),
+        Some(line) => Err(line_error(line, "a value that begins with & is an anchor in YAML").with_hint(QUOTE_IT)),
         None => Ok(root),
     }
 }
 
-fn wrong(line: usize, message: &str) -> Error {
+fn line_error(line: usize, message: &str) -> Error {
     Error::new(Code::Config, format!("line {line}: {message}"))
 }
 
@@ -81,7 +83,7 @@ impl<'a> Reader<'a> {
     fn next(&mut self) -> Result<Event<'a>> {
         let Some(next) = self.parser.next_event() else { return Ok(Event::StreamEnd) };
         let (event, span) = next.map_err(|error| {
-            let invalid = wrong(error.marker().line(), &format!("invalid YAML: {}", error.info()));
+            let invalid = line_error(error.marker().line(), &format!("invalid YAML: {}", error.info()));
             if yaml_spacing::is_about_tabs(&error) { invalid.with_hint("indent with spaces") } else { invalid }
         })?;
         self.line = span.start.line();
@@ -105,10 +107,10 @@ impl<'a> Reader<'a> {
             Event::Alias(anchor) => {
                 self.unused_anchors.remove(&anchor);
                 let node = self.anchors.get(&anchor).cloned();
-                let node = node.ok_or_else(|| wrong(self.line, "an alias is used inside its own anchor"))?;
+                let node = node.ok_or_else(|| line_error(self.line, "an alias is used inside its own anchor"))?;
                 return self.count_copy(&node, depth).map(|()| node);
             }
-            _ => return Err(wrong(self.line, "invalid YAML: a value is missing")),
+            _ => return Err(line_error(self.line, "invalid YAML: a value is missing")),
         };
         if anchor != 0 {
             self.count_copy(&node, depth)?;
@@ -120,10 +122,10 @@ impl<'a> Reader<'a> {
     fn count(&mut self, bytes: usize, depth: usize) -> Result<()> {
         self.bytes += bytes;
         if depth > DEPTH_MAX {
-            return Err(wrong(self.line, &format!("values are nested more than {DEPTH_MAX} deep")));
+            return Err(line_error(self.line, &format!("values are nested more than {DEPTH_MAX} deep")));
         }
         if self.bytes > BYTES_MAX {
-            return Err(wrong(self.line, &format!("the values take more than {} MiB", BYTES_MAX >> 20)));
+            return Err(line_error(self.line, &format!("the values take more than {} MiB", BYTES_MAX >> 20)));
         }
         Ok(())
     }
@@ -145,7 +147,7 @@ impl<'a> Reader<'a> {
         if tag.is_none_or(|tag| tag.is_yaml_core_schema() && known.contains(&tag.suffix.as_str())) {
             return Ok(());
         }
-        Err(wrong(self.line, "a value that begins with ! is a tag in YAML, and this one is not supported")
+        Err(line_error(self.line, "a value that begins with ! is a tag in YAML, and this one is not supported")
             .with_hint(QUOTE_IT))
     }
 
@@ -153,7 +155,9 @@ impl<'a> Reader<'a> {
         self.check_tag(tag)?;
         let is_binary = tag.is_some_and(|tag| tag.suffix == "binary");
         let text = match style {
-            _ if is_binary => from_base64(text).ok_or_else(|| wrong(self.line, "!!binary takes UTF-8 in Base64"))?,
+            _ if is_binary => {
+                from_base64(text).ok_or_else(|| line_error(self.line, "!!binary takes UTF-8 in Base64"))?
+            }
             ScalarStyle::Plain | ScalarStyle::DoubleQuoted => self.expand(text)?,
             _ => text.to_owned(),
         };
@@ -168,7 +172,7 @@ impl<'a> Reader<'a> {
             let name = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
             if name.is_some_and(|name| is_name(name) && !name.contains(char::is_lowercase)) {
                 let hint = "give the value to the command, or put it in single quotes if it is meant literally";
-                return Err(wrong(self.line, "environment variables are not replaced here").with_hint(hint));
+                return Err(line_error(self.line, "environment variables are not replaced here").with_hint(hint));
             }
             return Ok(text.to_owned());
         };
@@ -179,13 +183,13 @@ impl<'a> Reader<'a> {
             let Some(after_brace) = after_name.strip_prefix('}').filter(|_| is_name(name)) else {
                 // A shell's `${NAME:-default}` must not become a password; any other `${` is part of the value.
                 if is_name(name) && after_name.starts_with([':', '-', '?', '+', '=']) && after_name.contains('}') {
-                    return Err(wrong(self.line, "${...} takes only the name of a variable").with_hint(QUOTE_IT));
+                    return Err(line_error(self.line, "${...} takes only the name of a variable").with_hint(QUOTE_IT));
                 }
                 expanded.push_str("${");
                 rest = after;
                 continue;
             };
-            let unset = || wrong(self.line, &format!("the environment variable {name} is not set"));
+            let unset = || line_error(self.line, &format!("the environment variable {name} is not set"));
             let hint = "set it, or put the value in single quotes if it is meant literally";
             expanded.push_str(&variables(name).ok_or_else(|| unset().with_hint(hint))?);
             rest = after_brace;
@@ -212,15 +216,15 @@ impl<'a> Reader<'a> {
             };
             let (line, event) = (self.line, self.next()?);
             let value = self.node(event, depth + 1)?;
-            let name = key.text().ok_or_else(|| wrong(line, "a key is a list or a map"))?;
+            let name = key.text().ok_or_else(|| line_error(line, "a key is a list or a map"))?;
             if matches!(&key, Node::Plain(name) if name.contains(':')) && value.is_empty() {
-                return Err(wrong(line, "a key has a colon and no value").with_hint("put a space after the colon"));
+                return Err(line_error(line, "a key has a colon and no value").with_hint("put a space after the colon"));
             }
             if !names.insert(name.to_owned()) {
-                return Err(wrong(line, &format!("the key \"{name}\" is given twice")));
+                return Err(line_error(line, &format!("the key \"{name}\" is given twice")));
             }
             if matches!(&key, Node::Plain(name) if name == "<<") {
-                merged = merged_entries(value).ok_or_else(|| wrong(line, "<< takes a map, or a list of maps"))?;
+                merged = merged_entries(value).ok_or_else(|| line_error(line, "<< takes a map, or a list of maps"))?;
             } else {
                 entries.push((key, value));
             }

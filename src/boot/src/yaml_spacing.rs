@@ -14,7 +14,7 @@ const INDENT: usize = 128;
 const PARSED_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the text with the missing spaces added. Other errors are left for the caller's own parse.
-pub(crate) fn completed(text: &str) -> String {
+pub(crate) fn with_missing_spaces(text: &str) -> String {
     let mut lines: Vec<String> = text.replace("\r\n", "\n").split(['\n', '\r']).map(str::to_owned).collect();
     let (mut indented, mut parsed_bytes) = (BTreeSet::new(), 0);
     loop {

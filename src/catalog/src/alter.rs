@@ -20,10 +20,10 @@ impl State {
     ///
     /// Errors: `NoSuchColumn`, `NoSuchIndex` for a missing constraint, `AlreadyExists`, `InvalidStatement`,
     /// `InUse`, `Unsupported`.
-    pub(crate) fn complete_alteration(&self, table: &Table, alteration: &Alteration) -> Result<Alteration> {
+    pub(crate) fn validate_alteration(&self, table: &Table, alteration: &Alteration) -> Result<Alteration> {
         let mut completed = alteration.clone();
         match &mut completed {
-            Alteration::AddColumn { column } => complete_column(table, column)?,
+            Alteration::AddColumn { column } => validate_new_column(table, column)?,
             Alteration::DropColumn { column } => check_unused_column(table, column)?,
             Alteration::RenameColumn { from, to, .. } => {
                 table.require_column(from)?;
@@ -33,7 +33,7 @@ impl State {
             Alteration::SetDefault { column, generated, .. } => {
                 table.require_column(column)?;
                 if let Some(default) = generated {
-                    *default = self.complete_default(default)?;
+                    *default = self.resolve_default(default)?;
                 }
             }
             Alteration::SetNotNull { column } => {
@@ -42,7 +42,7 @@ impl State {
             Alteration::SetDurability { .. } => {}
             Alteration::SetType { column, ty } => check_new_type(table, column, *ty)?,
             Alteration::Convert { column, .. } => check_convertible(table, column)?,
-            Alteration::AddPrimaryKey { .. } => check_takes_key(table)?,
+            Alteration::AddPrimaryKey { .. } => check_can_add_key(table)?,
             Alteration::RenameIndex { from, to } => check_index_names(table, from, to)?,
             Alteration::SetComment { column, comment } => {
                 column.as_ref().map(|column| table.require_column(column)).transpose()?;
@@ -88,7 +88,7 @@ impl State {
     }
 }
 
-fn complete_column(table: &Table, column: &mut Column) -> Result<()> {
+fn validate_new_column(table: &Table, column: &mut Column) -> Result<()> {
     check_new_column(table, &column.name)?;
     if column.generated.is_some() {
         let message = format!("column \"{}\" with a computed default can not be added", column.name);
@@ -123,7 +123,7 @@ fn check_unused_column(table: &Table, name: &str) -> Result<()> {
         return in_use(format!("column \"{name}\" is part of index \"{}\"", index.name), "drop the index first");
     }
     check_unconstrained(table, at)?;
-    if table.visible().count() == 1 {
+    if table.visible_positions().count() == 1 {
         let message = format!("column \"{name}\" is the only one of table \"{}\"", table.name);
         return Err(Error::new(Code::InvalidStatement, message));
     }
@@ -151,7 +151,7 @@ fn check_convertible(table: &Table, name: &str) -> Result<()> {
     check_unconstrained(table, at)
 }
 
-fn check_takes_key(table: &Table) -> Result<()> {
+fn check_can_add_key(table: &Table) -> Result<()> {
     let message = match table.has_hidden_key() {
         true if !table.is_global() && table.engine == Engine::Memtx => return Ok(()),
         true => "only a sharded table on memtx can get its primary key later",
@@ -225,7 +225,7 @@ impl Schema {
     }
 
     /// Moves the comment of a converted column to the column that replaces it.
-    fn pass_comment_on(&mut self, table: &str, column: &str) {
+    fn move_column_comment(&mut self, table: &str, column: &str) {
         if let Some(table) = self.tables.get(table)
             && let Some(comments) = self.comments.get_mut(&table.id)
             && let Some(comment) = table.column_position(column).and_then(|at| comments.remove(&(at + 1)))
@@ -264,7 +264,7 @@ impl Schema {
             return Vec::new();
         }
         if let Alteration::Convert { column, .. } = alteration {
-            self.pass_comment_on(name, column);
+            self.move_column_comment(name, column);
         }
         let mut stopped = Vec::new();
         self.edit(name, version, |table| {

@@ -3,7 +3,7 @@
 //! An operation checks everything before it changes anything, and never panics. An invalid entry is refused in the same
 //! way on every instance.
 
-use crate::op::{Entry, Guard, Op, Part};
+use crate::op::{Entry, Guard, Op, StatePart};
 use crate::placement::MoveId;
 use crate::schema::{PendingChange, SchemaId};
 use crate::settings::Setting;
@@ -69,7 +69,7 @@ pub enum Change {
 impl Change {
     /// Whether the change increments the catalog version. Global rows and sequence leases do not, so that they do not
     /// invalidate plans based on the catalog.
-    fn makes_version(&self) -> bool {
+    fn bumps_version(&self) -> bool {
         !matches!(self, Change::GlobalRows(_) | Change::Leased(_))
     }
 }
@@ -94,9 +94,9 @@ impl State {
                     self.write_receipt(role, &entry.op);
                     changes.push(Change::Programs);
                 }
-                if changes.iter().any(Change::makes_version) {
+                if changes.iter().any(Change::bumps_version) {
                     self.version += 1;
-                    self.settle_roles();
+                    self.reconcile_roles();
                 }
                 Outcome::Applied { version: self.version, changes }
             }
@@ -112,7 +112,7 @@ impl State {
                 self.bootstrap((cluster, id), instance, tier, settings, version)
             }
             Op::Join { instance, tier, replaces } => self.join(instance, tier, replaces.as_deref(), version),
-            Op::Renumber { instance, tier, forgets } => self.renumber(instance, tier, *forgets, version),
+            Op::Renumber { instance, tier, old_raft_id: forgets } => self.renumber(instance, tier, *forgets, version),
             Op::SetInstanceState { instance, incarnation, state } => {
                 self.set_instance_state(instance, *incarnation, *state, version)
             }
@@ -142,7 +142,7 @@ impl State {
             Op::ChangeAccess { change, by } => self.change_access(*by, change, version),
             Op::Programs(change) => self.change_programs(change, version),
             Op::ChangePlacement { change, by } => self.change_placement(*by, change, version),
-            Op::Upkeep(step) => self.keep_up(step, version),
+            Op::Placement(step) => self.apply_placement_op(step, version),
             Op::SchemaCommit { id } => self.schema_commit(*id, version),
             Op::SchemaAbort { id, reason } => self.schema_abort(*id, reason, version),
             Op::AssignBuckets { tier, owners } => self.assign_buckets(tier, owners, version),
@@ -188,30 +188,30 @@ impl State {
     }
 
     /// The version of a part, for a guard; 0 when it does not exist.
-    pub fn version_of(&self, part: &Part) -> u64 {
+    pub fn version_of(&self, part: &StatePart) -> u64 {
         let version = match part {
-            Part::Instance(name) => self.topology.instances.get(name).map(|instance| instance.version),
-            Part::Replicaset(name) => self.topology.replicasets.get(name).map(|replicaset| replicaset.version),
-            Part::Tier(name) => self.topology.tiers.get(name).map(|tier| tier.version),
-            Part::Table(name) => self.schema.tables.get(name).map(|table| table.version),
-            Part::Schema => Some(self.schema.version),
-            Part::Setting(name) => self.settings.stored.get(name).map(|stored| stored.version),
-            Part::Buckets(tier) => self.placement.maps.get(tier).map(|entry| entry.version),
-            Part::Move(id) => self.placement.moves.get(id).map(|record| record.version),
+            StatePart::Instance(name) => self.topology.instances.get(name).map(|instance| instance.version),
+            StatePart::Replicaset(name) => self.topology.replicasets.get(name).map(|replicaset| replicaset.version),
+            StatePart::Tier(name) => self.topology.tiers.get(name).map(|tier| tier.version),
+            StatePart::Table(name) => self.schema.tables.get(name).map(|table| table.version),
+            StatePart::Schema => Some(self.schema.version),
+            StatePart::Setting(name) => self.settings.stored.get(name).map(|stored| stored.version),
+            StatePart::Buckets(tier) => self.placement.maps.get(tier).map(|entry| entry.version),
+            StatePart::Move(id) => self.placement.moves.get(id).map(|record| record.version),
         };
         version.unwrap_or(0)
     }
 }
 
-fn describe(part: &Part) -> String {
+fn describe(part: &StatePart) -> String {
     match part {
-        Part::Instance(name) => format!("instance \"{name}\""),
-        Part::Replicaset(name) => format!("replicaset \"{name}\""),
-        Part::Tier(name) => format!("tier \"{name}\""),
-        Part::Table(name) => format!("table \"{name}\""),
-        Part::Schema => "the schema".into(),
-        Part::Setting(name) => format!("setting \"{name}\""),
-        Part::Buckets(tier) => format!("the bucket map of tier \"{tier}\""),
-        Part::Move(id) => format!("move {id}"),
+        StatePart::Instance(name) => format!("instance \"{name}\""),
+        StatePart::Replicaset(name) => format!("replicaset \"{name}\""),
+        StatePart::Tier(name) => format!("tier \"{name}\""),
+        StatePart::Table(name) => format!("table \"{name}\""),
+        StatePart::Schema => "the schema".into(),
+        StatePart::Setting(name) => format!("setting \"{name}\""),
+        StatePart::Buckets(tier) => format!("the bucket map of tier \"{tier}\""),
+        StatePart::Move(id) => format!("move {id}"),
     }
 }

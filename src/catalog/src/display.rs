@@ -15,7 +15,7 @@ impl fmt::Display for Op {
             Op::Join { instance, tier, replaces: Some(_) } => {
                 write!(f, "{} joins tier {tier} again from {}", instance.name, instance.address)
             }
-            Op::Renumber { instance, forgets, .. } => {
+            Op::Renumber { instance, old_raft_id: forgets, .. } => {
                 write!(f, "{} gets a new Raft id in place of {forgets}", instance.name)
             }
             Op::SetInstanceState { instance, incarnation, state } => {
@@ -41,7 +41,7 @@ impl fmt::Display for Op {
             Op::ChangeAccess { change, .. } => f.write_str(&change.describe()),
             Op::Programs(change) => change.fmt(f),
             Op::ChangePlacement { change, .. } => change.fmt(f),
-            Op::Upkeep(step) => step.fmt(f),
+            Op::Placement(step) => step.fmt(f),
             Op::SchemaCommit { id } => write!(f, "commit schema change {id}"),
             Op::SchemaAbort { id, reason } => write!(f, "abort schema change {id}: {reason}"),
             Op::AssignBuckets { tier, owners } => {
@@ -65,7 +65,9 @@ fn describe(change: &SchemaChange) -> String {
         SchemaChange::CreateIndex { table, index } => format!("create index {} on {table}", index.name),
         SchemaChange::DropIndex { table, index } => format!("drop index {index} on {table}"),
         SchemaChange::Truncate { table } => format!("truncate {table}"),
-        SchemaChange::AlterTable { table, alteration } => format!("alter table {table} {}", altered(alteration)),
+        SchemaChange::AlterTable { table, alteration } => {
+            format!("alter table {table} {}", describe_alteration(alteration))
+        }
         SchemaChange::CreateView { view, .. } => format!("create view {}", view.name),
         SchemaChange::DropView { view, .. } => format!("drop view {view}"),
         SchemaChange::CreateSequence { name, .. } => format!("create sequence {name}"),
@@ -78,7 +80,7 @@ fn describe(change: &SchemaChange) -> String {
 }
 
 /// Describes an alteration without its constants: defaults and conditions may contain user data.
-fn altered(alteration: &Alteration) -> String {
+fn describe_alteration(alteration: &Alteration) -> String {
     match alteration {
         Alteration::AddColumn { column } => format!("add column {} {}", column.name, column.ty),
         Alteration::DropColumn { column } => format!("drop column {column}"),

@@ -32,17 +32,19 @@ mod work;
 
 pub use access::{Access, Identity};
 pub use apply::{Change, Outcome};
-pub use op::{Entry, Guard, Op, Part};
+pub use op::{Entry, Guard, Op, StatePart};
 pub use placement::{Move, MoveId, Placement};
-pub use recovery::Losses;
+pub use recovery::RecoveryLosses;
 pub use relocation::Relocation;
 pub use schema::{PendingChange, Schema, SchemaId};
-pub use sequences::{Running, Sequences};
+pub use sequences::{SequenceState, Sequences};
 pub use settings::{Setting, Settings};
 pub use shared::Shared;
 pub use state::{Cluster, State};
-pub use topology::{Instance, InstanceState, Newcomer, Place, Replicaset, ReplicasetState, Tier, TierSpec, Topology};
-pub use upkeep::Upkeep;
+pub use topology::{
+    Instance, InstanceState, JoinTarget, JoiningInstance, Replicaset, ReplicasetState, Tier, TierSpec, Topology,
+};
+pub use upkeep::PlacementOp;
 pub use work::{RowWork, TableWork};
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
 use crate::topology::Replicaset;
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
-use replication::Kept;
+use replication::MemberPosition;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
@@ -19,7 +19,7 @@ impl State {
         &mut self,
         name: &ReplicasetName,
         term: u64,
-        (master, kept): (Option<&InstanceName>, Option<&Kept>),
+        (master, kept): (Option<&InstanceName>, Option<&MemberPosition>),
         version: u64,
     ) -> Changes {
         let replicaset = self.topology.replicaset(name)?;
@@ -43,21 +43,21 @@ impl State {
             let before = std::mem::replace(&mut replicaset.master, master.cloned());
             // The switchover request was addressed to the old master and does not apply to the new one.
             if master.is_some() {
-                replicaset.heir = None;
-                replicaset.chosen.take_if(|chosen| Some(&*chosen) != master);
+                replicaset.successor = None;
+                replicaset.chosen_master.take_if(|chosen| Some(&*chosen) != master);
             }
             let is_same = master.is_some() && replicaset.deposed.as_ref() == master;
             replicaset.deposed = if master.is_some() { None } else { before.or(replicaset.deposed.take()) };
             replicaset.master_term = term;
             replicaset.version = version;
             if let Some(kept) = kept.filter(|_| fills) {
-                replicaset.history.begin(term, kept.clone(), is_same);
+                replicaset.history.begin_term(term, kept.clone(), is_same);
             }
             if replicaset.in_sync.is_empty() {
                 replicaset.in_sync.extend(master.cloned());
             }
         }
-        topology.settle(name);
+        topology.update_readiness(name);
         Ok(vec![Change::Replicaset(name.clone())])
     }
 
@@ -68,14 +68,14 @@ impl State {
             let message = format!("instance \"{to}\" is a member of \"{}\", not of \"{name}\"", successor.replicaset);
             return Err(Error::new(Code::Argument, message));
         }
-        if replicaset.master.as_ref() == Some(to) || replicaset.heir.as_ref() == Some(to) {
+        if replicaset.master.as_ref() == Some(to) || replicaset.successor.as_ref() == Some(to) {
             return Ok(vec![]);
         }
         if !successor.is_online() || !successor.stays() || !replicaset.in_sync.contains(to) {
             return Err(conflict(format!("instance \"{to}\" is not online and in sync: it cannot become master")));
         }
         if let Some(replicaset) = self.topology.make_mut().replicasets.get_mut(name) {
-            replicaset.heir = Some(to.clone());
+            replicaset.successor = Some(to.clone());
             replicaset.version = version;
         }
         Ok(vec![Change::Replicaset(name.clone())])
@@ -140,10 +140,10 @@ impl State {
         let topology = self.topology.make_mut();
         if let Some(replicaset) = topology.replicasets.get_mut(name) {
             replicaset.in_sync = in_sync.clone();
-            replicaset.heir.take_if(|successor| !in_sync.contains(successor));
+            replicaset.successor.take_if(|successor| !in_sync.contains(successor));
             replicaset.version = version;
         }
-        topology.settle(name);
+        topology.update_readiness(name);
         Ok(vec![Change::Replicaset(name.clone())])
     }
 }

@@ -4,8 +4,8 @@ use crate::apply::{Change, Changes, conflict};
 use crate::settings::Setting;
 use crate::state::{Cluster, State};
 use crate::topology::{
-    INSTANCES_MAX, Instance, InstanceState, Newcomer, REPLICATION_FACTOR_MAX, Replicaset, ReplicasetState, TIERS_MAX,
-    Tier, TierSpec, Topology, WEIGHT_DEFAULT, WEIGHT_MAX,
+    INSTANCES_MAX, Instance, InstanceState, JoiningInstance, REPLICATION_FACTOR_MAX, Replicaset, ReplicasetState,
+    TIERS_MAX, Tier, TierSpec, Topology, WEIGHT_DEFAULT, WEIGHT_MAX,
 };
 use model::{Code, Error, InstanceName, RaftId, ReplicasetName, Result, TierName, Value, value};
 use replication::History;
@@ -20,7 +20,7 @@ impl State {
     pub(crate) fn bootstrap(
         &mut self,
         (cluster, id): (&str, &str),
-        joining: &Newcomer,
+        joining: &JoiningInstance,
         tier: &TierSpec,
         settings: &BTreeMap<String, Value>,
         version: u64,
@@ -34,7 +34,7 @@ impl State {
         if tier.bucket_count == 0 {
             return Err(Error::new(Code::Config, "the first tier of a cluster must have buckets"));
         }
-        let joining = check_newcomer(joining)?;
+        let joining = check_joining_instance(joining)?;
         let mut changes = vec![Change::Cluster];
         let mut stored = (*self.settings).clone();
         for (name, value) in settings {
@@ -48,7 +48,7 @@ impl State {
         let topology = self.topology.make_mut();
         topology.tiers.insert(tier.name.clone(), new_tier(tier, version));
         let (instance, replicaset) = topology.admit(&cluster, joining, (&tier.name, None), version)?;
-        topology.crown_founder(&instance, &replicaset);
+        topology.set_first_master(&instance, &replicaset);
         self.cluster = Some(cluster);
         changes.extend([Change::Tier(tier.name.clone()), Change::Replicaset(replicaset), Change::Instance(instance)]);
         Ok(changes)
@@ -56,17 +56,17 @@ impl State {
 
     pub(crate) fn join(
         &mut self,
-        joining: &Newcomer,
+        joining: &JoiningInstance,
         tier: &TierName,
         replaces: Option<&str>,
         version: u64,
     ) -> Changes {
         let Some(cluster) = self.cluster.clone() else { return Err(not_bootstrapped()) };
-        let joining = check_newcomer(joining)?;
-        self.check_reads(&joining)?;
+        let joining = check_joining_instance(joining)?;
+        self.check_format_support(&joining)?;
         let existing = self.topology.instances.get(&joining.name);
         // Labels set by `set_labels` stay in force until the configured labels change.
-        let given = self.programs.given_labels.get(&joining.name);
+        let given = self.programs.configured_labels.get(&joining.name);
         let is_unchanged =
             existing.is_some() && given.map_or(joining.labels.is_empty(), |given| *given == joining.labels);
         let labels = if is_unchanged { self.programs.labels.get(&joining.name) } else { Some(&joining.labels) };
@@ -83,7 +83,7 @@ impl State {
                 Some(uuid) if known.uuid == uuid && known.uuid != joining.uuid => {
                     self.replace(&cluster, &known, joining, tier, version)
                 }
-                _ if joining.succeeds.as_ref() == Some(&known.name) && known.uuid != joining.uuid => {
+                _ if joining.predecessor.as_ref() == Some(&known.name) && known.uuid != joining.uuid => {
                     self.predecessor(&known.name, record)?;
                     self.replace(&cluster, &known, joining, tier, version)
                 }
@@ -101,12 +101,12 @@ impl State {
             );
             return Err(Error::new(Code::NameTaken, message));
         }
-        let record = self.topology.open_tier(tier)?;
-        let old = joining.succeeds.as_ref().map(|name| self.predecessor(name, record)).transpose()?.flatten();
+        let record = self.topology.active_tier(tier)?;
+        let old = joining.predecessor.as_ref().map(|name| self.predecessor(name, record)).transpose()?.flatten();
         let inherited = old.as_ref().map(|old| old.replicaset.clone()).filter(|home| self.placement.owns_any(home));
-        let place = inherited.or_else(|| self.vacancy(&joining, record));
+        let place = inherited.or_else(|| self.choose_replicaset(&joining, record));
         let topology = self.topology.make_mut();
-        topology.make_room(&joining.name)?;
+        topology.evict_expelled_record(&joining.name)?;
         old.inspect(|old| topology.edit_instance(&old.name, version, |old| old.expelling = true));
         let (instance, replicaset) = topology.admit(&cluster, joining, (tier, place), version)?;
         let tier = Change::Tier(tier.clone());
@@ -114,18 +114,18 @@ impl State {
     }
 
     /// Refuses an instance whose build cannot read the cluster's format.
-    fn check_reads(&self, joining: &Newcomer) -> Result<()> {
-        if joining.reads >= self.format {
+    fn check_format_support(&self, joining: &JoiningInstance) -> Result<()> {
+        if joining.max_format >= self.format {
             return Ok(());
         }
-        let Newcomer { name, reads, .. } = joining;
+        let JoiningInstance { name, max_format: reads, .. } = joining;
         let message =
             format!("the build of instance \"{name}\" reads format {reads}, and this cluster writes {}", self.format);
         Err(Error::new(Code::Config, message).with_hint("start it with the build that the other instances run"))
     }
 
     /// Records the restart of a known instance.
-    fn rejoin(&mut self, known: &Instance, joining: Newcomer, tier: &TierName, version: u64) -> Changes {
+    fn rejoin(&mut self, known: &Instance, joining: JoiningInstance, tier: &TierName, version: u64) -> Changes {
         let name = &known.name;
         if known.uuid != joining.uuid {
             return Err(Error::new(Code::NameTaken, format!("instance \"{name}\" exists already, with other data"))
@@ -150,18 +150,23 @@ impl State {
             changes.extend(self.set_master(&replicaset, term, (None, None), version)?);
         }
         if joining.lost_power {
-            changes.extend(self.count_out(name, &known.replicaset, version));
+            changes.extend(self.remove_from_in_sync(name, &known.replicaset, version));
         }
         Ok(changes)
     }
 
     /// Removes a member from the in-sync set, unless it is the only one: then no other member has all writes.
-    fn count_out(&mut self, name: &InstanceName, replicaset: &ReplicasetName, version: u64) -> Option<Change> {
+    fn remove_from_in_sync(
+        &mut self,
+        name: &InstanceName,
+        replicaset: &ReplicasetName,
+        version: u64,
+    ) -> Option<Change> {
         let replicaset = self.topology.make_mut().replicasets.get_mut(replicaset)?;
         if replicaset.in_sync.len() < 2 || !replicaset.in_sync.remove(name) {
             return None;
         }
-        replicaset.heir.take_if(|heir| heir == name);
+        replicaset.successor.take_if(|heir| heir == name);
         replicaset.version = version;
         Some(Change::Replicaset(replicaset.name.clone()))
     }
@@ -172,7 +177,7 @@ impl State {
         &mut self,
         cluster: &Cluster,
         known: &Instance,
-        joining: Newcomer,
+        joining: JoiningInstance,
         tier: &TierName,
         version: u64,
     ) -> Changes {
@@ -186,8 +191,8 @@ impl State {
         let is_lone_spare = self.has_tiers()
             && !self.placement.holds_rows(&replicaset.name)
             && self.topology.members(&replicaset.name).count() == 1;
-        if known.transfer.is_some() || is_lone_spare && joining.succeeds.is_some() {
-            return self.arrive(cluster, known, joining, version);
+        if known.transfer.is_some() || is_lone_spare && joining.predecessor.is_some() {
+            return self.finish_transfer(cluster, known, joining, version);
         }
         if replicaset.master.as_ref() == Some(name) {
             return Err(conflict(format!("instance \"{name}\" is the master of \"{}\"", replicaset.name)));
@@ -208,25 +213,31 @@ impl State {
             ..known.clone()
         };
         topology.instances.insert(name.clone(), rejoined);
-        let removed = self.count_out(name, &known.replicaset, version);
+        let removed = self.remove_from_in_sync(name, &known.replicaset, version);
         Ok(std::iter::once(Change::Instance(name.clone())).chain(removed).collect())
     }
 
     /// Puts a transferred instance, which has discarded its data, into its next replicaset.
-    fn arrive(&mut self, cluster: &Cluster, known: &Instance, joining: Newcomer, version: u64) -> Changes {
+    fn finish_transfer(
+        &mut self,
+        cluster: &Cluster,
+        known: &Instance,
+        joining: JoiningInstance,
+        version: u64,
+    ) -> Changes {
         let tier = self.topology.tier(&known.tier)?;
         let wanted = known
             .transfer
             .as_ref()
             .and_then(|transfer| transfer.to.clone())
             .filter(|to| !self.topology.is_draining(to));
-        let place = wanted.or_else(|| self.vacancy(&joining, tier));
+        let place = wanted.or_else(|| self.choose_replicaset(&joining, tier));
         let topology = self.topology.make_mut();
         let (name, replicaset) = topology.admit(cluster, joining, (&known.tier, place), version)?;
         topology.edit_instance(&name, version, |rejoined| {
             (rejoined.incarnation, rejoined.expelling) = (known.incarnation.saturating_add(1), known.expelling)
         });
-        let mut changes = self.vacate(&known.replicaset, &name, version);
+        let mut changes = self.remove_member(&known.replicaset, &name, version);
         changes.extend([
             Change::Replicaset(known.replicaset.clone()),
             Change::Replicaset(replicaset),
@@ -238,9 +249,15 @@ impl State {
     /// Gives a new Raft id to an instance that kept its rows but lost the end of its Raft log, and so its promises to
     /// Raft. Its rows may be incomplete too, so it leaves the in-sync set if other members are in it. A duplicate or
     /// late request changes nothing.
-    pub(crate) fn renumber(&mut self, joining: &Newcomer, tier: &TierName, forgets: RaftId, version: u64) -> Changes {
-        let joining = check_newcomer(joining)?;
-        self.check_reads(&joining)?;
+    pub(crate) fn renumber(
+        &mut self,
+        joining: &JoiningInstance,
+        tier: &TierName,
+        forgets: RaftId,
+        version: u64,
+    ) -> Changes {
+        let joining = check_joining_instance(joining)?;
+        self.check_format_support(&joining)?;
         let name = &joining.name;
         let known = self.topology.instances.get(name).filter(|known| known.uuid == joining.uuid);
         let known = known.filter(|known| known.state != InstanceState::Expelled).cloned();
@@ -251,7 +268,7 @@ impl State {
         if known.raft_id != forgets {
             return Ok(vec![]);
         }
-        let joining = Newcomer { lost_power: true, ..joining };
+        let joining = JoiningInstance { lost_power: true, ..joining };
         let changes = self.rejoin(&known, joining, tier, version)?;
         let topology = self.topology.make_mut();
         topology.raft_id_last += 1;
@@ -367,8 +384,8 @@ impl State {
             instance.state = InstanceState::Expelled;
             instance.version = version;
         }
-        changes.extend(self.vacate(&replicaset, name, version));
-        self.forget_dropped_tiers();
+        changes.extend(self.remove_member(&replicaset, name, version));
+        self.remove_dropped_tiers();
         Ok(changes)
     }
 
@@ -419,13 +436,13 @@ impl Topology {
     fn admit(
         &mut self,
         cluster: &Cluster,
-        joining: Newcomer,
+        joining: JoiningInstance,
         (tier, place): (&TierName, Option<ReplicasetName>),
         version: u64,
     ) -> Result<(InstanceName, ReplicasetName)> {
         let replicaset = match place {
             Some(replicaset) => replicaset,
-            None => self.found_replicaset(cluster, tier, version)?,
+            None => self.create_replicaset(cluster, tier, version)?,
         };
         self.raft_id_last += 1;
         let instance = Instance {
@@ -448,7 +465,7 @@ impl Topology {
         Ok((name, replicaset))
     }
 
-    pub(crate) fn found_replicaset(
+    pub(crate) fn create_replicaset(
         &mut self,
         cluster: &Cluster,
         tier: &TierName,
@@ -466,13 +483,13 @@ impl Topology {
             tier: tier.clone(),
             master: None,
             deposed: None,
-            heir: None,
+            successor: None,
             master_term: 0,
             in_sync: BTreeSet::new(),
             history: History::default(),
             weight: WEIGHT_DEFAULT,
             is_weight_set: false,
-            chosen: None,
+            chosen_master: None,
             state: ReplicasetState::Forming,
             version,
         };
@@ -481,7 +498,7 @@ impl Topology {
     }
 
     /// Makes the bootstrapping instance online and the first master.
-    fn crown_founder(&mut self, instance: &InstanceName, replicaset: &ReplicasetName) {
+    fn set_first_master(&mut self, instance: &InstanceName, replicaset: &ReplicasetName) {
         if let Some(instance) = self.instances.get_mut(instance) {
             instance.state = InstanceState::Online;
         }
@@ -490,11 +507,11 @@ impl Topology {
             record.master_term = 1;
             record.in_sync = BTreeSet::from([instance.clone()]);
         }
-        self.settle(replicaset);
+        self.update_readiness(replicaset);
     }
 
     /// Marks a replicaset `Ready` once it has a master and `replication_factor` members in sync.
-    pub(crate) fn settle(&mut self, name: &ReplicasetName) {
+    pub(crate) fn update_readiness(&mut self, name: &ReplicasetName) {
         let Some(replicaset) = self.replicasets.get_mut(name) else { return };
         let wanted = self.tiers.get(&replicaset.tier).map_or(1, |tier| tier.replication_factor) as usize;
         if replicaset.master.is_some() && replicaset.in_sync.len() >= wanted {
@@ -503,7 +520,7 @@ impl Topology {
     }
 
     /// Deletes the record of the earliest expelled instance if the limit on records is reached.
-    fn make_room(&mut self, joining: &InstanceName) -> Result<()> {
+    fn evict_expelled_record(&mut self, joining: &InstanceName) -> Result<()> {
         if self.instances.len() < INSTANCES_MAX || self.instances.contains_key(joining) {
             return Ok(());
         }
@@ -577,7 +594,7 @@ pub(crate) fn check_tier(tier: &TierSpec) -> Result<()> {
 }
 
 /// Validates the description of a joining instance; returns it with its UUID in lower case.
-fn check_newcomer(joining: &Newcomer) -> Result<Newcomer> {
+fn check_joining_instance(joining: &JoiningInstance) -> Result<JoiningInstance> {
     check_name("instance", joining.name.as_str())?;
     check_text("address", &joining.address, ADDRESS_BYTES_MAX)?;
     if joining.failure_domain.len() > DOMAINS_MAX {
@@ -588,7 +605,7 @@ fn check_newcomer(joining: &Newcomer) -> Result<Newcomer> {
         check_text("value of a failure domain", value, NAME_BYTES_MAX)?;
     }
     let uuid = Value::Uuid(value::parse_uuid(&joining.uuid)?).to_string();
-    Ok(Newcomer { uuid, ..joining.clone() })
+    Ok(JoiningInstance { uuid, ..joining.clone() })
 }
 
 /// Names appear in file names, metrics and URLs, so only simple characters are allowed.

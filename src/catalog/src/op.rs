@@ -4,14 +4,14 @@ use crate::placement::MoveId;
 use crate::programs::ProgramChange;
 use crate::schema::SchemaId;
 use crate::settings::Setting;
-use crate::topology::{InstanceState, Newcomer, TierSpec};
-use crate::upkeep::Upkeep;
+use crate::topology::{InstanceState, JoiningInstance, TierSpec};
+use crate::upkeep::PlacementOp;
 use model::access::ADMIN;
 use model::{
     AccessChange, Code, Error, Format, InstanceName, PlacementChange, RaftId, ReplicasetName, Result, RoleId,
     SchemaChange, SequenceId, TableId, TierName, Value,
 };
-use replication::Kept;
+use replication::MemberPosition;
 use serde::{Deserialize, Serialize};
 use sharding::{BucketRange, Tenure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,13 +35,13 @@ pub enum Op {
         cluster: String,
         /// The cluster's id, a UUID as a string.
         id: String,
-        instance: Newcomer,
+        instance: JoiningInstance,
         tier: TierSpec,
         settings: BTreeMap<String, Value>,
     },
     /// Adds an instance, or records its restart (same name and UUID) with the next incarnation.
     Join {
-        instance: Newcomer,
+        instance: JoiningInstance,
         tier: TierName,
         /// The previous UUID of this instance, if it has discarded its data after diverging.
         #[serde(default)]
@@ -49,10 +49,11 @@ pub enum Op {
     },
     /// Gives a new Raft id to a known instance that kept its rows but lost the end of its Raft log.
     Renumber {
-        instance: Newcomer,
+        instance: JoiningInstance,
         tier: TierName,
         /// Its previous Raft id.
-        forgets: RaftId,
+        #[serde(rename = "forgets")]
+        old_raft_id: RaftId,
     },
     /// Records the state that the governor observed for this incarnation of an instance.
     SetInstanceState {
@@ -76,7 +77,7 @@ pub enum Op {
         term: u64,
         master: Option<InstanceName>,
         /// The rows that the new master starts its term with; None for the first master.
-        kept: Option<Kept>,
+        kept: Option<MemberPosition>,
     },
     /// The members whose acknowledgement a write needs.
     SetInSync {
@@ -132,7 +133,8 @@ pub enum Op {
         change: PlacementChange,
         by: RoleId,
     },
-    Upkeep(Upkeep),
+    #[serde(rename = "Upkeep")]
+    Placement(PlacementOp),
     SchemaCommit {
         id: SchemaId,
     },
@@ -201,8 +203,8 @@ impl Op {
         if let Op::Programs(change) = self {
             return change.is_administrative();
         }
-        if let Op::Upkeep(step) = self {
-            return step.is_request() || matches!(step, Upkeep::Transfer { .. });
+        if let Op::Placement(step) = self {
+            return step.is_operator_request() || matches!(step, PlacementOp::Transfer { .. });
         }
         matches!(
             self,
@@ -241,7 +243,7 @@ impl Op {
             | Op::ChangeAccess { .. }
             | Op::ChangePlacement { .. }
             | Op::GlobalWrite { .. } => true,
-            Op::Upkeep(step) => step.is_request(),
+            Op::Placement(step) => step.is_operator_request(),
             Op::Bootstrap { .. }
             | Op::SetInstanceState { .. }
             | Op::UpdateAddress { .. }
@@ -265,8 +267,8 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
-            Op::ChangePlacement { .. } | Op::Upkeep(_) => TIERS,
-            Op::Join { instance, .. } if instance.succeeds.is_some() => TIERS,
+            Op::ChangePlacement { .. } | Op::Placement(_) => TIERS,
+            Op::Join { instance, .. } if instance.predecessor.is_some() => TIERS,
             Op::Programs(ProgramChange::PauseSchedule { .. }) => FORMAT_7,
             Op::Programs(_) => PROGRAMS,
             Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => PROGRAMS,
@@ -274,7 +276,7 @@ impl Op {
             Op::ChangeAccess { .. } => ACCESS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),
             Op::SchemaPrepare { change, .. } if change.is_batch() || change.has_converting_program() => BATCHES,
-            Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.came_with_users() => ACCESS,
+            Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.needs_users_format() => ACCESS,
             _ => Format::FIRST,
         }
     }
@@ -282,7 +284,7 @@ impl Op {
 
 /// A part of the state that has a version of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Part {
+pub enum StatePart {
     Instance(InstanceName),
     Replicaset(ReplicasetName),
     Tier(TierName),
@@ -304,7 +306,7 @@ pub enum Guard {
     /// The catalog is at this version.
     Catalog(u64),
     /// A part is at this version; 0 means that it does not exist.
-    Part { part: Part, version: u64 },
+    Part { part: StatePart, version: u64 },
     /// The entry is a step of a role's migration, and this ticket is still current: see `programs::migration`.
     Migration { role: String, ticket: u64 },
 }

@@ -85,7 +85,7 @@ impl Placement {
     }
 
     /// Deletes the records of the matching moves.
-    pub(crate) fn forget(&mut self, is_dropped: impl Fn(&Move) -> bool) -> Vec<Change> {
+    pub(crate) fn remove_moves(&mut self, is_dropped: impl Fn(&Move) -> bool) -> Vec<Change> {
         self.moves.extract_if(.., |_, m| is_dropped(m)).map(|(id, _)| Change::Move(id)).collect()
     }
 }
@@ -99,16 +99,18 @@ impl State {
 
     /// Whether a replicaset owns buckets or is needed by a move. A partial copy from an aborted move does not count: it
     /// disappears with the replicaset.
-    pub fn needs(&self, replicaset: &ReplicasetName) -> bool {
+    pub fn needs_replicaset(&self, replicaset: &ReplicasetName) -> bool {
         let gives = |m: &Move| m.from == *replicaset && !self.is_detached(m);
         let takes = |m: &Move| m.to == *replicaset && m.phase != MovePhase::Aborted;
         self.placement.owns_any(replicaset) || self.placement.moves.values().any(|m| gives(m) || takes(m))
     }
 
     /// Deletes the moves of a removed replicaset: no member is left to clean up after them.
-    pub(crate) fn forget_moves_of(&mut self, replicaset: &ReplicasetName) -> Vec<Change> {
+    pub(crate) fn remove_moves_of(&mut self, replicaset: &ReplicasetName) -> Vec<Change> {
         let before = self.clone();
-        self.placement.make_mut().forget(|m| m.to == *replicaset || m.from == *replicaset && !before.is_detached(m))
+        self.placement
+            .make_mut()
+            .remove_moves(|m| m.to == *replicaset || m.from == *replicaset && !before.is_detached(m))
     }
 
     pub(crate) fn assign_buckets(
@@ -117,7 +119,7 @@ impl State {
         owners: &[(BucketRange, ReplicasetName)],
         version: u64,
     ) -> Changes {
-        let buckets = self.topology.open_tier(tier)?.bucket_range();
+        let buckets = self.topology.active_tier(tier)?.bucket_range();
         if self.placement.maps.contains_key(tier) {
             return Err(conflict(format!("the buckets of tier \"{tier}\" are distributed already")));
         }
@@ -162,7 +164,7 @@ impl State {
     ) -> Changes {
         self.require_owner(tier, from)?;
         self.require_owner(tier, to)?;
-        if self.holds_moves_back() {
+        if self.schema_change_blocks_moves() {
             return Err(conflict("buckets cannot move while a schema change scans a table".into()));
         }
         if self.is_relocating(tier, from) || self.is_relocating(tier, to) {
@@ -195,7 +197,7 @@ impl State {
     }
 
     pub(crate) fn move_finish(&mut self, id: MoveId, source: &Tenure, destination: &Tenure, version: u64) -> Changes {
-        let record = self.copying(id)?;
+        let record = self.copying_move(id)?;
         for (replicaset, claimed) in [(&record.from, source), (&record.to, destination)] {
             if self.topology.tenure(replicaset).as_ref() != Some(claimed) {
                 let message = format!("move {id}: {claimed} is not the master of \"{replicaset}\" any more");
@@ -217,7 +219,7 @@ impl State {
     }
 
     pub(crate) fn move_abort(&mut self, id: MoveId, version: u64) -> Changes {
-        self.copying(id)?;
+        self.copying_move(id)?;
         self.set_phase(id, MovePhase::Aborted, version);
         Ok(vec![Change::Move(id)])
     }
@@ -239,7 +241,7 @@ impl State {
         }
     }
 
-    pub(crate) fn copying(&self, id: MoveId) -> Result<&Move> {
+    pub(crate) fn copying_move(&self, id: MoveId) -> Result<&Move> {
         let record = self.placement.moves.get(&id).filter(|record| record.phase == MovePhase::Copying);
         record.ok_or_else(|| conflict(format!("move {id} is not under way")))
     }

@@ -10,32 +10,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The data that is lost when some instances are permanently removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Losses {
+pub struct RecoveryLosses {
     /// Replicasets with no in-sync member left: the survivors may lack the last acknowledged writes.
     pub behind: BTreeSet<ReplicasetName>,
     /// Replicasets with no member left, and their bucket counts. Their rows are lost, and the buckets are reassigned
     /// empty.
-    pub gone: BTreeMap<ReplicasetName, u32>,
+    pub lost: BTreeMap<ReplicasetName, u32>,
 }
 
 impl State {
     /// Computes the data that would be lost without these instances.
     ///
     /// Errors: `NoSuchInstance`; `Argument` when no instance would be left.
-    pub fn losses(&self, lost: &BTreeSet<InstanceName>) -> Result<Losses> {
+    pub fn losses(&self, lost: &BTreeSet<InstanceName>) -> Result<RecoveryLosses> {
         for name in lost {
             if self.topology.instance(name)?.state == InstanceState::Expelled {
                 return Err(Error::new(Code::Argument, format!("instance \"{name}\" is expelled already")));
             }
         }
-        let mut losses = Losses::default();
+        let mut losses = RecoveryLosses::default();
         let populated = || self.topology.replicasets.values().filter(|of| !self.topology.is_vacant(&of.name));
         for replicaset in populated() {
             let name = &replicaset.name;
             if self.survivors(name, lost).next().is_none() {
                 let buckets = self.placement.map(&replicaset.tier).map_or(0, |map| map.count_of(name));
-                losses.gone.insert(name.clone(), buckets);
-                if buckets > 0 && !self.has_tiers() && self.heir(&replicaset.tier, lost).is_none() {
+                losses.lost.insert(name.clone(), buckets);
+                if buckets > 0 && !self.has_tiers() && self.bucket_successor(&replicaset.tier, lost).is_none() {
                     let tier = &replicaset.tier;
                     return Err(Error::new(Code::Argument, format!("no instance of tier \"{tier}\" would be left")));
                 }
@@ -44,7 +44,7 @@ impl State {
                 losses.behind.insert(name.clone());
             }
         }
-        if losses.gone.len() == populated().count() {
+        if losses.lost.len() == populated().count() {
             return Err(Error::new(Code::Argument, "no instance would be left"));
         }
         Ok(losses)
@@ -56,9 +56,9 @@ impl State {
         }
         let losses = self.losses(lost)?;
         let mut changes = Vec::new();
-        for (name, buckets) in &losses.gone {
+        for (name, buckets) in &losses.lost {
             if *buckets > 0 {
-                changes.extend(self.give_buckets_away(name, lost, version)?);
+                changes.extend(self.reassign_buckets(name, lost, version)?);
             }
         }
         let topology = self.topology.make_mut();
@@ -68,16 +68,16 @@ impl State {
                 changes.push(Change::Instance(name.clone()));
             }
         }
-        for name in losses.gone.keys() {
+        for name in losses.lost.keys() {
             self.topology.make_mut().replicasets.remove(name);
-            changes.extend(self.forget_moves_of(name));
+            changes.extend(self.remove_moves_of(name));
             changes.push(Change::Replicaset(name.clone()));
         }
         let touched: Vec<ReplicasetName> = self.topology.replicasets.keys().cloned().collect();
-        changes.extend(touched.into_iter().filter_map(|name| self.go_on_without(&name, lost, version)));
+        changes.extend(touched.into_iter().filter_map(|name| self.remove_lost_members(&name, lost, version)));
         // Copied rows may be lost, and buckets have changed owners.
-        self.give_relocation_up(version);
-        self.forget_dropped_tiers();
+        self.abandon_relocation(version);
+        self.remove_dropped_tiers();
         Ok(changes)
     }
 
@@ -107,7 +107,7 @@ impl State {
     }
 
     /// Chooses the replicaset that takes over the buckets of lost ones: the survivor with the fewest buckets.
-    fn heir(&self, tier: &TierName, lost: &BTreeSet<InstanceName>) -> Option<ReplicasetName> {
+    fn bucket_successor(&self, tier: &TierName, lost: &BTreeSet<InstanceName>) -> Option<ReplicasetName> {
         let map = self.placement.map(tier)?;
         let is_left = |member: &Instance| !lost.contains(&member.name) && member.transfer.is_none();
         let alive = self.topology.replicasets_of(tier).filter(|other| self.topology.members(&other.name).any(is_left));
@@ -115,15 +115,16 @@ impl State {
         Some(heir.name.clone())
     }
 
-    fn give_buckets_away(&mut self, gone: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
+    fn reassign_buckets(&mut self, gone: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
         let tier = self.topology.replicaset(gone)?.tier.clone();
         // If the whole tier is lost, a replicaset without members keeps the buckets until an instance joins.
         let vacant = self.topology.replicasets_of(&tier).find(|other| self.topology.is_vacant(&other.name));
-        let successor = match (self.heir(&tier, lost).or(vacant.map(|vacant| vacant.name.clone())), &self.cluster) {
-            (Some(successor), _) => successor,
-            (None, Some(cluster)) => self.topology.make_mut().found_replicaset(cluster, &tier, version)?,
-            (None, None) => return Ok(vec![]),
-        };
+        let successor =
+            match (self.bucket_successor(&tier, lost).or(vacant.map(|vacant| vacant.name.clone())), &self.cluster) {
+                (Some(successor), _) => successor,
+                (None, Some(cluster)) => self.topology.make_mut().create_replicaset(cluster, &tier, version)?,
+                (None, None) => return Ok(vec![]),
+            };
         let placement = self.placement.make_mut();
         let Some(entry) = placement.maps.get_mut(&tier) else { return Ok(vec![]) };
         let owned: Vec<_> = entry.map.owned_by(gone).map(|range| range.buckets).collect();
@@ -133,7 +134,7 @@ impl State {
         }
         (entry.version, placement.version) = (version, version);
         // The new owner must not delete these buckets when it cleans up after an aborted move.
-        let mut changes = placement.forget(|m| {
+        let mut changes = placement.remove_moves(|m| {
             m.to == successor
                 && m.phase == MovePhase::Aborted
                 && owned.iter().any(|buckets| buckets.overlaps(m.buckets))
@@ -144,7 +145,12 @@ impl State {
 
     /// Removes lost members from a replicaset that has survivors. If the master is lost, a new term begins. If no
     /// survivor is in sync, all of them become candidates, and the most up-to-date one will be master.
-    fn go_on_without(&mut self, name: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Option<Change> {
+    fn remove_lost_members(
+        &mut self,
+        name: &ReplicasetName,
+        lost: &BTreeSet<InstanceName>,
+        version: u64,
+    ) -> Option<Change> {
         let has_data = |name: &&InstanceName| {
             self.topology
                 .instances
@@ -165,7 +171,7 @@ impl State {
         if replicaset.in_sync.is_empty() {
             replicaset.in_sync = survivors;
         }
-        replicaset.heir.take_if(|heir| lost.contains(heir));
+        replicaset.successor.take_if(|heir| lost.contains(heir));
         replicaset.deposed.take_if(|deposed| lost.contains(deposed));
         if has_lost_master {
             replicaset.master = None;
@@ -179,7 +185,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{bootstrap, newcomer};
+    use crate::tests::{bootstrap, joining_instance};
     use crate::{Entry, Op, Outcome};
     use sharding::BucketRange;
 
@@ -194,7 +200,7 @@ mod tests {
         let mut state = State::default();
         apply(&mut state, bootstrap(2));
         for n in 2..=4 {
-            let instance = newcomer(n, 0, &n.to_string());
+            let instance = joining_instance(n, 0, &n.to_string());
             apply(&mut state, Op::Join { instance, tier: "default".into(), replaces: None });
             let (instance, incarnation) = (format!("i{n}").into(), 1);
             apply(&mut state, Op::SetInstanceState { instance, incarnation, state: InstanceState::Online });
@@ -220,7 +226,7 @@ mod tests {
     fn a_replicaset_continues_with_its_surviving_in_sync_members() {
         let mut state = cluster();
         let losses = state.losses(&BTreeSet::from(["i1".into(), "i4".into()])).unwrap();
-        assert_eq!(losses, Losses::default());
+        assert_eq!(losses, RecoveryLosses::default());
         assert!(matches!(lose(&mut state, &["i1", "i4"]), Outcome::Applied { .. }));
         let first = &state.topology.replicasets[&"default_1".into()];
         assert_eq!((first.master.clone(), first.master_term, first.in_sync.len()), (None, 2, 1));
@@ -236,7 +242,7 @@ mod tests {
         let (replicaset, in_sync) = (ReplicasetName("default_1".into()), BTreeSet::from(["i1".into()]));
         apply(&mut state, Op::SetInSync { replicaset, term: 1, in_sync, promised: BTreeMap::new() });
         let losses = state.losses(&BTreeSet::from(["i1".into()])).unwrap();
-        assert!(losses.behind.iter().eq(&[ReplicasetName("default_1".into())]) && losses.gone.is_empty());
+        assert!(losses.behind.iter().eq(&[ReplicasetName("default_1".into())]) && losses.lost.is_empty());
         lose(&mut state, &["i1"]);
         let first = &state.topology.replicasets[&"default_1".into()];
         assert!(first.in_sync.iter().eq(&[InstanceName::from("i2")]));

@@ -11,10 +11,10 @@
 
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::table::{ROW_ID, TASK_ROWS, check_name};
 use model::{
-    Code, Distribution, Error, ReplicasetName, Result, Rule, Table, TierName, Tiering, TieringChange, ValueSet,
+    Code, Distribution, Error, ReplicasetName, Result, Table, TierName, TierRule, Tiering, TieringChange, ValueSet,
 };
 use serde::{Deserialize, Serialize};
 use sharding::Tenure;
@@ -26,7 +26,7 @@ const VALUES_MAX: usize = 1_000;
 const CANCELLED_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Phase {
+pub enum RelocationPhase {
     Copying,
     Sealing,
     Switched,
@@ -42,7 +42,7 @@ pub struct Relocation {
     pub tables: Vec<String>,
     pub from: BTreeSet<TierName>,
     pub to: BTreeSet<TierName>,
-    pub phase: Phase,
+    pub phase: RelocationPhase,
     /// The number of times that sealing was abandoned.
     pub round: u32,
     /// The replicasets that have done their part of the phase.
@@ -50,16 +50,16 @@ pub struct Relocation {
 }
 
 /// The progress of a relocation: its id, round and phase.
-pub type Stage = (u64, u32, Phase);
+pub type RelocationStage = (u64, u32, RelocationPhase);
 
 impl Relocation {
-    pub fn stage(&self) -> Stage {
+    pub fn stage(&self) -> RelocationStage {
         (self.id, self.round, self.phase)
     }
 
     /// Whether the relocation has neither switched nor been cancelled.
     pub fn is_undecided(&self) -> bool {
-        matches!(self.phase, Phase::Copying | Phase::Sealing)
+        matches!(self.phase, RelocationPhase::Copying | RelocationPhase::Sealing)
     }
 
     pub fn involves(&self, tier: &TierName) -> bool {
@@ -70,7 +70,7 @@ impl Relocation {
 /// The header of a batch of relocated rows: the replicaset and tenure of both sides, and a sequence number that grows
 /// within the sender's tenure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Envelope {
+pub struct RelocationHeader {
     pub relocation: u64,
     pub from: (ReplicasetName, Tenure),
     pub to: (ReplicasetName, Tenure),
@@ -79,12 +79,12 @@ pub struct Envelope {
 
 /// Rejects late batches at a destination, so that they do not overwrite newer rows or arrive after the relocation.
 #[derive(Debug, Default)]
-pub struct Gate(BTreeMap<ReplicasetName, (Tenure, u64)>);
+pub struct StaleBatchFilter(BTreeMap<ReplicasetName, (Tenure, u64)>);
 
-impl Gate {
+impl StaleBatchFilter {
     /// Errors: `Conflict`.
-    pub fn admit(&mut self, state: &State, envelope: &Envelope) -> Result<()> {
-        let Envelope { relocation, from, to, number } = envelope;
+    pub fn admit(&mut self, state: &State, envelope: &RelocationHeader) -> Result<()> {
+        let RelocationHeader { relocation, from, to, number } = envelope;
         let is_present =
             |(replicaset, tenure): &(_, Tenure)| state.topology.tenure(replicaset).as_ref() == Some(tenure);
         let is_wanted =
@@ -118,9 +118,12 @@ impl State {
     }
 
     /// The replicasets that have yet to do their part of the relocation's phase.
-    pub fn awaited(&self, relocation: &Relocation) -> BTreeSet<&ReplicasetName> {
-        let mut awaited =
-            self.owners_in(if relocation.phase == Phase::Cancelled { &relocation.to } else { &relocation.from });
+    pub fn pending_replicasets(&self, relocation: &Relocation) -> BTreeSet<&ReplicasetName> {
+        let mut awaited = self.owners_in(if relocation.phase == RelocationPhase::Cancelled {
+            &relocation.to
+        } else {
+            &relocation.from
+        });
         awaited.retain(|name| match relocation.done.get(*name) {
             Some(tenure) => relocation.is_undecided() && self.topology.tenure(name).as_ref() != Some(tenure),
             None => relocation.is_undecided() || !self.topology.is_vacant(name),
@@ -131,7 +134,9 @@ impl State {
     /// Whether a relocation prevents the buckets of a replicaset from moving.
     pub fn is_relocating(&self, tier: &TierName, replicaset: &ReplicasetName) -> bool {
         let relocation = self.placement.relocation.as_ref().filter(|relocation| relocation.involves(tier));
-        relocation.is_some_and(|relocation| relocation.is_undecided() || self.awaited(relocation).contains(replicaset))
+        relocation.is_some_and(|relocation| {
+            relocation.is_undecided() || self.pending_replicasets(relocation).contains(replicaset)
+        })
     }
 
     pub(crate) fn relocate(
@@ -144,7 +149,7 @@ impl State {
         self.check_no_other_change()?;
         let (mut from, mut to, mut tierings) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
         for name in names {
-            let table = self.schema.changeable(name)?;
+            let table = self.schema.changeable_table(name)?;
             let present = self.tiering(table)?;
             let mut next = present.clone();
             let (leaves, enters) = self.change_tiering(table, &mut next, change)?;
@@ -171,7 +176,8 @@ impl State {
             });
         }
         let done = BTreeMap::new();
-        let relocation = Relocation { id: version, statement, tables, from, to, phase: Phase::Copying, round: 0, done };
+        let relocation =
+            Relocation { id: version, statement, tables, from, to, phase: RelocationPhase::Copying, round: 0, done };
         let mut changes = self.abort_moves(|record| relocation.involves(&record.tier), version);
         self.placement.make_mut().relocation = Some(relocation);
         changes.push(Change::Relocation);
@@ -212,11 +218,12 @@ impl State {
             TieringChange::AddRule { name, column, values, tier } => {
                 let position = table.require_column(column)?;
                 tiering.part = rule_part(table, tiering, position)?;
-                let values = values.typed(table.columns[position].ty);
-                let values = values
-                    .map_err(|error| error.about(format_args!("column \"{column}\" of table \"{}\"", table.name)))?;
+                let values = values.cast_to(table.columns[position].ty);
+                let values = values.map_err(|error| {
+                    error.with_subject(format_args!("column \"{column}\" of table \"{}\"", table.name))
+                })?;
                 check_rule(table, tiering, name, &values)?;
-                tiering.rules.push(Rule { name: name.clone(), values, buckets: self.ready_tier(tier)?.buckets() });
+                tiering.rules.push(TierRule { name: name.clone(), values, buckets: self.ready_tier(tier)?.buckets() });
                 Ok((rest, tier.clone()))
             }
             TieringChange::DropRule { name, if_exists } => {
@@ -225,7 +232,7 @@ impl State {
                     None if *if_exists => Ok((rest.clone(), rest)),
                     None => {
                         let names = tiering.rules.iter().map(|rule| rule.name.as_str());
-                        Err(missing(
+                        Err(unknown_name_error(
                             Code::InvalidStatement,
                             &format!("rule of table \"{}\" named", table.name),
                             name,
@@ -256,35 +263,37 @@ impl State {
     pub(crate) fn cancel_relocation(&mut self, tables: &[String], version: u64) -> Changes {
         let relocation = self.placement.relocation.as_ref();
         for name in tables {
-            if !self.schema.table(name)?.is_relocating() || relocation.is_none_or(|one| one.phase == Phase::Switched) {
+            if !self.schema.table(name)?.is_relocating()
+                || relocation.is_none_or(|one| one.phase == RelocationPhase::Switched)
+            {
                 let error =
                     Error::new(Code::InvalidStatement, format!("no rows of table \"{name}\" are being relocated"));
                 return Err(error.with_hint("move relocated rows back with SET TIER, ADD RULE or DROP RULE"));
             }
         }
-        self.give_relocation_up(version);
+        self.abandon_relocation(version);
         Ok(vec![Change::Relocation])
     }
 
     /// Cancels an undecided relocation, and ends one that has no replicaset left to wait for.
-    pub(crate) fn give_relocation_up(&mut self, version: u64) {
+    pub(crate) fn abandon_relocation(&mut self, version: u64) {
         let placement = self.placement.make_mut();
         if let Some(relocation) = placement.relocation.as_mut().filter(|relocation| relocation.is_undecided()) {
-            (relocation.phase, relocation.done) = (Phase::Cancelled, BTreeMap::new());
+            (relocation.phase, relocation.done) = (RelocationPhase::Cancelled, BTreeMap::new());
             placement.cancelled.insert(0, relocation.id);
             placement.cancelled.truncate(CANCELLED_MAX);
         }
         self.advance_relocation(version);
     }
 
-    fn relocation_at(&mut self, stage: Stage) -> Result<&mut Relocation> {
+    fn relocation_at(&mut self, stage: RelocationStage) -> Result<&mut Relocation> {
         let relocation = self.placement.make_mut().relocation.as_mut().filter(|relocation| relocation.stage() == stage);
         relocation.ok_or_else(|| conflict(format!("relocation {} is no longer in this phase", stage.0)))
     }
 
     pub(crate) fn relocation_done(
         &mut self,
-        stage: Stage,
+        stage: RelocationStage,
         replicaset: &ReplicasetName,
         tenure: &Tenure,
         version: u64,
@@ -298,25 +307,26 @@ impl State {
     }
 
     pub(crate) fn reopen_relocation(&mut self, id: u64, round: u32) -> Changes {
-        let relocation = self.relocation_at((id, round, Phase::Sealing))?;
+        let relocation = self.relocation_at((id, round, RelocationPhase::Sealing))?;
         (relocation.phase, relocation.round, relocation.done) =
-            (Phase::Copying, round.saturating_add(1), BTreeMap::new());
+            (RelocationPhase::Copying, round.saturating_add(1), BTreeMap::new());
         Ok(vec![Change::Relocation])
     }
 
     /// Begins the next phase if all replicasets have finished the current one.
     fn advance_relocation(&mut self, version: u64) {
-        let Some(relocation) = self.placement.relocation.clone().filter(|one| self.awaited(one).is_empty()) else {
+        let Some(relocation) = self.placement.relocation.clone().filter(|one| self.pending_replicasets(one).is_empty())
+        else {
             return;
         };
         let next = match relocation.phase {
-            Phase::Copying => Some(Phase::Sealing),
-            Phase::Sealing => {
+            RelocationPhase::Copying => Some(RelocationPhase::Sealing),
+            RelocationPhase::Sealing => {
                 self.edit_relocating(version, |table| switch(table, version));
                 self.placement.make_mut().switched = version;
-                Some(Phase::Switched)
+                Some(RelocationPhase::Switched)
             }
-            Phase::Switched | Phase::Cancelled => {
+            RelocationPhase::Switched | RelocationPhase::Cancelled => {
                 self.edit_relocating(version, |table| table.location.shadow = None);
                 None
             }
@@ -334,7 +344,7 @@ impl State {
                 continue;
             };
             let is_parted = |other: &&Table| {
-                let stays_with_it = || self.tiering(other).is_ok_and(|its| its.is_like(next));
+                let stays_with_it = || self.tiering(other).is_ok_and(|its| its.is_equivalent(next));
                 !has_hidden_key(table)
                     && !has_hidden_key(other)
                     && !tables.contains(&other.name)
@@ -392,7 +402,7 @@ fn rule_part(table: &Table, tiering: &Tiering, column: usize) -> Result<usize> {
     }
 }
 
-fn overlap(table: &Table, other: &Rule) -> Error {
+fn overlap(table: &Table, other: &TierRule) -> Error {
     Error::new(Code::InvalidStatement, format!("the rule overlaps rule \"{}\" of table \"{}\"", other.name, table.name))
 }
 

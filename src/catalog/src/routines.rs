@@ -3,7 +3,7 @@
 use crate::access::Object;
 use crate::schema::Schema;
 use crate::shared::Shared;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::routine::Parameter;
 use model::{Code, Error, Result, Routine, RoutineId, SchemaChange};
 
@@ -15,7 +15,9 @@ impl Schema {
     /// Errors: `NoSuchFunction`, with the nearest name.
     pub fn routine(&self, name: &str) -> Result<&Shared<Routine>> {
         let names = self.routines.keys().map(String::as_str);
-        self.routines.get(name).ok_or_else(|| missing(Code::NoSuchFunction, "procedure or function", name, names))
+        self.routines
+            .get(name)
+            .ok_or_else(|| unknown_name_error(Code::NoSuchFunction, "procedure or function", name, names))
     }
 
     pub fn routine_by_id(&self, id: RoutineId) -> Option<&Shared<Routine>> {
@@ -25,7 +27,7 @@ impl Schema {
     /// Validates a change of a routine and fills in its id and version.
     ///
     /// Errors: `AlreadyExists`, `NoSuchFunction`, `InvalidStatement`, `LimitExceeded`.
-    pub(crate) fn complete_routine(&self, change: &SchemaChange, version: u64) -> Result<SchemaChange> {
+    pub(crate) fn validate_routine_change(&self, change: &SchemaChange, version: u64) -> Result<SchemaChange> {
         match change {
             SchemaChange::CreateRoutine { routine, replace } => {
                 routine.validate()?;
@@ -33,7 +35,7 @@ impl Schema {
                 let id = match known {
                     Some(known) if *replace && known.kind == routine.kind => known.id,
                     Some(known) => return Err(exists(known)),
-                    None => self.room_for_routine()?,
+                    None => self.next_routine_id()?,
                 };
                 let replaced = known.map_or(0, |known| known.body.len());
                 let bodies: usize = self.routines.values().map(|routine| routine.body.len()).sum();
@@ -67,7 +69,7 @@ impl Schema {
             SchemaChange::DropRoutine { name } => (name, "be dropped"),
             SchemaChange::RenameRoutine { name, .. } => (name, "be renamed"),
             SchemaChange::CreateRoutine { routine, replace: true }
-                if self.routines.get(&routine.name).is_some_and(|known| !serves_calls_of(routine, known)) =>
+                if self.routines.get(&routine.name).is_some_and(|known| !is_call_compatible(routine, known)) =>
             {
                 (&routine.name, "change its parameters or its result type")
             }
@@ -80,7 +82,7 @@ impl Schema {
     }
 
     /// Returns the id for a new routine, after checking the limit on their number.
-    fn room_for_routine(&self) -> Result<RoutineId> {
+    fn next_routine_id(&self) -> Result<RoutineId> {
         if self.routines.len() >= ROUTINES_MAX {
             let message = format!("a cluster has {ROUTINES_MAX} procedures and functions at most");
             return Err(Error::new(Code::LimitExceeded, message));
@@ -113,7 +115,7 @@ impl Schema {
 }
 
 /// Whether every call of `old` is a call of `new` too, with a result of the same type.
-fn serves_calls_of(new: &Routine, old: &Routine) -> bool {
+fn is_call_compatible(new: &Routine, old: &Routine) -> bool {
     let keeps =
         |(old, new): (&Parameter, &Parameter)| old.ty == new.ty && (old.default.is_none() || new.default.is_some());
     let added = new.parameters.get(old.parameters.len()..);

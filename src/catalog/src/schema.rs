@@ -6,13 +6,13 @@
 
 use crate::access::Object;
 use crate::apply::{Change, Changes, conflict};
-use crate::batch::Staging;
+use crate::batch::StagedBatch;
 use crate::settings::Setting;
 use crate::shared::Shared;
 use crate::state::State;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::{
-    Alteration, Code, Distribution, Error, Generated, Index, Result, Rewrites, RoleId, Routine, RoutineId,
+    Alteration, Code, ColumnRewrites, Distribution, Error, Generated, Index, Result, RoleId, Routine, RoutineId,
     SchemaChange, SequenceId, Table, TableId, TableState, View,
 };
 use serde::{Deserialize, Serialize};
@@ -43,7 +43,7 @@ pub struct PendingChange {
     pub timeout_ms: u64,
     /// Present only for a batch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub staging: Option<Shared<Staging>>,
+    pub staging: Option<Shared<StagedBatch>>,
 }
 
 /// All tables, views and routines, by name.
@@ -105,7 +105,7 @@ impl Schema {
     /// Errors: `NoSuchTable`, with the nearest name.
     pub fn table(&self, name: &str) -> Result<&Shared<Table>> {
         let names = self.tables.keys().map(String::as_str);
-        self.tables.get(name).ok_or_else(|| missing(Code::NoSuchTable, "table", name, names))
+        self.tables.get(name).ok_or_else(|| unknown_name_error(Code::NoSuchTable, "table", name, names))
     }
 
     /// Returns an owned reference to the table if it is operable.
@@ -133,7 +133,7 @@ impl Schema {
     }
 
     /// Returns the table if it can be changed now: it is a user table, operable and not being relocated.
-    pub(crate) fn changeable(&self, name: &str) -> Result<&Shared<Table>> {
+    pub(crate) fn changeable_table(&self, name: &str) -> Result<&Shared<Table>> {
         let table = self.table(name)?;
         table.check_public()?;
         if table.state != TableState::Operable {
@@ -165,7 +165,7 @@ impl Schema {
     }
 
     /// Removes a table; returns the sequences of its columns.
-    fn forget_table(&mut self, name: &str) -> Vec<SequenceId> {
+    fn remove_table(&mut self, name: &str) -> Vec<SequenceId> {
         let Some(table) = self.tables.remove(name) else { return Vec::new() };
         self.index_id_last.remove(&table.id);
         self.truncated.remove(&table.id);
@@ -202,13 +202,14 @@ impl State {
         timeout_ms: u64,
         version: u64,
     ) -> Changes {
-        self.authorise_schema(by, change)?;
+        self.authorize_schema_change(by, change)?;
         if let Some(pending) = &self.schema.pending {
             let message = format!("another schema change, of \"{}\", is under way", pending.change.subject());
             return Err(conflict(message));
         }
         let staging = change.is_batch().then(|| self.stage(by, change, version)).transpose()?.map(Shared::new);
-        let (change, table) = if staging.is_some() { (change.clone(), 0) } else { self.complete(change, version)? };
+        let (change, table) =
+            if staging.is_some() { (change.clone(), 0) } else { self.validate_change(change, version)? };
         let timeout_ms = match timeout_ms {
             0 => self.settings.count(Setting::SchemaTimeoutS) as u64 * 1000,
             given => given.min(TIMEOUT_MS_MAX),
@@ -221,11 +222,11 @@ impl State {
         while schema.prepared.len() > FINISHED_MAX {
             schema.prepared.pop_first();
         }
-        let is_instant = staging.as_ref().map_or_else(|| change.is_instant(), |staging| staging.is_instant);
+        let is_instant = staging.as_ref().map_or_else(|| change.is_catalog_only(), |staging| staging.is_instant);
         match &staging {
             Some(staging) => schema.announce_batch(staging),
             None => {
-                self.own_created(by, &change);
+                self.set_creator_as_owner(by, &change);
                 self.announce(&change, table, version);
             }
         }
@@ -234,7 +235,7 @@ impl State {
             return self.schema_commit(id, version);
         }
         let mut changes = vec![Change::SchemaPending(id), Change::Table(table)];
-        if self.holds_moves_back() {
+        if self.schema_change_blocks_moves() {
             changes.extend(self.abort_moves(|_| true, version));
         }
         Ok(changes)
@@ -252,7 +253,7 @@ impl State {
                 let sequences = self.sequences.make_mut();
                 table.columns.iter().filter_map(own_sequence).for_each(|sequence| {
                     // Consumes the ids that `validate_change` assigned.
-                    sequences.next_id();
+                    sequences.allocate_id();
                     sequences.start(sequence);
                 });
             }
@@ -266,7 +267,7 @@ impl State {
     }
 
     /// Checks a change against the schema and fills in the ids.
-    pub(crate) fn complete(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
+    pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
         self.schema.check_fresh(change)?;
         if self.format >= crate::op::FORMAT_7 {
             self.schema.check_functions_of_views(change)?;
@@ -274,12 +275,12 @@ impl State {
         match change {
             SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "a batch within a batch")),
             SchemaChange::CreateTable { table } => {
-                let table = self.complete_table(table, version)?;
+                let table = self.validate_new_table(table, version)?;
                 let id = table.id;
                 Ok((SchemaChange::CreateTable { table }, id))
             }
             SchemaChange::CreateIndex { table: name, index } => {
-                let table = self.schema.changeable(name)?;
+                let table = self.schema.changeable_table(name)?;
                 if table.indexes.iter().any(|other| other.name == index.name) {
                     let message = format!("table \"{name}\" has an index \"{}\" already", index.name);
                     return Err(Error::new(Code::AlreadyExists, message));
@@ -289,25 +290,30 @@ impl State {
                 Ok((SchemaChange::CreateIndex { table: name.clone(), index }, table.id))
             }
             SchemaChange::DropIndex { table: name, index } => {
-                let table = self.schema.changeable(name)?;
+                let table = self.schema.changeable_table(name)?;
                 if !table.indexes.iter().any(|other| other.name == *index) {
                     let names = table.indexes.iter().map(|index| index.name.as_str());
-                    return Err(missing(Code::NoSuchIndex, &format!("index of table \"{name}\" named"), index, names));
+                    return Err(unknown_name_error(
+                        Code::NoSuchIndex,
+                        &format!("index of table \"{name}\" named"),
+                        index,
+                        names,
+                    ));
                 }
                 Ok((change.clone(), table.id))
             }
             SchemaChange::DropTable { table: name, cascade } => {
-                let id = self.schema.changeable(name)?.id;
+                let id = self.schema.changeable_table(name)?.id;
                 if !cascade {
                     let what = format!("table \"{name}\" can not be dropped");
                     self.schema.check_unused(name, &what, "drop the view first, or both with CASCADE")?;
                 }
                 Ok((change.clone(), id))
             }
-            SchemaChange::Truncate { table: name } => Ok((change.clone(), self.schema.changeable(name)?.id)),
+            SchemaChange::Truncate { table: name } => Ok((change.clone(), self.schema.changeable_table(name)?.id)),
             SchemaChange::AlterTable { table: name, alteration } => {
-                let table = self.schema.changeable(name)?;
-                let alteration = self.complete_alteration(table, alteration)?;
+                let table = self.schema.changeable_table(name)?;
+                let alteration = self.validate_alteration(table, alteration)?;
                 Ok((SchemaChange::AlterTable { table: name.clone(), alteration }, table.id))
             }
             SchemaChange::CreateView { view, replace } => {
@@ -321,7 +327,7 @@ impl State {
             SchemaChange::DropView { view: name, cascade } => {
                 let names = self.schema.views.keys().map(String::as_str);
                 if !self.schema.views.contains_key(name) {
-                    return Err(missing(Code::NoSuchTable, "view", name, names));
+                    return Err(unknown_name_error(Code::NoSuchTable, "view", name, names));
                 }
                 if !cascade {
                     let what = format!("view \"{name}\" can not be dropped");
@@ -332,17 +338,17 @@ impl State {
             SchemaChange::CreateSequence { name, sequence } => {
                 self.check_new_name(name)?;
                 sequence.validate()?;
-                self.sequences.check_room()?;
-                let sequence = model::Sequence { id: self.sequences.id_next(), ..sequence.clone() };
+                self.sequences.check_capacity()?;
+                let sequence = model::Sequence { id: self.sequences.peek_next_id(), ..sequence.clone() };
                 Ok((SchemaChange::CreateSequence { name: name.clone(), sequence }, 0))
             }
             SchemaChange::CreateRoutine { .. }
             | SchemaChange::RenameRoutine { .. }
-            | SchemaChange::DropRoutine { .. } => Ok((self.schema.complete_routine(change, version)?, 0)),
+            | SchemaChange::DropRoutine { .. } => Ok((self.schema.validate_routine_change(change, version)?, 0)),
             SchemaChange::DropSequence { name } => {
                 let names = self.sequences.named.keys().map(String::as_str);
                 if self.sequences.by_name(name).is_none() {
-                    return Err(missing(Code::NoSuchTable, "sequence", name, names));
+                    return Err(unknown_name_error(Code::NoSuchTable, "sequence", name, names));
                 }
                 let takes = |column: &model::Column| matches!(&column.generated, Some(Generated::NextOf { name: used, .. }) if used == name);
                 let user = self.schema.tables.values().find(|table| table.columns.iter().any(takes));
@@ -366,22 +372,27 @@ impl State {
         Ok(())
     }
 
-    fn complete_table(&self, table: &Table, version: u64) -> Result<Table> {
+    fn validate_new_table(&self, table: &Table, version: u64) -> Result<Table> {
         table.validate()?;
         self.check_new_name(&table.name)?;
         if self.schema.tables.len() >= TABLES_MAX {
             return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TABLES_MAX} tables at most")));
         }
-        let mut location = model::Location::default();
+        let mut location = model::TableLocation::default();
         if let Distribution::Sharded { tier, .. } = &table.distribution {
             let tier = self.ready_tier(tier)?;
-            location.present = (!tier.is_founding()).then(|| model::Tiering::new(tier.buckets()).into());
+            location.present = (!tier.is_initial()).then(|| model::Tiering::new(tier.buckets()).into());
         }
         if table.indexes.len() > INDEX_ID_MAX as usize {
             return Err(too_many_indexes());
         }
-        let mut table =
-            Table { version, state: TableState::Preparing, rewrites: Rewrites::default(), location, ..table.clone() };
+        let mut table = Table {
+            version,
+            state: TableState::Preparing,
+            rewrites: ColumnRewrites::default(),
+            location,
+            ..table.clone()
+        };
         table.id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
         for (id, at) in (1u32..).zip(0..table.indexes.len()) {
             table.indexes[at].id = id;
@@ -390,16 +401,16 @@ impl State {
                 return Err(Error::new(Code::InvalidStatement, message));
             }
         }
-        let mut id_next = self.sequences.id_next();
+        let mut id_next = self.sequences.peek_next_id();
         for column in &mut table.columns {
             match &mut column.generated {
                 Some(Generated::Identity { sequence, .. }) => {
-                    self.sequences.check_room()?;
+                    self.sequences.check_capacity()?;
                     sequence.validate()?;
                     sequence.id = id_next;
                     id_next += 1;
                 }
-                Some(generated @ Generated::NextOf { .. }) => *generated = self.complete_default(generated)?,
+                Some(generated @ Generated::NextOf { .. }) => *generated = self.resolve_default(generated)?,
                 _ => {}
             }
         }
@@ -409,11 +420,11 @@ impl State {
     /// Resolves the sequence that a column default names.
     ///
     /// Errors: `NoSuchTable`.
-    pub(crate) fn complete_default(&self, generated: &Generated) -> Result<Generated> {
+    pub(crate) fn resolve_default(&self, generated: &Generated) -> Result<Generated> {
         let Generated::NextOf { name, .. } = generated else { return Ok(generated.clone()) };
         let names = self.sequences.named.keys().map(String::as_str);
         let sequence = self.sequences.by_name(name);
-        let sequence = sequence.ok_or_else(|| missing(Code::NoSuchTable, "sequence", name, names))?;
+        let sequence = sequence.ok_or_else(|| unknown_name_error(Code::NoSuchTable, "sequence", name, names))?;
         Ok(Generated::NextOf { name: name.clone(), sequence: sequence.clone() })
     }
 
@@ -447,7 +458,7 @@ impl State {
                     schema.views.remove(&view);
                     dropped.push(Object::View(view));
                 }
-                stopped = schema.forget_table(table);
+                stopped = schema.remove_table(table);
                 dropped.push(Object::Table(pending.table));
             }
             SchemaChange::CreateIndex { table, index } => {
@@ -480,7 +491,7 @@ impl State {
             }
             SchemaChange::CreateSequence { name, sequence } => {
                 let sequences = self.sequences.make_mut();
-                sequences.next_id();
+                sequences.allocate_id();
                 sequences.start(sequence);
                 sequences.named.insert(name.clone(), sequence.id);
             }
@@ -494,7 +505,7 @@ impl State {
             let sequences = self.sequences.make_mut();
             stopped.iter().for_each(|id| sequences.stop(*id));
         }
-        self.disown(dropped.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
+        self.remove_object_access(dropped.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
         pending
     }
 
@@ -509,10 +520,10 @@ impl State {
         }
         match &pending.change {
             SchemaChange::CreateTable { table } => {
-                let stopped = schema.forget_table(&table.name);
+                let stopped = schema.remove_table(&table.name);
                 let sequences = self.sequences.make_mut();
                 stopped.into_iter().for_each(|id| sequences.stop(id));
-                self.disown([Object::Table(table.id)]);
+                self.remove_object_access([Object::Table(table.id)]);
             }
             SchemaChange::DropTable { table, .. } => schema.edit(table, version, |t| t.state = TableState::Operable),
             SchemaChange::AlterTable { table, alteration } => schema.abort_alteration(table, alteration, version),

@@ -12,14 +12,14 @@ pub const SEQUENCES_MAX: usize = 10_000;
 /// All sequences: those of identity columns and named ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sequences {
-    pub running: BTreeMap<SequenceId, Running>,
+    pub running: BTreeMap<SequenceId, SequenceState>,
     /// Sequences created by CREATE SEQUENCE.
     pub named: BTreeMap<String, SequenceId>,
     id_last: SequenceId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Running {
+pub struct SequenceState {
     pub sequence: Sequence,
     /// The first number that is not leased yet; None at the end.
     pub next: Option<i64>,
@@ -27,18 +27,18 @@ pub struct Running {
 
 impl Sequences {
     /// Allocates the id of a new sequence.
-    pub(crate) fn next_id(&mut self) -> SequenceId {
+    pub(crate) fn allocate_id(&mut self) -> SequenceId {
         self.id_last += 1;
         self.id_last
     }
 
     /// The id that `allocate_id` will return.
-    pub(crate) fn id_next(&self) -> SequenceId {
+    pub(crate) fn peek_next_id(&self) -> SequenceId {
         self.id_last + 1
     }
 
     pub(crate) fn start(&mut self, sequence: &Sequence) {
-        let running = Running { sequence: sequence.clone(), next: Some(sequence.start) };
+        let running = SequenceState { sequence: sequence.clone(), next: Some(sequence.start) };
         self.running.insert(sequence.id, running);
     }
 
@@ -72,7 +72,7 @@ impl Sequences {
         copy
     }
 
-    pub(crate) fn check_room(&self) -> Result<()> {
+    pub(crate) fn check_capacity(&self) -> Result<()> {
         if self.running.len() < SEQUENCES_MAX {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// The type, default and limits of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum SettingKind {
     Integer { default: i64, min: i64, max: i64 },
     Boolean { default: bool },
 }
@@ -30,8 +30,8 @@ macro_rules! settings {
                 match self { $(Setting::$name => $text,)* }
             }
 
-            pub fn kind(self) -> Kind {
-                use Kind::{Boolean, Integer};
+            pub fn kind(self) -> SettingKind {
+                use SettingKind::{Boolean, Integer};
                 match self { $(Setting::$name => $kind,)* }
             }
 
@@ -126,8 +126,8 @@ impl Setting {
 
     pub fn default(self) -> Value {
         match self.kind() {
-            Kind::Integer { default, .. } => Value::Integer(default),
-            Kind::Boolean { default } => Value::Boolean(default),
+            SettingKind::Integer { default, .. } => Value::Integer(default),
+            SettingKind::Boolean { default } => Value::Boolean(default),
         }
     }
 
@@ -138,17 +138,17 @@ impl Setting {
         let name = self.name();
         let wrong = |wanted: String| Err(Error::new(Code::Config, format!("setting \"{name}\" takes {wanted}")));
         match (self.kind(), value) {
-            (Kind::Boolean { .. }, Value::Boolean(_)) => Ok(()),
-            (Kind::Boolean { .. }, _) => wrong("true or false".into()),
-            (Kind::Integer { min, max, .. }, Value::Integer(i)) if (min..=max).contains(i) => Ok(()),
-            (Kind::Integer { min, max, .. }, _) => wrong(format!("a whole number from {min} to {max}")),
+            (SettingKind::Boolean { .. }, Value::Boolean(_)) => Ok(()),
+            (SettingKind::Boolean { .. }, _) => wrong("true or false".into()),
+            (SettingKind::Integer { min, max, .. }, Value::Integer(i)) if (min..=max).contains(i) => Ok(()),
+            (SettingKind::Integer { min, max, .. }, _) => wrong(format!("a whole number from {min} to {max}")),
         }
     }
 }
 
 /// A value and the catalog version that set it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Stored {
+pub(crate) struct StoredSetting {
     pub value: Value,
     pub version: u64,
 }
@@ -157,7 +157,7 @@ pub(crate) struct Stored {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Settings {
-    pub(crate) stored: BTreeMap<String, Stored>,
+    pub(crate) stored: BTreeMap<String, StoredSetting>,
 }
 
 impl Settings {
@@ -193,7 +193,7 @@ impl Settings {
         if self.stored.get(name).is_some_and(|stored| stored.value == *value) {
             return false;
         }
-        self.stored.insert(name.to_owned(), Stored { value: value.clone(), version });
+        self.stored.insert(name.to_owned(), StoredSetting { value: value.clone(), version });
         true
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
-use crate::topology::{Instance, InstanceState, Newcomer, Replicaset, ReplicasetState, Tier, Transfer};
+use crate::topology::{Instance, InstanceState, JoiningInstance, Replicaset, ReplicasetState, Tier, Transfer};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -24,13 +24,15 @@ struct VacancyRank {
 
 impl State {
     /// Chooses an incomplete replicaset for an instance without data, preferring replicasets that have rows.
-    pub(crate) fn vacancy(&self, joining: &Newcomer, tier: &Tier) -> Option<ReplicasetName> {
+    pub(crate) fn choose_replicaset(&self, joining: &JoiningInstance, tier: &Tier) -> Option<ReplicasetName> {
         let rank = |replicaset: &Replicaset| {
             let name = &replicaset.name;
             let members: Vec<&Instance> =
-                self.topology.crew(name).filter(|member| member.name != joining.name).collect();
-            let overlap: i64 =
-                members.iter().map(|other| tier.policy.clash(&other.failure_domain, &joining.failure_domain)).sum();
+                self.topology.planned_members(name).filter(|member| member.name != joining.name).collect();
+            let overlap: i64 = members
+                .iter()
+                .map(|other| tier.policy.domain_overlap(&other.failure_domain, &joining.failure_domain))
+                .sum();
             let ranked = |can_wait, copies, members, domain_overlap| VacancyRank {
                 can_wait,
                 copies,
@@ -109,25 +111,30 @@ impl State {
         topology.edit_instance(name, version, |instance| instance.transfer = Some(Transfer { to: to.cloned() }));
         topology.edit_replicaset(&home, version, |home| {
             home.in_sync.retain(|member| member != name || is_master);
-            home.heir.take_if(|heir| heir == name);
+            home.successor.take_if(|heir| heir == name);
             if !has_rows {
                 home.state = ReplicasetState::Forming;
             }
         });
-        topology.settle(&home);
+        topology.update_readiness(&home);
         Ok(vec![Change::Instance(name.clone()), Change::Replicaset(home)])
     }
 
     /// Removes a former member from a replicaset's record, and deletes the record if no member is left.
-    pub(crate) fn vacate(&mut self, replicaset: &ReplicasetName, name: &InstanceName, version: u64) -> Vec<Change> {
+    pub(crate) fn remove_member(
+        &mut self,
+        replicaset: &ReplicasetName,
+        name: &InstanceName,
+        version: u64,
+    ) -> Vec<Change> {
         let topology = self.topology.make_mut();
         if topology.is_vacant(replicaset) {
             topology.replicasets.remove(replicaset);
-            return self.forget_moves_of(replicaset);
+            return self.remove_moves_of(replicaset);
         }
         topology.edit_replicaset(replicaset, version, |record| {
             record.in_sync.remove(name);
-            record.heir.take_if(|heir| heir == name);
+            record.successor.take_if(|heir| heir == name);
             record.master.take_if(|master| master == name);
         });
         vec![]
@@ -140,12 +147,12 @@ impl State {
             changes.extend(after.expel(name, version)?);
         }
         after.require_voter(|_| true)?;
-        names.iter().try_for_each(|name| after.check_rows_stay(after.topology.instance(name)?))?;
+        names.iter().try_for_each(|name| after.check_no_rows_lost(after.topology.instance(name)?))?;
         *self = after;
         Ok(changes)
     }
 
-    fn check_rows_stay(&self, leaver: &Instance) -> Result<()> {
+    fn check_no_rows_lost(&self, leaver: &Instance) -> Result<()> {
         let topology = &self.topology;
         let home = topology.replicasets.get(&leaver.replicaset).filter(|home| self.placement.owns_any(&home.name));
         let Some(home) = home.filter(|_| leaver.state != InstanceState::Expelled) else { return Ok(()) };
@@ -172,7 +179,7 @@ impl State {
     }
 
     /// Cancels the expulsion of these instances.
-    pub(crate) fn retain_all(&mut self, names: &BTreeSet<InstanceName>, version: u64) -> Changes {
+    pub(crate) fn cancel_expulsions(&mut self, names: &BTreeSet<InstanceName>, version: u64) -> Changes {
         for name in names {
             let instance = self.topology.instance(name)?;
             if instance.state == InstanceState::Expelled {
@@ -180,7 +187,7 @@ impl State {
                 return Err(error.with_hint("to join again, start it with an empty data_dir"));
             }
             let labels = self.programs.labels.get(name);
-            self.topology.open_tier(&instance.tier)?.check_inside(name, &instance.failure_domain, labels)?;
+            self.topology.active_tier(&instance.tier)?.check_inside(name, &instance.failure_domain, labels)?;
         }
         names
             .iter()

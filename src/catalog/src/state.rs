@@ -38,7 +38,7 @@ pub struct State {
     pub sequences: Shared<Sequences>,
     #[serde(default, skip_serializing_if = "is_untouched")]
     pub access: Shared<Access>,
-    #[serde(default, skip_serializing_if = "has_none")]
+    #[serde(default, skip_serializing_if = "has_no_programs")]
     pub programs: Shared<Programs>,
     /// The newest format that may be written to the log and to files.
     #[serde(default, skip_serializing_if = "Format::is_first")]
@@ -49,7 +49,7 @@ fn is_untouched(access: &Shared<Access>) -> bool {
     access.is_untouched()
 }
 
-fn has_none(programs: &Shared<Programs>) -> bool {
+fn has_no_programs(programs: &Shared<Programs>) -> bool {
     programs.version == 0
 }
 

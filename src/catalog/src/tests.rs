@@ -7,24 +7,24 @@ use model::program::Step;
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{
     AccessChange, Alteration, Check, Code, Column, ColumnType, Distribution, Durability, Engine, Format, Generated,
-    Index, Program, Rights, SchemaChange, Sequence, Table, TableState, Target, Value, View,
+    Index, PrivilegeTarget, Program, Rights, SchemaChange, Sequence, Table, TableState, Value, View,
 };
 use model::{InstanceName, ReplicasetName, TierName};
 use proptest::prelude::*;
-use replication::Kept;
+use replication::MemberPosition;
 use sharding::{BucketRange, Tenure};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) fn newcomer(n: u8, data: u8, domain: &str) -> Newcomer {
-    Newcomer {
+pub(crate) fn joining_instance(n: u8, data: u8, domain: &str) -> JoiningInstance {
+    JoiningInstance {
         name: format!("i{n}").into(),
         uuid: format!("00000000-0000-0000-0000-0000000{data:02x}{n:03x}"),
         address: format!("127.0.0.1:{}", 3300 + u16::from(n)),
         failure_domain: BTreeMap::from([("dc".to_owned(), domain.to_owned())]),
         lost_power: false,
         labels: Default::default(),
-        succeeds: None,
-        reads: Format::NEWEST,
+        predecessor: None,
+        max_format: Format::NEWEST,
     }
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn bootstrap(replication_factor: u32) -> Op {
     Op::Bootstrap {
         cluster: "test".into(),
         id: "3a1f0c52-9c3e-4c0f-8b8e-000000000001".into(),
-        instance: newcomer(1, 0, "a"),
+        instance: joining_instance(1, 0, "a"),
         tier: tier("default", replication_factor),
         settings: BTreeMap::new(),
     }
@@ -87,14 +87,14 @@ fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
             let data = u8::from(b % 8 == 1);
             let number = instance.as_str().trim_start_matches('i').parse().unwrap_or(9);
             let forgets = known.map_or(1, |known| known.raft_id) + u64::from(b % 4 == 0);
-            let instance = Newcomer { lost_power: true, ..newcomer(number, data, &domain) };
-            Op::Renumber { instance, tier: "default".into(), forgets }
+            let instance = JoiningInstance { lost_power: true, ..joining_instance(number, data, &domain) };
+            Op::Renumber { instance, tier: "default".into(), old_raft_id: forgets }
         }
         0 => bootstrap(2),
         1..=4 => Op::Join {
-            instance: newcomer(a % 8, if b % 8 == 0 { c % 4 } else { 0 }, ["a", "b", "c"][usize::from(c % 3)]),
+            instance: joining_instance(a % 8, if b % 8 == 0 { c % 4 } else { 0 }, ["a", "b", "c"][usize::from(c % 3)]),
             tier: if b % 16 == 1 { tier_name } else { "default".into() },
-            replaces: (b % 8 == 0).then(|| newcomer(a % 8, b / 8 % 4, "a").uuid),
+            replaces: (b % 8 == 0).then(|| joining_instance(a % 8, b / 8 % 4, "a").uuid),
         },
         5 | 6 => {
             let state = [InstanceState::Online, InstanceState::Offline, InstanceState::Expelled][usize::from(c % 3)];
@@ -109,7 +109,7 @@ fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
         9 | 10 => {
             let master = (c % 4 != 0).then(|| member(b));
             let clock = [(1, u64::from(a)), (2, u64::from(b))].into_iter().collect();
-            let kept = (c % 5 != 0).then(|| Kept::new(u32::from(b % 3), clock));
+            let kept = (c % 5 != 0).then(|| MemberPosition::new(u32::from(b % 3), clock));
             Op::SetMaster { replicaset, term: term + u64::from(c % 3), master, kept }
         }
         11 | 12 => {
@@ -129,7 +129,7 @@ fn op_for(state: &State, [kind, a, b, c]: [u8; 4]) -> Op {
         },
         16 if c % 4 == 0 => {
             let by = pick(state.access.roles.keys().copied(), a / 8, ADMIN);
-            Op::ChangeAccess { change: access_change(state, Target::Table(table_name), a, b), by }
+            Op::ChangeAccess { change: access_change(state, PrivilegeTarget::Table(table_name), a, b), by }
         }
         17 if a % 4 == 0 => {
             let changes = [(b, c), (c, a), (15, b)].map(|(b, c)| schema_change(table_name.clone(), b, c)).to_vec();
@@ -178,7 +178,7 @@ fn move_end(state: &State, id: u64, c: u8) -> Op {
     }
 }
 
-fn access_change(state: &State, on: Target, a: u8, b: u8) -> AccessChange {
+fn access_change(state: &State, on: PrivilegeTarget, a: u8, b: u8) -> AccessChange {
     let role = |n: u8| pick(state.access.roles.values().map(|role| role.name.clone()), n, format!("r{}", n % 4));
     match b % 6 {
         0 | 1 => {
@@ -273,7 +273,7 @@ pub(crate) fn run(bytes: &[[u8; 4]]) -> (State, Vec<Entry>, Vec<Outcome>) {
         let op = if at == 0 { bootstrap(2) } else { op_for(&state, *four) };
         let guard = match four[0] / 28 {
             0 => Guard::Catalog(state.version - u64::from(four[1] % 2).min(state.version)),
-            1 => Guard::Part { part: Part::Schema, version: state.schema.version },
+            1 => Guard::Part { part: StatePart::Schema, version: state.schema.version },
             _ => Guard::None,
         };
         let entry = Entry::guarded(op, guard);
@@ -373,7 +373,7 @@ fn random_logs_reach_every_operation() {
 
 #[test]
 fn older_builds_refuse_data_of_a_newer_format() {
-    let mut asked = Asked::new(2);
+    let mut asked = TestCluster::new(2);
     let before = asked.0.to_bytes().unwrap();
     assert!(State::from_bytes(&before, Format::FIRST).is_ok());
     let raise = Entry::new(Op::RaiseFormat { format: Format(2) }).to_bytes().unwrap();
@@ -383,7 +383,7 @@ fn older_builds_refuse_data_of_a_newer_format() {
     assert_eq!(entry.message, "a log entry has format 2, and this build reads 1 at most");
     assert_eq!(State::from_bytes(&snapshot, Format::FIRST).unwrap_err().code, Code::Corrupted);
     assert_eq!(State::from_bytes(&snapshot, Format(2)).unwrap(), asked.0);
-    let old = Newcomer { reads: Format::FIRST, ..newcomer(2, 0, "b") };
+    let old = JoiningInstance { max_format: Format::FIRST, ..joining_instance(2, 0, "b") };
     let (code, message) = asked.error(Op::Join { instance: old, tier: "default".into(), replaces: None });
     assert_eq!(
         (code, &*message),
@@ -393,37 +393,37 @@ fn older_builds_refuse_data_of_a_newer_format() {
 }
 
 /// A single-instance cluster with helpers that apply operations.
-struct Asked(State);
+struct TestCluster(State);
 
-impl Asked {
+impl TestCluster {
     fn new(replication_factor: u32) -> Self {
         let mut asked = Self(State::default());
         asked.ok(bootstrap(replication_factor));
         asked
     }
 
-    fn ask(&mut self, op: Op) -> Outcome {
+    fn apply(&mut self, op: Op) -> Outcome {
         self.0.apply(self.0.index + 1, &Entry::new(op))
     }
 
     fn ok(&mut self, op: Op) {
-        self.ask(op).into_result().unwrap();
+        self.apply(op).into_result().unwrap();
     }
 
     fn join(&mut self, n: u8, domain: &str) -> String {
-        self.ok(Op::Join { instance: newcomer(n, 0, domain), tier: "default".into(), replaces: None });
+        self.ok(Op::Join { instance: joining_instance(n, 0, domain), tier: "default".into(), replaces: None });
         self.0.topology.instances[&format!("i{n}").as_str().into()].replicaset.to_string()
     }
 
     fn error(&mut self, op: Op) -> (Code, String) {
-        let error = self.ask(op).into_result().unwrap_err();
+        let error = self.apply(op).into_result().unwrap_err();
         (error.code, error.message)
     }
 }
 
 #[test]
 fn joining_instances_fill_replicasets_across_failure_domains() {
-    let mut asked = Asked::new(2);
+    let mut asked = TestCluster::new(2);
     let places: Vec<String> =
         [(2, "a"), (3, "b"), (4, "b"), (5, "b"), (6, "c")].map(|(n, dc)| asked.join(n, dc)).into();
     assert_eq!(places, ["default_2", "default_1", "default_2", "default_3", "default_3"]);
@@ -434,11 +434,11 @@ fn joining_instances_fill_replicasets_across_failure_domains() {
 
 #[test]
 fn a_joining_instance_waits_for_a_master_to_copy_unless_it_is_the_first() {
-    let mut asked = Asked::new(2);
+    let mut asked = TestCluster::new(2);
     assert_eq!([asked.join(2, "a"), asked.join(3, "b"), asked.join(4, "b")], ["default_2", "default_1", "default_2"]);
     let mut topology = Topology::clone(&asked.0.topology);
     let donor = |topology: &Topology, name: &str| {
-        let place = topology.place(&name.into())?;
+        let place = topology.join_target(&name.into())?;
         Some(place.donor.map(|donor| donor.name.to_string()))
     };
     assert_eq!(donor(&topology, "i2"), Some(None), "the first of its replicaset copies nobody");
@@ -453,9 +453,9 @@ fn a_joining_instance_waits_for_a_master_to_copy_unless_it_is_the_first() {
 
 #[test]
 fn a_name_belongs_to_its_data_until_it_is_expelled() {
-    let mut asked = Asked::new(2);
+    let mut asked = TestCluster::new(2);
     asked.join(2, "b");
-    let join = |n, data| Op::Join { instance: newcomer(n, data, "b"), tier: "default".into(), replaces: None };
+    let join = |n, data| Op::Join { instance: joining_instance(n, data, "b"), tier: "default".into(), replaces: None };
     assert_eq!(asked.error(join(2, 1)), (Code::NameTaken, "instance \"i2\" exists already, with other data".into()));
     asked.ok(join(2, 0));
     let instance = asked.0.topology.instances[&"i2".into()].clone();
@@ -469,13 +469,13 @@ fn a_name_belongs_to_its_data_until_it_is_expelled() {
     assert_eq!(asked.error(join(2, 0)).0, Code::NameTaken);
     asked.ok(join(2, 1));
     assert_eq!(asked.0.topology.instances[&"i2".into()].raft_id, 3);
-    let copied = Newcomer { name: "other".into(), ..newcomer(2, 1, "c") };
+    let copied = JoiningInstance { name: "other".into(), ..joining_instance(2, 1, "c") };
     assert_eq!(asked.error(Op::Join { instance: copied, tier: "default".into(), replaces: None }).0, Code::NameTaken);
 }
 
 #[test]
 fn new_objects_are_usable_after_a_commit_and_dropped_after_an_abort() {
-    let mut asked = Asked::new(1);
+    let mut asked = TestCluster::new(1);
     let create = |name: &str| Op::SchemaPrepare {
         change: SchemaChange::CreateTable { table: table(name, true) },
         timeout_ms: 0,
@@ -492,7 +492,7 @@ fn new_objects_are_usable_after_a_commit_and_dropped_after_an_abort() {
     let write = |table_version| Op::GlobalWrite { table: made.id, table_version, changes: vec![1] };
     let version = asked.0.version;
     assert_eq!(
-        asked.ask(write(made.version)),
+        asked.apply(write(made.version)),
         Outcome::Applied { version, changes: vec![Change::GlobalRows(made.id)] }
     );
     assert_eq!(asked.error(write(made.version + 1)).0, Code::SchemaChanged);
@@ -515,7 +515,7 @@ fn new_objects_are_usable_after_a_commit_and_dropped_after_an_abort() {
 
 #[test]
 fn a_constraint_applies_while_pending_and_is_removed_by_an_abort() {
-    let mut asked = Asked::new(1);
+    let mut asked = TestCluster::new(1);
     let change = |change| Op::SchemaPrepare { change, timeout_ms: 0, by: ADMIN };
     let alter = |alteration| change(SchemaChange::AlterTable { table: "t".into(), alteration });
     let mut nullable = table("t", false);
@@ -535,7 +535,7 @@ fn a_constraint_applies_while_pending_and_is_removed_by_an_abort() {
 
 #[test]
 fn sequence_numbers_are_leased_once_without_changing_the_catalog_version() {
-    let mut asked = Asked::new(1);
+    let mut asked = TestCluster::new(1);
     let sequence = Sequence { max: 25, ..Sequence::default() };
     let create = SchemaChange::CreateSequence { name: "s".into(), sequence };
     asked.ok(Op::SchemaPrepare { change: create, timeout_ms: 0, by: ADMIN });
@@ -554,7 +554,7 @@ fn sequence_numbers_are_leased_once_without_changing_the_catalog_version() {
 
 #[test]
 fn only_the_current_masters_can_finish_a_move() {
-    let mut asked = Asked::new(1);
+    let mut asked = TestCluster::new(1);
     asked.join(2, "b");
     asked.ok(Op::AssignBuckets { tier: "default".into(), owners: vec![(BucketRange::new(1, 30), "default_1".into())] });
     asked.ok(Op::SetMaster { replicaset: "default_2".into(), term: 1, master: Some("i2".into()), kept: None });
@@ -568,7 +568,7 @@ fn only_the_current_masters_can_finish_a_move() {
     assert_eq!(asked.error(start(30, 30)).0, Code::Conflict);
     let tenure = |state: &State, replicaset: &str| state.topology.tenure(&replicaset.into()).unwrap();
     let (source, destination) = (tenure(&asked.0, "default_1"), tenure(&asked.0, "default_2"));
-    asked.ok(Op::Join { instance: newcomer(2, 0, "b"), tier: "default".into(), replaces: None });
+    asked.ok(Op::Join { instance: joining_instance(2, 0, "b"), tier: "default".into(), replaces: None });
     let finish = |destination| Op::MoveFinish { id: 1, source: source.clone(), destination };
     assert_eq!(asked.error(finish(destination)).0, Code::Conflict, "the destination has restarted");
     let destination = tenure(&asked.0, "default_2");
@@ -581,24 +581,24 @@ fn only_the_current_masters_can_finish_a_move() {
 }
 
 /// A replicaset of three in sync with master i1, and the versions of their records.
-fn trio() -> Asked {
-    let mut asked = Asked::new(3);
+fn trio() -> TestCluster {
+    let mut asked = TestCluster::new(3);
     for (n, domain) in [(2, "b"), (3, "c")] {
         asked.join(n, domain);
         let instance: InstanceName = format!("i{n}").into();
         asked.ok(Op::SetInstanceState { instance, incarnation: 1, state: InstanceState::Online });
     }
-    let count_in = asked.count_in(["i1", "i2", "i3"]);
+    let count_in = asked.set_in_sync_op(["i1", "i2", "i3"]);
     asked.ok(count_in);
     asked
 }
 
-impl Asked {
+impl TestCluster {
     fn version(&self, name: &str) -> u64 {
         self.0.topology.instances[&name.into()].version
     }
 
-    fn count_in<const N: usize>(&self, names: [&str; N]) -> Op {
+    fn set_in_sync_op<const N: usize>(&self, names: [&str; N]) -> Op {
         let replicaset = &self.0.topology.replicasets[&"default_1".into()];
         Op::SetInSync {
             replicaset: replicaset.name.clone(),
@@ -608,13 +608,13 @@ impl Asked {
         }
     }
 
-    fn set_master(&mut self, term: u64, master: Option<&str>, kept: Option<Kept>) -> Outcome {
-        self.ask(Op::SetMaster { replicaset: "default_1".into(), term, master: master.map(InstanceName::from), kept })
+    fn set_master(&mut self, term: u64, master: Option<&str>, kept: Option<MemberPosition>) -> Outcome {
+        self.apply(Op::SetMaster { replicaset: "default_1".into(), term, master: master.map(InstanceName::from), kept })
     }
 }
 
-fn kept(number: u32, rows: u64) -> Option<Kept> {
-    Some(Kept::new(number, [(1, rows)].into_iter().collect()))
+fn kept(number: u32, rows: u64) -> Option<MemberPosition> {
+    Some(MemberPosition::new(number, [(1, rows)].into_iter().collect()))
 }
 
 #[test]
@@ -627,21 +627,21 @@ fn a_change_of_master_records_its_switch_point() {
     assert!(code(asked.set_master(2, Some("i2"), kept(2, 7))).is_ok());
     let history = &asked.0.topology.replicasets[&"default_1".into()].history;
     let clock = |rows| [(1, rows), (2, 100)].into_iter().collect();
-    assert_eq!(history.stray(1, &clock(7)), None);
-    assert!(history.stray(1, &clock(8)).is_some());
+    assert_eq!(history.divergence(1, &clock(7)), None);
+    assert!(history.divergence(1, &clock(8)).is_some());
 }
 
 #[test]
 fn a_member_joins_the_in_sync_set_only_if_its_record_is_unchanged() {
     let mut asked = trio();
-    let without = asked.count_in(["i1", "i2"]);
+    let without = asked.set_in_sync_op(["i1", "i2"]);
     asked.ok(without);
-    let count_in = asked.count_in(["i1", "i2", "i3"]);
+    let count_in = asked.set_in_sync_op(["i1", "i2", "i3"]);
     let report = |state| Op::SetInstanceState { instance: "i3".into(), incarnation: 1, state };
     asked.ok(report(InstanceState::Offline));
     asked.ok(report(InstanceState::Online));
     assert_eq!(asked.error(count_in).0, Code::Conflict, "it was away, and nobody waited for it");
-    let count_in = asked.count_in(["i1", "i2", "i3"]);
+    let count_in = asked.set_in_sync_op(["i1", "i2", "i3"]);
     asked.ok(count_in);
 }
 
@@ -649,9 +649,9 @@ fn a_member_joins_the_in_sync_set_only_if_its_record_is_unchanged() {
 fn an_instance_that_discarded_its_data_rejoins_with_a_new_raft_id() {
     let mut asked = trio();
     let replace = |n: u8, old: u8, new: u8| Op::Join {
-        instance: newcomer(n, new, "b"),
+        instance: joining_instance(n, new, "b"),
         tier: "default".into(),
-        replaces: Some(newcomer(n, old, "b").uuid),
+        replaces: Some(joining_instance(n, old, "b").uuid),
     };
     assert_eq!(asked.error(replace(1, 0, 1)).0, Code::Conflict, "a master keeps its data");
     assert_eq!(asked.error(replace(2, 5, 1)).0, Code::NameTaken, "it is not the one that it says it was");
@@ -663,7 +663,7 @@ fn an_instance_that_discarded_its_data_rejoins_with_a_new_raft_id() {
     // The response was lost: the instance retries.
     asked.ok(replace(2, 0, 1));
     assert_eq!(asked.0.topology.instances[&"i2".into()].raft_id, 4);
-    let alone = asked.count_in(["i1"]);
+    let alone = asked.set_in_sync_op(["i1"]);
     asked.ok(alone);
     asked.set_master(2, None, None).into_result().unwrap();
     assert_eq!(asked.error(replace(1, 0, 1)).0, Code::Conflict, "it has the only copy of what was acknowledged");
@@ -672,8 +672,12 @@ fn an_instance_that_discarded_its_data_rejoins_with_a_new_raft_id() {
 #[test]
 fn an_instance_that_lost_its_raft_log_keeps_its_rows_and_gets_a_new_raft_id() {
     let mut asked = trio();
-    let renumber = |n: u8, forgets| Op::Renumber { instance: newcomer(n, 0, "b"), tier: "default".into(), forgets };
-    let members = |asked: &Asked| asked.0.topology.replicasets[&"default_1".into()].in_sync.len();
+    let renumber = |n: u8, forgets| Op::Renumber {
+        instance: joining_instance(n, 0, "b"),
+        tier: "default".into(),
+        old_raft_id: forgets,
+    };
+    let members = |asked: &TestCluster| asked.0.topology.replicasets[&"default_1".into()].in_sync.len();
     let (before, record) = (members(&asked), asked.0.topology.instances[&"i2".into()].clone());
     asked.ok(renumber(2, record.raft_id));
     let i2 = asked.0.topology.instances[&"i2".into()].clone();
@@ -697,10 +701,10 @@ fn an_instance_that_lost_its_raft_log_keeps_its_rows_and_gets_a_new_raft_id() {
 fn an_instance_leaves_the_in_sync_set_after_a_power_loss_unless_it_is_the_last() {
     let mut asked = trio();
     let restart = |n: u8, lost_power| {
-        let instance = Newcomer { lost_power, ..newcomer(n, 0, "b") };
+        let instance = JoiningInstance { lost_power, ..joining_instance(n, 0, "b") };
         Op::Join { instance, tier: "default".into(), replaces: None }
     };
-    let replicaset = |asked: &Asked| asked.0.topology.replicasets[&"default_1".into()].clone();
+    let replicaset = |asked: &TestCluster| asked.0.topology.replicasets[&"default_1".into()].clone();
     asked.ok(restart(2, false));
     assert_eq!(replicaset(&asked).in_sync.len(), 3);
     asked.ok(restart(2, true));
@@ -716,18 +720,18 @@ fn an_instance_leaves_the_in_sync_set_after_a_power_loss_unless_it_is_the_last()
 #[test]
 fn a_restarted_master_begins_a_term_whose_switch_point_covers_its_own_rows() {
     let mut asked = trio();
-    let only = asked.count_in(["i1"]);
+    let only = asked.set_in_sync_op(["i1"]);
     asked.ok(only);
-    asked.ok(Op::Join { instance: newcomer(1, 0, "a"), tier: "default".into(), replaces: None });
-    let replicaset = |asked: &Asked| asked.0.topology.replicasets[&"default_1".into()].clone();
+    asked.ok(Op::Join { instance: joining_instance(1, 0, "a"), tier: "default".into(), replaces: None });
+    let replicaset = |asked: &TestCluster| asked.0.topology.replicasets[&"default_1".into()].clone();
     assert_eq!((replicaset(&asked).master, replicaset(&asked).master_term), (None, 2));
     asked.set_master(2, Some("i1"), kept(1, 7)).into_result().unwrap();
     let clock = |rows| [(1, rows)].into_iter().collect();
-    assert_eq!(replicaset(&asked).history.stray(1, &clock(7)), None);
-    assert!(replicaset(&asked).history.stray(1, &clock(8)).is_some(), "it will write another eighth row");
-    assert_eq!(replicaset(&asked).history.stray(2, &clock(8)), None, "who follows it has that one");
-    let mut alone = Asked::new(1);
-    alone.ok(Op::Join { instance: newcomer(1, 0, "a"), tier: "default".into(), replaces: None });
+    assert_eq!(replicaset(&asked).history.divergence(1, &clock(7)), None);
+    assert!(replicaset(&asked).history.divergence(1, &clock(8)).is_some(), "it will write another eighth row");
+    assert_eq!(replicaset(&asked).history.divergence(2, &clock(8)), None, "who follows it has that one");
+    let mut alone = TestCluster::new(1);
+    alone.ok(Op::Join { instance: joining_instance(1, 0, "a"), tier: "default".into(), replaces: None });
     assert_eq!(alone.0.topology.replicasets[&"default_1".into()].master, Some("i1".into()), "there is nobody to hear");
 }
 
@@ -736,10 +740,10 @@ fn a_switchover_requires_an_online_in_sync_member() {
     let mut asked = trio();
     let hand_over = |to: &str| Op::HandOver { replicaset: "default_1".into(), to: to.into() };
     asked.ok(hand_over("i2"));
-    let heir = |asked: &Asked| asked.0.topology.replicasets[&"default_1".into()].heir.clone();
+    let heir = |asked: &TestCluster| asked.0.topology.replicasets[&"default_1".into()].successor.clone();
     assert_eq!(heir(&asked), Some("i2".into()));
     assert_eq!(asked.error(hand_over("i9")).0, Code::NoSuchInstance);
-    let without = asked.count_in(["i1", "i3"]);
+    let without = asked.set_in_sync_op(["i1", "i3"]);
     asked.ok(without);
     assert_eq!(heir(&asked), None, "a member that is not in sync cannot become master");
     assert_eq!(asked.error(hand_over("i2")).0, Code::Conflict);

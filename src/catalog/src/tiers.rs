@@ -6,7 +6,7 @@ use crate::settings::Setting;
 use crate::state::State;
 use crate::topology::{Instance, InstanceState, REPLICATION_FACTOR_MAX, Replicaset, Tier, TierSpec};
 use model::access::OPERATOR;
-use model::error::{missing, nearest};
+use model::error::{nearest, unknown_name_error};
 use model::{Code, Error, InstanceName, PlacementChange, Result, RoleId, TierName, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,9 +24,9 @@ type Pairs = BTreeMap<String, String>;
 
 /// Selects the instances that have all of these name-value pairs, each as a failure domain or a label.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Selector(pub Pairs);
+pub struct InstanceSelector(pub Pairs);
 
-impl Selector {
+impl InstanceSelector {
     /// Parses `region=eu, disk=ssd`.
     fn parse(text: &str) -> Option<Self> {
         let pair = |item: &str| {
@@ -37,14 +37,14 @@ impl Selector {
         (pairs.len() == items(text).count()).then_some(Self(pairs))
     }
 
-    fn takes(&self, domains: &Pairs, labels: Option<&Pairs>) -> bool {
+    fn matches(&self, domains: &Pairs, labels: Option<&Pairs>) -> bool {
         self.0.iter().all(|(name, value)| domains.get(name).or_else(|| labels?.get(name)) == Some(value))
     }
 }
 
-impl fmt::Display for Selector {
+impl fmt::Display for InstanceSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&written(&self.0).collect::<Vec<_>>().join(", "))
+        f.write_str(&format_pairs(&self.0).collect::<Vec<_>>().join(", "))
     }
 }
 
@@ -52,25 +52,25 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn written(pairs: &Pairs) -> impl Iterator<Item = String> {
+fn format_pairs(pairs: &Pairs) -> impl Iterator<Item = String> {
     pairs.iter().map(|(name, value)| format!("{name}={value}"))
 }
 
 /// The placement options of a tier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Policy {
+pub struct TierPolicy {
     /// None: use the cluster setting.
     pub min_in_sync: Option<u32>,
-    pub inside: Selector,
+    pub inside: InstanceSelector,
     /// The failure domains in which replicas should differ, most important first. Empty: all domains, equally.
     pub apart: Vec<String>,
-    pub masters: Selector,
+    pub masters: InstanceSelector,
 }
 
-impl Policy {
+impl TierPolicy {
     /// The cost of placing two replicas in these failure domains; 0 if they share no relevant one. Sums over a few
     /// replicasets preserve the priority order of `apart`.
-    pub fn clash(&self, a: &Pairs, b: &Pairs) -> i64 {
+    pub fn domain_overlap(&self, a: &Pairs, b: &Pairs) -> i64 {
         let is_shared = |name: &String| i64::from(a.get(name).is_some_and(|value| b.get(name) == Some(value)));
         match self.apart.is_empty() {
             true => a.keys().map(is_shared).sum(),
@@ -80,7 +80,7 @@ impl Policy {
 }
 
 /// Sets one option; NULL stands for its default.
-fn set_option(spec: &mut TierSpec, policy: &mut Policy, name: &str, value: &Value) -> Result<()> {
+fn set_option(spec: &mut TierSpec, policy: &mut TierPolicy, name: &str, value: &Value) -> Result<()> {
     let wrong = |takes: &str| Error::new(Code::Argument, format!("option {name} of a tier takes {takes}, not {value}"));
     let number = |min: u32, max: u32| match value {
         Value::Null => Ok(None),
@@ -92,8 +92,10 @@ fn set_option(spec: &mut TierSpec, policy: &mut Policy, name: &str, value: &Valu
         Value::Text(text) if text.len() <= TEXT_BYTES_MAX => Some(text.as_str()),
         _ => None,
     };
-    let selector =
-        || text.and_then(Selector::parse).ok_or_else(|| wrong("one value for each name, as in 'region=eu, disk=ssd'"));
+    let selector = || {
+        text.and_then(InstanceSelector::parse)
+            .ok_or_else(|| wrong("one value for each name, as in 'region=eu, disk=ssd'"))
+    };
     match (name, value) {
         ("replication_factor", _) => spec.replication_factor = number(1, REPLICATION_FACTOR_MAX)?.unwrap_or(1),
         ("bucket_count", _) => spec.bucket_count = number(0, BUCKETS_MAX)?.unwrap_or(BUCKETS_DEFAULT),
@@ -108,12 +110,12 @@ fn set_option(spec: &mut TierSpec, policy: &mut Policy, name: &str, value: &Valu
                 names.ok_or_else(|| wrong(&format!("up to {APART_MAX} failure domains, as in 'zone, host'")))?;
             policy.apart = items(names).map(str::to_owned).collect();
         }
-        _ => return Err(missing(Code::Argument, "option of a tier named", name, OPTIONS.into_iter())),
+        _ => return Err(unknown_name_error(Code::Argument, "option of a tier named", name, OPTIONS.into_iter())),
     }
     Ok(())
 }
 
-fn set_options(spec: &mut TierSpec, policy: &mut Policy, options: &[(String, Value)]) -> Result<()> {
+fn set_options(spec: &mut TierSpec, policy: &mut TierPolicy, options: &[(String, Value)]) -> Result<()> {
     for (at, (name, value)) in options.iter().enumerate() {
         if options[..at].iter().any(|(earlier, _)| earlier == name) {
             return Err(Error::new(Code::Argument, format!("option {name} is given twice")));
@@ -131,14 +133,14 @@ fn set_options(spec: &mut TierSpec, policy: &mut Policy, options: &[(String, Val
 
 impl State {
     pub(crate) fn change_placement(&mut self, by: RoleId, change: &PlacementChange, version: u64) -> Changes {
-        let by = self.asker(by)?;
+        let by = self.caller_identity(by)?;
         let is_operator = by.is_admin() || by.has(OPERATOR);
         match change {
             _ if is_operator => {}
             PlacementChange::Relocate { tables, .. } | PlacementChange::CancelMove { tables } => {
                 tables
                     .iter()
-                    .try_for_each(|table| self.require_ownership(&by, &model::Target::Table(table.clone())))?;
+                    .try_for_each(|table| self.require_ownership(&by, &model::PrivilegeTarget::Table(table.clone())))?;
             }
             _ => return Err(Error::new(Code::AccessDenied, format!("{change} needs the role pico_operator"))),
         }
@@ -159,7 +161,7 @@ impl State {
     fn create_tier(&mut self, name: &TierName, options: &[(String, Value)], version: u64) -> Changes {
         let mut spec =
             TierSpec { name: name.clone(), replication_factor: 1, bucket_count: BUCKETS_DEFAULT, can_vote: true };
-        let mut policy = Policy::default();
+        let mut policy = TierPolicy::default();
         set_options(&mut spec, &mut policy, options)?;
         let changes = self.add_tier(&spec, version)?;
         self.topology.make_mut().tiers.entry(name.clone()).and_modify(|tier| tier.policy = policy);
@@ -167,7 +169,7 @@ impl State {
     }
 
     fn alter_tier(&mut self, name: &TierName, options: &[(String, Value)], version: u64) -> Changes {
-        let mut tier = self.topology.open_tier(name)?.clone();
+        let mut tier = self.topology.active_tier(name)?.clone();
         let Tier { replication_factor, bucket_count, can_vote, .. } = tier;
         let mut spec = TierSpec { name: name.clone(), replication_factor, bucket_count, can_vote };
         set_options(&mut spec, &mut tier.policy, options)?;
@@ -185,7 +187,7 @@ impl State {
         let topology = self.topology.make_mut();
         topology.tiers.insert(name.clone(), tier);
         let replicasets: Vec<_> = topology.replicasets_of(name).map(|replicaset| replicaset.name.clone()).collect();
-        replicasets.iter().for_each(|replicaset| topology.settle(replicaset));
+        replicasets.iter().for_each(|replicaset| topology.update_readiness(replicaset));
         Ok(vec![Change::Tier(name.clone())])
     }
 
@@ -207,7 +209,7 @@ impl State {
             let error = Error::new(Code::InUse, format!("tier \"{name}\" has rows of {tables}"));
             return Err(error.with_hint("move them with SET TIER or DROP RULE, and WAIT APPLIED GLOBALLY"));
         }
-        if self.topology.open_tier(name)?.is_founding() {
+        if self.topology.active_tier(name)?.is_initial() {
             return Err(Error::new(
                 Code::InUse,
                 format!("the cluster was founded with tier \"{name}\", which keeps tasks without a key"),
@@ -220,11 +222,11 @@ impl State {
         {
             (instance.expelling, instance.version) = (true, version);
         }
-        self.forget_dropped_tiers();
+        self.remove_dropped_tiers();
         Ok(vec![Change::Tier(name.clone())])
     }
 
-    pub(crate) fn forget_dropped_tiers(&mut self) {
+    pub(crate) fn remove_dropped_tiers(&mut self) {
         let topology = self.topology.make_mut();
         let instances = || topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
         topology.tiers.retain(|name, tier| !tier.is_dropped || instances().any(|instance| instance.tier == *name));
@@ -254,19 +256,19 @@ impl State {
         }
     }
 
-    pub fn selects(&self, selector: &Selector, instance: &Instance) -> bool {
-        selector.takes(&instance.failure_domain, self.programs.labels.get(&instance.name))
+    pub fn selects(&self, selector: &InstanceSelector, instance: &Instance) -> bool {
+        selector.matches(&instance.failure_domain, self.programs.labels.get(&instance.name))
     }
 
     /// Explains why a selector matches no instance; None if it matches one.
-    pub fn why_nobody(&self, selector: &Selector) -> Option<String> {
+    pub fn explain_no_match(&self, selector: &InstanceSelector) -> Option<String> {
         let instances = || self.topology.instances.values().filter(|instance| !instance.expelling);
         if instances().any(|instance| self.selects(selector, instance)) {
             return None;
         }
         let all = instances().flat_map(|i| [&i.failure_domain].into_iter().chain(self.programs.labels.get(&i.name)));
-        let known: Vec<String> = all.flat_map(written).collect();
-        let Some(unknown) = written(&selector.0).find(|pair| !known.contains(pair)) else {
+        let known: Vec<String> = all.flat_map(format_pairs).collect();
+        let Some(unknown) = format_pairs(&selector.0).find(|pair| !known.contains(pair)) else {
             return Some(format!("no instance has {selector} together"));
         };
         let near = nearest(&unknown, known.iter().map(String::as_str));
@@ -280,17 +282,17 @@ impl State {
     ///
     /// Errors: `Config`, with the reason.
     pub fn ready_tier(&self, name: &TierName) -> Result<&Tier> {
-        let tier = self.topology.open_tier(name)?;
+        let tier = self.topology.active_tier(name)?;
         if tier.bucket_count == 0 {
             return Err(Error::new(Code::Config, format!("tier \"{name}\" has no buckets: its instances only vote")));
         }
         let is_complete = self.topology.replicasets_of(name).any(|replicaset| self.topology.is_complete(replicaset));
-        if tier.is_founding() || is_complete && self.placement.map(name).is_some() {
+        if tier.is_initial() || is_complete && self.placement.map(name).is_some() {
             return Ok(tier);
         }
         let (online, factor) =
             (self.topology.instances_of(name).filter(|i| i.is_online()).count(), tier.replication_factor);
-        let cause = self.why_nobody(&tier.policy.inside);
+        let cause = self.explain_no_match(&tier.policy.inside);
         let cause = cause.unwrap_or_else(|| format!("one takes {factor} in sync, and the tier has {online} online"));
         Err(Error::new(Code::Config, format!("tier \"{name}\" has no complete replicaset: {cause}"))
             .with_hint(format!("start instances with `tier: {name}`")))
@@ -300,10 +302,10 @@ impl State {
 impl Tier {
     /// Errors: `Config` if the instance does not match the tier's `inside` selector.
     pub(crate) fn check_inside(&self, name: &InstanceName, domains: &Pairs, labels: Option<&Pairs>) -> Result<()> {
-        if self.policy.inside.takes(domains, labels) {
+        if self.policy.inside.matches(domains, labels) {
             return Ok(());
         }
-        let has: Vec<String> = [domains].into_iter().chain(labels).flat_map(written).collect();
+        let has: Vec<String> = [domains].into_iter().chain(labels).flat_map(format_pairs).collect();
         let has = if has.is_empty() { "no failure domain or label".into() } else { has.join(", ") };
         let message =
             format!("tier \"{}\" is inside {}, and instance \"{name}\" has {has}", self.name, self.policy.inside);

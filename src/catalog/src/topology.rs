@@ -3,8 +3,8 @@
 //! This file has the data types and look-ups; the submodules have the operations that change them.
 
 use crate::op::is_default;
-use crate::tiers::Policy;
-use model::error::missing;
+use crate::tiers::TierPolicy;
+use model::error::unknown_name_error;
 use model::{Code, Error, Format, InstanceName, RaftId, ReplicasetName, Result, TierBuckets, TierName};
 use replication::History;
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ pub struct Tier {
     #[serde(default, skip_serializing_if = "is_default")]
     pub bucket_offset: u32,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub policy: Policy,
+    pub policy: TierPolicy,
     /// Whether the tier was dropped and its instances are being expelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_dropped: bool,
@@ -53,7 +53,7 @@ pub struct Tier {
 
 impl Tier {
     /// Whether this is the tier that the cluster was bootstrapped with.
-    pub fn is_founding(&self) -> bool {
+    pub fn is_initial(&self) -> bool {
         self.bucket_offset == 0
     }
 
@@ -68,7 +68,7 @@ impl Tier {
 
 /// The description that an instance sends when it joins or restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Newcomer {
+pub struct JoiningInstance {
     pub name: InstanceName,
     /// The UUID of the instance's box. Distinguishes a restart from another instance with the same name.
     pub uuid: String,
@@ -82,12 +82,14 @@ pub struct Newcomer {
     pub lost_power: bool,
     /// The newest format that the instance's build reads.
     #[serde(default, skip_serializing_if = "Format::is_first")]
-    pub reads: Format,
+    #[serde(rename = "reads")]
+    pub max_format: Format,
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
     /// The dead instance that this one replaces.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub succeeds: Option<InstanceName>,
+    #[serde(rename = "succeeds")]
+    pub predecessor: Option<InstanceName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -153,7 +155,7 @@ impl Instance {
     }
 
     /// Whether other instances may rely on this incarnation: it is online, or the catalog has not recorded it yet.
-    pub fn is_counted_on(&self, incarnation: u64) -> bool {
+    pub fn may_be_relied_on(&self, incarnation: u64) -> bool {
         self.is_online() || self.incarnation != incarnation
     }
 }
@@ -177,7 +179,8 @@ pub struct Replicaset {
     pub deposed: Option<InstanceName>,
     /// The target of a requested switchover.
     #[serde(default)]
-    pub heir: Option<InstanceName>,
+    #[serde(rename = "heir")]
+    pub successor: Option<InstanceName>,
     /// Incremented before each change of master, so that two masters never share a term.
     pub master_term: u64,
     /// The members that hold every acknowledged write. A write needs all of them; a new master is one of them.
@@ -194,12 +197,13 @@ pub struct Replicaset {
     pub(crate) is_weight_set: bool,
     /// The master that an operator chose. Cleared when another member becomes master.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub chosen: Option<InstanceName>,
+    #[serde(rename = "chosen")]
+    pub chosen_master: Option<InstanceName>,
 }
 
 impl Replicaset {
     /// Whether the weight was set explicitly. Otherwise the share of buckets depends on memory size.
-    pub fn has_own_weight(&self) -> bool {
+    pub fn has_explicit_weight(&self) -> bool {
         self.is_weight_set || self.weight != WEIGHT_DEFAULT
     }
 
@@ -224,7 +228,7 @@ pub struct Topology {
 
 /// The replicaset of a joining instance, and the instance that it copies its data from.
 #[derive(Clone, Copy, Debug)]
-pub struct Place<'a> {
+pub struct JoinTarget<'a> {
     pub instance: &'a Instance,
     pub replicaset: &'a Replicaset,
     /// The master whose rows it copies; None for the first member of its replicaset.
@@ -238,7 +242,7 @@ impl Topology {
     pub fn instance(&self, name: &InstanceName) -> Result<&Instance> {
         self.instances.get(name).ok_or_else(|| {
             let names = self.instances.keys().map(InstanceName::as_str);
-            missing(Code::NoSuchInstance, "instance", name.as_str(), names)
+            unknown_name_error(Code::NoSuchInstance, "instance", name.as_str(), names)
         })
     }
 
@@ -246,18 +250,18 @@ impl Topology {
     pub fn replicaset(&self, name: &ReplicasetName) -> Result<&Replicaset> {
         self.replicasets.get(name).ok_or_else(|| {
             let names = self.replicasets.keys().map(ReplicasetName::as_str);
-            missing(Code::NoSuchReplicaset, "replicaset", name.as_str(), names)
+            unknown_name_error(Code::NoSuchReplicaset, "replicaset", name.as_str(), names)
         })
     }
 
     /// Errors: `Config`, with the nearest name.
     pub fn tier(&self, name: &TierName) -> Result<&Tier> {
         let names = self.tiers.keys().map(TierName::as_str);
-        self.tiers.get(name).ok_or_else(|| missing(Code::Config, "tier", name.as_str(), names))
+        self.tiers.get(name).ok_or_else(|| unknown_name_error(Code::Config, "tier", name.as_str(), names))
     }
 
     /// Returns the tier unless it is dropped. Errors: `Config`.
-    pub fn open_tier(&self, name: &TierName) -> Result<&Tier> {
+    pub fn active_tier(&self, name: &TierName) -> Result<&Tier> {
         let dropped = || Error::new(Code::Config, format!("tier \"{name}\" is dropped: its instances are leaving"));
         Some(self.tier(name)?).filter(|tier| !tier.is_dropped).ok_or_else(dropped)
     }
@@ -268,7 +272,7 @@ impl Topology {
     }
 
     /// The members that a replicaset will have once pending expulsions and transfers finish.
-    pub fn crew<'a>(&'a self, replicaset: &'a ReplicasetName) -> impl Iterator<Item = &'a Instance> {
+    pub fn planned_members<'a>(&'a self, replicaset: &'a ReplicasetName) -> impl Iterator<Item = &'a Instance> {
         let home = |i: &'a Instance| i.transfer.as_ref().map_or(Some(&i.replicaset), |transfer| transfer.to.as_ref());
         self.instances.values().filter(move |i| !i.expelling && home(i) == Some(replicaset))
     }
@@ -316,19 +320,19 @@ impl Topology {
 
     /// Returns the replicaset and donor of an instance that has joined. None if the instance is unknown, or must wait
     /// for a master to copy from.
-    pub fn place(&self, name: &InstanceName) -> Option<Place<'_>> {
+    pub fn join_target(&self, name: &InstanceName) -> Option<JoinTarget<'_>> {
         let instance = self.instances.get(name)?;
         let replicaset = self.replicasets.get(&instance.replicaset)?;
         let master = replicaset.master.as_ref().and_then(|master| self.instances.get(master));
         let donor = master.filter(|master| master.is_online() && master.name != *name);
         let is_behind = |member: &Instance| member.raft_id < instance.raft_id || member.state != InstanceState::Joining;
         let is_first = !self.members(&instance.replicaset).any(is_behind);
-        (donor.is_some() || is_first).then_some(Place { instance, replicaset, donor })
+        (donor.is_some() || is_first).then_some(JoinTarget { instance, replicaset, donor })
     }
 
     /// Whether an instance may discard its data and copy it again: its replicaset does not need it, and another
     /// instance is online to rejoin through.
-    pub fn can_spare(&self, instance: &Instance) -> bool {
+    pub fn can_discard_data(&self, instance: &Instance) -> bool {
         let is_needed = instance.transfer.is_none()
             && self.replicasets.get(&instance.replicaset).is_none_or(|home| home.needs(&instance.name));
         !is_needed && self.instances.values().any(|other| other.is_online() && other.name != instance.name)
@@ -336,7 +340,7 @@ impl Topology {
 
     /// Whether a member is the master or, according to `follows`, replicates from it. Also true if the master is
     /// absent: it cannot be followed, and this member may have to take over.
-    pub fn is_in_place(&self, member: &Instance, follows: impl FnOnce(&Instance) -> bool) -> bool {
+    pub fn is_replicating(&self, member: &Instance, follows: impl FnOnce(&Instance) -> bool) -> bool {
         let home = self.replicasets.get(&member.replicaset);
         let Some(master) = home.and_then(|home| self.instances.get(home.master.as_ref()?)) else { return true };
         master.name == member.name || !master.is_online() || follows(master)
@@ -359,7 +363,7 @@ impl Topology {
 
     /// The later of the versions of an instance's record and its replicaset's record. An instance that has applied this
     /// catalog version knows its current duties.
-    pub fn part_version(&self, instance: &Instance) -> u64 {
+    pub fn assignment_version(&self, instance: &Instance) -> u64 {
         self.replicasets.get(&instance.replicaset).map_or(0, |replicaset| replicaset.version).max(instance.version)
     }
 

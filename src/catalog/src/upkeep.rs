@@ -2,7 +2,7 @@
 
 use crate::apply::{Change, Changes, conflict};
 use crate::placement::MoveId;
-use crate::relocation::Stage;
+use crate::relocation::RelocationStage;
 use crate::state::State;
 use crate::topology::WEIGHT_DEFAULT;
 use model::{InstanceName, ReplicasetName, TierName};
@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Upkeep {
+pub enum PlacementOp {
     /// Expels all of the instances, or none.
     Expel(BTreeSet<InstanceName>),
     /// Cancels the expulsion of the instances.
-    Retain(BTreeSet<InstanceName>),
+    #[serde(rename = "Retain")]
+    CancelExpel(BTreeSet<InstanceName>),
     /// Clears an explicit weight, so that the share of buckets depends on memory size again.
     ResetWeight(ReplicasetName),
     /// A switchover that the governor does not undo.
@@ -28,29 +29,31 @@ pub enum Upkeep {
     /// Starts two moves that swap bucket ranges between two replicasets.
     Exchange { tier: TierName, sides: [(BucketRange, ReplicasetName); 2] },
     /// Aborts a move that takes too long, and limits the tier's next moves to half as many buckets.
-    Halve(MoveId),
+    #[serde(rename = "Halve")]
+    HalveMove(MoveId),
     /// Records that balancing of the tier has finished.
     Balanced(TierName),
     /// Deletes the bucket map of a dropped tier that no longer has rows.
-    Abandon(TierName),
+    #[serde(rename = "Abandon")]
+    DropBuckets(TierName),
     /// Records that a master has finished its part of a relocation phase.
-    PhaseDone { stage: Stage, replicaset: ReplicasetName, tenure: Tenure },
+    PhaseDone { stage: RelocationStage, replicaset: ReplicasetName, tenure: Tenure },
     /// Returns a relocation to copying, so that its sealed tables are served again.
     Reopen { id: u64, round: u32 },
 }
 
-impl Upkeep {
+impl PlacementOp {
     /// Whether an operator requests this operation, rather than the cluster itself.
-    pub(crate) fn is_request(&self) -> bool {
-        matches!(self, Self::Expel(_) | Self::Retain(_) | Self::ResetWeight(_) | Self::ChooseMaster { .. })
+    pub(crate) fn is_operator_request(&self) -> bool {
+        matches!(self, Self::Expel(_) | Self::CancelExpel(_) | Self::ResetWeight(_) | Self::ChooseMaster { .. })
     }
 }
 
-impl fmt::Display for Upkeep {
+impl fmt::Display for PlacementOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Expel(instances) => write!(f, "expel {}", crate::display::list(instances)),
-            Self::Retain(instances) => write!(f, "do not expel {}", crate::display::list(instances)),
+            Self::CancelExpel(instances) => write!(f, "do not expel {}", crate::display::list(instances)),
             Self::ResetWeight(replicaset) => write!(f, "the weight of {replicaset} follows its memory"),
             Self::ChooseMaster { replicaset, master } => write!(f, "{replicaset} is to be handed over to {master}"),
             Self::SetMemory { instance, bytes } => write!(f, "{instance} has {} MiB", bytes >> 20),
@@ -59,9 +62,9 @@ impl fmt::Display for Upkeep {
             Self::Exchange { sides: [(a, of_a), (b, of_b)], .. } => {
                 write!(f, "exchange {a} of {of_a} for {b} of {of_b}")
             }
-            Self::Halve(id) => write!(f, "move {id} takes too long: continue with half as many buckets"),
+            Self::HalveMove(id) => write!(f, "move {id} takes too long: continue with half as many buckets"),
             Self::Balanced(tier) => write!(f, "tier {tier} is balanced"),
-            Self::Abandon(tier) => write!(f, "drop the buckets of tier {tier}"),
+            Self::DropBuckets(tier) => write!(f, "drop the buckets of tier {tier}"),
             Self::PhaseDone { stage: (id, _, phase), replicaset, .. } => {
                 write!(f, "relocation {id}, {phase:?}: {replicaset} is done")
             }
@@ -71,19 +74,19 @@ impl fmt::Display for Upkeep {
 }
 
 impl State {
-    pub(crate) fn keep_up(&mut self, step: &Upkeep, version: u64) -> Changes {
+    pub(crate) fn apply_placement_op(&mut self, step: &PlacementOp, version: u64) -> Changes {
         match step {
-            Upkeep::Expel(instances) => self.expel_all(instances, version),
-            Upkeep::Retain(instances) => self.retain_all(instances, version),
-            Upkeep::ResetWeight(name) => self.set_weight(name, (WEIGHT_DEFAULT, false), version),
-            Upkeep::ChooseMaster { replicaset, master } => {
+            PlacementOp::Expel(instances) => self.expel_all(instances, version),
+            PlacementOp::CancelExpel(instances) => self.cancel_expulsions(instances, version),
+            PlacementOp::ResetWeight(name) => self.set_weight(name, (WEIGHT_DEFAULT, false), version),
+            PlacementOp::ChooseMaster { replicaset, master } => {
                 self.hand_over(replicaset, master, version)?;
                 self.topology
                     .make_mut()
-                    .edit_replicaset(replicaset, version, |record| record.chosen = Some(master.clone()));
+                    .edit_replicaset(replicaset, version, |record| record.chosen_master = Some(master.clone()));
                 Ok(vec![Change::Replicaset(replicaset.clone())])
             }
-            Upkeep::SetMemory { instance, bytes } => {
+            PlacementOp::SetMemory { instance, bytes } => {
                 // Keep the record's version, so that masters' promises and leases that refer to it stay valid.
                 let unchanged = self.topology.instance(instance)?.version;
                 self.topology
@@ -91,8 +94,8 @@ impl State {
                     .edit_instance(instance, unchanged, |record| record.memory_bytes = Some(*bytes));
                 Ok(vec![Change::Instance(instance.clone())])
             }
-            Upkeep::Transfer { instance, to } => self.transfer(instance, to.as_ref(), version),
-            Upkeep::Exchange { tier, sides: [(a, of_a), (b, of_b)] } => {
+            PlacementOp::Transfer { instance, to } => self.transfer(instance, to.as_ref(), version),
+            PlacementOp::Exchange { tier, sides: [(a, of_a), (b, of_b)] } => {
                 let mut after = self.clone();
                 let changes = [
                     after.move_start(tier, *a, (of_a, of_b), version)?,
@@ -102,12 +105,12 @@ impl State {
                 *self = after;
                 Ok(changes.concat())
             }
-            Upkeep::Halve(id) => {
-                let record = self.copying(*id)?.clone();
+            PlacementOp::HalveMove(id) => {
+                let record = self.copying_move(*id)?.clone();
                 self.placement.make_mut().balancing.insert(record.tier, record.buckets.count().div_ceil(2));
                 self.move_abort(*id, version)
             }
-            Upkeep::Balanced(tier) => Ok(self
+            PlacementOp::Balanced(tier) => Ok(self
                 .placement
                 .make_mut()
                 .balancing
@@ -115,7 +118,7 @@ impl State {
                 .map(|_| Change::Tier(tier.clone()))
                 .into_iter()
                 .collect()),
-            Upkeep::Abandon(tier) if self.topology.tier(tier)?.is_dropped => {
+            PlacementOp::DropBuckets(tier) if self.topology.tier(tier)?.is_dropped => {
                 let placement = self.placement.make_mut();
                 placement.maps.remove(tier);
                 placement.balancing.remove(tier);
@@ -123,11 +126,11 @@ impl State {
                 placement.version = version;
                 Ok(vec![Change::Buckets(tier.clone())])
             }
-            Upkeep::Abandon(tier) => Err(conflict(format!("tier \"{tier}\" is not dropped"))),
-            Upkeep::PhaseDone { stage, replicaset, tenure } => {
+            PlacementOp::DropBuckets(tier) => Err(conflict(format!("tier \"{tier}\" is not dropped"))),
+            PlacementOp::PhaseDone { stage, replicaset, tenure } => {
                 self.relocation_done(*stage, replicaset, tenure, version)
             }
-            Upkeep::Reopen { id, round } => self.reopen_relocation(*id, *round),
+            PlacementOp::Reopen { id, round } => self.reopen_relocation(*id, *round),
         }
     }
 }

@@ -68,7 +68,7 @@ impl Schema {
     }
 
     /// Whether a unique index is being built on the table's rows.
-    pub fn gets_unique_index(&self, table: TableId) -> bool {
+    pub fn is_building_unique_index(&self, table: TableId) -> bool {
         self.pending.as_ref().is_some_and(|pending| match (&pending.staging, &pending.change) {
             (Some(staging), _) => staging.work.iter().any(|work| work.table.id == table && work.adds_unique),
             (None, SchemaChange::CreateIndex { index, .. }) => index.unique && pending.table == table,
@@ -79,7 +79,7 @@ impl Schema {
 
 impl State {
     /// Whether buckets must not move: a row that moves while masters scan a table could be missed by all of them.
-    pub fn holds_moves_back(&self) -> bool {
+    pub fn schema_change_blocks_moves(&self) -> bool {
         let reads_buckets = |work: &TableWork| work.rows != RowWork::None && !work.table.is_global();
         self.format >= BATCHES && self.schema.work().iter().any(reads_buckets)
     }

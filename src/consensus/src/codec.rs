@@ -6,7 +6,7 @@
 
 use crate::config::NUMBER_MAX;
 use crate::membership::Membership;
-use crate::ready::Position;
+use crate::ready::LogPosition;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, RaftId, Result};
 use raft::eraftpb::{Entry, EntryType, HardState};
@@ -87,15 +87,15 @@ pub(crate) fn decode_membership(bytes: &[u8]) -> Result<Membership> {
     })
 }
 
-pub(crate) fn encode_compacted(position: Position) -> Vec<u8> {
+pub(crate) fn encode_compacted(position: LogPosition) -> Vec<u8> {
     record(Kind::Compacted, 18, |out| {
         msgpack::write_uint(out, position.index);
         msgpack::write_uint(out, position.term);
     })
 }
 
-pub(crate) fn decode_compacted(bytes: &[u8]) -> Result<Position> {
-    open(Kind::Compacted, bytes, |reader| Ok(Position { index: number(reader)?, term: number(reader)? }))
+pub(crate) fn decode_compacted(bytes: &[u8]) -> Result<LogPosition> {
+    open(Kind::Compacted, bytes, |reader| Ok(LogPosition { index: number(reader)?, term: number(reader)? }))
 }
 
 pub(crate) fn encode_applied(index: u64) -> Vec<u8> {
@@ -182,7 +182,7 @@ mod tests {
             prop_assert_eq!(decode_entry(&encode_entry(&entry)).unwrap(), entry);
             let state = HardState { term, vote, commit };
             prop_assert_eq!(decode_hard_state(&encode_hard_state(&state)).unwrap(), state);
-            let position = Position { index: commit, term };
+            let position = LogPosition { index: commit, term };
             prop_assert_eq!(decode_compacted(&encode_compacted(position)).unwrap(), position);
             prop_assert_eq!(decode_applied(&encode_applied(commit)).unwrap(), commit);
         }
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_record_of_another_kind_is_refused() {
-        let position = Position { index: 7, term: 7 };
+        let position = LogPosition { index: 7, term: 7 };
         let bytes = encode_compacted(position);
         assert_eq!(decode_hard_state(&bytes).unwrap_err().code, Code::Corrupted);
         let mut relabelled = bytes.clone();
@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(hex(&encode_entry(&entry)), "0101ccef87cf050300c4026162c40163");
         assert_eq!(hex(&encode_hard_state(&HardState { term: 3, vote: 2, commit: 300 })), "01028e2d132d0302cd012c");
         assert_eq!(hex(&encode_membership(&Membership::new([1, 2], [3]))), "01030a936daa92010291039090c2");
-        assert_eq!(hex(&encode_compacted(Position { index: 9, term: 2 })), "01040f8c685e0902");
+        assert_eq!(hex(&encode_compacted(LogPosition { index: 9, term: 2 })), "01040f8c685e0902");
         assert_eq!(hex(&encode_applied(9)), "0105ffe2907109");
     }
 

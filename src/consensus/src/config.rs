@@ -6,7 +6,7 @@ use model::{Code, Error, RaftId, Result};
 pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 
 /// A snapshot's timeout grows by one tick per this many bytes: one second per MiB with the module's tick length.
-pub(crate) const SNAPSHOT_BYTES_A_TICK: usize = 50 << 10;
+pub(crate) const SNAPSHOT_BYTES_PER_TICK: usize = 50 << 10;
 
 /// Disables raft-rs's own election timeout, because its random generator cannot be seeded. `Node::tick` implements the
 /// timeout instead.

@@ -1,19 +1,19 @@
 //! The node's output: builds each `Ready` for the driver, and handles the report that it was persisted.
 
 use crate::codec;
-use crate::config::SNAPSHOT_BYTES_A_TICK;
+use crate::config::SNAPSHOT_BYTES_PER_TICK;
 use crate::log::{committed, row};
 use crate::membership::Membership;
 use crate::message;
 use crate::node::{Node, encode};
-use crate::ready::{Outgoing, Persist, Position, Ready, Snapshot, StateKey};
+use crate::ready::{LogPosition, OutgoingMessage, Persist, Ready, Snapshot, StateKey};
 use model::{Code, Error, Result};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{INVALID_ID, StateRole};
 
 /// The node state that takes effect when a `Ready` becomes durable.
 #[derive(Debug)]
-pub(crate) struct Outstanding {
+pub(crate) struct OutstandingReady {
     number: u64,
     applied: u64,
     membership: Membership,
@@ -25,15 +25,15 @@ impl Node {
     pub fn has_ready(&self) -> bool {
         self.raw.has_ready()
             || self.is_compaction_due
-            || self.is_snapshot_news()
-            || self.reads.is_question_due()
-            || self.reads.is_servable(self.handed_out)
+            || self.is_snapshot_request_due()
+            || self.reads.is_request_due()
+            || self.reads.is_servable(self.last_returned)
     }
 
     /// Returns the pending work; see `Ready` for its order. The node continues as if the work were done, but counts
     /// nothing as written before `persisted`. Errors: `Corrupted`, after which the node is unusable.
     pub fn ready(&mut self) -> Result<Ready> {
-        let ready = self.enter(Self::hand_out);
+        let ready = self.guarded(Self::build_ready);
         self.is_broken |= ready.is_err();
         ready
     }
@@ -41,12 +41,12 @@ impl Node {
     /// Reports that the `Ready` with this number and all earlier ones are durable. Errors: `Argument` for an unknown
     /// number.
     pub fn persisted(&mut self, number: u64) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             if !node.outstanding.iter().any(|outstanding| outstanding.number == number) {
                 return Err(Error::new(Code::Argument, format!("no Ready with the number {number} is outstanding")));
             }
             node.raw.on_persist_ready(number);
-            node.vote_underway = node.vote_underway.filter(|vote| *vote > number);
+            node.unpersisted_vote = node.unpersisted_vote.filter(|vote| *vote > number);
             while let Some(done) = node.outstanding.pop_front_if(|outstanding| outstanding.number <= number) {
                 node.applied = done.applied;
                 node.applied_membership = done.membership;
@@ -58,9 +58,9 @@ impl Node {
         })
     }
 
-    fn hand_out(&mut self) -> Result<Ready> {
-        if self.reads.is_question_due() {
-            self.ask_reads();
+    fn build_ready(&mut self) -> Result<Ready> {
+        if self.reads.is_request_due() {
+            self.request_read_index();
         }
         let mut raw = self.raw.ready();
         let mut ready = Ready { number: raw.number(), ..Ready::default() };
@@ -72,7 +72,7 @@ impl Node {
         let snapshot = raw.snapshot();
         if !snapshot.is_empty() {
             let metadata = snapshot.get_metadata();
-            let position = Position { index: metadata.index, term: metadata.term };
+            let position = LogPosition { index: metadata.index, term: metadata.term };
             let membership = Membership::from(metadata.get_conf_state());
             let data = snapshot.data.clone();
             self.install(position, membership, &mut persist);
@@ -82,7 +82,7 @@ impl Node {
         if let Some(hard_state) = raw.hs() {
             let before = std::mem::replace(&mut self.raw.mut_store().hard_state, hard_state.clone());
             if (before.term, before.vote) != (hard_state.term, hard_state.vote) {
-                self.vote_underway = Some(ready.number);
+                self.unpersisted_vote = Some(ready.number);
             }
             persist.state.push((StateKey::HardState, codec::encode_hard_state(hard_state)));
         }
@@ -91,11 +91,11 @@ impl Node {
         ready.messages_after = self.outgoing(raw.take_persisted_messages());
         // raft-rs assumes that a leader's vote is on disk, since the others would not have responded earlier. A sole
         // voter needs no responses, so hold its messages back: after a crash it could start the same term again.
-        if self.vote_underway.is_some() {
+        if self.unpersisted_vote.is_some() {
             ready.messages_after.splice(..0, std::mem::take(&mut ready.messages));
         }
         for answer in raw.take_read_states() {
-            self.reads.answer(&answer.request_ctx, answer.index);
+            self.reads.on_response(&answer.request_ctx, answer.index);
         }
         // raft-rs requires that everything can be read from the in-memory log at this point.
         self.raw.advance_append_async(raw);
@@ -103,14 +103,14 @@ impl Node {
         if ready.snapshot.is_some() || self.apply(&entries)? {
             ready.membership = Some(self.membership.clone());
         }
-        self.persist_rest(ready.membership.is_some(), ready.snapshot.is_some() || !entries.is_empty(), &mut persist);
+        self.persist_state(ready.membership.is_some(), ready.snapshot.is_some() || !entries.is_empty(), &mut persist);
         ready.committed = entries.into_iter().map(committed).collect();
-        ready.reads = self.reads.take_servable(self.handed_out);
-        ready.snapshot_wanted = self.is_snapshot_news();
+        ready.reads = self.reads.take_servable(self.last_returned);
+        ready.snapshot_wanted = self.is_snapshot_request_due();
         self.is_snapshot_announced |= ready.snapshot_wanted;
-        self.outstanding.push_back(Outstanding {
+        self.outstanding.push_back(OutstandingReady {
             number: ready.number,
-            applied: self.handed_out,
+            applied: self.last_returned,
             membership: self.membership.clone(),
             is_snapshot: ready.snapshot.is_some(),
         });
@@ -118,15 +118,15 @@ impl Node {
         Ok(ready)
     }
 
-    fn is_snapshot_news(&self) -> bool {
+    fn is_snapshot_request_due(&self) -> bool {
         self.raw.store().is_snapshot_wanted() && !self.is_snapshot_announced
     }
 
     /// Restarts the log after a snapshot.
-    fn install(&mut self, position: Position, membership: Membership, persist: &mut Persist) {
+    fn install(&mut self, position: LogPosition, membership: Membership, persist: &mut Persist) {
         self.raw.mut_store().install(position);
         self.membership = membership;
-        self.handed_out = position.index;
+        self.last_returned = position.index;
         self.is_compaction_due = true;
         persist.truncate_from = Some(0);
     }
@@ -153,7 +153,7 @@ impl Node {
                 Err(error) => log::warn!("a change of the Raft members is void: {error}"),
             }
         }
-        self.handed_out = last.index;
+        self.last_returned = last.index;
         let log_end = self.raw.raft.raft_log.last_index();
         self.raw.advance_apply_to(last.index);
         // The leader has appended the entry that ends a joint configuration; raft-rs would not send it before the next
@@ -175,12 +175,12 @@ impl Node {
     }
 
     /// Adds the changed membership, applied index and compaction point to `persist`.
-    fn persist_rest(&mut self, is_membership_new: bool, is_applied_new: bool, persist: &mut Persist) {
+    fn persist_state(&mut self, is_membership_new: bool, is_applied_new: bool, persist: &mut Persist) {
         if is_membership_new {
             persist.state.push((StateKey::Membership, codec::encode_membership(&self.membership)));
         }
         if is_applied_new {
-            persist.state.push((StateKey::Applied, codec::encode_applied(self.handed_out)));
+            persist.state.push((StateKey::Applied, codec::encode_applied(self.last_returned)));
         }
         if std::mem::take(&mut self.is_compaction_due) {
             let compacted = self.raw.store().compacted();
@@ -192,7 +192,7 @@ impl Node {
     /// Corrects the previous index and term of an append. raft-rs batches entries into an unsent append; if that is
     /// empty, it may add entries from an earlier position after the follower rejected the later one. Returns false if
     /// the previous entry is compacted: the message is dropped, and the leader retries later.
-    fn set_right(&self, message: &mut Message) -> bool {
+    fn fix_previous_entry(&self, message: &mut Message) -> bool {
         let Some(first) = message.entries.first() else { return true };
         let before = first.index.saturating_sub(1);
         if message.msg_type != MessageType::MsgAppend as i32 || before == message.index {
@@ -203,20 +203,20 @@ impl Node {
         true
     }
 
-    fn outgoing(&mut self, messages: Vec<Message>) -> Vec<Outgoing> {
+    fn outgoing(&mut self, messages: Vec<Message>) -> Vec<OutgoingMessage> {
         let mut out = Vec::with_capacity(messages.len());
         for mut message in messages {
-            if !self.set_right(&mut message) {
+            if !self.fix_previous_entry(&mut message) {
                 continue;
             }
             let is_snapshot = message.msg_type == MessageType::MsgSnapshot as i32;
             let bytes = encode(&message);
             if is_snapshot {
                 let more =
-                    u32::try_from((bytes.len() + self.offer_bytes_beside) / SNAPSHOT_BYTES_A_TICK).unwrap_or(u32::MAX);
+                    u32::try_from((bytes.len() + self.offer_extra_bytes) / SNAPSHOT_BYTES_PER_TICK).unwrap_or(u32::MAX);
                 self.snapshots.insert(message.to, self.config.snapshot_ticks.saturating_add(more));
             }
-            out.push(Outgoing { to: message.to, bytes, is_snapshot });
+            out.push(OutgoingMessage { to: message.to, bytes, is_snapshot });
         }
         out
     }

@@ -24,6 +24,8 @@ pub use log::Log;
 pub use membership::Membership;
 pub use message::{describe, with_snapshot_data};
 pub use node::Node;
-pub use ready::{Committed, LogRow, Outgoing, Payload, Persist, Position, Ready, Snapshot, StateKey};
+pub use ready::{
+    CommittedEntry, EntryPayload, LogPosition, LogRow, OutgoingMessage, Persist, Ready, Snapshot, StateKey,
+};
 pub use rng::Rng;
-pub use status::{Follower, FollowerState, Role, Status};
+pub use status::{FollowerProgress, FollowerState, Role, Status};

@@ -6,7 +6,7 @@
 
 use crate::codec;
 use crate::membership::Membership;
-use crate::ready::{Committed, LogRow, Payload, Persist, Position, StateKey};
+use crate::ready::{CommittedEntry, EntryPayload, LogPosition, LogRow, Persist, StateKey};
 use model::{RaftId, Result};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -22,7 +22,7 @@ pub struct Log {
     /// The applied index when the log was restored.
     pub(crate) applied: u64,
     /// The last entry that is not in memory any more.
-    compacted: Position,
+    compacted: LogPosition,
     /// `entries[i]` has the index `compacted.index + 1 + i`.
     entries: VecDeque<Entry>,
     /// The total size of the data and contexts of `entries`.
@@ -31,7 +31,7 @@ pub struct Log {
     offer: Option<Snapshot>,
     /// The followers for which raft-rs requested an unavailable snapshot. A cell, because raft-rs calls through
     /// `&self`.
-    wanting: RefCell<BTreeSet<RaftId>>,
+    snapshot_waiters: RefCell<BTreeSet<RaftId>>,
 }
 
 impl Log {
@@ -44,13 +44,13 @@ impl Log {
     /// begins as if entry 1 had been compacted, so every other instance must start from a snapshot, which includes the
     /// members.
     pub fn bootstrap(raft_id: RaftId) -> (Self, Persist) {
-        Self::begin_at(Position { index: 1, term: 1 }, Membership::new([raft_id], []))
+        Self::begin_at(LogPosition { index: 1, term: 1 }, Membership::new([raft_id], []))
     }
 
     /// Returns a log that is compacted up to a position and has these members, and the data to persist before a node
     /// starts on it. No other log may have an entry at that position, so that every other member starts from a snapshot
     /// and learns the members from it.
-    pub fn begin_at(compacted: Position, membership: Membership) -> (Self, Persist) {
+    pub fn begin_at(compacted: LogPosition, membership: Membership) -> (Self, Persist) {
         let log = Self {
             hard_state: HardState { term: compacted.term, vote: 0, commit: compacted.index },
             membership,
@@ -119,7 +119,7 @@ impl Log {
 
     /// Returns the applied entries after `index`, for a driver whose state is older than `applied`. Errors: `Corrupted`
     /// if some of them are compacted.
-    pub fn replay(&self, index: u64) -> Result<impl Iterator<Item = Committed> + '_> {
+    pub fn replay(&self, index: u64) -> Result<impl Iterator<Item = CommittedEntry> + '_> {
         if index < self.compacted.index {
             return Err(codec::corrupted("entries that the state lacks are compacted"));
         }
@@ -128,16 +128,16 @@ impl Log {
     }
 
     /// Returns the entries after `index`, committed or not.
-    pub(crate) fn behind(&self, index: u64) -> Vec<Committed> {
+    pub(crate) fn entries_after(&self, index: u64) -> Vec<CommittedEntry> {
         self.entries.iter().filter(|entry| entry.index > index).cloned().map(committed).collect()
     }
 
-    pub(crate) fn compacted(&self) -> Position {
+    pub(crate) fn compacted(&self) -> LogPosition {
         self.compacted
     }
 
-    pub(crate) fn last(&self) -> Position {
-        self.entries.back().map_or(self.compacted, |entry| Position { index: entry.index, term: entry.term })
+    pub(crate) fn last(&self) -> LogPosition {
+        self.entries.back().map_or(self.compacted, |entry| LogPosition { index: entry.index, term: entry.term })
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -174,13 +174,13 @@ impl Log {
         let before = self.compacted;
         while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= index) {
             self.bytes -= entry_bytes(&entry);
-            self.compacted = Position { index: entry.index, term: entry.term };
+            self.compacted = LogPosition { index: entry.index, term: entry.term };
         }
         self.compacted != before
     }
 
     /// Restarts the log after a snapshot from the leader.
-    pub(crate) fn install(&mut self, position: Position) {
+    pub(crate) fn install(&mut self, position: LogPosition) {
         self.entries.clear();
         self.bytes = 0;
         self.compacted = position;
@@ -189,18 +189,18 @@ impl Log {
 
     /// Whether raft-rs requested a snapshot that was not available.
     pub(crate) fn is_snapshot_wanted(&self) -> bool {
-        !self.wanting.borrow().is_empty()
+        !self.snapshot_waiters.borrow().is_empty()
     }
 
-    pub(crate) fn take_wanting(&mut self) -> BTreeSet<RaftId> {
-        std::mem::take(self.wanting.get_mut())
+    pub(crate) fn take_snapshot_waiters(&mut self) -> BTreeSet<RaftId> {
+        std::mem::take(self.snapshot_waiters.get_mut())
     }
 
-    pub(crate) fn want(&self, followers: BTreeSet<RaftId>) {
-        self.wanting.borrow_mut().extend(followers);
+    pub(crate) fn add_snapshot_waiters(&self, followers: BTreeSet<RaftId>) {
+        self.snapshot_waiters.borrow_mut().extend(followers);
     }
 
-    pub(crate) fn offer(&mut self, position: Position, membership: &Membership, data: Vec<u8>) {
+    pub(crate) fn offer(&mut self, position: LogPosition, membership: &Membership, data: Vec<u8>) {
         let metadata = SnapshotMetadata {
             conf_state: Some(ConfState::from(membership)),
             index: position.index,
@@ -274,7 +274,7 @@ impl Storage for Log {
 
     fn snapshot(&self, _request_index: u64, to: u64) -> raft::Result<Snapshot> {
         self.offer_for(to).cloned().ok_or_else(|| {
-            self.wanting.borrow_mut().insert(to);
+            self.snapshot_waiters.borrow_mut().insert(to);
             StorageError::SnapshotTemporarilyUnavailable.into()
         })
     }
@@ -288,16 +288,16 @@ fn entry_bytes(entry: &Entry) -> u64 {
 }
 
 /// Converts an entry to the driver's representation.
-pub(crate) fn committed(entry: Entry) -> Committed {
+pub(crate) fn committed(entry: Entry) -> CommittedEntry {
     let Entry { entry_type, term, index, data, context, .. } = entry;
     let payload = if entry_type == EntryType::EntryConfChangeV2 as i32 {
-        Payload::Members { context }
+        EntryPayload::Members { context }
     } else if data.is_empty() && context.is_empty() {
-        Payload::Empty
+        EntryPayload::Empty
     } else {
-        Payload::Data { data, context }
+        EntryPayload::Data { data, context }
     };
-    Committed { position: Position { index, term }, payload }
+    CommittedEntry { position: LogPosition { index, term }, payload }
 }
 
 pub(crate) fn row(entry: &Entry) -> LogRow {
@@ -313,7 +313,7 @@ mod tests {
         Entry { index, term, data: vec![b'x'; 10], ..Entry::default() }
     }
 
-    fn state(commit: u64, applied: u64, compacted: Position) -> Vec<(StateKey, Vec<u8>)> {
+    fn state(commit: u64, applied: u64, compacted: LogPosition) -> Vec<(StateKey, Vec<u8>)> {
         vec![
             (StateKey::HardState, codec::encode_hard_state(&HardState { term: 9, vote: 0, commit })),
             (StateKey::Membership, codec::encode_membership(&Membership::new([1], []))),
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_persisted_log_is_restored() {
-        let compacted = Position { index: 3, term: 1 };
+        let compacted = LogPosition { index: 3, term: 1 };
         let log = Log::restore(rows(4..=7), state(6, 5, compacted)).unwrap();
         assert_eq!((log.last().index, log.applied(), log.bytes()), (7, 5, 40));
         assert_eq!((log.term_at(2), log.term_at(3), log.term_at(4), log.term_at(8)), (None, Some(1), Some(2), None));
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn inconsistent_rows_are_reported_as_corrupted() {
-        let compacted = Position { index: 3, term: 1 };
+        let compacted = LogPosition { index: 3, term: 1 };
         let mut swapped = rows(4..=5);
         swapped[0].index = 5;
         let broken = [
@@ -347,7 +347,7 @@ mod tests {
             (rows(4..=5), state(6, 5, compacted)),
             (rows(4..=7), state(5, 6, compacted)),
             (rows(4..=7), state(6, 2, compacted)),
-            (rows(4..=7), state(6, 5, Position { index: 3, term: 4 })),
+            (rows(4..=7), state(6, 5, LogPosition { index: 3, term: 4 })),
             (swapped, state(4, 4, compacted)),
             (rows(4..=7), vec![]),
         ];
@@ -359,18 +359,18 @@ mod tests {
 
     #[test]
     fn appending_replaces_and_compacting_drops() {
-        let mut log = Log::restore(rows(4..=7), state(3, 3, Position { index: 3, term: 1 })).unwrap();
+        let mut log = Log::restore(rows(4..=7), state(3, 3, LogPosition { index: 3, term: 1 })).unwrap();
         log.append(vec![entry(6, 5), entry(7, 5), entry(8, 5)]);
-        assert_eq!(log.last(), Position { index: 8, term: 5 });
+        assert_eq!(log.last(), LogPosition { index: 8, term: 5 });
         assert_eq!((log.term_at(5), log.term_at(6), log.bytes()), (Some(2), Some(5), 50));
         assert!(log.compact(6));
         assert!(!log.compact(6));
-        assert_eq!((log.compacted(), log.bytes()), (Position { index: 6, term: 5 }, 20));
+        assert_eq!((log.compacted(), log.bytes()), (LogPosition { index: 6, term: 5 }, 20));
     }
 
     #[test]
     fn entries_respects_the_size_limit_but_returns_at_least_one() {
-        let log = Log::restore(rows(1..=9), state(0, 0, Position::default())).unwrap();
+        let log = Log::restore(rows(1..=9), state(0, 0, LogPosition::default())).unwrap();
         let count = |low, high, bytes_max| {
             log.entries(low, high, bytes_max, GetEntriesContext::empty(false)).map(|entries| entries.len()).ok()
         };

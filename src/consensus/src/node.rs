@@ -1,15 +1,15 @@
 //! The Raft node and its inputs. Its output is built in `output.rs`.
 
 use crate::config::Config;
-use crate::handout::Outstanding;
+use crate::handout::OutstandingReady;
 use crate::log::Log;
 use crate::logger::logger;
 use crate::membership::Membership;
 use crate::message::{self, Receiver};
 use crate::reads::Reads;
-use crate::ready::{Committed, Position};
+use crate::ready::{CommittedEntry, LogPosition};
 use crate::rng::Rng;
-use crate::status::{Follower, Role, Status};
+use crate::status::{FollowerProgress, Role, Status};
 use model::{Code, Error, RaftId, Result};
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeV2, Message, MessageType};
@@ -17,7 +17,7 @@ use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The delay between the election attempts of successive voters after the leader's process has exited.
-const TICKS_A_TURN: usize = 2;
+const ELECTION_STAGGER_TICKS: usize = 2;
 
 /// One Raft node.
 ///
@@ -33,21 +33,21 @@ pub struct Node {
     /// The members as of `last_returned`.
     pub(crate) membership: Membership,
     /// The last entry returned to the driver for applying.
-    pub(crate) handed_out: u64,
+    pub(crate) last_returned: u64,
     /// The last applied entry that the driver reported durable, and the members as of that entry.
     pub(crate) applied: u64,
     pub(crate) applied_membership: Membership,
     /// The `Ready`s that are not reported durable yet, oldest first.
-    pub(crate) outstanding: VecDeque<Outstanding>,
+    pub(crate) outstanding: VecDeque<OutstandingReady>,
     /// The number of the last `Ready` with a new term or vote, until it is durable.
-    pub(crate) vote_underway: Option<u64>,
+    pub(crate) unpersisted_vote: Option<u64>,
     /// Whether the in-memory log was compacted and the compaction is not in a `Ready` yet.
     pub(crate) is_compaction_due: bool,
     /// For each follower that a snapshot was sent to, the ticks left until the transfer times out.
     pub(crate) snapshots: BTreeMap<RaftId, u32>,
     offer_ticks_left: u32,
     /// The size of the part of the offered snapshot that the driver sends outside the Raft message.
-    pub(crate) offer_bytes_beside: usize,
+    pub(crate) offer_extra_bytes: usize,
     /// Whether a `Ready` has requested a snapshot; reset on each tick, so that the request is repeated.
     pub(crate) is_snapshot_announced: bool,
     pub(crate) is_broken: bool,
@@ -67,16 +67,16 @@ impl Node {
             reads,
             rng,
             election_timeout_ticks: 0,
-            handed_out: applied,
+            last_returned: applied,
             applied,
             applied_membership: membership.clone(),
             membership,
             outstanding: VecDeque::new(),
-            vote_underway: None,
+            unpersisted_vote: None,
             is_compaction_due: false,
             snapshots: BTreeMap::new(),
             offer_ticks_left: 0,
-            offer_bytes_beside: 0,
+            offer_extra_bytes: 0,
             is_snapshot_announced: false,
             is_broken: false,
             config,
@@ -89,7 +89,7 @@ impl Node {
     /// correct node sends; `Corrupted` if the leader relies on entries that this node lost, or has lost entries that
     /// are committed here.
     pub fn step(&mut self, bytes: &[u8]) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             let message = message::decode(bytes, node.receiver())?;
             node.check_committed(&message)?;
             let is_vote = matches!(
@@ -111,9 +111,9 @@ impl Node {
 
     /// Advances the node's clock by one tick.
     pub fn tick(&mut self) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             if node.reads.tick(node.config.heartbeat_ticks) {
-                node.ask_reads();
+                node.request_read_index();
             }
             node.tick_snapshots();
             node.raw.tick();
@@ -131,8 +131,8 @@ impl Node {
     /// committed, and is lost when another term's entry is committed at that index. `context` is delivered with the
     /// entry on every node. Errors, with nothing appended: `NoLeader` if this node is not the leader or has no
     /// majority, `LimitExceeded`, `Argument`.
-    pub fn propose(&mut self, data: Vec<u8>, context: Vec<u8>) -> Result<Position> {
-        self.enter(|node| {
+    pub fn propose(&mut self, data: Vec<u8>, context: Vec<u8>) -> Result<LogPosition> {
+        self.guarded(|node| {
             node.check_leader()?;
             let bytes = data.len() + context.len();
             if bytes == 0 {
@@ -158,8 +158,8 @@ impl Node {
         voters: &[RaftId],
         learners: &[RaftId],
         context: Vec<u8>,
-    ) -> Result<Option<Position>> {
-        self.enter(|node| {
+    ) -> Result<Option<LogPosition>> {
+        self.guarded(|node| {
             node.check_leader()?;
             if node.membership.is_joint() || node.raw.raft.has_pending_conf() {
                 return Err(Error::new(Code::Conflict, "another change of the Raft members is in progress"));
@@ -177,7 +177,7 @@ impl Node {
     /// everything that was committed anywhere before this call. Without a majority the read waits. Errors:
     /// `LimitExceeded`.
     pub fn read_index(&mut self, context: u64) -> Result<()> {
-        self.enter(|node| node.reads.add(context))
+        self.guarded(|node| node.reads.add(context))
     }
 
     /// Drops a read that nobody waits for any more, so that it causes no further requests to the leader.
@@ -187,7 +187,7 @@ impl Node {
 
     /// Starts an election now. Errors: `NotReady` if this node is not a voter or its log is not on disk yet.
     pub fn campaign(&mut self) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             if node.raw.raft.state == StateRole::Leader {
                 return Ok(());
             }
@@ -200,14 +200,14 @@ impl Node {
 
     /// Reports that the leader's process has exited, so that this node need not wait for the election timeout. It
     /// grants votes from now on, and starts an election in a few ticks, staggered by Raft id.
-    pub fn leader_is_gone(&mut self, leader: RaftId) -> Result<()> {
-        self.enter(|node| {
+    pub fn on_leader_exit(&mut self, leader: RaftId) -> Result<()> {
+        self.guarded(|node| {
             if node.raw.raft.state != StateRole::Follower || node.raw.raft.leader_id != leader {
                 return Ok(());
             }
             node.raw.raft.leader_id = raft::INVALID_ID;
             let others = node.membership.voters.iter().filter(|id| **id != leader && **id < node.config.raft_id);
-            let turn = 1 + TICKS_A_TURN * others.count();
+            let turn = 1 + ELECTION_STAGGER_TICKS * others.count();
             node.election_timeout_ticks = (node.raw.raft.election_elapsed + turn) as u32;
             Ok(())
         })
@@ -216,7 +216,7 @@ impl Node {
     /// Transfers the leadership to another voter as soon as that has the whole log. Proposals are refused meanwhile;
     /// the attempt is abandoned after an election timeout. Errors: `NoLeader`, `Argument`.
     pub fn transfer_leader(&mut self, to: RaftId) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             node.check_leader()?;
             if to == node.config.raft_id || !node.membership.voters.contains(&to) {
                 return Err(Error::new(Code::Argument, format!("{to} is not another voter")));
@@ -228,7 +228,7 @@ impl Node {
 
     /// Reports that messages to a node were lost. The leader stops pipelining and probes for the last matching entry.
     pub fn unreachable(&mut self, raft_id: RaftId) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             node.raw.report_unreachable(raft_id);
             Ok(())
         })
@@ -248,7 +248,7 @@ impl Node {
     /// `Status::applied`. It is kept for `snapshot_ticks`. `bytes_beside` is the size of the state that the driver
     /// transfers separately, which extends the timeout. Errors: `Argument`.
     pub fn provide_snapshot(&mut self, index: u64, data: Vec<u8>, bytes_beside: usize) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             let term = node.raw.store().term_at(index).filter(|_| index == node.applied && index > 0);
             let Some(term) = term else {
                 let applied = node.applied;
@@ -256,11 +256,11 @@ impl Node {
                 return Err(Error::new(Code::Argument, text));
             };
             let membership = node.applied_membership.clone();
-            node.raw.mut_store().offer(Position { index, term }, &membership, data);
+            node.raw.mut_store().offer(LogPosition { index, term }, &membership, data);
             node.offer_ticks_left = node.config.snapshot_ticks;
-            node.offer_bytes_beside = bytes_beside;
+            node.offer_extra_bytes = bytes_beside;
             node.is_snapshot_announced = false;
-            for raft_id in node.raw.mut_store().take_wanting() {
+            for raft_id in node.raw.mut_store().take_snapshot_waiters() {
                 let is_follower = node.raw.raft.prs().get(raft_id).is_some();
                 if node.raw.raft.state == StateRole::Leader && is_follower {
                     node.raw.raft.send_append(raft_id);
@@ -278,7 +278,7 @@ impl Node {
     /// Drops the entries up to and including `index`, in memory now and on disk with the next `Ready`. A follower that
     /// lacks one of them will need a snapshot. Errors: `Argument` if they are not all applied.
     pub fn compact(&mut self, index: u64) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             if index > node.applied {
                 let applied = node.applied;
                 let text = format!("entries up to {index} cannot be compacted, {applied} are applied");
@@ -290,16 +290,16 @@ impl Node {
     }
 
     /// Returns the entries after the applied ones, for a recovery that has only this log. They may be uncommitted.
-    pub fn rest(&self) -> Vec<Committed> {
-        self.raw.store().behind(self.applied)
+    pub fn unapplied_entries(&self) -> Vec<CommittedEntry> {
+        self.raw.store().entries_after(self.applied)
     }
 
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;
         let is_leader = raft.state == StateRole::Leader;
         let others = raft.prs().iter().filter(|(id, _)| is_leader && **id != self.config.raft_id);
-        let mut followers: Vec<Follower> = others
-            .map(|(id, progress)| Follower {
+        let mut followers: Vec<FollowerProgress> = others
+            .map(|(id, progress)| FollowerProgress {
                 raft_id: *id,
                 matched: progress.matched,
                 state: progress.state.into(),
@@ -350,12 +350,12 @@ impl Node {
     }
 
     /// The position of an entry that is still in the log, for callers that wait for one.
-    pub fn position(&self, index: u64) -> Option<Position> {
-        self.raw.store().term_at(index).map(|term| Position { index, term })
+    pub fn position(&self, index: u64) -> Option<LogPosition> {
+        self.raw.store().term_at(index).map(|term| LogPosition { index, term })
     }
 
     /// Runs a step, and leaves the node marked as broken if it panics.
-    pub(crate) fn enter<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    pub(crate) fn guarded<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.is_broken {
             return Err(Error::internal("Raft has failed in this process").with_hint("restart the instance"));
         }
@@ -365,8 +365,8 @@ impl Node {
         result
     }
 
-    pub(crate) fn ask_reads(&mut self) {
-        let ticket = self.reads.ask();
+    pub(crate) fn request_read_index(&mut self) {
+        let ticket = self.reads.next_request();
         self.raw.read_index(ticket.to_vec());
     }
 
@@ -436,12 +436,12 @@ impl Node {
         }
     }
 
-    fn last_position(&self) -> Position {
-        Position { index: self.raw.raft.raft_log.last_index(), term: self.raw.raft.term }
+    fn last_position(&self) -> LogPosition {
+        LogPosition { index: self.raw.raft.raft_log.last_index(), term: self.raw.raft.term }
     }
 
     fn report_snapshot(&mut self, raft_id: RaftId, status: SnapshotStatus) -> Result<()> {
-        self.enter(|node| {
+        self.guarded(|node| {
             node.snapshots.remove(&raft_id);
             node.raw.report_snapshot(raft_id, status);
             Ok(())
@@ -457,11 +457,11 @@ impl Node {
                 self.raw.mut_store().withdraw_offer();
             }
         }
-        let wanting = self.raw.mut_store().take_wanting();
+        let wanting = self.raw.mut_store().take_snapshot_waiters();
         let is_leader = self.raw.raft.state == StateRole::Leader;
         let progress = self.raw.raft.prs();
         let still = wanting.into_iter().filter(|id| is_leader && progress.get(*id).is_some()).collect();
-        self.raw.store().want(still);
+        self.raw.store().add_snapshot_waiters(still);
         self.is_snapshot_announced = false;
         self.fail_late_snapshots();
     }

@@ -18,8 +18,8 @@ pub(crate) struct Reads {
     nonce: u64,
     reads_max: usize,
     /// The number of the last request sent.
-    asked: u64,
-    ticks_since_asked: u32,
+    last_request: u64,
+    ticks_since_request: u32,
     /// (number of the covering request, context), oldest first. Requests above `last_request` are not sent yet.
     waiting: VecDeque<(u64, u64)>,
     /// (index that must be applied first, context).
@@ -32,8 +32,8 @@ impl Reads {
             raft_id: config.raft_id,
             nonce: rng.draw(),
             reads_max: config.reads_max,
-            asked: 0,
-            ticks_since_asked: 0,
+            last_request: 0,
+            ticks_since_request: 0,
             waiting: VecDeque::new(),
             answered: Vec::new(),
         }
@@ -43,7 +43,7 @@ impl Reads {
         if self.waiting.len() + self.answered.len() >= self.reads_max {
             return Err(Error::new(Code::LimitExceeded, format!("more than {} reads wait for Raft", self.reads_max)));
         }
-        self.waiting.push_back((self.asked + 1, context));
+        self.waiting.push_back((self.last_request + 1, context));
         Ok(())
     }
 
@@ -54,34 +54,34 @@ impl Reads {
     }
 
     /// Whether there are reads that no sent request covers.
-    pub fn is_question_due(&self) -> bool {
-        self.waiting.back().is_some_and(|(request, _)| *request > self.asked)
+    pub fn is_request_due(&self) -> bool {
+        self.waiting.back().is_some_and(|(request, _)| *request > self.last_request)
     }
 
     /// Starts the next request and returns its ticket.
-    pub fn ask(&mut self) -> [u8; TICKET_BYTES] {
-        self.asked += 1;
-        self.ticks_since_asked = 0;
+    pub fn next_request(&mut self) -> [u8; TICKET_BYTES] {
+        self.last_request += 1;
+        self.ticks_since_request = 0;
         let mut ticket = [0; TICKET_BYTES];
         ticket[..8].copy_from_slice(&self.raft_id.to_be_bytes());
         ticket[8..16].copy_from_slice(&self.nonce.to_be_bytes());
-        ticket[16..].copy_from_slice(&self.asked.to_be_bytes());
+        ticket[16..].copy_from_slice(&self.last_request.to_be_bytes());
         ticket
     }
 
     /// Advances the timer. Returns true if the request must be repeated.
     pub fn tick(&mut self, timeout_ticks: u32) -> bool {
-        self.ticks_since_asked = self.ticks_since_asked.saturating_add(1);
-        !self.waiting.is_empty() && self.ticks_since_asked >= timeout_ticks
+        self.ticks_since_request = self.ticks_since_request.saturating_add(1);
+        !self.waiting.is_empty() && self.ticks_since_request >= timeout_ticks
     }
 
     /// Records the leader's response: its commit index when the request arrived. Tickets of other nodes or starts are
     /// ignored.
-    pub fn answer(&mut self, ticket: &[u8], index: u64) {
+    pub fn on_response(&mut self, ticket: &[u8], index: u64) {
         let Some((head, request)) = ticket.split_at_checked(16) else { return };
         let Ok(request) = request.try_into().map(u64::from_be_bytes) else { return };
         let is_ours = head[..8] == self.raft_id.to_be_bytes() && head[8..] == self.nonce.to_be_bytes();
-        if !is_ours || request > self.asked {
+        if !is_ours || request > self.last_request {
             return;
         }
         while let Some((_, context)) = self.waiting.pop_front_if(|(asked, _)| *asked <= request) {
@@ -111,25 +111,25 @@ mod tests {
     fn a_later_response_covers_all_earlier_reads() {
         let mut reads = reads(1);
         reads.add(10).unwrap();
-        reads.ask();
+        reads.next_request();
         reads.add(11).unwrap();
-        assert!(reads.is_question_due());
-        let second = reads.ask();
+        assert!(reads.is_request_due());
+        let second = reads.next_request();
         reads.add(12).unwrap();
-        reads.answer(&second, 7);
+        reads.on_response(&second, 7);
         assert_eq!(reads.take_servable(6), []);
         assert_eq!(reads.take_servable(7), [10, 11]);
-        assert!(reads.is_question_due(), "12 came after the second request");
+        assert!(reads.is_request_due(), "12 came after the second request");
     }
 
     #[test]
     fn an_earlier_response_does_not_cover_later_reads() {
         let mut reads = reads(1);
         reads.add(10).unwrap();
-        let first = reads.ask();
+        let first = reads.next_request();
         reads.add(11).unwrap();
-        reads.ask();
-        reads.answer(&first, 7);
+        reads.next_request();
+        reads.on_response(&first, 7);
         assert_eq!(reads.take_servable(9), [10]);
         assert!(reads.tick(1), "11 still waits");
     }
@@ -138,12 +138,12 @@ mod tests {
     fn a_dropped_read_is_not_requested_again() {
         let mut reads = reads(1);
         reads.add(10).unwrap();
-        let first = reads.ask();
+        let first = reads.next_request();
         reads.add(11).unwrap();
         reads.forget(11);
-        assert!(!reads.is_question_due());
+        assert!(!reads.is_request_due());
         assert!(reads.tick(1));
-        reads.answer(&first, 7);
+        reads.on_response(&first, 7);
         reads.forget(10);
         assert!(!reads.tick(1));
         assert_eq!(reads.take_servable(9), []);
@@ -154,10 +154,10 @@ mod tests {
         let (mut ours, mut restarted) = (reads(1), reads(2));
         ours.add(1).unwrap();
         restarted.add(2).unwrap();
-        ours.ask();
-        ours.answer(&restarted.ask(), 5);
-        ours.answer(b"", 5);
-        ours.answer(&[0; 17], 5);
+        ours.next_request();
+        ours.on_response(&restarted.next_request(), 5);
+        ours.on_response(b"", 5);
+        ours.on_response(&[0; 17], 5);
         assert!(!ours.is_servable(9));
         ours.add(2).unwrap();
         ours.add(3).unwrap();

@@ -7,7 +7,7 @@ use model::RaftId;
 /// A position in the log. It is final only once the entry is committed: the same index with another term is another
 /// entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Position {
+pub struct LogPosition {
     pub index: u64,
     pub term: u64,
 }
@@ -24,13 +24,13 @@ pub struct Ready {
     pub number: u64,
     /// Messages that may be sent before the write, so that a leader replicates in parallel with its own disk. Empty
     /// while the leader's term is not on disk yet.
-    pub messages: Vec<Outgoing>,
+    pub messages: Vec<OutgoingMessage>,
     /// The state of the cluster as of `snapshot.position`, which replaces everything applied before.
     pub snapshot: Option<Snapshot>,
     pub persist: Persist,
     /// Entries to apply, in order, each exactly once in the life of the log.
-    pub committed: Vec<Committed>,
-    pub messages_after: Vec<Outgoing>,
+    pub committed: Vec<CommittedEntry>,
+    pub messages_after: Vec<OutgoingMessage>,
     /// The contexts, as passed to `read_index`, of the reads that may be served once `committed` is applied.
     pub reads: Vec<u64>,
     /// The new members, if they changed.
@@ -108,7 +108,7 @@ impl StateKey {
 
 /// A message to send to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outgoing {
+pub struct OutgoingMessage {
     pub to: RaftId,
     pub bytes: Vec<u8>,
     /// Whether the message carries a snapshot: report on it with `Node::snapshot_finished` or `snapshot_failed`.
@@ -118,19 +118,19 @@ pub struct Outgoing {
 /// The state of the cluster at one position of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    pub position: Position,
+    pub position: LogPosition,
     pub data: Vec<u8>,
 }
 
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
-    pub position: Position,
-    pub payload: Payload,
+pub struct CommittedEntry {
+    pub position: LogPosition,
+    pub payload: EntryPayload,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Payload {
+pub enum EntryPayload {
     /// A proposal.
     Data { data: Vec<u8>, context: Vec<u8> },
     /// A step of a membership change. Its result is in `Ready::membership`.

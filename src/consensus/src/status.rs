@@ -43,12 +43,12 @@ pub struct Status {
     pub log_bytes: u64,
     pub membership: Membership,
     /// All other members by id, on the leader; empty elsewhere.
-    pub followers: Vec<Follower>,
+    pub followers: Vec<FollowerProgress>,
 }
 
 /// The leader's view of another member's replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Follower {
+pub struct FollowerProgress {
     pub raft_id: RaftId,
     /// The last index at which the member's log is known to match the leader's.
     pub matched: u64,

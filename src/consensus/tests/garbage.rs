@@ -3,7 +3,7 @@
 mod common;
 
 use common::{Cluster, Disk};
-use consensus::{Outgoing, Rng, Role};
+use consensus::{OutgoingMessage, Rng, Role};
 use model::{Code, RaftId};
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, Message, Snapshot, SnapshotMetadata};
@@ -94,7 +94,7 @@ fn live(seed: u64) {
             while cluster.ready(raft_id) || cluster.persist(raft_id) {}
         }
         for _ in 0..rng.range(0, 12) {
-            let Some((_, Outgoing { to, bytes, .. })) = cluster.queue.pop_front() else { break };
+            let Some((_, OutgoingMessage { to, bytes, .. })) = cluster.queue.pop_front() else { break };
             let bytes = if rng.chance(1, 3) { distort(&mut rng, &bytes) } else { bytes };
             if let Some(instance) = cluster.instances.get_mut(&to) {
                 let _ = instance.node.step(&bytes);
@@ -204,7 +204,7 @@ fn entries_that_a_snapshot_replaces_do_not_count_as_committed() {
         for raft_id in [2, 3, 4] {
             while !has_snapshot && (cluster.ready(raft_id) || cluster.persist(raft_id)) {}
         }
-        while let Some((_, Outgoing { to, bytes, is_snapshot })) = cluster.queue.pop_front() {
+        while let Some((_, OutgoingMessage { to, bytes, is_snapshot })) = cluster.queue.pop_front() {
             let message = Message::decode(bytes.as_slice()).unwrap();
             if to == 4 && message.entries.iter().any(|entry| entry.index == tail.index && entry.term > tail.term) {
                 overtaken = Some(bytes);

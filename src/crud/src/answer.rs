@@ -2,7 +2,7 @@
 
 use crate::layout::Layout;
 use crate::request::Projection;
-use crate::wire::Failure;
+use crate::wire::FailedRow;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Value};
 
@@ -26,7 +26,7 @@ pub fn write_many_result(
     layout: &Layout,
     projection: Option<&Projection>,
     tuples: &[&[u8]],
-    failures: Option<&[Failure]>,
+    failures: Option<&[FailedRow]>,
     out: &mut Vec<u8>,
 ) -> Result<()> {
     msgpack::write_map_len(out, if failures.is_some() { 3 } else { 2 });
@@ -34,7 +34,7 @@ pub fn write_many_result(
     let Some(failures) = failures else { return Ok(()) };
     msgpack::write_str(out, "errors");
     msgpack::write_array_len(out, failures.len());
-    for Failure { position, error } in failures {
+    for FailedRow { position, error } in failures {
         msgpack::write_map_len(out, if error.hint.is_some() { 4 } else { 3 });
         msgpack::write_str(out, "row");
         msgpack::write_uint(out, *position as u64 + 1);
@@ -75,7 +75,7 @@ pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8],
     let mut fields = Reader::new(tuple);
     // A storage with a newer schema than this router may return more columns.
     let has_same_width = fields.array_len()? == layout.width() + layout.table.stored_offset();
-    if projection.is_none() && layout.is_shown_as_stored && has_same_width {
+    if projection.is_none() && layout.is_returned_as_stored && has_same_width {
         if layout.is_sharded() {
             fields.skip()?;
         }
@@ -88,7 +88,7 @@ pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8],
     for &position in columns {
         let field = layout.column(tuple, position);
         let field = field.ok_or_else(|| Error::new(Code::Corrupted, "a stored tuple is too short"))?;
-        write_shown(layout, position, field, out)?;
+        write_client_value(layout, position, field, out)?;
     }
     Ok(())
 }
@@ -150,8 +150,8 @@ fn read_metadata(bytes: &[u8]) -> Result<Vec<(&str, &[u8])>> {
     Ok(columns)
 }
 
-fn write_shown(layout: &Layout, position: usize, field: &[u8], out: &mut Vec<u8>) -> Result<()> {
-    let cell = layout.cells[position];
+fn write_client_value(layout: &Layout, position: usize, field: &[u8], out: &mut Vec<u8>) -> Result<()> {
+    let cell = layout.codecs[position];
     if cell.is_converted_for_clients() {
         Value::read_stored(&mut Reader::new(field), cell.ty)?.write_result(out);
     } else {

@@ -11,7 +11,7 @@ use crate::guard::BucketGuard;
 use crate::layout::Layout;
 use crate::row::{RowWriter, bucket_of_stored};
 use crate::update::check_tuple;
-use crate::wire::{self, FLAG_CHECK, FLAG_NO_RETURN, Failure, Mode, Op, Verb};
+use crate::wire::{self, FLAG_CHECK, FLAG_NO_RETURN, FailedRow, OnRowError, Op, Verb};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Engine, Error, Result, TableId};
 use std::cell::RefCell;
@@ -19,9 +19,9 @@ use std::cell::RefCell;
 /// Maximum number of rows in one multi-row operation.
 pub const ROWS_MAX: usize = 100_000;
 /// Once the responses of a batch reach this size, the remaining operations are refused and their routers resend them.
-pub const ANSWERS_BYTES_MAX: usize = 16 << 20;
+pub const RESPONSES_BYTES_MAX: usize = 16 << 20;
 /// Maximum total size of the responses to the operations of one transaction.
-const TRANSACTION_ANSWER_BYTES_MAX: usize = 64 << 20;
+const TRANSACTION_RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The interface to box that a batch uses. Spaces are identified by table id; tuples and keys are whole MessagePack
 /// arrays.
@@ -39,7 +39,7 @@ pub trait Store {
     /// Waits until all data read so far is confirmed, so that a failover cannot lose it.
     ///
     /// Errors: `Timeout`.
-    fn settle(&mut self) -> Result<()>;
+    fn wait_confirmed(&mut self) -> Result<()>;
     fn rollback(&mut self);
     fn savepoint(&mut self) -> Result<Self::Savepoint>;
     fn rollback_to(&mut self, savepoint: Self::Savepoint) -> Result<()>;
@@ -65,14 +65,14 @@ pub trait Tables {
     }
 
     /// The error for a table without a layout.
-    fn why_not(&self, id: TableId) -> Error {
+    fn missing_table_error(&self, id: TableId) -> Error {
         no_such_table(id)
     }
 }
 
 /// Responses in the order of the operations: `ends[i]` is the end offset of response i in `bytes`.
 #[derive(Debug, Default)]
-pub struct Answers {
+pub struct BatchResponses {
     pub bytes: Vec<u8>,
     pub ends: Vec<usize>,
     /// Operations that were not run because they may yield, with their positions. Run each with `run_alone`. They are
@@ -80,7 +80,7 @@ pub struct Answers {
     pub deferred: Vec<(usize, Vec<u8>)>,
 }
 
-impl Answers {
+impl BatchResponses {
     pub fn get(&self, at: usize) -> &[u8] {
         let start = if at == 0 { 0 } else { self.ends[at - 1] };
         &self.bytes[start..self.ends[at]]
@@ -88,7 +88,7 @@ impl Answers {
 }
 
 /// A callback that runs an operation and appends its response.
-pub type Steps<'a> = dyn FnMut(&[u8], &mut Vec<u8>) -> Result<()> + 'a;
+pub type StepRunner<'a> = dyn FnMut(&[u8], &mut Vec<u8>) -> Result<()> + 'a;
 
 /// Runs operations in one transaction.
 pub struct Batch<'a, S, T> {
@@ -98,7 +98,7 @@ pub struct Batch<'a, S, T> {
     /// Buckets for which this batch has a write counted in the guard.
     writes: Vec<BucketId>,
     /// Buckets that were read while they had unconfirmed writes, each with its count of in-doubt writes.
-    unsettled: Vec<(BucketId, u32)>,
+    unconfirmed: Vec<(BucketId, u32)>,
     /// The tenure in which the batch began.
     tenure: u64,
     scratch: Vec<u8>,
@@ -114,7 +114,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             tables,
             guard,
             writes: Vec::new(),
-            unsettled: Vec::new(),
+            unconfirmed: Vec::new(),
             tenure: guard.borrow().tenure(),
             scratch: Vec::new(),
             in_transaction: false,
@@ -123,21 +123,22 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Runs all operations that do not yield in one transaction, and defers the others.
-    pub fn run(mut self, operations: &[&[u8]]) -> Answers {
-        let mut answers = Answers { bytes: Vec::with_capacity(operations.len() * 16), ..Answers::default() };
+    pub fn run(mut self, operations: &[&[u8]]) -> BatchResponses {
+        let mut answers =
+            BatchResponses { bytes: Vec::with_capacity(operations.len() * 16), ..BatchResponses::default() };
         // Operations that read unconfirmed data, each with whether it also wrote.
         let mut readers: Vec<(usize, bool)> = Vec::new();
         for (at, bytes) in operations.iter().enumerate() {
             let op = match answers.bytes.len() {
-                0..ANSWERS_BYTES_MAX => Op::read(&mut Reader::new(bytes)),
-                _ => Err(no_room()),
+                0..RESPONSES_BYTES_MAX => Op::read(&mut Reader::new(bytes)),
+                _ => Err(response_full_error()),
             };
             if op.as_ref().is_ok_and(|op| self.yields(op.table) || self.has_to_wait(op)) {
                 answers.deferred.push((at, bytes.to_vec()));
             } else {
-                let (unsettled, writes) = (self.unsettled.len(), self.writes.len());
-                self.run_answered(op, &mut answers.bytes);
-                if self.unsettled.len() > unsettled {
+                let (unsettled, writes) = (self.unconfirmed.len(), self.writes.len());
+                self.run_and_respond(op, &mut answers.bytes);
+                if self.unconfirmed.len() > unsettled {
                     readers.push((at, self.writes.len() > writes));
                 }
             }
@@ -145,13 +146,13 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
         match self.finish() {
             Ok(()) => answers,
-            Err(Unfinished::NotCommitted(error)) => {
+            Err(FinishError::NotCommitted(error)) => {
                 let is_deferred = |at| answers.deferred.iter().any(|(deferred, _)| *deferred == at);
-                self.refuse(&answers, |at| (!is_deferred(at)).then(|| error.clone()))
+                self.replace_with_errors(&answers, |at| (!is_deferred(at)).then(|| error.clone()))
             }
-            Err(Unfinished::NotSettled(error)) => self.refuse(&answers, |at| {
+            Err(FinishError::NotConfirmed(error)) => self.replace_with_errors(&answers, |at| {
                 let reader = readers.iter().find(|(reader, _)| *reader == at);
-                reader.map(|(_, has_written)| not_answered(&error, *has_written))
+                reader.map(|(_, has_written)| unconfirmed_read_error(&error, *has_written))
             }),
         }
     }
@@ -159,7 +160,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Runs one operation in its own transaction and appends its response.
     pub fn run_alone(mut self, bytes: &[u8], out: &mut Vec<u8>) {
         let start = out.len();
-        self.run_answered(Op::read(&mut Reader::new(bytes)), out);
+        self.run_and_respond(Op::read(&mut Reader::new(bytes)), out);
         let guard = self.guard;
         if let Err(error) = self.commit() {
             out.truncate(start);
@@ -171,7 +172,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// the format of `crud::wire`, except that refusals are returned as errors.
     ///
     /// Errors: those of `run`; `Unknown` when the outcome of the commit is unknown.
-    pub fn run_steps(mut self, run: impl FnOnce(&mut Steps<'_>) -> Result<()>) -> Result<()> {
+    pub fn run_steps(mut self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<()>) -> Result<()> {
         let result = self.attempt(run);
         let committed = self.commit();
         result.and(committed)
@@ -180,7 +181,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Like `run_steps`, but leaves the transaction open for `commit`. On failure only this call is rolled back.
     ///
     /// Errors: those of `run`.
-    pub fn attempt<R>(&mut self, run: impl FnOnce(&mut Steps<'_>) -> Result<R>) -> Result<R> {
+    pub fn attempt<R>(&mut self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<R>) -> Result<R> {
         self.begin()?;
         self.atomically(|batch| {
             run(&mut |operation, answer| {
@@ -197,8 +198,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     pub fn commit(mut self) -> Result<()> {
         let has_written = self.has_written();
         self.finish().map_err(|unfinished| match unfinished {
-            Unfinished::NotCommitted(error) => error,
-            Unfinished::NotSettled(error) => not_answered(&error, has_written),
+            FinishError::NotCommitted(error) => error,
+            FinishError::NotConfirmed(error) => unconfirmed_read_error(&error, has_written),
         })
     }
 
@@ -207,7 +208,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Rolls the transaction back.
-    pub fn abandon(mut self) {
+    pub fn rollback(mut self) {
         self.store.rollback();
         self.writes.iter().for_each(|bucket| self.guard.borrow_mut().end_write(*bucket));
     }
@@ -231,13 +232,13 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             return false;
         }
         let key = op.payload.clone().raw();
-        key.and_then(bucket_of_stored).is_ok_and(|bucket| self.unsettled(bucket).is_some())
+        key.and_then(bucket_of_stored).is_ok_and(|bucket| self.unconfirmed(bucket).is_some())
     }
 
     /// Returns the bucket's count of in-doubt writes if it has unconfirmed writes other than this batch's own.
-    fn unsettled(&self, bucket: BucketId) -> Option<u32> {
+    fn unconfirmed(&self, bucket: BucketId) -> Option<u32> {
         let own = || self.writes.iter().filter(|written| **written == bucket).count();
-        self.guard.borrow().unsettled(bucket, own)
+        self.guard.borrow().unconfirmed(bucket, own)
     }
 
     fn version(&self) -> u64 {
@@ -245,26 +246,26 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Commits, waits until the data that was read is confirmed, and releases the buckets.
-    fn finish(&mut self) -> Result<(), Unfinished> {
+    fn finish(&mut self) -> Result<(), FinishError> {
         let committed = if self.in_transaction { self.store.commit(self.durability) } else { Ok(()) };
         let in_doubt = matches!(&committed, Err(error) if error.code == Code::Unknown);
-        let reads = committed.is_ok() && !self.unsettled.is_empty();
-        let settled = if reads { self.store.settle() } else { Ok(()) };
+        let reads = committed.is_ok() && !self.unconfirmed.is_empty();
+        let settled = if reads { self.store.wait_confirmed() } else { Ok(()) };
         let mut guard = self.guard.borrow_mut();
         for bucket in self.writes.drain(..) {
             if in_doubt { guard.end_in_doubt(bucket) } else { guard.end_write(bucket) }
         }
         if reads && settled.is_ok() {
-            guard.settle(&self.unsettled);
-            guard.inherited(self.tenure);
+            guard.confirm(&self.unconfirmed);
+            guard.confirm_inherited(self.tenure);
         }
-        committed.map_err(Unfinished::NotCommitted)?;
-        settled.map_err(Unfinished::NotSettled)
+        committed.map_err(FinishError::NotCommitted)?;
+        settled.map_err(FinishError::NotConfirmed)
     }
 
     /// Returns a copy of the responses in which some are replaced by errors.
-    fn refuse(&self, answers: &Answers, error: impl Fn(usize) -> Option<Error>) -> Answers {
-        let mut replaced = Answers { deferred: answers.deferred.clone(), ..Answers::default() };
+    fn replace_with_errors(&self, answers: &BatchResponses, error: impl Fn(usize) -> Option<Error>) -> BatchResponses {
+        let mut replaced = BatchResponses { deferred: answers.deferred.clone(), ..BatchResponses::default() };
         for at in 0..answers.ends.len() {
             match error(at) {
                 Some(error) => wire::write_refused(&mut replaced.bytes, &error, self.version()),
@@ -276,7 +277,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Runs one operation and appends its result or refusal.
-    fn run_answered(&mut self, op: Result<Op<'_>>, out: &mut Vec<u8>) {
+    fn run_and_respond(&mut self, op: Result<Op<'_>>, out: &mut Vec<u8>) {
         let start = out.len();
         if let Err(error) = op.and_then(|op| self.run_one(op, out)) {
             out.truncate(start);
@@ -290,7 +291,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             return self.atomically(|batch| batch.transaction(op.payload, out));
         }
         let tables = self.tables;
-        let layout = tables.layout(op.table).ok_or_else(|| tables.why_not(op.table))?;
+        let layout = tables.layout(op.table).ok_or_else(|| tables.missing_table_error(op.table))?;
         check_location(layout, op.version)?;
         let layout = layout.for_request(op.version, || op.writes_whole_rows() == Ok(true))?;
         let mut payload = op.payload;
@@ -302,12 +303,12 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             Verb::Get => self.get(layout, payload.raw()?, out),
             Verb::Insert | Verb::Replace => {
                 self.write_row(layout, op.verb, payload.raw()?)?;
-                wire::write_done_nothing(out);
+                wire::write_empty_result(out);
                 Ok(())
             }
             Verb::InsertOrSkip => {
                 let changed = self.write_row(layout, op.verb, payload.raw()?)?;
-                wire::write_done_count(out, changed.into());
+                wire::write_count_result(out, changed.into());
                 Ok(())
             }
             Verb::Delete => self.delete(layout, &op, payload.raw()?, out),
@@ -315,7 +316,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             Verb::Upsert => {
                 let (tuple, key, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);
                 self.upsert(layout, tuple, key, operations, op.has(FLAG_CHECK))?;
-                wire::write_done_nothing(out);
+                wire::write_empty_result(out);
                 Ok(())
             }
             Verb::Transaction => Err(Error::internal("transactions cannot be nested")),
@@ -323,7 +324,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             Verb::Rows | Verb::Upserts => self.rows(layout, op.verb, payload, out),
             Verb::Changes => {
                 let count = self.atomically(|batch| batch.changes(layout, payload))?;
-                wire::write_done_count(out, count);
+                wire::write_count_result(out, count);
                 Ok(())
             }
         }
@@ -338,10 +339,10 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
         model::msgpack::write_array_len(out, 1);
         model::msgpack::write_array_len(out, len);
-        let bytes_max = out.len() + TRANSACTION_ANSWER_BYTES_MAX;
+        let bytes_max = out.len() + TRANSACTION_RESPONSE_BYTES_MAX;
         for _ in 0..len {
             if out.len() > bytes_max {
-                let mib = TRANSACTION_ANSWER_BYTES_MAX >> 20;
+                let mib = TRANSACTION_RESPONSE_BYTES_MAX >> 20;
                 let message = format!("the statements of the transaction return more than {mib} MiB");
                 return Err(Error::new(Code::LimitExceeded, message).with_hint("read fewer rows in one transaction"));
             }
@@ -392,14 +393,14 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             let bucket = bucket_of_stored(key)?;
             self.guard.borrow_mut().begin_read(bucket)?;
             if layout.is_replicated() {
-                self.unsettled.extend(self.unsettled(bucket).map(|doubts| (bucket, doubts)));
+                self.unconfirmed.extend(self.unconfirmed(bucket).map(|doubts| (bucket, doubts)));
             }
         }
         let start = out.len();
         model::msgpack::write_array_len(out, 1);
         if !self.store.get(layout.table.id, key, out)? {
             out.truncate(start);
-            wire::write_done_nothing(out);
+            wire::write_empty_result(out);
         }
         Ok(())
     }
@@ -407,7 +408,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Writes a row; returns whether it was written.
     fn write_row(&mut self, layout: &Layout, verb: Verb, tuple: &[u8]) -> Result<bool> {
         self.begin_write(layout, tuple)?;
-        let whole = layout.completed(tuple)?;
+        let whole = layout.prepare_tuple(tuple)?;
         let (tuple, space) = (&*whole, layout.table.id);
         match verb {
             Verb::Insert => self.store.insert(space, tuple)?,
@@ -432,7 +433,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let (mut key, mut scratch) = (Vec::new(), Vec::new());
         RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?;
         let is_there = self.store.get(layout.table.id, &key, &mut scratch)?;
-        Err(if is_there { changed_meanwhile(layout) } else { error })
+        Err(if is_there { conflict_error(layout) } else { error })
     }
 
     fn delete(&mut self, layout: &Layout, op: &Op<'_>, key: &[u8], out: &mut Vec<u8>) -> Result<()> {
@@ -455,7 +456,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         };
         if !is_found {
             out.truncate(start);
-            wire::write_done_nothing(out);
+            wire::write_empty_result(out);
         }
         Ok(())
     }
@@ -467,7 +468,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let is_found = self.update_checked(layout, key, operations, op.has(FLAG_CHECK), out)?;
         if !is_found || op.has(FLAG_NO_RETURN) {
             out.truncate(start);
-            wire::write_done_nothing(out);
+            wire::write_empty_result(out);
         }
         Ok(())
     }
@@ -483,7 +484,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         out: &mut Vec<u8>,
     ) -> Result<bool> {
         let space = layout.table.id;
-        if !check && !layout.is_strict() && !layout.has_added_columns() {
+        if !check && !layout.has_constraints() && !layout.has_added_columns() {
             return self.store.update(space, key, operations, out);
         }
         self.atomically(|batch| {
@@ -510,7 +511,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             // The schema change may have committed while the read yielded, and other requests now write these columns.
             self.tables.check_present(layout)?;
         }
-        self.store.replace(layout.table.id, &layout.completed(tuple)?)
+        self.store.replace(layout.table.id, &layout.prepare_tuple(tuple)?)
     }
 
     /// Updates the row, or else inserts it. Unlike Tarantool's upsert, which only logs errors in the operations, it
@@ -518,10 +519,10 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     fn upsert(&mut self, layout: &Layout, tuple: &[u8], key: &[u8], operations: &[u8], check: bool) -> Result<()> {
         self.begin_write(layout, tuple)?;
         let mut scratch = std::mem::take(&mut self.scratch);
-        let result = self.update_if_there(layout, key, operations, check, &mut scratch);
+        let result = self.update_if_exists(layout, key, operations, check, &mut scratch);
         self.scratch = scratch;
         if !result? {
-            self.store.insert(layout.table.id, &layout.completed(tuple)?)?;
+            self.store.insert(layout.table.id, &layout.prepare_tuple(tuple)?)?;
         }
         Ok(())
     }
@@ -529,7 +530,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Updates the row if it exists. On vinyl the row is looked up first: this Tarantool version corrupts its list of
     /// writers when a no-op statement, such as an update of a missing row, is followed by another in the same
     /// transaction.
-    fn update_if_there(
+    fn update_if_exists(
         &mut self,
         layout: &Layout,
         key: &[u8],
@@ -549,14 +550,14 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
 
     fn rows(&mut self, layout: &Layout, verb: Verb, mut payload: Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
         let verb_of_row = if verb == Verb::Rows { wire::read_verb(&mut payload)? } else { Verb::Upsert };
-        let mode = Mode::read(&mut payload)?;
-        let savepoint = if mode == Mode::Atomic { Some(self.store.savepoint()?) } else { None };
+        let mode = OnRowError::read(&mut payload)?;
+        let savepoint = if mode == OnRowError::Atomic { Some(self.store.savepoint()?) } else { None };
         let (mut count, failures) = self.each_row(layout, verb_of_row, mode, payload)?;
         if let Some(savepoint) = savepoint.filter(|_| !failures.is_empty()) {
             self.store.rollback_to(savepoint)?;
             count = 0;
         }
-        wire::write_done_rows(out, count, &failures);
+        wire::write_rows_result(out, count, &failures);
         Ok(())
     }
 
@@ -564,9 +565,9 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         &mut self,
         layout: &Layout,
         verb: Verb,
-        mode: Mode,
+        mode: OnRowError,
         mut payload: Reader<'_>,
-    ) -> Result<(u64, Vec<Failure>)> {
+    ) -> Result<(u64, Vec<FailedRow>)> {
         let len = payload.array_len()?;
         if len > ROWS_MAX {
             return Err(Error::new(
@@ -584,8 +585,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             match result {
                 Ok(changed) => count += u64::from(changed),
                 Err(error) => {
-                    failures.push(Failure { position, error });
-                    if mode != Mode::Each {
+                    failures.push(FailedRow { position, error });
+                    if mode != OnRowError::Continue {
                         break;
                     }
                 }
@@ -641,7 +642,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         });
         scratch.clear();
         let result = result.and_then(|is_same| match (is_same, verb) {
-            (false, _) => Err(changed_meanwhile(layout)),
+            (false, _) => Err(conflict_error(layout)),
             (true, Verb::Delete) => self.store.delete(space, key, None),
             (true, _) => pad(&mut self.store, layout, key).and_then(|()| {
                 let is_found = self.store.update(space, key, operations, &mut scratch)?;
@@ -671,15 +672,15 @@ pub fn pad(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Result<()> {
 }
 
 /// The reason why a batch could not finish.
-enum Unfinished {
+enum FinishError {
     /// The commit failed, or its outcome is unknown.
     NotCommitted(Error),
     /// The writes are committed, but the data that was read is not confirmed.
-    NotSettled(Error),
+    NotConfirmed(Error),
 }
 
 /// Returns the error for an operation whose reads could not be confirmed. Its own writes are committed.
-fn not_answered(cause: &Error, has_written: bool) -> Error {
+fn unconfirmed_read_error(cause: &Error, has_written: bool) -> Error {
     if !has_written {
         return cause.clone();
     }
@@ -698,7 +699,7 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
         let field = expected.uint()? as usize;
         let wanted = expected.raw()?;
         let Some(position) = field.checked_sub(layout.table.stored_offset()) else { return Ok(false) };
-        let (Some(cell), Some(found)) = (layout.cells.get(position), layout.column(tuple, position)) else {
+        let (Some(cell), Some(found)) = (layout.codecs.get(position), layout.column(tuple, position)) else {
             return Ok(false);
         };
         // The same value may be stored in several forms: decimal 1.0 and 1.00.
@@ -710,11 +711,11 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
 }
 
 /// Returns the error for an operation that was not run because the response is already too large.
-pub fn no_room() -> Error {
+pub fn response_full_error() -> Error {
     Error::new(Code::NotReady, "the response to this batch of requests is full")
 }
 
-fn changed_meanwhile(layout: &Layout) -> Error {
+fn conflict_error(layout: &Layout) -> Error {
     Error::new(Code::Conflict, format!("a row of table \"{}\" changed while the statement ran", layout.table.name))
 }
 

@@ -14,11 +14,11 @@ const NEGATIVE_ZERO: [u8; 9] = [0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0];
 
 /// Checks and encodes the values of one column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub struct ColumnCodec {
     pub ty: ColumnType,
 }
 
-impl Cell {
+impl ColumnCodec {
     pub fn new(ty: ColumnType) -> Self {
         Self { ty }
     }
@@ -36,7 +36,7 @@ impl Cell {
 
     /// Whether Tarantool's field type admits values that the column does not, so that a row must be checked again after
     /// Tarantool has computed it. For example, its integers go up to 2^64-1, and infinity minus infinity is NaN.
-    pub fn is_stricter_than_host(self) -> bool {
+    pub fn is_stricter_than_tarantool(self) -> bool {
         use ColumnType::*;
         !matches!(self.ty, Boolean | Varbinary | Uuid)
     }
@@ -85,7 +85,7 @@ impl Cell {
         match (self.ty, reader.peek()?) {
             (ColumnType::Json, 0x80..=0x9f | 0xdc..=0xdf) => json::text_of(reader).map(Value::Text),
             (ColumnType::Varbinary, marker) if is_text(marker) => Ok(Value::Bytes(reader.str_bytes()?.to_vec())),
-            (ty, marker) if is_text(marker) && text::is_read_in_statements(ty) => text::read(reader.str()?, ty),
+            (ty, marker) if is_text(marker) && text::is_parsed_only_in_sql(ty) => text::read(reader.str()?, ty),
             _ => reader.value(),
         }
     }
@@ -221,7 +221,7 @@ mod tests {
     fn write(ty: ColumnType, sent: &[u8]) -> Result<Vec<u8>> {
         let mut out = Vec::new();
         let mut reader = Reader::new(sent);
-        Cell::new(ty).write(&mut reader, &mut out)?;
+        ColumnCodec::new(ty).write(&mut reader, &mut out)?;
         assert!(reader.is_empty());
         Ok(out)
     }
@@ -238,17 +238,17 @@ mod tests {
                 value => value,
             };
             let kept = match value {
-                Value::Text(written) if text::is_read_in_statements(ty) => text::read(&written, ty),
+                Value::Text(written) if text::is_parsed_only_in_sql(ty) => text::read(&written, ty),
                 value => value.coerce(ty),
             };
-            let coerced = kept.and_then(|v| Cell::new(ty).check_json(&v).map(|()| v));
+            let coerced = kept.and_then(|v| ColumnCodec::new(ty).check_json(&v).map(|()| v));
             match coerced {
                 Ok(kept) => {
                     kept.write_stored(&mut slow_path);
                     let back = Value::read_stored(&mut Reader::new(&ours.clone().unwrap()), ty).unwrap();
                     prop_assert_eq!(&back, &kept);
-                    prop_assert_eq!(Cell::new(ty).check_stored(&ours.unwrap()), Ok(None));
-                    prop_assert_eq!(Cell::new(ty).check_stored(&slow_path), Ok(None));
+                    prop_assert_eq!(ColumnCodec::new(ty).check_stored(&ours.unwrap()), Ok(None));
+                    prop_assert_eq!(ColumnCodec::new(ty).check_stored(&slow_path), Ok(None));
                 }
                 Err(error) => prop_assert_eq!(ours, Err(error.code)),
             }
@@ -257,8 +257,8 @@ mod tests {
         #[test]
         fn any_bytes_are_written_or_refused(ty in any_type(), bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
             let mut out = Vec::new();
-            let _ = Cell::new(ty).write(&mut Reader::new(&bytes), &mut out);
-            let _ = Cell::new(ty).check_stored(&bytes);
+            let _ = ColumnCodec::new(ty).write(&mut Reader::new(&bytes), &mut out);
+            let _ = ColumnCodec::new(ty).check_stored(&bytes);
         }
     }
 
@@ -276,7 +276,7 @@ mod tests {
         for value in edges.into_iter().chain(negative) {
             let mut shortest = Vec::new();
             model::msgpack::write_int(&mut shortest, value);
-            assert!(Cell::new(ColumnType::BigInt).fits(&shortest).unwrap(), "{value}");
+            assert!(ColumnCodec::new(ColumnType::BigInt).fits(&shortest).unwrap(), "{value}");
             for form in forms(value) {
                 assert_eq!(write(ColumnType::BigInt, &form).unwrap(), shortest, "{value} as {form:x?}");
             }
@@ -296,7 +296,7 @@ mod tests {
             value.write_stored(&mut out);
             out
         };
-        let check = |ty, value: Value| Cell::new(ty).check_stored(&stored(value)).map_err(|e| e.code);
+        let check = |ty, value: Value| ColumnCodec::new(ty).check_stored(&stored(value)).map_err(|e| e.code);
         let decimal = |text: &str| Value::Decimal(text.parse().unwrap());
         assert_eq!(check(ColumnType::SmallInt, Value::Integer(32_767)), Ok(None));
         assert_eq!(check(ColumnType::SmallInt, Value::Integer(32_768)), Err(Code::ValueOutOfRange));
@@ -304,8 +304,8 @@ mod tests {
         assert_eq!(check(ColumnType::Date, Value::Integer(4_000_000)), Err(Code::ValueOutOfRange));
         let beyond = [0xcf, 0x80, 0, 0, 0, 0, 0, 0, 0];
         for ty in [ColumnType::BigInt, ColumnType::Unsigned] {
-            assert!(Cell::new(ty).is_stricter_than_host());
-            assert_eq!(Cell::new(ty).check_stored(&beyond).map_err(|e| e.code), Err(Code::ValueOutOfRange));
+            assert!(ColumnCodec::new(ty).is_stricter_than_tarantool());
+            assert_eq!(ColumnCodec::new(ty).check_stored(&beyond).map_err(|e| e.code), Err(Code::ValueOutOfRange));
         }
         let money = ColumnType::Decimal { precision: 4, scale: 2 };
         assert_eq!(check(money, decimal("4.605")), Ok(Some(stored(decimal("4.61")))));
@@ -322,9 +322,9 @@ mod tests {
         for ty in [ColumnType::Real, ColumnType::Double] {
             assert_eq!(write(ty, &NEGATIVE_ZERO).unwrap(), zero);
             assert_eq!(write(ty, &nan(-f64::NAN)).unwrap(), nan(f64::NAN));
-            assert_eq!(Cell::new(ty).check_stored(&nan(-f64::NAN)), Ok(Some(nan(f64::NAN))));
+            assert_eq!(ColumnCodec::new(ty).check_stored(&nan(-f64::NAN)), Ok(Some(nan(f64::NAN))));
             let mut searched = Vec::new();
-            let side = Cell::new(ty).write_searched(&mut Reader::new(&NEGATIVE_ZERO), &mut searched).unwrap();
+            let side = ColumnCodec::new(ty).write_searched(&mut Reader::new(&NEGATIVE_ZERO), &mut searched).unwrap();
             assert_eq!((searched.as_slice(), side), (&zero[..], Ordering::Equal));
         }
     }

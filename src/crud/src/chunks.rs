@@ -17,16 +17,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The data that is cached for a chunk.
-pub trait Content: Clone {
+pub trait ChunkContent: Clone {
     /// Returns empty content for a chunk of this many rows.
-    fn of_rows(rows: usize) -> Self;
+    fn with_rows(rows: usize) -> Self;
     /// Whether the content has these columns, so that the rows need not be read.
-    fn has(&self, columns: &[usize]) -> bool;
+    fn has_columns(&self, columns: &[usize]) -> bool;
 }
 
 /// The cache entry that a scan returns with a slice.
 #[derive(Clone, Debug)]
-pub struct Kept<C> {
+pub struct CachedChunk<C> {
     pub content: C,
     /// Whether this is a cache hit, so that the rows were not read. Otherwise the slice has the rows, and the caller
     /// may fill the content from them.
@@ -35,7 +35,7 @@ pub struct Kept<C> {
 
 /// The chunks of one table, for one set of scanned buckets.
 #[derive(Debug)]
-pub struct Chunks<C> {
+pub struct ChunkCache<C> {
     layout: Arc<Layout>,
     buckets: Vec<BucketRange>,
     order: TupleOrder,
@@ -43,7 +43,7 @@ pub struct Chunks<C> {
     /// Whether the last chunk extends to the end of the table.
     is_whole: bool,
     /// Discarded chunks, for `take_discarded`.
-    given_up: Vec<Chunk<C>>,
+    discarded: Vec<Chunk<C>>,
     /// Changes whenever chunk boundaries are removed; unique across tables.
     generation: u64,
 }
@@ -63,19 +63,19 @@ pub struct Chunk<C> {
 
 /// The position of a scan: the chunk that it reads next.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct ChunkPosition {
     at: usize,
     generation: u64,
 }
 
-fn fresh() -> u64 {
+fn next_generation() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
 }
 
 /// The result of looking up a scan's position.
 #[derive(Debug)]
-pub enum Found<'a, C> {
+pub enum ChunkLookup<'a, C> {
     /// A chunk that ends at this tuple; `end` is empty at the end of the table.
     Chunk { end: &'a [u8], content: Option<&'a C> },
     /// The table has no chunks from this position on.
@@ -83,19 +83,19 @@ pub enum Found<'a, C> {
     /// The scan has reached the end of the table.
     AtEnd,
     /// The chunk boundaries have changed, so the position is no longer valid.
-    Lost,
+    Invalidated,
 }
 
-impl<C: Content> Chunks<C> {
+impl<C: ChunkContent> ChunkCache<C> {
     /// Errors: none for a table that has a primary index.
     pub fn new(layout: Arc<Layout>, buckets: Vec<BucketRange>) -> Result<Self> {
         let order = order_of(&layout, 0, false)?;
-        Ok(Self::without_any(layout, buckets, order))
+        Ok(Self::empty(layout, buckets, order))
     }
 
-    fn without_any(layout: Arc<Layout>, buckets: Vec<BucketRange>, order: TupleOrder) -> Self {
+    fn empty(layout: Arc<Layout>, buckets: Vec<BucketRange>, order: TupleOrder) -> Self {
         let (chunks, given_up) = (Vec::new(), Vec::new());
-        Self { layout, buckets, order, chunks, is_whole: false, given_up, generation: fresh() }
+        Self { layout, buckets, order, chunks, is_whole: false, discarded: given_up, generation: next_generation() }
     }
 
     /// The version of the table definition with which the chunks were read.
@@ -104,7 +104,7 @@ impl<C: Content> Chunks<C> {
     }
 
     /// Whether the chunks were built for this table definition and these buckets.
-    pub fn are_of(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
+    pub fn matches(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
         self.version() == layout.table.version && self.buckets == buckets
     }
 
@@ -115,7 +115,7 @@ impl<C: Content> Chunks<C> {
 
     /// Returns the start position for a scan. First merges empty chunks into their successors, so that queue-like
     /// tables, with deletes at one end and inserts at the other, do not accumulate chunks.
-    pub fn start(&mut self) -> Place {
+    pub fn start(&mut self) -> ChunkPosition {
         let last = self.chunks.len().saturating_sub(1);
         if self.chunks[..last].iter().any(|chunk| chunk.is_empty) {
             let mut changed = 0;
@@ -127,13 +127,13 @@ impl<C: Content> Chunks<C> {
                 at += 1;
                 stays
             });
-            self.generation = fresh();
+            self.generation = next_generation();
         }
-        Place { at: 0, generation: self.generation }
+        ChunkPosition { at: 0, generation: self.generation }
     }
 
     /// Invalidates the chunk of a row that was updated, inserted or deleted at time `now`.
-    pub fn change(&mut self, tuple: &[u8], now: u64) {
+    pub fn invalidate(&mut self, tuple: &[u8], now: u64) {
         let is_before = |chunk: &Chunk<C>| !chunk.end.is_empty() && self.order.compare(&chunk.end, tuple).is_lt();
         let at = self.chunks.partition_point(is_before);
         if let Some(chunk) = self.chunks.get_mut(at) {
@@ -142,16 +142,17 @@ impl<C: Content> Chunks<C> {
     }
 
     /// Looks up a position for a scan whose read view began at time `began`.
-    pub(crate) fn find(&self, position: Place, began: u64) -> Found<'_, C> {
+    pub(crate) fn find(&self, position: ChunkPosition, began: u64) -> ChunkLookup<'_, C> {
         if position.generation != self.generation {
-            return Found::Lost;
+            return ChunkLookup::Invalidated;
         }
         match self.chunks.get(position.at) {
-            Some(chunk) => {
-                Found::Chunk { end: &chunk.end, content: chunk.content.as_ref().filter(|_| chunk.changed <= began) }
-            }
-            None if self.is_whole => Found::AtEnd,
-            None => Found::Unread,
+            Some(chunk) => ChunkLookup::Chunk {
+                end: &chunk.end,
+                content: chunk.content.as_ref().filter(|_| chunk.changed <= began),
+            },
+            None if self.is_whole => ChunkLookup::AtEnd,
+            None => ChunkLookup::Unread,
         }
     }
 
@@ -166,55 +167,55 @@ impl<C: Content> Chunks<C> {
 
     /// Returns the content of a chunk whose rows were all just read in their current version. With `may_cache`, creates
     /// the content if there is none.
-    pub(crate) fn fill(&mut self, position: Place, rows: usize, may_cache: bool) -> Option<C> {
+    pub(crate) fn fill(&mut self, position: ChunkPosition, rows: usize, may_cache: bool) -> Option<C> {
         let chunk = self.chunks.get_mut(position.at)?;
         chunk.is_empty = rows == 0;
         if may_cache && chunk.content.is_none() {
-            chunk.content = Some(C::of_rows(rows));
+            chunk.content = Some(C::with_rows(rows));
         }
         chunk.content.clone()
     }
 
     /// Discards all chunks from a position on, because they have grown too large.
-    pub(crate) fn cut(&mut self, position: &mut Place) {
-        self.given_up.extend(self.chunks.drain(position.at..));
+    pub(crate) fn truncate(&mut self, position: &mut ChunkPosition) {
+        self.discarded.extend(self.chunks.drain(position.at..));
         self.is_whole = false;
         self.begin_generation(position);
     }
 
     /// Returns the chunks discarded since the last call, so that the caller can drop them when it has time.
-    pub fn take_given_up(&mut self) -> Vec<Chunk<C>> {
-        std::mem::take(&mut self.given_up)
+    pub fn take_discarded(&mut self) -> Vec<Chunk<C>> {
+        std::mem::take(&mut self.discarded)
     }
 
-    fn begin_generation(&mut self, position: &mut Place) {
-        self.generation = fresh();
+    fn begin_generation(&mut self, position: &mut ChunkPosition) {
+        self.generation = next_generation();
         position.generation = self.generation;
     }
 
     /// Resets the cache and returns the previous chunks.
-    pub fn renew(&mut self) -> Self {
-        let fresh = Self::without_any(Arc::clone(&self.layout), self.buckets.clone(), self.order.clone());
+    pub fn reset(&mut self) -> Self {
+        let fresh = Self::empty(Arc::clone(&self.layout), self.buckets.clone(), self.order.clone());
         std::mem::replace(self, fresh)
     }
 
     /// Makes the chunk at a position the last one: the table has no rows after it.
-    pub(crate) fn end_at(&mut self, position: &mut Place) {
+    pub(crate) fn end_at(&mut self, position: &mut ChunkPosition) {
         if let Some(chunk) = self.chunks.get_mut(position.at).filter(|chunk| !chunk.end.is_empty()) {
             chunk.end.clear();
-            self.given_up.extend(self.chunks.drain(position.at + 1..));
+            self.discarded.extend(self.chunks.drain(position.at + 1..));
             self.is_whole = true;
             self.begin_generation(position);
         }
     }
 
     /// Whether a tuple sorts after the end of a chunk.
-    pub(crate) fn is_behind(&self, tuple: &[u8], end: &[u8]) -> bool {
+    pub(crate) fn is_after(&self, tuple: &[u8], end: &[u8]) -> bool {
         !end.is_empty() && self.order.compare(tuple, end).is_gt()
     }
 }
 
-impl Place {
+impl ChunkPosition {
     /// Moves on to the next chunk.
     pub(crate) fn advance(&mut self) {
         self.at += 1;

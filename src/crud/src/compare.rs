@@ -84,7 +84,7 @@ pub fn field_of(tuple: &[u8], field: usize) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cell::Cell;
+    use crate::cell::ColumnCodec;
     use crate::value_tests::{any_type, sent_value};
     use model::Value;
     use proptest::prelude::*;
@@ -92,7 +92,7 @@ mod tests {
     fn stored(ty: ColumnType, value: &Value) -> Option<(Value, Vec<u8>)> {
         let (mut sent, mut out) = (Vec::new(), Vec::new());
         value.write_stored(&mut sent);
-        Cell::new(ty).write(&mut Reader::new(&sent), &mut out).ok()?;
+        ColumnCodec::new(ty).write(&mut Reader::new(&sent), &mut out).ok()?;
         Some((value.clone().coerce(ty).unwrap(), out))
     }
 

@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 pub const CONDITIONS_MAX: usize = 256;
 
 /// A condition of a request.
-pub(crate) struct Asked {
+pub(crate) struct ParsedCondition {
     /// The operator as the user wrote it, which determines the scan direction.
     pub operator: Operator,
     /// The index that the condition names, or that begins with its column.
@@ -26,7 +26,7 @@ pub(crate) struct Asked {
 /// Consumes conditions: nil, or an array of them. None when no row can meet them.
 ///
 /// Errors: `Argument`, `NoSuchColumn`, `WrongType`, `LimitExceeded`.
-pub(crate) fn read(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Vec<Asked>>> {
+pub(crate) fn read(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Vec<ParsedCondition>>> {
     if reader.take_nil() {
         return Ok(Some(Vec::new()));
     }
@@ -35,12 +35,12 @@ pub(crate) fn read(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Ve
         let message = format!("{count} conditions in a request, at most {CONDITIONS_MAX} are allowed");
         return Err(Error::new(Code::LimitExceeded, message));
     }
-    let all: Vec<Option<Asked>> = (0..count).map(|_| read_one(layout, reader)).collect::<Result<_>>()?;
+    let all: Vec<Option<ParsedCondition>> = (0..count).map(|_| read_one(layout, reader)).collect::<Result<_>>()?;
     Ok(all.into_iter().collect())
 }
 
 /// Consumes a condition. None when no row can meet it.
-fn read_one(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Asked>> {
+fn read_one(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<ParsedCondition>> {
     let len = reader.array_len().map_err(|_| malformed())?;
     // Lua drops a nil at the end of a table.
     if !(2..=3).contains(&len) {
@@ -56,14 +56,14 @@ fn read_one(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<Asked>> {
     let index = named.or_else(|| index_starting_with(layout, columns[0]));
     let (values, side) =
         if len == 3 { read_values(layout, name, &columns, reader)? } else { (Vec::new(), Ordering::Equal) };
-    let Some(compared) = operator.beside(side) else { return Ok(None) };
+    let Some(compared) = operator.for_nearest_value(side) else { return Ok(None) };
     if values.is_empty() {
         let is_met = side.is_eq() || compared.accepts(Ordering::Equal);
-        return Ok(is_met.then_some(Asked { operator, index, condition: None }));
+        return Ok(is_met.then_some(ParsedCondition { operator, index, condition: None }));
     }
     let columns = columns[..values.len()].to_vec();
     let condition = Condition { operator: compared, columns, values };
-    Ok(Some(Asked { operator, index, condition: Some(condition) }))
+    Ok(Some(ParsedCondition { operator, index, condition: Some(condition) }))
 }
 
 /// Consumes a value, or an array of values for a prefix of these columns. Returns the nearest values that the columns

@@ -6,7 +6,7 @@
 
 use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
-use sharding::sizes::{Grid, Traffic};
+use sharding::sizes::{CellGrid, Traffic};
 use std::collections::BTreeMap;
 
 /// The state of a bucket on this instance.
@@ -47,7 +47,7 @@ pub struct BucketGuard {
     /// The number of times that this instance has become the master.
     tenures: u64,
     /// Whether data inherited from previous masters is still unconfirmed: other in-sync members may lack it.
-    inherits: bool,
+    has_unconfirmed_inherited: bool,
     /// Whether this instance has a lease: a master serves only as long as it is certain that there is no other.
     has_lease: bool,
     version: u64,
@@ -55,8 +55,8 @@ pub struct BucketGuard {
     scans: Vec<(ScanId, Vec<BucketRange>)>,
     scans_opened: u64,
     /// Per bucket, the number of writes with an unknown outcome since the bucket was last confirmed.
-    doubts: BTreeMap<BucketId, u32>,
-    grid: Grid,
+    in_doubt_writes: BTreeMap<BucketId, u32>,
+    grid: CellGrid,
     traffic: Vec<Traffic>,
     /// The buckets that stay `Missing` whatever else is set.
     missing: Vec<BucketRange>,
@@ -70,15 +70,15 @@ impl BucketGuard {
             slots: Vec::new(),
             is_master: false,
             tenures: 0,
-            inherits: false,
+            has_unconfirmed_inherited: false,
             has_lease: true,
             version: 0,
             instance,
             scans: Vec::new(),
             scans_opened: 0,
             first: 1,
-            doubts: BTreeMap::new(),
-            grid: Grid::default(),
+            in_doubt_writes: BTreeMap::new(),
+            grid: CellGrid::default(),
             traffic: Vec::new(),
             missing: Vec::new(),
         }
@@ -109,14 +109,14 @@ impl BucketGuard {
         let begins = is_master && !self.is_master;
         self.version = version;
         self.is_master = is_master;
-        (self.first, self.grid) = (buckets.first, Grid::new(buckets));
+        (self.first, self.grid) = (buckets.first, CellGrid::new(buckets));
         self.slots.resize(buckets.count() as usize, Slot::default());
         self.traffic.resize(self.grid.cell_count(), Traffic::default());
         if !begins {
             return None;
         }
         self.tenures += 1;
-        self.inherits = true;
+        self.has_unconfirmed_inherited = true;
         Some(self.tenures)
     }
 
@@ -126,9 +126,9 @@ impl BucketGuard {
     }
 
     /// Records that the data present at some point of `tenure` is confirmed. Ignored for an earlier tenure.
-    pub fn inherited(&mut self, tenure: u64) {
+    pub fn confirm_inherited(&mut self, tenure: u64) {
         if self.tenures == tenure {
-            self.inherits = false;
+            self.has_unconfirmed_inherited = false;
         }
     }
 
@@ -140,12 +140,12 @@ impl BucketGuard {
 
     /// Sets the state of a range of buckets; those outside the tier are ignored.
     pub fn set_state(&mut self, buckets: BucketRange, state: BucketState) {
-        let indexes = self.places(buckets);
+        let indexes = self.slot_indexes(buckets);
         for slot in &mut self.slots[indexes] {
             slot.state = state;
         }
         for missing in self.missing.iter().filter(|missing| missing.overlaps(buckets)) {
-            let indexes = self.places(*missing);
+            let indexes = self.slot_indexes(*missing);
             self.slots[indexes].iter_mut().for_each(|slot| slot.state = BucketState::Missing);
         }
     }
@@ -162,7 +162,7 @@ impl BucketGuard {
     /// Errors: `Corrupted` when one of these buckets is owned but not here.
     pub fn check_present(&self, buckets: BucketRange) -> Result<()> {
         let missing = self.missing.iter().find(|missing| missing.overlaps(buckets));
-        missing.map_or(Ok(()), |missing| Err(self.lacks(missing.first.max(buckets.first))))
+        missing.map_or(Ok(()), |missing| Err(self.missing_rows_error(missing.first.max(buckets.first))))
     }
 
     pub fn state(&self, bucket: BucketId) -> BucketState {
@@ -199,7 +199,7 @@ impl BucketGuard {
     /// Errors: those of `begin_write`.
     pub fn check_write(&self, bucket: BucketId) -> Result<()> {
         self.check_read(bucket, false)?;
-        if self.state(bucket) == BucketState::Active { Ok(()) } else { Err(self.locked(bucket)) }
+        if self.state(bucket) == BucketState::Active { Ok(()) } else { Err(self.locked_error(bucket)) }
     }
 
     /// Checks a write to one bucket and counts it as in flight. Each success needs one `end_write`.
@@ -216,7 +216,7 @@ impl BucketGuard {
                 traffic.writes = traffic.writes.saturating_add(1);
                 Ok(())
             }
-            (BucketState::ReadOnly, _) => Err(self.locked(bucket)),
+            (BucketState::ReadOnly, _) => Err(self.locked_error(bucket)),
             _ => Err(self.wrong_bucket(bucket)),
         }
     }
@@ -233,33 +233,34 @@ impl BucketGuard {
     /// Ends a write that is in the local WAL but may not have reached the other members.
     pub fn end_in_doubt(&mut self, bucket: BucketId) {
         self.end_write(bucket);
-        let doubts = self.doubts.entry(bucket).or_default();
+        let doubts = self.in_doubt_writes.entry(bucket).or_default();
         *doubts = doubts.saturating_add(1);
     }
 
     /// If the bucket may have unconfirmed writes, so that a read must wait, returns its count of in-doubt writes. The
     /// reader's own writes in flight, `own_writes`, are ignored.
     #[inline]
-    pub fn unsettled(&self, bucket: BucketId, own_writes: impl FnOnce() -> usize) -> Option<u32> {
-        let (slot, doubts) = (self.slot(bucket)?, self.doubts.get(&bucket).copied().unwrap_or(0));
-        if slot.writes_in_flight == 0 && doubts == 0 && !self.inherits {
+    pub fn unconfirmed(&self, bucket: BucketId, own_writes: impl FnOnce() -> usize) -> Option<u32> {
+        let (slot, doubts) = (self.slot(bucket)?, self.in_doubt_writes.get(&bucket).copied().unwrap_or(0));
+        if slot.writes_in_flight == 0 && doubts == 0 && !self.has_unconfirmed_inherited {
             return None;
         }
-        (self.inherits || doubts > 0 || slot.writes_in_flight as usize > own_writes()).then_some(doubts)
+        (self.has_unconfirmed_inherited || doubts > 0 || slot.writes_in_flight as usize > own_writes())
+            .then_some(doubts)
     }
 
     /// Returns the buckets in these ranges that have unconfirmed writes, each with its count of in-doubt writes.
-    pub fn unsettled_among(&self, ranges: &[BucketRange]) -> Vec<(BucketId, u32)> {
+    pub fn unconfirmed_among(&self, ranges: &[BucketRange]) -> Vec<(BucketId, u32)> {
         let buckets = ranges.iter().flat_map(|range| range.first..=range.last);
-        buckets.filter_map(|bucket| Some((bucket, self.unsettled(bucket, || 0)?))).collect()
+        buckets.filter_map(|bucket| Some((bucket, self.unconfirmed(bucket, || 0)?))).collect()
     }
 
     /// Marks buckets as confirmed, given their counts from `unconfirmed`. A bucket with newer in-doubt writes stays
     /// unconfirmed.
-    pub fn settle(&mut self, buckets: &[(BucketId, u32)]) {
+    pub fn confirm(&mut self, buckets: &[(BucketId, u32)]) {
         for (bucket, doubts) in buckets {
-            if self.doubts.get(bucket) == Some(doubts) {
-                self.doubts.remove(bucket);
+            if self.in_doubt_writes.get(bucket) == Some(doubts) {
+                self.in_doubt_writes.remove(bucket);
             }
         }
     }
@@ -280,14 +281,14 @@ impl BucketGuard {
     }
 
     /// Returns the slot indexes of these buckets, clamped to the tier.
-    fn places(&self, buckets: BucketRange) -> std::ops::Range<usize> {
+    fn slot_indexes(&self, buckets: BucketRange) -> std::ops::Range<usize> {
         let end = (buckets.last.saturating_add(1).saturating_sub(self.first) as usize).min(self.slots.len());
         (buckets.first.saturating_sub(self.first) as usize).min(end)..end
     }
 
     /// Counts the writes in flight to these buckets. A move makes them read-only and then waits for 0.
     pub fn writes_in_flight(&self, buckets: BucketRange) -> u64 {
-        self.slots[self.places(buckets)].iter().map(|slot| u64::from(slot.writes_in_flight)).sum()
+        self.slots[self.slot_indexes(buckets)].iter().map(|slot| u64::from(slot.writes_in_flight)).sum()
     }
 
     /// Checks that all buckets of a scan are readable and registers the scan until `end_scan`.
@@ -358,7 +359,7 @@ impl BucketGuard {
         Error::new(Code::NoMaster, format!("instance {} is not the master of its replicaset", self.instance))
     }
 
-    fn lacks(&self, bucket: BucketId) -> Error {
+    fn missing_rows_error(&self, bucket: BucketId) -> Error {
         let message = format!(
             "instance {} lacks the rows of bucket {bucket}: the bucket moved after a restored backup was made",
             self.instance
@@ -369,14 +370,14 @@ impl BucketGuard {
 
     fn wrong_bucket(&self, bucket: BucketId) -> Error {
         if self.state(bucket) == BucketState::Missing {
-            return self.lacks(bucket);
+            return self.missing_rows_error(bucket);
         }
         let message =
             format!("bucket {bucket} is not on instance {} at catalog version {}", self.instance, self.version);
         Error::new(Code::WrongBucket, message)
     }
 
-    fn locked(&self, bucket: BucketId) -> Error {
+    fn locked_error(&self, bucket: BucketId) -> Error {
         Error::new(Code::BucketLocked, format!("bucket {bucket} on instance {} is being moved", self.instance))
     }
 }
@@ -393,7 +394,7 @@ mod tests {
     fn guard() -> BucketGuard {
         let mut guard = BucketGuard::new("i1");
         let tenure = guard.set_version(7, BucketRange::new(1, 10), true).unwrap();
-        guard.inherited(tenure);
+        guard.confirm_inherited(tenure);
         guard.set_state(range(1, 5), BucketState::Active);
         guard
     }
@@ -445,20 +446,20 @@ mod tests {
         let mut guard = guard();
         let all = [range(1, 5)];
         guard.begin_write(3).unwrap();
-        assert_eq!(guard.unsettled_among(&all), [(3, 0)]);
-        assert_eq!(guard.unsettled(3, || 1), None, "a reader's own write does not count");
+        assert_eq!(guard.unconfirmed_among(&all), [(3, 0)]);
+        assert_eq!(guard.unconfirmed(3, || 1), None, "a reader's own write does not count");
         guard.end_write(3);
-        assert_eq!(guard.unsettled_among(&all), []);
+        assert_eq!(guard.unconfirmed_among(&all), []);
         guard.begin_write(3).unwrap();
         guard.end_in_doubt(3);
-        let seen = guard.unsettled_among(&all);
+        let seen = guard.unconfirmed_among(&all);
         assert_eq!(seen, [(3, 1)]);
         guard.begin_write(3).unwrap();
         guard.end_in_doubt(3);
-        guard.settle(&seen);
-        assert_eq!(guard.unsettled_among(&all), [(3, 2)], "the second in-doubt write came after the confirmation");
-        guard.settle(&[(3, 2)]);
-        assert_eq!(guard.unsettled(3, || 0), None);
+        guard.confirm(&seen);
+        assert_eq!(guard.unconfirmed_among(&all), [(3, 2)], "the second in-doubt write came after the confirmation");
+        guard.confirm(&[(3, 2)]);
+        assert_eq!(guard.unconfirmed(3, || 0), None);
     }
 
     #[test]
@@ -466,15 +467,15 @@ mod tests {
         let mut guard = guard();
         let all = [range(4, 5)];
         assert_eq!(guard.set_version(8, BucketRange::new(1, 10), true), None, "it was the master already");
-        assert_eq!(guard.unsettled_among(&all), []);
+        assert_eq!(guard.unconfirmed_among(&all), []);
         guard.set_version(9, BucketRange::new(1, 10), false);
         let tenure = guard.set_version(10, BucketRange::new(1, 10), true).unwrap();
-        guard.settle(&[(4, 0)]);
-        assert_eq!(guard.unsettled_among(&all), [(4, 0), (5, 0)], "others may read more than was confirmed");
-        guard.inherited(tenure - 1);
-        assert_eq!(guard.unsettled(4, || 1), Some(0), "that was another tenure");
-        guard.inherited(tenure);
-        assert_eq!(guard.unsettled(4, || 0), None);
+        guard.confirm(&[(4, 0)]);
+        assert_eq!(guard.unconfirmed_among(&all), [(4, 0), (5, 0)], "others may read more than was confirmed");
+        guard.confirm_inherited(tenure - 1);
+        assert_eq!(guard.unconfirmed(4, || 1), Some(0), "that was another tenure");
+        guard.confirm_inherited(tenure);
+        assert_eq!(guard.unconfirmed(4, || 0), None);
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub fn text_of(reader: &mut Reader<'_>) -> Result<String> {
 }
 
 /// Like `text_of`, but for display: values that JSON cannot represent become strings.
-pub fn shown(bytes: &[u8]) -> Result<String> {
+pub fn display_text(bytes: &[u8]) -> Result<String> {
     let leaf = |reader: &mut Reader<'_>, out: &mut String| {
         match reader.peek()? {
             0xa0..=0xbf | 0xd9..=0xdb => push_string(&reader.str_lossy()?, out),
@@ -40,7 +40,7 @@ pub fn shown(bytes: &[u8]) -> Result<String> {
 /// Errors: `WrongType`; `ValueOutOfRange` for a number that fits neither a double nor a decimal.
 pub fn pack(text: &str, out: &mut Vec<u8>) -> Result<()> {
     if !json::is_json(text) {
-        return Err(model::text::unreadable(text, ColumnType::Json));
+        return Err(model::text::invalid_input(text, ColumnType::Json));
     }
     pack_value(text.trim(), out)
 }
@@ -58,12 +58,12 @@ fn pack_value(text: &str, out: &mut Vec<u8>) -> Result<()> {
             pack_value(value, out)
         });
     }
-    match (text, json::plain(text), text.parse()) {
+    match (text, json::unquote(text), text.parse()) {
         (_, None, _) => msgpack::write_nil(out),
         ("true" | "false", ..) => msgpack::write_bool(out, text == "true"),
         (_, Some(string), _) if text.starts_with('"') => msgpack::write_str(out, &string),
         (.., Ok(whole)) => msgpack::write_uint(out, whole),
-        _ => number(text)?.write_shown(out),
+        _ => number(text)?.write_external(out),
     }
     Ok(())
 }
@@ -165,7 +165,7 @@ mod tests {
     fn json_round_trips_without_losing_digits() {
         let numbers = "[-7,18446744073709551615,0.1,1234567890123456.78,-123456789012345678901234567890,1e+300]";
         for json in [numbers, r#"{"":{},"a\"":[[],null,true,"1","null"]}"#] {
-            assert_eq!(shown(&packed(&format!(" {json}\n")).unwrap()).unwrap(), json);
+            assert_eq!(display_text(&packed(&format!(" {json}\n")).unwrap()).unwrap(), json);
         }
         assert_eq!(Reader::new(&packed("19.90").unwrap()).value(), Ok(Value::Double(19.9)));
         assert_eq!(packed(&"7".repeat(39)), Err(Code::ValueOutOfRange));

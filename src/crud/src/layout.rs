@@ -1,9 +1,9 @@
 //! A `model::Table` compiled for the data path. It is computed once per version of the definition, not per request.
 
-use crate::cell::Cell;
+use crate::cell::ColumnCodec;
 use crate::compare::field_of;
 use model::msgpack::{self, Reader};
-use model::program::Surroundings;
+use model::program::EvalContext;
 use model::{Code, Durability, Error, Result, Table, Value};
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct Layout {
     pub table: Arc<Table>,
     /// The codec of each column, in column order.
-    pub cells: Vec<Cell>,
+    pub codecs: Vec<ColumnCodec>,
     /// The columns of the sharding key as positions within the primary key; empty for a global table.
     pub sharding_in_key: Vec<usize>,
     /// The columns of the sharding key; empty for a global table.
@@ -22,20 +22,20 @@ pub struct Layout {
     /// MessagePack of `[{name=, type=}, ...]` for all columns, as every result carries it.
     pub metadata: Vec<u8>,
     /// Whether clients get the stored bytes unchanged: no column needs conversion, is hidden, or was added later.
-    pub is_shown_as_stored: bool,
+    pub is_returned_as_stored: bool,
     /// Positions of the columns that users see.
     pub visible: Vec<usize>,
     /// Set during a relocation: a predicate for the tuples that scans must skip.
-    pub hides: Option<fn(&Layout, &[u8]) -> bool>,
+    pub hidden_filter: Option<fn(&Layout, &[u8]) -> bool>,
     /// The highest bucket of the table's tiers; 0 when the table has always been in the first tier.
     pub(crate) bucket_last: u32,
     /// The interim definition that preceded this one. It completes whole-row writes that were in flight during the
     /// change.
     interim: Option<Arc<Layout>>,
     /// Whether rows have constraints that box does not check.
-    is_strict: bool,
+    has_constraints: bool,
     /// For each column added later, the stored value that older rows get; empty for other columns.
-    fills: Vec<Vec<u8>>,
+    fill_values: Vec<Vec<u8>>,
     positions: HashMap<Box<str>, usize>,
 }
 
@@ -44,8 +44,8 @@ impl Layout {
         let sharding = table.sharding_key().unwrap_or(&[]).to_vec();
         let key_position = |column: &usize| table.primary_key.iter().position(|p| p == column);
         let sharding_in_key = sharding.iter().filter_map(key_position).collect();
-        let cells: Vec<Cell> = table.columns.iter().map(|column| Cell::new(column.ty)).collect();
-        let visible: Vec<usize> = table.visible().collect();
+        let cells: Vec<ColumnCodec> = table.columns.iter().map(|column| ColumnCodec::new(column.ty)).collect();
+        let visible: Vec<usize> = table.visible_positions().collect();
         let fill = |column: &model::Column| {
             let mut bytes = Vec::new();
             column.added.iter().for_each(|value| value.write_stored(&mut bytes));
@@ -55,11 +55,11 @@ impl Layout {
         let is_plain = visible.len() == table.columns.len() && fills.iter().all(Vec::is_empty);
         Self {
             metadata: encode_metadata(&table, &visible),
-            is_shown_as_stored: is_plain && cells.iter().all(|cell| !cell.is_converted_for_clients()),
+            is_returned_as_stored: is_plain && cells.iter().all(|cell| !cell.is_converted_for_clients()),
             positions: visible.iter().map(|at| (table.columns[*at].name.as_str().into(), *at)).collect(),
-            is_strict: table.is_checked(),
+            has_constraints: table.needs_row_checks(),
             interim: None,
-            hides: table.is_relocating().then_some(Self::is_out_of_tier),
+            hidden_filter: table.is_relocating().then_some(Self::is_out_of_tier),
             bucket_last: table
                 .location
                 .present
@@ -67,8 +67,8 @@ impl Layout {
                 .and_then(|all| all.tiers().pop())
                 .map_or(0, |last| last.offset + last.count),
             visible,
-            fills,
-            cells,
+            fill_values: fills,
+            codecs: cells,
             sharding_in_key,
             sharding,
             table,
@@ -76,7 +76,7 @@ impl Layout {
     }
 
     /// Builds the layout of the definition that succeeds `before`.
-    pub fn after(before: &Arc<Layout>, table: Arc<Table>) -> Self {
+    pub fn succeeding(before: &Arc<Layout>, table: Arc<Table>) -> Self {
         let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
         let interim = (is_commit && before.has_derived_columns()).then(|| Arc::clone(before));
         Self { interim, ..Self::new(table) }
@@ -94,8 +94,8 @@ impl Layout {
 
     /// Whether scans show a stored tuple.
     #[inline]
-    pub fn shows(&self, tuple: &[u8]) -> bool {
-        self.hides.is_none_or(|hides| !hides(self, tuple))
+    pub fn is_visible(&self, tuple: &[u8]) -> bool {
+        self.hidden_filter.is_none_or(|hides| !hides(self, tuple))
     }
 
     /// Whether rows are spread over buckets.
@@ -110,7 +110,7 @@ impl Layout {
 
     /// The number of stored columns.
     pub fn width(&self) -> usize {
-        self.cells.len()
+        self.codecs.len()
     }
 
     /// Returns a tuple's key in the primary index: the stored bucket, if the table is sharded, and the primary key.
@@ -149,7 +149,7 @@ impl Layout {
 
     /// Returns the stored value of a column, or its fill value if the tuple is older than the column.
     pub fn column<'t>(&'t self, tuple: &'t [u8], position: usize) -> Option<&'t [u8]> {
-        let fill = || self.fills.get(position).map(Vec::as_slice).filter(|fill| !fill.is_empty());
+        let fill = || self.fill_values.get(position).map(Vec::as_slice).filter(|fill| !fill.is_empty());
         field_of(tuple, position + self.table.stored_offset()).or_else(fill)
     }
 
@@ -171,7 +171,7 @@ impl Layout {
         if len >= self.width() + offset {
             return Ok(None);
         }
-        let missing = len.checked_sub(offset).map(|columns| &self.fills[columns..]).unwrap_or_default();
+        let missing = len.checked_sub(offset).map(|columns| &self.fill_values[columns..]).unwrap_or_default();
         if missing.is_empty() || missing.iter().any(Vec::is_empty) {
             return Err(Error::new(Code::Argument, format!("a tuple of table \"{}\" is too short", self.table.name)));
         }
@@ -190,7 +190,7 @@ impl Layout {
     /// Prepares a tuple for storing: pads it with added columns, verifies it and computes its derived columns.
     ///
     /// Errors: those of `padded` and `verify`.
-    pub fn completed<'t>(&self, tuple: &'t [u8]) -> Result<Cow<'t, [u8]>> {
+    pub fn prepare_tuple<'t>(&self, tuple: &'t [u8]) -> Result<Cow<'t, [u8]>> {
         let padded = if self.has_added_columns() { self.padded(tuple)? } else { None };
         let whole = padded.map_or(Cow::Borrowed(tuple), Cow::Owned);
         self.verify(&whole)?;
@@ -207,7 +207,7 @@ impl Layout {
 
     /// Whether older tuples may lack columns.
     pub fn has_added_columns(&self) -> bool {
-        self.fills.iter().any(|fill| !fill.is_empty())
+        self.fill_values.iter().any(|fill| !fill.is_empty())
     }
 
     /// Whether the primary key or another index has the column.
@@ -217,15 +217,15 @@ impl Layout {
     }
 
     /// Whether `verify` has any constraints to check.
-    pub fn is_strict(&self) -> bool {
-        self.is_strict
+    pub fn has_constraints(&self) -> bool {
+        self.has_constraints
     }
 
     /// Checks the constraints that box does not: NOT NULL of altered columns, and CHECK.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
     pub fn verify(&self, tuple: &[u8]) -> Result<()> {
-        if self.is_strict { self.table.check_row(&StoredRow { layout: self, tuple }) } else { Ok(()) }
+        if self.has_constraints { self.table.check_row(&StoredRow { layout: self, tuple }) } else { Ok(()) }
     }
 
     /// Returns the position of a column, or an error that suggests the nearest name.
@@ -243,11 +243,11 @@ struct StoredRow<'a> {
     tuple: &'a [u8],
 }
 
-impl Surroundings for StoredRow<'_> {
+impl EvalContext for StoredRow<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         let bytes = self.layout.column(self.tuple, position);
         let bytes = bytes.ok_or_else(|| Error::new(Code::Corrupted, "a stored tuple is too short"))?;
-        Value::read_stored(&mut Reader::new(bytes), self.layout.cells[position].ty)
+        Value::read_stored(&mut Reader::new(bytes), self.layout.codecs[position].ty)
     }
 }
 

@@ -15,11 +15,11 @@
 //! A row is identified by the bytes of its primary key. Keys that are equal but encoded differently, such as decimals
 //! 1.0 and 1.00, are recorded separately.
 
-use crate::chunks::{Chunks, Content, Found, Kept, Place};
+use crate::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkLookup, ChunkPosition};
 use crate::compare::TupleOrder;
 use crate::layout::Layout;
-use crate::scan::Walk;
-use crate::slice::{Ended, SLICE_BYTES_MAX, SLICE_ROWS_MAX, SliceRequest, Slicer, order_of};
+use crate::scan::IndexCursor;
+use crate::slice::{SLICE_BYTES_MAX, SLICE_ROWS_MAX, SliceEnd, SliceRequest, Slicer, order_of};
 use foldhash::{HashMap, HashSet};
 use model::{Code, Error, Result, TableId};
 use std::cell::{Cell, RefCell};
@@ -35,39 +35,39 @@ type Key = Rc<[u8]>;
 
 /// A snapshot of the tables, kept as the old versions of the rows that have changed since it began.
 #[derive(Debug, Default)]
-pub struct Moment {
-    tables: HashMap<TableId, Remembered>,
+pub struct ReadView {
+    tables: HashMap<TableId, ChangedRows>,
     bytes: usize,
     /// The logical time at which the read view began, on a clock that counts row changes.
     began: u64,
     /// The reason why the read view is no longer valid.
-    lost: Option<Error>,
+    invalidated_by: Option<Error>,
 }
 
 /// The rows of one table that have changed since the read view began.
 #[derive(Debug)]
-struct Remembered {
+struct ChangedRows {
     layout: Arc<Layout>,
     /// Old versions by key; None for a row that did not exist.
     rows: HashMap<Key, Option<Rc<[u8]>>>,
-    scans: Vec<Weak<RefCell<Progress>>>,
+    scans: Vec<Weak<RefCell<ScanProgress>>>,
 }
 
 /// The progress of a scan.
 #[derive(Debug)]
-struct Progress {
+struct ScanProgress {
     order: TupleOrder,
     /// The last tuple that the scan returned; empty before the first.
     last: Vec<u8>,
-    has_walked: bool,
+    is_index_exhausted: bool,
     /// Rows that the scan returned before they changed.
-    given: HashSet<Key>,
+    returned: HashSet<Key>,
 }
 
-impl Progress {
+impl ScanProgress {
     /// Whether the scan has passed the position of a tuple in the index.
     fn has_passed(&self, tuple: &[u8]) -> bool {
-        self.has_walked || (!self.last.is_empty() && self.order.compare(tuple, &self.last).is_le())
+        self.is_index_exhausted || (!self.last.is_empty() && self.order.compare(tuple, &self.last).is_le())
     }
 
     fn set_last(&mut self, tuple: &[u8]) {
@@ -76,26 +76,26 @@ impl Progress {
     }
 }
 
-impl Moment {
+impl ReadView {
     /// Creates a read view that begins at this logical time.
-    pub fn at(began: u64) -> Self {
+    pub fn starting_at(began: u64) -> Self {
         Self { began, ..Self::default() }
     }
 
     /// Starts recording the changes of this table.
     pub fn watch(&mut self, layout: Arc<Layout>) {
         let id = layout.table.id;
-        self.tables.entry(id).or_insert_with(|| Remembered { layout, rows: HashMap::default(), scans: Vec::new() });
+        self.tables.entry(id).or_insert_with(|| ChangedRows { layout, rows: HashMap::default(), scans: Vec::new() });
     }
 
     /// Whether rows of the table have changed since the read view began.
     pub fn has_changes(&self, table: TableId) -> bool {
-        self.lost.is_some() || self.tables.get(&table).is_some_and(|remembered| !remembered.rows.is_empty())
+        self.invalidated_by.is_some() || self.tables.get(&table).is_some_and(|remembered| !remembered.rows.is_empty())
     }
 
     /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
-    pub fn change(&mut self, table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) {
-        let Some(remembered) = self.tables.get_mut(&table).filter(|_| self.lost.is_none()) else { return };
+    pub fn record_change(&mut self, table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) {
+        let Some(remembered) = self.tables.get_mut(&table).filter(|_| self.invalidated_by.is_none()) else { return };
         let mut remember = || -> Result<usize> {
             let mut bytes = 0;
             if let Some(old) = old {
@@ -108,26 +108,28 @@ impl Moment {
         };
         match remember() {
             Ok(bytes) => self.bytes += bytes,
-            Err(error) => self.lose(error),
+            Err(error) => self.invalidate(error),
         }
         if self.bytes > BYTES_MAX {
             let message = format!("more than {} MiB of rows changed while a query read them", BYTES_MAX >> 20);
-            self.lose(Error::new(Code::Conflict, message).with_hint("try again, or read fewer rows in one query"));
+            self.invalidate(
+                Error::new(Code::Conflict, message).with_hint("try again, or read fewer rows in one query"),
+            );
         }
     }
 
     /// Invalidates the read view: its scans return `cause` from now on.
-    pub fn lose(&mut self, cause: Error) {
-        self.lost.get_or_insert(cause);
+    pub fn invalidate(&mut self, cause: Error) {
+        self.invalidated_by.get_or_insert(cause);
         self.bytes = 0;
         self.tables.values_mut().for_each(|remembered| remembered.rows = HashMap::default());
     }
 
     fn check(&self) -> Result<()> {
-        self.lost.clone().map_or(Ok(()), Err)
+        self.invalidated_by.clone().map_or(Ok(()), Err)
     }
 
-    fn is_known(&self, table: TableId, tuple: &[u8]) -> Result<bool> {
+    fn has_changed(&self, table: TableId, tuple: &[u8]) -> Result<bool> {
         match self.tables.get(&table) {
             Some(remembered) if !remembered.rows.is_empty() => {
                 Ok(remembered.rows.contains_key(remembered.layout.primary_key_of(tuple)?.as_slice()))
@@ -137,7 +139,7 @@ impl Moment {
     }
 }
 
-impl Remembered {
+impl ChangedRows {
     /// Records a row at its first change and returns the bytes used. `existed`: the tuple is the row's old version;
     /// otherwise the row is new.
     fn remember(&mut self, tuple: &[u8], existed: bool) -> Result<usize> {
@@ -153,7 +155,7 @@ impl Remembered {
             for scan in self.scans.iter().filter_map(Weak::upgrade) {
                 let mut progress = scan.borrow_mut();
                 if progress.has_passed(tuple) {
-                    progress.given.insert(Rc::clone(&key));
+                    progress.returned.insert(Rc::clone(&key));
                 }
             }
         }
@@ -164,32 +166,32 @@ impl Remembered {
 
 /// The state of a scan that uses the chunk cache.
 #[derive(Debug)]
-pub struct Course<'a, C> {
-    pub chunks: &'a mut Chunks<C>,
+pub struct CachedScan<'a, C> {
+    pub chunks: &'a mut ChunkCache<C>,
     /// The scan's position; None once it can no longer use the cache.
-    pub place: &'a mut Option<Place>,
+    pub position: &'a mut Option<ChunkPosition>,
     pub columns: &'a [usize],
     /// The time of the last change of any row.
     pub now: u64,
     /// Whether the rows that the scan reads may be cached: all writes so far are confirmed.
-    pub keeps: bool,
+    pub may_cache: bool,
 }
 
-impl<C: Content> Course<'_, C> {
+impl<C: ChunkContent> CachedScan<'_, C> {
     fn advance(&mut self) {
-        self.place.iter_mut().for_each(Place::advance);
+        self.position.iter_mut().for_each(ChunkPosition::advance);
     }
 
-    fn cut(&mut self) {
-        self.place.iter_mut().for_each(|place| self.chunks.cut(place));
+    fn truncate(&mut self) {
+        self.position.iter_mut().for_each(|place| self.chunks.truncate(place));
     }
 
     fn end_here(&mut self) {
-        self.place.iter_mut().for_each(|place| self.chunks.end_at(place));
+        self.position.iter_mut().for_each(|place| self.chunks.end_at(place));
     }
 
     fn fill(&mut self, rows: usize) -> Option<C> {
-        self.place.and_then(|place| self.chunks.fill(place, rows, self.keeps))
+        self.position.and_then(|place| self.chunks.fill(place, rows, self.may_cache))
     }
 }
 
@@ -201,22 +203,23 @@ fn last_of<'a>(bytes: &'a [u8], ends: &[u32]) -> &'a [u8] {
 
 /// A scan of a read view.
 #[derive(Debug)]
-pub struct MomentScan {
+pub struct ReadViewScan {
     slicer: Slicer,
     table: TableId,
-    moment: Rc<RefCell<Moment>>,
-    progress: Rc<RefCell<Progress>>,
+    read_view: Rc<RefCell<ReadView>>,
+    progress: Rc<RefCell<ScanProgress>>,
     /// Whether the cursor may yield, so that rows can change in the middle of a slice.
     yields: bool,
     /// The old versions that remain to be returned after the index scan.
-    remembered: Option<std::vec::IntoIter<Rc<[u8]>>>,
+    old_versions: Option<std::vec::IntoIter<Rc<[u8]>>>,
 }
 
-impl MomentScan {
+impl ReadViewScan {
     /// Errors: `NoSuchIndex`.
-    pub fn new(moment: Rc<RefCell<Moment>>, request: SliceRequest, yields: bool) -> Result<Self> {
+    pub fn new(moment: Rc<RefCell<ReadView>>, request: SliceRequest, yields: bool) -> Result<Self> {
         let order = order_of(&request.layout, request.index, request.descending)?;
-        let progress = Progress { order, last: Vec::new(), has_walked: false, given: HashSet::default() };
+        let progress =
+            ScanProgress { order, last: Vec::new(), is_index_exhausted: false, returned: HashSet::default() };
         let (table, progress) = (request.layout.table.id, Rc::new(RefCell::new(progress)));
         {
             let mut moment = moment.borrow_mut();
@@ -225,28 +228,28 @@ impl MomentScan {
                 remembered.scans.push(Rc::downgrade(&progress));
             }
         }
-        Ok(Self { slicer: Slicer::new(request), table, moment, progress, yields, remembered: None })
+        Ok(Self { slicer: Slicer::new(request), table, read_view: moment, progress, yields, old_versions: None })
     }
 
     /// Appends the next slice to `bytes`, and the end offset of each tuple to `ends`. A slice may be empty. Returns
     /// false when there are no more slices.
     ///
     /// Errors: those of Tarantool; `Conflict`, or another reason why the read view was invalidated.
-    pub fn next(&mut self, walk: &mut impl Walk, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> Result<bool> {
-        if self.remembered.is_none() {
+    pub fn next(&mut self, walk: &mut impl IndexCursor, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> Result<bool> {
+        if self.old_versions.is_none() {
             let (ended, _) = self.walk(walk, bytes, ends)?;
-            self.moment.borrow().check()?;
-            if ended != Ended::AtEnd {
+            self.read_view.borrow().check()?;
+            if ended != SliceEnd::AtEnd {
                 return Ok(true);
             }
-            self.remembered = Some(self.not_given()?.into_iter());
+            self.old_versions = Some(self.pending_old_versions()?.into_iter());
         }
-        self.moment.borrow().check()?;
-        Ok(self.give_remembered(bytes, ends))
+        self.read_view.borrow().check()?;
+        Ok(self.append_old_versions(bytes, ends))
     }
 
     /// Sets the number of rows per slice, in place of `SLICE_ROWS_MAX`.
-    pub fn of_slices(mut self, rows: usize) -> Self {
+    pub fn with_slice_rows(mut self, rows: usize) -> Self {
         self.slicer.slice_rows = rows;
         self
     }
@@ -257,131 +260,136 @@ impl MomentScan {
     }
 
     /// Like `next`, but uses cached chunks where possible and caches the chunks that it reads. Requires `is_full`.
-    pub fn next_by_chunks<C: Content>(
+    pub fn next_by_chunks<C: ChunkContent>(
         &mut self,
-        walk: &mut impl Walk,
-        mut cached: Course<'_, C>,
+        walk: &mut impl IndexCursor,
+        mut cached: CachedScan<'_, C>,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
-    ) -> Result<(bool, Option<Kept<C>>)> {
-        self.moment.borrow().check()?;
-        let began = self.moment.borrow().began;
-        let (Some(position), false) = (*cached.place, self.has_walked()) else {
+    ) -> Result<(bool, Option<CachedChunk<C>>)> {
+        self.read_view.borrow().check()?;
+        let began = self.read_view.borrow().began;
+        let (Some(position), false) = (*cached.position, self.is_index_exhausted()) else {
             return Ok((self.next(walk, bytes, ends)?, None));
         };
         let kept = match cached.chunks.find(position, began) {
-            Found::Chunk { end, content: Some(content) } if content.has(cached.columns) => {
+            ChunkLookup::Chunk { end, content: Some(content) } if content.has_columns(cached.columns) => {
                 let content = content.clone();
-                self.pass_over(end)?;
+                self.skip_past(end)?;
                 cached.advance();
-                Some(Kept { content, is_complete: true })
+                Some(CachedChunk { content, is_complete: true })
             }
-            Found::Chunk { end, .. } => {
+            ChunkLookup::Chunk { end, .. } => {
                 let end = end.to_vec();
                 self.read_chunk(walk, &mut cached, &end, bytes, ends)?
             }
-            Found::Unread => {
+            ChunkLookup::Unread => {
                 let (_, skipped) = self.walk(walk, bytes, ends)?;
-                self.make_chunk(&mut cached, skipped, bytes, ends)?
+                self.append_chunk(&mut cached, skipped, bytes, ends)?
             }
-            Found::AtEnd => {
-                self.pass_over(&[])?;
+            ChunkLookup::AtEnd => {
+                self.skip_past(&[])?;
                 None
             }
-            Found::Lost => {
-                *cached.place = None;
+            ChunkLookup::Invalidated => {
+                *cached.position = None;
                 return Ok((self.next(walk, bytes, ends)?, None));
             }
         };
-        if !self.has_walked() {
+        if !self.is_index_exhausted() {
             return Ok((true, kept));
         }
-        let remembered = self.not_given()?;
+        let remembered = self.pending_old_versions()?;
         let has_more = !remembered.is_empty();
-        self.remembered = Some(remembered.into_iter());
+        self.old_versions = Some(remembered.into_iter());
         Ok((has_more, kept))
     }
 
     /// Reads the rows of an existing chunk. The chunk is cached only if none of its rows has changed since the read
     /// view began.
-    fn read_chunk<C: Content>(
+    fn read_chunk<C: ChunkContent>(
         &mut self,
-        walk: &mut impl Walk,
-        cached: &mut Course<'_, C>,
+        walk: &mut impl IndexCursor,
+        cached: &mut CachedScan<'_, C>,
         end: &[u8],
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
-    ) -> Result<Option<Kept<C>>> {
+    ) -> Result<Option<CachedChunk<C>>> {
         let chunks = &*cached.chunks;
-        let (ended, skipped) = self.walk_until(walk, |tuple| chunks.is_behind(tuple, end), bytes, ends)?;
+        let (ended, skipped) = self.walk_until(walk, |tuple| chunks.is_after(tuple, end), bytes, ends)?;
         match ended {
-            Ended::Full => {
-                cached.cut();
-                return self.make_chunk(cached, skipped, bytes, ends);
+            SliceEnd::Full => {
+                cached.truncate();
+                return self.append_chunk(cached, skipped, bytes, ends);
             }
-            Ended::Reached => self.pass_over(end)?,
-            Ended::AtEnd => {
+            SliceEnd::Reached => self.skip_past(end)?,
+            SliceEnd::AtEnd => {
                 cached.end_here();
-                self.pass_over(&[])?;
+                self.skip_past(&[])?;
             }
         }
         let content = if skipped == 0 { cached.fill(ends.len()) } else { None };
         cached.advance();
-        Ok(content.map(|content| Kept { content, is_complete: false }))
+        Ok(content.map(|content| CachedChunk { content, is_complete: false }))
     }
 
     /// Appends a chunk for the slice that was just read.
-    fn make_chunk<C: Content>(
+    fn append_chunk<C: ChunkContent>(
         &mut self,
-        cached: &mut Course<'_, C>,
+        cached: &mut CachedScan<'_, C>,
         skipped: usize,
         bytes: &[u8],
         ends: &[u32],
-    ) -> Result<Option<Kept<C>>> {
-        let end = if self.has_walked() { &[][..] } else { last_of(bytes, ends) };
-        if end.is_empty() && !self.has_walked() {
+    ) -> Result<Option<CachedChunk<C>>> {
+        let end = if self.is_index_exhausted() { &[][..] } else { last_of(bytes, ends) };
+        if end.is_empty() && !self.is_index_exhausted() {
             // An empty slice gives no boundary for a chunk, so changes before the next slice could not be tracked.
-            *cached.place = None;
+            *cached.position = None;
             return Ok(None);
         }
         // Resume from the chunk's end, not from the cursor's position: rows may be inserted between the two.
-        self.pass_over(end)?;
-        let content = (skipped == 0 && cached.keeps).then(|| C::of_rows(ends.len()));
+        self.skip_past(end)?;
+        let content = (skipped == 0 && cached.may_cache).then(|| C::with_rows(ends.len()));
         cached.chunks.push(end, content.clone(), cached.now)?;
         cached.advance();
-        Ok(content.map(|content| Kept { content, is_complete: false }))
+        Ok(content.map(|content| CachedChunk { content, is_complete: false }))
     }
 
-    fn has_walked(&self) -> bool {
-        self.progress.borrow().has_walked
+    fn is_index_exhausted(&self) -> bool {
+        self.progress.borrow().is_index_exhausted
     }
 
     /// Moves the scan past the tuple `end`, or to the end of the table if `end` is empty.
-    fn pass_over(&mut self, end: &[u8]) -> Result<()> {
+    fn skip_past(&mut self, end: &[u8]) -> Result<()> {
         let mut progress = self.progress.borrow_mut();
         if end.is_empty() {
-            progress.has_walked = true;
+            progress.is_index_exhausted = true;
             self.slicer.finish();
             return Ok(());
         }
         progress.set_last(end);
-        self.slicer.go_on_behind(end)
+        self.slicer.resume_after(end)
     }
 
-    fn walk(&mut self, walk: &mut impl Walk, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> Result<(Ended, usize)> {
+    fn walk(
+        &mut self,
+        walk: &mut impl IndexCursor,
+        bytes: &mut Vec<u8>,
+        ends: &mut Vec<u32>,
+    ) -> Result<(SliceEnd, usize)> {
         self.read(bytes, ends, |slicer, is_wanted, bytes, ends| {
             let has_more = slicer.next(walk, is_wanted, bytes, ends)?;
-            Ok(if has_more { Ended::Full } else { Ended::AtEnd })
+            Ok(if has_more { SliceEnd::Full } else { SliceEnd::AtEnd })
         })
     }
 
     fn walk_until(
         &mut self,
-        walk: &mut impl Walk,
+        walk: &mut impl IndexCursor,
         is_beyond: impl Fn(&[u8]) -> bool,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
-    ) -> Result<(Ended, usize)> {
+    ) -> Result<(SliceEnd, usize)> {
         self.read(bytes, ends, |slicer, is_wanted, bytes, ends| {
             slicer.next_until(walk, is_wanted, is_beyond, bytes, ends)
         })
@@ -393,12 +401,12 @@ impl MomentScan {
         &mut self,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
-        slice: impl FnOnce(&mut Slicer, &dyn Fn(&[u8]) -> Result<bool>, &mut Vec<u8>, &mut Vec<u32>) -> Result<Ended>,
-    ) -> Result<(Ended, usize)> {
-        let (moment, progress, table, yields) = (&self.moment, &self.progress, self.table, self.yields);
+        slice: impl FnOnce(&mut Slicer, &dyn Fn(&[u8]) -> Result<bool>, &mut Vec<u8>, &mut Vec<u32>) -> Result<SliceEnd>,
+    ) -> Result<(SliceEnd, usize)> {
+        let (moment, progress, table, yields) = (&self.read_view, &self.progress, self.table, self.yields);
         let skipped = Cell::new(0);
         let is_wanted = |tuple: &[u8]| -> Result<bool> {
-            if moment.borrow().is_known(table, tuple)? {
+            if moment.borrow().has_changed(table, tuple)? {
                 skipped.set(skipped.get() + 1);
                 return Ok(false);
             }
@@ -409,7 +417,7 @@ impl MomentScan {
         };
         let ended = slice(&mut self.slicer, &is_wanted, bytes, ends)?;
         let mut progress = self.progress.borrow_mut();
-        progress.has_walked = ended == Ended::AtEnd;
+        progress.is_index_exhausted = ended == SliceEnd::AtEnd;
         if !ends.is_empty() {
             progress.set_last(last_of(bytes, ends));
         }
@@ -417,12 +425,12 @@ impl MomentScan {
     }
 
     /// Returns the old versions in the scan's range that it has not returned yet.
-    fn not_given(&self) -> Result<Vec<Rc<[u8]>>> {
-        let (moment, progress) = (self.moment.borrow(), self.progress.borrow());
+    fn pending_old_versions(&self) -> Result<Vec<Rc<[u8]>>> {
+        let (moment, progress) = (self.read_view.borrow(), self.progress.borrow());
         let mut tuples = Vec::new();
         for (key, tuple) in moment.tables.get(&self.table).iter().flat_map(|remembered| &remembered.rows) {
             if let Some(tuple) = tuple
-                && !progress.given.contains(key)
+                && !progress.returned.contains(key)
                 && self.slicer.covers(tuple)?
             {
                 tuples.push(Rc::clone(tuple));
@@ -431,14 +439,14 @@ impl MomentScan {
         Ok(tuples)
     }
 
-    fn give_remembered(&mut self, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> bool {
-        let Some(remembered) = &mut self.remembered else { return false };
-        while ends.len() < SLICE_ROWS_MAX && bytes.len() < SLICE_BYTES_MAX && self.slicer.takes_more() {
+    fn append_old_versions(&mut self, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> bool {
+        let Some(remembered) = &mut self.old_versions else { return false };
+        while ends.len() < SLICE_ROWS_MAX && bytes.len() < SLICE_BYTES_MAX && self.slicer.is_below_limit() {
             let Some(tuple) = remembered.next() else { return false };
             bytes.extend_from_slice(&tuple);
             ends.push(bytes.len() as u32);
             self.slicer.count_row();
         }
-        self.slicer.takes_more() && remembered.len() > 0
+        self.slicer.is_below_limit() && remembered.len() > 0
     }
 }

@@ -49,7 +49,7 @@ impl Layout {
         let Some(column) = self.sharding.get(tiering.part).filter(|_| !tiering.rules.is_empty()) else {
             return Ok(&tiering.rest);
         };
-        Ok(tiering.tier_of(&Value::read_stored(&mut part(tiering.part)?, self.cells[*column].ty)?))
+        Ok(tiering.tier_of(&Value::read_stored(&mut part(tiering.part)?, self.codecs[*column].ty)?))
     }
 
     /// Returns the bucket that `tiering` assigns to a stored tuple.

@@ -4,18 +4,18 @@ use model::{Code, Error, ReplicasetName, Result};
 use std::collections::BTreeMap;
 
 /// The prefix of the error message of a statement that was, or may have been, partly applied.
-pub const IN_PART: &str = "the statement was done in part";
+pub const PARTLY_APPLIED_PREFIX: &str = "the statement was done in part";
 
 /// The outcomes of a statement's parts, by replicaset.
 #[derive(Default)]
-pub struct Report {
+pub struct WriteReport {
     done: BTreeMap<ReplicasetName, u64>,
     failures: Vec<(ReplicasetName, Error)>,
     /// Changes that were not made because another part had failed.
     not_tried: usize,
 }
 
-impl Report {
+impl WriteReport {
     /// Records a part that succeeded.
     pub fn done(&mut self, replicaset: &ReplicasetName, changed: u64) {
         *self.done.entry(replicaset.clone()).or_default() += changed;
@@ -60,7 +60,7 @@ impl Report {
         if self.not_tried > 0 {
             parts.push(format!("{} changes were not tried", self.not_tried));
         }
-        error.message = format!("{IN_PART}. {}", parts.join("; "));
+        error.message = format!("{PARTLY_APPLIED_PREFIX}. {}", parts.join("; "));
         if !is_known || changed > 0 && error.code.is_retryable() {
             error.code = Code::Unknown;
         }
@@ -72,8 +72,8 @@ impl Report {
 mod tests {
     use super::*;
 
-    fn report(done: &[(&str, u64)], failures: &[(&str, Code)]) -> Report {
-        let mut report = Report::default();
+    fn report(done: &[(&str, u64)], failures: &[(&str, Code)]) -> WriteReport {
+        let mut report = WriteReport::default();
         done.iter().for_each(|(name, count)| report.done(&(*name).into(), *count));
         failures.iter().for_each(|(name, code)| report.failed(&(*name).into(), Error::new(*code, "it failed")));
         report

@@ -7,7 +7,7 @@ use model::{Code, Error};
 
 /// The way in which an attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum AttemptFailure {
     /// The other instance refused the request and changed nothing. Carries its applied catalog version.
     Refused(Error, u64),
     /// The request was not sent.
@@ -18,7 +18,7 @@ pub enum Failure {
 
 /// The action to take after a failed attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum RetryDecision {
     /// Retry when the local catalog reaches this version, or after any change that may affect the outcome.
     Wait { version: u64 },
     /// Return this error to the user.
@@ -26,20 +26,20 @@ pub enum Next {
 }
 
 /// Decides whether to retry a failed read or write.
-pub fn next(failure: Failure, is_write: bool) -> Next {
+pub fn next(failure: AttemptFailure, is_write: bool) -> RetryDecision {
     match failure {
-        Failure::Refused(error, version) if is_passing(error.code) => Next::Wait { version },
-        Failure::Refused(error, _) => Next::Fail(error),
-        Failure::NotSent(error) if is_network(error.code) => Next::Wait { version: 0 },
-        Failure::NotSent(error) => Next::Fail(error),
-        Failure::NoAnswer(error) if !is_network(error.code) => Next::Fail(error),
-        Failure::NoAnswer(_) if !is_write => Next::Wait { version: 0 },
-        Failure::NoAnswer(error) => Next::Fail(unknown(&error)),
+        AttemptFailure::Refused(error, version) if is_transient(error.code) => RetryDecision::Wait { version },
+        AttemptFailure::Refused(error, _) => RetryDecision::Fail(error),
+        AttemptFailure::NotSent(error) if is_network(error.code) => RetryDecision::Wait { version: 0 },
+        AttemptFailure::NotSent(error) => RetryDecision::Fail(error),
+        AttemptFailure::NoAnswer(error) if !is_network(error.code) => RetryDecision::Fail(error),
+        AttemptFailure::NoAnswer(_) if !is_write => RetryDecision::Wait { version: 0 },
+        AttemptFailure::NoAnswer(error) => RetryDecision::Fail(unknown(&error)),
     }
 }
 
 /// Returns the error for a request that timed out while waiting for a retry. Nothing was changed.
-pub fn out_of_time(last: &Error) -> Error {
+pub fn timeout_error(last: &Error) -> Error {
     let error = Error::new(Code::Timeout, format!("timed out: {}", last.message));
     match &last.hint {
         Some(hint) => error.with_hint(hint.clone()),
@@ -48,7 +48,7 @@ pub fn out_of_time(last: &Error) -> Error {
 }
 
 /// Whether a retry may succeed after an error with this code.
-fn is_passing(code: Code) -> bool {
+fn is_transient(code: Code) -> bool {
     use Code::{BucketLocked, NoMaster, NotReady, SchemaChanged, TooFewInSync, WrongBucket};
     matches!(code, WrongBucket | BucketLocked | NoMaster | SchemaChanged | NotReady | TooFewInSync)
 }
@@ -73,9 +73,9 @@ mod tests {
     #[test]
     fn a_write_that_may_have_happened_is_never_tried_again() {
         for code in Code::ALL {
-            match next(Failure::NoAnswer(error(*code)), true) {
-                Next::Wait { .. } => panic!("{code:?}"),
-                Next::Fail(returned) => {
+            match next(AttemptFailure::NoAnswer(error(*code)), true) {
+                RetryDecision::Wait { .. } => panic!("{code:?}"),
+                RetryDecision::Fail(returned) => {
                     let expected = if is_network(*code) { Code::Unknown } else { *code };
                     assert_eq!(returned.code, expected);
                 }
@@ -85,11 +85,23 @@ mod tests {
 
     #[test]
     fn transient_failures_that_changed_nothing_are_retried() {
-        assert_eq!(next(Failure::Refused(error(Code::WrongBucket), 9), true), Next::Wait { version: 9 });
-        assert_eq!(next(Failure::Refused(error(Code::BucketLocked), 9), true), Next::Wait { version: 9 });
-        assert_eq!(next(Failure::Refused(error(Code::DuplicateKey), 9), true), Next::Fail(error(Code::DuplicateKey)));
-        assert_eq!(next(Failure::NotSent(error(Code::Unreachable)), true), Next::Wait { version: 0 });
-        assert_eq!(next(Failure::NotSent(error(Code::Cancelled)), true), Next::Fail(error(Code::Cancelled)));
-        assert_eq!(next(Failure::NoAnswer(error(Code::Unreachable)), false), Next::Wait { version: 0 });
+        assert_eq!(
+            next(AttemptFailure::Refused(error(Code::WrongBucket), 9), true),
+            RetryDecision::Wait { version: 9 }
+        );
+        assert_eq!(
+            next(AttemptFailure::Refused(error(Code::BucketLocked), 9), true),
+            RetryDecision::Wait { version: 9 }
+        );
+        assert_eq!(
+            next(AttemptFailure::Refused(error(Code::DuplicateKey), 9), true),
+            RetryDecision::Fail(error(Code::DuplicateKey))
+        );
+        assert_eq!(next(AttemptFailure::NotSent(error(Code::Unreachable)), true), RetryDecision::Wait { version: 0 });
+        assert_eq!(
+            next(AttemptFailure::NotSent(error(Code::Cancelled)), true),
+            RetryDecision::Fail(error(Code::Cancelled))
+        );
+        assert_eq!(next(AttemptFailure::NoAnswer(error(Code::Unreachable)), false), RetryDecision::Wait { version: 0 });
     }
 }

@@ -50,7 +50,7 @@ impl<'a> RowWriter<'a> {
             }
             match &column.default {
                 Some(default) => default.write_stored(out),
-                None if column.generated.is_some() => return Err(self.is_computed(position)),
+                None if column.generated.is_some() => return Err(self.computed_default_error(position)),
                 None if column.nullable => msgpack::write_nil(out),
                 None => {
                     return Err(self.wrong_width(given).with_hint(format!(
@@ -96,7 +96,7 @@ impl<'a> RowWriter<'a> {
             match (given[position], &column.default) {
                 (Some(bytes), _) => self.column(position, &mut Reader::new(bytes), out)?,
                 (None, Some(default)) => default.write_stored(out),
-                (None, None) if column.generated.is_some() => return Err(self.is_computed(position)),
+                (None, None) if column.generated.is_some() => return Err(self.computed_default_error(position)),
                 (None, None) if column.nullable => msgpack::write_nil(out),
                 (None, None) => return Err(self.null_violation(position)),
             }
@@ -194,7 +194,7 @@ impl<'a> RowWriter<'a> {
             return start;
         }
         msgpack::write_array_len(out, len + 1);
-        out.extend_from_slice(if self.is_wide() { &[0xce, 0, 0, 0, 0] } else { &[0xcd, 0, 0] });
+        out.extend_from_slice(if self.has_wide_bucket_ids() { &[0xce, 0, 0, 0, 0] } else { &[0xcd, 0, 0] });
         start
     }
 
@@ -208,7 +208,7 @@ impl<'a> RowWriter<'a> {
         columns.skip()?;
         let bucket = self.bucket_of_parts(crate::rebucket::parts(columns, positions))?;
         let end = out.len() - columns.rest().len();
-        let reserved = if self.is_wide() { 5 } else { 3 };
+        let reserved = if self.has_wide_bucket_ids() { 5 } else { 3 };
         let bytes = bucket.to_be_bytes();
         let (marker, digits) = match bucket {
             0..=0x7f => (bytes[3], &bytes[4..]),
@@ -237,7 +237,7 @@ impl<'a> RowWriter<'a> {
         }
     }
 
-    fn is_wide(&self) -> bool {
+    fn has_wide_bucket_ids(&self) -> bool {
         self.bucket_count.max(self.layout.bucket_last) > u32::from(u16::MAX)
     }
 
@@ -272,7 +272,7 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Returns the error for a row that omits a column with a computed default, which only SQL can evaluate.
-    fn is_computed(&self, position: usize) -> Error {
+    fn computed_default_error(&self, position: usize) -> Error {
         let table = &self.layout.table;
         let column = &table.columns[position];
         if column.hidden {
@@ -287,7 +287,7 @@ impl<'a> RowWriter<'a> {
 /// Consumes a value that is not nil and appends the stored form; an error names the column.
 pub(crate) fn write_column(layout: &Layout, position: usize, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
     let start = out.len();
-    layout.cells[position].write(reader, out).map_err(|error| of_column(layout, position, error))?;
+    layout.codecs[position].write(reader, out).map_err(|error| with_column_name(layout, position, error))?;
     check_nan(layout, position, &out[start..])
 }
 
@@ -315,8 +315,9 @@ pub(crate) fn write_searched(
     out: &mut Vec<u8>,
 ) -> Result<Ordering> {
     let start = out.len();
-    let side =
-        layout.cells[position].write_searched(reader, out).map_err(|error| of_column(layout, position, error))?;
+    let side = layout.codecs[position]
+        .write_searched(reader, out)
+        .map_err(|error| with_column_name(layout, position, error))?;
     if is_nan(&out[start..]) && layout.is_indexed(position) {
         // No indexed row contains NaN, and it sorts above all values.
         out.truncate(start);
@@ -326,7 +327,7 @@ pub(crate) fn write_searched(
     Ok(side)
 }
 
-fn of_column(layout: &Layout, position: usize, mut error: Error) -> Error {
+fn with_column_name(layout: &Layout, position: usize, mut error: Error) -> Error {
     error.message = format!("column \"{}\": {}", layout.table.columns[position].name, error.message);
     error
 }
@@ -379,7 +380,7 @@ impl RowWriter<'_> {
                 return Err(self.null_violation(position));
             }
             if write_searched(layout, position, &mut reader, &mut stored)?.is_ne() {
-                return Err(of_column(
+                return Err(with_column_name(
                     layout,
                     position,
                     Error::new(Code::ValueOutOfRange, "the key value does not fit its type"),

@@ -16,7 +16,7 @@ use std::cmp::Ordering;
 /// Maximum size of the rows in one instance's response.
 pub const BYTES_MAX: usize = 64 << 20;
 /// The number of rows to examine before yielding to other fibers.
-pub const ROWS_A_TURN: usize = 4096;
+pub const ROWS_PER_YIELD: usize = 4096;
 
 /// The iterator type of a seek; the numbers are Tarantool's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Direction {
 }
 
 /// A cursor over an index, in box or in memory.
-pub trait Walk {
+pub trait IndexCursor {
     /// Positions the cursor at a key of `parts` concatenated values. An empty key with `LessOrEqual` starts at the
     /// highest tuple.
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()>;
@@ -53,7 +53,7 @@ pub trait Walk {
 
 /// The rows that a search found.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundRows {
     /// Stored tuples in the selection's order; empty when only the count was wanted.
     pub tuples: Vec<Vec<u8>>,
     pub count: u64,
@@ -63,12 +63,12 @@ pub struct Found {
 ///
 /// Errors: `LimitExceeded` when the rows exceed `BYTES_MAX`, and errors from Tarantool.
 pub fn find(
-    walk: &mut impl Walk,
+    walk: &mut impl IndexCursor,
     layout: &Layout,
     selection: &Selection,
     buckets: &[BucketRange],
     count_only: bool,
-) -> Result<Found> {
+) -> Result<FoundRows> {
     let order = selection.order(layout)?;
     let mut search = Search {
         walk,
@@ -77,8 +77,8 @@ pub fn find(
         buckets,
         order,
         count_only,
-        found: Found::default(),
-        worst: None,
+        found: FoundRows::default(),
+        cutoff: None,
         tuple: Vec::new(),
         bytes: 0,
         seen: 0,
@@ -102,9 +102,9 @@ struct Search<'a, W> {
     buckets: &'a [BucketRange],
     order: TupleOrder,
     count_only: bool,
-    found: Found,
+    found: FoundRows,
     /// The last row of the result so far, once it has `rows_max` rows. Rows that sort at or after it are not needed.
-    worst: Option<Vec<u8>>,
+    cutoff: Option<Vec<u8>>,
     /// The current tuple.
     tuple: Vec<u8>,
     bytes: usize,
@@ -113,7 +113,7 @@ struct Search<'a, W> {
 
 /// The position of a tuple relative to the range of a selection.
 #[derive(PartialEq, Eq)]
-enum Place {
+enum TupleMatch {
     Wanted,
     /// Not wanted, but a later one of the run may be.
     Skipped,
@@ -121,7 +121,7 @@ enum Place {
     Beyond,
 }
 
-impl<W: Walk> Search<'_, W> {
+impl<W: IndexCursor> Search<'_, W> {
     /// Scans one ordered run: a secondary index, or the primary index of a global table.
     fn single_run(&mut self) -> Result<()> {
         let (direction, parts, key) = self.start(None);
@@ -131,10 +131,10 @@ impl<W: Walk> Search<'_, W> {
                 return Ok(());
             }
             let tuple = self.tuple.as_slice();
-            match place(self.layout, self.selection, &self.order, tuple) {
-                Place::Beyond => return Ok(()),
-                Place::Skipped => continue,
-                Place::Wanted => {}
+            match match_tuple(self.layout, self.selection, &self.order, tuple) {
+                TupleMatch::Beyond => return Ok(()),
+                TupleMatch::Skipped => continue,
+                TupleMatch::Wanted => {}
             }
             if self.layout.is_sharded() && !contains(self.buckets, bucket_of_stored(tuple)?) {
                 continue;
@@ -182,12 +182,12 @@ impl<W: Walk> Search<'_, W> {
             if found_in != bucket {
                 return Ok(Some(found_in));
             }
-            match place(self.layout, self.selection, &self.order, tuple) {
-                Place::Beyond => return Ok(Some(bucket)),
-                Place::Skipped => continue,
-                Place::Wanted => {}
+            match match_tuple(self.layout, self.selection, &self.order, tuple) {
+                TupleMatch::Beyond => return Ok(Some(bucket)),
+                TupleMatch::Skipped => continue,
+                TupleMatch::Wanted => {}
             }
-            if let Some(worst) = &self.worst
+            if let Some(worst) = &self.cutoff
                 && self.order.compare(tuple, worst).is_ge()
             {
                 return Ok(Some(bucket));
@@ -253,7 +253,7 @@ impl<W: Walk> Search<'_, W> {
         self.found.tuples.sort_unstable_by(|a, b| order.compare(a, b));
         if let Some(rows_max) = self.selection.rows_max.filter(|rows_max| self.found.tuples.len() >= *rows_max) {
             self.found.tuples.truncate(rows_max);
-            self.worst = self.found.tuples.last().cloned();
+            self.cutoff = self.found.tuples.last().cloned();
         }
         self.found.count = self.found.tuples.len() as u64;
         self.bytes = self.found.tuples.iter().map(Vec::len).sum();
@@ -262,7 +262,7 @@ impl<W: Walk> Search<'_, W> {
     /// Goes to the next tuple; false at the end.
     fn step(&mut self) -> Result<bool> {
         self.seen += 1;
-        if self.seen.is_multiple_of(ROWS_A_TURN) {
+        if self.seen.is_multiple_of(ROWS_PER_YIELD) {
             self.walk.pause()?;
         }
         self.tuple.clear();
@@ -270,7 +270,7 @@ impl<W: Walk> Search<'_, W> {
     }
 }
 
-fn keep(found: &mut Found, bytes: &mut usize, tuple: &[u8], count_only: bool) -> Result<()> {
+fn keep(found: &mut FoundRows, bytes: &mut usize, tuple: &[u8], count_only: bool) -> Result<()> {
     found.count += 1;
     if count_only {
         return Ok(());
@@ -284,24 +284,24 @@ fn keep(found: &mut Found, bytes: &mut usize, tuple: &[u8], count_only: bool) ->
     Ok(())
 }
 
-fn place(layout: &Layout, selection: &Selection, order: &TupleOrder, tuple: &[u8]) -> Place {
+fn match_tuple(layout: &Layout, selection: &Selection, order: &TupleOrder, tuple: &[u8]) -> TupleMatch {
     let accepts = |condition: &Option<Condition>| condition.as_ref().is_none_or(|c| c.accepts(layout, tuple));
     let (near, far) = match selection.descending {
         false => (&selection.lower, &selection.upper),
         true => (&selection.upper, &selection.lower),
     };
     if !accepts(far) {
-        return Place::Beyond;
+        return TupleMatch::Beyond;
     }
-    let is_behind = selection.after.as_ref().is_none_or(|after| is_behind(order, after, tuple));
+    let is_behind = selection.after.as_ref().is_none_or(|after| is_after(order, after, tuple));
     if !is_behind || !accepts(near) || !selection.filters.iter().all(|filter| filter.accepts(layout, tuple)) {
-        return Place::Skipped;
+        return TupleMatch::Skipped;
     }
-    if layout.shows(tuple) { Place::Wanted } else { Place::Skipped }
+    if layout.is_visible(tuple) { TupleMatch::Wanted } else { TupleMatch::Skipped }
 }
 
 /// Whether the tuple comes after the row with these values of the order's fields.
-fn is_behind(order: &TupleOrder, after: &[Vec<u8>], tuple: &[u8]) -> bool {
+fn is_after(order: &TupleOrder, after: &[Vec<u8>], tuple: &[u8]) -> bool {
     for ((field, ty), value) in order.fields.iter().zip(after) {
         let ordering = field_of(tuple, *field).map_or(Ordering::Less, |field| compare(*ty, field, value));
         if ordering.is_ne() {

@@ -44,7 +44,7 @@ impl Operator {
 
     /// Returns the equivalent operator when the search value is replaced by the nearest value that the column can hold.
     /// `side` is how the search value compares with that one. None when no value of the column can match.
-    pub(crate) fn beside(self, side: Ordering) -> Option<Operator> {
+    pub(crate) fn for_nearest_value(self, side: Ordering) -> Option<Operator> {
         Some(match (self, side) {
             (operator, Ordering::Equal) => operator,
             (Operator::Equal, _) => return None,
@@ -85,7 +85,7 @@ impl Condition {
     pub fn compare(&self, layout: &Layout, tuple: &[u8]) -> Ordering {
         for (&column, value) in self.columns.iter().zip(&self.values) {
             let field = layout.column(tuple, column).unwrap_or(&[0xc0]);
-            let ordering = compare(layout.cells[column].ty, field, value);
+            let ordering = compare(layout.codecs[column].ty, field, value);
             if ordering.is_ne() {
                 return ordering;
             }
@@ -178,7 +178,7 @@ impl Selection {
     /// Errors: `NoSuchIndex`.
     pub fn order(&self, layout: &Layout) -> Result<TupleOrder> {
         let offset = layout.table.stored_offset();
-        let field = |&column: &usize| (column + offset, layout.cells[column].ty);
+        let field = |&column: &usize| (column + offset, layout.codecs[column].ty);
         let mut fields: Vec<(usize, ColumnType)> = index_columns(layout, self.index)?.iter().map(field).collect();
         if self.index != 0 {
             if layout.is_sharded() {
@@ -194,7 +194,7 @@ impl Selection {
     ///
     /// Errors: `Argument` when such a column is missing, or cannot hold its value; `NoSuchColumn`, `WrongType`.
     pub fn set_after(&mut self, writer: &RowWriter<'_>, reader: &mut Reader<'_>, shown: &[usize]) -> Result<()> {
-        let after = After { writer, given: given_after(writer.layout, reader, shown)? };
+        let after = AfterRow { writer, given: read_after_values(writer.layout, reader, shown)? };
         let order = self.order(writer.layout)?;
         let offset = writer.layout.table.stored_offset();
         let value = |(field, _): &(usize, ColumnType)| match field.checked_sub(offset) {
@@ -214,7 +214,7 @@ impl Selection {
         if let Some((after, bucket)) = selection.after.as_mut().zip(position(0)) {
             let given =
                 (0..writer.layout.width()).map(|column| Some(after[position(column + 1)?].as_slice())).collect();
-            after[bucket] = After { writer, given }.bucket()?;
+            after[bucket] = AfterRow { writer, given }.bucket()?;
         }
         Ok(selection)
     }
@@ -260,13 +260,13 @@ impl Selection {
 }
 
 /// The row after which a scan starts.
-struct After<'a> {
+struct AfterRow<'a> {
     writer: &'a RowWriter<'a>,
     /// The raw value that the user sent for each column.
     given: Vec<Option<&'a [u8]>>,
 }
 
-impl After<'_> {
+impl AfterRow<'_> {
     /// The stored value of a column.
     fn value(&self, column: usize) -> Result<Vec<u8>> {
         let layout = self.writer.layout;
@@ -298,7 +298,7 @@ impl After<'_> {
     }
 }
 
-fn given_after<'a>(layout: &Layout, reader: &mut Reader<'a>, shown: &[usize]) -> Result<Vec<Option<&'a [u8]>>> {
+fn read_after_values<'a>(layout: &Layout, reader: &mut Reader<'a>, shown: &[usize]) -> Result<Vec<Option<&'a [u8]>>> {
     let mut given: Vec<Option<&[u8]>> = vec![None; layout.width()];
     if matches!(reader.peek()?, 0x80..=0x8f | 0xde | 0xdf) {
         for _ in 0..reader.map_len()? {

@@ -7,7 +7,7 @@
 use crate::compare::TupleOrder;
 use crate::layout::Layout;
 use crate::row::bucket_of_stored;
-use crate::scan::{Direction, Walk, contains};
+use crate::scan::{Direction, IndexCursor, contains};
 use crate::selection::{Condition, Operator, Selection};
 use model::msgpack;
 use model::{BucketId, ColumnType, Result};
@@ -21,7 +21,7 @@ const SEEK_ROWS: usize = 4;
 /// The size at which a slice ends.
 pub const SLICE_BYTES_MAX: usize = 4 << 20;
 /// A slice that must reach a given tuple may exceed the limits by this factor, since the table may have grown.
-const STRETCH: usize = 2;
+const SLICE_GROWTH_MAX: usize = 2;
 
 /// The tuples that a scan reads.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ pub struct Slicer {
     bucket: BucketId,
     is_positioned: bool,
     /// A full index key after which the next seek resumes.
-    behind: Option<(usize, Vec<u8>)>,
+    resume_key: Option<(usize, Vec<u8>)>,
     is_done: bool,
     rows: usize,
     pub(crate) slice_rows: usize,
@@ -82,7 +82,7 @@ pub struct Slicer {
 
 /// The reason why a slice ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum SliceEnd {
     /// The slice is full; there may be more.
     Full,
     /// The scan passed the requested end tuple.
@@ -101,13 +101,13 @@ impl Slicer {
             range: 0,
             bucket: 0,
             is_positioned: false,
-            behind: None,
+            resume_key: None,
             is_done,
             rows: 0,
             slice_rows: SLICE_ROWS_MAX,
             request,
         };
-        match slicer.has_list() {
+        match slicer.has_many_ranges() {
             true => slicer.enter_part(0),
             false if by_bucket => slicer.enter_range(0),
             false => {}
@@ -122,41 +122,41 @@ impl Slicer {
     /// Errors: those of Tarantool.
     pub fn next(
         &mut self,
-        walk: &mut impl Walk,
+        walk: &mut impl IndexCursor,
         is_wanted: impl Fn(&[u8]) -> Result<bool>,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
     ) -> Result<bool> {
         let ended = self.read(walk, is_wanted, |_| false, 1, bytes, ends)?;
-        Ok(ended != Ended::AtEnd)
+        Ok(ended != SliceEnd::AtEnd)
     }
 
     /// Like `next`, but stops before the first tuple that satisfies `is_beyond`. The slice may be larger than usual to
     /// reach it.
     pub(crate) fn next_until(
         &mut self,
-        walk: &mut impl Walk,
+        walk: &mut impl IndexCursor,
         is_wanted: impl Fn(&[u8]) -> Result<bool>,
         is_beyond: impl Fn(&[u8]) -> bool,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
-    ) -> Result<Ended> {
-        self.read(walk, is_wanted, is_beyond, STRETCH, bytes, ends)
+    ) -> Result<SliceEnd> {
+        self.read(walk, is_wanted, is_beyond, SLICE_GROWTH_MAX, bytes, ends)
     }
 
     fn read(
         &mut self,
-        walk: &mut impl Walk,
+        walk: &mut impl IndexCursor,
         is_wanted: impl Fn(&[u8]) -> Result<bool>,
         is_beyond: impl Fn(&[u8]) -> bool,
         stretch: usize,
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
-    ) -> Result<Ended> {
+    ) -> Result<SliceEnd> {
         let bytes_before = bytes.len();
         let mut looked_at = 0;
         while looked_at < self.slice_rows * stretch {
-            self.is_done |= !self.takes_more();
+            self.is_done |= !self.is_below_limit();
             if self.is_done || bytes.len() - bytes_before >= SLICE_BYTES_MAX * stretch {
                 break;
             }
@@ -173,9 +173,11 @@ impl Slicer {
             if is_beyond(&bytes[start..]) {
                 bytes.truncate(start);
                 self.is_positioned = false;
-                return Ok(Ended::Reached);
+                return Ok(SliceEnd::Reached);
             }
-            if self.wants(&bytes[start..])? && self.request.layout.shows(&bytes[start..]) && is_wanted(&bytes[start..])?
+            if self.wants(&bytes[start..])?
+                && self.request.layout.is_visible(&bytes[start..])
+                && is_wanted(&bytes[start..])?
             {
                 ends.push(bytes.len() as u32);
                 self.rows += 1;
@@ -183,7 +185,7 @@ impl Slicer {
                 bytes.truncate(start);
             }
         }
-        Ok(if self.is_done { Ended::AtEnd } else { Ended::Full })
+        Ok(if self.is_done { SliceEnd::AtEnd } else { SliceEnd::Full })
     }
 
     /// Whether the scan reads the whole of its buckets, or of a table without buckets, in the order of the primary
@@ -195,14 +197,14 @@ impl Slicer {
     }
 
     /// Resumes after a tuple of the primary index, even if it has been deleted. Requires `is_full`.
-    pub(crate) fn go_on_behind(&mut self, tuple: &[u8]) -> Result<()> {
+    pub(crate) fn resume_after(&mut self, tuple: &[u8]) -> Result<()> {
         if self.by_bucket {
             self.range = 0;
             self.go_to(bucket_of_stored(tuple)?);
         }
         let layout = &self.request.layout;
         let parts = layout.table.stored_offset() + layout.table.primary_key.len();
-        self.behind = Some((parts, layout.primary_key_of(tuple)?));
+        self.resume_key = Some((parts, layout.primary_key_of(tuple)?));
         self.is_positioned = false;
         Ok(())
     }
@@ -213,7 +215,7 @@ impl Slicer {
     }
 
     /// Whether the scan is still below its row limit.
-    pub(crate) fn takes_more(&self) -> bool {
+    pub(crate) fn is_below_limit(&self) -> bool {
         self.request.rows_max.is_none_or(|rows_max| self.rows < rows_max)
     }
 
@@ -226,7 +228,7 @@ impl Slicer {
     pub(crate) fn covers(&self, tuple: &[u8]) -> Result<bool> {
         let SliceRequest { layout, ranges, buckets, .. } = &self.request;
         let bucket = if layout.is_sharded() { bucket_of_stored(tuple)? } else { 0 };
-        if layout.is_sharded() && !contains(buckets, bucket) || !layout.shows(tuple) {
+        if layout.is_sharded() && !contains(buckets, bucket) || !layout.is_visible(tuple) {
             return Ok(false);
         }
         let accepts = |bound: &Option<Condition>| bound.as_ref().is_none_or(|b| b.accepts(layout, tuple));
@@ -240,7 +242,7 @@ impl Slicer {
     }
 
     /// Whether the scan has several key ranges.
-    fn has_list(&self) -> bool {
+    fn has_many_ranges(&self) -> bool {
         self.request.ranges.len() > 1
     }
 
@@ -248,12 +250,12 @@ impl Slicer {
         self.request.ranges.get(self.part)
     }
 
-    fn near(&self) -> Option<&Condition> {
+    fn start_bound(&self) -> Option<&Condition> {
         let part = self.part()?;
         if self.request.descending { part.upper.as_ref() } else { part.lower.as_ref() }
     }
 
-    fn far(&self) -> Option<&Condition> {
+    fn end_bound(&self) -> Option<&Condition> {
         let part = self.part()?;
         if self.request.descending { part.lower.as_ref() } else { part.upper.as_ref() }
     }
@@ -262,9 +264,9 @@ impl Slicer {
         self.part().is_some_and(|part| part.lower.is_some() || part.upper.is_some())
     }
 
-    fn seek(&mut self, walk: &mut impl Walk) -> Result<()> {
+    fn seek(&mut self, walk: &mut impl IndexCursor) -> Result<()> {
         self.is_positioned = true;
-        if let Some((parts, key)) = self.behind.take() {
+        if let Some((parts, key)) = self.resume_key.take() {
             return walk.seek(Direction::Greater, parts, &key);
         }
         let (mut parts, mut key) = (0, Vec::new());
@@ -273,7 +275,7 @@ impl Slicer {
             parts += 1;
         }
         let mut is_exclusive = false;
-        if let Some(near) = self.near() {
+        if let Some(near) = self.start_bound() {
             key.extend(near.key());
             parts += near.values.len();
             is_exclusive = matches!(near.operator, Operator::Less | Operator::Greater);
@@ -284,8 +286,8 @@ impl Slicer {
     /// Whether the current tuple belongs to the scan. If not, advances to the next range or bucket where needed.
     fn wants(&mut self, tuple: &[u8]) -> Result<bool> {
         let layout = &self.request.layout;
-        let is_beyond = self.has_bounds() && self.far().is_some_and(|far| !far.accepts(layout, tuple));
-        if self.has_list() {
+        let is_beyond = self.has_bounds() && self.end_bound().is_some_and(|far| !far.accepts(layout, tuple));
+        if self.has_many_ranges() {
             let bucket = if layout.is_sharded() { bucket_of_stored(tuple)? } else { 0 };
             if is_beyond || (self.by_bucket && bucket != self.bucket) {
                 self.enter_part(self.part + 1);
@@ -306,7 +308,7 @@ impl Slicer {
             return Ok(false);
         }
         if is_beyond {
-            self.go_behind(bucket);
+            self.go_past(bucket);
             return Ok(false);
         }
         Ok(true)
@@ -347,7 +349,7 @@ impl Slicer {
         }
     }
 
-    fn go_behind(&mut self, bucket: BucketId) {
+    fn go_past(&mut self, bucket: BucketId) {
         let next = if self.request.descending { bucket.checked_sub(1) } else { bucket.checked_add(1) };
         match next {
             Some(next) => self.go_to(next),

@@ -3,7 +3,7 @@
 //! Arguments are coerced to the column's type here, so that Tarantool never turns a decimal into a double. Operations
 //! whose result may not fit, such as a SMALLINT overflow, are flagged for a check on the storage.
 
-use crate::cell::Cell;
+use crate::cell::ColumnCodec;
 use crate::layout::Layout;
 use crate::row::{check_nan, null_violation, write_column};
 use model::msgpack::{self, Reader};
@@ -63,7 +63,7 @@ fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
     }
     write_head(layout, position, operator, len, out);
     argument(layout, position, operator, reader, out)?;
-    Ok(operator != "=" && layout.cells[position].is_stricter_than_host())
+    Ok(operator != "=" && layout.codecs[position].is_stricter_than_tarantool())
 }
 
 /// Begins an operation of `len` elements on a column's field.
@@ -97,7 +97,7 @@ fn argument(
     reader: &mut Reader<'_>,
     out: &mut Vec<u8>,
 ) -> Result<()> {
-    let cell = layout.cells[position];
+    let cell = layout.codecs[position];
     match operator {
         "=" if reader.take_nil() => {
             if !layout.table.columns[position].nullable {
@@ -127,13 +127,13 @@ fn argument(
 }
 
 /// Appends the operand of '+' or '-', in a form that keeps Tarantool's result in the column's type.
-fn operand(layout: &Layout, position: usize, cell: Cell, value: Value, out: &mut Vec<u8>) -> Result<()> {
+fn operand(layout: &Layout, position: usize, cell: ColumnCodec, value: Value, out: &mut Vec<u8>) -> Result<()> {
     use ColumnType as T;
     let value = match (cell.ty, value) {
         (ty, Value::Text(digits)) if ty.is_integer() => text::read(&digits, T::BigInt)?,
         (T::Real | T::Double, Value::Text(digits)) => text::read(&digits, T::Double)?,
         (T::Decimal { .. }, Value::Text(digits)) => {
-            Value::Decimal(digits.trim().parse().map_err(|_| text::unreadable(&digits, cell.ty))?)
+            Value::Decimal(digits.trim().parse().map_err(|_| text::invalid_input(&digits, cell.ty))?)
         }
         (ty, value @ Value::Integer(_)) if ty.is_integer() => value,
         (T::Real | T::Double, value) => value.coerce(T::Double)?,
@@ -152,7 +152,13 @@ fn operand(layout: &Layout, position: usize, cell: Cell, value: Value, out: &mut
     Ok(())
 }
 
-fn splice(layout: &Layout, position: usize, cell: Cell, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
+fn splice(
+    layout: &Layout,
+    position: usize,
+    cell: ColumnCodec,
+    reader: &mut Reader<'_>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     use ColumnType::*;
     if !matches!(cell.ty, Text | Varchar { .. } | Char { .. } | Json) {
         return Err(does_not_apply(layout, position, ":"));
@@ -184,7 +190,7 @@ fn malformed() -> Error {
 /// allows one operation per field.
 ///
 /// Errors: `Argument` for broken bytes.
-pub fn replaced(operations: &[u8], corrections: &[u8]) -> Result<Vec<u8>> {
+pub fn merge_corrections(operations: &[u8], corrections: &[u8]) -> Result<Vec<u8>> {
     let list = |bytes| -> Result<Vec<(u64, &[u8])>> {
         let mut reader = Reader::new(bytes);
         let count = reader.array_len()?;
@@ -219,7 +225,7 @@ pub fn check_tuple(layout: &Layout, tuple: &[u8]) -> Result<Option<Vec<u8>>> {
     if layout.is_sharded() {
         reader.skip()?;
     }
-    for (position, cell) in layout.cells.iter().enumerate() {
+    for (position, cell) in layout.codecs.iter().enumerate() {
         // The values of columns added after the tuple was written were checked when the columns were created.
         if reader.is_empty() {
             break;

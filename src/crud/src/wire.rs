@@ -65,10 +65,10 @@ impl Verb {
 /// The effect of one failed row on the other rows of a multi-row operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[repr(u8)]
-pub enum Mode {
+pub enum OnRowError {
     /// The other rows are written.
     #[default]
-    Each = 0,
+    Continue = 0,
     /// The rows after it are not tried.
     Stop = 1,
     /// No row is written.
@@ -127,13 +127,13 @@ impl<'a> Op<'a> {
     }
 }
 
-impl Mode {
+impl OnRowError {
     /// Errors: `Argument`.
-    pub fn read(reader: &mut Reader<'_>) -> Result<Mode> {
+    pub fn read(reader: &mut Reader<'_>) -> Result<OnRowError> {
         match reader.uint()? {
-            0 => Ok(Mode::Each),
-            1 => Ok(Mode::Stop),
-            2 => Ok(Mode::Atomic),
+            0 => Ok(OnRowError::Continue),
+            1 => Ok(OnRowError::Stop),
+            2 => Ok(OnRowError::Atomic),
             _ => Err(unknown_verb()),
         }
     }
@@ -169,16 +169,16 @@ pub fn write_transaction_head(out: &mut Vec<u8>, operations: usize) {
 
 /// A decoded response.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer<'a> {
+pub enum OpResponse<'a> {
     /// Up to two objects.
-    Done(Done<'a>),
+    Done(OpResult<'a>),
     /// The error, and the catalog version that the instance had applied when it refused.
     Refused(Error, u64),
 }
 
 /// The raw objects of a successful response.
 #[derive(Clone, Copy, Debug, PartialEq, Default)]
-pub struct Done<'a> {
+pub struct OpResult<'a> {
     pub first: Option<&'a [u8]>,
     pub second: Option<&'a [u8]>,
 }
@@ -186,12 +186,12 @@ pub struct Done<'a> {
 /// Consumes one response.
 ///
 /// Errors: `Internal` when the response is malformed.
-pub fn read_answer<'a>(reader: &mut Reader<'a>) -> Result<Answer<'a>> {
+pub fn read_response<'a>(reader: &mut Reader<'a>) -> Result<OpResponse<'a>> {
     let broken = |_| Error::internal("another instance sent a malformed response");
     match reader.array_len().map_err(broken)? {
-        0 => Ok(Answer::Done(Done::default())),
-        1 => Ok(Answer::Done(Done { first: Some(reader.raw().map_err(broken)?), second: None })),
-        2 => Ok(Answer::Done(Done {
+        0 => Ok(OpResponse::Done(OpResult::default())),
+        1 => Ok(OpResponse::Done(OpResult { first: Some(reader.raw().map_err(broken)?), second: None })),
+        2 => Ok(OpResponse::Done(OpResult {
             first: Some(reader.raw().map_err(broken)?),
             second: Some(reader.raw().map_err(broken)?),
         })),
@@ -202,17 +202,17 @@ pub fn read_answer<'a>(reader: &mut Reader<'a>) -> Result<Answer<'a>> {
             if !reader.take_nil() {
                 error.hint = Some(reader.str().map_err(broken)?.to_owned());
             }
-            Ok(Answer::Refused(error, reader.uint().map_err(broken)?))
+            Ok(OpResponse::Refused(error, reader.uint().map_err(broken)?))
         }
     }
 }
 
-pub fn write_done_nothing(out: &mut Vec<u8>) {
+pub fn write_empty_result(out: &mut Vec<u8>) {
     msgpack::write_array_len(out, 0);
 }
 
 /// Writes a response that holds one count.
-pub fn write_done_count(out: &mut Vec<u8>, count: u64) {
+pub fn write_count_result(out: &mut Vec<u8>, count: u64) {
     msgpack::write_array_len(out, 1);
     msgpack::write_uint(out, count);
 }
@@ -230,14 +230,14 @@ pub fn write_refused(out: &mut Vec<u8>, error: &Error, version: u64) {
 
 /// A row of a multi-row operation that was not written.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Failure {
+pub struct FailedRow {
     /// The row's position in the request, from 0.
     pub position: usize,
     pub error: Error,
 }
 
 /// Writes the response to a multi-row operation.
-pub fn write_done_rows(out: &mut Vec<u8>, count: u64, failures: &[Failure]) {
+pub fn write_rows_result(out: &mut Vec<u8>, count: u64, failures: &[FailedRow]) {
     msgpack::write_array_len(out, 2);
     msgpack::write_uint(out, count);
     msgpack::write_array_len(out, failures.len());
@@ -252,10 +252,10 @@ pub fn write_done_rows(out: &mut Vec<u8>, count: u64, failures: &[Failure]) {
 /// Reads the count and the failures from the response to a multi-row operation.
 ///
 /// Errors: `Internal` when they are malformed.
-pub fn read_done_rows(done: Done<'_>) -> Result<(u64, Vec<Failure>)> {
+pub fn read_rows_result(done: OpResult<'_>) -> Result<(u64, Vec<FailedRow>)> {
     let broken = || Error::internal("another instance sent a malformed response to a multi-row operation");
     let (Some(count), Some(failures)) = (done.first, done.second) else { return Err(broken()) };
-    let read = || -> Result<(u64, Vec<Failure>)> {
+    let read = || -> Result<(u64, Vec<FailedRow>)> {
         let mut reader = Reader::new(failures);
         let len = reader.array_len()?;
         let mut list = Vec::with_capacity(len.min(1024));
@@ -263,7 +263,7 @@ pub fn read_done_rows(done: Done<'_>) -> Result<(u64, Vec<Failure>)> {
             reader.array_len()?;
             let position = reader.uint()? as usize;
             let code = u32::try_from(reader.uint()?).ok().and_then(Code::from_number).unwrap_or(Code::Internal);
-            list.push(Failure { position, error: Error::new(code, reader.str()?) });
+            list.push(FailedRow { position, error: Error::new(code, reader.str()?) });
         }
         Ok((Reader::new(count).uint()?, list))
     };
@@ -283,17 +283,17 @@ mod tests {
         ] {
             let mut bytes = Vec::new();
             write_refused(&mut bytes, &error, 42);
-            assert_eq!(read_answer(&mut Reader::new(&bytes)), Ok(Answer::Refused(error, 42)));
+            assert_eq!(read_response(&mut Reader::new(&bytes)), Ok(OpResponse::Refused(error, 42)));
         }
     }
 
     #[test]
     fn row_failures_round_trip() {
-        let failures = vec![Failure { position: 3, error: Error::new(Code::DuplicateKey, "there") }];
+        let failures = vec![FailedRow { position: 3, error: Error::new(Code::DuplicateKey, "there") }];
         let mut bytes = Vec::new();
-        write_done_rows(&mut bytes, 9, &failures);
-        let Ok(Answer::Done(done)) = read_answer(&mut Reader::new(&bytes)) else { panic!("not an answer") };
-        assert_eq!(read_done_rows(done), Ok((9, failures)));
+        write_rows_result(&mut bytes, 9, &failures);
+        let Ok(OpResponse::Done(done)) = read_response(&mut Reader::new(&bytes)) else { panic!("not an answer") };
+        assert_eq!(read_rows_result(done), Ok((9, failures)));
     }
 
     #[test]
@@ -306,8 +306,8 @@ mod tests {
         #[test]
         fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
             let _ = Op::read(&mut Reader::new(&bytes));
-            let _ = read_answer(&mut Reader::new(&bytes));
-            let _ = read_done_rows(Done { first: Some(&bytes), second: Some(&bytes) });
+            let _ = read_response(&mut Reader::new(&bytes));
+            let _ = read_rows_result(OpResult { first: Some(&bytes), second: Some(&bytes) });
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the core library that `require('picodata')` loaded, and looks up functions in it.
 
-use super::{Door, package};
+use super::{Endpoint, package};
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::ptr::null_mut;
 
@@ -15,10 +15,10 @@ unsafe extern "C" {
     fn box_error_set(file: *const c_char, line: c_uint, code: u32, format: *const c_char, ...) -> c_int;
 }
 
-type Resolve = unsafe extern "C" fn(*const u8, usize) -> *mut Door;
+type Resolve = unsafe extern "C" fn(*const u8, usize) -> *mut Endpoint;
 
 /// Returns the function `symbol` of this library's package; None with Tarantool's last error set.
-pub fn resolve(symbol: &'static str) -> Option<*mut Door> {
+pub fn resolve(symbol: &'static str) -> Option<*mut Endpoint> {
     let mut name = [0u8; NAME_BYTES_MAX];
     let Some(len) = package::name().and_then(|package| join(&mut name, package, symbol.as_bytes())) else {
         return refuse(c"%.*s: its library was loaded under an unexpected file name", symbol.as_bytes());

@@ -22,8 +22,8 @@ pub struct Context {
 
 /// A function of the core. Its first word is the entry point, which takes the `Endpoint` itself as first argument.
 #[repr(C)]
-pub struct Door {
-    enter: unsafe extern "C" fn(*const Door, *mut Context, *const c_char, *const c_char) -> c_int,
+pub struct Endpoint {
+    enter: unsafe extern "C" fn(*const Endpoint, *mut Context, *const c_char, *const c_char) -> c_int,
 }
 
 /// The return value of a C procedure that has set Tarantool's last error.
@@ -35,7 +35,7 @@ const FAILED: c_int = -1;
 /// The arguments are those that Tarantool passed to the trampoline.
 #[inline(always)]
 unsafe fn enter(
-    found: &AtomicPtr<Door>,
+    found: &AtomicPtr<Endpoint>,
     symbol: &'static str,
     context: *mut Context,
     args: *const c_char,
@@ -61,7 +61,7 @@ macro_rules! doors {
         /// Called by Tarantool only.
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn $symbol(context: *mut Context, args: *const c_char, args_end: *const c_char) -> c_int {
-            static FOUND: AtomicPtr<Door> = AtomicPtr::new(std::ptr::null_mut());
+            static FOUND: AtomicPtr<Endpoint> = AtomicPtr::new(std::ptr::null_mut());
             // SAFETY: passes on what Tarantool gave.
             unsafe { enter(&FOUND, stringify!($symbol), context, args, args_end) }
         }

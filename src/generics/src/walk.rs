@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 /// The callbacks of a rewriting traversal. An error ends the traversal.
 ///
 /// The traversal descends into a node as `enter` has left it; `leave` sees the node after all its children.
-pub trait Change {
+pub trait RewritingVisitor {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
         Ok(())
     }
@@ -45,7 +45,7 @@ pub trait Change {
 }
 
 /// The callbacks of a read-only traversal.
-pub trait Read {
+pub trait ReadingVisitor {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
         Ok(())
     }
@@ -70,19 +70,19 @@ pub trait Read {
 /// A syntax tree that can be traversed.
 pub trait Tree {
     /// Errors: those of `reader`.
-    fn read(&self, reader: &mut dyn Read) -> Result<()>;
+    fn read(&self, reader: &mut dyn ReadingVisitor) -> Result<()>;
     /// Errors: those of `changer`.
-    fn change(&mut self, changer: &mut dyn Change) -> Result<()>;
+    fn change(&mut self, changer: &mut dyn RewritingVisitor) -> Result<()>;
 }
 
 macro_rules! tree {
     ($($tree:ty),*) => {$(
         impl Tree for $tree {
-            fn read(&self, reader: &mut dyn Read) -> Result<()> {
+            fn read(&self, reader: &mut dyn ReadingVisitor) -> Result<()> {
                 outcome(Visit::visit(self, &mut Reading(reader)))
             }
 
-            fn change(&mut self, changer: &mut dyn Change) -> Result<()> {
+            fn change(&mut self, changer: &mut dyn RewritingVisitor) -> Result<()> {
                 outcome(VisitMut::visit(self, &mut Changing(changer)))
             }
         }
@@ -94,11 +94,11 @@ tree!(Expr, Fetch, LimitClause, NamedWindowDefinition, OnInsert, Query, SelectIt
 macro_rules! trees {
     ($($trees:ident)*) => {$(
         impl<T: Tree> Tree for $trees<T> {
-            fn read(&self, reader: &mut dyn Read) -> Result<()> {
+            fn read(&self, reader: &mut dyn ReadingVisitor) -> Result<()> {
                 self.iter().try_for_each(|tree| tree.read(reader))
             }
 
-            fn change(&mut self, changer: &mut dyn Change) -> Result<()> {
+            fn change(&mut self, changer: &mut dyn RewritingVisitor) -> Result<()> {
                 self.iter_mut().try_for_each(|tree| tree.change(changer))
             }
         }
@@ -108,11 +108,11 @@ macro_rules! trees {
 trees!(Option Vec);
 
 impl<T: Tree> Tree for Box<T> {
-    fn read(&self, reader: &mut dyn Read) -> Result<()> {
+    fn read(&self, reader: &mut dyn ReadingVisitor) -> Result<()> {
         (**self).read(reader)
     }
 
-    fn change(&mut self, changer: &mut dyn Change) -> Result<()> {
+    fn change(&mut self, changer: &mut dyn RewritingVisitor) -> Result<()> {
         (**self).change(changer)
     }
 }
@@ -120,14 +120,14 @@ impl<T: Tree> Tree for Box<T> {
 /// Traverses a tree with a visitor that may rewrite it.
 ///
 /// Errors: those of `changer`.
-pub fn change(tree: &mut impl Tree, changer: &mut dyn Change) -> Result<()> {
+pub fn change(tree: &mut impl Tree, changer: &mut dyn RewritingVisitor) -> Result<()> {
     tree.change(changer)
 }
 
 /// Traverses a tree with a read-only visitor.
 ///
 /// Errors: those of `reader`.
-pub fn read(tree: &impl Tree, reader: &mut dyn Read) -> Result<()> {
+pub fn read(tree: &impl Tree, reader: &mut dyn ReadingVisitor) -> Result<()> {
     tree.read(reader)
 }
 
@@ -145,7 +145,7 @@ fn outcome(flow: ControlFlow<Error>) -> Result<()> {
     }
 }
 
-struct Changing<'a>(&'a mut dyn Change);
+struct Changing<'a>(&'a mut dyn RewritingVisitor);
 
 impl VisitorMut for Changing<'_> {
     type Break = Error;
@@ -179,7 +179,7 @@ impl VisitorMut for Changing<'_> {
     }
 }
 
-struct Reading<'a>(&'a mut dyn Read);
+struct Reading<'a>(&'a mut dyn ReadingVisitor);
 
 impl ast::Visitor for Reading<'_> {
     type Break = Error;

@@ -29,9 +29,9 @@ pub struct Transfer<'a> {
 /// A replicaset with its planned members.
 pub struct Group<'a> {
     pub replicaset: &'a Replicaset,
-    pub crew: Vec<&'a Instance>,
+    pub members: Vec<&'a Instance>,
     /// Members that have been away for `replace_after_s`.
-    pub lapsed: Vec<&'a Instance>,
+    pub replaceable: Vec<&'a Instance>,
     pub has_rows: bool,
     is_live: bool,
 }
@@ -42,7 +42,7 @@ impl Group<'_> {
     }
 
     fn is_healthy(&self) -> bool {
-        self.is_live && self.crew.iter().all(|member| self.is_in_sync(member))
+        self.is_live && self.members.iter().all(|member| self.is_in_sync(member))
     }
 
     fn is_led_by(&self, member: &Instance) -> bool {
@@ -118,11 +118,11 @@ impl<'a> Arrangement<'a> {
         let (state, topology) = (view.state, &view.state.topology);
         let group = |replicaset: &'a Replicaset| {
             let name = &replicaset.name;
-            let (lapsed, crew) = topology.crew(name).partition(|member| view.has_lapsed(member));
+            let (lapsed, crew) = topology.planned_members(name).partition(|member| view.is_replaceable(member));
             Group {
                 replicaset,
-                crew,
-                lapsed,
+                members: crew,
+                replaceable: lapsed,
                 has_rows: state.placement.holds_rows(name),
                 is_live: view.live_master(name).is_some(),
             }
@@ -134,36 +134,41 @@ impl<'a> Arrangement<'a> {
     }
 
     /// Whether no transfer is needed or in progress.
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_stable(&self) -> bool {
         self.repair().is_none() && !self.is_changing() && self.improvement().is_none()
     }
 
     fn is_changing(&self) -> bool {
         let is_near = |instance: &Instance| self.view.absent_ms(instance) < TRANSIT_MS;
         let is_coming = |group: &Group<'_>, member: &Instance| {
-            let counts = group.crew.len() > self.factor && !group.is_in_sync(member);
-            counts && is_near(member) && !self.view.is_full(member)
+            let counts = group.members.len() > self.factor && !group.is_in_sync(member);
+            counts && is_near(member) && !self.view.is_disk_full(member)
         };
         self.view.state.topology.instances_of(&self.tier.name).any(|one| one.transfer.is_some() && is_near(one))
-            || self.groups.iter().any(|group| group.crew.iter().any(|member| is_coming(group, member)))
+            || self.groups.iter().any(|group| group.members.iter().any(|member| is_coming(group, member)))
     }
 
     /// The failure domain overlap between an instance and the other members of a group.
-    fn clash(&self, instance: &Instance, group: &Group<'_>) -> i64 {
-        group.crew.iter().filter(|other| other.name != instance.name).map(|other| self.between(instance, other)).sum()
+    fn overlap_with_group(&self, instance: &Instance, group: &Group<'_>) -> i64 {
+        group
+            .members
+            .iter()
+            .filter(|other| other.name != instance.name)
+            .map(|other| self.overlap_between(instance, other))
+            .sum()
     }
 
-    fn between(&self, a: &Instance, b: &Instance) -> i64 {
-        self.tier.policy.clash(&a.failure_domain, &b.failure_domain)
+    fn overlap_between(&self, a: &Instance, b: &Instance) -> i64 {
+        self.tier.policy.domain_overlap(&a.failure_domain, &b.failure_domain)
     }
 
     /// The instances without rows that can leave their replicasets now.
     pub fn spares(&self) -> impl Iterator<Item = (&Group<'a>, &'a Instance)> {
         let idle = self.groups.iter().filter(|group| !group.has_rows && group.is_live);
-        idle.flat_map(|group| group.crew.iter().map(move |member| (group, *member))).filter(|(group, member)| {
-            let has_successor = group.crew.iter().any(|other| other.name != member.name && group.is_in_sync(other));
-            let can_leave = !group.is_led_by(member) || group.crew.len() == 1 || has_successor;
-            member.stays() && member.is_online() && !self.view.is_full(member) && can_leave
+        idle.flat_map(|group| group.members.iter().map(move |member| (group, *member))).filter(|(group, member)| {
+            let has_successor = group.members.iter().any(|other| other.name != member.name && group.is_in_sync(other));
+            let can_leave = !group.is_led_by(member) || group.members.len() == 1 || has_successor;
+            member.stays() && member.is_online() && !self.view.is_disk_full(member) && can_leave
         })
     }
 
@@ -171,8 +176,8 @@ impl<'a> Arrangement<'a> {
     pub fn repair(&self) -> Option<Transfer<'a>> {
         let live = || self.groups.iter().filter(|group| group.is_live);
         let mut lacking: Vec<&Group<'a>> =
-            live().filter(|group| group.has_rows && group.crew.len() < self.factor).collect();
-        lacking.sort_by_key(|group| group.crew.len());
+            live().filter(|group| group.has_rows && group.members.len() < self.factor).collect();
+        lacking.sort_by_key(|group| group.members.len());
         let surplus = live().find_map(|group| self.surplus(group, lacking.is_empty()));
         surplus.or_else(|| lacking.iter().find_map(|group| self.recruit(group)))
     }
@@ -181,16 +186,16 @@ impl<'a> Arrangement<'a> {
     pub fn recruit(&self, group: &Group<'a>) -> Option<Transfer<'a>> {
         let rank = |(home, spare): &(&Group<'a>, &Instance)| RecruitRank {
             home_has_zero_weight: home.replicaset.weight == 0,
-            overlap: self.clash(spare, group),
-            home_size: home.crew.len(),
+            overlap: self.overlap_with_group(spare, group),
+            home_size: home.members.len(),
             is_master: home.is_led_by(spare),
             raft_id: spare.raft_id,
         };
-        let (_, instance) = self.spares().filter(|(_, spare)| self.has_room(spare, group)).min_by_key(rank)?;
+        let (_, instance) = self.spares().filter(|(_, spare)| self.has_capacity(spare, group)).min_by_key(rank)?;
         Some(Transfer { instance, to: Some(&group.replicaset.name) })
     }
 
-    fn has_room(&self, instance: &Instance, group: &Group<'_>) -> bool {
+    fn has_capacity(&self, instance: &Instance, group: &Group<'_>) -> bool {
         let used = self.view.survey.masters.get(&group.replicaset.name).map_or(0, |report| report.used_bytes);
         let is_no_smaller = || instance.memory_bytes >= self.view.state.topology.memory_of(&group.replicaset.name);
         instance.memory_bytes.is_none_or(|bytes| fill_limit(bytes) > used) || is_no_smaller()
@@ -199,10 +204,10 @@ impl<'a> Arrangement<'a> {
     /// Chooses a member that a replicaset does not need. `may_go_on`: no replicaset lacks members, so the released one
     /// may be used to improve others.
     fn surplus(&self, group: &Group<'a>, may_go_on: bool) -> Option<Transfer<'a>> {
-        let has_enough = group.crew.iter().filter(|member| group.is_in_sync(member)).count() >= self.factor;
-        let is_over = group.crew.len() > self.factor && has_enough;
-        let lapsed = group.lapsed.iter().filter(|_| has_enough || !group.has_rows);
-        let offline = group.crew.iter().filter(|member| is_over && member.state == InstanceState::Offline);
+        let has_enough = group.members.iter().filter(|member| group.is_in_sync(member)).count() >= self.factor;
+        let is_over = group.members.len() > self.factor && has_enough;
+        let lapsed = group.replaceable.iter().filter(|_| has_enough || !group.has_rows);
+        let offline = group.members.iter().filter(|member| is_over && member.state == InstanceState::Offline);
         if let Some(instance) = lapsed.chain(offline).find(|member| member.stays()) {
             return Some(Transfer { instance, to: None });
         }
@@ -212,16 +217,16 @@ impl<'a> Arrangement<'a> {
         let (stops, ends) =
             if may_go_on { (self.complete_groups(), self.nearly_complete().collect()) } else { (vec![], vec![]) };
         let ranked = |member: &&'a Instance| {
-            let path = self.best_way(member, &stops, &ends);
+            let path = self.best_path(member, &stops, &ends);
             let rank = ReleaseRank {
-                overlap_change: path.overlap_change - self.clash(member, group),
+                overlap_change: path.overlap_change - self.overlap_with_group(member, group),
                 transfers: path.transfers,
                 is_master: group.is_led_by(member),
                 raft_id: Reverse(member.raft_id),
             };
             (rank, Transfer { instance: member, to: path.to })
         };
-        group.crew.iter().map(ranked).min_by_key(|(rank, _)| *rank).map(|(_, transfer)| transfer)
+        group.members.iter().map(ranked).min_by_key(|(rank, _)| *rank).map(|(_, transfer)| transfer)
     }
 
     /// The healthy groups. Those with weight 0 are left alone.
@@ -230,47 +235,46 @@ impl<'a> Arrangement<'a> {
     }
 
     fn nearly_complete(&self) -> impl Iterator<Item = &Group<'a>> {
-        self.usable().filter(|group| !group.has_rows && group.crew.len() + 1 == self.factor)
+        self.usable().filter(|group| !group.has_rows && group.members.len() + 1 == self.factor)
     }
 
     /// The complete groups, largest failure domain overlap first.
     fn complete_groups(&self) -> Vec<&Group<'a>> {
-        let mut groups: Vec<_> = self.usable().filter(|group| group.crew.len() == self.factor).collect();
+        let mut groups: Vec<_> = self.usable().filter(|group| group.members.len() == self.factor).collect();
         groups.sort_by_cached_key(|group| {
-            Reverse(group.crew.iter().map(|member| self.clash(member, group)).sum::<i64>())
+            Reverse(group.members.iter().map(|member| self.overlap_with_group(member, group)).sum::<i64>())
         });
         groups.truncate(MEMBERS_MAX / self.factor);
         groups
     }
 
     /// Each member of these groups that an instance could replace, with the resulting change of overlap.
-    fn places<'s>(
+    fn replacement_options<'s>(
         &'s self,
         instance: &'s Instance,
         groups: &'s [&'s Group<'a>],
     ) -> impl Iterator<Item = (&'s Group<'a>, &'a Instance, i64)> {
         let open = groups
             .iter()
-            .filter(move |group| group.replicaset.name != instance.replicaset && self.has_room(instance, group));
+            .filter(move |group| group.replicaset.name != instance.replicaset && self.has_capacity(instance, group));
         open.flat_map(move |group| {
-            let added = self.clash(instance, group);
-            group
-                .crew
-                .iter()
-                .map(move |old| (*group, *old, added - self.between(instance, old) - self.clash(old, group)))
+            let added = self.overlap_with_group(instance, group);
+            group.members.iter().map(move |old| {
+                (*group, *old, added - self.overlap_between(instance, old) - self.overlap_with_group(old, group))
+            })
         })
     }
 
     /// The best path for a released instance: it completes one of `ends`, if any, either directly or by replacing a
     /// member of one of `stops`, which then does.
-    fn best_way(&self, instance: &Instance, stops: &[&Group<'a>], ends: &[&Group<'a>]) -> TransferPath<'a> {
+    fn best_path(&self, instance: &Instance, stops: &[&Group<'a>], ends: &[&Group<'a>]) -> TransferPath<'a> {
         let end = |last: &Instance| {
             let direct =
                 |overlap_change: i64, to: Option<&'a ReplicasetName>| TransferPath { overlap_change, transfers: 1, to };
-            let paths = ends.iter().map(|end| direct(self.clash(last, end), Some(&end.replicaset.name)));
+            let paths = ends.iter().map(|end| direct(self.overlap_with_group(last, end), Some(&end.replicaset.name)));
             paths.min().unwrap_or(direct(0, None))
         };
-        let through = self.places(instance, stops).map(|(stop, old, change)| TransferPath {
+        let through = self.replacement_options(instance, stops).map(|(stop, old, change)| TransferPath {
             overlap_change: change + end(old).overlap_change,
             transfers: 2,
             to: Some(&stop.replicaset.name),
@@ -280,48 +284,48 @@ impl<'a> Arrangement<'a> {
 
     /// A transfer that completes another replicaset, or spreads copies over more failure domains.
     pub fn improvement(&self) -> Option<Transfer<'a>> {
-        if self.is_changing() { None } else { self.gathering().or_else(|| self.spreading()) }
+        if self.is_changing() { None } else { self.gather_spares().or_else(|| self.spread_copies()) }
     }
 
-    fn gathering(&self) -> Option<Transfer<'a>> {
+    fn gather_spares(&self) -> Option<Transfer<'a>> {
         let partial: Vec<&Group<'a>> =
-            self.usable().filter(|group| !group.has_rows && group.crew.len() < self.factor).collect();
-        if partial.iter().map(|group| group.crew.len()).sum::<usize>() < self.factor {
+            self.usable().filter(|group| !group.has_rows && group.members.len() < self.factor).collect();
+        if partial.iter().map(|group| group.members.len()).sum::<usize>() < self.factor {
             return None;
         }
-        let fullest = partial.iter().min_by_key(|group| Reverse(group.crew.len()))?;
+        let fullest = partial.iter().min_by_key(|group| Reverse(group.members.len()))?;
         let to = &fullest.replicaset.name;
         let is_other = |home: &ReplicasetName| home != to && partial.iter().any(|group| group.replicaset.name == *home);
         let spares = self.spares().filter(|(_, spare)| is_other(&spare.replicaset));
         let (_, instance) = spares.min_by_key(|(home, spare)| GatherRank {
-            overlap: self.clash(spare, fullest),
+            overlap: self.overlap_with_group(spare, fullest),
             is_master: home.is_led_by(spare),
             raft_id: spare.raft_id,
         })?;
         Some(Transfer { instance, to: Some(to) })
     }
 
-    fn spreading(&self) -> Option<Transfer<'a>> {
+    fn spread_copies(&self) -> Option<Transfer<'a>> {
         let complete = self.complete_groups();
-        complete.iter().find_map(|group| self.crowding(group))?;
+        complete.iter().find_map(|group| self.crowded_domain(group))?;
         let mut spares: Vec<_> =
             self.spares().filter(|(home, _)| home.is_healthy() && home.replicaset.weight > 0).collect();
         spares.sort_by_key(|(home, spare)| SpareRank {
-            home_size: home.crew.len(),
-            home_overlap: Reverse(self.clash(spare, home)),
+            home_size: home.members.len(),
+            home_overlap: Reverse(self.overlap_with_group(spare, home)),
             is_master: home.is_led_by(spare),
         });
         let mut seen = BTreeSet::new();
         spares.retain(|(_, spare)| seen.insert((&spare.replicaset, &spare.failure_domain)));
         let best_of = |(home, spare): (&Group<'a>, &'a Instance)| {
-            let crew = home.crew.iter().copied().filter(|other| other.name != spare.name).collect();
-            let rest = Group { crew, lapsed: vec![], ..*home };
-            let ends: Vec<&Group<'a>> = (home.crew.len() == self.factor).then_some(&rest).into_iter().collect();
-            let relief = ends.first().map_or(0, |rest| self.clash(spare, rest));
+            let crew = home.members.iter().copied().filter(|other| other.name != spare.name).collect();
+            let rest = Group { members: crew, replaceable: vec![], ..*home };
+            let ends: Vec<&Group<'a>> = (home.members.len() == self.factor).then_some(&rest).into_iter().collect();
+            let relief = ends.first().map_or(0, |rest| self.overlap_with_group(spare, rest));
             let stops: Vec<_> =
                 complete.iter().copied().filter(|group| group.replicaset.name != spare.replicaset).collect();
             let rank = |(stop, old, change): (&Group<'a>, &Instance, i64)| {
-                let path = self.best_way(old, &stops, &ends);
+                let path = self.best_path(old, &stops, &ends);
                 SpreadRank {
                     overlap_change: change + path.overlap_change - relief,
                     transfers: path.transfers,
@@ -329,7 +333,7 @@ impl<'a> Arrangement<'a> {
                     to: &stop.replicaset.name,
                 }
             };
-            let best = self.places(spare, &stops).map(rank).min()?;
+            let best = self.replacement_options(spare, &stops).map(rank).min()?;
             (best.overlap_change < 0).then_some(Transfer { instance: spare, to: Some(best.to) })
         };
         spares.into_iter().take(SPARES_MAX).find_map(best_of)
@@ -337,16 +341,16 @@ impl<'a> Arrangement<'a> {
 
     /// Finds a failure domain and value that holds more of a group's copies than an even spread over the tier's values
     /// would.
-    pub fn crowding(&self, group: &Group<'a>) -> Option<(&'a String, &'a String)> {
+    pub fn crowded_domain(&self, group: &Group<'a>) -> Option<(&'a String, &'a String)> {
         let apart = &self.tier.policy.apart;
-        let mut domains = group.crew.iter().flat_map(|member| &member.failure_domain);
+        let mut domains = group.members.iter().flat_map(|member| &member.failure_domain);
         domains.find(|(name, value)| {
-            let there = group.crew.iter().filter(|member| member.failure_domain.get(*name) == Some(value)).count();
+            let there = group.members.iter().filter(|member| member.failure_domain.get(*name) == Some(value)).count();
             let is_uneven = || {
                 let mut values =
-                    self.groups.iter().flat_map(|other| &other.crew).map(|one| one.failure_domain.get(*name));
+                    self.groups.iter().flat_map(|other| &other.members).map(|one| one.failure_domain.get(*name));
                 values.any(|other| {
-                    group.crew.iter().filter(|member| member.failure_domain.get(*name) == other).count() + 1 < there
+                    group.members.iter().filter(|member| member.failure_domain.get(*name) == other).count() + 1 < there
                 })
             };
             there > 1 && (apart.is_empty() || apart.contains(name)) && is_uneven()

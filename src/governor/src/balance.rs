@@ -4,9 +4,9 @@ use crate::View;
 use crate::arrangement::Arrangement;
 use catalog::{Move, Replicaset, ReplicasetState, Tier};
 use model::ReplicasetName;
-use sharding::balance::{self, Route, Share};
-use sharding::fullness::{BEGIN, EMPTY_BYTES, END, Holder, Piece, Scales};
-use sharding::sizes::{Grid, Size};
+use sharding::balance::{self, RangeMove, ReplicasetShare};
+use sharding::fullness::{Balancer, BucketGroup, EMPTY_BYTES, ReplicasetCapacity, START_SPREAD, STOP_SPREAD};
+use sharding::sizes::{CellGrid, Size};
 use sharding::{BucketMap, BucketRange, MovePhase};
 use std::collections::BTreeMap;
 
@@ -15,9 +15,9 @@ const FILL_PERCENT: u64 = 85;
 /// Tarantool gives memory to rows or to indexes in blocks of this size, so about one is of no use to rows.
 const BLOCK_BYTES: u64 = 16 << 20;
 /// Tarantool rounds the size of a row up by at most 1/20.
-const ROUNDING: u64 = 20;
+const ROUNDING_DIVISOR: u64 = 20;
 /// The sum of the bucket sizes is underestimated by at most 1/50.
-const ESTIMATE: u64 = 50;
+const ESTIMATE_DIVISOR: u64 = 50;
 /// A move stops growing once it reaches this size.
 const MOVE_BYTES: u64 = 64 << 20;
 /// Rounds that a forecast looks ahead.
@@ -29,19 +29,19 @@ pub fn fill_limit(memory_bytes: u64) -> u64 {
     (memory_bytes / 100 * FILL_PERCENT).min((memory_bytes / 8 * 7).saturating_sub(BLOCK_BYTES))
 }
 
-pub struct Balance<'a> {
+pub struct TierBalance<'a> {
     view: &'a View<'a>,
     tier: &'a Tier,
     pub map: &'a BucketMap,
     /// The replicasets in name order, at the same indexes as in the balancer.
     pub replicasets: Vec<&'a Replicaset>,
     /// The state after the running moves finish.
-    pub scales: Scales,
+    pub balancer: Balancer,
     /// The moves of the tier that have a record, except aborted ones to replicasets without a master.
     pub moves: Vec<&'a Move>,
 }
 
-impl<'a> Balance<'a> {
+impl<'a> TierBalance<'a> {
     /// None while the tier has no buckets.
     pub fn of(view: &'a View<'a>, tier: &'a Tier) -> Option<Self> {
         let state = view.state;
@@ -50,8 +50,8 @@ impl<'a> Balance<'a> {
         // An aborted move ends only when its destination is back, and no buckets move there until then.
         let is_left_behind = |record: &Move| state.is_detached(record) && view.live_master(&record.to).is_none();
         let moves = state.placement.moves.values().filter(|m| m.tier == tier.name && !is_left_behind(m)).collect();
-        let mut balance = Self { view, tier, map, replicasets, moves, scales: Scales::new(vec![], vec![]) };
-        let (pieces, is_measured) = balance.pieces();
+        let mut balance = Self { view, tier, map, replicasets, moves, balancer: Balancer::new(vec![], vec![]) };
+        let (pieces, is_measured) = balance.bucket_groups();
         let holder = |((replicaset, weight), is_measured): ((&&Replicaset, f64), bool)| {
             let name = &replicaset.name;
             let other_bytes =
@@ -59,10 +59,14 @@ impl<'a> Balance<'a> {
             let room = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
             let is_served = view.live_master(name).is_some() && view.missing_buckets(name) == 0;
             let is_able = is_served && is_measured && !state.is_relocating(&tier.name, name);
-            Holder { weight, room: room.saturating_sub(other_bytes.max(room / ROUNDING) + room / ESTIMATE), is_able }
+            ReplicasetCapacity {
+                weight,
+                memory_limit: room.saturating_sub(other_bytes.max(room / ROUNDING_DIVISOR) + room / ESTIMATE_DIVISOR),
+                is_available: is_able,
+            }
         };
         let holders = balance.replicasets.iter().zip(balance.weights(&pieces)).zip(is_measured).map(holder).collect();
-        balance.scales = Scales::new(holders, pieces);
+        balance.balancer = Balancer::new(holders, pieces);
         Some(balance)
     }
 
@@ -71,9 +75,9 @@ impl<'a> Balance<'a> {
     }
 
     /// The moves in these phases.
-    pub fn running(&self, phases: &[MovePhase]) -> Vec<Route> {
+    pub fn running(&self, phases: &[MovePhase]) -> Vec<RangeMove> {
         let route =
-            |record: &&Move| Route { buckets: record.buckets, from: record.from.clone(), to: record.to.clone() };
+            |record: &&Move| RangeMove { buckets: record.buckets, from: record.from.clone(), to: record.to.clone() };
         self.moves.iter().filter(|record| phases.contains(&record.phase)).map(route).collect()
     }
 
@@ -84,7 +88,7 @@ impl<'a> Balance<'a> {
 
     /// The size and the load of some buckets, cell by cell, where they are known.
     fn cells(&self, range: BucketRange) -> impl Iterator<Item = (BucketRange, Option<(Size, u32)>)> {
-        let (grid, cells) = (Grid::new(self.map.buckets()), self.view.survey.tiers.get(&self.tier.name));
+        let (grid, cells) = (CellGrid::new(self.map.buckets()), self.view.survey.tiers.get(&self.tier.name));
         grid.split(range).map(move |(cell, part)| {
             let known = cells.and_then(|cells| *cells.known.get(cell)?);
             (part, known.map(|(size, load)| (size.scaled(part.count(), grid.buckets_of(cell).count()), load)))
@@ -101,11 +105,11 @@ impl<'a> Balance<'a> {
     }
 
     /// Returns all bucket groups, and for each replicaset whether the sizes of its groups are known.
-    fn pieces(&self) -> (Vec<Piece>, Vec<bool>) {
+    fn bucket_groups(&self) -> (Vec<BucketGroup>, Vec<bool>) {
         let needs_sizes = self.view.state.has_tiers() && !self.has_no_tables();
-        let width = u64::from(Grid::new(self.map.buckets()).buckets_of(0).count());
+        let width = u64::from(CellGrid::new(self.map.buckets()).buckets_of(0).count());
         let (mut pieces, mut is_measured) = (Vec::new(), vec![true; self.replicasets.len()]);
-        for range in balance::projected(self.map, &self.running(&[MovePhase::Copying])).ranges() {
+        for range in balance::projected_map(self.map, &self.running(&[MovePhase::Copying])).ranges() {
             let Some(owner) = self.position(&range.replicaset) else { continue };
             let moving: Vec<BucketRange> =
                 self.moves.iter().map(|m| m.buckets).filter(|m| m.overlaps(range.buckets)).collect();
@@ -114,7 +118,7 @@ impl<'a> Balance<'a> {
                 let (size, load) = known.unwrap_or_default();
                 let bytes = size.total().max((EMPTY_BYTES * u64::from(buckets.count())).div_ceil(width));
                 let is_pinned = moving.iter().any(|moving| moving.overlaps(buckets));
-                pieces.push(Piece { buckets, owner, bytes, memory: size.memory, load: load.into(), is_pinned });
+                pieces.push(BucketGroup { buckets, owner, bytes, memory: size.memory, load: load.into(), is_pinned });
             }
         }
         (pieces, is_measured)
@@ -123,11 +127,11 @@ impl<'a> Balance<'a> {
     /// Computes each replicaset's weight. One that is incomplete, or whose members may be needed elsewhere, gets no
     /// first share unless there is no other. Default weights are proportional to memory and average 1. Being offline
     /// changes no weight.
-    fn weights(&self, pieces: &[Piece]) -> Vec<f64> {
+    fn weights(&self, pieces: &[BucketGroup]) -> Vec<f64> {
         let (state, topology) = (self.view.state, &self.view.state.topology);
         let mut owns = vec![false; self.replicasets.len()];
         pieces.iter().for_each(|piece| owns[piece.owner] = true);
-        let is_arranged = std::cell::LazyCell::new(|| Arrangement::of(self.view, self.tier).is_at_rest());
+        let is_arranged = std::cell::LazyCell::new(|| Arrangement::of(self.view, self.tier).is_stable());
         let is_settled = |at: &usize| match self.replicasets[*at] {
             _ if owns[*at] => true,
             new if state.has_tiers() => topology.is_complete(new) && *is_arranged,
@@ -138,7 +142,7 @@ impl<'a> Balance<'a> {
         if sharing.iter().any(is_settled) {
             sharing.retain(is_settled);
         }
-        let memory = |of: &Replicaset| topology.memory_of(&of.name).filter(|_| !of.has_own_weight());
+        let memory = |of: &Replicaset| topology.memory_of(&of.name).filter(|_| !of.has_explicit_weight());
         let memories: BTreeMap<usize, u64> =
             sharing.iter().filter_map(|at| Some((*at, memory(self.replicasets[*at])?))).collect();
         let mean = memories.values().sum::<u64>() as f64 / memories.len() as f64;
@@ -150,24 +154,25 @@ impl<'a> Balance<'a> {
     }
 
     /// The indexes of the replicasets that have buckets or should have some.
-    pub fn parties(&self) -> impl Iterator<Item = usize> {
-        (0..self.replicasets.len()).filter(|at| self.scales.holders[*at].weight > 0.0 || self.scales.bytes[*at] > 0)
+    pub fn participants(&self) -> impl Iterator<Item = usize> {
+        (0..self.replicasets.len())
+            .filter(|at| self.balancer.replicasets[*at].weight > 0.0 || self.balancer.bytes[*at] > 0)
     }
 
     /// Whether to balance by bucket count instead of size: all buckets are almost empty, or older builds report no
     /// sizes.
     fn is_by_count(&self) -> bool {
-        let Scales { holders, pieces, .. } = &self.scales;
-        let is_fit = |at: usize| holders[at].is_able && self.scales.memory[at] < holders[at].room;
+        let Balancer { replicasets: holders, groups: pieces, .. } = &self.balancer;
+        let is_fit = |at: usize| holders[at].is_available && self.balancer.memory[at] < holders[at].memory_limit;
         !self.view.state.has_tiers()
-            || pieces.iter().all(|piece| piece.bytes <= EMPTY_BYTES) && self.parties().all(is_fit)
+            || pieces.iter().all(|piece| piece.bytes <= EMPTY_BYTES) && self.participants().all(is_fit)
     }
 
     /// Whether moves have begun, or a replicaset must get its first buckets or lose its last.
     pub fn is_under_way(&self) -> bool {
-        let is_due = |at: usize| self.scales.holders[at].weight == 0.0 || self.scales.bytes[at] == 0;
+        let is_due = |at: usize| self.balancer.replicasets[at].weight == 0.0 || self.balancer.bytes[at] == 0;
         self.view.state.placement.balancing.contains_key(&self.tier.name)
-            || self.parties().any(|at| self.scales.holders[at].is_able && is_due(at))
+            || self.participants().any(|at| self.balancer.replicasets[at].is_available && is_due(at))
     }
 
     /// Whether an imbalance may be temporary, as when a bulk load reaches one master after another.
@@ -177,30 +182,32 @@ impl<'a> Balance<'a> {
     }
 
     /// The moves that are due, in ranges of about `buckets_max` at most.
-    pub fn routes(&self, buckets_max: u32) -> Vec<Route> {
+    pub fn routes(&self, buckets_max: u32) -> Vec<RangeMove> {
         self.look_ahead(1, buckets_max).0
     }
 
     /// All moves that are still to begin, and the tier after them.
-    pub fn forecast(&self) -> (Vec<Route>, Scales) {
+    pub fn forecast(&self) -> (Vec<RangeMove>, Balancer) {
         self.look_ahead(ROUNDS_MAX, u32::MAX)
     }
 
-    fn look_ahead(&self, rounds: usize, buckets_max: u32) -> (Vec<Route>, Scales) {
-        let mut after = self.scales.clone();
+    fn look_ahead(&self, rounds: usize, buckets_max: u32) -> (Vec<RangeMove>, Balancer) {
+        let mut after = self.balancer.clone();
         if self.is_by_count() {
             let routes = self.routes_by_count();
             for (route, to) in routes.iter().filter_map(|route| Some((route, self.position(&route.to)?))) {
-                let behind = |bucket| self.scales.pieces.partition_point(|piece| piece.buckets.first <= bucket);
-                (behind(route.buckets.first - 1)..behind(route.buckets.last)).for_each(|piece| after.shift(piece, to));
+                let behind = |bucket| self.balancer.groups.partition_point(|piece| piece.buckets.first <= bucket);
+                (behind(route.buckets.first - 1)..behind(route.buckets.last))
+                    .for_each(|piece| after.reassign(piece, to));
             }
             return (routes, after);
         }
-        (0..rounds).find(|round| !after.round(if *round > 0 || self.is_under_way() { END } else { BEGIN }));
-        let (mut routes, mut bytes) = (Vec::<Route>::new(), 0);
-        for (piece, then) in self.scales.pieces.iter().zip(&after.pieces).rev().filter(|(a, b)| a.owner != b.owner) {
+        (0..rounds)
+            .find(|round| !after.run_round(if *round > 0 || self.is_under_way() { STOP_SPREAD } else { START_SPREAD }));
+        let (mut routes, mut bytes) = (Vec::<RangeMove>::new(), 0);
+        for (piece, then) in self.balancer.groups.iter().zip(&after.groups).rev().filter(|(a, b)| a.owner != b.owner) {
             let (from, to) = (&self.replicasets[piece.owner].name, &self.replicasets[then.owner].name);
-            let is_adjacent = |last: &&mut Route| {
+            let is_adjacent = |last: &&mut RangeMove| {
                 (&last.from, &last.to, last.buckets.first) == (from, to, piece.buckets.last + 1)
                     && last.buckets.count() + piece.buckets.count() <= buckets_max
                     && bytes < MOVE_BYTES
@@ -208,24 +215,29 @@ impl<'a> Balance<'a> {
             if let Some(last) = routes.last_mut().filter(is_adjacent) {
                 (last.buckets.first, bytes) = (piece.buckets.first, bytes + piece.bytes);
             } else {
-                routes.push(Route { buckets: piece.buckets, from: from.clone(), to: to.clone() });
+                routes.push(RangeMove { buckets: piece.buckets, from: from.clone(), to: to.clone() });
                 bytes = piece.bytes;
             }
         }
         (routes, after)
     }
 
-    fn routes_by_count(&self) -> Vec<Route> {
+    fn routes_by_count(&self) -> Vec<RangeMove> {
         let mut counts = vec![0; self.replicasets.len()];
-        self.scales.pieces.iter().for_each(|piece| counts[piece.owner] += piece.buckets.count());
+        self.balancer.groups.iter().for_each(|piece| counts[piece.owner] += piece.buckets.count());
         let share = |(at, has): (usize, u32)| {
             (
                 self.replicasets[at].name.clone(),
-                Share { weight: (self.scales.holders[at].weight * 3_000.0).round() as u32, has },
+                ReplicasetShare {
+                    weight: (self.balancer.replicasets[at].weight * 3_000.0).round() as u32,
+                    bucket_count: has,
+                },
             )
         };
-        let wanted = balance::wanted(self.map.bucket_count(), &counts.into_iter().enumerate().map(share).collect());
-        let mut routes = balance::routes(self.map, &self.running(&[MovePhase::Copying, MovePhase::Finished]), &wanted);
+        let wanted =
+            balance::target_counts(self.map.bucket_count(), &counts.into_iter().enumerate().map(share).collect());
+        let mut routes =
+            balance::plan_moves(self.map, &self.running(&[MovePhase::Copying, MovePhase::Finished]), &wanted);
         // Buckets of an aborted move cannot move again before its copy is deleted.
         routes.retain(|route| !self.moves.iter().any(|other| other.buckets.overlaps(route.buckets)));
         routes

@@ -14,34 +14,34 @@
 //! view                  a plan can use i2's report, and knows when its lease expires
 //! ```
 
-use crate::survey::{Census, Occasion, Survey};
-use crate::{Action, Observed, Raft, View, first_step, rules};
+use crate::survey::{SizeReport, SizeSurvey, SurveyReason};
+use crate::{Action, InstanceReport, RaftMembership, View, first_step, rules};
 use catalog::topology::Topology;
 use catalog::{MoveId, SchemaId, Setting, State};
 use model::{InstanceName, ReplicasetName, TierName};
-use replication::lease::Grants;
+use replication::lease::LeaseGrants;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const MS: u64 = 1_000_000;
 /// The delay before a failed step is retried.
-const REST: u64 = 250 * MS;
+const RETRY_DELAY: u64 = 250 * MS;
 
 /// The governor's state on the leader during one Raft term.
 #[derive(Debug)]
 pub struct Leader {
     /// The start of the last round that confirmed this leader; 0 before the first.
     confirmed: u64,
-    instances: BTreeMap<InstanceName, Known>,
+    instances: BTreeMap<InstanceName, InstanceObservation>,
     /// Steps that are running or backing off, by key, with the time until which they are not planned again.
     busy: BTreeMap<String, u64>,
     pending_since: Option<(SchemaId, u64)>,
     moves_since: BTreeMap<MoveId, u64>,
     /// The time of the last view.
-    looked: u64,
+    last_view: u64,
     /// The longest interval between views, unless the process is paused.
     looks_every: u64,
-    survey: Arc<Survey>,
+    survey: Arc<SizeSurvey>,
     /// The latest version among each tier's records, and the time when it was first seen.
     calm_since: BTreeMap<TierName, (u64, u64)>,
     /// The catalog version, number of busy steps and second at which the placement rules last returned no step.
@@ -50,28 +50,29 @@ pub struct Leader {
 
 /// The leader's observations of one instance.
 #[derive(Debug)]
-struct Known {
+struct InstanceObservation {
     /// The start of observation. Leases from earlier leaders are assumed to have been granted at this time.
     since: u64,
-    heard: u64,
-    grants: Grants,
-    report: Option<Observed>,
+    last_response: u64,
+    grants: LeaseGrants,
+    report: Option<InstanceReport>,
     /// Nothing listens at its address, so there is no need to wait for a timeout.
-    is_gone: bool,
+    is_port_closed: bool,
     /// The instance's process has exited, which ends its lease.
-    has_ended: bool,
+    has_exited: bool,
 }
 
-impl Known {
+impl InstanceObservation {
     fn silent_ms(&self, now: u64) -> u64 {
-        if self.is_gone { u64::MAX } else { now.saturating_sub(self.heard) / MS }
+        if self.is_port_closed { u64::MAX } else { now.saturating_sub(self.last_response) / MS }
     }
 
-    fn observed(&self, now: u64, lease: u64) -> Observed {
-        let lease_left = if self.has_ended { 0 } else { self.grants.over_at(self.since, lease).saturating_sub(now) };
+    fn observed(&self, now: u64, lease: u64) -> InstanceReport {
+        let lease_left =
+            if self.has_exited { 0 } else { self.grants.expires_at(self.since, lease).saturating_sub(now) };
         let report = self.report.clone().unwrap_or_default();
-        Observed {
-            absent_ms: now.saturating_sub(self.heard) / MS,
+        InstanceReport {
+            absent_ms: now.saturating_sub(self.last_response) / MS,
             silent_ms: self.silent_ms(now),
             lease_left_ms: lease_left.div_ceil(MS),
             ..report
@@ -88,7 +89,7 @@ impl Leader {
             busy: BTreeMap::new(),
             pending_since: None,
             moves_since: BTreeMap::new(),
-            looked: now,
+            last_view: now,
             looks_every,
             survey: Arc::default(),
             calm_since: BTreeMap::new(),
@@ -108,13 +109,13 @@ impl Leader {
 
     /// Starts observing an instance, unless it is already observed.
     pub fn observe(&mut self, name: &InstanceName, now: u64) {
-        self.instances.entry(name.clone()).or_insert_with(|| Known {
+        self.instances.entry(name.clone()).or_insert_with(|| InstanceObservation {
             since: now,
-            heard: now,
-            grants: Grants::default(),
+            last_response: now,
+            grants: LeaseGrants::default(),
             report: None,
-            is_gone: false,
-            has_ended: false,
+            is_port_closed: false,
+            has_exited: false,
         });
     }
 
@@ -126,26 +127,27 @@ impl Leader {
     /// The timestamp to return to an instance with the next request; 0 if there is none.
     pub fn stamp(&mut self, name: &InstanceName) -> u64 {
         let Some(known) = self.instances.get_mut(name) else { return 0 };
-        known.grants.confirmed(self.confirmed);
+        known.grants.on_confirmed(self.confirmed);
         known.grants.stamp()
     }
 
     /// Records an instance's response, with a timestamp of its clock unless it is the leader. Returns whether the
     /// report changed.
-    pub fn heard(
+    pub fn record_report(
         &mut self,
         name: &InstanceName,
-        report: Observed,
+        report: InstanceReport,
         stamp: Option<u64>,
         topology: &Topology,
         now: u64,
     ) -> bool {
         let Some(known) = self.instances.get_mut(name) else { return false };
-        (known.is_gone, known.has_ended, known.heard) = (false, false, now);
+        (known.is_port_closed, known.has_exited, known.last_response) = (false, false, now);
         // An instance with an outdated catalog may wrongly believe that it is still master, so it gets no lease.
-        let is_current = topology.instances.get(name).is_some_and(|i| topology.part_version(i) == report.seen);
+        let is_current =
+            topology.instances.get(name).is_some_and(|i| topology.assignment_version(i) == report.assignment_version);
         if let Some(stamp) = stamp.filter(|_| is_current) {
-            known.grants.heard(stamp, now);
+            known.grants.on_stamp(stamp, now);
         }
         let has_changed = known.report.as_ref() != Some(&report);
         known.report = Some(report);
@@ -154,14 +156,14 @@ impl Leader {
 
     /// Records that an instance did not respond. `is_gone`: nothing listens at its address; `has_ended`: its process is
     /// known to have exited.
-    pub fn missed(&mut self, name: &InstanceName, is_gone: bool, has_ended: bool) {
+    pub fn record_no_response(&mut self, name: &InstanceName, is_gone: bool, has_ended: bool) {
         if let Some(known) = self.instances.get_mut(name) {
-            (known.is_gone, known.has_ended) = (is_gone, is_gone && has_ended);
+            (known.is_port_closed, known.has_exited) = (is_gone, is_gone && has_ended);
         }
     }
 
     /// The last report of an instance; None before the first.
-    pub fn report(&self, name: &InstanceName) -> Option<&Observed> {
+    pub fn report(&self, name: &InstanceName) -> Option<&InstanceReport> {
         self.instances.get(name)?.report.as_ref()
     }
 
@@ -171,35 +173,35 @@ impl Leader {
     }
 
     /// Marks a step as running, so that it is not planned again before `until`.
-    pub fn begin(&mut self, key: String, until: u64) {
+    pub fn begin_step(&mut self, key: String, until: u64) {
         self.busy.insert(key, until);
     }
 
     /// Marks a step as finished. A failed step backs off.
-    pub fn ended(&mut self, key: &str, is_done: bool, now: u64) {
+    pub fn end_step(&mut self, key: &str, is_done: bool, now: u64) {
         if let Some(until) = self.busy.get_mut(key) {
-            *until = if is_done { now } else { now + REST };
+            *until = if is_done { now } else { now + RETRY_DELAY };
         }
     }
 
     /// Records the bucket sizes that masters reported.
-    pub fn surveyed(
+    pub fn record_sizes(
         &mut self,
         state: &State,
-        occasion: Occasion,
-        reports: impl IntoIterator<Item = (ReplicasetName, Census)>,
+        occasion: SurveyReason,
+        reports: impl IntoIterator<Item = (ReplicasetName, SizeReport)>,
     ) {
-        Arc::make_mut(&mut self.survey).take(state, occasion, reports);
+        Arc::make_mut(&mut self.survey).record(state, occasion, reports);
         self.idle = None;
     }
 
-    pub fn survey(&self) -> &Survey {
+    pub fn survey(&self) -> &SizeSurvey {
         &self.survey
     }
 
     /// Like the function `plan`, but runs the costly placement rules only after a change, or once a second.
     pub fn plan(&mut self, view: &View<'_>) -> Option<Action> {
-        let occasion = Some((view.state.version, view.busy.len(), self.looked / (1_000 * MS)));
+        let occasion = Some((view.state.version, view.busy.len(), self.last_view / (1_000 * MS)));
         let action = first_step(view, rules::URGENT)
             .or_else(|| (self.idle != occasion).then(|| first_step(view, rules::PLACING))?);
         self.idle = occasion.filter(|_| action.is_none());
@@ -207,8 +209,8 @@ impl Leader {
     }
 
     /// Builds the view for planning.
-    pub fn look<'s>(&mut self, state: &'s State, raft: Raft, now: u64) -> View<'s> {
-        self.excuse_stop(now);
+    pub fn view<'s>(&mut self, state: &'s State, raft: RaftMembership, now: u64) -> View<'s> {
+        self.discount_pause(now);
         let pending = state.schema.pending.as_ref().map(|pending| pending.id);
         if self.pending_since.map(|(id, _)| id) != pending {
             self.pending_since = pending.map(|id| (id, now));
@@ -221,7 +223,7 @@ impl Leader {
         }
         let calm = |tier: &TierName| {
             let version =
-                state.topology.instances_of(tier).map(|one| state.topology.part_version(one)).max().unwrap_or(0);
+                state.topology.instances_of(tier).map(|one| state.topology.assignment_version(one)).max().unwrap_or(0);
             (
                 tier.clone(),
                 self.calm_since.get(tier).copied().filter(|(known, _)| *known == version).unwrap_or((version, now)),
@@ -231,7 +233,8 @@ impl Leader {
         self.busy.retain(|_, until| *until > now);
         let lease = state.settings.count(Setting::LeaseMs) as u64 * MS;
         let since_ms = |since: u64| now.saturating_sub(since) / MS;
-        let observed = |(name, known): (&InstanceName, &Known)| (name.clone(), known.observed(now, lease));
+        let observed =
+            |(name, known): (&InstanceName, &InstanceObservation)| (name.clone(), known.observed(now, lease));
         View {
             state,
             raft,
@@ -246,11 +249,11 @@ impl Leader {
 
     /// Discounts the time for which this process was paused or its machine suspended. That time counts neither as
     /// silence of other instances nor towards the timeouts of moves and schema changes.
-    fn excuse_stop(&mut self, now: u64) {
-        let passed = now.saturating_sub(std::mem::replace(&mut self.looked, now));
+    fn discount_pause(&mut self, now: u64) {
+        let passed = now.saturating_sub(std::mem::replace(&mut self.last_view, now));
         if passed > 2 * self.looks_every {
             let shift = |since: &mut u64| *since = now.min(*since + passed);
-            self.instances.values_mut().for_each(|known| shift(&mut known.heard));
+            self.instances.values_mut().for_each(|known| shift(&mut known.last_response));
             self.moves_since.values_mut().for_each(shift);
             self.pending_since.iter_mut().for_each(|(_, since)| shift(since));
         }
@@ -265,9 +268,9 @@ mod tests {
 
     const LOOK: u64 = 50 * MS;
 
-    fn look(leader: &mut Leader, now: u64) -> Observed {
+    fn look(leader: &mut Leader, now: u64) -> InstanceReport {
         let state = State::default();
-        leader.look(&state, Raft::default(), now).instances.remove(&"i2".into()).unwrap()
+        leader.view(&state, RaftMembership::default(), now).instances.remove(&"i2".into()).unwrap()
     }
 
     fn leader() -> Leader {
@@ -292,7 +295,7 @@ mod tests {
         schema.pending = Some(pending);
         let state = State { schema: Shared::new(schema), ..State::default() };
         let mut leader = Leader::new(0, LOOK);
-        let mut pending_ms = |now| leader.look(&state, Raft::default(), now).pending_ms;
+        let mut pending_ms = |now| leader.view(&state, RaftMembership::default(), now).pending_ms;
         assert_eq!(pending_ms(0), 0);
         assert_eq!(pending_ms(LOOK), 50);
         assert_eq!(pending_ms(LOOK + 3_600_000 * MS), 50);
@@ -302,12 +305,12 @@ mod tests {
     #[test]
     fn an_instance_with_a_closed_port_is_offline_but_keeps_its_lease_until_it_exits() {
         let mut leader = leader();
-        leader.missed(&"i2".into(), true, false);
+        leader.record_no_response(&"i2".into(), true, false);
         let observed = look(&mut leader, MS);
         assert!(observed.silent_ms == u64::MAX && observed.lease_left_ms > 0);
-        leader.missed(&"i2".into(), true, true);
+        leader.record_no_response(&"i2".into(), true, true);
         assert_eq!(look(&mut leader, MS).lease_left_ms, 0);
-        leader.missed(&"i2".into(), false, true);
+        leader.record_no_response(&"i2".into(), false, true);
         assert!(look(&mut leader, MS).lease_left_ms > 0);
     }
 
@@ -315,9 +318,9 @@ mod tests {
     fn an_instance_with_an_outdated_catalog_gets_no_lease() {
         let mut leader = leader();
         let name: InstanceName = "i2".into();
-        assert!(leader.heard(&name, Observed::default(), Some(7), &Topology::default(), MS));
+        assert!(leader.record_report(&name, InstanceReport::default(), Some(7), &Topology::default(), MS));
         assert!(
-            !leader.heard(&name, Observed::default(), Some(8), &Topology::default(), MS),
+            !leader.record_report(&name, InstanceReport::default(), Some(8), &Topology::default(), MS),
             "the report is unchanged"
         );
         leader.confirmed(2 * MS);
@@ -328,13 +331,14 @@ mod tests {
     fn a_failed_step_backs_off() {
         let mut leader = leader();
         let state = State::default();
-        let is_busy = |leader: &mut Leader, now| leader.look(&state, Raft::default(), now).busy.contains("step");
-        leader.begin("step".into(), u64::MAX);
+        let is_busy =
+            |leader: &mut Leader, now| leader.view(&state, RaftMembership::default(), now).busy.contains("step");
+        leader.begin_step("step".into(), u64::MAX);
         assert!(is_busy(&mut leader, LOOK));
-        leader.ended("step", false, LOOK);
-        assert!(is_busy(&mut leader, LOOK + REST - 1) && !is_busy(&mut leader, LOOK + REST));
-        leader.begin("step".into(), u64::MAX);
-        leader.ended("step", true, LOOK + REST);
-        assert!(!is_busy(&mut leader, LOOK + REST));
+        leader.end_step("step", false, LOOK);
+        assert!(is_busy(&mut leader, LOOK + RETRY_DELAY - 1) && !is_busy(&mut leader, LOOK + RETRY_DELAY));
+        leader.begin_step("step".into(), u64::MAX);
+        leader.end_step("step", true, LOOK + RETRY_DELAY);
+        assert!(!is_busy(&mut leader, LOOK + RETRY_DELAY));
     }
 }

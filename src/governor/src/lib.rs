@@ -17,7 +17,7 @@ pub mod view;
 pub use action::{Action, Step};
 pub use balance::fill_limit;
 pub use leader::Leader;
-pub use view::{Fenced, Follows, InStep, Observed, Raft, SchemaReport, View};
+pub use view::{CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, SchemaReport, Upstream, View};
 
 /// Returns the most urgent step that is not `busy`.
 pub fn plan(view: &View<'_>) -> Option<Action> {

@@ -3,29 +3,29 @@
 use catalog::State;
 use model::{ReplicasetName, TierName};
 use serde::{Deserialize, Serialize};
-use sharding::sizes::{Grid, Reading, Size};
+use sharding::sizes::{CellGrid, CellReading, Size};
 use std::collections::BTreeMap;
 
 /// A tier whose bytes change by more than this share between two rounds is being loaded or emptied.
-const STEADY: f64 = 0.02;
+const STEADY_CHANGE_MAX: f64 = 0.02;
 
 /// The reason for collecting size reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum SurveyReason {
     /// The periodic collection.
-    Round,
+    Periodic,
     /// An operator requested the plan, perhaps so soon after a round that little can have changed.
-    Question,
+    OnDemand,
 }
 
 /// One master's report of its bucket sizes and memory usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Census {
+pub struct SizeReport {
     /// The catalog version that the master had.
     pub version: u64,
     /// Identifies this set of readings. They are omitted if the caller already has this revision.
     pub revision: u64,
-    pub readings: Vec<Reading>,
+    pub readings: Vec<CellReading>,
     /// Whether the readings are still rough estimates that further sampling will change.
     pub is_rough: bool,
     /// Bytes of `memtx_memory` in use, and how many of them are sharded rows and their indexes.
@@ -34,13 +34,14 @@ pub struct Census {
     /// The id of the relocation that it sends rows for, the bytes sent and the bytes expected.
     pub sending: Option<(u64, u64, u64)>,
     /// The problem that keeps its rows from moving.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub problem: Option<String>,
 }
 
 /// The measurements of a tier's cells (ranges of buckets). They are independent of owners, so they survive moves.
 #[derive(Clone, Debug, Default)]
-pub struct Cells {
-    pub grid: Grid,
+pub struct TierSizes {
+    pub grid: CellGrid,
     /// Size, and requests a second.
     pub known: Vec<Option<(Size, u32)>>,
     pub is_steady: bool,
@@ -49,33 +50,33 @@ pub struct Cells {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
-    pub tiers: BTreeMap<TierName, Cells>,
+pub struct SizeSurvey {
+    pub tiers: BTreeMap<TierName, TierSizes>,
     /// The last report of each master, without its readings.
-    pub masters: BTreeMap<ReplicasetName, Census>,
+    pub masters: BTreeMap<ReplicasetName, SizeReport>,
 }
 
-impl Survey {
+impl SizeSurvey {
     /// Records one round of reports from masters.
-    pub fn take(
+    pub fn record(
         &mut self,
         state: &State,
-        occasion: Occasion,
-        reports: impl IntoIterator<Item = (ReplicasetName, Census)>,
+        occasion: SurveyReason,
+        reports: impl IntoIterator<Item = (ReplicasetName, SizeReport)>,
     ) {
         let topology = &state.topology;
         self.masters.retain(|name, _| topology.replicasets.contains_key(name));
         // A master that no longer responds must not block balancing for the others.
         self.masters.values_mut().for_each(|report| report.is_rough = false);
         self.tiers.retain(|name, cells| {
-            topology.tiers.get(name).is_some_and(|tier| Grid::new(tier.bucket_range()) == cells.grid)
+            topology.tiers.get(name).is_some_and(|tier| CellGrid::new(tier.bucket_range()) == cells.grid)
         });
         for tier in topology.tiers.values() {
-            let grid = Grid::new(tier.bucket_range());
-            self.tiers.entry(tier.name.clone()).or_insert_with(|| Cells {
+            let grid = CellGrid::new(tier.bucket_range());
+            self.tiers.entry(tier.name.clone()).or_insert_with(|| TierSizes {
                 grid,
                 known: vec![None; grid.cell_count()],
-                ..Cells::default()
+                ..TierSizes::default()
             });
         }
         for (name, mut report) in reports {
@@ -94,10 +95,10 @@ impl Survey {
             let is_rough = topology
                 .replicasets_of(tier)
                 .any(|of| self.masters.get(&of.name).is_some_and(|report| report.is_rough));
-            let is_steady = !is_rough && cells.bytes.abs_diff(bytes) as f64 <= STEADY * bytes as f64;
+            let is_steady = !is_rough && cells.bytes.abs_diff(bytes) as f64 <= STEADY_CHANGE_MAX * bytes as f64;
             match occasion {
-                Occasion::Round => (cells.is_steady, cells.bytes) = (is_steady, bytes),
-                Occasion::Question => cells.is_steady &= is_steady,
+                SurveyReason::Periodic => (cells.is_steady, cells.bytes) = (is_steady, bytes),
+                SurveyReason::OnDemand => cells.is_steady &= is_steady,
             }
         }
     }

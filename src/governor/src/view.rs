@@ -3,37 +3,37 @@
 //! Unknown facts are None or absent, and the rules do not act on them. The module polls instances, so a later plan has
 //! them.
 
-use crate::survey::Survey;
+use crate::survey::SizeSurvey;
 use catalog::{Instance, InstanceState, MoveId, SchemaId, Setting, State};
 use model::{Format, InstanceName, RaftId, ReplicasetName, TierName};
-use replication::Kept;
+use replication::MemberPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Multiplies `replace_after_s` for a joining instance, which does not respond while it copies its initial data.
-const JOINING_PATIENCE: u64 = 6;
+const JOINING_TIMEOUT_FACTOR: u64 = 6;
 
 /// Everything that a plan depends on.
 #[derive(Clone, Debug)]
 pub struct View<'a> {
     pub state: &'a State,
-    pub raft: Raft,
+    pub raft: RaftMembership,
     /// The observations of each instance; absent if there are none yet.
-    pub instances: BTreeMap<InstanceName, Observed>,
+    pub instances: BTreeMap<InstanceName, InstanceReport>,
     /// Milliseconds since this leader first saw the pending schema change.
     pub pending_ms: u64,
     /// Milliseconds for which this leader has seen each move run unthrottled.
     pub moves_ms: BTreeMap<MoveId, u64>,
     /// Keys of steps that are running, or are backing off after a failure.
     pub busy: BTreeSet<String>,
-    pub survey: Arc<Survey>,
+    pub survey: Arc<SizeSurvey>,
     /// Milliseconds for which this leader has seen no instance or replicaset of each tier change.
     pub calm_ms: BTreeMap<TierName, u64>,
 }
 
 /// Raft's own membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Raft {
+pub struct RaftMembership {
     pub leader: RaftId,
     pub voters: BTreeSet<RaftId>,
     pub learners: BTreeSet<RaftId>,
@@ -43,7 +43,7 @@ pub struct Raft {
 
 /// The last report of an instance, with the leader's timing of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Observed {
+pub struct InstanceReport {
     /// The incarnation that sent the report; None until this leader has one. Reports from an incarnation other than the
     /// catalog's are ignored.
     pub incarnation: Option<u64>,
@@ -57,34 +57,34 @@ pub struct Observed {
     pub lease_left_ms: u64,
     /// The `Topology::assignment_version` that the instance had applied when it reported. A report for an older version
     /// says nothing about the present.
-    pub seen: u64,
+    pub assignment_version: u64,
     /// Whether the instance has all its data, has applied its own catalog record and, as a replica, follows its master.
     pub ready: bool,
     /// Whether the instance has diverged: it has rows that a change of master did not keep.
-    pub stray: bool,
+    pub diverged: bool,
     /// Whether the instance's disk is full: its log has taken no write for a second or longer.
-    pub full: bool,
+    pub disk_full: bool,
     /// Whether the instance is out of memory for writes as a master, or for its master's rows as a replica.
     pub lacks_memory: bool,
     /// As a master: the number of its buckets that are missing from its data after a restore from a backup.
     pub missing_buckets: u32,
     /// The newest format that the instance's build reads.
-    pub reads: Format,
+    pub max_format: Format,
     /// The instance's replication configuration.
-    pub follows: Option<Follows>,
+    pub follows: Option<Upstream>,
     /// The instance's progress with the pending schema change.
     pub schema: Option<SchemaReport>,
     /// Set when the instance has stopped following the master before this term.
-    pub fenced: Option<Fenced>,
+    pub fenced: Option<FenceReport>,
     /// As a master: members in sync that do not acknowledge writes, for longer than `offline_after_ms`.
     pub stuck: BTreeSet<InstanceName>,
     /// As a master: members that can be added to the in-sync set.
-    pub in_step: Option<InStep>,
+    pub caught_up: Option<CaughtUpReplicas>,
 }
 
 /// The master that an instance follows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Follows {
+pub struct Upstream {
     /// The master's term. The instance checked that it has not diverged before it began to follow in this term.
     pub term: u64,
     /// Addresses of the instances that it follows.
@@ -93,7 +93,7 @@ pub struct Follows {
 
 /// Replicas that have every write their master ever acknowledged, and that it now waits for on every write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InStep {
+pub struct CaughtUpReplicas {
     /// The master's term.
     pub term: u64,
     /// The version of each member's record at the time of the report. If it has changed, the member may have been
@@ -110,21 +110,21 @@ pub struct SchemaReport {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fenced {
+pub struct FenceReport {
     /// The master term that begins with this fence.
     pub term: u64,
     /// The rows that the instance has, and would start with as master.
-    pub kept: Kept,
+    pub kept: MemberPosition,
 }
 
 impl View<'_> {
     /// The report of the instance's current incarnation.
-    pub fn observed(&self, instance: &Instance) -> Option<&Observed> {
+    pub fn observed(&self, instance: &Instance) -> Option<&InstanceReport> {
         self.instances.get(&instance.name).filter(|observed| observed.incarnation == Some(instance.incarnation))
     }
 
     /// Whether the instance's current incarnation responds; None if unknown, as just after an election.
-    pub fn answers(&self, instance: &Instance) -> Option<bool> {
+    pub fn is_responding(&self, instance: &Instance) -> Option<bool> {
         let observed = self.instances.get(&instance.name)?;
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
         if observed.silent_ms >= offline_after_ms {
@@ -135,37 +135,37 @@ impl View<'_> {
 
     /// The report of the instance's current incarnation, if it reflects the latest records of the instance and its
     /// replicaset.
-    pub fn current(&self, instance: &Instance) -> Option<&Observed> {
-        let part_version = self.state.topology.part_version(instance);
-        self.observed(instance).filter(|observed| observed.seen == part_version)
+    pub fn current_report(&self, instance: &Instance) -> Option<&InstanceReport> {
+        let part_version = self.state.topology.assignment_version(instance);
+        self.observed(instance).filter(|observed| observed.assignment_version == part_version)
     }
 
     /// Whether the instance must discard its rows, because it is being transferred or has diverged.
-    pub fn is_stray(&self, instance: &Instance) -> bool {
-        instance.transfer.is_some() || self.observed(instance).is_some_and(|observed| observed.stray)
+    pub fn must_discard_data(&self, instance: &Instance) -> bool {
+        instance.transfer.is_some() || self.observed(instance).is_some_and(|observed| observed.diverged)
     }
 
     /// Whether the instance's disk is known to be full, so that it can neither be master nor acknowledge writes.
-    pub fn is_full(&self, instance: &Instance) -> bool {
-        self.observed(instance).is_some_and(|observed| observed.full)
+    pub fn is_disk_full(&self, instance: &Instance) -> bool {
+        self.observed(instance).is_some_and(|observed| observed.disk_full)
     }
 
     /// Whether a deposed master may still be serving: it has not confirmed the change, and its lease may be valid.
     pub fn may_serve(&self, instance: &Instance) -> bool {
-        let knows = self.current(instance).is_some();
+        let knows = self.current_report(instance).is_some();
         !knows && self.instances.get(&instance.name).is_none_or(|observed| observed.lease_left_ms > 0)
     }
 
     /// Whether the instance responded within half of `offline_after_ms`, and so is not about to go offline.
-    pub fn is_heard(&self, instance: &Instance) -> bool {
+    pub fn responded_recently(&self, instance: &Instance) -> bool {
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
         self.observed(instance).is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
     }
 
     /// Whether the instance has been absent long enough to be replaced.
-    pub fn has_lapsed(&self, instance: &Instance) -> bool {
+    pub fn is_replaceable(&self, instance: &Instance) -> bool {
         let after_ms = self.state.settings.count(Setting::ReplaceAfterS) as u64 * 1000;
-        let factor = if instance.state == InstanceState::Joining { JOINING_PATIENCE } else { 1 };
+        let factor = if instance.state == InstanceState::Joining { JOINING_TIMEOUT_FACTOR } else { 1 };
         !instance.is_online() && after_ms > 0 && self.absent_ms(instance) >= after_ms * factor
     }
 
@@ -178,8 +178,8 @@ impl View<'_> {
     }
 
     /// Whether the instance is known to respond, so that steps can be sent to it.
-    pub fn can_ask(&self, instance: &Instance) -> bool {
-        self.answers(instance) == Some(true)
+    pub fn is_reachable(&self, instance: &Instance) -> bool {
+        self.is_responding(instance) == Some(true)
     }
 
     /// The number of buckets that a replicaset owns but whose rows its master lacks.

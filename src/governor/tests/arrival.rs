@@ -8,7 +8,7 @@ const INSTANCES_MAX: usize = 8;
 const ZONES: usize = 4;
 
 /// Counts the pairs of members that share a zone.
-fn clashes<T: PartialEq>(zones: &[T]) -> usize {
+fn count_overlaps<T: PartialEq>(zones: &[T]) -> usize {
     (0..zones.len()).map(|at| zones[..at].iter().filter(|zone| **zone == zones[at]).count()).sum()
 }
 
@@ -16,7 +16,7 @@ fn clashes<T: PartialEq>(zones: &[T]) -> usize {
 fn best(zones: &[usize], factor: usize) -> usize {
     let with = |chosen: u32| {
         let part = |bit| (0..zones.len()).filter(|at| chosen >> at & 1 == bit).map(|at| zones[at]).collect::<Vec<_>>();
-        clashes(&part(1)) + best(&part(0), factor)
+        count_overlaps(&part(1)) + best(&part(0), factor)
     };
     (0..1u32 << zones.len()).filter(|chosen| chosen.count_ones() as usize == factor).map(with).min().unwrap_or(0)
 }
@@ -26,28 +26,28 @@ fn assert_best(world: &World, zones: &[usize], factor: usize) {
     let owners = topology.replicasets.values().filter(|of| placement.owns_any(&of.name) && of.in_sync.len() == factor);
     let homes: Vec<Vec<_>> =
         owners.map(|of| topology.members(&of.name).map(|one| &one.failure_domain["dc"]).collect()).collect();
-    let found = (homes.len(), homes.iter().map(|zones| clashes(zones)).sum());
+    let found = (homes.len(), homes.iter().map(|zones| count_overlaps(zones)).sum());
     assert_eq!(found, (zones.len() / factor, best(zones, factor)), "{zones:?} with {factor} copies: {homes:?}");
 }
 
 /// Tries every zone for the next instance, up to renaming of zones. `is_slow`: the cluster converges after each join.
-fn go_on(world: &World, zones: &[usize], factor: usize, is_slow: bool) {
+fn explore(world: &World, zones: &[usize], factor: usize, is_slow: bool) {
     let mut rested = world.clone();
     rested.rebalance(&mut String::new()).unwrap_or_else(|error| panic!("{zones:?} with {factor} copies: {error}"));
     assert_best(&rested, zones, factor);
     for zone in (0..ZONES.min(zones.iter().max().unwrap() + 2)).filter(|_| zones.len() < INSTANCES_MAX) {
         let mut next = if is_slow { rested.clone() } else { world.clone() };
         next.join(&format!("i{}", zones.len() + 1), &zone.to_string(), "default").unwrap();
-        go_on(&next, &[zones, &[zone]].concat(), factor, is_slow);
+        explore(&next, &[zones, &[zone]].concat(), factor, is_slow);
     }
 }
 
 #[test]
 fn instances_that_join_one_by_one_are_placed_optimally() {
-    (2..=4).for_each(|factor| go_on(&World::founded("0", factor, 12).unwrap(), &[0], factor as usize, true));
+    (2..=4).for_each(|factor| explore(&World::with_table("0", factor, 12).unwrap(), &[0], factor as usize, true));
 }
 
 #[test]
 fn instances_that_join_together_are_placed_optimally() {
-    (2..=4).for_each(|factor| go_on(&World::founded("0", factor, 12).unwrap(), &[0], factor as usize, false));
+    (2..=4).for_each(|factor| explore(&World::with_table("0", factor, 12).unwrap(), &[0], factor as usize, false));
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use world::World;
 
 /// Applies one random event.
-fn happen(world: &mut World, [kind, a, b, c]: [u8; 4]) {
+fn apply_event(world: &mut World, [kind, a, b, c]: [u8; 4]) {
     let names: Vec<String> = world.state.topology.instances.keys().map(ToString::to_string).collect();
     let name = names[usize::from(a) % names.len()].clone();
     let expelled = world.state.topology.instances[&name.as_str().into()].state == InstanceState::Expelled;
@@ -20,20 +20,20 @@ fn happen(world: &mut World, [kind, a, b, c]: [u8; 4]) {
         // Leaders of Raft are not killed: without a leader there is no governor.
         4 | 5 if names.len() > 1 && !world.leads(&name) => world.kill(&name),
         6 | 7 if !expelled => _ = world.restart(&name),
-        8 => world.ask(world::expel(&name), &mut said).unwrap(),
+        8 => world.request(world::expel(&name), &mut said).unwrap(),
         9 => {
             let replicaset = &replicasets[usize::from(b) % replicasets.len()];
-            world.ask(world::weight(replicaset, u32::from(c % 3)), &mut said).unwrap();
+            world.request(world::weight(replicaset, u32::from(c % 3)), &mut said).unwrap();
         }
         11 if !world.full.remove(&name.as_str().into()) => _ = world.full.insert(name.as_str().into()),
-        10 => world.ask(world::create_table(&format!("t{}", b % 3)), &mut said).unwrap(),
+        10 => world.request(world::create_table(&format!("t{}", b % 3)), &mut said).unwrap(),
         _ => {
             world.moves_held = b.is_multiple_of(2);
             world.write(&name, c.into());
         }
     }
     // Diverged instances discard their data as soon as they do not vote.
-    for name in world.strays() {
+    for name in world.diverged_instances() {
         if world.state.topology.instances[&name.as_str().into()].state != InstanceState::Expelled {
             world.wipe(&name).unwrap();
         }
@@ -79,10 +79,10 @@ proptest! {
         let mut world = World::default();
         world.bootstrap("i1", "", factor).unwrap();
         // Without this setting a move of few buckets at a time takes many steps.
-        world.ask(Op::PutSetting { name: "move_buckets_max".into(), value: model::Value::Integer(100_000) }, &mut String::new()).unwrap();
+        world.request(Op::PutSetting { name: "move_buckets_max".into(), value: model::Value::Integer(100_000) }, &mut String::new()).unwrap();
         let mut log = String::new();
         for event in events {
-            happen(&mut world, event);
+            apply_event(&mut world, event);
             if let Err(error) = world.run_plans(None, &mut log) {
                 world.show(&mut log).unwrap();
                 panic!("{error}\n{log}");

@@ -3,7 +3,7 @@
 mod world;
 
 use catalog::Op;
-use governor::outlook::Outlook;
+use governor::outlook::PlacementPlan;
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use sharding::BucketRange;
@@ -17,8 +17,8 @@ fn dice() -> impl FnMut(u64) -> u64 {
 
 /// A converged cluster with instances in three zones.
 fn cluster(instances: u64, factor: u32, buckets: u32) -> World {
-    let mut world = World::founded("1", factor, buckets).unwrap();
-    world.ask(world::setting("move_buckets_max", 100_000), &mut String::new()).unwrap();
+    let mut world = World::with_table("1", factor, buckets).unwrap();
+    world.request(world::setting("move_buckets_max", 100_000), &mut String::new()).unwrap();
     for number in 2..=instances {
         world.join(&format!("i{number}"), &(number % 3).to_string(), "default").unwrap();
     }
@@ -29,7 +29,7 @@ fn cluster(instances: u64, factor: u32, buckets: u32) -> World {
 /// The bytes of each replicaset, and those that its weight would give it.
 fn shares(world: &mut World) -> Vec<(f64, f64)> {
     world.take_survey();
-    let (bytes, replicasets) = (Outlook::of(&world.view()).bytes, &world.state.topology.replicasets);
+    let (bytes, replicasets) = (PlacementPlan::of(&world.view()).bytes, &world.state.topology.replicasets);
     let mean = bytes.values().sum::<u64>() as f64 / replicasets.values().map(|of| f64::from(of.weight)).sum::<f64>();
     replicasets.values().map(|of| (bytes[&of.name] as f64, mean * f64::from(of.weight))).collect()
 }
@@ -50,7 +50,7 @@ fn random_clusters_converge_and_move_little_more_than_they_must() {
         (0..dice(3)).for_each(|new| _ = world.join(&format!("n{new}"), "", "default").unwrap());
         for name in world.state.topology.replicasets.clone().keys().skip(1) {
             world
-                .ask(world::weight(name.as_str(), [0, 1, 1, 1, 1, 2, 3][dice(7) as usize]), &mut String::new())
+                .request(world::weight(name.as_str(), [0, 1, 1, 1, 1, 2, 3][dice(7) as usize]), &mut String::new())
                 .unwrap();
         }
         let fewest: f64 = shares(&mut world).iter().map(|(has, share)| (has - share).max(0.0)).sum();
@@ -92,7 +92,7 @@ fn a_million_buckets_after_ten_thousand_moves_have_a_small_map() {
         let to =
             world.state.topology.replicasets.keys().filter(|to| **to != from).nth(dice(2) as usize).unwrap().clone();
         let start = Op::MoveStart { tier: "default".into(), buckets: BucketRange::new(first, first), from, to };
-        world.ask(start, &mut String::new()).and_then(|()| world.finish_moves(&mut String::new())).unwrap();
+        world.request(start, &mut String::new()).and_then(|()| world.finish_moves(&mut String::new())).unwrap();
     }
     let ranges = world.state.placement.map(&"default".into()).unwrap().ranges();
     // Each has the name of its owner on the heap.
@@ -117,9 +117,9 @@ fn a_cluster_of_a_hundred_instances_recovers_from_the_loss_of_a_replicaset() {
     world.pass(2_000);
     let slowest = slowest_plan(&mut world);
     assert!(world.raft.voters.len() == 5 && world.raft.voters.is_disjoint(&[3, 4].into()), "{:?}", world.raft);
-    world.ask(Op::Recover { lost: lost.map(Into::into).into() }, &mut String::new()).unwrap();
+    world.request(Op::Recover { lost: lost.map(Into::into).into() }, &mut String::new()).unwrap();
     println!("the slowest plan: {:?}", slowest.max(slowest_plan(&mut world)));
     let view = world.view();
     assert_eq!(view.state.topology.replicasets.keys().filter(|name| view.live_master(name).is_some()).count(), 49);
-    assert_eq!(Outlook::of(&view).work, []);
+    assert_eq!(PlacementPlan::of(&view).work, []);
 }

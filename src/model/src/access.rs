@@ -27,7 +27,7 @@ pub const ROLE_ID_FIRST: RoleId = 100_000;
 pub const ROLE_ID_STEP: RoleId = 1_000;
 
 /// The predefined roles.
-pub const READY_MADE: [(RoleId, &str); 6] = [
+pub const PREDEFINED_ROLES: [(RoleId, &str); 6] = [
     (ADMIN, "admin"),
     (PUBLIC, "public"),
     (READ_ALL, "pg_read_all_data"),
@@ -70,7 +70,7 @@ impl Rights {
     ];
 
     /// Parses a privilege name, ignoring case.
-    pub fn named(name: &str) -> Option<Rights> {
+    pub fn from_name(name: &str) -> Option<Rights> {
         Self::NAMES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(right, _)| right)
     }
 
@@ -95,7 +95,7 @@ impl Rights {
     }
 
     /// Iterates over the individual privileges.
-    pub fn each(self) -> impl Iterator<Item = Rights> {
+    pub fn iter(self) -> impl Iterator<Item = Rights> {
         Self::NAMES.into_iter().map(|(right, _)| right).filter(move |right| self.has(*right))
     }
 }
@@ -112,14 +112,14 @@ impl fmt::Display for Rights {
 
 /// The password hashes of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verifier {
+pub struct PasswordVerifier {
     /// Tarantool's: `base64(sha1(sha1(password)))`. Required to log in over IPROTO.
     pub chap_sha1: Option<String>,
     /// PostgreSQL's: `SCRAM-SHA-256$<rounds>:<salt>$<stored key>:<server key>`.
     pub scram_sha_256: Option<String>,
 }
 
-impl Verifier {
+impl PasswordVerifier {
     /// Whether no password is accepted, as after PASSWORD NULL.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -128,7 +128,7 @@ impl Verifier {
 
 /// The object of a GRANT or REVOKE, as the statement names it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Target {
+pub enum PrivilegeTarget {
     /// A table or a view.
     Table(String),
     Sequence(String),
@@ -152,58 +152,60 @@ pub enum Target {
     Database,
 }
 
-impl Target {
+impl PrivilegeTarget {
     /// Returns the privileges that apply to this kind of object.
     pub fn rights(&self) -> Rights {
         match self {
-            Target::Table(_) | Target::AllTables => {
+            PrivilegeTarget::Table(_) | PrivilegeTarget::AllTables => {
                 Rights::SELECT.with(Rights::INSERT).with(Rights::UPDATE).with(Rights::DELETE).with(Rights::TRUNCATE)
             }
-            Target::Sequence(_) | Target::AllSequences => Rights::USAGE.with(Rights::SELECT).with(Rights::UPDATE),
-            Target::Routine(_)
-            | Target::AllRoutines
-            | Target::AllFunctions
-            | Target::AllProcedures
-            | Target::AllOfRole(_) => Rights::EXECUTE,
-            Target::Schema => Rights::CREATE.with(Rights::USAGE),
-            Target::Database => Rights::CONNECT,
+            PrivilegeTarget::Sequence(_) | PrivilegeTarget::AllSequences => {
+                Rights::USAGE.with(Rights::SELECT).with(Rights::UPDATE)
+            }
+            PrivilegeTarget::Routine(_)
+            | PrivilegeTarget::AllRoutines
+            | PrivilegeTarget::AllFunctions
+            | PrivilegeTarget::AllProcedures
+            | PrivilegeTarget::AllOfRole(_) => Rights::EXECUTE,
+            PrivilegeTarget::Schema => Rights::CREATE.with(Rights::USAGE),
+            PrivilegeTarget::Database => Rights::CONNECT,
         }
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for PrivilegeTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Target::Table(name) => write!(f, "table \"{name}\""),
-            Target::Sequence(name) => write!(f, "sequence \"{name}\""),
-            Target::Routine(name) => write!(f, "routine \"{name}\""),
-            Target::AllTables => f.write_str("all tables"),
-            Target::AllSequences => f.write_str("all sequences"),
-            Target::AllRoutines => f.write_str("all routines"),
-            Target::AllFunctions => f.write_str("all functions"),
-            Target::AllProcedures => f.write_str("all procedures"),
-            Target::AllOfRole(role) => write!(f, "all functions in role \"{role}\""),
-            Target::Schema => f.write_str("schema public"),
-            Target::Database => f.write_str("the database"),
+            PrivilegeTarget::Table(name) => write!(f, "table \"{name}\""),
+            PrivilegeTarget::Sequence(name) => write!(f, "sequence \"{name}\""),
+            PrivilegeTarget::Routine(name) => write!(f, "routine \"{name}\""),
+            PrivilegeTarget::AllTables => f.write_str("all tables"),
+            PrivilegeTarget::AllSequences => f.write_str("all sequences"),
+            PrivilegeTarget::AllRoutines => f.write_str("all routines"),
+            PrivilegeTarget::AllFunctions => f.write_str("all functions"),
+            PrivilegeTarget::AllProcedures => f.write_str("all procedures"),
+            PrivilegeTarget::AllOfRole(role) => write!(f, "all functions in role \"{role}\""),
+            PrivilegeTarget::Schema => f.write_str("schema public"),
+            PrivilegeTarget::Database => f.write_str("the database"),
         }
     }
 }
 
 /// The kinds of a user's statements that are written to the audit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Audited {
+pub struct AuditScope {
     pub reads: bool,
     pub writes: bool,
 }
 
-impl Audited {
+impl AuditScope {
     pub fn is_none(&self) -> bool {
-        *self == Audited::default()
+        *self == AuditScope::default()
     }
 
     /// Parses `read`, `write`, `read,write` or an empty string.
-    pub fn named(text: &str) -> Option<Audited> {
-        let mut audited = Audited::default();
+    pub fn from_name(text: &str) -> Option<AuditScope> {
+        let mut audited = AuditScope::default();
         for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
             match word.to_ascii_lowercase().as_str() {
                 "read" => audited.reads = true,
@@ -215,7 +217,7 @@ impl Audited {
     }
 }
 
-impl fmt::Display for Audited {
+impl fmt::Display for AuditScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = [(self.reads, "read"), (self.writes, "write")];
         f.write_str(&words.iter().filter(|(is_so, _)| *is_so).map(|(_, word)| *word).collect::<Vec<_>>().join(","))
@@ -228,18 +230,18 @@ pub enum AccessChange {
     CreateRole {
         name: String,
         can_log_in: bool,
-        verifier: Option<Verifier>,
+        verifier: Option<PasswordVerifier>,
         if_not_exists: bool,
     },
     AlterRole {
         name: String,
         can_log_in: Option<bool>,
         /// None keeps the password, and an empty verifier removes it.
-        verifier: Option<Verifier>,
+        verifier: Option<PasswordVerifier>,
     },
     SetAudit {
         name: String,
-        audited: Audited,
+        audited: AuditScope,
     },
     RenameRole {
         name: String,
@@ -251,14 +253,14 @@ pub enum AccessChange {
     },
     Grant {
         rights: Rights,
-        on: Vec<Target>,
+        on: Vec<PrivilegeTarget>,
         to: Vec<String>,
         /// WITH GRANT OPTION
         grantable: bool,
     },
     Revoke {
         rights: Rights,
-        on: Vec<Target>,
+        on: Vec<PrivilegeTarget>,
         from: Vec<String>,
         /// GRANT OPTION FOR: the privileges themselves stay.
         option_only: bool,
@@ -278,7 +280,7 @@ pub enum AccessChange {
         cascade: bool,
     },
     SetOwner {
-        of: Target,
+        of: PrivilegeTarget,
         to: String,
     },
     ReassignOwned {
@@ -311,7 +313,7 @@ impl AccessChange {
     }
 
     /// Whether the change may affect who can log in, or how.
-    pub fn is_about_logins(&self) -> bool {
+    pub fn affects_logins(&self) -> bool {
         matches!(
             self,
             AccessChange::CreateRole { .. }
@@ -324,7 +326,9 @@ impl AccessChange {
     /// Whether the change names a target that was introduced in format 7.
     pub fn needs_format_7(&self) -> bool {
         let (AccessChange::Grant { on, .. } | AccessChange::Revoke { on, .. }) = self else { return false };
-        on.iter().any(|on| matches!(on, Target::AllFunctions | Target::AllProcedures | Target::AllOfRole(_)))
+        on.iter().any(|on| {
+            matches!(on, PrivilegeTarget::AllFunctions | PrivilegeTarget::AllProcedures | PrivilegeTarget::AllOfRole(_))
+        })
     }
 
     /// Describes the change, omitting secrets.
@@ -363,7 +367,7 @@ impl AccessChange {
     }
 }
 
-fn login_options(can_log_in: Option<bool>, verifier: Option<&Verifier>) -> String {
+fn login_options(can_log_in: Option<bool>, verifier: Option<&PasswordVerifier>) -> String {
     let login = can_log_in.map_or("", |can_log_in| if can_log_in { " login" } else { " nologin" });
     let password = match verifier {
         None => "",
@@ -374,13 +378,13 @@ fn login_options(can_log_in: Option<bool>, verifier: Option<&Verifier>) -> Strin
     format!("{login}{password}")
 }
 
-fn targets(on: &[Target]) -> String {
-    on.iter().map(Target::to_string).collect::<Vec<_>>().join(", ")
+fn targets(on: &[PrivilegeTarget]) -> String {
+    on.iter().map(PrivilegeTarget::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Privileges that a statement requires on one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Need {
-    pub on: Target,
+pub struct RequiredRights {
+    pub on: PrivilegeTarget,
     pub rights: Rights,
 }

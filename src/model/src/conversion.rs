@@ -4,7 +4,7 @@
 //! then takes over the old column's name and its place in the user-visible column order.
 
 use crate::error::Result;
-use crate::program::{Program, Surroundings};
+use crate::program::{EvalContext, Program};
 use crate::temporal::MICROS_PER_DAY;
 use crate::text;
 use crate::types::ColumnType;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// The part of a table's definition that results from column type changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Rewrites {
+pub struct ColumnRewrites {
     /// Stored positions of the first columns, in user-visible order; the others follow in stored order.
     pub order: Vec<usize>,
     /// While a change is pending: the trailing columns, by position, that every write derives from the earlier columns.
@@ -24,7 +24,7 @@ pub struct Rewrites {
     pub version_min: u64,
 }
 
-impl Rewrites {
+impl ColumnRewrites {
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
@@ -40,7 +40,7 @@ impl Rewrites {
     }
 
     /// Swaps the last column, at `successor`, with the one at `position` in the user-visible order.
-    pub(crate) fn succeed(&mut self, position: usize, successor: usize) {
+    pub(crate) fn swap_with_successor(&mut self, position: usize, successor: usize) {
         let before = (0..successor).map(|place| self.position(place));
         self.order = before.map(|at| if at == position { successor } else { at }).chain([position]).collect();
     }
@@ -48,7 +48,7 @@ impl Rewrites {
     /// Returns the row with its derived columns computed, ignoring any values it has in their positions.
     ///
     /// Errors: those of the expressions.
-    pub fn derive<'a>(&self, row: &'a dyn Surroundings) -> Result<DerivedRow<'a>> {
+    pub fn derive<'a>(&self, row: &'a dyn EvalContext) -> Result<DerivedRow<'a>> {
         let mut whole = DerivedRow { row, derived: BTreeMap::new() };
         for (position, program) in &self.derived {
             let value = program.evaluate(&whole).map_err(|mut error| {
@@ -63,11 +63,11 @@ impl Rewrites {
 
 /// A row and the values that were derived from it, by position.
 pub struct DerivedRow<'a> {
-    row: &'a dyn Surroundings,
+    row: &'a dyn EvalContext,
     pub derived: BTreeMap<usize, Value>,
 }
 
-impl Surroundings for DerivedRow<'_> {
+impl EvalContext for DerivedRow<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         self.derived.get(&position).map_or_else(|| self.row.column(position), |value| Ok(value.clone()))
     }
@@ -88,7 +88,7 @@ pub fn convert(value: Value, from: Option<ColumnType>, to: ColumnType) -> Result
         }
         value => value,
     };
-    text::assigned(value, to)
+    text::assignment_cast(value, to)
 }
 
 /// Returns the shortest string that parses back to the number, with an exponent where PostgreSQL uses one.

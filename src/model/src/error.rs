@@ -131,10 +131,10 @@ const HINT_CLOSE: &str = ")";
 /// The minimum length to which a message is truncated to make space for a long hint.
 const MESSAGE_BYTES_MIN: usize = 255;
 /// Marks truncated text.
-const CUT: &str = "...";
+const ELLIPSIS: &str = "...";
 
 /// The numbers that applications may raise as their own: those between Tarantool's codes and ours.
-pub const OWN_NUMBERS: std::ops::Range<u32> = 400..20_000;
+pub const APPLICATION_NUMBERS: std::ops::Range<u32> = 400..20_000;
 
 /// An error to be reported to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,8 +153,8 @@ impl Error {
     }
 
     /// Creates an error raised by user code with its own number; None if that is not in `APPLICATION_NUMBERS`.
-    pub fn of_application(number: u32, message: &str) -> Option<Self> {
-        let own_number = Some(u16::try_from(number).ok().filter(|_| OWN_NUMBERS.contains(&number))?);
+    pub fn from_application(number: u32, message: &str) -> Option<Self> {
+        let own_number = Some(u16::try_from(number).ok().filter(|_| APPLICATION_NUMBERS.contains(&number))?);
         Some(Self { own_number, ..Self::new(Code::Procedure, message) })
     }
 
@@ -168,7 +168,7 @@ impl Error {
     }
 
     /// Prefixes the message with its subject.
-    pub fn about(self, subject: impl fmt::Display) -> Self {
+    pub fn with_subject(self, subject: impl fmt::Display) -> Self {
         Self { message: format!("{subject}: {}", self.message), ..self }
     }
 
@@ -179,10 +179,11 @@ impl Error {
     /// Joins the message and the hint into at most `bytes_max` bytes, which must be a few hundred. The message is
     /// truncated before the hint is.
     pub fn to_text(&self, bytes_max: usize) -> String {
-        let Some(hint) = &self.hint else { return cut(&self.message, bytes_max).into_owned() };
+        let Some(hint) = &self.hint else { return truncate(&self.message, bytes_max).into_owned() };
         let available = bytes_max - HINT_OPEN.len() - HINT_CLOSE.len();
-        let message = cut(&self.message, available.saturating_sub(hint.len()).max(MESSAGE_BYTES_MIN.min(available)));
-        let hint = cut(hint, available - message.len());
+        let message =
+            truncate(&self.message, available.saturating_sub(hint.len()).max(MESSAGE_BYTES_MIN.min(available)));
+        let hint = truncate(hint, available - message.len());
         format!("{message}{HINT_OPEN}{hint}{HINT_CLOSE}")
     }
 
@@ -196,11 +197,11 @@ impl Error {
 }
 
 /// Truncates a string that is too long, at a character boundary.
-fn cut(text: &str, bytes_max: usize) -> Cow<'_, str> {
+fn truncate(text: &str, bytes_max: usize) -> Cow<'_, str> {
     match text.len() > bytes_max {
         true => {
-            let end = text.floor_char_boundary(bytes_max.saturating_sub(CUT.len()));
-            Cow::Owned([&text[..end], CUT].concat())
+            let end = text.floor_char_boundary(bytes_max.saturating_sub(ELLIPSIS.len()));
+            Cow::Owned([&text[..end], ELLIPSIS].concat())
         }
         false => Cow::Borrowed(text),
     }
@@ -219,7 +220,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// Returns the error for an unknown name, with the closest existing name as a hint.
-pub fn missing<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> Error {
+pub fn unknown_name_error<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> Error {
     let error = Error::new(code, format!("there is no {what} \"{name}\""));
     match nearest(name, names) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
@@ -296,7 +297,7 @@ mod tests {
         };
         for shift in 0..4 {
             let long = "x".repeat(shift) + &"ошибка ".repeat(60);
-            let begins = |cut: &str| long.starts_with(cut.strip_suffix(CUT).unwrap());
+            let begins = |cut: &str| long.starts_with(cut.strip_suffix(ELLIPSIS).unwrap());
             let text = Error::new(Code::Procedure, &*long).to_text(BYTES);
             assert!((BYTES - 3..=BYTES).contains(&text.len()) && begins(&text), "{text}");
 

@@ -6,15 +6,15 @@ const DEPTH_MAX: usize = 128;
 /// Whether a string is exactly one JSON value.
 pub fn is_json(text: &str) -> bool {
     let mut cursor = Cursor { bytes: text.as_bytes(), at: 0 };
-    cursor.blanks();
+    cursor.skip_whitespace();
     cursor.value(0).is_some() && {
-        cursor.blanks();
+        cursor.skip_whitespace();
         cursor.at == cursor.bytes.len()
     }
 }
 
 /// Returns the unescaped content of a JSON string, or any other value as written; None for null.
-pub fn plain(json: &str) -> Option<String> {
+pub fn unquote(json: &str) -> Option<String> {
     match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inside) => Some(unescaped(inside)),
         None if json == "null" => None,
@@ -66,26 +66,26 @@ pub fn field<'a>(json: &'a str, key: &str) -> Option<&'a str> {
 /// Calls `each` with the names and values of an object; None if the input is not an object.
 pub fn members<'a>(json: &'a str, each: &mut dyn FnMut(String, &'a str)) -> Option<()> {
     let mut cursor = Cursor { bytes: json.as_bytes(), at: 0 };
-    cursor.blanks();
-    cursor.sign(b'{')?;
-    cursor.blanks();
-    if cursor.sign(b'}').is_some() {
+    cursor.skip_whitespace();
+    cursor.expect_byte(b'{')?;
+    cursor.skip_whitespace();
+    if cursor.expect_byte(b'}').is_some() {
         return Some(());
     }
     loop {
-        cursor.blanks();
+        cursor.skip_whitespace();
         let start = cursor.at;
         cursor.string()?;
         let name = unescaped(json.get(start + 1..cursor.at - 1)?);
-        cursor.blanks();
-        cursor.sign(b':')?;
-        cursor.blanks();
+        cursor.skip_whitespace();
+        cursor.expect_byte(b':')?;
+        cursor.skip_whitespace();
         let start = cursor.at;
         cursor.value(0)?;
         each(name, json.get(start..cursor.at)?);
-        cursor.blanks();
-        if cursor.sign(b',').is_none() {
-            return cursor.sign(b'}');
+        cursor.skip_whitespace();
+        if cursor.expect_byte(b',').is_none() {
+            return cursor.expect_byte(b'}');
         }
     }
 }
@@ -101,20 +101,20 @@ pub fn item(json: &str, at: i64) -> Option<&str> {
 /// Calls `each` with the items of an array; None if the input is not an array.
 pub fn items<'a>(json: &'a str, each: &mut dyn FnMut(&'a str)) -> Option<()> {
     let mut cursor = Cursor { bytes: json.as_bytes(), at: 0 };
-    cursor.blanks();
-    cursor.sign(b'[')?;
-    cursor.blanks();
-    if cursor.sign(b']').is_some() {
+    cursor.skip_whitespace();
+    cursor.expect_byte(b'[')?;
+    cursor.skip_whitespace();
+    if cursor.expect_byte(b']').is_some() {
         return Some(());
     }
     loop {
-        cursor.blanks();
+        cursor.skip_whitespace();
         let start = cursor.at;
         cursor.value(0)?;
         each(json.get(start..cursor.at)?);
-        cursor.blanks();
-        if cursor.sign(b',').is_none() {
-            return cursor.sign(b']');
+        cursor.skip_whitespace();
+        if cursor.expect_byte(b',').is_none() {
+            return cursor.expect_byte(b']');
         }
     }
 }
@@ -130,13 +130,13 @@ impl Cursor<'_> {
         self.bytes.get(self.at).copied()
     }
 
-    fn blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
         }
     }
 
-    fn sign(&mut self, sign: u8) -> Option<()> {
+    fn expect_byte(&mut self, sign: u8) -> Option<()> {
         (self.peek()? == sign).then(|| self.at += 1)
     }
 
@@ -145,10 +145,10 @@ impl Cursor<'_> {
     }
 
     fn string(&mut self) -> Option<()> {
-        self.sign(b'"')?;
+        self.expect_byte(b'"')?;
         loop {
             match self.peek()? {
-                b'"' => return self.sign(b'"'),
+                b'"' => return self.expect_byte(b'"'),
                 b'\\' => {
                     self.at += 1;
                     match self.peek()? {
@@ -176,13 +176,13 @@ impl Cursor<'_> {
     }
 
     fn number(&mut self) -> Option<()> {
-        let _ = self.sign(b'-');
+        let _ = self.expect_byte(b'-');
         let start = self.at;
         self.digits()?;
         if self.bytes[start] == b'0' && self.at > start + 1 {
             return None;
         }
-        if self.sign(b'.').is_some() {
+        if self.expect_byte(b'.').is_some() {
             self.digits()?;
         }
         if matches!(self.peek(), Some(b'e' | b'E')) {
@@ -211,23 +211,23 @@ impl Cursor<'_> {
     }
 
     fn list(&mut self, open: u8, close: u8, depth: usize, named: bool) -> Option<()> {
-        self.sign(open)?;
-        self.blanks();
-        if self.sign(close).is_some() {
+        self.expect_byte(open)?;
+        self.skip_whitespace();
+        if self.expect_byte(close).is_some() {
             return Some(());
         }
         loop {
-            self.blanks();
+            self.skip_whitespace();
             if named {
                 self.string()?;
-                self.blanks();
-                self.sign(b':')?;
-                self.blanks();
+                self.skip_whitespace();
+                self.expect_byte(b':')?;
+                self.skip_whitespace();
             }
             self.value(depth + 1)?;
-            self.blanks();
-            if self.sign(b',').is_none() {
-                return self.sign(close);
+            self.skip_whitespace();
+            if self.expect_byte(b',').is_none() {
+                return self.expect_byte(close);
             }
         }
     }
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(field(json, "c"), None);
         assert_eq!(item("[1, \"two\", null]", -1), Some("null"));
         assert_eq!(item("[1]", 5), None);
-        assert_eq!(plain(r#""y\"z\ud83d\ude00""#).as_deref(), Some("y\"z😀"));
-        assert_eq!(plain("null"), None);
+        assert_eq!(unquote(r#""y\"z\ud83d\ude00""#).as_deref(), Some("y\"z😀"));
+        assert_eq!(unquote("null"), None);
     }
 }

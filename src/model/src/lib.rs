@@ -25,14 +25,14 @@ pub mod text;
 pub mod types;
 pub mod value;
 
-pub use access::{AccessChange, Audited, Need, Rights, RoleId, Target, Verifier};
+pub use access::{AccessChange, AuditScope, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId};
 pub use comparand::Comparand;
-pub use conversion::Rewrites;
+pub use conversion::ColumnRewrites;
 pub use decimal::Decimal;
 pub use error::{Code, Error, Result};
 pub use format::Format;
 pub use ids::{BucketId, Epoch, InstanceName, RaftId, ReplicasetName, TableId, TierName};
-pub use location::{Location, PlacementChange, Rule, TierBuckets, Tiering, TieringChange, ValueSet};
+pub use location::{PlacementChange, TableLocation, TierBuckets, TierRule, Tiering, TieringChange, ValueSet};
 pub use program::Program;
 pub use routine::{Routine, RoutineId};
 pub use schema::{Alteration, SchemaChange, View};

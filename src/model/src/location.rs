@@ -77,10 +77,10 @@ impl ValueSet {
     ///
     /// Errors: `WrongType`, `ValueOutOfRange`; `InvalidStatement` for NULL, a value that would be rounded, or an empty
     /// range.
-    pub fn typed(&self, ty: ColumnType) -> Result<Self> {
+    pub fn cast_to(&self, ty: ColumnType) -> Result<Self> {
         let invalid = |message| Error::new(Code::InvalidStatement, message);
         let typed = |given: &Value| {
-            let value = text::assigned(given.clone(), ty)?;
+            let value = text::assignment_cast(given.clone(), ty)?;
             let is_rounded = match (given, &value) {
                 (Value::Decimal(_) | Value::Double(_), _) | (Value::Text(_), Value::Decimal(_)) => {
                     Comparand::new(given.clone(), ty)?.side.is_ne()
@@ -138,7 +138,7 @@ impl ValueSet {
 
 /// A rule that assigns the rows with certain values to a tier.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Rule {
+pub struct TierRule {
     pub name: String,
     pub values: ValueSet,
     pub buckets: TierBuckets,
@@ -152,7 +152,7 @@ pub struct Tiering {
     /// The position, within the sharding key, of the column that all rules test.
     pub part: usize,
     /// The rules, of which no two overlap.
-    pub rules: Vec<Rule>,
+    pub rules: Vec<TierRule>,
 }
 
 impl Tiering {
@@ -170,7 +170,7 @@ impl Tiering {
         let mut tiers: Vec<_> = match values {
             ValueSet::List(values) => values.iter().map(|value| self.tier_of(value)).collect(),
             ValueSet::Range(lower, upper) => {
-                let takes_all = |rule: &Rule| {
+                let takes_all = |rule: &TierRule| {
                     matches!(&rule.values, ValueSet::Range(from, to)
                         if reaches(from, lower, Ordering::Less) && reaches(to, upper, Ordering::Greater))
                 };
@@ -189,9 +189,9 @@ impl Tiering {
     }
 
     /// Whether both map equal keys to the same tier, ignoring rule names.
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn is_equivalent(&self, other: &Self) -> bool {
         let is_within = |one: &Self, other: &Self| {
-            let has = |rule: &Rule| {
+            let has = |rule: &TierRule| {
                 other.rules.iter().any(|its| (&its.values, &its.buckets) == (&rule.values, &rule.buckets))
             };
             one.rules.iter().all(|rule| rule.buckets == one.rest || one.part == other.part && has(rule))
@@ -202,7 +202,7 @@ impl Tiering {
 
 /// The tier placement of a sharded table's rows, including a relocation in progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Location {
+pub struct TableLocation {
     /// None for a table that has always been in the tier that the cluster was founded with.
     pub present: Option<Box<Tiering>>,
     /// During a relocation: the placement of the row copies that must stay invisible.
@@ -213,8 +213,8 @@ pub struct Location {
     pub alike: (u64, u64),
 }
 
-impl Location {
-    pub fn is_plain(&self) -> bool {
+impl TableLocation {
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -282,12 +282,12 @@ mod tests {
         let bound = || prop_oneof![value().prop_map(Included), value().prop_map(Excluded), Just(Unbounded)];
         let ranges = (bound(), bound()).prop_map(|(lower, upper)| ValueSet::Range(lower, upper));
         prop_oneof![ranges, proptest::collection::vec(value(), 1..4).prop_map(ValueSet::List)]
-            .prop_filter_map("empty", |set| set.typed(ColumnType::BigInt).ok())
+            .prop_filter_map("empty", |set| set.cast_to(ColumnType::BigInt).ok())
     }
 
     #[test]
     fn a_value_that_its_column_would_round_is_refused() {
-        let is_key = |value, ty| ValueSet::List(vec![value]).typed(ty).is_ok();
+        let is_key = |value, ty| ValueSet::List(vec![value]).cast_to(ty).is_ok();
         let cents = ColumnType::Decimal { precision: 9, scale: 2 };
         assert!(
             is_key(Value::Timestamp(MICROS_PER_DAY), ColumnType::Date)
@@ -304,7 +304,7 @@ mod tests {
             prop_assert_eq!(rule.overlaps(&queried), values.iter().any(|value| rule.contains(value)));
             let buckets = |tier: &str, offset| TierBuckets { tier: tier.into(), offset, count: 10 };
             let mut tiering = Tiering::new(buckets("default", 0));
-            tiering.rules.push(Rule { name: "r".into(), values: rule, buckets: buckets("eu", 10) });
+            tiering.rules.push(TierRule { name: "r".into(), values: rule, buckets: buckets("eu", 10) });
             prop_assert!(values.iter().all(|value| tiering.tiers_of(&queried).contains(&tiering.tier_of(value))));
         }
     }

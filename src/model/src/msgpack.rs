@@ -120,13 +120,13 @@ impl<'a> Reader<'a> {
     }
 
     fn bytes(&mut self, len: usize) -> Result<&'a [u8]> {
-        let (head, rest) = self.rest.split_at_checked(len).ok_or_else(broken)?;
+        let (head, rest) = self.rest.split_at_checked(len).ok_or_else(malformed)?;
         self.rest = rest;
         Ok(head)
     }
 
     fn be<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (head, rest) = self.rest.split_first_chunk::<N>().ok_or_else(broken)?;
+        let (head, rest) = self.rest.split_first_chunk::<N>().ok_or_else(malformed)?;
         self.rest = rest;
         Ok(*head)
     }
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
 
     /// The marker byte of the next object, not consumed.
     pub fn peek(&self) -> Result<u8> {
-        self.rest.first().copied().ok_or_else(broken)
+        self.rest.first().copied().ok_or_else(malformed)
     }
 
     pub fn is_nil(&self) -> bool {
@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
             _ => return Err(expected("an array")),
         };
         // Each element takes at least one byte, so a larger length is invalid.
-        if len > self.rest.len() { Err(broken()) } else { Ok(len) }
+        if len > self.rest.len() { Err(malformed()) } else { Ok(len) }
     }
 
     pub fn map_len(&mut self) -> Result<usize> {
@@ -183,7 +183,7 @@ impl<'a> Reader<'a> {
             0xdf => self.len32()?,
             _ => return Err(expected("a map")),
         };
-        if len > self.rest.len() / 2 { Err(broken()) } else { Ok(len) }
+        if len > self.rest.len() / 2 { Err(malformed()) } else { Ok(len) }
     }
 
     pub fn str(&mut self) -> Result<&'a str> {
@@ -292,11 +292,11 @@ impl<'a> Reader<'a> {
                     objects += self.len32()? * 2;
                     0
                 }
-                0xc1 => return Err(broken()),
+                0xc1 => return Err(malformed()),
             };
             self.bytes(skip)?;
             if objects > self.rest.len() {
-                return Err(broken());
+                return Err(malformed());
             }
         }
         Ok(&start[..start.len() - self.rest.len()])
@@ -360,7 +360,7 @@ impl<'a> Reader<'a> {
             0xd3 => i64::from_be_bytes(self.be()?),
             0xca => return Ok(Value::Double(f32::from_be_bytes(self.be()?).into())),
             0xcb => return Ok(Value::Double(f64::from_be_bytes(self.be()?))),
-            _ => return Err(broken()),
+            _ => return Err(malformed()),
         }))
     }
 
@@ -375,7 +375,7 @@ impl<'a> Reader<'a> {
         let payload = self.bytes(len)?;
         match ext_type {
             decimal::EXT_TYPE => Ok(Value::Decimal(Decimal::read_payload(payload)?)),
-            UUID_EXT_TYPE => Ok(Value::Uuid(payload.try_into().map_err(|_| broken())?)),
+            UUID_EXT_TYPE => Ok(Value::Uuid(payload.try_into().map_err(|_| malformed())?)),
             temporal::DATETIME_EXT_TYPE => temporal::read_datetime(payload).map(Value::TimestampTz),
             other => Err(Error::new(Code::Argument, format!("MessagePack extension {other} is not an SQL value"))),
         }
@@ -383,7 +383,7 @@ impl<'a> Reader<'a> {
 }
 
 #[cold]
-fn broken() -> Error {
+fn malformed() -> Error {
     Error::new(Code::Argument, "the MessagePack is cut short or malformed")
 }
 

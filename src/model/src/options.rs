@@ -1,7 +1,7 @@
 //! Parses option maps from users: refuses unknown names, and checks each value's type and range. All errors are
 //! `Argument`.
 
-use crate::error::{Code, Error, Result, missing};
+use crate::error::{Code, Error, Result, unknown_name_error};
 use crate::msgpack::Reader;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -37,7 +37,7 @@ pub fn items(array: &[u8]) -> Result<Vec<&[u8]>> {
 }
 
 /// Reads a map of names to strings.
-pub fn texts(map: &[u8]) -> Result<BTreeMap<String, String>> {
+pub fn string_map(map: &[u8]) -> Result<BTreeMap<String, String>> {
     let text = |(name, value): (&str, &[u8])| match Reader::new(value).str() {
         Ok(text) => Ok((name.to_owned(), text.to_owned())),
         Err(_) => {
@@ -53,7 +53,7 @@ impl<'a> Options<'a> {
         let known = || known.iter().flat_map(|names| names.iter().copied());
         let mut given = entries(map.unwrap_or(NIL))?;
         if let Some((name, _)) = given.iter().find(|(name, _)| !known().any(|known| known == *name)) {
-            let mut error = missing(Code::Argument, "option", name, known());
+            let mut error = unknown_name_error(Code::Argument, "option", name, known());
             error.hint.get_or_insert_with(|| format!("there are: {}", known().collect::<Vec<_>>().join(", ")));
             return Err(error);
         }
@@ -124,8 +124,12 @@ impl<'a> Options<'a> {
     pub fn map<T>(&self, name: &str, read: impl Fn(&'a [u8]) -> Result<T>) -> Result<BTreeMap<String, T>> {
         let entry = |(key, value): (&str, &'a [u8])| match read(value) {
             Ok(value) => Ok((key.to_owned(), value)),
-            Err(error) => Err(error.about(format_args!("{name}.{key}"))),
+            Err(error) => Err(error.with_subject(format_args!("{name}.{key}"))),
         };
-        entries(self.raw(name).unwrap_or(NIL)).map_err(|error| error.about(name))?.into_iter().map(entry).collect()
+        entries(self.raw(name).unwrap_or(NIL))
+            .map_err(|error| error.with_subject(name))?
+            .into_iter()
+            .map(entry)
+            .collect()
     }
 }

@@ -89,7 +89,7 @@ pub enum Comparison {
 }
 
 /// The inputs of a running program: the row, the clock and a source of UUIDs.
-pub trait Surroundings {
+pub trait EvalContext {
     /// The value of a column of the row.
     fn column(&self, position: usize) -> Result<Value>;
 
@@ -126,7 +126,7 @@ impl Program {
     ///
     /// Errors: `ValueOutOfRange`, `DivisionByZero` and `WrongType`; `LimitExceeded` for strings that grow too long;
     /// `Internal` for a malformed program.
-    pub fn evaluate(&self, context: &dyn Surroundings) -> Result<Value> {
+    pub fn evaluate(&self, context: &dyn EvalContext) -> Result<Value> {
         // Errors stay on the stack until an operator needs the value: `a <> 0 AND 1 / a > 2` is false for 0.
         let mut stack: Vec<Result<Value>> = Vec::with_capacity(8);
         let mut bytes_left = TEXT_BYTES_MAX;
@@ -148,7 +148,7 @@ impl Program {
             stack.push(value);
         }
         let value = pop(&mut stack)?;
-        if stack.is_empty() { value } else { Err(broken()) }
+        if stack.is_empty() { value } else { Err(malformed_program()) }
     }
 }
 
@@ -174,10 +174,10 @@ impl Step {
 }
 
 fn pop(stack: &mut Vec<Result<Value>>) -> Result<Result<Value>> {
-    stack.pop().ok_or_else(broken)
+    stack.pop().ok_or_else(malformed_program)
 }
 
-fn broken() -> Error {
+fn malformed_program() -> Error {
     Error::internal("an expression of a table's definition is broken")
 }
 
@@ -208,7 +208,7 @@ fn unary(step: &Step, value: Value) -> Result<Value> {
         (Step::Lower, Value::Text(text)) => Ok(Value::Text(text.to_lowercase())),
         (Step::Upper, Value::Text(text)) => Ok(Value::Text(text.to_uppercase())),
         (Step::Trim, Value::Text(text)) => Ok(Value::Text(text.trim_matches(' ').to_owned())),
-        (_, value) => Err(unfit(step, &value)),
+        (_, value) => Err(wrong_operand(step, &value)),
     }
 }
 
@@ -227,7 +227,7 @@ fn binary(step: &Step, left: Result<Value>, right: Result<Value>) -> Result<Valu
         })),
         step => match (left?, right?) {
             (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
-            (left, right) => known(step, left, right),
+            (left, right) => non_null_binary(step, left, right),
         },
     }
 }
@@ -241,11 +241,11 @@ fn logical(left: Result<Value>, right: Result<Value>, decisive: bool) -> Result<
     match (left?, right?) {
         (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
         (Value::Boolean(_), Value::Boolean(_)) => Ok(Value::Boolean(!decisive)),
-        (left, _) => Err(unfit(if decisive { &Step::Or } else { &Step::And }, &left)),
+        (left, _) => Err(wrong_operand(if decisive { &Step::Or } else { &Step::And }, &left)),
     }
 }
 
-fn known(step: &Step, left: Value, right: Value) -> Result<Value> {
+fn non_null_binary(step: &Step, left: Value, right: Value) -> Result<Value> {
     match (step, left, right) {
         (Step::Compare(comparison), left, right) => {
             Ok(order(&left, &right)?.map_or(Value::Null, |order| Value::Boolean(comparison.holds(order))))
@@ -291,7 +291,7 @@ pub(crate) fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
         (Timestamp(a) | TimestampTz(a), Timestamp(b) | TimestampTz(b)) => Some(a.cmp(b)),
         (Date(a), Timestamp(b) | TimestampTz(b)) => Some((a * MICROS_PER_DAY).cmp(b)),
         (Timestamp(a) | TimestampTz(a), Date(b)) => Some(a.cmp(&(b * MICROS_PER_DAY))),
-        _ => return Err(unfit(&Step::Compare(Comparison::Equal), right)),
+        _ => return Err(wrong_operand(&Step::Compare(Comparison::Equal), right)),
     })
 }
 
@@ -326,7 +326,7 @@ fn arithmetic(step: &Step, left: Value, right: Value) -> Result<Value> {
         (Value::Decimal(a), Value::Decimal(b)) => decimals(step, a, b).map(Value::Decimal),
         (left, right) => match (as_double(&left), as_double(&right)) {
             (Some(a), Some(b)) => doubles(step, a, b).map(Value::Double),
-            _ => Err(unfit(step, &right)),
+            _ => Err(wrong_operand(step, &right)),
         },
     }
 }
@@ -340,7 +340,7 @@ fn integers(step: &Step, a: i64, b: i64) -> Result<i64> {
         Step::Divide => a.checked_div(b),
         // The smallest integer modulo -1 is 0, though the machine's division overflows.
         Step::Remainder => Some(a.wrapping_rem(b)),
-        _ => return Err(broken()),
+        _ => return Err(malformed_program()),
     };
     result.ok_or_else(|| Error::new(Code::ValueOutOfRange, format!("{a} and {b}: the result does not fit bigint")))
 }
@@ -356,7 +356,7 @@ fn decimals(step: &Step, a: Decimal, b: Decimal) -> Result<Decimal> {
         Step::Multiply => (a.unscaled.checked_mul(b.unscaled), a.scale.saturating_add(b.scale)),
         Step::Remainder if b.unscaled == 0 => return Err(division_by_zero()),
         Step::Remainder => same_scale().map(|(a, b)| (a.unscaled.checked_rem(b.unscaled), scale))?,
-        _ => return Err(unfit(step, &Value::Decimal(b))),
+        _ => return Err(wrong_operand(step, &Value::Decimal(b))),
     };
     let unscaled = unscaled.filter(|_| usize::from(scale) <= crate::decimal::DIGITS_MAX).ok_or_else(out_of_range)?;
     // Checks the digits.
@@ -399,7 +399,7 @@ fn doubles(step: &Step, a: f64, b: f64) -> Result<f64> {
         Step::Divide | Step::Remainder if b == 0.0 => return Err(division_by_zero()),
         Step::Divide => a / b,
         Step::Remainder => a % b,
-        _ => return Err(broken()),
+        _ => return Err(malformed_program()),
     })
 }
 
@@ -407,7 +407,7 @@ fn division_by_zero() -> Error {
     Error::new(Code::DivisionByZero, "division by zero")
 }
 
-fn unfit(step: &Step, value: &Value) -> Error {
+fn wrong_operand(step: &Step, value: &Value) -> Error {
     let name = match step {
         Step::Compare(_) => "a comparison".to_owned(),
         other => format!("{other:?}").to_lowercase(),
@@ -422,11 +422,11 @@ const LIKE_STEPS_MAX: usize = 100_000_000;
 ///
 /// Errors: `LimitExceeded` if such a segment would take too long.
 fn is_like(text: &str, pattern: &str) -> Result<bool> {
-    let pattern = pattern_of(pattern);
-    let mut parts: Vec<&[Part]> = pattern.split(|part| *part == Part::Many).collect();
+    let pattern = parse_pattern(pattern);
+    let mut parts: Vec<&[PatternItem]> = pattern.split(|part| *part == PatternItem::Many).collect();
     let (Some(last), first) = (parts.pop(), parts.first().copied()) else { return Ok(text.is_empty()) };
-    let Some(first) = first else { return Ok(behind(text, last) == Some("")) };
-    let Some(mut left) = behind(text, first) else { return Ok(false) };
+    let Some(first) = first else { return Ok(strip_segment(text, last) == Some("")) };
+    let Some(mut left) = strip_segment(text, first) else { return Ok(false) };
     for part in &parts[1..] {
         match find(left, part)? {
             Some(rest) => left = rest,
@@ -437,23 +437,23 @@ fn is_like(text: &str, pattern: &str) -> Result<bool> {
         0 => Some(left.len()),
         count => left.char_indices().rev().nth(count - 1).map(|(at, _)| at),
     };
-    Ok(end.is_some_and(|at| behind(&left[at..], last) == Some("")))
+    Ok(end.is_some_and(|at| strip_segment(&left[at..], last) == Some("")))
 }
 
 /// Matches a pattern segment at the start of a string, and returns the rest of the string.
-fn behind<'t>(text: &'t str, part: &[Part]) -> Option<&'t str> {
+fn strip_segment<'t>(text: &'t str, part: &[PatternItem]) -> Option<&'t str> {
     let mut chars = text.chars();
     let fits = part.iter().all(|part| match (part, chars.next()) {
-        (Part::Char(wanted), Some(found)) => *wanted == found,
+        (PatternItem::Char(wanted), Some(found)) => *wanted == found,
         (_, found) => found.is_some(),
     });
     fits.then_some(chars.as_str())
 }
 
 /// Finds the first match of a pattern segment, and returns the rest of the string after it.
-fn find<'t>(text: &'t str, part: &[Part]) -> Result<Option<&'t str>> {
+fn find<'t>(text: &'t str, part: &[PatternItem]) -> Result<Option<&'t str>> {
     let plain: Option<String> =
-        part.iter().map(|part| if let Part::Char(c) = part { Some(*c) } else { None }).collect();
+        part.iter().map(|part| if let PatternItem::Char(c) = part { Some(*c) } else { None }).collect();
     if let Some(plain) = plain {
         return Ok(text.find(&plain).map(|at| &text[at + plain.len()..]));
     }
@@ -461,25 +461,25 @@ fn find<'t>(text: &'t str, part: &[Part]) -> Result<Option<&'t str>> {
         return Err(Error::new(Code::LimitExceeded, "the pattern of LIKE is too long for this text"));
     }
     let mut places = text.char_indices().map(|(at, _)| at);
-    Ok(places.find_map(|at| behind(&text[at..], part)))
+    Ok(places.find_map(|at| strip_segment(&text[at..], part)))
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Part {
+enum PatternItem {
     Char(char),
     One,
     Many,
 }
 
-fn pattern_of(pattern: &str) -> Vec<Part> {
+fn parse_pattern(pattern: &str) -> Vec<PatternItem> {
     let mut parts = Vec::new();
     let mut chars = pattern.chars();
     while let Some(c) = chars.next() {
         parts.push(match c {
-            '%' => Part::Many,
-            '_' => Part::One,
-            '\\' => Part::Char(chars.next().unwrap_or('\\')),
-            c => Part::Char(c),
+            '%' => PatternItem::Many,
+            '_' => PatternItem::One,
+            '\\' => PatternItem::Char(chars.next().unwrap_or('\\')),
+            c => PatternItem::Char(c),
         });
     }
     parts
@@ -492,9 +492,9 @@ mod tests {
 
     struct Row(Vec<Value>);
 
-    impl Surroundings for Row {
+    impl EvalContext for Row {
         fn column(&self, position: usize) -> Result<Value> {
-            self.0.get(position).cloned().ok_or_else(broken)
+            self.0.get(position).cloned().ok_or_else(malformed_program)
         }
     }
 

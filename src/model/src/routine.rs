@@ -1,6 +1,6 @@
 //! Procedures and functions that SQL calls by name.
 
-use crate::access::Need;
+use crate::access::RequiredRights;
 use crate::error::{Code, Error, Result};
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -29,12 +29,12 @@ pub struct Routine {
     pub body: String,
     /// ON TABLE: the master on which a Lua procedure runs; None to run it where it was called.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<Place>,
+    pub place: Option<OnTableClause>,
     /// SECURITY DEFINER: the routine runs with its owner's privileges.
     pub as_owner: bool,
     /// The privileges that a function's query requires. Those of a procedure are checked when it runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub needs: Vec<Need>,
+    pub needs: Vec<RequiredRights>,
     /// The catalog version that last changed this definition.
     pub version: u64,
 }
@@ -66,7 +66,7 @@ pub enum Language {
 
 /// The ON TABLE clause: selects the master that owns the rows with a given sharding key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct OnTableClause {
     pub table: String,
     /// The parameters whose values form the key, in key order.
     pub parameters: Vec<String>,
@@ -99,7 +99,7 @@ impl Language {
     }
 
     /// Parses a language name, ignoring case.
-    pub fn named(name: &str) -> Option<Language> {
+    pub fn from_name(name: &str) -> Option<Language> {
         [Language::Sql, Language::Plpgsql, Language::Lua]
             .into_iter()
             .find(|language| language.name().eq_ignore_ascii_case(name))

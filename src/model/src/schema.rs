@@ -225,7 +225,7 @@ impl SchemaChange {
     }
 
     /// Whether the change affects only the catalog: no master has to build or check anything before it takes effect.
-    pub fn is_instant(&self) -> bool {
+    pub fn is_catalog_only(&self) -> bool {
         match self {
             SchemaChange::CreateView { .. }
             | SchemaChange::DropView { .. }
@@ -246,7 +246,7 @@ impl SchemaChange {
     }
 
     /// Whether this kind of change was introduced in the same format as users and roles.
-    pub fn came_with_users(&self) -> bool {
+    pub fn needs_users_format(&self) -> bool {
         let alteration = if let SchemaChange::AlterTable { alteration, .. } = self { Some(alteration) } else { None };
         let is_new = |alteration: &Alteration| {
             matches!(
@@ -298,7 +298,7 @@ impl Alteration {
                 table.columns.push(Column { added: Some(Value::Null), loose: true, ..converted });
                 let indexed = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
                 indexed.filter(|position| **position == at).for_each(|position| *position = successor);
-                table.rewrites.succeed(at, successor);
+                table.rewrites.swap_with_successor(at, successor);
                 table.rewrites.derived.insert(successor, using.clone());
             }
             Alteration::RenameColumn { from, to, check_texts } => {
@@ -336,7 +336,7 @@ impl Alteration {
                 let column = &mut table.columns[at];
                 let before = std::mem::replace(&mut column.ty, *ty);
                 if let Some(Generated::Identity { sequence, .. }) = &mut column.generated {
-                    sequence.follow(before.integer_range(), ty.integer_range());
+                    sequence.follow_type_limits(before.integer_range(), ty.integer_range());
                 }
             }
             Alteration::RenameIndex { from, to } => {

@@ -1,11 +1,11 @@
 //! Table definitions. The catalog replicates them, the `sql` crate plans with them, and the module creates box spaces
 //! from them.
 
-use crate::conversion::Rewrites;
+use crate::conversion::ColumnRewrites;
 use crate::error::{Code, Error, Result, nearest};
 use crate::ids::{BucketId, TableId, TierName};
-use crate::location::Location;
-use crate::program::{Program, Step, Surroundings};
+use crate::location::TableLocation;
+use crate::program::{EvalContext, Program, Step};
 use crate::sequence::Sequence;
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -49,7 +49,7 @@ impl Durability {
     }
 
     /// Parses a level name, ignoring case.
-    pub fn named(name: &str) -> Option<Durability> {
+    pub fn from_name(name: &str) -> Option<Durability> {
         Durability::ALL.into_iter().find(|durability| durability.name().eq_ignore_ascii_case(name))
     }
 }
@@ -213,10 +213,10 @@ pub struct Table {
     pub checks: Vec<Check>,
     #[serde(default)]
     pub durability: Durability,
-    #[serde(default, skip_serializing_if = "Rewrites::is_none")]
-    pub rewrites: Rewrites,
-    #[serde(default, skip_serializing_if = "Location::is_plain")]
-    pub location: Location,
+    #[serde(default, skip_serializing_if = "ColumnRewrites::is_none")]
+    pub rewrites: ColumnRewrites,
+    #[serde(default, skip_serializing_if = "TableLocation::is_default")]
+    pub location: TableLocation,
 }
 
 /// The hidden primary key column of a table that was created without one.
@@ -268,7 +268,7 @@ impl Table {
     }
 
     /// Extends an availability error with the rules that place the bucket's rows in the failing tier.
-    pub fn explain(&self, bucket: BucketId, mut error: Error) -> Error {
+    pub fn add_tier_context(&self, bucket: BucketId, mut error: Error) -> Error {
         let rules = self.location.present.iter().flat_map(|tiering| &tiering.rules);
         let rules: Vec<_> = rules.filter(|rule| rule.buckets.contains(bucket)).collect();
         let is_about_tier = matches!(
@@ -285,7 +285,7 @@ impl Table {
     /// Whether both tables map equal keys to the same tier.
     pub fn is_tiered_like(&self, other: &Table) -> bool {
         match (&self.location.present, &other.location.present) {
-            (Some(own), Some(its)) => own.is_like(its),
+            (Some(own), Some(its)) => own.is_equivalent(its),
             _ => self.tiers() == other.tiers(),
         }
     }
@@ -323,7 +323,7 @@ impl Table {
     }
 
     /// The positions of the columns that users see, in the order that they see them.
-    pub fn visible(&self) -> impl Iterator<Item = usize> + '_ {
+    pub fn visible_positions(&self) -> impl Iterator<Item = usize> + '_ {
         let positions = (0..self.columns.len()).map(|place| self.rewrites.position(place));
         positions.filter(|at| self.columns.get(*at).is_some_and(|column| !column.hidden))
     }
@@ -356,7 +356,7 @@ impl Table {
     }
 
     /// Whether rows need checks beyond the space format.
-    pub fn is_checked(&self) -> bool {
+    pub fn needs_row_checks(&self) -> bool {
         !self.checks.is_empty()
             || !self.rewrites.derived.is_empty()
             || self.columns.iter().any(|column| column.loose && !column.nullable)
@@ -365,7 +365,7 @@ impl Table {
     /// Checks a row's values against NOT NULL and the CHECK constraints.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
-    pub fn check_row(&self, row: &dyn Surroundings) -> Result<()> {
+    pub fn check_row(&self, row: &dyn EvalContext) -> Result<()> {
         let row = &self.rewrites.derive(row)?;
         for (position, column) in self.columns.iter().enumerate() {
             if column.loose && !column.nullable && row.column(position)?.is_null() {
@@ -386,7 +386,7 @@ impl Table {
     pub fn require_column(&self, name: &str) -> Result<usize> {
         self.column_position(name).ok_or_else(|| {
             let error = Error::new(Code::NoSuchColumn, format!("table \"{}\" has no column \"{name}\"", self.name));
-            match nearest(name, self.visible().map(|at| self.columns[at].name.as_str())) {
+            match nearest(name, self.visible_positions().map(|at| self.columns[at].name.as_str())) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error,
             }

@@ -126,12 +126,12 @@ fn micros_of(clock: &str) -> Option<i64> {
 /// Reads `2013-01-31 05:00:00[.25][Z|+02|+02:00]` (a `T` may stand for the space, the time may be left out) as
 /// microseconds since 1970-01-01 UTC.
 pub fn parse_timestamp(text: &str) -> Result<i64> {
-    parse_clock(text).and_then(|(clock, offset)| within_calendar(clock - offset, text))
+    parse_clock(text).and_then(|(clock, offset)| check_year_range(clock - offset, text))
 }
 
 /// Like `parse_timestamp`, but ignores the UTC offset.
 pub fn parse_local_timestamp(text: &str) -> Result<i64> {
-    parse_clock(text).and_then(|(clock, _)| within_calendar(clock, text))
+    parse_clock(text).and_then(|(clock, _)| check_year_range(clock, text))
 }
 
 /// MessagePack's extension type for Tarantool's datetime.
@@ -153,11 +153,14 @@ pub fn read_datetime(payload: &[u8]) -> Result<i64> {
         return Err(malformed());
     }
     let fraction = i64::from((nanos + 500) / 1_000);
-    within_calendar(i64::from_le_bytes(*seconds).saturating_mul(MICROS_PER_SECOND).saturating_add(fraction), "datetime")
+    check_year_range(
+        i64::from_le_bytes(*seconds).saturating_mul(MICROS_PER_SECOND).saturating_add(fraction),
+        "datetime",
+    )
 }
 
 /// Checks the year range, which an offset or rounding may have exceeded.
-fn within_calendar(micros: i64, text: &str) -> Result<i64> {
+fn check_year_range(micros: i64, text: &str) -> Result<i64> {
     if DAYS.contains(&micros.div_euclid(MICROS_PER_DAY)) {
         return Ok(micros);
     }

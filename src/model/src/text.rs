@@ -16,7 +16,7 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
     use ColumnType as T;
     let trimmed = text.trim();
     match ty {
-        T::Boolean => boolean(trimmed).map(Value::Boolean).ok_or_else(|| unreadable(text, ty)),
+        T::Boolean => boolean(trimmed).map(Value::Boolean).ok_or_else(|| invalid_input(text, ty)),
         T::SmallInt | T::Integer | T::BigInt | T::Unsigned => integer(text, ty),
         T::Real | T::Double => double(text, ty),
         T::Decimal { .. } => Value::Decimal(decimal(text, ty)?).coerce(ty),
@@ -30,10 +30,10 @@ pub fn read(text: &str, ty: ColumnType) -> Result<Value> {
 /// column accepts other values as strings. Writes that do not go through SQL refuse both.
 ///
 /// Errors: those of `read` and of `Value::coerce`.
-pub fn assigned(value: Value, ty: ColumnType) -> Result<Value> {
+pub fn assignment_cast(value: Value, ty: ColumnType) -> Result<Value> {
     match value {
-        Value::Text(text) if is_read_in_statements(ty) => read(&text, ty),
-        value if is_text(ty) && has_one_text(&value) => Value::Text(value.to_string()).coerce(ty),
+        Value::Text(text) if is_parsed_only_in_sql(ty) => read(&text, ty),
+        value if is_text(ty) && has_canonical_string(&value) => Value::Text(value.to_string()).coerce(ty),
         value => value.coerce(ty),
     }
 }
@@ -44,7 +44,7 @@ pub fn is_text(ty: ColumnType) -> bool {
 }
 
 /// Whether the value has a single canonical string form. A double does not.
-fn has_one_text(value: &Value) -> bool {
+fn has_canonical_string(value: &Value) -> bool {
     use Value as V;
     matches!(
         value,
@@ -60,23 +60,23 @@ fn has_one_text(value: &Value) -> bool {
 }
 
 /// Whether strings are parsed as this type only in SQL statements, and not by `Value::coerce`.
-pub fn is_read_in_statements(ty: ColumnType) -> bool {
+pub fn is_parsed_only_in_sql(ty: ColumnType) -> bool {
     ty.is_integer() || matches!(ty, ColumnType::Real | ColumnType::Double | ColumnType::Boolean)
 }
 
 /// Returns the error for a string that is not a valid value of the type.
-pub fn unreadable(text: &str, ty: ColumnType) -> Error {
+pub fn invalid_input(text: &str, ty: ColumnType) -> Error {
     let shown: String = text.chars().take(SHOWN_MAX).collect();
     Error::new(Code::WrongType, format!("\"{shown}\" is not a value of type {ty}"))
 }
 
 /// Reads a decimal with all its digits, to be rounded by the caller.
 pub(crate) fn decimal(text: &str, ty: ColumnType) -> Result<Decimal> {
-    text.trim().parse().map_err(|_| unreadable(text, ty))
+    text.trim().parse().map_err(|_| invalid_input(text, ty))
 }
 
 fn integer(text: &str, ty: ColumnType) -> Result<Value> {
-    let digits: i128 = text.trim().parse().map_err(|_| unreadable(text, ty))?;
+    let digits: i128 = text.trim().parse().map_err(|_| invalid_input(text, ty))?;
     match i64::try_from(digits) {
         Ok(integer) => Value::Integer(integer).coerce(ty),
         Err(_) => Err(Error::new(Code::ValueOutOfRange, format!("{digits} does not fit {ty}"))),
@@ -85,7 +85,7 @@ fn integer(text: &str, ty: ColumnType) -> Result<Value> {
 
 fn double(text: &str, ty: ColumnType) -> Result<Value> {
     let trimmed = text.trim();
-    let value: f64 = trimmed.parse().map_err(|_| unreadable(text, ty))?;
+    let value: f64 = trimmed.parse().map_err(|_| invalid_input(text, ty))?;
     let says_infinity = trimmed.trim_start_matches(['+', '-']).to_ascii_lowercase().starts_with("inf");
     if value.is_infinite() && !says_infinity {
         return Err(Error::new(Code::ValueOutOfRange, format!("{trimmed} does not fit {ty}")));
@@ -120,14 +120,14 @@ pub(crate) fn bytes(text: &str) -> Result<Vec<u8>> {
 /// Errors: `WrongType` for any other backslash sequence.
 pub fn escaped_bytes(text: &str) -> Result<Vec<u8>> {
     let Some(digits) = text.strip_prefix("\\x") else {
-        return escaped(text.as_bytes()).ok_or_else(|| unreadable(text, ColumnType::Varbinary));
+        return escaped(text.as_bytes()).ok_or_else(|| invalid_input(text, ColumnType::Varbinary));
     };
     // PostgreSQL allows white space between the pairs.
     let nibbles: Option<Vec<u8>> =
         digits.chars().filter(|c| !c.is_ascii_whitespace()).map(|c| c.to_digit(16).map(|n| n as u8)).collect();
     match nibbles.filter(|nibbles| nibbles.len() % 2 == 0) {
         Some(nibbles) => Ok(nibbles.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()),
-        None => Err(unreadable(text, ColumnType::Varbinary)),
+        None => Err(invalid_input(text, ColumnType::Varbinary)),
     }
 }
 

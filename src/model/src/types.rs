@@ -73,7 +73,7 @@ impl ColumnType {
     }
 
     /// Tarantool's field type that holds values of this type.
-    pub fn host_type(self) -> &'static str {
+    pub fn tarantool_type(self) -> &'static str {
         use ColumnType::*;
         match self {
             Boolean => "boolean",

@@ -114,11 +114,11 @@ impl Value {
             (T::TimestampTz, Value::Text(s)) => Value::TimestampTz(temporal::parse_timestamp(&s)?),
             (_, v) => return Err(v.wrong_type(ty)),
         };
-        if kept.is_on_calendar() { Ok(kept) } else { Err(out_of_range(&kept)) }
+        if kept.is_in_calendar_range() { Ok(kept) } else { Err(out_of_range(&kept)) }
     }
 
     /// Whether a date or a timestamp is in the years 1 to 9999, and a time is within a day. True for other values.
-    pub fn is_on_calendar(&self) -> bool {
+    pub fn is_in_calendar_range(&self) -> bool {
         match self {
             Value::Date(days) => temporal::DAYS.contains(days),
             Value::Time(micros) => (0..temporal::MICROS_PER_DAY).contains(micros),
@@ -178,12 +178,12 @@ impl Value {
             }
             // Normalise NaN: SQL would sort a negative one, such as Lua's 0/0, before all numbers.
             Value::Double(d) if d.is_nan() => msgpack::write_double(out, f64::NAN),
-            other => other.write_shown(out),
+            other => other.write_external(out),
         }
     }
 
     /// Appends the value as users read it.
-    pub fn write_shown(&self, out: &mut Vec<u8>) {
+    pub fn write_external(&self, out: &mut Vec<u8>) {
         match self {
             Value::Null => msgpack::write_nil(out),
             Value::Boolean(b) => msgpack::write_bool(out, *b),
@@ -202,7 +202,7 @@ impl Value {
             }
             Value::Array(items) => {
                 msgpack::write_array_len(out, items.len());
-                items.iter().for_each(|item| item.write_shown(out));
+                items.iter().for_each(|item| item.write_external(out));
             }
         }
     }
@@ -215,7 +215,7 @@ impl Value {
                 msgpack::write_array_len(out, items.len());
                 items.iter().for_each(|item| item.write_result(out));
             }
-            other => other.write_shown(out),
+            other => other.write_external(out),
         }
     }
 

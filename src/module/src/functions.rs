@@ -8,7 +8,7 @@ use crate::access;
 use crate::admin;
 use crate::crud;
 use crate::governor;
-use crate::host::door::{self, Admission, Handler};
+use crate::host::door::{self, AccessCheck, Handler};
 use crate::host::drain::Work;
 use crate::moving;
 use crate::node;
@@ -22,7 +22,7 @@ use crate::storage;
 use crate::tasks;
 
 /// Each function with its handler and the privilege check for its caller; see `access`.
-const FOR_USERS: &[(&str, Handler, Admission)] = &[
+const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
     ("picodata.start", start::functions::serve, access::admin),
     ("picodata.options", start::functions::serve_options, access::all),
     ("picodata.help", start::functions::serve_help, access::all),
@@ -93,52 +93,52 @@ const FOR_USERS: &[(&str, Handler, Admission)] = &[
     ("picodata.schedule.run", tasks::admin::run_schedule, access::operator),
 ];
 
-const FOR_INSTANCES: &[(&str, Handler)] = &[
-    (node::identity::DISCOVER_DOOR, start::admission::serve_discover),
-    (start::JOIN_DOOR, start::admission::serve_join),
-    (start::standing::DOOR, start::standing::serve),
-    (admin::recover::LOG_DOOR, admin::recover::serve_log),
-    (governor::report::DOOR, governor::report::serve),
-    (governor::SCHEMA_DOOR, governor::serve_apply_schema),
-    (router::stopping::DOOR, router::stopping::serve),
-    (router::tasks::DOOR, tasks::requests::serve),
-    (tasks::waiting::END_DOOR, tasks::waiting::serve_end),
-    (tasks::waiting::OFFER_DOOR, tasks::waiting::serve_offer),
-    (tasks::compute::STOP_DOOR, tasks::compute::serve_stop),
-    (roles::APPLIED_DOOR, roles::serve_applied),
-    (roles::call::DOOR, roles::call::serve_peer),
-    (query::running::LIST_DOOR, query::running::serve_peer_list),
-    (query::running::CANCEL_DOOR, query::running::serve_peer_cancel),
-    (query::fragments::DOOR, query::fragments::serve),
-    (query::fragments::NEXT_DOOR, query::fragments::serve_next),
-    (query::fragments::CANCEL_DOOR, query::fragments::serve_cancel),
-    (query::scripts::DOOR, query::scripts::serve),
-    (query::lua::DOOR, query::lua::serve),
-    (query::estimates::DOOR, query::estimates::serve),
-    (query::moments::END_DOOR, query::moments::serve_end),
-    (moving::PULL_DOOR, moving::serve_pull),
-    (moving::RELEASE_DOOR, moving::serve_release),
-    (moving::meter::DOOR, moving::meter::serve),
-    (moving::relocation::receiver::DOOR, moving::relocation::receiver::serve),
-    (moving::relocation::estimate::DOOR, moving::relocation::estimate::serve),
-    (outlook::DOOR, outlook::serve),
-    (storage::batch::DOOR, storage::batch::serve),
-    (storage::select::DOOR, storage::select::serve),
-    (storage::procedure::DOOR, storage::procedure::serve),
-    (replication::copying::BEGIN_DOOR, replication::copying::serve_begin),
-    (replication::copying::READ_DOOR, replication::copying::serve_read),
-    (replication::history::FOLLOW_DOOR, replication::history::serve_follow),
-    (replication::history::HISTORY_DOOR, replication::history::serve_history),
-    (replication::history::FENCE_DOOR, replication::history::serve_fence),
-    (replication::history::ROOM_DOOR, replication::history::serve_make_room),
-    (access::latest::DOOR, access::latest::serve),
-    (access::change::DOOR, access::change::serve),
-    (node::raft::messages::DOOR, node::raft::messages::serve),
-    (node::propose::DOOR, node::propose::serve),
-    (node::schema_change::CATCH_UP_DOOR, node::schema_change::serve_catch_up),
-    (node::schema_change::APPLIED_DOOR, node::schema_change::serve_applied),
-    (node::awake::AWAKE_DOOR, node::awake::serve),
-    (node::table_exists::DOOR, node::table_exists::serve),
+const PEER_RPCS: &[(&str, Handler)] = &[
+    (node::identity::DISCOVER_RPC, start::admission::serve_discover),
+    (start::JOIN_RPC, start::admission::serve_join),
+    (start::standing::MEMBERSHIP_RPC, start::standing::serve),
+    (admin::recover::LOG_END_RPC, admin::recover::serve_log),
+    (governor::report::REPORT_RPC, governor::report::serve),
+    (governor::SCHEMA_RPC, governor::serve_apply_schema),
+    (router::stopping::STOPPING_RPC, router::stopping::serve),
+    (router::tasks::TASKS_RPC, tasks::requests::serve),
+    (tasks::waiting::END_RPC, tasks::waiting::serve_end),
+    (tasks::waiting::OFFER_RPC, tasks::waiting::serve_offer),
+    (tasks::compute::STOP_RPC, tasks::compute::serve_stop),
+    (roles::APPLIED_RPC, roles::serve_applied),
+    (roles::call::ROLE_CALL_RPC, roles::call::serve_peer),
+    (query::running::LIST_RPC, query::running::serve_peer_list),
+    (query::running::CANCEL_RPC, query::running::serve_peer_cancel),
+    (query::fragments::FRAGMENT_RPC, query::fragments::serve),
+    (query::fragments::NEXT_RPC, query::fragments::serve_next),
+    (query::fragments::CANCEL_RPC, query::fragments::serve_cancel),
+    (query::scripts::SCRIPT_RPC, query::scripts::serve),
+    (query::lua::LUA_RPC, query::lua::serve),
+    (query::estimates::ROW_COUNTS_RPC, query::estimates::serve),
+    (query::moments::END_RPC, query::moments::serve_end),
+    (moving::PULL_RPC, moving::serve_pull),
+    (moving::RELEASE_RPC, moving::serve_release),
+    (moving::meter::SIZE_REPORT_RPC, moving::meter::serve),
+    (moving::relocation::receiver::RELOCATE_RPC, moving::relocation::receiver::serve),
+    (moving::relocation::estimate::ESTIMATE_RPC, moving::relocation::estimate::serve),
+    (outlook::PLACEMENT_PLAN_RPC, outlook::serve),
+    (storage::batch::BATCH_RPC, storage::batch::serve),
+    (storage::select::SELECT_RPC, storage::select::serve),
+    (storage::procedure::PROCEDURE_RPC, storage::procedure::serve),
+    (replication::copying::BEGIN_RPC, replication::copying::serve_begin),
+    (replication::copying::READ_RPC, replication::copying::serve_read),
+    (replication::history::FOLLOW_RPC, replication::history::serve_follow),
+    (replication::history::HISTORY_RPC, replication::history::serve_history),
+    (replication::history::FENCE_RPC, replication::history::serve_fence),
+    (replication::history::FREE_REPLICA_IDS_RPC, replication::history::serve_free_replica_ids),
+    (access::latest::ACCESS_RPC, access::latest::serve),
+    (access::change::ACCESS_APPLIED_RPC, access::change::serve),
+    (node::raft::messages::RAFT_RPC, node::raft::messages::serve),
+    (node::propose::PROPOSE_RPC, node::propose::serve),
+    (node::schema_change::CATCH_UP_RPC, node::schema_change::serve_catch_up),
+    (node::schema_change::APPLIED_RPC, node::schema_change::serve_applied),
+    (node::awake::AWAKE_RPC, node::awake::serve),
+    (node::table_exists::TABLE_EXISTS_RPC, node::table_exists::serve),
 ];
 
 /// The functions that a graceful shutdown waits for and keeps accepting after it has begun to refuse other client
@@ -150,26 +150,26 @@ const DRAINED: &[(&str, Work)] = &[
     ("picodata.task.extend", Work::Request),
     ("picodata.task.finish", Work::Request),
     ("picodata.task.fail", Work::Request),
-    (roles::call::DOOR, Work::Program),
-    (query::lua::DOOR, Work::Program),
-    (storage::procedure::DOOR, Work::Program),
-    (query::scripts::DOOR, Work::Request),
-    (query::fragments::DOOR, Work::Request),
-    (query::fragments::NEXT_DOOR, Work::Request),
-    (query::fragments::CANCEL_DOOR, Work::Request),
-    (storage::batch::DOOR, Work::Request),
-    (storage::select::DOOR, Work::Request),
-    (router::tasks::DOOR, Work::Request),
+    (roles::call::ROLE_CALL_RPC, Work::Program),
+    (query::lua::LUA_RPC, Work::Program),
+    (storage::procedure::PROCEDURE_RPC, Work::Program),
+    (query::scripts::SCRIPT_RPC, Work::Request),
+    (query::fragments::FRAGMENT_RPC, Work::Request),
+    (query::fragments::NEXT_RPC, Work::Request),
+    (query::fragments::CANCEL_RPC, Work::Request),
+    (storage::batch::BATCH_RPC, Work::Request),
+    (storage::select::SELECT_RPC, Work::Request),
+    (router::tasks::TASKS_RPC, Work::Request),
 ];
 
 /// The RPCs for processes that cannot identify themselves as members yet. Their requests name the cluster.
-const FOR_STARTING: [&str; 4] =
-    [node::identity::DISCOVER_DOOR, start::JOIN_DOOR, start::standing::DOOR, replication::history::HISTORY_DOOR];
+const STARTUP_RPCS: [&str; 4] =
+    [node::identity::DISCOVER_RPC, start::JOIN_RPC, start::standing::MEMBERSHIP_RPC, replication::history::HISTORY_RPC];
 
 /// Registers all endpoints.
-pub fn open() {
-    FOR_USERS.iter().for_each(|(name, handler, admits)| door::register_for(name, *handler, Some(*admits)));
-    FOR_INSTANCES.iter().for_each(|(name, handler)| door::register(name, *handler));
+pub fn register_all() {
+    USER_FUNCTIONS.iter().for_each(|(name, handler, admits)| door::register_with_check(name, *handler, Some(*admits)));
+    PEER_RPCS.iter().for_each(|(name, handler)| door::register(name, *handler));
     DRAINED.iter().for_each(|(name, work)| door::set_work(name, *work));
-    door::admit_peers(|name| if FOR_STARTING.contains(&name) { Ok(()) } else { node::identity::check_accepted() });
+    door::set_peer_check(|name| if STARTUP_RPCS.contains(&name) { Ok(()) } else { node::identity::check_accepted() });
 }

@@ -62,7 +62,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Called by Lua only, on the tx thread.
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_int {
-    functions::open();
+    functions::register_all();
     // SAFETY: `l` comes from Lua.
     unsafe {
         host::lua::open(
@@ -104,7 +104,7 @@ unsafe extern "C-unwind" fn shut_down(_: *mut lua_State) -> c_int {
     let _ = host::guard::contain(admin::shutdown::run);
     let _ = host::guard::contain(|| {
         bridge::shut_down();
-        host::audit::note("stop", &[]);
+        host::audit::record("stop", &[]);
         host::audit::close();
         Ok(())
     });

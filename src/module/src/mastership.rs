@@ -20,7 +20,7 @@ const RETRY_S: f64 = 0.1;
 pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_mastership", move || {
         while !fiber::is_cancelled() {
-            if let Err(error) = follow(node) {
+            if let Err(error) = apply_mastership(node) {
                 log::error!("mastership: {error}");
                 fiber::sleep(RETRY_S);
                 node.mastership.wake();
@@ -33,7 +33,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 
 /// Handles a catalog change: runs the non-yielding steps now and wakes the fiber for the rest.
 pub fn on_change(node: &'static Node, state: &Arc<State>) {
-    end_if_expelled(node, state);
+    exit_if_expelled(node, state);
     node.forget_senders(state);
     if let Err(error) = router::install(state, &node.me.name, !space::is_read_only(), &node.pool) {
         log::error!("router: {error}");
@@ -42,10 +42,10 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
 }
 
 /// Shuts the process down gracefully if this instance was expelled.
-fn end_if_expelled(node: &Node, state: &State) {
+fn exit_if_expelled(node: &Node, state: &State) {
     let is_expelled = |instance: &catalog::Instance| instance.state == catalog::InstanceState::Expelled;
     // During startup, `start` fails with the reason instead.
-    let is_started = node.facts.incarnation.get() > 0;
+    let is_started = node.status.incarnation.get() > 0;
     if is_started && state.topology.instances.get(&node.me.name).is_some_and(is_expelled) {
         log::error!("instance {} was expelled from the cluster; shutting down", node.me.name);
         // SAFETY: sends this process the signal on which Tarantool shuts down gracefully.
@@ -57,8 +57,8 @@ fn end_if_expelled(node: &Node, state: &State) {
 ///
 /// Rows from before the term may not have reached all in-sync members yet. Reads wait until those members have all that
 /// this instance has written, and a member that has the first row also has everything before it.
-fn lead(node: &Node, term: u64) -> Result<()> {
-    history::lead(node, term)?;
+fn become_master(node: &Node, term: u64) -> Result<()> {
+    history::become_master(node, term)?;
     // Reads that begin before the row is in the log wait for this commit first.
     let commit = acks::begin_commit()?;
     box_cfg::set_read_only(false)?;
@@ -70,9 +70,9 @@ fn lead(node: &Node, term: u64) -> Result<()> {
 }
 
 /// Makes Tarantool writable or read-only as the catalog says.
-fn follow(node: &'static Node) -> Result<()> {
+fn apply_mastership(node: &'static Node) -> Result<()> {
     // Until the cluster has registered this incarnation, the catalog on disk may be far out of date.
-    if node.facts.incarnation.get() == 0 {
+    if node.status.incarnation.get() == 0 {
         return Ok(());
     }
     let state = node.state();
@@ -83,18 +83,18 @@ fn follow(node: &'static Node) -> Result<()> {
     let (is_master, term) = (replicaset.master.as_ref() == Some(&node.me.name), replicaset.master_term);
     if is_master == space::is_read_only() {
         if is_master {
-            lead(node, term)?;
+            become_master(node, term)?;
         } else {
             box_cfg::set_read_only(true)?;
             failpoint::reach("depose.read_only");
         }
         log::info!("mastership: this instance is {}", if is_master { "the master" } else { "a replica" });
-        node.facts.changed.notify_all();
+        node.status.changed.notify_all();
         node.storage_changed.notify_all();
     }
     // A new master, even of a new replicaset, may lack spaces that were created while it was not the master. Tables
     // that are ready are served even if another one fails; the caller retries that one.
-    let followed = reconciler::follow(node);
+    let followed = reconciler::reconcile(node);
     logins::on_change();
     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
     followed?;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The catalog's state of an instance's replicaset.
 #[derive(Clone, Debug)]
-pub struct Standing<'a, N> {
+pub struct ReplicasetSyncState<'a, N> {
     pub me: &'a N,
     pub master: Option<&'a N>,
     pub master_term: u64,
@@ -35,10 +35,10 @@ pub struct Acks<N> {
     /// The actual and the minimum number of in-sync members.
     in_sync: (usize, usize),
     /// The last term in which this instance was the master.
-    led: u64,
+    last_master_term: u64,
     /// A sample of this instance's position, and its time. The next sample is taken once all members have reached this
     /// one.
-    looked: (u64, u64),
+    position_sample: (u64, u64),
 }
 
 impl<N> Default for Acks<N> {
@@ -49,8 +49,8 @@ impl<N> Default for Acks<N> {
             is_deposed: false,
             shared: 0,
             in_sync: (0, 0),
-            led: 0,
-            looked: (0, 0),
+            last_master_term: 0,
+            position_sample: (0, 0),
         }
     }
 }
@@ -58,9 +58,9 @@ impl<N> Default for Acks<N> {
 impl<N: Ord + Clone> Acks<N> {
     /// Updates the members to wait for from the catalog. `is_current` checks that a follower is online and that its
     /// record has the given version; `number` returns its member number; `written` is this instance's position.
-    pub fn take_over(
+    pub fn update(
         &mut self,
-        view: &Standing<'_, N>,
+        view: &ReplicasetSyncState<'_, N>,
         is_current: impl Fn(&N, u64) -> bool,
         number: impl Fn(&N) -> u32,
         (written, now): (u64, u64),
@@ -72,10 +72,10 @@ impl<N: Ord + Clone> Acks<N> {
         self.is_deposed = !is_master && view.master.is_some();
         if !is_master {
             self.promised.clear();
-        } else if self.led != view.master_term {
-            self.led = view.master_term;
+        } else if self.last_master_term != view.master_term {
+            self.last_master_term = view.master_term;
             // Restart the timer: the followers have had no time to acknowledge anything yet.
-            self.looked = (written, now);
+            self.position_sample = (written, now);
         }
         if self.is_deposed {
             self.shared = view.shared;
@@ -100,7 +100,7 @@ impl<N: Ord + Clone> Acks<N> {
         self.required.iter_mut().for_each(|(name, known)| *known = number(name));
         let keeps_up = |follower: &&Follower<N>| {
             let position = follower.position(me, clock).filter(|_| self.required.contains_key(&follower.name));
-            position.is_some_and(|position| self.promised.is_kept_up(&follower.name, position))
+            position.is_some_and(|position| self.promised.is_caught_up(&follower.name, position))
         };
         followers.iter().filter(keeps_up).map(|follower| (follower.name.clone(), follower.version)).collect()
     }
@@ -131,7 +131,7 @@ impl<N: Ord + Clone> Acks<N> {
     }
 
     /// Whether enough members are in sync to confirm a request. Reads need no minimum.
-    pub fn are_enough(&self, is_write: bool) -> bool {
+    pub fn has_enough_in_sync(&self, is_write: bool) -> bool {
         !is_write || self.in_sync.0 >= self.in_sync.1
     }
 
@@ -150,9 +150,9 @@ impl<N: Ord + Clone> Acks<N> {
         after: u64,
         position: impl Fn(&N, u32) -> u64,
     ) -> BTreeSet<N> {
-        let looked = self.looked;
+        let looked = self.position_sample;
         if self.acknowledged(&position) >= looked.0 {
-            self.looked = (written, now);
+            self.position_sample = (written, now);
         }
         let late = oldest.into_iter().chain([looked]).find(|(_, since)| now.saturating_sub(*since) >= after);
         late.map(|(target, _)| self.missing(target, position)).unwrap_or_default()
@@ -169,12 +169,17 @@ mod tests {
         master: &'a &'static str,
         term: u64,
         in_sync: &'a BTreeSet<&'static str>,
-    ) -> Standing<'a, &'static str> {
-        Standing { me: &ME, master: Some(master), master_term: term, in_sync, min_in_sync: 2, shared: 5 }
+    ) -> ReplicasetSyncState<'a, &'static str> {
+        ReplicasetSyncState { me: &ME, master: Some(master), master_term: term, in_sync, min_in_sync: 2, shared: 5 }
     }
 
-    fn take_over(acks: &mut Acks<&'static str>, standing: &Standing<'_, &'static str>, written: u64, now: u64) {
-        acks.take_over(standing, |_, _| true, |_| 2, (written, now));
+    fn take_over(
+        acks: &mut Acks<&'static str>,
+        standing: &ReplicasetSyncState<'_, &'static str>,
+        written: u64,
+        now: u64,
+    ) {
+        acks.update(standing, |_, _| true, |_| 2, (written, now));
     }
 
     #[test]
@@ -208,6 +213,6 @@ mod tests {
     fn only_reads_are_confirmed_with_too_few_in_sync_members() {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 0, 0);
-        assert!(acks.is_alone() && acks.are_enough(false) && !acks.are_enough(true));
+        assert!(acks.is_alone() && acks.has_enough_in_sync(false) && !acks.has_enough_in_sync(true));
     }
 }

@@ -18,11 +18,11 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The number of switch points that are kept. An instance that missed more master changes counts as diverged.
-pub const CUTS_MAX: usize = 64;
+pub const SWITCH_POINTS_MAX: usize = 64;
 
 /// A member's number and vector clock; in a switch point, those of the new master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct MemberPosition {
     pub number: u32,
     pub clock: Vclock,
     /// The rows that all in-sync members are known to have. They count as acknowledged, even if the old master lost its
@@ -31,7 +31,7 @@ pub struct Kept {
     pub shared: Vclock,
 }
 
-impl Kept {
+impl MemberPosition {
     pub fn new(number: u32, clock: Vclock) -> Self {
         Self { number, clock, shared: Vclock::default() }
     }
@@ -39,9 +39,9 @@ impl Kept {
 
 /// The position at which a master term began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cut {
+pub struct SwitchPoint {
     pub term: u64,
-    pub kept: Kept,
+    pub kept: MemberPosition,
     /// Whether the master also led the previous term. It has restarted since, and may have lost the end of its log.
     #[serde(default)]
     pub is_same: bool,
@@ -50,14 +50,14 @@ pub struct Cut {
 /// The changes of master of one replicaset, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    cuts: Vec<Cut>,
+    cuts: Vec<SwitchPoint>,
     /// The last term whose switch point was dropped; 0 if none was.
     forgotten: u64,
 }
 
 /// The reason why an instance's rows are not part of the replicaset's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stray {
+pub enum Divergence {
     /// The instance has more rows of a member than the switch point of a later term.
     Tail { term: u64, number: u32, has: u64, kept: u64 },
     /// Too many terms have begun since the instance last followed a master.
@@ -66,54 +66,54 @@ pub enum Stray {
 
 impl History {
     /// Records the switch point of a new term. `is_same` means that the master also led the previous term.
-    pub fn begin(&mut self, term: u64, kept: Kept, is_same: bool) {
-        self.cuts.push(Cut { term, kept, is_same });
-        if self.cuts.len() > CUTS_MAX {
+    pub fn begin_term(&mut self, term: u64, kept: MemberPosition, is_same: bool) {
+        self.cuts.push(SwitchPoint { term, kept, is_same });
+        if self.cuts.len() > SWITCH_POINTS_MAX {
             self.forgotten = self.cuts.remove(0).term;
         }
     }
 
     /// Returns the latest switch point.
-    pub fn last(&self) -> Option<&Cut> {
+    pub fn last(&self) -> Option<&SwitchPoint> {
         self.cuts.last()
     }
 
     /// Whether there is a switch point after term `seen`.
-    pub fn is_past(&self, seen: u64) -> bool {
+    pub fn has_switch_after(&self, seen: u64) -> bool {
         self.last().is_some_and(|cut| cut.term > seen)
     }
 
     /// Checks the clock of an instance that last followed the master of term `seen`. Returns None if it has not
     /// diverged.
-    pub fn stray(&self, seen: u64, clock: &Vclock) -> Option<Stray> {
+    pub fn divergence(&self, seen: u64, clock: &Vclock) -> Option<Divergence> {
         if seen < self.forgotten {
-            return Some(Stray::TooOld { seen });
+            return Some(Divergence::TooOld { seen });
         }
         self.cuts.iter().filter(|cut| cut.term > seen).find_map(|cut| {
             let others = clock.iter().filter(|(number, _)| cut.is_same || *number != cut.kept.number);
             others.into_iter().find_map(|(number, has)| {
                 let kept = cut.kept.clock.get(number);
-                (has > kept).then_some(Stray::Tail { term: cut.term, number, has, kept })
+                (has > kept).then_some(Divergence::Tail { term: cut.term, number, has, kept })
             })
         })
     }
 
     /// Detects rows that a member wrote when it was already following the master of term `seen`. Tarantool commits a
     /// transaction that began before the instance became read-only, and an index build can take minutes.
-    pub fn late(&self, seen: u64, member: &Kept) -> Option<Stray> {
+    pub fn late_writes(&self, seen: u64, member: &MemberPosition) -> Option<Divergence> {
         let cut = self.last().filter(|cut| cut.term == seen && cut.kept.number != member.number)?;
         let (has, kept) = (member.clock.get(member.number), cut.kept.clock.get(member.number));
-        (has > kept).then_some(Stray::Tail { term: seen, number: member.number, has, kept })
+        (has > kept).then_some(Divergence::Tail { term: seen, number: member.number, has, kept })
     }
 }
 
-impl fmt::Display for Stray {
+impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Stray::Tail { term, number, has, kept } => {
+            Divergence::Tail { term, number, has, kept } => {
                 write!(f, "it has {has} rows of member {number}, of which master term {term} kept {kept}")
             }
-            Stray::TooOld { seen } => write!(f, "it last followed the master of term {seen}, too many terms ago"),
+            Divergence::TooOld { seen } => write!(f, "it last followed the master of term {seen}, too many terms ago"),
         }
     }
 }
@@ -124,12 +124,15 @@ mod tests {
 
     #[test]
     fn only_own_rows_of_a_replica_past_the_last_switch_point_are_late_writes() {
-        let rows = |number, first, second| Kept::new(number, [(1, first), (2, second)].into_iter().collect());
+        let rows = |number, first, second| MemberPosition::new(number, [(1, first), (2, second)].into_iter().collect());
         let mut history = History::default();
-        history.begin(2, rows(2, 7, 0), false);
-        assert_eq!(history.late(2, &rows(1, 8, 5)), Some(Stray::Tail { term: 2, number: 1, has: 8, kept: 7 }));
-        assert_eq!(history.late(2, &rows(1, 7, 5)), None);
+        history.begin_term(2, rows(2, 7, 0), false);
+        assert_eq!(
+            history.late_writes(2, &rows(1, 8, 5)),
+            Some(Divergence::Tail { term: 2, number: 1, has: 8, kept: 7 })
+        );
+        assert_eq!(history.late_writes(2, &rows(1, 7, 5)), None);
         // The master itself, and a member that has led a later term than this history knows.
-        assert_eq!((history.late(2, &rows(2, 7, 5)), history.late(3, &rows(1, 8, 5))), (None, None));
+        assert_eq!((history.late_writes(2, &rows(2, 7, 5)), history.late_writes(3, &rows(1, 8, 5))), (None, None));
     }
 }

@@ -17,7 +17,7 @@ const DRIFT: u64 = 20;
 /// The leader's lease state for one instance. Times are nanoseconds on the leader's clock; stamps come from the
 /// instance's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Grants {
+pub struct LeaseGrants {
     /// A stamp that awaits a confirmation round, and the time it was received.
     pending: Option<(u64, u64)>,
     /// The last stamp that may be sent back.
@@ -26,15 +26,15 @@ pub struct Grants {
     received_at: u64,
 }
 
-impl Grants {
+impl LeaseGrants {
     /// Records the stamp of a response. An older pending stamp is kept, so that newer ones cannot postpone its
     /// confirmation forever.
-    pub fn heard(&mut self, stamp: u64, now: u64) {
+    pub fn on_stamp(&mut self, stamp: u64, now: u64) {
         self.pending.get_or_insert((stamp, now));
     }
 
     /// Records that a round which began at `round_began` has confirmed the leadership.
-    pub fn confirmed(&mut self, round_began: u64) {
+    pub fn on_confirmed(&mut self, round_began: u64) {
         if let Some((stamp, heard)) = self.pending.filter(|(_, heard)| *heard <= round_began) {
             (self.stamp, self.received_at) = (stamp, heard);
             self.pending = None;
@@ -48,7 +48,7 @@ impl Grants {
 
     /// Returns the time by which every lease granted by this leader (elected at `elected_at`) or an earlier one has
     /// expired.
-    pub fn over_at(&self, elected_at: u64, lease: u64) -> u64 {
+    pub fn expires_at(&self, elected_at: u64, lease: u64) -> u64 {
         // Include the lease that the pending stamp is about to grant.
         let heard = self.pending.map_or(self.received_at, |(_, heard)| heard);
         heard.max(elected_at).saturating_add(lease).saturating_add(lease / DRIFT)
@@ -67,19 +67,19 @@ mod tests {
 
     #[test]
     fn a_stamp_is_sent_back_after_a_round_that_began_later() {
-        let mut grants = Grants::default();
-        grants.heard(1_000, 50);
-        grants.confirmed(49);
+        let mut grants = LeaseGrants::default();
+        grants.on_stamp(1_000, 50);
+        grants.on_confirmed(49);
         assert_eq!(grants.stamp(), 0, "the leader may have been deposed before it received the response");
-        grants.heard(1_010, 60);
-        grants.confirmed(55);
+        grants.on_stamp(1_010, 60);
+        grants.on_confirmed(55);
         assert_eq!(grants.stamp(), 1_000);
-        grants.confirmed(70);
+        grants.on_confirmed(70);
         assert_eq!(grants.stamp(), 1_000, "the second answer was not waited for: the first one was");
-        grants.heard(1_020, 80);
-        grants.confirmed(80);
-        assert_eq!((grants.stamp(), grants.over_at(0, 100)), (1_020, 185));
-        assert_eq!(grants.over_at(200, 100), 305);
+        grants.on_stamp(1_020, 80);
+        grants.on_confirmed(80);
+        assert_eq!((grants.stamp(), grants.expires_at(0, 100)), (1_020, 185));
+        assert_eq!(grants.expires_at(200, 100), 305);
     }
 
     proptest! {
@@ -91,22 +91,22 @@ mod tests {
             lease in 1u64..5_000,
             steps in proptest::collection::vec((0u8..4, 0u64..400), 1..200),
         ) {
-            let (mut now, mut grants, mut lease_end) = (0u64, Grants::default(), 0u64);
+            let (mut now, mut grants, mut lease_end) = (0u64, LeaseGrants::default(), 0u64);
             // In flight: stamps to the leader, stamps back, and the start time of the current round.
             let (mut answers, mut returns, mut round) = (vec![], vec![], None);
             for (kind, ms) in steps {
                 now += ms;
                 match kind {
                     0 => answers.push(now + ahead),
-                    1 if !answers.is_empty() => grants.heard(answers.remove(0), now),
+                    1 if !answers.is_empty() => grants.on_stamp(answers.remove(0), now),
                     2 => if let Some(began) = round.replace(now) {
-                        grants.confirmed(began);
+                        grants.on_confirmed(began);
                         returns.push(grants.stamp());
                     },
                     _ if !returns.is_empty() => lease_end = lease_end.max(end(returns.remove(0), lease)),
                     _ => {}
                 }
-                let over_at = grants.over_at(0, lease);
+                let over_at = grants.expires_at(0, lease);
                 prop_assert!(lease_end == 0 || lease_end - ahead <= over_at, "{lease_end} {ahead} {over_at}");
             }
         }

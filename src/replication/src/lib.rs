@@ -10,7 +10,7 @@ mod history;
 pub mod lease;
 mod promises;
 
-pub use acks::{Acks, Standing};
+pub use acks::{Acks, ReplicasetSyncState};
 pub use clock::Vclock;
-pub use history::{CUTS_MAX, Cut, History, Kept, Stray};
+pub use history::{Divergence, History, MemberPosition, SWITCH_POINTS_MAX, SwitchPoint};
 pub use promises::{Follower, Promises};

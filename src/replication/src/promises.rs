@@ -72,7 +72,7 @@ impl<N: Ord + Clone> Promises<N> {
     }
 
     /// Whether a follower has all rows written before its promise. True for in-sync members, which have no promise.
-    pub fn is_kept_up(&self, name: &N, position: u64) -> bool {
+    pub fn is_caught_up(&self, name: &N, position: u64) -> bool {
         position >= self.given.get(name).map_or(0, |promise| promise.floor)
     }
 
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(promises.names().count(), 0, "it has not reached what was there before");
         promises.give(&[follower(150)], 1, &written(160), |_| false);
         assert!(promises.names().eq(&["i2"]));
-        assert!(!promises.is_kept_up(&"i2", 159) && promises.is_kept_up(&"i2", 160));
+        assert!(!promises.is_caught_up(&"i2", 159) && promises.is_caught_up(&"i2", 160));
     }
 
     #[test]
@@ -141,6 +141,6 @@ mod tests {
         let mut promises = Promises::default();
         promises.give(&[follower(5)], 1, &written(5), |_| true);
         assert_eq!(promises.names().count(), 0);
-        assert!(promises.is_kept_up(&"i2", 0));
+        assert!(promises.is_caught_up(&"i2", 0));
     }
 }

@@ -5,7 +5,7 @@
 
 use goldenscript::{Command, Context, Runner};
 use proptest::prelude::*;
-use replication::{History, Kept, Vclock};
+use replication::{History, MemberPosition, Vclock};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Write;
@@ -60,7 +60,7 @@ impl Replicaset {
 
     fn stray(&self, number: u32) -> Option<String> {
         let member = self.members.get(&number)?;
-        self.history.stray(member.seen, &member.clock()).map(|divergence| divergence.to_string())
+        self.history.divergence(member.seen, &member.clock()).map(|divergence| divergence.to_string())
     }
 
     /// Makes a member the master of a new term.
@@ -71,8 +71,8 @@ impl Replicaset {
         let term = self.term;
         let member = self.member(number);
         member.seen = term;
-        let kept = Kept::new(number, member.clock());
-        self.history.begin(term, kept, is_same);
+        let kept = MemberPosition::new(number, member.clock());
+        self.history.begin_term(term, kept, is_same);
     }
 
     /// Restarts the master without the last rows of its log.

@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A replicaset's weight and bucket count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct ReplicasetShare {
     pub weight: u32,
     /// The number of buckets that the replicaset will have once the running moves finish.
-    pub has: u32,
+    pub bucket_count: u32,
 }
 
 /// A range of buckets to move from one replicaset to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Route {
+pub struct RangeMove {
     pub buckets: BucketRange,
     pub from: ReplicasetName,
     pub to: ReplicasetName,
@@ -27,7 +27,7 @@ pub struct Route {
 
 /// Limits on concurrent moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct MoveLimits {
     /// Buckets in one move.
     pub buckets_max: u32,
     /// Moves out of one replicaset.
@@ -39,10 +39,13 @@ pub struct Limits {
 /// Returns the number of buckets that each replicaset should have, in proportion to its weight. Leftover buckets go to
 /// the largest remainders. Ties go to replicasets that already have more than their rounded-down share, so the result
 /// is stable once it is reached. If all weights are 0, the counts do not change.
-pub fn wanted(bucket_count: u32, shares: &BTreeMap<ReplicasetName, Share>) -> BTreeMap<ReplicasetName, u32> {
+pub fn target_counts(
+    bucket_count: u32,
+    shares: &BTreeMap<ReplicasetName, ReplicasetShare>,
+) -> BTreeMap<ReplicasetName, u32> {
     let total: u64 = shares.values().map(|share| u64::from(share.weight)).sum();
     if total == 0 {
-        return shares.iter().map(|(name, share)| (name.clone(), share.has)).collect();
+        return shares.iter().map(|(name, share)| (name.clone(), share.bucket_count)).collect();
     }
     let mut counts = BTreeMap::new();
     let mut remainders = Vec::with_capacity(shares.len());
@@ -52,7 +55,7 @@ pub fn wanted(bucket_count: u32, shares: &BTreeMap<ReplicasetName, Share>) -> BT
         let whole = (product / total) as u32; // At most the bucket count.
         left -= whole;
         counts.insert(name.clone(), whole);
-        remainders.push((Reverse(product % total), Reverse(share.has.saturating_sub(whole)), name));
+        remainders.push((Reverse(product % total), Reverse(share.bucket_count.saturating_sub(whole)), name));
     }
     remainders.sort();
     for (_, _, name) in remainders.into_iter().take(left as usize) {
@@ -62,7 +65,7 @@ pub fn wanted(bucket_count: u32, shares: &BTreeMap<ReplicasetName, Share>) -> BT
 }
 
 /// Returns the map as it will be once the running moves finish.
-pub fn projected(map: &BucketMap, running: &[Route]) -> BucketMap {
+pub fn projected_map(map: &BucketMap, running: &[RangeMove]) -> BucketMap {
     let mut map = map.clone();
     for route in running {
         if map.owns(&route.to, route.buckets) {
@@ -77,8 +80,8 @@ pub fn projected(map: &BucketMap, running: &[Route]) -> BucketMap {
 /// Returns the moves that bring every replicaset to its target count, moving as few buckets as possible, each once, in
 /// few long ranges. A replicaset that is not in `wanted` loses all its buckets. Buckets that are already moving are
 /// left alone.
-pub fn routes(map: &BucketMap, running: &[Route], wanted: &BTreeMap<ReplicasetName, u32>) -> Vec<Route> {
-    let future = projected(map, running);
+pub fn plan_moves(map: &BucketMap, running: &[RangeMove], wanted: &BTreeMap<ReplicasetName, u32>) -> Vec<RangeMove> {
+    let future = projected_map(map, running);
     let mut givers: Vec<(u32, ReplicasetName)> = vec![];
     let mut takers: Vec<(u32, ReplicasetName)> = vec![];
     let owners: BTreeSet<&ReplicasetName> = future.ranges().iter().map(|range| &range.replicaset).collect();
@@ -98,9 +101,9 @@ pub fn routes(map: &BucketMap, running: &[Route], wanted: &BTreeMap<ReplicasetNa
     for (mut surplus, from) in givers {
         let mut free = free_ranges(&future, running, &from);
         while let Some((lacking, to)) = takers.peek_mut().filter(|_| surplus > 0) {
-            let taken = take(&future, &mut free, surplus.min(*lacking), to);
+            let taken = take_buckets(&future, &mut free, surplus.min(*lacking), to);
             let count: u32 = taken.iter().map(|buckets| buckets.count()).sum();
-            routes.extend(taken.into_iter().map(|buckets| Route { buckets, from: from.clone(), to: to.clone() }));
+            routes.extend(taken.into_iter().map(|buckets| RangeMove { buckets, from: from.clone(), to: to.clone() }));
             surplus -= count;
             *lacking -= count;
             if *lacking == 0 {
@@ -114,7 +117,7 @@ pub fn routes(map: &BucketMap, running: &[Route], wanted: &BTreeMap<ReplicasetNa
 }
 
 /// Returns the ranges of `owner` that no running move touches.
-fn free_ranges(map: &BucketMap, running: &[Route], owner: &ReplicasetName) -> Vec<BucketRange> {
+fn free_ranges(map: &BucketMap, running: &[RangeMove], owner: &ReplicasetName) -> Vec<BucketRange> {
     let mut free: Vec<BucketRange> = vec![];
     for range in map.owned_by(owner) {
         // Adjacent ranges are merged even if their epochs differ.
@@ -124,13 +127,13 @@ fn free_ranges(map: &BucketMap, running: &[Route], owner: &ReplicasetName) -> Ve
         }
     }
     for moving in running {
-        free = free.into_iter().flat_map(|range| without(range, moving.buckets)).collect();
+        free = free.into_iter().flat_map(|range| subtract_range(range, moving.buckets)).collect();
     }
     free
 }
 
 /// Subtracts `hole` from `range`, which leaves up to two ranges.
-fn without(range: BucketRange, hole: BucketRange) -> Vec<BucketRange> {
+fn subtract_range(range: BucketRange, hole: BucketRange) -> Vec<BucketRange> {
     if !range.overlaps(hole) {
         return vec![range];
     }
@@ -141,15 +144,20 @@ fn without(range: BucketRange, hole: BucketRange) -> Vec<BucketRange> {
 
 /// Removes `count` buckets from `free`: whole ranges where they fit, longest first, and the rest from one end of the
 /// shortest range that is too long (see `slice_for`).
-fn take(map: &BucketMap, free: &mut Vec<BucketRange>, mut count: u32, taker: &ReplicasetName) -> Vec<BucketRange> {
+fn take_buckets(
+    map: &BucketMap,
+    free: &mut Vec<BucketRange>,
+    mut count: u32,
+    taker: &ReplicasetName,
+) -> Vec<BucketRange> {
     let mut taken = vec![];
     while count > 0 {
         let fitting = free.iter().copied().filter(|range| range.count() <= count);
         let longer = free.iter().copied().filter(|range| range.count() > count);
         let whole = fitting.max_by_key(|range| (range.count(), Reverse(range.first)));
         let Some(range) = whole.or_else(|| longer.min_by_key(|range| (range.count(), range.first))) else { break };
-        let piece = end_for(map, range, count, taker);
-        *free = free.iter().flat_map(|range| without(*range, piece)).collect();
+        let piece = slice_for(map, range, count, taker);
+        *free = free.iter().flat_map(|range| subtract_range(*range, piece)).collect();
         count -= piece.count();
         taken.push(piece);
     }
@@ -158,7 +166,7 @@ fn take(map: &BucketMap, free: &mut Vec<BucketRange>, mut count: u32, taker: &Re
 
 /// Returns at most `count` buckets from the start of `range` if only that end adjoins buckets of `taker`, else from its
 /// end.
-fn end_for(map: &BucketMap, range: BucketRange, count: u32, taker: &ReplicasetName) -> BucketRange {
+fn slice_for(map: &BucketMap, range: BucketRange, count: u32, taker: &ReplicasetName) -> BucketRange {
     let count = count.clamp(1, range.count().max(1));
     let continues = |bucket| map.owner(bucket) == Some(taker);
     if continues(range.first.saturating_sub(1)) && !continues(range.last.saturating_add(1)) {
@@ -169,14 +177,14 @@ fn end_for(map: &BucketMap, range: BucketRange, count: u32, taker: &ReplicasetNa
 }
 
 /// Returns the moves to start now, within the limits, between replicasets that are both `able` (have a live master).
-pub fn due(
+pub fn moves_to_start(
     map: &BucketMap,
-    routes: &[Route],
-    running: &[Route],
-    limits: Limits,
+    routes: &[RangeMove],
+    running: &[RangeMove],
+    limits: MoveLimits,
     able: impl Fn(&ReplicasetName) -> bool,
-) -> Vec<Route> {
-    let future = projected(map, running);
+) -> Vec<RangeMove> {
+    let future = projected_map(map, running);
     let mut out: BTreeMap<&ReplicasetName, usize> = BTreeMap::new();
     let mut into: BTreeMap<&ReplicasetName, usize> = BTreeMap::new();
     for route in running {
@@ -191,8 +199,8 @@ pub fn due(
         }
         *leaving += 1;
         *coming += 1;
-        let buckets = end_for(&future, route.buckets, limits.buckets_max, &route.to);
-        starting.push(Route { buckets, ..route.clone() });
+        let buckets = slice_for(&future, route.buckets, limits.buckets_max, &route.to);
+        starting.push(RangeMove { buckets, ..route.clone() });
     }
     starting
 }
@@ -206,8 +214,8 @@ mod tests {
         format!("r{n}").into()
     }
 
-    fn shares(map: &BucketMap, weights: &[u32]) -> BTreeMap<ReplicasetName, Share> {
-        let share = |n| Share { weight: weights[n], has: map.count_of(&name(n)) };
+    fn shares(map: &BucketMap, weights: &[u32]) -> BTreeMap<ReplicasetName, ReplicasetShare> {
+        let share = |n| ReplicasetShare { weight: weights[n], bucket_count: map.count_of(&name(n)) };
         (0..weights.len()).map(|n| (name(n), share(n))).collect()
     }
 
@@ -215,16 +223,16 @@ mod tests {
         map.ranges().iter().map(|r| format!("{}:{}", r.replicaset, r.buckets)).collect::<Vec<_>>().join(" ")
     }
 
-    fn show(routes: &[Route]) -> String {
+    fn show(routes: &[RangeMove]) -> String {
         routes.iter().map(|r| format!("{} {}>{}", r.buckets, r.from, r.to)).collect::<Vec<_>>().join(", ")
     }
 
     /// Plans and applies moves until none is left; returns one line per round.
-    fn rebalance(map: &mut BucketMap, weights: &[u32], limits: Limits) -> Vec<String> {
+    fn rebalance(map: &mut BucketMap, weights: &[u32], limits: MoveLimits) -> Vec<String> {
         let mut lines = vec![];
         loop {
-            let wanted = wanted(map.bucket_count(), &shares(map, weights));
-            let due = due(map, &routes(map, &[], &wanted), &[], limits, |_| true);
+            let wanted = target_counts(map.bucket_count(), &shares(map, weights));
+            let due = moves_to_start(map, &plan_moves(map, &[], &wanted), &[], limits, |_| true);
             if due.is_empty() {
                 return lines;
             }
@@ -236,7 +244,7 @@ mod tests {
         }
     }
 
-    const WIDE: Limits = Limits { buckets_max: u32::MAX, out_max: 99, in_max: 99 };
+    const WIDE: MoveLimits = MoveLimits { buckets_max: u32::MAX, out_max: 99, in_max: 99 };
 
     proptest! {
         #[test]
@@ -251,19 +259,19 @@ mod tests {
                 let first = 1 + first % count;
                 map.assign(BucketRange::new(first, (first + len).min(count)), &name(owner)).unwrap();
             }
-            let mut running: Vec<Route> = vec![];
+            let mut running: Vec<RangeMove> = vec![];
             for (at, to) in busy {
                 let range = &map.ranges()[at % map.ranges().len()];
                 if range.replicaset != name(to) && !running.iter().any(|r| r.buckets.overlaps(range.buckets)) {
-                    running.push(Route { buckets: range.buckets, from: range.replicaset.clone(), to: name(to) });
+                    running.push(RangeMove { buckets: range.buckets, from: range.replicaset.clone(), to: name(to) });
                 }
             }
-            let future = projected(&map, &running);
-            let wanted = wanted(count, &shares(&future, &weights));
+            let future = projected_map(&map, &running);
+            let wanted = target_counts(count, &shares(&future, &weights));
             if weights.iter().any(|w| *w > 0) {
                 prop_assert_eq!(wanted.values().sum::<u32>(), count);
             }
-            let routes = routes(&map, &running, &wanted);
+            let routes = plan_moves(&map, &running, &wanted);
             let mut result = future.clone();
             for route in &routes {
                 prop_assert!(map.owns(&route.from, route.buckets), "{:?}", route);
@@ -278,8 +286,8 @@ mod tests {
                 prop_assert_eq!(moved, needed);
                 prop_assert!(wanted.iter().all(|(n, count)| result.count_of(n) == *count));
                 // Nothing is left to do, and the next plan sees that too.
-                let again = super::wanted(count, &shares(&result, &weights));
-                prop_assert_eq!(super::routes(&result, &[], &again), vec![]);
+                let again = super::target_counts(count, &shares(&result, &weights));
+                prop_assert_eq!(super::plan_moves(&result, &[], &again), vec![]);
             }
         }
     }
@@ -288,7 +296,7 @@ mod tests {
     fn counts_follow_weights() {
         let counts = |total, weights: &[u32], owner| {
             let map = BucketMap::new(total, name(owner)).unwrap();
-            wanted(total, &shares(&map, weights)).into_values().collect::<Vec<_>>()
+            target_counts(total, &shares(&map, weights)).into_values().collect::<Vec<_>>()
         };
         assert_eq!(counts(3000, &[1, 1], 0), [1500, 1500]);
         assert_eq!(counts(3000, &[1, 1, 1, 1, 1, 1, 1], 0), [429, 429, 429, 429, 428, 428, 428]);
@@ -310,7 +318,7 @@ mod tests {
     #[test]
     fn limited_moves_keep_ranges_contiguous() {
         let mut map = BucketMap::new(1000, name(0)).unwrap();
-        let limits = Limits { buckets_max: 200, out_max: 1, in_max: 1 };
+        let limits = MoveLimits { buckets_max: 200, out_max: 1, in_max: 1 };
         let lines = rebalance(&mut map, &[1, 1, 1], limits);
         assert_eq!(lines, ["801-1000 r0>r1", "601-800 r0>r2", "468-600 r0>r1", "335-467 r0>r2"]);
         assert_eq!(show_map(&map), "r0:1-334 r2:335-467 r1:468-600 r2:601-800 r1:801-1000");

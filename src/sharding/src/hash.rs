@@ -159,7 +159,7 @@ impl KeyHasher {
 
     /// Adds an extension value; `body` is its type followed by its payload.
     fn extension(&mut self, body: &[u8]) -> Result<()> {
-        let (&kind, payload) = body.split_first().ok_or_else(broken)?;
+        let (&kind, payload) = body.split_first().ok_or_else(malformed_key)?;
         match kind as i8 {
             decimal::EXT_TYPE => self.decimal(Decimal::read_payload(payload)?),
             UUID_EXT_TYPE => self.chain(TAG_UUID, &fixed::<16>(payload)?),
@@ -219,14 +219,14 @@ fn nearest_double(value: Decimal) -> f64 {
 }
 
 fn fixed<const N: usize>(body: &[u8]) -> Result<[u8; N]> {
-    body.try_into().map_err(|_| broken())
+    body.try_into().map_err(|_| malformed_key())
 }
 
 /// Splits the input into the first object's marker, its payload (for an extension, starting with the type), and the
 /// rest. `Reader::raw` also handles arrays and maps, which would cost more than the rest of the hash.
 #[inline]
 fn split_scalar(bytes: &[u8]) -> Result<(u8, &[u8], &[u8])> {
-    let (&marker, body) = bytes.split_first().ok_or_else(broken)?;
+    let (&marker, body) = bytes.split_first().ok_or_else(malformed_key)?;
     let (header, extra) = match marker {
         0x00..=0x7f | 0xe0..=0xff | 0xc0 | 0xc2 | 0xc3 => (0, 0),
         0xcc | 0xd0 => (0, 1),
@@ -243,15 +243,15 @@ fn split_scalar(bytes: &[u8]) -> Result<(u8, &[u8], &[u8])> {
         0xc9 => (4, 1),
         0x90..=0x9f | 0xdc | 0xdd => return Err(not_a_key("an array")),
         0x80..=0x8f | 0xde | 0xdf => return Err(not_a_key("a map")),
-        0xc1 => return Err(broken()),
+        0xc1 => return Err(malformed_key()),
     };
-    let (length, body) = body.split_at_checked(header).ok_or_else(broken)?;
+    let (length, body) = body.split_at_checked(header).ok_or_else(malformed_key)?;
     let length = length.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
-    let (payload, rest) = body.split_at_checked(length + extra).ok_or_else(broken)?;
+    let (payload, rest) = body.split_at_checked(length + extra).ok_or_else(malformed_key)?;
     Ok((marker, payload, rest))
 }
 
-fn broken() -> Error {
+fn malformed_key() -> Error {
     Error::new(Code::Argument, "the MessagePack of a sharding key is malformed")
 }
 

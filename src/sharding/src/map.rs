@@ -164,16 +164,16 @@ impl BucketMap {
 
     /// Whether `replicaset` owns every bucket of the range.
     pub fn owns(&self, replicaset: &ReplicasetName, buckets: BucketRange) -> bool {
-        self.covers(buckets) && self.parts(buckets).all(|range| range.replicaset == *replicaset)
+        self.covers(buckets) && self.overlapping(buckets).all(|range| range.replicaset == *replicaset)
     }
 
     /// The highest epoch in the range; 0 when it lies outside the map.
     pub fn epoch_of(&self, buckets: BucketRange) -> Epoch {
-        self.parts(buckets).map(|range| range.epoch).max().unwrap_or(0)
+        self.overlapping(buckets).map(|range| range.epoch).max().unwrap_or(0)
     }
 
     /// Returns the ranges that overlap `buckets`.
-    fn parts(&self, buckets: BucketRange) -> impl Iterator<Item = &OwnedRange> {
+    fn overlapping(&self, buckets: BucketRange) -> impl Iterator<Item = &OwnedRange> {
         let from = self.ranges.partition_point(|range| range.buckets.last < buckets.first);
         self.ranges[from..].iter().take_while(move |range| range.buckets.first <= buckets.last)
     }

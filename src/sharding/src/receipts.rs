@@ -75,7 +75,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
 /// Returns the buckets in `owned` whose rows the local data lacks according to `receipts`. `received` are the buckets
 /// that reached their owner by a move with a receipt; all others started empty there, or were moved before receipts
 /// existed.
-pub fn missing<'a>(
+pub fn missing_buckets<'a>(
     owned: impl IntoIterator<Item = &'a OwnedRange>,
     received: &RangeMap<()>,
     receipts: &RangeMap<Receipt>,
@@ -114,7 +114,7 @@ mod tests {
     /// The missing ranges among the buckets 1 to 10, owned in epoch 3.
     fn missing_with(received: &[(BucketId, BucketId, ())], receipts: &[(BucketId, BucketId, Receipt)]) -> String {
         let owned = OwnedRange { buckets: BucketRange::new(1, 10), replicaset: "r".into(), epoch: 3 };
-        missing([&owned], &map(received), &map(receipts)).iter().map(|range| format!("[{range}]")).collect()
+        missing_buckets([&owned], &map(received), &map(receipts)).iter().map(|range| format!("[{range}]")).collect()
     }
 
     #[test]

@@ -9,13 +9,13 @@ const CELLS_MAX: u32 = 16_384;
 
 /// The division of a tier's buckets into cells, numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Grid {
+pub struct CellGrid {
     buckets: BucketRange,
     /// The base-2 logarithm of the number of buckets per cell.
     shift: u32,
 }
 
-impl Grid {
+impl CellGrid {
     pub fn new(buckets: BucketRange) -> Self {
         Self { buckets, shift: buckets.count().div_ceil(CELLS_MAX).next_power_of_two().ilog2() }
     }
@@ -44,7 +44,7 @@ impl Grid {
     }
 }
 
-impl Default for Grid {
+impl Default for CellGrid {
     fn default() -> Self {
         Self::new(BucketRange::new(1, 0))
     }
@@ -71,7 +71,7 @@ impl Size {
 
 /// A master's report on a cell: its number, its size, and its requests per second once those have been observed long
 /// enough.
-pub type Reading = (usize, Size, Option<u32>);
+pub type CellReading = (usize, Size, Option<u32>);
 
 /// Reads and writes of a cell.
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,22 +99,22 @@ struct Cell {
 /// Size and load estimates for one replicaset's cells. The storage reports only the total size, so a change in the
 /// total is attributed to cells by their write counts. Cells that were written to are measured again in the background.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Tally {
-    grid: Grid,
+pub struct CellEstimates {
+    grid: CellGrid,
     cells: Vec<Cell>,
     window_ms: u64,
     /// The cell after the last one that was measured.
-    turn: usize,
+    next_cell: usize,
     may_lack_sizes: bool,
 }
 
-impl Tally {
-    pub fn grid(&self) -> Grid {
+impl CellEstimates {
+    pub fn grid(&self) -> CellGrid {
         self.grid
     }
 
     /// Sets the buckets that the replicaset owns. A cell whose share changes has an unknown size.
-    pub fn own(&mut self, grid: Grid, ranges: impl Iterator<Item = BucketRange>) {
+    pub fn set_owned(&mut self, grid: CellGrid, ranges: impl Iterator<Item = BucketRange>) {
         let mut owned = vec![0; grid.cell_count()];
         ranges.flat_map(|range| grid.split(range)).for_each(|(cell, part)| owned[cell] += part.count());
         (self.grid, self.may_lack_sizes) = (grid, true);
@@ -125,7 +125,7 @@ impl Tally {
     }
 
     /// Counts the requests of the last `passed_ms`, by cell.
-    pub fn count(&mut self, traffic: &[Traffic], passed_ms: u64) {
+    pub fn count_requests(&mut self, traffic: &[Traffic], passed_ms: u64) {
         for (cell, Traffic { reads, writes }) in self.cells.iter_mut().zip(traffic) {
             cell.unfitted = cell.unfitted.saturating_add(*writes);
             cell.unmeasured = cell.unmeasured.saturating_add(*writes);
@@ -152,7 +152,7 @@ impl Tally {
 
     /// Adjusts the in-memory sizes to add up to the storage's total, which was `before` at the last call and is `total`
     /// now. Disk sizes have no usable total, since deleted rows stay on disk for a while.
-    pub fn fit(&mut self, before: u64, total: u64) {
+    pub fn adjust_to_total(&mut self, before: u64, total: u64) {
         let (growth, total) = (total as f64 - before as f64, total as f64);
         let writes: f64 = self.cells.iter().map(|cell| f64::from(cell.unfitted)).sum();
         let grown = |cell: &Cell| {
@@ -169,7 +169,7 @@ impl Tally {
     }
 
     /// Marks all cells as needing a new measurement.
-    pub fn doubt(&mut self) {
+    pub fn mark_all_stale(&mut self) {
         self.cells.iter_mut().for_each(|cell| cell.unmeasured = 1);
     }
 
@@ -177,25 +177,25 @@ impl Tally {
     /// first.
     pub fn next_due(&mut self) -> Option<(usize, bool)> {
         let next = |is_due: fn(&Cell) -> bool| {
-            (self.turn..self.cells.len())
-                .chain(0..self.turn)
+            (self.next_cell..self.cells.len())
+                .chain(0..self.next_cell)
                 .find(|at| self.cells.get(*at).is_some_and(|cell| cell.owned > 0 && is_due(cell)))
         };
         let unknown = self.may_lack_sizes.then(|| next(|cell| cell.size.is_none())).flatten();
         let due = unknown.or_else(|| next(|cell| cell.unmeasured > 0))?;
-        (self.turn, self.may_lack_sizes) = (due + 1, unknown.is_some());
+        (self.next_cell, self.may_lack_sizes) = (due + 1, unknown.is_some());
         Some((due, unknown.is_some()))
     }
 
     /// Stores the size of a cell, measured over `buckets` buckets. Returns the previous estimate.
-    pub fn measured(&mut self, cell: usize, buckets: u32, size: Size) -> Option<Size> {
+    pub fn set_measured(&mut self, cell: usize, buckets: u32, size: Size) -> Option<Size> {
         let cell = self.cells.get_mut(cell).filter(|cell| cell.owned == buckets)?;
         cell.unmeasured = 0;
         cell.size.replace(size)
     }
 
     /// Returns the known sizes and loads, with sizes scaled up to whole cells.
-    pub fn readings(&self) -> Vec<Reading> {
+    pub fn readings(&self) -> Vec<CellReading> {
         let reading = |(at, cell): (usize, &Cell)| {
             let size = cell.size?.scaled(self.grid.buckets_of(at).count(), cell.owned);
             Some((at, size, cell.rates[0].min(cell.rates[1])))
@@ -204,7 +204,7 @@ impl Tally {
     }
 
     /// Imports the readings of another member, or of an earlier process.
-    pub fn adopt(&mut self, readings: &[Reading]) {
+    pub fn import_readings(&mut self, readings: &[CellReading]) {
         for (at, size, _) in readings {
             if let Some(cell) = self.cells.get_mut(*at) {
                 let size = Some(size.scaled(cell.owned, self.grid.buckets_of(*at).count()));
@@ -218,13 +218,13 @@ impl Tally {
 mod tests {
     use super::*;
 
-    fn sizes(tally: &Tally) -> Vec<u64> {
+    fn sizes(tally: &CellEstimates) -> Vec<u64> {
         tally.readings().iter().map(|(_, size, _)| size.memory).collect()
     }
 
-    fn three_empty_cells() -> Tally {
-        let (mut tally, all) = (Tally::default(), BucketRange::new(11, 13));
-        tally.own(Grid::new(all), [all].into_iter());
+    fn three_empty_cells() -> CellEstimates {
+        let (mut tally, all) = (CellEstimates::default(), BucketRange::new(11, 13));
+        tally.set_owned(CellGrid::new(all), [all].into_iter());
         tally.clear();
         tally
     }
@@ -232,20 +232,20 @@ mod tests {
     #[test]
     fn growth_is_attributed_to_the_written_cells() {
         let mut tally = three_empty_cells();
-        tally.count(&[3, 0, 1].map(|writes| Traffic { reads: 9, writes }), 1);
-        tally.fit(0, 4_000);
+        tally.count_requests(&[3, 0, 1].map(|writes| Traffic { reads: 9, writes }), 1);
+        tally.adjust_to_total(0, 4_000);
         assert_eq!(sizes(&tally), [3_000, 0, 1_000]);
         assert_eq!([tally.next_due(), tally.next_due()], [Some((0, false)), Some((2, false))]);
-        tally.fit(4_000, 2_000);
+        tally.adjust_to_total(4_000, 2_000);
         assert_eq!(sizes(&tally), [1_500, 0, 500]);
     }
 
     #[test]
     fn a_short_burst_does_not_count_as_load() {
         let mut tally = three_empty_cells();
-        tally.count(&[500, 500, 0].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
+        tally.count_requests(&[500, 500, 0].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
         assert_eq!(tally.readings()[0].2, None);
-        tally.count(&[900, 0, 900].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
+        tally.count_requests(&[900, 0, 900].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
         assert_eq!(tally.readings().iter().filter_map(|reading| reading.2).collect::<Vec<_>>(), [50, 0, 0]);
     }
 }

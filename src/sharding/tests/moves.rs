@@ -8,7 +8,8 @@
 //! - the move can still finish.
 
 use sharding::moves::{
-    Answer, Destination, DestinationCommand, MovePhase, MoveView, Pull, Pulled, Source, SourceCommand, Tenure,
+    Destination, DestinationCommand, MovePhase, MoveView, PullAction, PullRequest, PullResponse, Source, SourceCommand,
+    Tenure,
 };
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -33,9 +34,9 @@ enum Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Message {
-    Pull(Pull),
+    Pull(PullRequest),
     /// The response with the scanned or changed rows: (row, version).
-    Pulled(Pulled<u8>, Vec<(u8, u8)>),
+    Pulled(PullResponse<u8>, Vec<(u8, u8)>),
     AskRelease {
         finish_index: u64,
     },
@@ -166,7 +167,9 @@ impl World {
             Some(DestinationCommand::ProposeFinish { source, destination }) => {
                 self.proposals.insert(Proposal::Finish { source, destination });
             }
-            Some(DestinationCommand::AskRelease { finish_index }) => self.send(Message::AskRelease { finish_index }),
+            Some(DestinationCommand::RequestRelease { finish_index }) => {
+                self.send(Message::AskRelease { finish_index })
+            }
             Some(DestinationCommand::ProposeDone) => _ = self.proposals.insert(Proposal::Done),
             Some(DestinationCommand::Store { .. }) | None => {}
         }
@@ -240,7 +243,7 @@ impl World {
         if self.bounds.give_ups > 0 {
             then(&|w| {
                 w.bounds.give_ups -= 1;
-                w.a.machine.iter_mut().for_each(Source::give_up_copy);
+                w.a.machine.iter_mut().for_each(Source::abandon_copy);
             });
         }
         next
@@ -273,8 +276,8 @@ impl World {
                     },
                 );
                 let pulled = match answer {
-                    Answer::Nothing => return,
-                    Answer::SendAgain => match self.slice.clone().expect("a slice that was sent") {
+                    PullAction::Ignore => return,
+                    PullAction::SendAgain => match self.slice.clone().expect("a slice that was sent") {
                         // With the rows as they are now.
                         Message::Pulled(pulled, sent) => {
                             let sent = sent.iter().map(|(key, _)| (*key, rows[usize::from(*key)])).collect();
@@ -282,9 +285,9 @@ impl World {
                         }
                         other => other,
                     },
-                    Answer::Send(pulled) => {
+                    PullAction::Send(pulled) => {
                         let changed = match &pulled {
-                            Pulled::Slice { changed, .. } => changed.as_slice(),
+                            PullResponse::Slice { changed, .. } => changed.as_slice(),
                             _ => &[],
                         };
                         let keys = scanned.iter().chain(changed);
@@ -292,14 +295,14 @@ impl World {
                         Message::Pulled(pulled, sent)
                     }
                 };
-                if let Message::Pulled(Pulled::Slice { .. }, _) = pulled {
+                if let Message::Pulled(PullResponse::Slice { .. }, _) = pulled {
                     self.slice = Some(pulled.clone());
                 }
                 self.send(pulled);
             }
             Message::Pulled(answer, rows) => {
                 let Some(destination) = self.b.machine.as_mut() else { return };
-                let command = destination.answered(answer);
+                let command = destination.on_response(answer);
                 if let Some(DestinationCommand::Store { number }) = command {
                     self.storing = Some((number, rows.clone()));
                 }
@@ -311,7 +314,7 @@ impl World {
                     self.send(Message::Released);
                 }
             }
-            Message::Released => self.b.machine.iter_mut().for_each(Destination::released),
+            Message::Released => self.b.machine.iter_mut().for_each(Destination::on_released),
         }
     }
 
@@ -323,7 +326,7 @@ impl World {
         let view = self.a_view();
         let begins = self.a.applied >= self.last_rejoin(true);
         let commands = match &mut self.a.machine {
-            Some(source) => source.applied(&view),
+            Some(source) => source.on_applied(&view),
             // The state machine starts when the side has applied its latest tenure.
             None if begins => {
                 let (source, commands) = Source::new(view.source.clone().unwrap(), &view);
@@ -343,7 +346,7 @@ impl World {
         let view = view(&self.log[..self.b.applied]);
         let begins = self.b.applied >= self.last_rejoin(false);
         let command = match &mut self.b.machine {
-            Some(destination) => destination.applied(&view),
+            Some(destination) => destination.on_applied(&view),
             None if begins => {
                 let (destination, command) = Destination::new(view.destination.clone().unwrap(), &view);
                 self.b.machine = Some(destination);
@@ -366,7 +369,7 @@ impl World {
         }
         // Proposes again what may have been lost.
         if let Some(source) = self.a.machine.as_ref().filter(|_| !self.deleting) {
-            let commands = source.deleted();
+            let commands = source.on_deleted();
             self.source_commands(commands);
         }
     }
@@ -377,20 +380,20 @@ impl World {
         let command = if self.wiping {
             self.wiping = false;
             self.b.rows = [0, 0];
-            destination.wiped()
+            destination.on_wiped()
         } else if let Some((number, rows)) = self.storing.take() {
             rows.iter().for_each(|(key, version)| self.b.rows[usize::from(*key)] = *version);
-            destination.stored(number)
-        } else if !self.a.is_up && destination.reads() {
+            destination.on_stored(number)
+        } else if !self.a.is_up && destination.serves_reads() {
             // The source is down, and its lease has expired.
-            destination.released();
+            destination.on_released();
             None
         } else if self.net.is_empty() && self.proposals.is_empty() {
             // The request was lost, or could not be served.
-            destination.again()
+            destination.current_command()
         } else if self.bounds.repeats > 0 {
             self.bounds.repeats -= 1;
-            destination.again()
+            destination.current_command()
         } else {
             None
         };
@@ -402,7 +405,7 @@ impl World {
         let (Some(destination), Some((number, rows))) = (&mut self.b.machine, self.storing.take()) else { return };
         self.bounds.cuts -= 1;
         rows.iter().take(1).for_each(|(key, version)| self.b.rows[usize::from(*key)] = *version);
-        let command = destination.interrupted(number);
+        let command = destination.on_interrupted(number);
         self.destination_command(command);
     }
 
@@ -413,10 +416,10 @@ impl World {
         }
         let at = usize::from(key);
         let version = if change == 0 { 0 } else { 5 - self.bounds.writes };
-        if let Some(source) = self.a.machine.as_mut().filter(|source| source.writes()) {
+        if let Some(source) = self.a.machine.as_mut().filter(|source| source.serves_writes()) {
             self.a.rows[at] = version;
-            source.wrote(key);
-        } else if self.b.machine.as_ref().is_some_and(Destination::writes) {
+            source.on_write(key);
+        } else if self.b.machine.as_ref().is_some_and(Destination::serves_writes) {
             self.b.rows[at] = version;
         } else {
             return;
@@ -453,8 +456,8 @@ impl World {
     /// Checks the invariants of every state.
     fn check(&self) -> Result<(), &'static str> {
         let (a, b) = (self.a.machine.as_ref(), self.b.machine.as_ref());
-        let (a_reads, b_reads) = (a.is_some_and(Source::reads), b.is_some_and(Destination::reads));
-        if a.is_some_and(Source::writes) && b.is_some_and(Destination::writes) {
+        let (a_reads, b_reads) = (a.is_some_and(Source::serves_reads), b.is_some_and(Destination::serves_reads));
+        if a.is_some_and(Source::serves_writes) && b.is_some_and(Destination::serves_writes) {
             return Err("both sides take writes");
         }
         if a_reads && self.a.rows != self.truth {
@@ -474,8 +477,8 @@ impl World {
     /// Whether the move is finished or aborted, and the owner serves reads and writes.
     fn is_over(&self) -> bool {
         let in_touch = self.a.applied == self.log.len() && self.b.applied == self.log.len();
-        let writes = self.a.machine.as_ref().is_some_and(Source::writes)
-            || self.b.machine.as_ref().is_some_and(Destination::writes);
+        let writes = self.a.machine.as_ref().is_some_and(Source::serves_writes)
+            || self.b.machine.as_ref().is_some_and(Destination::serves_writes);
         in_touch && view(&self.log).phase.is_none() && writes
     }
 }

@@ -1,13 +1,13 @@
 //! The catalog as a replicated state machine. It generates operations that are mostly valid in the proposer's state,
 //! over a small set of names, so that they often conflict and depend on one another.
 
-use crate::machine::Machine;
-use catalog::{Entry, Guard, InstanceState, Newcomer, Op, State, TierSpec};
+use crate::machine::StateMachine;
+use catalog::{Entry, Guard, InstanceState, JoiningInstance, Op, State, TierSpec};
 use consensus::Rng;
 use model::{
     Column, ColumnType, Distribution, Durability, Engine, Format, SchemaChange, Table, TableState, TierName, Value,
 };
-use replication::Kept;
+use replication::MemberPosition;
 use sharding::{BucketRange, Tenure};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub struct Catalog {
     state: State,
 }
 
-impl Machine for Catalog {
+impl StateMachine for Catalog {
     fn command(&self, rng: &mut Rng, id: u64) -> Vec<u8> {
         let op = match self.state.cluster {
             None => bootstrap(),
@@ -79,7 +79,7 @@ impl Catalog {
             }
             (3, Some((instance, _))) if rng.chance(1, 4) => Op::Expel { instance },
             _ => {
-                let instance = newcomer(rng.range(1, NAMES + 1));
+                let instance = joining_instance(rng.range(1, NAMES + 1));
                 Op::Join { instance, tier: "default".into(), replaces: None }
             }
         }
@@ -95,7 +95,7 @@ impl Catalog {
             0 => Op::SetMaster { replicaset, term: term + 1, master: None, kept: None },
             1 => {
                 let clock = [(1, rng.range(0, 100))].into_iter().collect();
-                let kept = Some(Kept::new(rng.range(1, 4) as u32, clock));
+                let kept = Some(MemberPosition::new(rng.range(1, 4) as u32, clock));
                 Op::SetMaster { replicaset, term: term + rng.range(0, 2), master: rng.pick(&members).cloned(), kept }
             }
             2 if rng.chance(1, 2) && !members.is_empty() => {
@@ -171,22 +171,22 @@ fn bootstrap() -> Op {
     Op::Bootstrap {
         cluster: "simulated".into(),
         id: "3a1f0c52-9c3e-4c0f-8b8e-000000000001".into(),
-        instance: newcomer(1),
+        instance: joining_instance(1),
         tier: TierSpec { name: "default".into(), replication_factor: 2, bucket_count: BUCKETS, can_vote: true },
         settings: BTreeMap::new(),
     }
 }
 
-fn newcomer(number: u64) -> Newcomer {
-    Newcomer {
+fn joining_instance(number: u64) -> JoiningInstance {
+    JoiningInstance {
         name: format!("i{number}").into(),
         uuid: format!("00000000-0000-0000-0000-{number:012x}"),
         address: format!("127.0.0.1:{}", 3300 + number),
         failure_domain: BTreeMap::from([("dc".to_owned(), format!("dc{}", number % 3))]),
         lost_power: false,
         labels: Default::default(),
-        succeeds: None,
-        reads: model::Format::FIRST,
+        predecessor: None,
+        max_format: model::Format::FIRST,
     }
 }
 

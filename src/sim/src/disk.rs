@@ -1,7 +1,7 @@
 //! A simulated disk. Transactions become durable in order, some time after they are written, and a crash keeps a prefix
 //! of them.
 
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use consensus::{LogRow, Persist, StateKey};
 use model::msgpack::{self, Reader};
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Clone, Debug, Default)]
 pub struct Transaction {
     pub persist: Persist,
-    /// The state to restart from, as `Machine::save` wrote it, and how many commands are in it.
+    /// The state to restart from, as `StateMachine::save` wrote it, and how many commands are in it.
     pub snapshot: Option<(Vec<u8>, u64)>,
     /// Committed commands, by the index of their entries.
     pub commands: Vec<(u64, Vec<u8>)>,
@@ -19,7 +19,7 @@ pub struct Transaction {
 
 /// The durable contents of a disk, which survive a crash.
 #[derive(Clone, Debug, Default)]
-pub struct Image<M> {
+pub struct DiskImage<M> {
     pub rows: BTreeMap<u64, LogRow>,
     pub state: BTreeMap<StateKey, Vec<u8>>,
     pub machine: M,
@@ -27,7 +27,7 @@ pub struct Image<M> {
     pub version: u64,
 }
 
-impl<M: Machine> Image<M> {
+impl<M: StateMachine> DiskImage<M> {
     pub fn write(&mut self, transaction: &Transaction) -> Result<(), String> {
         if let Some((bytes, version)) = &transaction.snapshot {
             self.machine = M::load(bytes)?;
@@ -54,7 +54,7 @@ impl<M: Machine> Image<M> {
     }
 }
 
-impl<M> Image<M> {
+impl<M> DiskImage<M> {
     /// Injects a defect: clears the vote in the stored hard state (a six-byte header, then term, vote and commit).
     pub fn forget_vote(&mut self) {
         let Some(record) = self.state.get_mut(&StateKey::HardState) else { return };
@@ -71,20 +71,20 @@ impl<M> Image<M> {
 /// The durable image and the writes that are not synced yet.
 #[derive(Clone, Debug, Default)]
 pub struct Disk<M> {
-    pub image: Image<M>,
+    pub image: DiskImage<M>,
     unsynced: VecDeque<Transaction>,
     /// The time at which the last written transaction becomes durable.
     busy_until_us: u64,
     /// For a faulty disk, the older image that a crash reverts to, losing writes that were reported durable. Otherwise
     /// None.
-    pub older: Option<Box<Image<M>>>,
+    pub older: Option<Box<DiskImage<M>>>,
     synced: u64,
 }
 
 /// Maximum number of synced transactions that a faulty disk loses.
-const LIE_TRANSACTIONS: u64 = 20;
+const LOST_TRANSACTIONS_MAX: u64 = 20;
 
-impl<M: Machine> Disk<M> {
+impl<M: StateMachine> Disk<M> {
     /// Starts a write; returns when it will be durable.
     pub fn write(&mut self, transaction: Transaction, now_us: u64, latency_us: u64) -> u64 {
         self.unsynced.push_back(transaction);
@@ -98,7 +98,7 @@ impl<M: Machine> Disk<M> {
             return Err("the disk synced with no write pending".into());
         };
         self.synced += 1;
-        if let Some(older) = self.older.as_mut().filter(|_| self.synced.is_multiple_of(LIE_TRANSACTIONS)) {
+        if let Some(older) = self.older.as_mut().filter(|_| self.synced.is_multiple_of(LOST_TRANSACTIONS_MAX)) {
             **older = self.image.clone();
         }
         self.image.write(&transaction)
@@ -116,7 +116,7 @@ impl<M: Machine> Disk<M> {
         self.unsynced.clear();
         self.busy_until_us = now_us;
         if let Some(older) = &self.older {
-            self.image = Image::clone(older);
+            self.image = DiskImage::clone(older);
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl<M: Machine> Disk<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::Registers;
+    use crate::machine::AppendOnlyList;
 
     fn transaction(command: &[u8]) -> Transaction {
         Transaction { commands: vec![(1, command.to_vec())], ..Transaction::default() }
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_crash_keeps_synced_writes_and_a_prefix_of_the_rest() {
-        let mut disk = Disk::<Registers>::default();
+        let mut disk = Disk::<AppendOnlyList>::default();
         assert_eq!(disk.write(transaction(b"a"), 100, 10), 110);
         assert_eq!(disk.write(transaction(b"b"), 105, 1), 110, "never before an earlier one");
         disk.write(transaction(b"c"), 200, 10);

@@ -1,28 +1,28 @@
 //! Drives a `consensus` node as the module's Raft fiber does: processes each `Ready` and reports back to the node.
 
 use crate::disk::Transaction;
-use crate::instance::{Instance, Process, Syncing};
-use crate::invariants::Verdict;
-use crate::machine::Machine;
+use crate::instance::{Instance, PendingSync, Process};
+use crate::invariants::CheckResult;
+use crate::machine::StateMachine;
 use crate::scenario::Defect;
 use crate::world::{Event, World};
-use consensus::{Committed, Outgoing, Payload, Ready, Role, Snapshot, describe};
+use consensus::{CommittedEntry, EntryPayload, OutgoingMessage, Ready, Role, Snapshot, describe};
 use model::{Code, RaftId};
 
-impl<M: Machine> World<M> {
+impl<M: StateMachine> World<M> {
     /// Processes all pending `Ready`s of the instance's node.
-    pub fn drive(&mut self, raft_id: RaftId) -> Verdict {
+    pub fn drive(&mut self, raft_id: RaftId) -> CheckResult {
         loop {
             let Some(process) = self.process(raft_id) else { return Ok(()) };
             if !process.node.has_ready() {
                 return Ok(());
             }
             let ready = process.node.ready().map_err(|error| format!("{raft_id}: {error}"))?;
-            self.carry_out(raft_id, ready)?;
+            self.process_ready(raft_id, ready)?;
         }
     }
 
-    fn carry_out(&mut self, raft_id: RaftId, mut ready: Ready) -> Verdict {
+    fn process_ready(&mut self, raft_id: RaftId, mut ready: Ready) -> CheckResult {
         self.observe(raft_id, &ready)?;
         let has_writes = ready.has_writes();
         self.send(raft_id, std::mem::take(&mut ready.messages));
@@ -37,7 +37,7 @@ impl<M: Machine> World<M> {
             self.apply(raft_id, entry, &mut transaction)?;
         }
         for context in std::mem::take(&mut ready.reads) {
-            self.answer_read(raft_id, context)?;
+            self.complete_read(raft_id, context)?;
         }
         transaction.persist = std::mem::take(&mut ready.persist);
         self.write(raft_id, ready, transaction, has_writes);
@@ -45,11 +45,11 @@ impl<M: Machine> World<M> {
     }
 
     /// Reports the node's leadership and commit index to the invariants.
-    fn observe(&mut self, raft_id: RaftId, ready: &Ready) -> Verdict {
+    fn observe(&mut self, raft_id: RaftId, ready: &Ready) -> CheckResult {
         // Only a leader sends messages before their contents are durable.
         if !ready.messages.is_empty() {
             let term = self.process(raft_id).map_or(0, |process| process.node.term());
-            self.leads(raft_id, term)?;
+            self.record_leader(raft_id, term)?;
         }
         self.report.truncations += u64::from(ready.persist.truncate_from.is_some_and(|index| index > 0));
         self.report.member_changes += u64::from(ready.membership.is_some());
@@ -58,7 +58,7 @@ impl<M: Machine> World<M> {
         };
         for index in process.commit_seen + 1..=process.node.commit() {
             if let Some(position) = process.node.position(index) {
-                self.invariants.commit.committed(raft_id, position)?;
+                self.invariants.commit.check_commit(raft_id, position)?;
             }
         }
         process.commit_seen = process.node.commit();
@@ -66,9 +66,9 @@ impl<M: Machine> World<M> {
     }
 
     /// Records that the instance leads in this term, and that other instances may know it.
-    fn leads(&mut self, raft_id: RaftId, term: u64) -> Verdict {
+    fn record_leader(&mut self, raft_id: RaftId, term: u64) -> CheckResult {
         let start = self.instances.get(&raft_id).map_or(0, |instance| instance.starts);
-        self.invariants.one_leader.leads(raft_id, start, term)
+        self.invariants.one_leader.check_leader(raft_id, start, term)
     }
 
     fn load(&mut self, raft_id: RaftId, snapshot: Snapshot) -> Result<(Vec<u8>, u64), String> {
@@ -76,9 +76,9 @@ impl<M: Machine> World<M> {
         let version = u64::from_be_bytes(*version);
         let machine = M::load(bytes)?;
         let index = snapshot.position.index;
-        self.invariants.agreement.starts_at(raft_id, index, machine.digest())?;
+        self.invariants.agreement.check_start(raft_id, index, machine.digest())?;
         self.report.snapshots += 1;
-        self.trace.say(self.now_us, || format!("{raft_id} loads the snapshot of {index}"));
+        self.trace.log(self.now_us, || format!("{raft_id} loads the snapshot of {index}"));
         let bytes = bytes.to_vec();
         if let Some(process) = self.process(raft_id) {
             process.machine = machine;
@@ -89,31 +89,31 @@ impl<M: Machine> World<M> {
         Ok((bytes, version))
     }
 
-    fn apply(&mut self, raft_id: RaftId, entry: Committed, transaction: &mut Transaction) -> Verdict {
+    fn apply(&mut self, raft_id: RaftId, entry: CommittedEntry, transaction: &mut Transaction) -> CheckResult {
         let defect = self.options.defect;
         let Some(process) = self.instances.get_mut(&raft_id).and_then(|instance| instance.process.as_mut()) else {
             return Ok(());
         };
-        if let Payload::Data { data, .. } = entry.payload {
+        if let EntryPayload::Data { data, .. } = entry.payload {
             let index = entry.position.index;
             let is_wrong = defect == Some(Defect::AppliesDifferently) && raft_id == 2 && index.is_multiple_of(50);
             process.machine.apply(index, if is_wrong { b"here only" } else { &data });
             process.version += 1;
             transaction.commands.push((index, data));
         }
-        self.invariants.agreement.applies(raft_id, entry.position, process.machine.digest())?;
+        self.invariants.agreement.check_apply(raft_id, entry.position, process.machine.digest())?;
         let Some(write) = process.writes.remove(&entry.position.index) else { return Ok(()) };
         if write.term == entry.position.term {
             let ordinal = process.version - 1;
-            self.invariants.linearizable.writes(write.floor, ordinal)?;
-            self.invariants.durability.acknowledges(ordinal);
+            self.invariants.linearizable.check_write(write.floor, ordinal)?;
+            self.invariants.durability.record_acknowledged(ordinal);
             self.report.writes += 1;
             self.is_probe_done |= self.probe == Some(write.id);
         }
         Ok(())
     }
 
-    fn answer_read(&mut self, raft_id: RaftId, context: u64) -> Verdict {
+    fn complete_read(&mut self, raft_id: RaftId, context: u64) -> CheckResult {
         let Some(process) = self.instances.get_mut(&raft_id).and_then(|instance| instance.process.as_mut()) else {
             return Ok(());
         };
@@ -121,7 +121,7 @@ impl<M: Machine> World<M> {
             return Err(format!("{raft_id} completes read {context}, which was never requested"));
         };
         self.report.reads += 1;
-        self.invariants.linearizable.reads(floor, process.version)
+        self.invariants.linearizable.check_read(floor, process.version)
     }
 
     /// Queues the disk write of a `Ready`. One with nothing to write still waits for earlier writes.
@@ -133,7 +133,7 @@ impl<M: Machine> World<M> {
         let durable_us = instance.disk.write(transaction, now_us, latency_us);
         let start = instance.starts;
         if let Some(process) = &mut instance.process {
-            process.syncing.push_back(Syncing {
+            process.syncing.push_back(PendingSync {
                 number: ready.number,
                 messages: ready.messages_after,
                 is_snapshot_wanted: ready.snapshot_wanted,
@@ -144,14 +144,14 @@ impl<M: Machine> World<M> {
     }
 
     /// Handles the completion of the instance's oldest disk write.
-    pub fn synced(&mut self, raft_id: RaftId) -> Verdict {
+    pub fn on_synced(&mut self, raft_id: RaftId) -> CheckResult {
         let Some(instance) = self.instances.get_mut(&raft_id) else { return Ok(()) };
         instance.disk.sync()?;
         let Instance { process: Some(process), disk, .. } = instance else { return Ok(()) };
         let Some(syncing) = process.syncing.pop_front() else { return Err("the disk is ahead of its process".into()) };
         process.node.persisted(syncing.number).map_err(|error| error.to_string())?;
         let applied = process.node.applied();
-        self.invariants.durability.made_durable(raft_id, applied);
+        self.invariants.durability.record_durable(raft_id, applied);
         if syncing.is_snapshot_wanted && applied > 0 {
             let mut data = disk.image.version.to_be_bytes().to_vec();
             data.extend(disk.image.machine.save());
@@ -162,17 +162,19 @@ impl<M: Machine> World<M> {
             process.node.compact(applied.saturating_sub(keep)).map_err(|error| error.to_string())?;
         }
         if let Some(term) = syncing.leads {
-            self.leads(raft_id, term)?;
+            self.record_leader(raft_id, term)?;
         }
         self.send(raft_id, syncing.messages);
         self.drive(raft_id)
     }
 
-    fn send(&mut self, from: RaftId, messages: Vec<Outgoing>) {
+    fn send(&mut self, from: RaftId, messages: Vec<OutgoingMessage>) {
         for message in messages {
             let to = message.to;
             let arrivals = self.network.arrivals(&mut self.rng, from, to, self.now_us);
-            self.trace.say(self.now_us, || format!("{} {}", describe(&message.bytes), fate(&arrivals, self.now_us)));
+            self.trace.log(self.now_us, || {
+                format!("{} {}", describe(&message.bytes), describe_arrivals(&arrivals, self.now_us))
+            });
             if arrivals.is_empty() && self.rng.chance(1, 2) {
                 self.report_loss(from, &message);
             }
@@ -183,21 +185,21 @@ impl<M: Machine> World<M> {
     }
 
     /// Notifies the sender that a message was lost. A real transport does this only sometimes.
-    fn report_loss(&mut self, from: RaftId, message: &Outgoing) {
+    fn report_loss(&mut self, from: RaftId, message: &OutgoingMessage) {
         let event = match message.is_snapshot {
-            true => Event::SnapshotFate { raft_id: from, to: message.to, is_sent: false },
+            true => Event::SnapshotOutcome { raft_id: from, to: message.to, is_sent: false },
             false => Event::Unreachable { raft_id: from, to: message.to },
         };
         self.schedule(self.now_us + 1000, event);
     }
 
     /// Delivers a message to the process that currently runs at its destination.
-    pub fn deliver(&mut self, from: RaftId, message: Outgoing) -> Verdict {
+    pub fn deliver(&mut self, from: RaftId, message: OutgoingMessage) -> CheckResult {
         let to = message.to;
-        self.trace.note(self.now_us, to, &message.bytes);
-        self.trace.say(self.now_us, || format!("arrives {}", describe(&message.bytes)));
+        self.trace.record(self.now_us, to, &message.bytes);
+        self.trace.log(self.now_us, || format!("arrives {}", describe(&message.bytes)));
         if message.is_snapshot && self.rng.chance(1, 2) {
-            self.schedule(self.now_us + 1000, Event::SnapshotFate { raft_id: from, to, is_sent: true });
+            self.schedule(self.now_us + 1000, Event::SnapshotOutcome { raft_id: from, to, is_sent: true });
         }
         let Some(process) = self.process(to) else { return Ok(()) };
         match process.node.step(&message.bytes) {
@@ -214,7 +216,7 @@ impl<M: Machine> World<M> {
     }
 }
 
-fn fate(arrivals: &[u64], now_us: u64) -> String {
+fn describe_arrivals(arrivals: &[u64], now_us: u64) -> String {
     match arrivals {
         [] => "is lost".to_owned(),
         _ => format!("takes {:?} us", arrivals.iter().map(|at_us| at_us - now_us).collect::<Vec<_>>()),

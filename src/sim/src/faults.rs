@@ -1,16 +1,16 @@
 //! Fault injection for the first phase of a run: crashes, partitions, freezes and forced elections.
 
 use crate::disk::Disk;
-use crate::invariants::Verdict;
-use crate::machine::Machine;
-use crate::network::Quality;
+use crate::invariants::CheckResult;
+use crate::machine::StateMachine;
+use crate::network::LinkQuality;
 use crate::scenario::Defect;
 use crate::world::{Event, World};
 use model::RaftId;
 
-impl<M: Machine> World<M> {
+impl<M: StateMachine> World<M> {
     /// Injects one random fault, or ends an earlier one.
-    pub fn fault(&mut self) -> Verdict {
+    pub fn inject_fault(&mut self) -> CheckResult {
         let ids: Vec<RaftId> = self.instances.keys().copied().collect();
         let Some(raft_id) = self.rng.pick(&ids).copied() else { return Ok(()) };
         let Some(other) = self.rng.pick(&ids).copied() else { return Ok(()) };
@@ -27,29 +27,29 @@ impl<M: Machine> World<M> {
             7..=8 => ids.iter().try_for_each(|raft_id| self.crash(*raft_id)),
             9..=11 => {
                 let (side, rest): (Vec<RaftId>, Vec<RaftId>) = ids.iter().partition(|_| self.rng.chance(1, 2));
-                self.trace.say(self.now_us, || format!("{side:?} are cut off from {rest:?}"));
+                self.trace.log(self.now_us, || format!("{side:?} are cut off from {rest:?}"));
                 self.network.partition(&side, &rest);
                 Ok(())
             }
             12..=13 => {
-                self.trace.say(self.now_us, || format!("the link from {raft_id} to {other} is cut"));
+                self.trace.log(self.now_us, || format!("the link from {raft_id} to {other} is cut"));
                 self.network.cut(raft_id, other);
                 Ok(())
             }
             14..=17 => {
-                self.trace.say(self.now_us, || "all links are restored".to_owned());
+                self.trace.log(self.now_us, || "all links are restored".to_owned());
                 self.network.heal();
                 Ok(())
             }
             18..=19 => {
                 let until_us = self.now_us + self.rng.range(50_000, 3_000_000);
-                self.trace.say(self.now_us, || format!("{raft_id} freezes for {} ms", (until_us - self.now_us) / 1000));
+                self.trace.log(self.now_us, || format!("{raft_id} freezes for {} ms", (until_us - self.now_us) / 1000));
                 self.instances.entry(raft_id).and_modify(|instance| instance.frozen_until_us = until_us);
                 Ok(())
             }
             20 => {
                 self.network.quality =
-                    if self.rng.chance(1, 2) { Quality::GOOD } else { self.scenario.quality.clone() };
+                    if self.rng.chance(1, 2) { LinkQuality::GOOD } else { self.scenario.quality.clone() };
                 Ok(())
             }
             21..=22 => {
@@ -66,7 +66,7 @@ impl<M: Machine> World<M> {
         }
     }
 
-    fn campaign(&mut self, raft_id: RaftId) -> Verdict {
+    fn campaign(&mut self, raft_id: RaftId) -> CheckResult {
         if let Some(process) = self.process(raft_id) {
             // An error is expected when the node is not a voter.
             let _ = process.node.campaign();
@@ -75,7 +75,7 @@ impl<M: Machine> World<M> {
     }
 
     /// Kills the process, loses some of its unsynced writes, and schedules a restart.
-    fn crash(&mut self, raft_id: RaftId) -> Verdict {
+    fn crash(&mut self, raft_id: RaftId) -> CheckResult {
         let now_us = self.now_us;
         let restart_us = now_us + if self.rng.chance(1, 3) { 1000 } else { self.rng.range(50_000, 4_000_000) };
         let unsynced = self.instances.get(&raft_id).map_or(0, |instance| instance.disk.unsynced());
@@ -86,15 +86,15 @@ impl<M: Machine> World<M> {
         }
         instance.disk.crash(survivors, now_us)?;
         self.report.crashes += 1;
-        self.trace.say(now_us, || format!("{raft_id} crashes"));
-        if self.wanted.contains(&raft_id) {
+        self.trace.log(now_us, || format!("{raft_id} crashes"));
+        if self.intended_members.contains(&raft_id) {
             self.schedule(restart_us, Event::Start { raft_id });
         }
         Ok(())
     }
 
     /// Starts a process from the contents of its disk.
-    pub fn start(&mut self, raft_id: RaftId) -> Verdict {
+    pub fn start(&mut self, raft_id: RaftId) -> CheckResult {
         let seed = self.rng.draw();
         let defect = self.options.defect;
         let Some(instance) = self.instances.get_mut(&raft_id) else { return Ok(()) };
@@ -107,7 +107,7 @@ impl<M: Machine> World<M> {
         if defect == Some(Defect::ForgetsVote) {
             instance.disk.image.forget_vote();
         }
-        if defect == Some(Defect::ComesBackEmpty) && instance.starts > 2 {
+        if defect == Some(Defect::RestartsEmpty) && instance.starts > 2 {
             instance.disk = Disk::default();
         }
         instance.start(&self.scenario, seed)?;
@@ -117,17 +117,17 @@ impl<M: Machine> World<M> {
             process.machine.apply(process.node.applied(), b"again");
         }
         let (applied, digest) = (process.node.applied(), process.machine.digest());
-        self.trace.say(self.now_us, || format!("{raft_id} starts at {applied}"));
-        self.invariants.durability.restarts_with(raft_id, applied)?;
-        self.invariants.agreement.starts_at(raft_id, applied, digest)?;
+        self.trace.log(self.now_us, || format!("{raft_id} starts at {applied}"));
+        self.invariants.durability.check_restart(raft_id, applied)?;
+        self.invariants.agreement.check_start(raft_id, applied, digest)?;
         self.schedule(self.now_us + tick_us, Event::Tick { raft_id, start });
         Ok(())
     }
 
     /// Ends the faults: starts all processes, restores all links and makes the disks fast.
-    pub fn heal(&mut self) -> Verdict {
+    pub fn heal(&mut self) -> CheckResult {
         self.network.heal();
-        self.network.quality = Quality::GOOD;
+        self.network.quality = LinkQuality::GOOD;
         self.scenario.disk_latency_max_us = self.scenario.disk_latency_max_us.min(2_000);
         self.scenario.disk_stall_permille = 0;
         let ids: Vec<RaftId> = self.instances.keys().copied().collect();

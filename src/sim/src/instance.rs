@@ -1,9 +1,9 @@
 //! A simulated instance: a disk that survives crashes, and at most one running process.
 
-use crate::disk::{Disk, Image};
-use crate::machine::Machine;
+use crate::disk::{Disk, DiskImage};
+use crate::machine::StateMachine;
 use crate::scenario::Scenario;
-use consensus::{Config, Log, Node, Outgoing};
+use consensus::{Config, Log, Node, OutgoingMessage};
 use model::RaftId;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,37 +29,37 @@ pub struct Process<M> {
     /// The highest commit index reported to the invariants.
     pub commit_seen: u64,
     /// Writes proposed here, by index.
-    pub writes: BTreeMap<u64, Write>,
+    pub writes: BTreeMap<u64, PendingWrite>,
     /// Pending reads: context -> the length of the history when the read began.
     pub reads: BTreeMap<u64, u64>,
     /// The remaining work of each unsynced disk write, oldest first.
-    pub syncing: VecDeque<Syncing>,
+    pub syncing: VecDeque<PendingSync>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Write {
+pub struct PendingWrite {
     pub id: u64,
     pub term: u64,
     pub floor: u64,
 }
 
 #[derive(Debug)]
-pub struct Syncing {
+pub struct PendingSync {
     pub number: u64,
-    pub messages: Vec<Outgoing>,
+    pub messages: Vec<OutgoingMessage>,
     pub is_snapshot_wanted: bool,
     /// The term in which the node became the leader, if it did.
     pub leads: Option<u64>,
 }
 
-impl<M: Machine> Instance<M> {
+impl<M: StateMachine> Instance<M> {
     pub fn new(raft_id: RaftId, tick_us: u64) -> Self {
         Self { raft_id, disk: Disk::default(), process: None, starts: 0, frozen_until_us: 0, tick_us }
     }
 
     /// Starts a process from the contents of the disk.
     pub fn start(&mut self, scenario: &Scenario, seed: u64) -> Result<(), String> {
-        let image: &Image<M> = &self.disk.image;
+        let image: &DiskImage<M> = &self.disk.image;
         let log = Log::restore(image.rows.values().cloned(), image.state.clone()).map_err(|error| error.to_string())?;
         let config = Config {
             snapshot_ticks: 40,

@@ -22,6 +22,6 @@ mod workload;
 mod world;
 
 pub use catalog_machine::Catalog;
-pub use machine::{Machine, Registers};
+pub use machine::{AppendOnlyList, StateMachine};
 pub use scenario::{Defect, Options};
-pub use world::{Failure, Report, run};
+pub use world::{RunFailure, RunReport, run};

@@ -4,7 +4,7 @@ use consensus::Rng;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A replicated state. Equal commands in equal order must give equal digests, on every instance and after every restart.
-pub trait Machine: Clone + Default {
+pub trait StateMachine: Clone + Default {
     /// Generates a command that a client might send in this state; `id` is unique in the run.
     fn command(&self, rng: &mut Rng, id: u64) -> Vec<u8>;
     /// Applies the command that is the entry `index` of the log.
@@ -19,12 +19,12 @@ pub trait Machine: Clone + Default {
 /// An append-only list with a running digest: the smallest state that reveals a lost, duplicated, reordered or changed
 /// command.
 #[derive(Clone, Debug, Default)]
-pub struct Registers {
+pub struct AppendOnlyList {
     values: Vec<u64>,
     digest: u64,
 }
 
-impl Machine for Registers {
+impl StateMachine for AppendOnlyList {
     fn command(&self, rng: &mut Rng, id: u64) -> Vec<u8> {
         let mut command = id.to_be_bytes().to_vec();
         let padding = if rng.chance(1, 20) { 4000 } else { rng.range(0, 100) };
@@ -65,14 +65,14 @@ mod tests {
     #[test]
     fn a_list_round_trips_and_its_digest_depends_on_order() {
         let apply = |commands: &[&[u8]]| {
-            let mut machine = Registers::default();
+            let mut machine = AppendOnlyList::default();
             commands.iter().for_each(|command| machine.apply(1, command));
             machine
         };
         let list = apply(&[b"one", b"two"]);
-        assert_eq!(Registers::load(&list.save()).unwrap().digest(), list.digest());
+        assert_eq!(AppendOnlyList::load(&list.save()).unwrap().digest(), list.digest());
         assert_ne!(apply(&[b"two", b"one"]).digest(), list.digest());
         assert_ne!(apply(&[b"one"]).digest(), list.digest());
-        assert!(Registers::load(b"short").is_err());
+        assert!(AppendOnlyList::load(b"short").is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// The fault rates and delays of the links, in per mille and microseconds.
 #[derive(Clone, Debug)]
-pub struct Quality {
+pub struct LinkQuality {
     pub loss_permille: u64,
     pub duplicate_permille: u64,
     pub delay_min_us: u64,
@@ -15,8 +15,8 @@ pub struct Quality {
     pub straggler_permille: u64,
 }
 
-impl Quality {
-    pub const GOOD: Quality = Quality {
+impl LinkQuality {
+    pub const GOOD: LinkQuality = LinkQuality {
         loss_permille: 0,
         duplicate_permille: 0,
         delay_min_us: 100,
@@ -27,13 +27,13 @@ impl Quality {
 
 #[derive(Clone, Debug)]
 pub struct Network {
-    pub quality: Quality,
+    pub quality: LinkQuality,
     /// Directed links that drop all messages.
     cuts: BTreeSet<(RaftId, RaftId)>,
 }
 
 impl Network {
-    pub fn new(quality: Quality) -> Self {
+    pub fn new(quality: LinkQuality) -> Self {
         Self { quality, cuts: BTreeSet::new() }
     }
 
@@ -70,7 +70,7 @@ impl Network {
     }
 
     /// Whether all messages arrive, without unusual delays.
-    pub fn is_fine(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.cuts.is_empty() && self.quality.loss_permille == 0 && self.quality.straggler_permille == 0
     }
 
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_cut_is_one_way_and_a_partition_is_two_way() {
-        let mut network = Network::new(Quality::GOOD);
+        let mut network = Network::new(LinkQuality::GOOD);
         network.cut(1, 2);
         assert!(network.is_cut(1, 2) && !network.is_cut(2, 1));
         network.partition(&[1, 2], &[3]);
@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn bad_links_lose_duplicate_and_reorder_messages() {
-        let quality = Quality { loss_permille: 300, duplicate_permille: 300, straggler_permille: 100, ..Quality::GOOD };
+        let quality =
+            LinkQuality { loss_permille: 300, duplicate_permille: 300, straggler_permille: 100, ..LinkQuality::GOOD };
         let (network, mut rng) = (Network::new(quality), Rng::new(1));
         let copies: Vec<Vec<u64>> = (0..1000).map(|_| network.arrivals(&mut rng, 1, 2, 0)).collect();
         for count in 0..=2 {

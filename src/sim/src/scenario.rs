@@ -1,6 +1,6 @@
 //! The parameters of a run: the caller's options, and the cluster size and fault rates that are drawn from the seed.
 
-use crate::network::Quality;
+use crate::network::LinkQuality;
 use consensus::Rng;
 
 /// The options of one run.
@@ -45,23 +45,23 @@ pub enum Defect {
     /// The disk loses writes that it reported durable.
     LosesSyncedWrites,
     /// Reads are served from local state, without asking the leader.
-    ReadsAtOnce,
+    ReadsLocally,
     /// A command has a different effect on one instance than on the others.
     AppliesDifferently,
     /// A restarted instance applies a command a second time.
     AppliesTwice,
     /// An instance restarts with an empty disk under its old Raft id.
-    ComesBackEmpty,
+    RestartsEmpty,
     /// Clocks stop ticking once the faults have stopped.
     ClockStops,
     /// A master acknowledges a write as soon as it is on its own disk.
     AcknowledgesAlone,
     /// No instance checks its rows against the replicaset's switch points.
-    ForgetsCuts,
+    IgnoresSwitchPoints,
     /// A member follows the master of a term before it knows the term's switch point.
     FollowsEarly,
     /// Monotonic clocks jump back and forth.
-    ClockLeaps,
+    ClockJumps,
     /// A process keeps the first incarnation number that it was given, even if the catalog changes it.
     KeepsIncarnation,
     /// The source of a move accepts writes while the destination may already own the bucket.
@@ -70,9 +70,9 @@ pub enum Defect {
     /// and may be promoted to voter.
     WipesAtOnce,
     /// A restarted instance acts as its first incarnation if its catalog still lists it as joining.
-    ForgetsEarlierLives,
+    ForgetsEarlierIncarnations,
     /// A new leader marks as offline every instance that has not reported to it yet.
-    JudgesUnheard,
+    MarksUnreportedOffline,
     /// A leader trusts the in-sync promises that a master reported before the catalog changed.
     TrustsOldPromises,
     /// A master considers a follower caught up once it has the master's own rows, even if it lacks those of earlier
@@ -83,7 +83,7 @@ pub enum Defect {
     /// A new master reports its followers as stuck for the time before they began to follow it.
     BlamesNewFollowers,
     /// `done` is written in a separate transaction from the task's effects.
-    EndsApart,
+    CommitsDoneSeparately,
     /// Any worker that ever held a task may complete it.
     IgnoresTokens,
     /// A worker gets its task before `running` is acknowledged.
@@ -91,11 +91,11 @@ pub enum Defect {
     /// Follow-ups are sent before the transaction that created them is acknowledged.
     SendsEarly,
     /// A schedule's cursor is written in a separate transaction from its task.
-    FiresApart,
+    CommitsCursorSeparately,
     /// A move drops the idempotency keys of finished tasks.
     ForgetsKeys,
     /// The new holder of a role's singleton lease does not wait for the old lease to expire.
-    SitsAtOnce,
+    SkipsLeaseWait,
     /// Rows from another tier are stored even if they arrive after their relocation has ended.
     StoresLateRows,
     /// A source skips the seal, and serves its rows until it learns that they have changed tier.
@@ -103,7 +103,7 @@ pub enum Defect {
     /// No spare is sent to a replicaset that lacks a member.
     OverlooksSpares,
     /// The replicaset that last received buckets reports an inflated size.
-    Overweighs,
+    InflatesSizes,
     /// Instances accept any process at a member's address as that member.
     TrustsAddresses,
 }
@@ -112,7 +112,7 @@ pub enum Defect {
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub instances: u64,
-    pub quality: Quality,
+    pub quality: LinkQuality,
     pub disk_latency_max_us: u64,
     /// The share of writes that take twenty times as long, delaying all later ones.
     pub disk_stall_permille: u64,
@@ -129,7 +129,7 @@ pub struct Scenario {
 
 impl Scenario {
     pub fn draw(rng: &mut Rng) -> Self {
-        let quality = Quality {
+        let quality = LinkQuality {
             loss_permille: *rng.pick(&[0, 10, 50, 200]).unwrap_or(&0),
             duplicate_permille: *rng.pick(&[0, 10, 100]).unwrap_or(&0),
             delay_min_us: 100,

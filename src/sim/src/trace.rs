@@ -19,12 +19,12 @@ impl Trace {
     }
 
     /// Adds an event on an instance to the digest.
-    pub fn note(&mut self, now_us: u64, raft_id: u64, what: &[u8]) {
+    pub fn record(&mut self, now_us: u64, raft_id: u64, what: &[u8]) {
         self.digest = xxh3_64_with_seed(what, self.digest ^ now_us.rotate_left(20) ^ raft_id);
     }
 
     /// Adds a log line. `text` is called only when lines are kept.
-    pub fn say(&mut self, now_us: u64, text: impl FnOnce() -> String) {
+    pub fn log(&mut self, now_us: u64, text: impl FnOnce() -> String) {
         if self.is_kept {
             if self.lines.len() == LINES_MAX {
                 self.lines.pop_front();

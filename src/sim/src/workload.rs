@@ -1,8 +1,8 @@
 //! The workload of clients and the operator: writes, reads and membership changes.
 
-use crate::instance::{Instance, Process, Write};
-use crate::invariants::Verdict;
-use crate::machine::Machine;
+use crate::instance::{Instance, PendingWrite, Process};
+use crate::invariants::CheckResult;
+use crate::machine::StateMachine;
 use crate::scenario::Defect;
 use crate::world::World;
 use consensus::Role;
@@ -12,9 +12,9 @@ const INSTANCES_MAX: u64 = 10;
 /// The cluster is not shrunk below this many members.
 const MEMBERS_MIN: usize = 3;
 
-impl<M: Machine> World<M> {
+impl<M: StateMachine> World<M> {
     /// Runs one client read or write on a random instance.
-    pub fn client(&mut self) -> Verdict {
+    pub fn run_client(&mut self) -> CheckResult {
         // Prefer instances that consider themselves leader: stale leaders are the interesting case.
         let mut candidates = self.leaders();
         if candidates.is_empty() || self.rng.chance(1, 4) {
@@ -30,15 +30,15 @@ impl<M: Machine> World<M> {
     /// Proposes a write; returns its id if the instance accepted it.
     pub fn propose(&mut self, raft_id: RaftId) -> Result<Option<u64>, String> {
         self.next_id += 1;
-        let (id, floor) = (self.next_id, self.invariants.linearizable.calls());
+        let (id, floor) = (self.next_id, self.invariants.linearizable.floor());
         let Some(process) = self.instances.get_mut(&raft_id).and_then(|instance| instance.process.as_mut()) else {
             return Ok(None);
         };
         let command = process.machine.command(&mut self.rng, id);
         match process.node.propose(command, id.to_be_bytes().to_vec()) {
             Ok(position) => {
-                process.writes.insert(position.index, Write { id, term: position.term, floor });
-                self.trace.say(self.now_us, || {
+                process.writes.insert(position.index, PendingWrite { id, term: position.term, floor });
+                self.trace.log(self.now_us, || {
                     format!("{raft_id} accepts write {id} as {}@{}", position.index, position.term)
                 });
                 self.drive(raft_id)?;
@@ -49,15 +49,15 @@ impl<M: Machine> World<M> {
         }
     }
 
-    fn read(&mut self, raft_id: RaftId) -> Verdict {
-        let floor = self.invariants.linearizable.calls();
+    fn read(&mut self, raft_id: RaftId) -> CheckResult {
+        let floor = self.invariants.linearizable.floor();
         self.next_id += 1;
         let context = self.next_id;
-        let reads_locally = self.options.defect == Some(Defect::ReadsAtOnce);
+        let reads_locally = self.options.defect == Some(Defect::ReadsLocally);
         let Some(process) = self.process(raft_id) else { return Ok(()) };
         if reads_locally {
             let version = process.version;
-            return self.invariants.linearizable.reads(floor, version);
+            return self.invariants.linearizable.check_read(floor, version);
         }
         process.node.read_index(context).map_err(|error| format!("{raft_id} refuses a read: {error}"))?;
         process.reads.insert(context, floor);
@@ -65,14 +65,14 @@ impl<M: Machine> World<M> {
     }
 
     /// Proposes a random membership change, as an operator would.
-    pub fn change_members(&mut self) -> Verdict {
+    pub fn change_members(&mut self) -> CheckResult {
         if self.rng.chance(1, 8) && self.instances.len() as u64 <= INSTANCES_MAX {
             self.join()?;
         }
-        if self.rng.chance(1, 10) && self.wanted.len() > MEMBERS_MIN {
-            let position = self.rng.range(0, self.wanted.len() as u64) as usize;
-            let raft_id = self.wanted.remove(position);
-            self.trace.say(self.now_us, || format!("{raft_id} is to be expelled"));
+        if self.rng.chance(1, 10) && self.intended_members.len() > MEMBERS_MIN {
+            let position = self.rng.range(0, self.intended_members.len() as u64) as usize;
+            let raft_id = self.intended_members.remove(position);
+            self.trace.log(self.now_us, || format!("{raft_id} is to be expelled"));
         }
         let leaders = self.leaders();
         let Some(leader) = self.rng.pick(&leaders).copied() else { return Ok(()) };
@@ -80,7 +80,7 @@ impl<M: Machine> World<M> {
         let Some(process) = self.process(leader) else { return Ok(()) };
         match process.node.propose_members(&voters, &learners, Vec::new()) {
             Ok(_) => {
-                self.trace.say(self.now_us, || format!("{leader} proposes members {voters:?} {learners:?}"));
+                self.trace.log(self.now_us, || format!("{leader} proposes members {voters:?} {learners:?}"));
                 self.drive(leader)
             }
             Err(error) if matches!(error.code, Code::NoLeader | Code::Conflict) => Ok(()),
@@ -89,17 +89,17 @@ impl<M: Machine> World<M> {
     }
 
     /// Adds and starts an instance with an empty disk.
-    pub fn join(&mut self) -> Verdict {
+    pub fn join(&mut self) -> CheckResult {
         let raft_id = self.instances.len() as RaftId + 1;
         let tick_us = self.rng.range(40_000, 62_500);
         self.instances.insert(raft_id, Instance::new(raft_id, tick_us));
-        self.wanted.push(raft_id);
+        self.intended_members.push(raft_id);
         self.start(raft_id)
     }
 
     /// Picks one, three or five of the intended members as voters, and the others as learners.
     fn draw_members(&mut self) -> (Vec<RaftId>, Vec<RaftId>) {
-        let mut learners = self.wanted.clone();
+        let mut learners = self.intended_members.clone();
         let voters_max = learners.len().min(5).div_ceil(2) as u64;
         let count = if self.rng.chance(1, 4) { self.rng.range(0, voters_max) } else { voters_max - 1 } * 2 + 1;
         let voters =

@@ -2,13 +2,13 @@
 
 use crate::disk::Transaction;
 use crate::instance::Instance;
-use crate::invariants::{Invariants, Liveness, Verdict};
-use crate::machine::Machine;
+use crate::invariants::{CheckResult, Invariants, Liveness};
+use crate::machine::StateMachine;
 use crate::network::Network;
-use crate::queue::Queue;
+use crate::queue::EventQueue;
 use crate::scenario::{Defect, Options, Scenario};
 use crate::trace::Trace;
-use consensus::{Log, Outgoing, Rng};
+use consensus::{Log, OutgoingMessage, Rng};
 use model::RaftId;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ const PROBE_US: u64 = 100_000;
 
 /// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub struct RunReport {
     /// A digest of the run: equal for equal runs.
     pub digest: u64,
     /// The elapsed simulated time.
@@ -38,17 +38,17 @@ pub struct Report {
 
 /// An invariant violation.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct RunFailure {
     pub seed: u64,
     pub now_us: u64,
-    pub what: String,
+    pub message: String,
     /// The end of the trace, when the run was traced.
     pub trace: String,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for RunFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}seed {} fails at {} ms: {}", self.trace, self.seed, self.now_us / 1000, self.what)
+        write!(f, "{}seed {} fails at {} ms: {}", self.trace, self.seed, self.now_us / 1000, self.message)
     }
 }
 
@@ -57,9 +57,9 @@ impl fmt::Display for Failure {
 pub enum Event {
     Tick { raft_id: RaftId, start: u64 },
     Synced { raft_id: RaftId, start: u64 },
-    Deliver { from: RaftId, message: Outgoing },
+    Deliver { from: RaftId, message: OutgoingMessage },
     Unreachable { raft_id: RaftId, to: RaftId },
-    SnapshotFate { raft_id: RaftId, to: RaftId, is_sent: bool },
+    SnapshotOutcome { raft_id: RaftId, to: RaftId, is_sent: bool },
     Start { raft_id: RaftId },
     Fault,
     Client,
@@ -75,7 +75,7 @@ impl Event {
             Event::Tick { raft_id, .. }
             | Event::Synced { raft_id, .. }
             | Event::Unreachable { raft_id, .. }
-            | Event::SnapshotFate { raft_id, .. } => Some(*raft_id),
+            | Event::SnapshotOutcome { raft_id, .. } => Some(*raft_id),
             Event::Deliver { message, .. } => Some(message.to),
             _ => None,
         }
@@ -90,23 +90,23 @@ pub struct World<M> {
     pub network: Network,
     pub instances: BTreeMap<RaftId, Instance<M>>,
     /// The instances that should be members; the others are expelled and not restarted.
-    pub wanted: Vec<RaftId>,
+    pub intended_members: Vec<RaftId>,
     pub invariants: Invariants,
     pub trace: Trace,
-    pub report: Report,
+    pub report: RunReport,
     pub next_id: u64,
     /// The write that shows that the cluster works again.
     pub probe: Option<u64>,
     pub is_probe_done: bool,
     healed: Option<Liveness>,
-    queue: Queue<Event>,
+    queue: EventQueue<Event>,
 }
 
 /// Runs a seed to its end. Errors: the first invariant violation.
-pub fn run<M: Machine>(options: Options) -> Result<Report, Box<Failure>> {
+pub fn run<M: StateMachine>(options: Options) -> Result<RunReport, Box<RunFailure>> {
     let mut world = World::<M>::new(options);
-    world.live().map_err(|what| {
-        Box::new(Failure { seed: options.seed, now_us: world.now_us, what, trace: world.trace.lines() })
+    world.run_events().map_err(|what| {
+        Box::new(RunFailure { seed: options.seed, now_us: world.now_us, message: what, trace: world.trace.lines() })
     })?;
     let mut report = world.report;
     report.digest = world.trace.digest();
@@ -116,7 +116,7 @@ pub fn run<M: Machine>(options: Options) -> Result<Report, Box<Failure>> {
     Ok(report)
 }
 
-impl<M: Machine> World<M> {
+impl<M: StateMachine> World<M> {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
         let scenario = Scenario::draw(&mut rng);
@@ -128,14 +128,14 @@ impl<M: Machine> World<M> {
             rng,
             now_us: 0,
             instances: BTreeMap::new(),
-            wanted: Vec::new(),
+            intended_members: Vec::new(),
             invariants: Invariants::default(),
-            report: Report::default(),
+            report: RunReport::default(),
             next_id: 0,
             probe: None,
             is_probe_done: false,
             healed: None,
-            queue: Queue::default(),
+            queue: EventQueue::default(),
         }
     }
 
@@ -143,8 +143,8 @@ impl<M: Machine> World<M> {
         self.queue.schedule(at_us, event);
     }
 
-    fn live(&mut self) -> Verdict {
-        self.found()?;
+    fn run_events(&mut self) -> CheckResult {
+        self.bootstrap()?;
         while let Some((at_us, event)) = self.queue.next() {
             self.now_us = at_us;
             if let Some(until_us) = self.frozen_until(&event) {
@@ -152,7 +152,7 @@ impl<M: Machine> World<M> {
                 continue;
             }
             self.report.events += 1;
-            if self.happen(event)? {
+            if self.handle_event(event)? {
                 return Ok(());
             }
         }
@@ -160,7 +160,7 @@ impl<M: Machine> World<M> {
     }
 
     /// Starts all instances and bootstraps the first; the others wait to be added as members.
-    fn found(&mut self) -> Verdict {
+    fn bootstrap(&mut self) -> CheckResult {
         for _ in 0..self.scenario.instances {
             self.join()?;
         }
@@ -186,17 +186,17 @@ impl<M: Machine> World<M> {
     }
 
     /// Handles an event. Returns true when the run is over.
-    fn happen(&mut self, event: Event) -> Result<bool, String> {
+    fn handle_event(&mut self, event: Event) -> Result<bool, String> {
         match event {
             Event::Tick { raft_id, start } if self.is_current(raft_id, start) => self.tick(raft_id, start)?,
-            Event::Synced { raft_id, start } if self.is_current(raft_id, start) => self.synced(raft_id)?,
+            Event::Synced { raft_id, start } if self.is_current(raft_id, start) => self.on_synced(raft_id)?,
             Event::Tick { .. } | Event::Synced { .. } => {}
             Event::Deliver { from, message } => self.deliver(from, message)?,
             Event::Unreachable { raft_id, to } => {
                 self.process(raft_id).map_or(Ok(()), |process| process.node.unreachable(to)).map_err(text)?;
                 self.drive(raft_id)?;
             }
-            Event::SnapshotFate { raft_id, to, is_sent } => {
+            Event::SnapshotOutcome { raft_id, to, is_sent } => {
                 let Some(process) = self.process(raft_id) else { return Ok(false) };
                 match is_sent {
                     true => process.node.snapshot_finished(to),
@@ -212,12 +212,12 @@ impl<M: Machine> World<M> {
                 self.schedule(self.now_us + PROBE_US, Event::Probe);
             }
             Event::Probe => return self.probe(),
-            Event::Fault | Event::Client | Event::Members => self.again(event)?,
+            Event::Fault | Event::Client | Event::Members => self.run_recurring(event)?,
         }
         Ok(false)
     }
 
-    fn tick(&mut self, raft_id: RaftId, start: u64) -> Verdict {
+    fn tick(&mut self, raft_id: RaftId, start: u64) -> CheckResult {
         let is_stopped = self.healed.is_some() && self.options.defect == Some(Defect::ClockStops);
         let tick_us = self.instances.get(&raft_id).map_or(0, |instance| instance.tick_us);
         self.schedule(self.now_us + tick_us, Event::Tick { raft_id, start });
@@ -229,7 +229,7 @@ impl<M: Machine> World<M> {
     }
 
     /// Runs and reschedules a recurring event, until the faults are over.
-    fn again(&mut self, event: Event) -> Verdict {
+    fn run_recurring(&mut self, event: Event) -> CheckResult {
         if self.healed.is_some() {
             return Ok(());
         }
@@ -241,17 +241,17 @@ impl<M: Machine> World<M> {
         let next_us = self.now_us + self.rng.range(1, 2 * every_us);
         self.schedule(next_us, event.clone());
         match event {
-            Event::Fault => self.fault(),
-            Event::Client => self.client(),
+            Event::Fault => self.inject_fault(),
+            Event::Client => self.run_client(),
             _ => self.change_members(),
         }
     }
 
     /// Returns whether the cluster has recovered.
     fn probe(&mut self) -> Result<bool, String> {
-        let missing = self.missing()?;
+        let missing = self.unmet_condition()?;
         let Some(healed) = &self.healed else { return Ok(false) };
-        healed.recovers(self.now_us, missing.as_deref())?;
+        healed.check(self.now_us, missing.as_deref())?;
         if missing.is_some() {
             self.schedule(self.now_us + PROBE_US, Event::Probe);
             return Ok(false);
@@ -259,13 +259,13 @@ impl<M: Machine> World<M> {
         self.report.recovery_us = self.now_us - self.scenario.faulty_us;
         for raft_id in self.members() {
             let version = self.process(raft_id).map_or(0, |process| process.version);
-            self.invariants.durability.ends_with(raft_id, version)?;
+            self.invariants.durability.check_final(raft_id, version)?;
         }
         Ok(true)
     }
 
     /// Describes the first recovery condition that does not hold yet.
-    fn missing(&mut self) -> Result<Option<String>, String> {
+    fn unmet_condition(&mut self) -> Result<Option<String>, String> {
         let Some(leader) = self.leader() else { return Ok(Some("there is no leader".into())) };
         let probe = self.probe;
         if !self.is_probe_done {

@@ -4,9 +4,9 @@ mod common;
 
 use common::{Total, run_seeds, setting};
 use sim::Options;
-use sim::cluster::{Report, run};
+use sim::cluster::{ClusterReport, run};
 
-impl Total for Report {
+impl Total for ClusterReport {
     fn add(&mut self, one: &Self) {
         self.virtual_us += one.virtual_us;
         self.recovery_us = self.recovery_us.max(one.recovery_us);
@@ -23,7 +23,7 @@ impl Total for Report {
         self.wipes += one.wipes;
         self.moves += one.moves;
         self.tasks += one.tasks;
-        self.turns += one.turns;
+        self.rollout_steps += one.rollout_steps;
         self.seals += one.seals;
         self.transfers += one.transfers;
         self.expulsions += one.expulsions;
@@ -46,7 +46,7 @@ fn all_invariants_hold_on_every_seed() {
 }
 
 /// Checks that the runs contained enough faults and activity to be meaningful.
-fn assert_the_runs_were_eventful(total: &Report, count: u64) {
+fn assert_the_runs_were_eventful(total: &ClusterReport, count: u64) {
     assert!(total.elections > count, "{total:?}");
     assert!(total.crashes > 3 * count, "{total:?}");
     assert!(total.writes > 100 * count, "{total:?}");
@@ -63,7 +63,7 @@ fn invariants_hold_with_tasks_schedules_and_roles() {
     let with_programs = |seed, is_traced| run(Options { is_traced, has_programs: true, ..Options::new(seed) });
     let total = run_seeds(first, count, with_programs);
     assert!(
-        count < 100 || total.tasks > 100 * count && total.turns > 10 * count && total.moves > count / 2,
+        count < 100 || total.tasks > 100 * count && total.rollout_steps > 10 * count && total.moves > count / 2,
         "{total:?}"
     );
 }
@@ -88,7 +88,7 @@ fn a_founder_that_lost_its_folder_is_not_accepted_under_its_old_identity() {
 #[test]
 fn plans_of_a_deposed_leader_have_no_effect() {
     for seed in [1656, 1671] {
-        run(Options { has_tiers: true, ..Options::new(seed) }).map_err(|failure| failure.what).unwrap();
+        run(Options { has_tiers: true, ..Options::new(seed) }).map_err(|failure| failure.message).unwrap();
     }
 }
 

@@ -1,16 +1,18 @@
 //! Tests the Raft simulator itself: each injected defect must violate the expected invariants on some seed.
 
-use sim::{Defect, Options, Registers, run};
+use sim::{AppendOnlyList, Defect, Options, run};
 
 /// Runs seeds until each of the invariants has been violated.
-fn assert_noticed(defect: Defect, seeds_max: u64, invariants: &[&str]) {
+fn assert_detected(defect: Defect, seeds_max: u64, invariants: &[&str]) {
     let mut missing = invariants.to_vec();
     let mut others = Vec::new();
     for seed in 1..=seeds_max {
-        let Err(failure) = run::<Registers>(Options { defect: Some(defect), ..Options::new(seed) }) else { continue };
-        match missing.iter().position(|invariant| failure.what.starts_with(invariant)) {
+        let Err(failure) = run::<AppendOnlyList>(Options { defect: Some(defect), ..Options::new(seed) }) else {
+            continue;
+        };
+        match missing.iter().position(|invariant| failure.message.starts_with(invariant)) {
             Some(at) => drop(missing.remove(at)),
-            None => others.push(failure.what),
+            None => others.push(failure.message),
         }
         if missing.is_empty() {
             println!("{defect:?} is noticed within {seed} seeds");
@@ -22,40 +24,40 @@ fn assert_noticed(defect: Defect, seeds_max: u64, invariants: &[&str]) {
 
 #[test]
 fn a_forgotten_vote_elects_two_leaders() {
-    assert_noticed(Defect::ForgetsVote, 2000, &["one_leader"]);
+    assert_detected(Defect::ForgetsVote, 2000, &["one_leader"]);
 }
 
 #[test]
 fn sending_before_the_disk_sync_loses_acknowledged_writes() {
-    assert_noticed(Defect::SendsBeforeDurable, 2000, &["commit", "durability"]);
+    assert_detected(Defect::SendsBeforeDurable, 2000, &["commit", "durability"]);
 }
 
 #[test]
 fn a_disk_that_loses_synced_writes_is_detected() {
-    assert_noticed(Defect::LosesSyncedWrites, 100, &["durability"]);
+    assert_detected(Defect::LosesSyncedWrites, 100, &["durability"]);
 }
 
 #[test]
 fn an_instance_that_restarts_with_an_empty_disk_is_detected() {
-    assert_noticed(Defect::ComesBackEmpty, 100, &["durability"]);
+    assert_detected(Defect::RestartsEmpty, 100, &["durability"]);
 }
 
 #[test]
 fn reads_without_asking_the_leader_are_stale() {
-    assert_noticed(Defect::ReadsAtOnce, 100, &["linearizable"]);
+    assert_detected(Defect::ReadsLocally, 100, &["linearizable"]);
 }
 
 #[test]
 fn diverging_states_are_detected() {
-    assert_noticed(Defect::AppliesDifferently, 100, &["agreement"]);
+    assert_detected(Defect::AppliesDifferently, 100, &["agreement"]);
 }
 
 #[test]
 fn a_command_applied_twice_is_detected() {
-    assert_noticed(Defect::AppliesTwice, 100, &["agreement"]);
+    assert_detected(Defect::AppliesTwice, 100, &["agreement"]);
 }
 
 #[test]
 fn a_cluster_that_does_not_recover_is_detected() {
-    assert_noticed(Defect::ClockStops, 20, &["liveness"]);
+    assert_detected(Defect::ClockStops, 20, &["liveness"]);
 }

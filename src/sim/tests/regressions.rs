@@ -1,10 +1,10 @@
 //! Seeds that once failed, each named after the behaviour that it checks.
 
-use sim::{Options, Registers, cluster, run};
+use sim::{AppendOnlyList, Options, cluster, run};
 
-fn holds(seeds: &[u64]) {
+fn assert_seeds_pass(seeds: &[u64]) {
     for seed in seeds {
-        if let Err(failure) = run::<Registers>(Options { is_traced: true, ..Options::new(*seed) }) {
+        if let Err(failure) = run::<AppendOnlyList>(Options { is_traced: true, ..Options::new(*seed) }) {
             panic!("{failure}");
         }
     }
@@ -14,7 +14,7 @@ fn holds(seeds: &[u64]) {
 /// on its disk. After a crash it began the same term again, with different entries at the same positions.
 #[test]
 fn a_sole_voter_sends_nothing_before_its_term_is_on_disk() {
-    holds(&[214, 1408, 1502, 1792, 2072, 2495, 2664, 2818]);
+    assert_seeds_pass(&[214, 1408, 1502, 1792, 2072, 2495, 2664, 2818]);
 }
 
 /// Two of three voters discarded their data at once: each saw itself as a learner, while its promotion to voter was in

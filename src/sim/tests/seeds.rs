@@ -3,9 +3,9 @@
 mod common;
 
 use common::{Total, setting};
-use sim::{Catalog, Failure, Machine, Options, Registers, Report, run};
+use sim::{AppendOnlyList, Catalog, Options, RunFailure, RunReport, StateMachine, run};
 
-impl Total for Report {
+impl Total for RunReport {
     fn add(&mut self, one: &Self) {
         self.virtual_us += one.virtual_us;
         self.recovery_us = self.recovery_us.max(one.recovery_us);
@@ -25,14 +25,14 @@ impl Total for Report {
     }
 }
 
-fn run_seeds<M: Machine>(first: u64, count: u64) -> Report {
+fn run_seeds<M: StateMachine>(first: u64, count: u64) -> RunReport {
     common::run_seeds(first, count, |seed, is_traced| run::<M>(Options { is_traced, ..Options::new(seed) }))
 }
 
 #[test]
 fn all_invariants_hold_on_every_seed() {
     let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000));
-    let total = run_seeds::<Registers>(first, count);
+    let total = run_seeds::<AppendOnlyList>(first, count);
     if count >= 100 {
         assert_the_runs_were_eventful(&total, count);
     }
@@ -45,7 +45,7 @@ fn the_catalog_is_the_same_everywhere() {
 }
 
 /// Checks that the runs contained enough faults and activity to be meaningful.
-fn assert_the_runs_were_eventful(total: &Report, count: u64) {
+fn assert_the_runs_were_eventful(total: &RunReport, count: u64) {
     assert!(total.elections > 3 * count, "{total:?}");
     assert!(total.entries > 100 * count, "{total:?}");
     assert!(total.writes > 50 * count, "{total:?}");
@@ -59,13 +59,14 @@ fn assert_the_runs_were_eventful(total: &Report, count: u64) {
 #[test]
 fn runs_are_deterministic() {
     for seed in 1..=10 {
-        let report = |is_traced| run::<Registers>(Options { is_traced, ..Options::new(seed) }).map_err(text).unwrap();
+        let report =
+            |is_traced| run::<AppendOnlyList>(Options { is_traced, ..Options::new(seed) }).map_err(text).unwrap();
         assert_eq!(report(false), report(true), "seed {seed}");
     }
-    let digest = |seed| run::<Registers>(Options::new(seed)).map_err(text).unwrap().digest;
+    let digest = |seed| run::<AppendOnlyList>(Options::new(seed)).map_err(text).unwrap().digest;
     assert_ne!(digest(1), digest(2));
 }
 
-fn text(failure: Box<Failure>) -> String {
+fn text(failure: Box<RunFailure>) -> String {
     failure.to_string()
 }

@@ -7,7 +7,7 @@
 use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_str};
 use sql::engine::runtime;
-use sql::front::Answer;
+use sql::front::StatementResult;
 use sql::testing::Session;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn next(input: &mut impl Read) -> io::Result<Option<String>> {
     String::from_utf8(text).map(Some).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-fn encoded(answer: &Result<Answer>) -> Vec<u8> {
+fn encoded(answer: &Result<StatementResult>) -> Vec<u8> {
     let mut out = Vec::new();
     match answer {
         Ok(answer) => {

@@ -3,14 +3,14 @@
 //! `module` implements these traits over box, the bucket map and the connections; tests implement them in memory, so
 //! that the same statements run on both.
 
-use crate::columns::Columns;
-use crate::front::routine::Given;
+use crate::columns::ColumnCacheEntry;
+use crate::front::routine::ScriptInput;
 use crate::front::statement::PlacementStatement;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, ready};
 use model::{
-    AccessChange, BucketId, Code, ColumnType, Error, InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange,
-    Sequence, Table, TableId, Target, TierName, Value, View,
+    AccessChange, BucketId, Code, ColumnType, Error, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights,
+    Result, Routine, SchemaChange, Sequence, Table, TableId, TierName, Value, View,
 };
 use std::sync::Arc;
 use std::time::Instant;
@@ -29,14 +29,14 @@ pub type SystemColumns = &'static [(&'static str, ColumnType)];
 pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
 
 /// Computes the rights that a statement needs, with its names resolved in the given schema.
-pub type NeedsIn<'a> = &'a dyn Fn(&dyn Schema) -> Result<Vec<Need>>;
+pub type RequiredPrivilegesFn<'a> = &'a dyn Fn(&dyn Schema) -> Result<Vec<RequiredRights>>;
 
 /// One version of the schema and of the placement of data. It does not change while a statement holds it.
 pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The catalog version; plans are cached under it.
     fn version(&self) -> u64;
     /// The version of the table, view and routine definitions.
-    fn definitions(&self) -> u64 {
+    fn definitions_version(&self) -> u64 {
         self.version()
     }
     /// An operable table by its exact name.
@@ -54,19 +54,19 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
         Box::pin(ready(Ok(Vec::new())))
     }
     /// Whether all instances support batches of schema changes.
-    fn takes_batches(&self) -> bool {
+    fn supports_ddl_batches(&self) -> bool {
         true
     }
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.
-    fn after(&self, _change: &SchemaChange) -> Result<Arc<dyn Schema>> {
+    fn with_change(&self, _change: &SchemaChange) -> Result<Arc<dyn Schema>> {
         Err(for_queries_only())
     }
     /// Errors: `AccessDenied` when the caller lacks one of the privileges in this schema.
-    fn judge(&self, needs: &[Need]) -> Result<()>;
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()>;
     /// Errors: `AccessDenied` when the object exists and the user does not own it.
-    fn require_ownership(&self, of: &Target) -> Result<()>;
+    fn require_ownership(&self, of: &PrivilegeTarget) -> Result<()>;
     /// Checks a privilege change as the user, without applying it.
     ///
     /// Errors: those that would reject the change.
@@ -112,7 +112,7 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     /// The name of the role that owns a routine.
     fn owner_of_routine(&self, name: &str) -> String;
     /// The objects that a role owns.
-    fn owned_by(&self, role: &str) -> Vec<Target>;
+    fn owned_by(&self, role: &str) -> Vec<PrivilegeTarget>;
     /// The minimum length of a password, in characters.
     fn password_length_min(&self) -> usize;
     /// The estimated number of rows in the table across the cluster.
@@ -162,23 +162,23 @@ pub struct TupleBatch {
     pub ends: Vec<u32>,
     /// The number of additional rows that were counted but not copied.
     pub counted: usize,
-    pub columnar: Option<Columnar>,
+    pub columnar: Option<CachedColumns>,
 }
 
 /// The storage's column cache entry for the rows of a batch.
 #[derive(Clone, Debug)]
-pub enum Columnar {
+pub enum CachedColumns {
     /// All needed columns are cached, so the tuples were not read.
-    Whole(Arc<Columns>),
+    Complete(Arc<ColumnCacheEntry>),
     /// Columns of these tuples, to be filled by the scan that decodes them.
-    ToFill(Arc<Columns>),
+    ToFill(Arc<ColumnCacheEntry>),
 }
 
 impl TupleBatch {
     /// The number of rows, excluding those that were only counted.
     pub fn rows(&self) -> usize {
         match &self.columnar {
-            Some(Columnar::Whole(columns)) => columns.rows,
+            Some(CachedColumns::Complete(columns)) => columns.rows,
             _ => self.ends.len(),
         }
     }
@@ -193,7 +193,7 @@ pub struct QueryKey {
 
 /// A snapshot of this process's storage: all scans that are opened in it see the tables as they were when the first of
 /// them was opened. It ends when it is dropped.
-pub struct Moment {
+pub struct ReadView {
     /// The snapshot's number in this process.
     pub number: u64,
     /// Every table that the snapshot's scans read.
@@ -203,20 +203,20 @@ pub struct Moment {
     on_end: Box<dyn Fn(u64) + Send + Sync>,
 }
 
-impl Moment {
+impl ReadView {
     /// `on_end` is called with the snapshot's number when the snapshot ends.
     pub fn new(number: u64, tables: Vec<TableId>, scans: usize, on_end: impl Fn(u64) + Send + Sync + 'static) -> Self {
         Self { number, tables, scans, on_end: Box::new(on_end) }
     }
 }
 
-impl Drop for Moment {
+impl Drop for ReadView {
     fn drop(&mut self) {
         (self.on_end)(self.number);
     }
 }
 
-impl std::fmt::Debug for Moment {
+impl std::fmt::Debug for ReadView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Moment({}, tables {:?})", self.number, self.tables)
     }
@@ -234,7 +234,7 @@ pub const FRAME_BYTES_MAX: usize = 254 << 20;
 
 /// The output of a remote fragment, as frames that only the `sql` crate decodes. Dropping it cancels the fragment.
 #[async_trait]
-pub trait Frames: Send {
+pub trait FragmentFrames: Send {
     async fn next(&mut self) -> Result<Option<Vec<u8>>>;
 }
 
@@ -300,7 +300,7 @@ pub fn move_row(
 }
 
 /// The error for an exhausted sequence.
-pub fn sequence_is_used_up(sequence: &Sequence) -> Error {
+pub fn sequence_exhausted(sequence: &Sequence) -> Error {
     let end = if sequence.increment > 0 { sequence.max } else { sequence.min };
     Error::new(Code::ValueOutOfRange, format!("the sequence has reached its limit, {end}"))
 }
@@ -325,7 +325,7 @@ pub trait Cluster: Send + Sync + 'static {
     fn schema(&self) -> Arc<dyn Schema>;
 
     /// Whether all changes of a statement must be sent in one `write`, because a second would be treated as a retry.
-    fn takes_one_write(&self) -> bool {
+    fn requires_single_write(&self) -> bool {
         false
     }
 
@@ -340,12 +340,12 @@ pub trait Cluster: Send + Sync + 'static {
     /// resolves to.
     ///
     /// Errors: `AccessDenied`; `NoSuchTable` when a named table does not exist.
-    fn admit(&self, needs: NeedsIn<'_>) -> Result<()>;
+    fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()>;
 
     /// Checks additional privileges for the running statement.
     ///
     /// Errors: as `admit`.
-    fn judge(&self, needs: &[Need]) -> Result<()>;
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()>;
 
     /// Checks the tables that a plan scans against those that the statement was authorized for.
     ///
@@ -355,14 +355,14 @@ pub trait Cluster: Send + Sync + 'static {
     /// Returns the same cluster with `role` as the caller; None when that makes no difference.
     ///
     /// Errors: `AccessDenied` when the role no longer exists.
-    fn asked_by(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>>;
+    fn as_role(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>>;
 
     /// Runs a procedure's script as one transaction on the replicaset that owns its rows, and returns the result. The
     /// number in `of` is the definitions version that the script was compiled for.
     ///
     /// Errors: those of `Script::run`; `SchemaChanged` when the definitions have changed since; `InvalidStatement` when
     /// its rows are on several replicasets.
-    async fn run_script(&self, _of: (&Arc<Routine>, u64), _given: Given, _deadline: Instant) -> Result<Vec<u8>> {
+    async fn run_script(&self, _of: (&Arc<Routine>, u64), _given: ScriptInput, _deadline: Instant) -> Result<Vec<u8>> {
         Err(for_queries_only())
     }
 
@@ -402,8 +402,8 @@ pub trait Cluster: Send + Sync + 'static {
     /// Opens a snapshot for `scans` scans of these tables. With a query key, returns the snapshot that the query
     /// already has in this process, or a new one that is kept until `end_query` or the deadline. The default suits a
     /// cluster that reads whole scans in one step.
-    fn moment(&self, tables: Vec<TableId>, scans: usize, _query: Option<(QueryKey, Instant)>) -> Arc<Moment> {
-        Arc::new(Moment::new(0, tables, scans, |_| ()))
+    fn read_view(&self, tables: Vec<TableId>, scans: usize, _query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
+        Arc::new(ReadView::new(0, tables, scans, |_| ()))
     }
 
     /// A key for a new query.
@@ -415,10 +415,15 @@ pub trait Cluster: Send + Sync + 'static {
     fn end_query(&self, _query: &QueryKey, _replicasets: Vec<ReplicasetName>) {}
 
     /// Opens a scan of this process's own storage.
-    async fn scan(&self, request: ScanRequest, moment: Arc<Moment>) -> Result<Box<dyn Scan>>;
+    async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>>;
 
     /// Sends a fragment's bytes to the master of a replicaset, where `Engine::run_fragment` runs it.
-    async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn Frames>>;
+    async fn fragment(
+        &self,
+        to: &ReplicasetName,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<Box<dyn FragmentFrames>>;
 
     /// Returns the rows with these primary keys, in the order of the keys, with None for a missing row. Keys must be
     /// complete and coerced to the column types.
@@ -453,7 +458,7 @@ pub trait Cluster: Send + Sync + 'static {
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()>;
 
     /// Allocates the next `count` values of a sequence. No other instance ever gets the same values.
-    async fn numbers(&self, _sequence: &Sequence, _count: usize, _deadline: Instant) -> Result<Vec<i64>> {
+    async fn next_sequence_values(&self, _sequence: &Sequence, _count: usize, _deadline: Instant) -> Result<Vec<i64>> {
         Err(for_queries_only())
     }
 

@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The memory limit of the column cache and its current usage, in bytes.
 #[derive(Debug, Default)]
-pub struct Budget {
+pub struct ColumnCacheBudget {
     used: AtomicUsize,
     max: AtomicUsize,
 }
 
-impl Budget {
+impl ColumnCacheBudget {
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
@@ -31,25 +31,25 @@ impl Budget {
         self.max.store(bytes, Ordering::Relaxed);
     }
 
-    fn take(&self, bytes: usize) -> bool {
+    fn reserve(&self, bytes: usize) -> bool {
         let more = |used: usize| used.checked_add(bytes).filter(|used| *used <= self.max());
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
 /// The cached columns of a batch of rows, by position in the table. A column stays cached until this is dropped.
-pub struct Columns {
+pub struct ColumnCacheEntry {
     pub rows: usize,
     arrays: Mutex<BTreeMap<usize, ArrayRef>>,
-    budget: Arc<Budget>,
+    budget: Arc<ColumnCacheBudget>,
 }
 
-impl Columns {
-    pub fn new(rows: usize, budget: Arc<Budget>) -> Self {
+impl ColumnCacheEntry {
+    pub fn new(rows: usize, budget: Arc<ColumnCacheBudget>) -> Self {
         Self { rows, arrays: Mutex::default(), budget }
     }
 
@@ -67,21 +67,23 @@ impl Columns {
     /// Caches a column, unless it is cached already or exceeds the budget.
     pub fn put(&self, column: usize, array: &ArrayRef) {
         let mut arrays = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
-        if array.len() == self.rows && !arrays.contains_key(&column) && self.budget.take(array.get_array_memory_size())
+        if array.len() == self.rows
+            && !arrays.contains_key(&column)
+            && self.budget.reserve(array.get_array_memory_size())
         {
             arrays.insert(column, array.clone());
         }
     }
 }
 
-impl Drop for Columns {
+impl Drop for ColumnCacheEntry {
     fn drop(&mut self) {
         let arrays = self.arrays.get_mut().unwrap_or_else(PoisonError::into_inner);
-        self.budget.give_back(arrays.values().map(|array| array.get_array_memory_size()).sum());
+        self.budget.release(arrays.values().map(|array| array.get_array_memory_size()).sum());
     }
 }
 
-impl fmt::Debug for Columns {
+impl fmt::Debug for ColumnCacheEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Columns of {} rows", self.rows)
     }
@@ -94,11 +96,11 @@ mod tests {
 
     #[test]
     fn columns_are_cached_within_the_budget_and_released_on_drop() {
-        let budget = Arc::new(Budget::default());
+        let budget = Arc::new(ColumnCacheBudget::default());
         let array: ArrayRef = Arc::new(Int64Array::from_iter_values(0..100));
         let bytes = array.get_array_memory_size();
         budget.set_max(bytes * 2);
-        let columns = Columns::new(100, Arc::clone(&budget));
+        let columns = ColumnCacheEntry::new(100, Arc::clone(&budget));
         for column in [3, 1, 3, 2] {
             columns.put(column, &array);
         }

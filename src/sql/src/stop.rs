@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Stop {
     is_set: Arc<AtomicBool>,
     /// The flag of the enclosing work.
-    whole: Option<Arc<Stop>>,
+    parent: Option<Arc<Stop>>,
 }
 
 impl Stop {
     /// Returns a flag for a subtask. It is set when this flag is set, and can also be set on its own.
-    pub fn of_part(&self) -> Self {
-        Self { is_set: Arc::default(), whole: Some(Arc::new(self.clone())) }
+    pub fn child(&self) -> Self {
+        Self { is_set: Arc::default(), parent: Some(Arc::new(self.clone())) }
     }
 
     /// Cancels the work: sets all clones and children of this flag.
@@ -24,6 +24,6 @@ impl Stop {
     }
 
     pub fn is_set(&self) -> bool {
-        self.is_set.load(Ordering::Relaxed) || self.whole.as_ref().is_some_and(|whole| whole.is_set())
+        self.is_set.load(Ordering::Relaxed) || self.parent.as_ref().is_some_and(|whole| whole.is_set())
     }
 }

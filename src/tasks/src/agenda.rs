@@ -11,7 +11,7 @@
 //! ```
 
 use crate::outbox::Outbox;
-use crate::{CLOCK_CORRECTION_US, Id, QUEUES_MAX, Queue, SECOND, State, Task, Token, Worker};
+use crate::{CLOCK_CORRECTION_US, QUEUES_MAX, Queue, SECOND, Task, TaskId, TaskState, TaskToken, Worker};
 use foldhash::fast::FixedState;
 use model::{BucketId, Code, Error, Result};
 use std::cmp::Reverse;
@@ -22,21 +22,21 @@ const STRIDE: u64 = 1 << 20;
 
 /// An entry for a task that was runnable when it was offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Offer {
+pub struct RunnableTask {
     /// The priority in the highest byte, then the due time; the lowest goes first.
     rank: u64,
-    pub id: Id,
+    pub id: TaskId,
 }
 
-impl Offer {
-    fn of(task: &Task) -> Offer {
+impl RunnableTask {
+    fn of(task: &Task) -> RunnableTask {
         let urgency = u64::from(i8::MAX.abs_diff(task.priority));
-        Offer { rank: urgency << 56 | task.at_us.max(task.created_us) as u64, id: task.id() }
+        RunnableTask { rank: urgency << 56 | task.at_us.max(task.created_us) as u64, id: task.id() }
     }
 
     /// Whether the entry still matches the task's row.
-    pub fn holds_for(self, task: &Task) -> bool {
-        task.state == State::Waiting && self == Offer::of(task)
+    pub fn matches(self, task: &Task) -> bool {
+        task.state == TaskState::Waiting && self == RunnableTask::of(task)
     }
 }
 
@@ -46,17 +46,17 @@ impl Offer {
 pub struct Lane {
     pub handler: String,
     pub has_suspects: bool,
-    offers: BinaryHeap<Reverse<Offer>>,
+    offers: BinaryHeap<Reverse<RunnableTask>>,
 }
 
 /// A total with per-bucket shares, so that buckets can be removed from it.
 #[derive(Debug, Default)]
-struct Tally {
+struct BucketTally {
     total: usize,
     by_bucket: HashMap<BucketId, usize, FixedState>,
 }
 
-impl Tally {
+impl BucketTally {
     fn add(&mut self, bucket: BucketId, amount: isize) {
         let share = self.by_bucket.entry(bucket).or_default();
         *share = share.saturating_add_signed(amount);
@@ -70,30 +70,30 @@ impl Tally {
 }
 
 #[derive(Debug, Default)]
-struct Backlog {
+struct QueueState {
     settings: Queue,
     lanes: Vec<Lane>,
-    waiting: Tally,
-    running: BTreeMap<Id, Option<Worker>>,
+    waiting: BucketTally,
+    running: BTreeMap<TaskId, Option<Worker>>,
     /// For an ordered queue: all unfinished tasks, by key hash, arrival time and number.
     order: BTreeSet<(i64, i64, i64)>,
     /// The virtual time for stride scheduling. The queue with the lowest goes next.
     pass: u64,
 }
 
-impl Backlog {
-    fn first_of(&self, home: i64) -> Option<Id> {
+impl QueueState {
+    fn first_of(&self, home: i64) -> Option<TaskId> {
         let (of, _, number) = *self.order.range((home, i64::MIN, i64::MIN)..).next()?;
-        (of == home).then_some(Id { home, number })
+        (of == home).then_some(TaskId { home, number })
     }
 }
 
 /// Task ids ordered by the time at which their rows must be checked.
 #[derive(Debug, Default)]
-pub struct Timers(BTreeSet<(i64, Id)>);
+pub struct Timers(BTreeSet<(i64, TaskId)>);
 
 impl Timers {
-    pub fn set(&mut self, at_us: i64, id: Id) {
+    pub fn set(&mut self, at_us: i64, id: TaskId) {
         self.0.insert((at_us, id));
     }
 
@@ -106,11 +106,11 @@ impl Timers {
     }
 
     /// Removes and returns up to `count_max` ids that are due.
-    pub fn take(&mut self, now_us: i64, count_max: usize) -> Vec<Id> {
-        self.0.extract_if(..=(now_us, Id::MAX), |_| true).take(count_max).map(|(_, id)| id).collect()
+    pub fn take(&mut self, now_us: i64, count_max: usize) -> Vec<TaskId> {
+        self.0.extract_if(..=(now_us, TaskId::MAX), |_| true).take(count_max).map(|(_, id)| id).collect()
     }
 
-    fn note(&mut self, at_us: Option<i64>, id: Id, is_present: bool) {
+    fn track(&mut self, at_us: Option<i64>, id: TaskId, is_present: bool) {
         at_us.into_iter().for_each(|at_us| set_member(&mut self.0, (at_us, id), is_present));
     }
 }
@@ -119,32 +119,32 @@ fn set_member<T: Ord>(set: &mut BTreeSet<T>, member: T, is_present: bool) {
     _ = if is_present { set.insert(member) } else { set.remove(&member) };
 }
 
-fn still_reading() -> Error {
+fn still_loading_error() -> Error {
     Error::new(Code::NotReady, "the master is still reading its tasks")
 }
 
 /// The reason why a due task cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum StartObstacle {
     Paused,
     /// The queue's `running_max` is reached.
     Limit,
     /// An earlier task with the same key is unfinished. This one is offered again when it is first.
-    Earlier(Id),
+    Earlier(TaskId),
 }
 
 #[derive(Debug, Default)]
-pub struct Agenda {
+pub struct TaskIndex {
     bucket_count: u32,
     /// The buckets that this master writes, each with the id up to which its rows were read.
-    read: BTreeMap<BucketId, Id>,
+    read: BTreeMap<BucketId, TaskId>,
     unread: BTreeSet<BucketId>,
     settings: BTreeMap<String, Queue>,
-    queues: BTreeMap<String, Backlog>,
+    queues: BTreeMap<String, QueueState>,
     /// The pass of the last pick. An idle queue resumes from here, so it accumulates no credit.
     pass: u64,
-    bytes: Tally,
-    outgoing_bytes: Tally,
+    bytes: BucketTally,
+    outgoing_bytes: BucketTally,
     outbox: Outbox,
     arrived_us: i64,
     /// The last arrival time by the corrected clock, while `arrived_us` is far ahead of it.
@@ -152,22 +152,22 @@ pub struct Agenda {
     /// The latest arrival among the rows that were read.
     inherited_us: i64,
     /// Tasks whose tokens were issued by another master.
-    inherited_tokens: BTreeSet<Id>,
+    inherited_tokens: BTreeSet<TaskId>,
     /// The running tasks by their nonces.
-    claims: BTreeSet<(i64, Id)>,
+    claims: BTreeSet<(i64, TaskId)>,
     /// Timers for tasks that become due, expire, time out or must be deleted.
     pub timers: Timers,
     /// Timers for follow-ups that need a request to another bucket: a delivery, or a check that the outgoing row is
     /// deleted.
-    pub errands: Timers,
+    pub deliveries: Timers,
     /// Follow-ups whose outgoing rows are known to be deleted.
-    pub confirmed: BTreeSet<Id>,
+    pub confirmed: BTreeSet<TaskId>,
     /// Finished tasks that need not be kept, by end time.
     pub history: Timers,
-    pub cursors: BTreeSet<Id>,
+    pub cursors: BTreeSet<TaskId>,
 }
 
-impl Agenda {
+impl TaskIndex {
     pub fn new(bucket_count: u32) -> Self {
         Self { bucket_count, ..Self::default() }
     }
@@ -188,7 +188,7 @@ impl Agenda {
 
     /// Drops the buckets that this master no longer writes, and schedules new ones for loading. Returns whether the set
     /// changed.
-    pub fn own(&mut self, owns: impl Fn(BucketId) -> bool) -> bool {
+    pub fn set_owned_buckets(&mut self, owns: impl Fn(BucketId) -> bool) -> bool {
         let owned = || (1..=self.bucket_count).filter(|bucket| owns(*bucket));
         if self.read.keys().copied().eq(owned()) {
             return false;
@@ -197,14 +197,14 @@ impl Agenda {
         if self.read.keys().any(|bucket| !owns(*bucket)) {
             self.retain(&owns);
         }
-        self.read.extend(new.iter().map(|bucket| (*bucket, Id::MIN)));
+        self.read.extend(new.iter().map(|bucket| (*bucket, TaskId::MIN)));
         self.unread.extend(new);
         true
     }
 
     fn retain(&mut self, owns: &impl Fn(BucketId) -> bool) {
         let bucket_count = self.bucket_count;
-        let stays = |id: &Id| owns(id.bucket(bucket_count));
+        let stays = |id: &TaskId| owns(id.bucket(bucket_count));
         self.read.retain(|bucket, _| owns(*bucket));
         self.unread.retain(|bucket| owns(*bucket));
         self.bytes.retain(owns);
@@ -214,62 +214,62 @@ impl Agenda {
         self.confirmed.retain(stays);
         self.claims.retain(|(_, id)| stays(id));
         self.inherited_tokens.retain(stays);
-        for timers in [&mut self.timers, &mut self.errands, &mut self.history] {
+        for timers in [&mut self.timers, &mut self.deliveries, &mut self.history] {
             timers.0.retain(|(_, id)| stays(id));
         }
         for backlog in self.queues.values_mut() {
             backlog.waiting.retain(owns);
             backlog.running.retain(|id, _| stays(id));
-            backlog.order.retain(|&(home, _, number)| stays(&Id { home, number }));
+            backlog.order.retain(|&(home, _, number)| stays(&TaskId { home, number }));
             backlog.lanes.iter_mut().for_each(|lane| lane.offers.retain(|offer| stays(&offer.0.id)));
         }
     }
 
-    pub fn owns(&self, id: Id) -> bool {
+    pub fn owns(&self, id: TaskId) -> bool {
         self.read.contains_key(&id.bucket(self.bucket_count))
     }
 
     /// The position at which loading continues: a bucket, and the last id read from it.
-    pub fn next_unread(&self) -> Option<(BucketId, Id)> {
+    pub fn next_unread(&self) -> Option<(BucketId, TaskId)> {
         self.unread.first().and_then(|bucket| Some((*bucket, *self.read.get(bucket)?)))
     }
 
     /// Adds the next row of the bucket that is being loaded; None marks its end.
     pub fn load(&mut self, bucket: BucketId, row: Option<&Task>) {
-        self.read.insert(bucket, row.map_or(Id::MAX, Task::id));
+        self.read.insert(bucket, row.map_or(TaskId::MAX, Task::id));
         let Some(task) = row else {
             self.unread.remove(&bucket);
             return;
         };
         self.inherited_us = self.inherited_us.max(task.created_us);
-        self.note(task, true);
-        if task.nonce.is_some() && task.state != State::Done {
+        self.track(task, true);
+        if task.nonce.is_some() && task.state != TaskState::Done {
             self.inherited_tokens.insert(task.id());
         }
     }
 
     /// Advances the loading position past a row that is not this master's.
-    pub fn skip(&mut self, bucket: BucketId, id: Id) {
+    pub fn skip(&mut self, bucket: BucketId, id: TaskId) {
         self.read.insert(bucket, id);
     }
 
     /// Whether the row was loaded. If not, `load` will read its latest version.
-    fn knows(&self, id: Id) -> bool {
+    fn is_loaded(&self, id: TaskId) -> bool {
         self.read.get(&id.bucket(self.bucket_count)).is_some_and(|read| id <= *read)
     }
 
     /// Records a write of a row; None means that the row is absent.
     pub fn change(&mut self, old: Option<&Task>, new: Option<&Task>) {
-        let Some(task) = old.or(new).filter(|task| self.knows(task.id())) else { return };
-        old.inspect(|old| self.note(old, false));
-        new.inspect(|new| self.note(new, true));
-        if new.is_none_or(|new| new.nonce != task.nonce || new.state == State::Done) {
+        let Some(task) = old.or(new).filter(|task| self.is_loaded(task.id())) else { return };
+        old.inspect(|old| self.track(old, false));
+        new.inspect(|new| self.track(new, true));
+        if new.is_none_or(|new| new.nonce != task.nonce || new.state == TaskState::Done) {
             self.inherited_tokens.remove(&task.id());
         }
-        if task.state == State::Outgoing && new.is_none() {
-            self.errands.0.extend(self.outbox.line(task).next().map(|next| (0, next)));
+        if task.state == TaskState::Outgoing && new.is_none() {
+            self.deliveries.0.extend(self.outbox.stream(task).next().map(|next| (0, next)));
         }
-        let ends = !task.state.is_over() && new.is_some_and(|new| new.state.is_over());
+        let ends = !task.state.is_finished() && new.is_some_and(|new| new.state.is_finished());
         if ends && let Some(backlog) = self.queues.get_mut(task.queue()) {
             self.timers.0.extend(backlog.first_of(task.home).map(|next| (0, next)));
             if backlog.waiting.total == 0 {
@@ -279,26 +279,26 @@ impl Agenda {
     }
 
     /// Adds a version of a row to the counts and timers, or removes it.
-    fn note(&mut self, task: &Task, is_present: bool) {
+    fn track(&mut self, task: &Task, is_present: bool) {
         let (id, sign) = (task.id(), if is_present { 1 } else { -1 });
         let bucket = id.bucket(self.bucket_count);
         self.bytes.add(bucket, sign * task.bytes() as isize);
-        if task.state == State::Outgoing {
+        if task.state == TaskState::Outgoing {
             self.outgoing_bytes.add(bucket, sign * task.bytes() as isize);
             if self.is_ordered(task.queue()) {
-                self.outbox.note(task, is_present);
+                self.outbox.track(task, is_present);
             }
         }
-        self.note_times(task, is_present);
-        if !matches!(task.state, State::Waiting | State::Running) {
+        self.track_timers(task, is_present);
+        if !matches!(task.state, TaskState::Waiting | TaskState::Running) {
             return;
         }
-        if let Some(nonce) = task.nonce.filter(|_| task.state == State::Running) {
+        if let Some(nonce) = task.nonce.filter(|_| task.state == TaskState::Running) {
             set_member(&mut self.claims, (nonce, id), is_present);
         }
         let Some(backlog) = self.backlog(task.queue()) else { return };
         match task.state {
-            State::Waiting => backlog.waiting.add(bucket, sign),
+            TaskState::Waiting => backlog.waiting.add(bucket, sign),
             _ if is_present => _ = backlog.running.insert(id, task.holder()),
             _ => _ = backlog.running.remove(&id),
         }
@@ -307,26 +307,26 @@ impl Agenda {
         }
     }
 
-    fn note_times(&mut self, task: &Task, is_present: bool) {
+    fn track_timers(&mut self, task: &Task, is_present: bool) {
         let id = task.id();
         match task.state {
-            State::Waiting => {
-                self.timers.note((task.at_us > 0).then_some(task.at_us), id, is_present);
-                self.timers.note(task.expiry_us(), id, is_present);
+            TaskState::Waiting => {
+                self.timers.track((task.at_us > 0).then_some(task.at_us), id, is_present);
+                self.timers.track(task.expiry_us(), id, is_present);
             }
-            State::Running => self.timers.note(Some(task.at_us), id, is_present),
-            State::Outgoing => self.errands.note(Some(0), id, is_present),
-            State::Cursor => set_member(&mut self.cursors, id, is_present),
-            _ if task.link().is_some() => self.errands.note(Some(task.at_us + SECOND), id, is_present),
-            _ if task.kept_until_us().is_some() => self.timers.note(task.kept_until_us(), id, is_present),
-            _ => self.history.note(Some(task.at_us), id, is_present),
+            TaskState::Running => self.timers.track(Some(task.at_us), id, is_present),
+            TaskState::Outgoing => self.deliveries.track(Some(0), id, is_present),
+            TaskState::Cursor => set_member(&mut self.cursors, id, is_present),
+            _ if task.link().is_some() => self.deliveries.track(Some(task.at_us + SECOND), id, is_present),
+            _ if task.kept_until_us().is_some() => self.timers.track(task.kept_until_us(), id, is_present),
+            _ => self.history.track(Some(task.at_us), id, is_present),
         }
     }
 
     /// Restores the timers of a row that was checked and left unchanged. A due task is offered instead and keeps only
     /// its expiry timer.
-    pub fn remind(&mut self, task: &Task, is_due: bool) {
-        if is_due { self.timers.note(task.expiry_us(), task.id(), true) } else { self.note_times(task, true) }
+    pub fn restore_timers(&mut self, task: &Task, is_due: bool) {
+        if is_due { self.timers.track(task.expiry_us(), task.id(), true) } else { self.track_timers(task, true) }
     }
 
     fn is_ordered(&self, queue: &str) -> bool {
@@ -337,21 +337,21 @@ impl Agenda {
     /// again when it is first.
     ///
     /// Errors: `NotReady` while the order is not known.
-    pub fn followers(&self, row: &Task, count_max: usize) -> Result<Option<Vec<Id>>> {
-        if row.state != State::Outgoing || !self.is_ordered(row.queue()) {
+    pub fn next_deliveries(&self, row: &Task, count_max: usize) -> Result<Option<Vec<TaskId>>> {
+        if row.state != TaskState::Outgoing || !self.is_ordered(row.queue()) {
             return Ok(Some(Vec::new()));
         }
-        if !self.knows(Id { home: row.home, number: i64::MAX }) {
-            return Err(still_reading());
+        if !self.is_loaded(TaskId { home: row.home, number: i64::MAX }) {
+            return Err(still_loading_error());
         }
-        let mut line = self.outbox.line(row);
+        let mut line = self.outbox.stream(row);
         Ok((line.next() == Some(row.id())).then(|| line.take(count_max).collect()))
     }
 
-    fn backlog(&mut self, queue: &str) -> Option<&mut Backlog> {
+    fn backlog(&mut self, queue: &str) -> Option<&mut QueueState> {
         if !self.queues.contains_key(queue) {
             let settings = self.settings.get(queue).copied().unwrap_or_default();
-            self.queues.insert(queue.to_owned(), Backlog { settings, ..Backlog::default() });
+            self.queues.insert(queue.to_owned(), QueueState { settings, ..QueueState::default() });
         }
         self.queues.get_mut(queue)
     }
@@ -363,8 +363,8 @@ impl Agenda {
     pub fn admit(&mut self, task: &Task, more: usize, now_us: i64) -> Result<i64> {
         let queue = task.queue();
         let Queue { waiting_max, ordered, .. } = self.settings.get(queue).copied().unwrap_or_default();
-        if ordered && !self.knows(Id { home: task.home, number: i64::MAX }) {
-            return Err(still_reading());
+        if ordered && !self.is_loaded(TaskId { home: task.home, number: i64::MAX }) {
+            return Err(still_loading_error());
         }
         if self.queues.get(queue).map_or(0, |backlog| backlog.waiting.total) + more >= waiting_max {
             let message = format!("queue \"{queue}\" has its limit of {waiting_max} waiting tasks on a replicaset");
@@ -388,11 +388,11 @@ impl Agenda {
 
     /// Makes a due, acknowledged task available to `pick`.
     pub fn offer(&mut self, task: &Task) {
-        if !self.knows(task.id()) {
+        if !self.is_loaded(task.id()) {
             return;
         }
-        let Some(Backlog { lanes, .. }) = self.backlog(task.queue()) else { return };
-        let (offer, has_suspects) = (Reverse(Offer::of(task)), task.is_suspect());
+        let Some(QueueState { lanes, .. }) = self.backlog(task.queue()) else { return };
+        let (offer, has_suspects) = (Reverse(RunnableTask::of(task)), task.is_suspect());
         match lanes.iter_mut().find(|lane| lane.handler == task.name && lane.has_suspects == has_suspects) {
             Some(lane) => lane.offers.push(offer),
             None => lanes.push(Lane { handler: task.name.clone(), has_suspects, offers: [offer].into() }),
@@ -400,7 +400,7 @@ impl Agenda {
     }
 
     /// The number of further tasks of a queue that may start. Limits and order are known only once all rows are loaded.
-    fn room(&self, backlog: &Backlog) -> usize {
+    fn free_slots(&self, backlog: &QueueState) -> usize {
         match backlog.settings {
             Queue { paused: true, .. } => 0,
             Queue { running_max: 0, ordered: false, .. } => usize::MAX,
@@ -412,19 +412,23 @@ impl Agenda {
 
     /// An upper limit on the tasks that could be picked from the lanes that `takes` accepts.
     pub fn offered(&self, takes: impl Fn(&str, &Lane) -> bool) -> usize {
-        let of_queue = |(queue, backlog): (&String, &Backlog)| {
+        let of_queue = |(queue, backlog): (&String, &QueueState)| {
             let lanes = backlog.lanes.iter().filter(|lane| !lane.offers.is_empty() && takes(queue, lane));
-            lanes.map(|lane| lane.offers.len()).sum::<usize>().min(self.room(backlog))
+            lanes.map(|lane| lane.offers.len()).sum::<usize>().min(self.free_slots(backlog))
         };
         self.queues.iter().map(of_queue).sum()
     }
 
     /// Removes and returns the next runnable task. `started` counts a queue's started tasks not yet passed to `change`.
-    pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool, started: impl Fn(&str) -> usize) -> Option<Offer> {
-        let best_of = |(at, (queue, backlog)): (usize, (&String, &Backlog))| {
+    pub fn pick(
+        &mut self,
+        takes: impl Fn(&str, &Lane) -> bool,
+        started: impl Fn(&str) -> usize,
+    ) -> Option<RunnableTask> {
+        let best_of = |(at, (queue, backlog)): (usize, (&String, &QueueState))| {
             let lanes = backlog.lanes.iter().enumerate().filter(|(_, lane)| takes(queue, lane));
             let (_, lane) = lanes.filter_map(|(at, lane)| Some((lane.offers.peek()?.0, at))).min()?;
-            (self.room(backlog) > started(queue)).then_some((backlog.pass.max(self.pass), at, lane))
+            (self.free_slots(backlog) > started(queue)).then_some((backlog.pass.max(self.pass), at, lane))
         };
         let (pass, queue, lane) = self.queues.iter().enumerate().filter_map(best_of).min()?;
         let backlog = self.queues.values_mut().nth(queue)?;
@@ -432,23 +436,24 @@ impl Agenda {
         backlog.lanes[lane].offers.pop().map(|offer| offer.0)
     }
 
-    pub fn obstacle(&self, task: &Task) -> Option<Obstacle> {
+    pub fn obstacle(&self, task: &Task) -> Option<StartObstacle> {
         let backlog = self.queues.get(task.queue())?;
         match backlog.first_of(task.home) {
-            Some(first) if first != task.id() => Some(Obstacle::Earlier(first)),
-            _ if backlog.settings.paused => Some(Obstacle::Paused),
-            _ => (self.room(backlog) == 0).then_some(Obstacle::Limit),
+            Some(first) if first != task.id() => Some(StartObstacle::Earlier(first)),
+            _ if backlog.settings.paused => Some(StartObstacle::Paused),
+            _ => (self.free_slots(backlog) == 0).then_some(StartObstacle::Limit),
         }
     }
 
     /// The tasks that run under the nonce of one claim. Errors: `NotReady` until all rows are read.
-    pub fn claimed_under(&self, nonce: i64) -> Result<Vec<Token>> {
-        let claimed = self.claims.range((nonce, Id::MIN)..=(nonce, Id::MAX)).map(|&(nonce, id)| Token { id, nonce });
-        if self.unread.is_empty() && !self.read.is_empty() { Ok(claimed.collect()) } else { Err(still_reading()) }
+    pub fn claimed_under(&self, nonce: i64) -> Result<Vec<TaskToken>> {
+        let claimed =
+            self.claims.range((nonce, TaskId::MIN)..=(nonce, TaskId::MAX)).map(|&(nonce, id)| TaskToken { id, nonce });
+        if self.unread.is_empty() && !self.read.is_empty() { Ok(claimed.collect()) } else { Err(still_loading_error()) }
     }
 
     /// Schedules an immediate check of the tasks whose workers have died.
-    pub fn recall(&mut self, is_gone: impl Fn(&Worker) -> bool) {
+    pub fn check_dead_workers(&mut self, is_gone: impl Fn(&Worker) -> bool) {
         let running = self.queues.values().flat_map(|backlog| &backlog.running);
         self.timers.0.extend(running.filter(|(_, of)| of.as_ref().is_some_and(&is_gone)).map(|(id, _)| (0, *id)));
     }
@@ -459,8 +464,8 @@ impl Agenda {
     }
 
     /// Whether the token of a task may have been issued by another master.
-    pub fn has_inherited_token(&self, id: Id) -> bool {
-        self.inherited_tokens.contains(&id) || !self.knows(id)
+    pub fn has_inherited_token(&self, id: TaskId) -> bool {
+        self.inherited_tokens.contains(&id) || !self.is_loaded(id)
     }
 
     /// The approximate memory used by all rows.

@@ -5,7 +5,7 @@
 //! times of day and fires once for each: in the first pass, or at the end of the gap.
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Timelike};
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::{Code, Error, Result};
 use zones::Zone;
 
@@ -63,28 +63,28 @@ impl Field {
     fn read(&self, text: &str, mut special: impl FnMut(&str) -> Option<()>) -> Result<u64> {
         text.split(',').try_fold(0, |bits, item| {
             let more = self.range(item).or_else(|| special(&item.to_ascii_lowercase()).map(|()| 0));
-            more.map(|more| bits | more).ok_or_else(|| self.refusal(item))
+            more.map(|more| bits | more).ok_or_else(|| self.item_error(item))
         })
     }
 
-    fn refusal(&self, item: &str) -> Error {
+    fn item_error(&self, item: &str) -> Error {
         let Field { what, first, last, count, .. } = self;
         match item.split_once('/').and_then(|(_, step)| step.parse::<u32>().ok()) {
-            Some(step) if step > *count => wrong(format!("the step in \"{item}\" is more than {count}"))
+            Some(step) if step > *count => syntax_error(format!("the step in \"{item}\" is more than {count}"))
                 .with_hint("for a longer interval, use the option \"every\""),
-            _ => wrong(format!("\"{item}\" is not a valid {what} from {first} to {last}")),
+            _ => syntax_error(format!("\"{item}\" is not a valid {what} from {first} to {last}")),
         }
     }
 }
 
-fn wrong(message: String) -> Error {
+fn syntax_error(message: String) -> Error {
     Error::new(Code::Argument, format!("cron: {message}"))
         .with_hint("write minute, hour, day, month and weekday, such as '30 3 * * mon-fri'")
 }
 
 /// The five fields; each set has a bit for each of its values.
 #[derive(Clone, Debug, Default)]
-struct Line {
+struct Expression {
     minutes: u64,
     hours: u64,
     days: u64,
@@ -101,15 +101,15 @@ struct Line {
     follows_clock: bool,
 }
 
-impl Line {
-    fn parse(text: &str) -> Result<Line> {
-        let words: Vec<&str> = spelled_out(text.trim()).split_whitespace().collect();
+impl Expression {
+    fn parse(text: &str) -> Result<Expression> {
+        let words: Vec<&str> = expand_alias(text.trim()).split_whitespace().collect();
         let &[minute, hour, day, month, weekday] = &words[..] else {
-            return Err(wrong(format!("\"{text}\" has {} fields, not 5", words.len())));
+            return Err(syntax_error(format!("\"{text}\" has {} fields, not 5", words.len())));
         };
         let [day, weekday] = [day, weekday].map(|word| if word == "?" { "*" } else { word });
         let (minutes, hours) = (MINUTE.read(minute, |_| None)?, HOUR.read(hour, |_| None)?);
-        let mut line = Line { minutes, hours, ..Line::default() };
+        let mut line = Expression { minutes, hours, ..Expression::default() };
         line.days = DAY.read(day, |item| line.add_day_from_end(item))?;
         line.months = MONTH.read(month, |_| None)?;
         line.weekdays = WEEKDAY.read(weekday, |item| line.add_weekday_of_month(item))?;
@@ -187,16 +187,16 @@ impl Line {
 /// A cron expression with its time zone.
 #[derive(Clone, Debug)]
 pub struct Cron {
-    line: Line,
+    line: Expression,
     zone: Zone,
 }
 
 impl Cron {
     /// Errors: `Argument`.
     pub fn parse(line: &str, zone: &str) -> Result<Cron> {
-        let no_zone = || missing(Code::Argument, "time zone", zone, zones::names());
-        let cron = Cron { line: Line::parse(line)?, zone: zones::find(zone).ok_or_else(no_zone)? };
-        cron.next_after(0).map(|_| cron).ok_or_else(|| wrong(format!("\"{line}\" names a day that never comes")))
+        let no_zone = || unknown_name_error(Code::Argument, "time zone", zone, zones::names());
+        let cron = Cron { line: Expression::parse(line)?, zone: zones::find(zone).ok_or_else(no_zone)? };
+        cron.next_after(0).map(|_| cron).ok_or_else(|| syntax_error(format!("\"{line}\" names a day that never comes")))
     }
 
     /// The first firing time after `time_us`.
@@ -209,7 +209,7 @@ fn has(set: u64, value: u32) -> bool {
     set >> value & 1 == 1
 }
 
-fn spelled_out(line: &str) -> &str {
+fn expand_alias(line: &str) -> &str {
     match line {
         "@hourly" => "0 * * * *",
         "@daily" | "@midnight" => "0 0 * * *",

@@ -29,13 +29,13 @@ mod submission;
 pub mod table;
 mod task;
 
-pub use agenda::Agenda;
-pub use details::{Details, FailedAttempt};
-pub use id::{Id, Token};
+pub use agenda::TaskIndex;
+pub use details::{FailedAttempt, TaskDetails};
+pub use id::{TaskId, TaskToken};
 pub use queue::{DEFAULT_QUEUE, QUEUES_MAX, Queue, QueueChange};
 pub use schedule::Schedule;
-pub use submission::{Home, Policy, Submission};
-pub use task::{State, Task, Worker};
+pub use submission::{KeyLocation, Submission, TaskPolicy};
+pub use task::{Task, TaskState, Worker};
 
 pub const MS: i64 = 1_000;
 pub const SECOND: i64 = 1_000 * MS;

@@ -15,7 +15,7 @@ pub fn check(what: &str, bytes: &[u8]) -> Result<u64> {
         let message = format!("{what}: {} KiB exceed the limit of {} KiB", bytes.len().div_ceil(1024), BYTES_MAX >> 10);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("put the data into a table and pass its key"));
     }
-    fingerprint(&mut Reader::new(bytes), 0).map_err(|error| error.about(what))
+    fingerprint(&mut Reader::new(bytes), 0).map_err(|error| error.with_subject(what))
 }
 
 fn fingerprint(reader: &mut Reader<'_>, depth: usize) -> Result<u64> {

@@ -1,7 +1,7 @@
 //! Requests that any instance sends to the master of a task's bucket.
 
-use crate::rules::Failure;
-use crate::{Id, Task, Token, Worker};
+use crate::rules::TaskFailure;
+use crate::{Task, TaskId, TaskToken, Worker};
 use model::ReplicasetName;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// Selects the tasks that a worker can run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Want {
+pub enum ClaimFilter {
     /// The tasks of a queue that are meant for external workers.
     Outside { queue: String },
     /// The tasks of these handlers: either those suspected of crashes, or the others.
@@ -18,7 +18,7 @@ pub enum Want {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    pub want: Want,
+    pub want: ClaimFilter,
     pub worker: Worker,
     pub count_max: usize,
     pub lease_ms: Option<u64>,
@@ -28,9 +28,9 @@ pub struct Claim {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     Submit(Box<Task>),
-    Get(Id),
-    Cancel(Id),
-    Retry(Id),
+    Get(TaskId),
+    Cancel(TaskId),
+    Retry(TaskId),
     /// Returns an array of task rows from any buckets of the receiving master.
     Claim {
         claim: Claim,
@@ -38,27 +38,27 @@ pub enum Request {
     },
     /// Undoes, on the master of `at`, a claim whose response was lost. Returns nil.
     Unclaim {
-        at: Id,
+        at: TaskId,
         nonce: i64,
     },
     /// A `lease_ms` of 0, from format 7 on, renews the lease for its previous length.
     Extend {
-        token: Token,
+        token: TaskToken,
         lease_ms: u64,
     },
     /// `statements` is a MessagePack array of the arguments of `picodata.sql`.
     Finish {
-        token: Token,
+        token: TaskToken,
         result: ByteBuf,
         statements: ByteBuf,
     },
     /// Runs the handler of a task that was claimed for the master itself.
-    Run(Token),
+    Run(TaskToken),
     Fail {
-        token: Token,
-        failure: Failure,
+        token: TaskToken,
+        failure: TaskFailure,
     },
-    Release(Token),
+    Release(TaskToken),
     /// An outgoing follow-up from the master of a replicaset in this term. Returns nil.
     Deliver {
         outgoing: Box<Task>,
@@ -66,35 +66,35 @@ pub enum Request {
         term: u64,
     },
     /// Returns whether the row exists.
-    Exists(Id),
+    Exists(TaskId),
     /// Runs an operation of `crud::wire` and submits follow-ups in one transaction. Returns the operation's result.
     Transact {
-        at: Id,
+        at: TaskId,
         operation: ByteBuf,
         follow_ups: Vec<Task>,
     },
     /// Runs an operation of `crud::wire` unless its receipt exists. Returns nil.
     Once {
-        receipt: Id,
+        receipt: TaskId,
         operation: ByteBuf,
     },
     /// Returns the `ScheduleStatus` of the schedule with this cursor. From format 7 on.
-    ScheduleStatus(Id),
+    ScheduleStatus(TaskId),
     /// Submits the task of the schedule with this cursor now. From format 7 on.
-    RunSchedule(Id),
+    RunSchedule(TaskId),
     /// Moves the cursor of a paused schedule to the present. Returns nil. From format 7 on.
-    SkipPausedPeriods(Id),
+    SkipPausedPeriods(TaskId),
 }
 
 impl Request {
     /// An id in the bucket that the request goes to.
-    pub fn id(&self) -> Id {
+    pub fn id(&self) -> TaskId {
         match self {
             Request::Submit(task) => task.id(),
             Request::Deliver { outgoing, .. } => outgoing.link().unwrap_or(outgoing.id()),
             Request::Get(id) | Request::Cancel(id) | Request::Retry(id) | Request::Exists(id) => *id,
             Request::ScheduleStatus(id) | Request::RunSchedule(id) | Request::SkipPausedPeriods(id) => *id,
-            Request::Claim { .. } => Id::MIN,
+            Request::Claim { .. } => TaskId::MIN,
             Request::Unclaim { at, .. } | Request::Transact { at, .. } | Request::Once { receipt: at, .. } => *at,
             Request::Extend { token, .. } | Request::Finish { token, .. } | Request::Fail { token, .. } => token.id,
             Request::Run(token) | Request::Release(token) => token.id,

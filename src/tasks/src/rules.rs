@@ -1,8 +1,8 @@
 //! State transitions of a task's row. Each function runs within one transaction on the master of the row's bucket. Its
 //! result must not leave the master until all in-sync members have that transaction.
 
-use crate::task::SUSPECT_STRIKES;
-use crate::{Id, MS, SECOND, State, Task, Token, Worker, payload};
+use crate::task::SUSPECT_CRASHES;
+use crate::{MS, SECOND, Task, TaskId, TaskState, TaskToken, Worker, payload};
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -21,11 +21,11 @@ const ERROR_BYTES_MAX: usize = 1_000;
 const RECEIPT_S: u32 = 7 * 86_400;
 
 /// A transaction over the rows of tasks.
-pub trait Store {
+pub trait TaskStore {
     fn now_us(&self) -> i64;
     fn random(&mut self) -> i64;
     /// Errors: `WrongBucket` and the like when the row is not this master's.
-    fn get(&mut self, id: Id) -> Result<Option<Task>>;
+    fn get(&mut self, id: TaskId) -> Result<Option<Task>>;
     /// Replaces one version of a row with another; None means that the row is absent.
     fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()>;
     /// Checks the limits for a new waiting task and returns its arrival time. Errors: `QueueFull`.
@@ -34,7 +34,7 @@ pub trait Store {
 
 /// The error of a failed attempt, and the handler's instructions for retrying.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
+pub struct TaskFailure {
     pub message: String,
     pub retry_after_ms: Option<u64>,
     /// Whether the task must not be retried.
@@ -44,30 +44,30 @@ pub struct Failure {
     pub is_postponed: bool,
 }
 
-impl From<Error> for Failure {
+impl From<Error> for TaskFailure {
     fn from(error: Error) -> Self {
-        Self { message: shortened(&format!("{}: {error}", error.code.name())), ..Self::default() }
+        Self { message: truncate_error(&format!("{}: {error}", error.code.name())), ..Self::default() }
     }
 }
 
 /// Truncates an error message to the length that a row stores.
-pub fn shortened(message: &str) -> String {
+pub fn truncate_error(message: &str) -> String {
     message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
 }
 
-fn change(store: &mut impl Store, old: &Task, edit: impl FnOnce(&mut Task)) -> Result<Task> {
+fn change(store: &mut impl TaskStore, old: &Task, edit: impl FnOnce(&mut Task)) -> Result<Task> {
     let mut new = old.clone();
     edit(&mut new);
     store.write(Some(old), Some(&new)).map(|()| new)
 }
 
 /// Errors: `NoSuchTask`.
-pub fn find(store: &mut impl Store, id: Id) -> Result<Task> {
-    found(id, store.get(id)?)
+pub fn find(store: &mut impl TaskStore, id: TaskId) -> Result<Task> {
+    require_task(id, store.get(id)?)
 }
 
 /// Like `find`, for a row that was already read.
-pub fn found(id: Id, row: Option<Task>) -> Result<Task> {
+pub fn require_task(id: TaskId, row: Option<Task>) -> Result<Task> {
     row.filter(|task| task.state.name().is_some()).ok_or_else(|| {
         Error::new(Code::NoSuchTask, format!("there is no task {id}"))
             .with_hint("finished tasks are deleted after a while; an idempotency key keeps it for a day")
@@ -77,7 +77,7 @@ pub fn found(id: Id, row: Option<Task>) -> Result<Task> {
 /// Writes a new task, or finds the one that has its idempotency key.
 ///
 /// Errors: `IdempotencyMismatch`, `QueueFull`.
-pub fn submit(store: &mut impl Store, task: &Task) -> Result<Task> {
+pub fn submit(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     match store.get(task.id())? {
         None => {
             let task = Task { created_us: store.admit(task)?, ..task.clone() };
@@ -93,15 +93,15 @@ pub fn submit(store: &mut impl Store, task: &Task) -> Result<Task> {
 
 /// Submits tasks within a transaction in the bucket of `cause`. Those that cannot be submitted locally now are written
 /// to that bucket as outgoing rows with increasing times, and delivered later.
-pub fn follow_ups(store: &mut impl Store, cause: Id, tasks: &[Task]) -> Result<()> {
+pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Task]) -> Result<()> {
     let mut deferred = BTreeSet::new();
     for (created_us, task) in (store.now_us()..).zip(tasks) {
         // It must not overtake an earlier one with its key and queue.
         let line = (task.home, task.queue());
         if deferred.contains(&line) || submit(store, task).is_err() {
             deferred.insert(line);
-            let beside = Id { home: cause.home, number: store.random() };
-            let outgoing = Task { state: State::Outgoing, created_us, ..task.clone() };
+            let beside = TaskId { home: cause.home, number: store.random() };
+            let outgoing = Task { state: TaskState::Outgoing, created_us, ..task.clone() };
             store.write(None, Some(&outgoing.with_id(beside).with_link(Some(task.id()))))?;
         }
     }
@@ -111,13 +111,13 @@ pub fn follow_ups(store: &mut impl Store, cause: Id, tasks: &[Task]) -> Result<(
 /// Inserts a follow-up in its destination bucket. Idempotent, because the row is kept until `unlink`.
 ///
 /// Errors: `QueueFull`.
-pub fn deliver(store: &mut impl Store, outgoing: &Task) -> Result<()> {
+pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
     let id = outgoing.link().ok_or_else(|| Error::internal("a follow-up has no destination"))?;
-    let task = Task { state: State::Waiting, ..outgoing.clone() }.with_id(id).with_link(Some(outgoing.id()));
+    let task = Task { state: TaskState::Waiting, ..outgoing.clone() }.with_id(id).with_link(Some(outgoing.id()));
     match submit(store, &task) {
         Err(error) if error.code == Code::IdempotencyMismatch => {
-            let error = Some(Failure::from(error).message);
-            let dead = Task { number: outgoing.number, state: State::Dead, at_us: store.now_us(), error, ..task };
+            let error = Some(TaskFailure::from(error).message);
+            let dead = Task { number: outgoing.number, state: TaskState::Dead, at_us: store.now_us(), error, ..task };
             if store.get(dead.id())?.is_some() { Ok(()) } else { store.write(None, Some(&dead)) }
         }
         submitted => submitted.map(drop),
@@ -126,22 +126,28 @@ pub fn deliver(store: &mut impl Store, outgoing: &Task) -> Result<()> {
 
 /// Finishes a delivery at either end. The source deletes the outgoing row once the delivered one is durable. The
 /// destination then clears the link, which allows the delivered row to be deleted later.
-pub fn unlink(store: &mut impl Store, id: Id) -> Result<()> {
+pub fn unlink(store: &mut impl TaskStore, id: TaskId) -> Result<()> {
     match store.get(id)? {
-        Some(task) if task.state == State::Outgoing => store.write(Some(&task), None),
+        Some(task) if task.state == TaskState::Outgoing => store.write(Some(&task), None),
         Some(task) => store.write(Some(&task), Some(&task.clone().with_link(None))),
         None => Ok(()),
     }
 }
 
 /// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout is used.
-pub fn start(store: &mut impl Store, task: &Task, worker: &Worker, nonce: i64, lease_ms: Option<u64>) -> Result<Task> {
+pub fn start(
+    store: &mut impl TaskStore,
+    task: &Task,
+    worker: &Worker,
+    nonce: i64,
+    lease_ms: Option<u64>,
+) -> Result<Task> {
     let requested_ms = lease_ms.filter(|_| worker.incarnation.is_none());
     let lease_ms =
         lease_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) + worker.incarnation.map_or(0, |_| REPORT_MS);
     let until_us = store.now_us() + lease_ms as i64 * MS;
     change(store, task, |task| {
-        (task.state, task.at_us, task.nonce) = (State::Running, until_us, Some(nonce));
+        (task.state, task.at_us, task.nonce) = (TaskState::Running, until_us, Some(nonce));
         (task.worker, task.incarnation) = (Some(worker.name.clone()), worker.incarnation);
         task.attempt = task.attempt.saturating_add(1);
         task.edit_details(|details| details.lease_ms = requested_ms);
@@ -154,24 +160,29 @@ pub fn compute_began_us(task: &Task) -> i64 {
 }
 
 /// Undoes a `start` whose result never reached a worker.
-pub fn unstart(store: &mut impl Store, token: Token) -> Result<()> {
-    let task = holder(store, token)?;
+pub fn undo_start(store: &mut impl TaskStore, token: TaskToken) -> Result<()> {
+    let task = find_by_token(store, token)?;
     if task.is_cancelling() {
         return cancel(store, task).map(drop);
     }
-    let waiting = Task { state: State::Waiting, at_us: 0, attempt: task.attempt.saturating_sub(1), ..unclaimed(&task) };
+    let waiting = Task {
+        state: TaskState::Waiting,
+        at_us: 0,
+        attempt: task.attempt.saturating_sub(1),
+        ..as_unclaimed_attempt(&task)
+    };
     store.write(Some(&task), Some(&waiting))
 }
 
 /// Returns the task that a token belongs to, even if its lease has expired or this token has already completed it.
 ///
 /// Errors: `StaleToken`.
-pub fn holder(store: &mut impl Store, token: Token) -> Result<Task> {
-    store.get(token.id)?.filter(|task| task.nonce == Some(token.nonce)).ok_or_else(|| stale(token.id))
+pub fn find_by_token(store: &mut impl TaskStore, token: TaskToken) -> Result<Task> {
+    store.get(token.id)?.filter(|task| task.nonce == Some(token.nonce)).ok_or_else(|| stale_token_error(token.id))
 }
 
 /// The error for a token that is no longer valid.
-pub fn stale(id: Id) -> Error {
+pub fn stale_token_error(id: TaskId) -> Error {
     Error::new(Code::StaleToken, format!("the token is no longer valid for task {id}"))
         .with_hint("the task has ended, was cancelled or was given to another worker: stop working on it")
 }
@@ -180,32 +191,32 @@ pub fn stale(id: Id) -> Error {
 /// length.
 ///
 /// Errors: `StaleToken` when the task has finished.
-pub fn extend(store: &mut impl Store, task: &Task, lease_ms: Option<u64>) -> Result<Task> {
-    if task.state.is_over() {
-        return Err(stale(task.id()));
+pub fn extend(store: &mut impl TaskStore, task: &Task, lease_ms: Option<u64>) -> Result<Task> {
+    if task.state.is_finished() {
+        return Err(stale_token_error(task.id()));
     }
     let requested_ms = lease_ms.or(task.details.as_ref().and_then(|details| details.lease_ms));
     let until_us = store.now_us() + requested_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MS;
     change(store, task, |task| {
         // A claim of an older build has not stored its length.
         let until_us = if lease_ms.is_none() { until_us.max(task.at_us) } else { until_us };
-        (task.state, task.at_us) = (State::Running, until_us);
+        (task.state, task.at_us) = (TaskState::Running, until_us);
         task.edit_details(|details| details.lease_ms = requested_ms);
     })
 }
 
 /// A waiting task as its handler sees it when it runs without a claim. This version of the row is never written.
-pub fn unclaimed(task: &Task) -> Task {
+pub fn as_unclaimed_attempt(task: &Task) -> Task {
     Task { attempt: task.attempt.saturating_add(1), nonce: None, worker: None, incarnation: None, ..task.clone() }
 }
 
 /// Writes `done` over `old`, in the transaction of the attempt's effects.
 ///
 /// Errors: those of `payload::check`.
-pub fn complete(store: &mut impl Store, old: &Task, attempt: Task, result: Vec<u8>) -> Result<Task> {
+pub fn complete(store: &mut impl TaskStore, old: &Task, attempt: Task, result: Vec<u8>) -> Result<Task> {
     payload::check("the result of the task", &result)?;
     let result = (result != [0xc0]).then(|| result.into());
-    let mut done = Task { state: State::Done, at_us: store.now_us(), result, error: None, strikes: 0, ..attempt };
+    let mut done = Task { state: TaskState::Done, at_us: store.now_us(), result, error: None, crashes: 0, ..attempt };
     if done.bytes() > ROW_BYTES_MAX {
         done.args = None;
     }
@@ -215,14 +226,14 @@ pub fn complete(store: &mut impl Store, old: &Task, attempt: Task, result: Vec<u
 /// Writes the failure of an attempt over `old`: the task waits for the next one, or is dead.
 ///
 /// Errors: `StaleToken` when it is done.
-pub fn fail(store: &mut impl Store, old: &Task, attempt: Task, failure: &Failure) -> Result<Task> {
-    if old.state == State::Done {
-        return Err(stale(old.id()));
+pub fn fail(store: &mut impl TaskStore, old: &Task, attempt: Task, failure: &TaskFailure) -> Result<Task> {
+    if old.state == TaskState::Done {
+        return Err(stale_token_error(old.id()));
     }
     if old.is_cancelling() {
         return cancel(store, old.clone());
     }
-    let failed = after_failure(store, Task { nonce: None, strikes: 0, ..attempt }, failure);
+    let failed = after_failure(store, Task { nonce: None, crashes: 0, ..attempt }, failure);
     store.write(Some(old), Some(&failed)).map(|()| failed)
 }
 
@@ -233,95 +244,95 @@ fn with_attempt_refunded(mut task: Task) -> Task {
     task
 }
 
-fn after_failure(store: &mut impl Store, mut task: Task, failure: &Failure) -> Task {
-    let (error, now_us, attempt) = (Some(shortened(&failure.message)), store.now_us(), task.attempt);
+fn after_failure(store: &mut impl TaskStore, mut task: Task, failure: &TaskFailure) -> Task {
+    let (error, now_us, attempt) = (Some(truncate_error(&failure.message)), store.now_us(), task.attempt);
     if let Some(pause_ms) = failure.retry_after_ms.filter(|_| failure.is_postponed && !failure.is_final) {
         let at_us = now_us + pause_ms as i64 * MS;
-        return Task { state: State::Waiting, at_us, error, ..with_attempt_refunded(task) };
+        return Task { state: TaskState::Waiting, at_us, error, ..with_attempt_refunded(task) };
     }
-    task.edit_details(|details| details.note_error(attempt, now_us, &failure.message));
+    task.edit_details(|details| details.record_error(attempt, now_us, &failure.message));
     if failure.is_final || task.at_most_once || task.attempt >= task.attempts_max {
-        return Task { state: State::Dead, at_us: now_us, error, ..task };
+        return Task { state: TaskState::Dead, at_us: now_us, error, ..task };
     }
     let failures = attempt.saturating_sub(task.uncounted());
     let backoff_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(failures.saturating_sub(1)));
     let backoff_us = backoff_us.min(PAUSE_MAX_US * 4 / 5);
     let jittered_us = backoff_us + store.random().rem_euclid(backoff_us / 4);
     let pause_us = failure.retry_after_ms.map_or(jittered_us, |pause_ms| pause_ms as i64 * MS);
-    Task { state: State::Waiting, at_us: now_us + pause_us, error, ..task }
+    Task { state: TaskState::Waiting, at_us: now_us + pause_us, error, ..task }
 }
 
 /// The reason why a running attempt was interrupted. Its token stays valid until another worker gets the task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interruption {
-    LeaseOver,
+    LeaseExpired,
     /// The instance that ran it has died, perhaps because of the task.
-    WorkerGone,
+    WorkerDied,
     /// The instance released the task.
     Released,
 }
 
 /// Ends a running attempt whose outcome is unknown.
-pub fn interrupt(store: &mut impl Store, old: &Task, by: Interruption) -> Result<Task> {
+pub fn interrupt(store: &mut impl TaskStore, old: &Task, by: Interruption) -> Result<Task> {
     if old.is_cancelling() {
         return cancel(store, old.clone());
     }
     let what = match by {
-        Interruption::LeaseOver => "ran out of time",
-        Interruption::WorkerGone => "lost its instance",
+        Interruption::LeaseExpired => "ran out of time",
+        Interruption::WorkerDied => "lost its instance",
         Interruption::Released => "was interrupted",
     };
     let (now_us, worker) = (store.now_us(), old.worker.as_deref().unwrap_or_default());
     let message = format!("attempt {} on {worker} {what} at {}", old.attempt, format_timestamp(now_us, true));
-    let strikes = old.strikes + u8::from(by == Interruption::WorkerGone);
-    let task = Task { strikes, error: Some(message.clone()), ..old.clone() };
+    let strikes = old.crashes + u8::from(by == Interruption::WorkerDied);
+    let task = Task { crashes: strikes, error: Some(message.clone()), ..old.clone() };
     let new = match by {
-        _ if task.at_most_once => Task { state: State::Lost, at_us: now_us, ..task },
-        _ if strikes > SUSPECT_STRIKES => buried(task, now_us),
-        Interruption::LeaseOver => {
-            after_failure(store, task, &Failure { message, retry_after_ms: Some(0), ..Failure::default() })
+        _ if task.at_most_once => Task { state: TaskState::Lost, at_us: now_us, ..task },
+        _ if strikes > SUSPECT_CRASHES => mark_dead(task, now_us),
+        Interruption::LeaseExpired => {
+            after_failure(store, task, &TaskFailure { message, retry_after_ms: Some(0), ..TaskFailure::default() })
         }
         // The task itself did not fail, so this attempt does not count.
-        _ => Task { state: State::Waiting, at_us: 0, ..with_attempt_refunded(task) },
+        _ => Task { state: TaskState::Waiting, at_us: 0, ..with_attempt_refunded(task) },
     };
     store.write(Some(old), Some(&new)).map(|()| new)
 }
 
-fn buried(task: Task, now_us: i64) -> Task {
+fn mark_dead(task: Task, now_us: i64) -> Task {
     let error = "the task ended or hung its process each time that it ran, at last when it ran alone";
-    Task { state: State::Dead, at_us: now_us, nonce: None, error: Some(error.into()), ..task }
+    Task { state: TaskState::Dead, at_us: now_us, nonce: None, error: Some(error.into()), ..task }
 }
 
 /// Counts the previous master's death as a crash of a task that may have run there without a claim.
-pub fn inherit(store: &mut impl Store, task: &Task) -> Result<Task> {
-    if task.strikes > 0 { Ok(task.clone()) } else { change(store, task, |task| task.strikes = 1) }
+pub fn count_inherited_crash(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
+    if task.crashes > 0 { Ok(task.clone()) } else { change(store, task, |task| task.crashes = 1) }
 }
 
 /// Increments the crash count before running an `apply` that may have crashed the previous master. The count stays if
 /// this master crashes too.
-pub fn strike(store: &mut impl Store, task: &Task) -> Result<Task> {
+pub fn count_crash(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     let now_us = store.now_us();
-    change(store, task, |task| match task.strikes {
-        0..=SUSPECT_STRIKES => task.strikes = task.strikes.max(1) + 1,
-        _ => *task = buried(task.clone(), now_us),
+    change(store, task, |task| match task.crashes {
+        0..=SUSPECT_CRASHES => task.crashes = task.crashes.max(1) + 1,
+        _ => *task = mark_dead(task.clone(), now_us),
     })
 }
 
 /// Restores the crash count: the attempt ended without crashing the process. Errors: `StaleToken`.
-pub fn pardon(store: &mut impl Store, token: Token, strikes: u8) -> Result<Task> {
-    holder(store, token).and_then(|task| change(store, &task, |task| task.strikes = strikes))
+pub fn undo_crash(store: &mut impl TaskStore, token: TaskToken, strikes: u8) -> Result<Task> {
+    find_by_token(store, token).and_then(|task| change(store, &task, |task| task.crashes = strikes))
 }
 
 /// Applies a due expiry, lease timeout or deletion to a row. Returns the row unless it was deleted.
-pub fn age(store: &mut impl Store, task: Task) -> Result<Option<Task>> {
+pub fn apply_timers(store: &mut impl TaskStore, task: Task) -> Result<Option<Task>> {
     let now_us = store.now_us();
     let has_come = |time_us: Option<i64>| time_us.is_some_and(|time_us| time_us <= now_us);
     match task.state {
-        State::Waiting if has_come(task.expiry_us()) => {
-            change(store, &task, |task| (task.state, task.at_us) = (State::Expired, now_us)).map(Some)
+        TaskState::Waiting if has_come(task.expiry_us()) => {
+            change(store, &task, |task| (task.state, task.at_us) = (TaskState::Expired, now_us)).map(Some)
         }
-        State::Running if task.at_us <= now_us => interrupt(store, &task, Interruption::LeaseOver).map(Some),
-        state if state.is_over() && task.link().is_none() && has_come(task.kept_until_us()) => {
+        TaskState::Running if task.at_us <= now_us => interrupt(store, &task, Interruption::LeaseExpired).map(Some),
+        state if state.is_finished() && task.link().is_none() && has_come(task.kept_until_us()) => {
             store.write(Some(&task), None).map(|()| None)
         }
         _ => Ok(Some(task)),
@@ -329,34 +340,34 @@ pub fn age(store: &mut impl Store, task: Task) -> Result<Option<Task>> {
 }
 
 /// Cancels a task and invalidates its token. A done or expired task is left unchanged.
-pub fn cancel(store: &mut impl Store, task: Task) -> Result<Task> {
-    if !matches!(task.state, State::Waiting | State::Running | State::Dead | State::Lost) {
+pub fn cancel(store: &mut impl TaskStore, task: Task) -> Result<Task> {
+    if !matches!(task.state, TaskState::Waiting | TaskState::Running | TaskState::Dead | TaskState::Lost) {
         return Ok(task);
     }
     let now_us = store.now_us();
     change(store, &task, |task| {
-        (task.state, task.at_us, task.nonce) = (State::Cancelled, now_us, None);
+        (task.state, task.at_us, task.nonce) = (TaskState::Cancelled, now_us, None);
         task.edit_details(|details| details.is_cancelling = false);
     })
 }
 
 /// Marks a running task to be cancelled when its attempt ends, in whatever way. Until then it keeps its place in an ordered
 /// queue and under `running_max`.
-pub fn begin_cancel(store: &mut impl Store, task: &Task) -> Result<Task> {
+pub fn begin_cancel(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     change(store, task, |task| task.edit_details(|details| details.is_cancelling = true))
 }
 
 /// Makes a task due at once. A finished task gets all its attempts back.
 ///
 /// Errors: `InUse` for a running or done task; `QueueFull`.
-pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
+pub fn retry(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     match task.state {
-        State::Waiting => change(store, task, |task| task.at_us = 0),
-        State::Dead | State::Lost | State::Cancelled | State::Expired => {
+        TaskState::Waiting => change(store, task, |task| task.at_us = 0),
+        TaskState::Dead | TaskState::Lost | TaskState::Cancelled | TaskState::Expired => {
             let created_us = store.admit(task)?;
             change(store, task, |task| {
-                (task.state, task.at_us, task.created_us) = (State::Waiting, 0, created_us);
-                (task.attempt, task.strikes, task.nonce, task.expires_us) = (0, 0, None, None);
+                (task.state, task.at_us, task.created_us) = (TaskState::Waiting, 0, created_us);
+                (task.attempt, task.crashes, task.nonce, task.expires_us) = (0, 0, None, None);
                 task.attempts_max = task.attempts_max.saturating_sub(task.uncounted()).max(1);
                 task.edit_details(|details| (details.uncounted, details.is_cancelling) = (0, false));
             })
@@ -370,10 +381,11 @@ pub fn retry(store: &mut impl Store, task: &Task) -> Result<Task> {
 }
 
 /// Writes a receipt; returns false if it already exists.
-pub fn receive(store: &mut impl Store, id: Id) -> Result<bool> {
+pub fn write_receipt(store: &mut impl TaskStore, id: TaskId) -> Result<bool> {
     if store.get(id)?.is_some() {
         return Ok(false);
     }
-    let receipt = Task { state: State::Receipt, at_us: store.now_us(), remember_s: Some(RECEIPT_S), ..Task::default() };
+    let receipt =
+        Task { state: TaskState::Receipt, at_us: store.now_us(), remember_s: Some(RECEIPT_S), ..Task::default() };
     store.write(None, Some(&receipt.with_id(id))).map(|()| true)
 }

@@ -10,8 +10,8 @@
 
 use crate::cron::Cron;
 use crate::id::hash;
-use crate::rules::{self, Store};
-use crate::{CLOCK_CORRECTION_US, DAY_S, Home, Id, MS, Policy, SECOND, State, Submission, Task};
+use crate::rules::{self, TaskStore};
+use crate::{CLOCK_CORRECTION_US, DAY_S, KeyLocation, MS, SECOND, Submission, Task, TaskId, TaskPolicy, TaskState};
 use model::options::Options;
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result, RoleId, TableId};
@@ -34,18 +34,18 @@ pub enum Timing {
 
 /// The policy for periods that passed during an outage: which of them still run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Missed {
+pub enum MissedPolicy {
     Last,
     All,
     None,
 }
 
-impl Missed {
+impl MissedPolicy {
     pub fn name(self) -> &'static str {
         match self {
-            Missed::Last => "last",
-            Missed::All => "all",
-            Missed::None => "none",
+            MissedPolicy::Last => "last",
+            MissedPolicy::All => "all",
+            MissedPolicy::None => "none",
         }
     }
 }
@@ -54,7 +54,7 @@ impl Missed {
 pub struct Schedule {
     pub submission: Submission,
     pub timing: Timing,
-    pub missed: Missed,
+    pub missed: MissedPolicy,
     /// Whether a period runs while the previous period's task is unfinished.
     pub overlap: bool,
     pub owner: RoleId,
@@ -66,7 +66,7 @@ impl Schedule {
     /// Parses the options of `schedule.set` or of a schedule in a manifest. Errors: `Argument`, `LimitExceeded`.
     pub fn read(map: &[u8], owner: RoleId, now_us: i64) -> Result<Schedule> {
         let own = ["cron", "zone", "every", "missed", "overlap"];
-        let options = Options::read(Some(map), &[&own, Submission::TEMPLATE, Policy::OPTIONS])?;
+        let options = Options::read(Some(map), &[&own, Submission::SHARED_OPTIONS, TaskPolicy::OPTIONS])?;
         let every = options.duration_ms("every", 0.01..=366.0 * DAY_S)?;
         let timing = match (options.name("cron")?, options.name("zone")?, every) {
             (Some(line), zone, None) => {
@@ -84,8 +84,8 @@ impl Schedule {
             let message = format!("the arguments of a schedule have at most {} KiB", ARGS_BYTES_MAX >> 10);
             return Err(Error::new(Code::LimitExceeded, message));
         }
-        let choices = [Missed::Last, Missed::All, Missed::None].map(|missed| (missed.name(), missed));
-        let missed = options.choice("missed", &choices)?.unwrap_or(Missed::Last);
+        let choices = [MissedPolicy::Last, MissedPolicy::All, MissedPolicy::None].map(|missed| (missed.name(), missed));
+        let missed = options.choice("missed", &choices)?.unwrap_or(MissedPolicy::Last);
         let overlap = options.flag("overlap")?.unwrap_or(false);
         Ok(Schedule { submission, timing, missed, overlap, owner, since_us: now_us })
     }
@@ -96,8 +96,8 @@ impl Schedule {
     }
 
     /// The id of its cursor. `home` is that of the schedule's key, if it has one.
-    pub fn cursor(&self, name: &str, home: Option<Home>) -> Id {
-        Id { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
+    pub fn cursor(&self, name: &str, home: Option<KeyLocation>) -> TaskId {
+        TaskId { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
     }
 
     /// This definition as a replacement for an earlier one. With the same timing and key it keeps the earlier cursor.
@@ -111,7 +111,7 @@ impl Schedule {
 /// The state of a cursor besides its last period and task. Stored as an array: new fields go last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Progress {
+pub struct ScheduleProgress {
     /// The time at which the last task was submitted.
     pub last_run_us: Option<i64>,
     pub skipped: u64,
@@ -124,10 +124,10 @@ pub struct Progress {
 
 /// The progress of a schedule as `_pico_schedule` shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct ScheduleStatus {
     pub next_run_us: Option<i64>,
     pub last_run_us: Option<i64>,
-    pub last_task: Option<Id>,
+    pub last_task: Option<TaskId>,
     pub skipped: u64,
     pub last_skipped_us: Option<i64>,
     /// The reason why periods are not running.
@@ -138,24 +138,24 @@ pub struct Status {
 #[derive(Clone, PartialEq)]
 struct Cursor {
     period_us: i64,
-    task: Option<Id>,
-    progress: Progress,
+    task: Option<TaskId>,
+    progress: ScheduleProgress,
 }
 
 /// The event at which a schedule must be checked again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum NextCheck {
     At(i64),
     /// The end of this task.
-    After(Id),
+    After(TaskId),
 }
 
 /// A schedule with its cron expression parsed and its cursor resolved.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct ScheduleRunner {
     pub name: String,
     pub schedule: Arc<Schedule>,
-    pub cursor: Id,
+    pub cursor: TaskId,
     /// Whether periods pass without submitting tasks.
     pub is_paused: bool,
     /// False while the store drops a cursor's `ScheduleProgress`: without it a cursor that went back could fire periods twice.
@@ -164,15 +164,23 @@ pub struct Plan {
     cron: Option<Cron>,
 }
 
-impl Plan {
+impl ScheduleRunner {
     /// `home` is that of the schedule's key, if it has one. Errors: `Argument` for a zone that this build does not know.
-    pub fn new(name: &str, schedule: Arc<Schedule>, home: Option<Home>) -> Result<Plan> {
+    pub fn new(name: &str, schedule: Arc<Schedule>, home: Option<KeyLocation>) -> Result<ScheduleRunner> {
         let cron = match &schedule.timing {
             Timing::Cron { line, zone } => Some(Cron::parse(line, zone)?),
             Timing::Every { .. } => None,
         };
         let (table_id, cursor) = (home.map(|home| home.table), schedule.cursor(name, home));
-        Ok(Plan { name: name.to_owned(), schedule, cursor, is_paused: false, may_rewind: true, table_id, cron })
+        Ok(ScheduleRunner {
+            name: name.to_owned(),
+            schedule,
+            cursor,
+            is_paused: false,
+            may_rewind: true,
+            table_id,
+            cron,
+        })
     }
 
     /// The first period that is later than this time; `i64::MAX` when none comes.
@@ -208,12 +216,12 @@ impl Plan {
         }
     }
 
-    fn save(&self, store: &mut impl Store, old: Option<&Task>, cursor: &Cursor) -> Result<()> {
+    fn save(&self, store: &mut impl TaskStore, old: Option<&Task>, cursor: &Cursor) -> Result<()> {
         if *cursor == self.cursor_of(old) {
             return Ok(());
         }
         let mut row =
-            Task { state: State::Cursor, name: self.name.clone(), at_us: cursor.period_us, ..Task::default() };
+            Task { state: TaskState::Cursor, name: self.name.clone(), at_us: cursor.period_us, ..Task::default() };
         row.edit_details(|details| details.progress = Some(cursor.progress.clone()));
         store.write(old, Some(&row.with_id(self.cursor).with_link(cursor.task)))
     }
@@ -263,12 +271,18 @@ impl Plan {
     }
 
     /// The last task, if it prevents the next one from being submitted.
-    fn blocker(&self, store: &mut impl Store, cursor: &Cursor) -> Result<Option<Task>> {
+    fn blocker(&self, store: &mut impl TaskStore, cursor: &Cursor) -> Result<Option<Task>> {
         let last = cursor.task.filter(|_| !self.schedule.overlap).map(|id| store.get(id)).transpose()?.flatten();
-        Ok(last.filter(|task| !task.state.is_over()))
+        Ok(last.filter(|task| !task.state.is_finished()))
     }
 
-    fn submit(&self, store: &mut impl Store, defaults: &Policy, cursor: &mut Cursor, period_us: i64) -> Result<Task> {
+    fn submit(
+        &self,
+        store: &mut impl TaskStore,
+        defaults: &TaskPolicy,
+        cursor: &mut Cursor,
+        period_us: i64,
+    ) -> Result<Task> {
         let (schedule, now_us, numbers) = (&self.schedule, store.now_us(), [self.cursor.home, store.random()]);
         let task = schedule.submission.clone().into_task(defaults, None, schedule.owner, now_us, numbers);
         let idempotency_key = Some(format!("{}@{}", self.name, format_timestamp(period_us, true)));
@@ -280,7 +294,7 @@ impl Plan {
     /// Fires the next period if it is due. `defaults` is the policy of the handler.
     ///
     /// Errors: `QueueFull`; the period is then retried on the next call.
-    pub fn fire(&self, store: &mut impl Store, defaults: &Policy) -> Result<Next> {
+    pub fn fire(&self, store: &mut impl TaskStore, defaults: &TaskPolicy) -> Result<NextCheck> {
         let (old, now_us) = (store.get(self.cursor)?, store.now_us());
         let mut cursor = self.cursor_of(old.as_ref());
         self.follow_clock(&mut cursor, now_us);
@@ -294,26 +308,26 @@ impl Plan {
             false => None,
         };
         self.save(store, old.as_ref(), &cursor)?;
-        Ok(awaited.map_or_else(|| Next::At(self.next_period(&cursor, now_us)), Next::After))
+        Ok(awaited.map_or_else(|| NextCheck::At(self.next_period(&cursor, now_us)), NextCheck::After))
     }
 
     /// Runs or skips the due periods from `first_us` on. Returns the blocking task if it must wait instead.
     fn take_period(
         &self,
-        store: &mut impl Store,
-        defaults: &Policy,
+        store: &mut impl TaskStore,
+        defaults: &TaskPolicy,
         cursor: &mut Cursor,
         first_us: i64,
-    ) -> Result<Option<Id>> {
+    ) -> Result<Option<TaskId>> {
         let (missed, now_us) = (self.schedule.missed, store.now_us());
-        let period_us = if missed == Missed::All { first_us } else { self.last_period(first_us, now_us) };
+        let period_us = if missed == MissedPolicy::All { first_us } else { self.last_period(first_us, now_us) };
         let runs = match self.blocker(store, cursor)? {
             // Missed periods run one after the other.
-            Some(task) if missed == Missed::All && self.was_missed(period_us, &task, now_us) => {
+            Some(task) if missed == MissedPolicy::All && self.was_missed(period_us, &task, now_us) => {
                 return Ok(Some(task.id()));
             }
             Some(_) => false,
-            None => missed != Missed::None || now_us - period_us <= GRACE_US,
+            None => missed != MissedPolicy::None || now_us - period_us <= GRACE_US,
         };
         if runs {
             self.submit(store, defaults, cursor, period_us)?;
@@ -332,7 +346,7 @@ impl Plan {
     /// Submits the task now, independently of the periods, even during a pause.
     ///
     /// Errors: `InUse` when the last task is unfinished and must not overlap; `QueueFull`.
-    pub fn run_now(&self, store: &mut impl Store, defaults: &Policy) -> Result<Task> {
+    pub fn run_now(&self, store: &mut impl TaskStore, defaults: &TaskPolicy) -> Result<Task> {
         let (old, now_us) = (store.get(self.cursor)?, store.now_us());
         let mut cursor = self.cursor_of(old.as_ref());
         if let Some(last) = self.blocker(store, &cursor)? {
@@ -343,25 +357,25 @@ impl Plan {
         self.save(store, old.as_ref(), &cursor).map(|()| task)
     }
 
-    pub fn status(&self, store: &mut impl Store) -> Result<Status> {
+    pub fn status(&self, store: &mut impl TaskStore) -> Result<ScheduleStatus> {
         let (row, now_us) = (store.get(self.cursor)?, store.now_us());
         let cursor = self.cursor_of(row.as_ref());
         let next_us = self.next_period(&cursor, now_us);
         // An unfinished last task is normal, until it causes a period to be skipped or is certain to.
         let is_late = |task: &Task| {
-            let is_due_later = task.state == State::Waiting && task.at_us > next_us;
+            let is_due_later = task.state == TaskState::Waiting && task.at_us > next_us;
             is_due_later || next_us < now_us || row.as_ref().is_some_and(Task::is_skipping)
         };
         let problem = self.blocker(store, &cursor)?.filter(is_late).map(|task| match task.state {
-            State::Waiting if task.at_us > now_us => {
+            TaskState::Waiting if task.at_us > now_us => {
                 let until = format_timestamp(task.at_us, true);
                 format!("no period runs until task {} is over; its next attempt is due at {until}", task.id())
             }
             _ => format!("no period runs until task {} is over", task.id()),
         });
-        let Progress { last_run_us, skipped, last_skipped_us, .. } = cursor.progress;
+        let ScheduleProgress { last_run_us, skipped, last_skipped_us, .. } = cursor.progress;
         let next_run_us = Some(next_us).filter(|next_us| !self.is_paused && *next_us < i64::MAX);
-        Ok(Status { next_run_us, last_run_us, last_task: cursor.task, skipped, last_skipped_us, problem })
+        Ok(ScheduleStatus { next_run_us, last_run_us, last_task: cursor.task, skipped, last_skipped_us, problem })
     }
 
     /// Whether a period was missed because of an outage, rather than because the previous task was still running.

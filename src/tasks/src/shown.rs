@@ -1,20 +1,20 @@
 //! Encodes tasks for users as MessagePack maps, omitting absent fields.
 
-use crate::{FailedAttempt, State, Task};
+use crate::{FailedAttempt, Task, TaskState};
 use model::msgpack::{write_array_len, write_int, write_map_len, write_str};
 use model::nested::invalid_text_as_binary;
 use model::temporal::format_timestamp;
 use serde_bytes::ByteBuf;
 
 /// A map that is being written.
-struct Map {
+struct MapWriter {
     bytes: Vec<u8>,
 }
 
-impl Map {
-    fn of(task: &Task) -> Map {
+impl MapWriter {
+    fn of(task: &Task) -> MapWriter {
         // A map header whose last byte counts the fields.
-        let mut map = Map { bytes: Vec::with_capacity(128) };
+        let mut map = MapWriter { bytes: Vec::with_capacity(128) };
         map.bytes.extend([0xde, 0, 0]);
         map.text("id", Some(&task.id().to_string()));
         map
@@ -59,7 +59,7 @@ impl Map {
         }
     }
 
-    fn order(&mut self, task: &Task, is_trusted: bool) {
+    fn assignment(&mut self, task: &Task, is_trusted: bool) {
         self.text("task", Some(&task.name));
         self.text("table", task.table.as_deref());
         write_int(self.field("attempt"), task.attempt.into());
@@ -77,17 +77,17 @@ pub fn key(task: &Task) -> Option<&[u8]> {
 }
 
 /// Encodes `{id, state, result, error}`. An untrusted reader sees no user data.
-pub fn brief(task: &Task, is_trusted: bool) -> Vec<u8> {
-    let mut map = Map::of(task);
+pub fn encode_summary(task: &Task, is_trusted: bool) -> Vec<u8> {
+    let mut map = MapWriter::of(task);
     map.outcome(task, is_trusted);
     map.bytes
 }
 
 /// Encodes all fields of a task.
-pub fn whole(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> {
-    let mut map = Map::of(task);
+pub fn encode_full(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> {
+    let mut map = MapWriter::of(task);
     map.outcome(task, is_trusted);
-    map.order(task, is_trusted);
+    map.assignment(task, is_trusted);
     map.text("queue", Some(task.queue()));
     map.text("semantics", Some(if task.at_most_once { "at_most_once" } else { "exactly_once" }));
     map.text("worker", task.worker.as_deref());
@@ -99,17 +99,17 @@ pub fn whole(task: &Task, is_trusted: bool, waits_for: Option<&str>) -> Vec<u8> 
     write_int(map.field("priority"), task.priority.into());
     map.time("created_at", task.created_us);
     match task.state {
-        State::Running => map.time("lease_until", task.at_us),
-        state if state.is_over() => map.time("ended_at", task.at_us),
+        TaskState::Running => map.time("lease_until", task.at_us),
+        state if state.is_finished() => map.time("ended_at", task.at_us),
         _ => map.time("run_at", task.at_us.max(task.created_us)),
     }
     map.bytes
 }
 
 /// Encodes the fields that a worker needs to run a task. An external worker also gets a token.
-pub fn order(task: &Task, token: Option<&str>) -> Vec<u8> {
-    let mut map = Map::of(task);
-    map.order(task, true);
+pub fn encode_assignment(task: &Task, token: Option<&str>) -> Vec<u8> {
+    let mut map = MapWriter::of(task);
+    map.assignment(task, true);
     map.text("token", token);
     map.bytes
 }

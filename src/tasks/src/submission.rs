@@ -19,7 +19,7 @@ const TIME_US_MAX: i64 = 32_503_680_000_000_000;
 
 /// Execution options of a task. Options that a submission omits are taken from its handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Policy {
+pub struct TaskPolicy {
     pub queue: Option<String>,
     pub at_most_once: Option<bool>,
     pub attempts: Option<u32>,
@@ -27,12 +27,12 @@ pub struct Policy {
     pub priority: Option<i8>,
 }
 
-impl Policy {
+impl TaskPolicy {
     pub const OPTIONS: &[&str] = &["queue", "semantics", "attempts", "timeout", "priority"];
 
     /// Errors: `Argument`.
-    pub fn read(options: &Options<'_>) -> Result<Policy> {
-        Ok(Policy {
+    pub fn read(options: &Options<'_>) -> Result<TaskPolicy> {
+        Ok(TaskPolicy {
             queue: options.name("queue")?.map(str::to_owned),
             at_most_once: options.choice("semantics", &[("exactly_once", false), ("at_most_once", true)])?,
             attempts: options.integer("attempts", 1..=1_000_000)?,
@@ -44,7 +44,7 @@ impl Policy {
 
 /// The table and hashes of a task's key, which determine its bucket.
 #[derive(Clone, Copy, Debug)]
-pub struct Home {
+pub struct KeyLocation {
     pub table: TableId,
     /// The hash of the sharding key.
     pub hash: u64,
@@ -59,7 +59,7 @@ pub struct Submission {
     pub place: Option<(String, ByteBuf)>,
     pub args: ByteBuf,
     pub args_digest: u64,
-    pub policy: Policy,
+    pub policy: TaskPolicy,
     /// The time after its due time within which the task must start.
     pub expires_ms: Option<u64>,
     pub idempotency_key: Option<String>,
@@ -70,25 +70,25 @@ pub struct Submission {
 
 impl Submission {
     /// The options shared with schedules, besides those of `TaskPolicy`.
-    pub const TEMPLATE: &[&str] = &["task", "table", "key", "args", "expires"];
-    const SINGLE: &[&str] = &["idempotency_key", "remember", "run_at", "delay"];
+    pub const SHARED_OPTIONS: &[&str] = &["task", "table", "key", "args", "expires"];
+    const SUBMIT_OPTIONS: &[&str] = &["idempotency_key", "remember", "run_at", "delay"];
 
     /// Parses the options of `submit`. Errors: `Argument`, `LimitExceeded`.
     pub fn read(map: &[u8]) -> Result<Submission> {
-        Self::of(&Options::read(Some(map), &[Self::TEMPLATE, Self::SINGLE, Policy::OPTIONS])?)
+        Self::of(&Options::read(Some(map), &[Self::SHARED_OPTIONS, Self::SUBMIT_OPTIONS, TaskPolicy::OPTIONS])?)
     }
 
     pub(crate) fn of(options: &Options<'_>) -> Result<Submission> {
         let args = options.array("args")?;
         // A worker that could not read one task would lose all others of its claim.
-        model::nested::check_keys(args).map_err(|error| error.about("the arguments of the task"))?;
+        model::nested::check_keys(args).map_err(|error| error.with_subject("the arguments of the task"))?;
         let takes_time = || "seconds since 1970, or a time such as '2027-01-31 08:00:00+01'".into();
         Ok(Submission {
             task: options.required_name("task")?.to_owned(),
-            place: place(options)?,
+            place: read_table_and_key(options)?,
             args_digest: payload::check("the arguments of the task", args)?,
             args: ByteBuf::from(args),
-            policy: Policy::read(options)?,
+            policy: TaskPolicy::read(options)?,
             expires_ms: options.duration_ms("expires", 0.001..=TEN_YEARS_S)?,
             idempotency_key: options.name("idempotency_key")?.map(str::to_owned),
             remember_ms: options.duration_ms("remember", 1.0..=30.0 * DAY_S)?,
@@ -101,8 +101,8 @@ impl Submission {
     /// without a table.
     pub fn into_task(
         self,
-        defaults: &Policy,
-        home: Option<Home>,
+        defaults: &TaskPolicy,
+        home: Option<KeyLocation>,
         owner: RoleId,
         now_us: i64,
         random: [i64; 2],
@@ -137,7 +137,7 @@ impl Submission {
     }
 }
 
-fn place(options: &Options<'_>) -> Result<Option<(String, ByteBuf)>> {
+fn read_table_and_key(options: &Options<'_>) -> Result<Option<(String, ByteBuf)>> {
     match (options.name("table")?, options.raw("key")) {
         (None, None) => Ok(None),
         (Some(_), Some(key)) if key.len() > KEY_BYTES_MAX => {

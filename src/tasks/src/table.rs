@@ -1,12 +1,12 @@
 //! The table of tasks' rows, and the view `_pico_task` over it.
 
-use crate::{DEFAULT_QUEUE, State};
+use crate::{DEFAULT_QUEUE, TaskState};
 use model::ColumnType::{self, BigInt, Boolean, Json, Text, TimestampTz, Varbinary};
 use model::table::{TASK_ROWS, TASKS};
-use model::{Column, Distribution, Durability, Engine, Rewrites, RoleId, Table, TableState, TierName, View};
+use model::{Column, ColumnRewrites, Distribution, Durability, Engine, RoleId, Table, TableState, TierName, View};
 
 /// The fields of `Task` after `bucket`.
-const STORED: [(&str, ColumnType); 29] = [
+const STORED_COLUMNS: [(&str, ColumnType); 29] = [
     ("home", BigInt),
     ("number", BigInt),
     ("state", BigInt),
@@ -39,7 +39,7 @@ const STORED: [(&str, ColumnType); 29] = [
 ];
 
 /// The columns of `_pico_task`.
-pub const SHOWN: &[(&str, ColumnType)] = &[
+pub const VIEW_COLUMNS: &[(&str, ColumnType)] = &[
     ("id", Text),
     ("task", Text),
     ("queue", Text),
@@ -67,7 +67,7 @@ const PRIVATE: [&str; 5] = ["key", "args", "result", "error", "idempotency_key"]
 /// the view shows neither of these columns: a condition on them would be sent to the wrong replicaset.
 pub fn definition(tier: TierName) -> Table {
     let key = vec![0, 1];
-    let columns = STORED.iter().enumerate().map(|(at, (name, ty))| Column::new(*name, *ty, !key.contains(&at)));
+    let columns = STORED_COLUMNS.iter().enumerate().map(|(at, (name, ty))| Column::new(*name, *ty, !key.contains(&at)));
     Table {
         id: 0,
         name: TASK_ROWS.into(),
@@ -81,7 +81,7 @@ pub fn definition(tier: TierName) -> Table {
         checks: Vec::new(),
         durability: Durability::Replicated,
         primary_key_name: None,
-        rewrites: Rewrites::default(),
+        rewrites: ColumnRewrites::default(),
         location: Default::default(),
     }
 }
@@ -92,10 +92,10 @@ pub fn view(reader: Option<RoleId>) -> View {
         Some(reader) => format!("CASE WHEN t.owner = {reader} THEN {} END AS \"{name}\"", expression(name)),
         None => format!("{} AS \"{name}\"", expression(name)),
     };
-    let items = SHOWN.iter().map(item).collect::<Vec<_>>().join(", ");
+    let items = VIEW_COLUMNS.iter().map(item).collect::<Vec<_>>().join(", ");
     View {
         name: TASKS.into(),
-        columns: SHOWN.iter().map(|(name, _)| (name.to_string(), name.to_string())).collect(),
+        columns: VIEW_COLUMNS.iter().map(|(name, _)| (name.to_string(), name.to_string())).collect(),
         text: format!("SELECT {items} FROM {TASK_ROWS} AS t WHERE {}", is_in(|state| state.name().is_some())),
         uses: Vec::new(),
         calls: Vec::new(),
@@ -103,29 +103,29 @@ pub fn view(reader: Option<RoleId>) -> View {
     }
 }
 
-fn is_in(wanted: impl Fn(State) -> bool) -> String {
-    let numbers = State::ALL.into_iter().filter(|state| wanted(*state)).map(|state| (state as u8).to_string());
+fn is_in(wanted: impl Fn(TaskState) -> bool) -> String {
+    let numbers = TaskState::ALL.into_iter().filter(|state| wanted(*state)).map(|state| (state as u8).to_string());
     format!("t.state IN ({})", numbers.collect::<Vec<_>>().join(", "))
 }
 
 fn expression(column: &str) -> String {
-    let is_outgoing = is_in(|state| state == State::Outgoing);
+    let is_outgoing = is_in(|state| state == TaskState::Outgoing);
     let digits = |part| format!("lpad(to_hex(CASE WHEN {is_outgoing} THEN t.link_{part} ELSE t.{part} END), 16, '0')");
-    let named = |state: State| Some(format!(" WHEN {} THEN '{}'", state as u8, state.name()?));
+    let named = |state: TaskState| Some(format!(" WHEN {} THEN '{}'", state as u8, state.name()?));
     match column {
         "id" => format!("{} || {}", digits("home"), digits("number")),
         "task" => "t.name".into(),
         "queue" => format!("coalesce(t.queue, '{DEFAULT_QUEUE}')"),
-        "state" => format!("CASE t.state{} END", State::ALL.into_iter().filter_map(named).collect::<String>()),
+        "state" => format!("CASE t.state{} END", TaskState::ALL.into_iter().filter_map(named).collect::<String>()),
         "key" | "args" | "result" => format!("msgpack_to_json(t.{column})"),
         "semantics" => "CASE WHEN t.at_most_once THEN 'at_most_once' ELSE 'exactly_once' END".into(),
         "attempts" => "t.attempts_max".into(),
         "created_at" => "t.created".into(),
         "run_at" => {
-            let waits = is_in(|state| matches!(state, State::Waiting | State::Outgoing));
+            let waits = is_in(|state| matches!(state, TaskState::Waiting | TaskState::Outgoing));
             format!("CASE WHEN {waits} THEN greatest(t.at, t.created) END")
         }
-        "ended_at" => format!("CASE WHEN {} THEN t.at END", is_in(State::is_over)),
+        "ended_at" => format!("CASE WHEN {} THEN t.at END", is_in(TaskState::is_finished)),
         stored => format!("t.{stored}"),
     }
 }

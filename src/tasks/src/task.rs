@@ -1,6 +1,6 @@
 //! The stored row of a task, and its states.
 
-use crate::{DEFAULT_QUEUE, Details, Id, SECOND, Token};
+use crate::{DEFAULT_QUEUE, SECOND, TaskDetails, TaskId, TaskToken};
 use model::{BucketId, Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -10,12 +10,12 @@ const FAILED_KEPT_US: i64 = 7 * 86_400 * SECOND;
 /// The memory of a row apart from its strings and payloads, including its entries in the primary and in-memory indexes.
 const ROW_BYTES: usize = 128;
 /// After this many crashes a task runs alone; after one more it is considered their cause.
-pub(crate) const SUSPECT_STRIKES: u8 = 2;
+pub(crate) const SUSPECT_CRASHES: u8 = 2;
 
 /// The state of a task's row. The numeric values are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
-pub enum State {
+pub enum TaskState {
     #[default]
     Waiting = 0,
     Running = 1,
@@ -32,42 +32,42 @@ pub enum State {
     Receipt = 9,
 }
 
-impl State {
-    pub const ALL: [State; 10] = {
-        use State::*;
+impl TaskState {
+    pub const ALL: [TaskState; 10] = {
+        use TaskState::*;
         [Waiting, Running, Done, Dead, Cancelled, Expired, Lost, Outgoing, Cursor, Receipt]
     };
 
     /// The name that users see; None for rows that are not tasks.
     pub fn name(self) -> Option<&'static str> {
         Some(match self {
-            State::Waiting | State::Outgoing => "waiting",
-            State::Running => "running",
-            State::Done => "done",
-            State::Dead => "dead",
-            State::Cancelled => "cancelled",
-            State::Expired => "expired",
-            State::Lost => "lost",
-            State::Cursor | State::Receipt => return None,
+            TaskState::Waiting | TaskState::Outgoing => "waiting",
+            TaskState::Running => "running",
+            TaskState::Done => "done",
+            TaskState::Dead => "dead",
+            TaskState::Cancelled => "cancelled",
+            TaskState::Expired => "expired",
+            TaskState::Lost => "lost",
+            TaskState::Cursor | TaskState::Receipt => return None,
         })
     }
 
-    pub fn is_over(self) -> bool {
-        !matches!(self, State::Waiting | State::Running | State::Outgoing | State::Cursor)
+    pub fn is_finished(self) -> bool {
+        !matches!(self, TaskState::Waiting | TaskState::Running | TaskState::Outgoing | TaskState::Cursor)
     }
 }
 
-impl From<State> for u8 {
-    fn from(state: State) -> u8 {
+impl From<TaskState> for u8 {
+    fn from(state: TaskState) -> u8 {
         state as u8
     }
 }
 
-impl TryFrom<u8> for State {
+impl TryFrom<u8> for TaskState {
     type Error = &'static str;
 
-    fn try_from(number: u8) -> Result<State, Self::Error> {
-        State::ALL.get(usize::from(number)).copied().ok_or("unknown task state number")
+    fn try_from(number: u8) -> Result<TaskState, Self::Error> {
+        TaskState::ALL.get(usize::from(number)).copied().ok_or("unknown task state number")
     }
 }
 
@@ -85,7 +85,7 @@ pub struct Task {
     pub bucket: BucketId,
     pub home: i64,
     pub number: i64,
-    pub state: State,
+    pub state: TaskState,
     /// The handler.
     pub name: String,
     /// None for the default queue.
@@ -118,7 +118,8 @@ pub struct Task {
     pub worker: Option<String>,
     pub incarnation: Option<u64>,
     /// The number of consecutive times that its process died while it ran.
-    pub strikes: u8,
+    #[serde(rename = "strikes")]
+    pub crashes: u8,
     pub result: Option<ByteBuf>,
     /// The error of the last failed attempt.
     pub error: Option<String>,
@@ -128,7 +129,7 @@ pub struct Task {
     /// The table whose rows the task moves with. The name in `table` may refer to another table by now.
     pub table_id: Option<TableId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub details: Option<Box<Details>>,
+    pub details: Option<Box<TaskDetails>>,
 }
 
 impl Task {
@@ -144,27 +145,27 @@ impl Task {
             .map_err(|error| Error::internal(format!("cannot encode a task's row: {error}")))
     }
 
-    pub fn id(&self) -> Id {
-        Id { home: self.home, number: self.number }
+    pub fn id(&self) -> TaskId {
+        TaskId { home: self.home, number: self.number }
     }
 
-    pub fn with_id(self, id: Id) -> Task {
+    pub fn with_id(self, id: TaskId) -> Task {
         Task { home: id.home, number: id.number, ..self }
     }
 
-    pub fn link(&self) -> Option<Id> {
-        Some(Id { home: self.link_home?, number: self.link_number? })
+    pub fn link(&self) -> Option<TaskId> {
+        Some(TaskId { home: self.link_home?, number: self.link_number? })
     }
 
-    pub fn with_link(self, link: Option<Id>) -> Task {
+    pub fn with_link(self, link: Option<TaskId>) -> Task {
         Task { link_home: link.map(|id| id.home), link_number: link.map(|id| id.number), ..self }
     }
 
     /// Changes the details; a row without any has no such field.
-    pub(crate) fn edit_details(&mut self, edit: impl FnOnce(&mut Details)) {
-        let mut details = self.details.take().map_or_else(Details::default, |details| *details);
+    pub(crate) fn edit_details(&mut self, edit: impl FnOnce(&mut TaskDetails)) {
+        let mut details = self.details.take().map_or_else(TaskDetails::default, |details| *details);
         edit(&mut details);
-        self.details = (details != Details::default()).then(|| Box::new(details));
+        self.details = (details != TaskDetails::default()).then(|| Box::new(details));
     }
 
     /// The number of attempts that were postponed or interrupted, and so do not count as failures.
@@ -174,7 +175,7 @@ impl Task {
 
     /// Whether it is cancelled as soon as its `compute` has stopped.
     pub fn is_cancelling(&self) -> bool {
-        self.state == State::Running && self.details.as_ref().is_some_and(|details| details.is_cancelling)
+        self.state == TaskState::Running && self.details.as_ref().is_some_and(|details| details.is_cancelling)
     }
 
     /// For the cursor of a schedule: whether the last period was skipped.
@@ -184,12 +185,12 @@ impl Task {
     }
 
     /// The table and key that the task is colocated with.
-    pub fn place(&self) -> Option<(TableId, &[u8])> {
+    pub fn table_and_key(&self) -> Option<(TableId, &[u8])> {
         Some((self.table_id?, self.key.as_ref()?))
     }
 
-    pub fn token(&self) -> Option<Token> {
-        self.nonce.map(|nonce| Token { id: self.id(), nonce })
+    pub fn token(&self) -> Option<TaskToken> {
+        self.nonce.map(|nonce| TaskToken { id: self.id(), nonce })
     }
 
     pub fn queue(&self) -> &str {
@@ -203,7 +204,7 @@ impl Task {
 
     /// Whether the task is suspected of crashing its processes, and must run alone.
     pub fn is_suspect(&self) -> bool {
-        self.strikes >= SUSPECT_STRIKES
+        self.crashes >= SUSPECT_CRASHES
     }
 
     /// The deadline for starting; None once it has started.
@@ -214,7 +215,7 @@ impl Task {
     /// The time until which a finished task must be kept; None if it is kept only as history.
     pub fn kept_until_us(&self) -> Option<i64> {
         let remembered = self.remember_s.map(|seconds| i64::from(seconds) * SECOND);
-        let has_failed = matches!(self.state, State::Dead | State::Lost);
+        let has_failed = matches!(self.state, TaskState::Dead | TaskState::Lost);
         remembered.max(has_failed.then_some(FAILED_KEPT_US)).map(|kept| self.at_us + kept)
     }
 

@@ -63,7 +63,7 @@ pub fn operations(args: &[u8]) -> Result<Vec<&[u8]>> {
 }
 
 /// Splits a batch call's return value into results.
-pub fn answers(value: &[u8]) -> Result<Vec<&[u8]>> {
+pub fn split_results(value: &[u8]) -> Result<Vec<&[u8]>> {
     objects(&mut Reader::new(value))
 }
 
@@ -77,7 +77,7 @@ fn objects<'a>(reader: &mut Reader<'a>) -> Result<Vec<&'a [u8]>> {
 }
 
 /// Appends the header of the array that a batch call returns; `count` objects must follow.
-pub fn write_answers_head(out: &mut Vec<u8>, count: usize) {
+pub fn write_results_head(out: &mut Vec<u8>, count: usize) {
     msgpack::write_array_len(out, count);
 }
 
@@ -108,6 +108,6 @@ mod tests {
         many.resize(many.len() + 1025, 0x01);
         assert_eq!(operations(&many).unwrap_err().code, Code::LimitExceeded);
         assert_eq!(operations(&[0x92, 0x90, 0x90]).unwrap_err().code, Code::Argument);
-        assert_eq!(answers(&[0x05]).unwrap_err().code, Code::Argument);
+        assert_eq!(split_results(&[0x05]).unwrap_err().code, Code::Argument);
     }
 }

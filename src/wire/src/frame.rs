@@ -70,7 +70,7 @@ pub fn split(bytes: &[u8], bytes_max: usize) -> Result<Option<(Frame<'_>, usize)
 }
 
 /// Returns the length of the frame at the start of `bytes`, if its length prefix has arrived.
-pub fn length_ahead(bytes: &[u8]) -> Option<usize> {
+pub fn peek_length(bytes: &[u8]) -> Option<usize> {
     let (&marker, rest) = bytes.split_first()?;
     let length = rest.first_chunk::<4>()?;
     (marker == LENGTH_MARKER).then(|| LENGTH_BYTES + u32::from_be_bytes(*length) as usize)
@@ -138,7 +138,7 @@ pub fn write_auth(out: &mut Vec<u8>, sync: u64, user: &str, scramble: &[u8]) {
 }
 
 /// Appends a response with one object, as a C procedure returns; None for AUTH and PING.
-pub fn write_answer(out: &mut Vec<u8>, sync: u64, object: Option<&[u8]>) {
+pub fn write_response(out: &mut Vec<u8>, sync: u64, object: Option<&[u8]>) {
     write(out, 0, sync, |out| {
         let Some(object) = object else { return msgpack::write_map_len(out, 0) };
         msgpack::write_map_len(out, 1);
@@ -159,7 +159,7 @@ pub fn write_error(out: &mut Vec<u8>, sync: u64, error: &Error) {
 
 /// The content of a response frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer<'a> {
+pub enum ResponseBody<'a> {
     /// The returned objects, concatenated: one from a C procedure, any number from a Lua function.
     Values(&'a [u8]),
     /// The error number and message.
@@ -170,7 +170,7 @@ impl<'a> Frame<'a> {
     /// Reads the frame as a response.
     ///
     /// Errors: `Argument` if the body is malformed.
-    pub fn answer(&self) -> Result<Answer<'a>> {
+    pub fn response(&self) -> Result<ResponseBody<'a>> {
         let mut reader = Reader::new(self.body);
         let pairs = if reader.is_empty() { 0 } else { reader.map_len()? };
         let is_error = self.code & ERROR_FLAG != 0;
@@ -179,14 +179,18 @@ impl<'a> Frame<'a> {
             match reader.uint()? {
                 key::DATA if !is_error => {
                     reader.array_len()?;
-                    return Ok(Answer::Values(reader.rest()));
+                    return Ok(ResponseBody::Values(reader.rest()));
                 }
                 // Tarantool truncates long messages, possibly within a character.
                 key::ERROR if is_error => text = reader.str_lossy()?,
                 _ => reader.skip()?,
             }
         }
-        if is_error { Ok(Answer::Error((self.code & !ERROR_FLAG) as u32, text)) } else { Ok(Answer::Values(&[])) }
+        if is_error {
+            Ok(ResponseBody::Error((self.code & !ERROR_FLAG) as u32, text))
+        } else {
+            Ok(ResponseBody::Values(&[]))
+        }
     }
 
     /// Reads the body of a CALL: the function's name and its arguments, one MessagePack array.
@@ -245,7 +249,7 @@ mod tests {
     fn whole(bytes: &[u8]) -> Frame<'_> {
         let (frame, len) = split(bytes, 1 << 20).unwrap().unwrap();
         assert_eq!(len, bytes.len());
-        assert_eq!(length_ahead(bytes), Some(len));
+        assert_eq!(peek_length(bytes), Some(len));
         frame
     }
 
@@ -265,17 +269,17 @@ mod tests {
     #[test]
     fn results_and_errors_are_distinguished() {
         let mut out = Vec::new();
-        write_answer(&mut out, 5, Some(&[0xa1, b'x']));
-        assert_eq!(whole(&out).answer().unwrap(), Answer::Values(&[0xa1, b'x']));
+        write_response(&mut out, 5, Some(&[0xa1, b'x']));
+        assert_eq!(whole(&out).response().unwrap(), ResponseBody::Values(&[0xa1, b'x']));
 
         out.clear();
-        write_answer(&mut out, 5, None);
-        assert_eq!(whole(&out).answer().unwrap(), Answer::Values(&[]));
+        write_response(&mut out, 5, None);
+        assert_eq!(whole(&out).response().unwrap(), ResponseBody::Values(&[]));
 
         out.clear();
         write_error(&mut out, 5, &Error::new(Code::WrongBucket, "bucket 7 moved").with_hint("ask again"));
-        let expected = Answer::Error(Code::WrongBucket as u32, "bucket 7 moved (hint: ask again)".into());
-        assert_eq!(whole(&out).answer().unwrap(), expected);
+        let expected = ResponseBody::Error(Code::WrongBucket as u32, "bucket 7 moved (hint: ask again)".into());
+        assert_eq!(whole(&out).response().unwrap(), expected);
     }
 
     #[test]
@@ -284,7 +288,10 @@ mod tests {
         write_error(&mut out, 5, &Error::new(Code::Procedure, "ошибка"));
         let last = out.len() - 1;
         out[last] = b'(';
-        assert_eq!(whole(&out).answer().unwrap(), Answer::Error(Code::Procedure as u32, "ошибк\u{fffd}(".into()));
+        assert_eq!(
+            whole(&out).response().unwrap(),
+            ResponseBody::Error(Code::Procedure as u32, "ошибк\u{fffd}(".into())
+        );
     }
 
     #[test]
@@ -296,7 +303,7 @@ mod tests {
         ];
         let frame = whole(&bytes);
         assert_eq!((frame.code, frame.sync), (0, 1 << 32 | 2));
-        assert_eq!(frame.answer().unwrap(), Answer::Values(&[0x91, 0x91, 0x03]));
+        assert_eq!(frame.response().unwrap(), ResponseBody::Values(&[0x91, 0x91, 0x03]));
     }
 
     #[test]
@@ -311,7 +318,7 @@ mod tests {
         fn arbitrary_bytes_never_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             if let Ok(Some((frame, len))) = split(&bytes, 64) {
                 prop_assert!(len <= bytes.len());
-                let _ = (frame.answer(), frame.call(), frame.auth());
+                let _ = (frame.response(), frame.call(), frame.auth());
             }
         }
 

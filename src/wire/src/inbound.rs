@@ -16,12 +16,12 @@ pub struct Inbound {
     end: usize,
     frame_bytes_max: usize,
     /// The remaining bytes of an oversized frame, to be discarded.
-    unwanted: usize,
+    bytes_to_skip: usize,
 }
 
 /// The next item received on a connection.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Arrival<'a> {
+pub enum InboundItem<'a> {
     Frame(Frame<'a>),
     /// A frame whose size in `bytes` exceeds the limit. It is discarded as it arrives.
     TooLarge {
@@ -39,11 +39,11 @@ impl Default for Inbound {
 impl Inbound {
     /// `frame_bytes_max` limits how much the peer can make this side buffer.
     pub fn new(frame_bytes_max: usize) -> Self {
-        Self { bytes: Vec::new(), start: 0, end: 0, frame_bytes_max, unwanted: 0 }
+        Self { bytes: Vec::new(), start: 0, end: 0, frame_bytes_max, bytes_to_skip: 0 }
     }
 
     /// Returns the free space to read into: never empty, and larger if a large frame is arriving.
-    pub fn room(&mut self) -> &mut [u8] {
+    pub fn free_space(&mut self) -> &mut [u8] {
         let waiting = self.end - self.start;
         if waiting == 0 {
             (self.start, self.end) = (0, 0);
@@ -51,7 +51,7 @@ impl Inbound {
                 self.bytes = Vec::new();
             }
         }
-        let missing = if self.is_too_large() { 0 } else { self.length_ahead().saturating_sub(waiting) };
+        let missing = if self.is_too_large() { 0 } else { self.next_frame_length().saturating_sub(waiting) };
         let wanted = missing.max(READ_BYTES);
         if self.bytes.len() - self.end < wanted.min(READ_BYTES / 4).max(missing) {
             self.bytes.copy_within(self.start..self.end, 0);
@@ -64,42 +64,42 @@ impl Inbound {
     }
 
     /// Records that `count` bytes were read into `free_space`.
-    pub fn filled(&mut self, count: usize) {
+    pub fn on_read(&mut self, count: usize) {
         assert!(count <= self.bytes.len() - self.end, "more bytes were read than there was space for");
         self.end += count;
     }
 
     /// Returns the length of the first buffered frame; 0 if it is not known yet.
-    fn length_ahead(&self) -> usize {
-        frame::length_ahead(&self.bytes[self.start..self.end]).unwrap_or(0)
+    fn next_frame_length(&self) -> usize {
+        frame::peek_length(&self.bytes[self.start..self.end]).unwrap_or(0)
     }
 
     fn is_too_large(&self) -> bool {
-        self.length_ahead() > self.frame_bytes_max
+        self.next_frame_length() > self.frame_bytes_max
     }
 
     /// Returns the next complete frame, or reports an oversized one; None if more bytes are needed.
     ///
     /// Errors: `Argument` if the bytes are not a frame; the connection is then unusable.
-    pub fn arrival(&mut self) -> Result<Option<Arrival<'_>>> {
+    pub fn next_item(&mut self) -> Result<Option<InboundItem<'_>>> {
         self.skip_unwanted();
         if !self.is_too_large() {
-            return Ok(self.frame()?.map(Arrival::Frame));
+            return Ok(self.frame()?.map(InboundItem::Frame));
         }
         if self.end - self.start < frame::HEADER_BYTES_MAX {
             return Ok(None);
         }
         let sync = frame::header(&self.bytes[self.start..self.end])?.sync;
-        let bytes = self.length_ahead();
-        self.unwanted = bytes;
+        let bytes = self.next_frame_length();
+        self.bytes_to_skip = bytes;
         self.skip_unwanted();
-        Ok(Some(Arrival::TooLarge { sync, bytes }))
+        Ok(Some(InboundItem::TooLarge { sync, bytes }))
     }
 
     fn skip_unwanted(&mut self) {
-        let skipped = self.unwanted.min(self.end - self.start);
+        let skipped = self.bytes_to_skip.min(self.end - self.start);
         self.start += skipped;
-        self.unwanted -= skipped;
+        self.bytes_to_skip -= skipped;
     }
 
     /// Returns the next complete frame; None if more bytes are needed.
@@ -133,22 +133,22 @@ mod tests {
         for (sync, size) in [(1, 10), (2, LIMIT + 1), (3, 10), (4, 5 * LIMIT), (5, LIMIT / 2)] {
             let mut object = Vec::new();
             model::msgpack::write_bin(&mut object, &vec![0; size]);
-            frame::write_answer(&mut stream, sync, Some(&object));
+            frame::write_response(&mut stream, sync, Some(&object));
         }
         for piece in [1_000, 70_000, usize::MAX] {
             let mut inbound = Inbound::new(LIMIT);
             let (mut rest, mut came) = (&stream[..], Vec::new());
             while !rest.is_empty() {
-                let space = inbound.room();
+                let space = inbound.free_space();
                 assert!(space.len() <= 2 * LIMIT, "no memory is taken for it");
                 let count = space.len().min(piece).min(rest.len());
                 space[..count].copy_from_slice(&rest[..count]);
                 rest = &rest[count..];
-                inbound.filled(count);
-                while let Some(arrival) = inbound.arrival().unwrap() {
+                inbound.on_read(count);
+                while let Some(arrival) = inbound.next_item().unwrap() {
                     came.push(match arrival {
-                        Arrival::Frame(frame) => (frame.sync, true),
-                        Arrival::TooLarge { sync, .. } => (sync, false),
+                        InboundItem::Frame(frame) => (frame.sync, true),
+                        InboundItem::TooLarge { sync, .. } => (sync, false),
                     });
                 }
             }
@@ -166,17 +166,17 @@ mod tests {
             for (sync, size) in sizes.iter().enumerate() {
                 let mut object = Vec::new();
                 model::msgpack::write_bin(&mut object, &vec![sync as u8; *size]);
-                frame::write_answer(&mut stream, sync as u64, Some(&object));
+                frame::write_response(&mut stream, sync as u64, Some(&object));
             }
             let mut inbound = Inbound::default();
             let mut rest = &stream[..];
             let mut next = 0;
             while next < sizes.len() {
-                let space = inbound.room();
+                let space = inbound.free_space();
                 let count = space.len().min(piece).min(rest.len());
                 space[..count].copy_from_slice(&rest[..count]);
                 rest = &rest[count..];
-                inbound.filled(count);
+                inbound.on_read(count);
                 while let Some(frame) = inbound.frame().unwrap() {
                     prop_assert_eq!(frame.sync, next as u64);
                     prop_assert!(frame.body.len() >= sizes[next]);

@@ -31,7 +31,7 @@ struct Chunk {
 #[derive(Default)]
 pub struct Outbound {
     /// A partly written chunk and its written length. It is finished before any other.
-    begun: Option<(Chunk, usize)>,
+    partly_written: Option<(Chunk, usize)>,
     urgent: VecDeque<Chunk>,
     normal: VecDeque<Chunk>,
     spare: Vec<Vec<u8>>,
@@ -69,7 +69,7 @@ impl Outbound {
 
     /// Fills `slices` with the bytes to write next and returns their count. Call `on_written` after the write.
     pub fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; SLICES_MAX]) -> usize {
-        let begun = self.begun.iter().map(|(chunk, written)| &chunk.bytes[*written..]);
+        let begun = self.partly_written.iter().map(|(chunk, written)| &chunk.bytes[*written..]);
         let rest = self.urgent.iter().chain(&self.normal).map(|chunk| &chunk.bytes[..]);
         let mut count = 0;
         for (slot, bytes) in slices.iter_mut().zip(begun.chain(rest)) {
@@ -80,14 +80,14 @@ impl Outbound {
     }
 
     /// Records that the first `count` bytes of `slices` were written.
-    pub fn written(&mut self, mut count: usize) {
+    pub fn on_written(&mut self, mut count: usize) {
         assert!(count <= self.bytes, "more bytes were written than waited");
         self.bytes -= count;
         while count > 0 {
-            let Some((chunk, before)) = self.begun.take().or_else(|| Some((self.pop()?, 0))) else { return };
+            let Some((chunk, before)) = self.partly_written.take().or_else(|| Some((self.pop()?, 0))) else { return };
             let left = chunk.bytes.len() - before;
             if count < left {
-                self.begun = Some((chunk, before + count));
+                self.partly_written = Some((chunk, before + count));
                 return;
             }
             count -= left;
@@ -127,7 +127,7 @@ mod tests {
             sink.extend_from_slice(&slice[..slice.len().min(limit - (sink.len() - before))]);
         }
         let written = sink.len() - before;
-        out.written(written);
+        out.on_written(written);
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub struct RequestId {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part<'a> {
+pub struct RequestPart<'a> {
     pub request: RequestId,
     /// The length of the request.
     pub total: usize,
@@ -36,12 +36,13 @@ pub struct Part<'a> {
 }
 
 /// Splits a request's arguments into parts.
-pub fn split(request: RequestId, args: &[u8]) -> impl ExactSizeIterator<Item = Part<'_>> {
-    let part = move |(at, bytes): (usize, _)| Part { request, total: args.len(), offset: at * PART_BYTES, bytes };
+pub fn split(request: RequestId, args: &[u8]) -> impl ExactSizeIterator<Item = RequestPart<'_>> {
+    let part =
+        move |(at, bytes): (usize, _)| RequestPart { request, total: args.len(), offset: at * PART_BYTES, bytes };
     args.chunks(PART_BYTES).enumerate().map(part)
 }
 
-impl<'a> Part<'a> {
+impl<'a> RequestPart<'a> {
     /// Parses call arguments as a part; None if they are an ordinary request.
     ///
     /// Errors: `Argument` if the part is malformed.
@@ -79,16 +80,16 @@ fn broken() -> Error {
 
 /// Reassembles requests from their parts.
 #[derive(Default)]
-pub struct Requests {
-    begun: HashMap<RequestId, Vec<u8>>,
+pub struct RequestAssembler {
+    incomplete: HashMap<RequestId, Vec<u8>>,
 }
 
-impl Requests {
+impl RequestAssembler {
     /// Adds a part, and returns the whole request if this was its last part.
     ///
     /// Errors: `NotReady` if an earlier part is missing, `Storage` if memory runs out. The request is then dropped.
-    pub fn take(&mut self, part: &Part<'_>) -> Result<Option<Vec<u8>>> {
-        let mut bytes = self.begun.remove(&part.request).unwrap_or_default();
+    pub fn add_part(&mut self, part: &RequestPart<'_>) -> Result<Option<Vec<u8>>> {
+        let mut bytes = self.incomplete.remove(&part.request).unwrap_or_default();
         if bytes.len() != part.offset {
             return Err(Error::new(Code::NotReady, "a large request is incomplete: one of its parts arrived too late"));
         }
@@ -100,18 +101,18 @@ impl Requests {
         if bytes.len() == part.total {
             return Ok(Some(bytes));
         }
-        self.begun.insert(part.request, bytes);
+        self.incomplete.insert(part.request, bytes);
         Ok(None)
     }
 
     /// Returns the number of bytes received of a request; None if it is not in progress.
     pub fn received(&self, request: RequestId) -> Option<usize> {
-        self.begun.get(&request).map(Vec::len)
+        self.incomplete.get(&request).map(Vec::len)
     }
 
     /// Drops a request whose remaining parts did not arrive.
     pub fn forget(&mut self, request: RequestId) {
-        self.begun.remove(&request);
+        self.incomplete.remove(&request);
     }
 }
 
@@ -124,7 +125,7 @@ mod tests {
 
     /// The arguments of all parts.
     fn sent(id: RequestId, args: &[u8]) -> Vec<Vec<u8>> {
-        let write = |part: Part<'_>| {
+        let write = |part: RequestPart<'_>| {
             let mut out = Vec::new();
             part.write(&mut out);
             out
@@ -138,30 +139,33 @@ mod tests {
         let other = RequestId { number: 8, ..ID };
         let (first, second) = (sent(ID, &args), sent(other, &args[..PART_BYTES + 1]));
         assert_eq!((first.len(), second.len()), (3, 2));
-        let mut requests = Requests::default();
-        let mut take = |args: &[u8]| requests.take(&Part::read(args).unwrap().unwrap());
+        let mut requests = RequestAssembler::default();
+        let mut take = |args: &[u8]| requests.add_part(&RequestPart::read(args).unwrap().unwrap());
         assert_eq!(take(&first[0]), Ok(None));
         assert_eq!(take(&second[0]), Ok(None));
         assert_eq!(take(&first[1]), Ok(None));
         assert!(take(&first[2]).unwrap().unwrap() == args);
         assert!(take(&second[1]).unwrap().unwrap() == args[..PART_BYTES + 1]);
-        assert!(requests.begun.is_empty());
+        assert!(requests.incomplete.is_empty());
     }
 
     #[test]
     fn a_request_with_a_gap_is_dropped() {
         let parts = sent(ID, &vec![0; 3 * PART_BYTES]);
-        let mut requests = Requests::default();
-        requests.take(&Part::read(&parts[0]).unwrap().unwrap()).unwrap();
+        let mut requests = RequestAssembler::default();
+        requests.add_part(&RequestPart::read(&parts[0]).unwrap().unwrap()).unwrap();
         assert_eq!(requests.received(ID), Some(PART_BYTES));
-        assert_eq!(requests.take(&Part::read(&parts[2]).unwrap().unwrap()).unwrap_err().code, Code::NotReady);
+        assert_eq!(
+            requests.add_part(&RequestPart::read(&parts[2]).unwrap().unwrap()).unwrap_err().code,
+            Code::NotReady
+        );
         assert_eq!(requests.received(ID), None);
     }
 
     #[test]
     fn ordinary_arguments_are_not_parsed_as_a_part() {
         for args in [&[0x90][..], &[0x92, 1, 2], &[0x92, 0xc7, 3, 112, 0, 0, 0, 1], &[]] {
-            assert_eq!(Part::read(args), Ok(None));
+            assert_eq!(RequestPart::read(args), Ok(None));
         }
     }
 
@@ -169,8 +173,8 @@ mod tests {
         #[test]
         fn any_bytes_are_a_part_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
             let args = [&MARK[..], &bytes].concat();
-            if let Ok(Some(part)) = Part::read(&args) {
-                let _ = Requests::default().take(&part);
+            if let Ok(Some(part)) = RequestPart::read(&args) {
+                let _ = RequestAssembler::default().add_part(&part);
             }
         }
     }

@@ -9,7 +9,7 @@ pub type Key = u64;
 
 struct Slot<T> {
     generation: u32,
-    tenant: Option<T>,
+    value: Option<T>,
 }
 
 /// A generational slot map with a fixed capacity.
@@ -45,19 +45,19 @@ impl<T> Slots<T> {
     pub fn insert(&mut self, tenant: T) -> Result<Key, T> {
         if let Some(index) = self.free.pop() {
             let slot = &mut self.slots[index as usize];
-            slot.tenant = Some(tenant);
+            slot.value = Some(tenant);
             return Ok(key(slot.generation, index));
         }
         if self.slots.len() == self.capacity {
             return Err(tenant);
         }
-        self.slots.push(Slot { generation: 1, tenant: Some(tenant) });
+        self.slots.push(Slot { generation: 1, value: Some(tenant) });
         Ok(key(1, self.slots.len() as u32 - 1))
     }
 
     pub fn get_mut(&mut self, key: Key) -> Option<&mut T> {
         let slot = self.slots.get_mut(key as u32 as usize)?;
-        if slot.generation != (key >> 32) as u32 { None } else { slot.tenant.as_mut() }
+        if slot.generation != (key >> 32) as u32 { None } else { slot.value.as_mut() }
     }
 
     pub fn remove(&mut self, key: Key) -> Option<T> {
@@ -66,14 +66,14 @@ impl<T> Slots<T> {
         if slot.generation != (key >> 32) as u32 {
             return None;
         }
-        let tenant = slot.tenant.take()?;
+        let tenant = slot.value.take()?;
         slot.generation = slot.generation.checked_add(1).unwrap_or(1);
         self.free.push(index);
         Some(tenant)
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.slots.iter_mut().filter_map(|slot| slot.tenant.as_mut())
+        self.slots.iter_mut().filter_map(|slot| slot.value.as_mut())
     }
 }
 

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, Mac};
-use model::{Code, Error, Result, Verifier};
+use model::{Code, Error, PasswordVerifier, Result};
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
 
@@ -16,7 +16,7 @@ const CHAP: &str = "chap-sha1";
 /// Computes both verifiers of a password. Takes milliseconds, so do not call it on the tx thread.
 ///
 /// Errors: `Internal`, which no password causes.
-pub fn of_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Verifier> {
+pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<PasswordVerifier> {
     let broken = |_| Error::internal("HMAC refuses a key");
     // As in PostgreSQL, a password that is not UTF-8, or that SASLprep (RFC 4013) refuses, is used unchanged.
     let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
@@ -29,7 +29,7 @@ pub fn of_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<Verifier>
     let stored = Sha256::digest(keyed("Client Key")?);
     let server = keyed("Server Key")?;
     let [salt, stored, server] = [&salt[..], &stored, &server].map(|bytes| BASE64_STANDARD.encode(bytes));
-    Ok(Verifier {
+    Ok(PasswordVerifier {
         chap_sha1: Some(chap_sha1(password)),
         scram_sha_256: Some(format!("{SCRAM}${ROUNDS}:{salt}${stored}:{server}")),
     })
@@ -42,7 +42,7 @@ pub fn chap_sha1(password: impl AsRef<[u8]>) -> String {
 }
 
 /// Formats a verifier as the string that `parse_verifier` reads.
-pub fn written(verifier: &Verifier) -> String {
+pub fn format_verifier(verifier: &PasswordVerifier) -> String {
     let chap = verifier.chap_sha1.iter().map(|hash| format!("{CHAP}${hash}"));
     chap.chain(verifier.scram_sha_256.clone()).collect::<Vec<_>>().join(",")
 }
@@ -51,11 +51,11 @@ pub fn written(verifier: &Verifier) -> String {
 /// if the string is a plain password.
 ///
 /// Errors: `InvalidStatement` for a malformed verifier.
-pub fn ready_made(text: &str) -> Result<Option<Verifier>> {
+pub fn parse_verifier(text: &str) -> Result<Option<PasswordVerifier>> {
     if !text.starts_with(&format!("{CHAP}$")) && !text.starts_with(&format!("{SCRAM}$")) {
         return Ok(None);
     }
-    let mut verifier = Verifier::default();
+    let mut verifier = PasswordVerifier::default();
     for part in text.split(',') {
         match part.split_once('$') {
             Some((CHAP, hash)) if decodes_to(hash, 20) => verifier.chap_sha1 = Some(hash.to_owned()),
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn verifiers_match_postgresql_and_tarantool() {
         let salt = [87, 109, 163, 106, 21, 188, 77, 226, 66, 235, 197, 138, 116, 32, 31, 187];
-        let verifier = of_password(b"pencil", &salt).unwrap();
+        let verifier = from_password(b"pencil", &salt).unwrap();
         assert_eq!(verifier.chap_sha1.as_deref(), Some("dhS+WGNsgQqdiXClCzsqeEUEE+Q="));
         assert_eq!(
             verifier.scram_sha_256.as_deref(),
@@ -104,12 +104,12 @@ mod tests {
                 "SCRAM-SHA-256$4096:V22jahW8TeJC68WKdCAfuw==$nnl7GzzsNwKKH1f4vFNxJKKrV+eY313OQQrIVCcdMs8=:xrOkVv9WyMmjRFfjuDR+wYaHaj0vWocxgxOSQhJ0O6Q="
             )
         );
-        assert_eq!(ready_made(&written(&verifier)).unwrap(), Some(verifier));
+        assert_eq!(parse_verifier(&format_verifier(&verifier)).unwrap(), Some(verifier));
     }
 
     #[test]
     fn scram_takes_the_prepared_password_and_tarantool_the_typed_one() {
-        let of = |password: &str| of_password(password.as_bytes(), &[0; SALT_BYTES]).unwrap();
+        let of = |password: &str| from_password(password.as_bytes(), &[0; SALT_BYTES]).unwrap();
         for (typed, prepared) in [("gru\u{308}n", "gr\u{fc}n"), ("a\u{a0}b", "a b"), ("\u{ff21}\u{ad}b", "Ab")] {
             assert_eq!(of(typed).scram_sha_256, of(prepared).scram_sha_256, "{typed}");
             assert_ne!(of(typed).chap_sha1, of(prepared).chap_sha1, "{typed}");
@@ -120,9 +120,9 @@ mod tests {
 
     #[test]
     fn malformed_verifiers_are_refused() {
-        assert_eq!(ready_made("chap").unwrap(), None);
+        assert_eq!(parse_verifier("chap").unwrap(), None);
         for broken in ["chap-sha1$", "chap-sha1$abc", "SCRAM-SHA-256$4096:x$y:z", "SCRAM-SHA-256$"] {
-            assert_eq!(ready_made(broken).unwrap_err().code, Code::InvalidStatement, "{broken}");
+            assert_eq!(parse_verifier(broken).unwrap_err().code, Code::InvalidStatement, "{broken}");
         }
     }
 }

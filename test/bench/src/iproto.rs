@@ -1,6 +1,6 @@
 //! A minimal IPROTO client: writes request frames and reads the header of each response.
 
-use crate::broken;
+use crate::network_error;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 use std::io::{Read, Write};
@@ -31,10 +31,10 @@ pub struct Connection {
 
 impl Connection {
     pub fn open(address: &str) -> Result<Self> {
-        let mut stream = TcpStream::connect(address).map_err(broken)?;
-        stream.set_nodelay(true).map_err(broken)?;
+        let mut stream = TcpStream::connect(address).map_err(network_error)?;
+        stream.set_nodelay(true).map_err(network_error)?;
         let mut greeting = [0; GREETING_BYTES];
-        stream.read_exact(&mut greeting).map_err(broken)?;
+        stream.read_exact(&mut greeting).map_err(network_error)?;
         Ok(Self { stream, greeting, outgoing: Vec::new(), incoming: Vec::new(), taken: 0 })
     }
 
@@ -42,7 +42,7 @@ impl Connection {
         let proof = wire::scramble::scramble(password, &wire::greeting::read(&self.greeting)?);
         wire::frame::write_auth(&mut self.outgoing, 0, user, &proof);
         self.flush()?;
-        while self.answer()?.is_none() {
+        while self.next_response()?.is_none() {
             self.fill()?;
         }
         Ok(())
@@ -63,7 +63,7 @@ impl Connection {
     }
 
     pub fn flush(&mut self) -> Result<()> {
-        self.stream.write_all(&self.outgoing).map_err(broken)?;
+        self.stream.write_all(&self.outgoing).map_err(network_error)?;
         self.outgoing.clear();
         Ok(())
     }
@@ -75,7 +75,7 @@ impl Connection {
         self.taken = 0;
         let before = self.incoming.len();
         self.incoming.resize(before + READ_BYTES, 0);
-        let read = self.stream.read(&mut self.incoming[before..]).map_err(broken)?;
+        let read = self.stream.read(&mut self.incoming[before..]).map_err(network_error)?;
         self.incoming.truncate(before + read);
         if read == 0 {
             return Err(Error::new(Code::Unreachable, "the instance closed the connection"));
@@ -84,7 +84,7 @@ impl Connection {
     }
 
     /// Returns the sync id of the next complete response, if there is one. An error response is returned as an error.
-    pub fn answer(&mut self) -> Result<Option<u64>> {
+    pub fn next_response(&mut self) -> Result<Option<u64>> {
         let rest = &self.incoming[self.taken..];
         let Some(head) = rest.get(..LENGTH_BYTES) else { return Ok(None) };
         let length = Reader::new(head).uint()? as usize;

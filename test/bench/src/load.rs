@@ -39,7 +39,7 @@ pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<S
         }
         connection.fill()?;
         let now = Instant::now();
-        while let Some(sync) = connection.answer()? {
+        while let Some(sync) = connection.next_response()? {
             if let Some(slot) = slot_of.remove(&sync) {
                 latencies_ns.push((now - sent_at[slot]).as_nanos() as u64);
                 free.push(slot);

@@ -34,7 +34,7 @@ fn run(words: &[String]) -> Result<String> {
             load::run(address, operation::Operation::new(operation, &settings)?, &settings)
         }
         ["ping", address] => ping::run(address),
-        _ => Err(wrong("load ADDRESS OPERATION name=value..., or ping ADDRESS")),
+        _ => Err(usage_error("load ADDRESS OPERATION name=value..., or ping ADDRESS")),
     }
 }
 
@@ -44,7 +44,8 @@ pub struct Settings(BTreeMap<String, String>);
 impl Settings {
     fn read(words: &[&str]) -> Result<Self> {
         let pair = |word: &&str| {
-            let (name, value) = word.split_once('=').ok_or_else(|| wrong("a setting must have the form name=value"))?;
+            let (name, value) =
+                word.split_once('=').ok_or_else(|| usage_error("a setting must have the form name=value"))?;
             Ok((name.to_owned(), value.to_owned()))
         };
         words.iter().map(pair).collect::<Result<_>>().map(Self)
@@ -57,17 +58,17 @@ impl Settings {
     pub fn number(&self, name: &str, default: u64) -> Result<u64> {
         match self.0.get(name) {
             None => Ok(default),
-            Some(text) => text.parse().map_err(|_| wrong(&format!("{name} must be a number, not {text}"))),
+            Some(text) => text.parse().map_err(|_| usage_error(&format!("{name} must be a number, not {text}"))),
         }
     }
 }
 
 /// Returns the error for an invalid command line.
-pub fn wrong(message: &str) -> Error {
+pub fn usage_error(message: &str) -> Error {
     Error::new(Code::Argument, message)
 }
 
 /// Returns the error for a network failure.
-pub fn broken(error: std::io::Error) -> Error {
+pub fn network_error(error: std::io::Error) -> Error {
     Error::new(Code::Unreachable, error.to_string())
 }

@@ -1,7 +1,7 @@
 //! The operations to measure, and the encoding of the n-th request of a run.
 
 use crate::iproto::{self, Connection};
-use crate::{Settings, wrong};
+use crate::{Settings, usage_error};
 use model::Result;
 use model::msgpack::{write_array_len, write_int, write_map_len, write_str, write_uint};
 
@@ -58,7 +58,7 @@ impl Operation {
             "raw-put" => Kind::RawPut,
             "raw-get" => Kind::RawGet,
             "call" => Kind::Call,
-            _ => return Err(wrong(&format!("there is no operation {name}"))),
+            _ => return Err(usage_error(&format!("there is no operation {name}"))),
         };
         let table = settings.text("table", "kv");
         let statement = match kind {
@@ -181,7 +181,11 @@ fn call(connection: &mut Connection, n: u64, function: &str, args: impl FnOnce(&
 
 fn from_hex(digits: &str) -> Result<Vec<u8>> {
     let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or_else(|| wrong("arguments must be hexadecimal"))
+    (0..digits.len())
+        .step_by(2)
+        .map(byte)
+        .collect::<Option<_>>()
+        .ok_or_else(|| usage_error("arguments must be hexadecimal"))
 }
 
 /// Maps an id to one of the 3000 buckets of a default tier.

@@ -25,7 +25,7 @@ pub fn run(address: &str) -> Result<String> {
         let sent = Instant::now();
         connection.request(iproto::PING, waits_us.len() as u64, |out| write_map_len(out, 0));
         connection.flush()?;
-        while connection.answer()?.is_none() {
+        while connection.next_response()?.is_none() {
             connection.fill()?;
         }
         let wait = sent.elapsed();

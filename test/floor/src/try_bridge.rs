@@ -12,7 +12,7 @@ const NIL: &[u8] = &[0xc0];
 pub fn register() {
     door::register("floor.bridge_run", run);
     door::register("floor.bridge_tx", on_tx);
-    door::register("floor.bridge_crowd", crowd);
+    door::register("floor.bridge_crowd", many_fibers);
     door::register("floor.bridge_shut_down", shut_down);
 }
 
@@ -58,7 +58,7 @@ fn on_tx(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// 500 fibers each run 20 tasks on worker threads, and each task calls back to the tx thread.
-fn crowd(call: &mut Call<'_>) -> Result<()> {
+fn many_fibers(call: &mut Call<'_>) -> Result<()> {
     let left = Rc::new(Cell::new(500));
     for _ in 0..left.get() {
         let left = Rc::clone(&left);

@@ -1,8 +1,8 @@
 //! Endpoints that test the `host` layer. Each asserts its guarantees, and a failed assertion reaches the caller as an
 //! error.
 
-use crate::host::txn::Bookmark;
-use crate::host::{Call, Deadline, Event, IteratorKind, Parked, Space, Transaction, Waiter, door, fiber, inbox};
+use crate::host::txn::Savepoint;
+use crate::host::{Call, Deadline, Event, IteratorKind, Space, Transaction, WaitOutcome, Waiter, door, fiber, inbox};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ const NIL: &[u8] = &[0xc0];
 
 pub fn register() {
     door::register("picodata.peer.procedure", |call| {
-        let args = call.copy();
+        let args = call.copy_args();
         fiber::sleep_zero();
         call.reply(&args)
     });
@@ -73,7 +73,7 @@ fn transactions(call: &mut Call<'_>) -> Result<()> {
     let transaction = Transaction::begin()?;
     assert!(Transaction::begin().is_err());
     space.insert(&row(1))?;
-    let bookmark = Bookmark::new()?;
+    let bookmark = Savepoint::new()?;
     space.insert(&row(2))?;
     bookmark.rollback()?;
     transaction.commit()?;
@@ -100,7 +100,7 @@ fn fibers(call: &mut Call<'_>) -> Result<()> {
     let handle = fiber::spawn("a name longer than the host's thirty-one bytes", move || {
         seen.set(1);
         let waiter = Waiter::new();
-        assert_eq!(waiter.park(Deadline::NEVER), Parked::Cancelled);
+        assert_eq!(waiter.park(Deadline::NEVER), WaitOutcome::Cancelled);
         seen.set(2);
     })?;
     assert_eq!(steps.get(), 0, "a spawned fiber ran before its spawner went on");
@@ -122,9 +122,9 @@ fn fibers(call: &mut Call<'_>) -> Result<()> {
 fn waits(call: &mut Call<'_>) -> Result<()> {
     let waiter = Waiter::new();
     waiter.wake();
-    assert_eq!(waiter.park(Deadline::NEVER), Parked::Woken, "a wake-up before the wait was lost");
+    assert_eq!(waiter.park(Deadline::NEVER), WaitOutcome::Woken, "a wake-up before the wait was lost");
     let deadline = Deadline::after_ms(20);
-    assert_eq!(Waiter::new().park(deadline), Parked::Late);
+    assert_eq!(Waiter::new().park(deadline), WaitOutcome::TimedOut);
     assert!(deadline.has_passed());
 
     let event = Rc::new(Event::new()?);
@@ -132,7 +132,7 @@ fn waits(call: &mut Call<'_>) -> Result<()> {
     for _ in 0..10 {
         let (event, woken) = (Rc::clone(&event), Rc::clone(&woken));
         fiber::spawn("waiting", move || {
-            assert_eq!(event.wait(Deadline::NEVER), Parked::Woken);
+            assert_eq!(event.wait(Deadline::NEVER), WaitOutcome::Woken);
             woken.set(woken.get() + 1);
         })?;
     }

@@ -1,7 +1,7 @@
 //! Endpoints that let a test script use the connections.
 
 use crate::host::{Call, Deadline, door, fiber};
-use crate::net::{CallError, LinkEvent, MiniServer, Passwords, Pool, Priority, SERVICE_USER, protocol};
+use crate::net::{CallError, DiscoveryServer, LinkEvent, Passwords, Pool, Priority, SERVICE_USER, protocol};
 use model::msgpack::{self, Reader};
 use model::{Code, Durability, Error, Result};
 use std::cell::{Cell, RefCell};
@@ -15,7 +15,7 @@ const STOP_TIMEOUT_MS: u64 = 5_000;
 thread_local! {
     static POOL: RefCell<Option<Rc<Pool>>> = const { RefCell::new(None) };
     /// Never dropped with the thread: Tarantool's event loop has stopped by then.
-    static SERVER: RefCell<Option<ManuallyDrop<MiniServer>>> = const { RefCell::new(None) };
+    static SERVER: RefCell<Option<ManuallyDrop<DiscoveryServer>>> = const { RefCell::new(None) };
     /// The numbers of `Up`, `Down` and `Failed` link events.
     static EVENTS: Cell<[u64; 3]> = const { Cell::new([0; 3]) };
     static BATCHES: Cell<u64> = const { Cell::new(0) };
@@ -23,19 +23,19 @@ thread_local! {
 
 pub fn register() {
     door::register("floor.call", |call| {
-        ask(call, |pool, address, what, argument, deadline| {
+        call_peer(call, |pool, address, what, argument, deadline| {
             let args = [&[0x91], argument].concat();
             pool.peer(address).map_err(CallError::not_sent)?.call(what, &args, Priority::Normal, deadline)
         })
     });
     door::register("floor.operate", |call| {
-        ask(call, |pool, address, _, argument, deadline| {
+        call_peer(call, |pool, address, _, argument, deadline| {
             let peer = pool.peer(address).map_err(CallError::not_sent)?.expecting("");
-            peer.operate(argument, Durability::Replicated, deadline)
+            peer.call_batched(argument, Durability::Replicated, deadline)
         })
     });
     door::register("floor.send", |call| {
-        ask(call, |pool, address, what, argument, _| {
+        call_peer(call, |pool, address, what, argument, _| {
             let args = [&[0x91], argument].concat();
             pool.peer(address).map_err(CallError::not_sent)?.send(what, &args).map(|()| NIL.to_vec())
         })
@@ -78,11 +78,11 @@ fn reply_numbers(call: &mut Call<'_>, numbers: &[u64]) -> Result<()> {
 }
 
 /// `(address, procedure, argument, timeout in ms)` -> `[outcome, code, value]`; the outcome is "Ok" on success.
-fn ask(
+fn call_peer(
     call: &mut Call<'_>,
     question: impl FnOnce(&Pool, &str, &str, &[u8], Deadline) -> Result<Vec<u8>, CallError>,
 ) -> Result<()> {
-    let args = call.copy();
+    let args = call.copy_args();
     let mut reader = Reader::new(&args);
     reader.array_len()?;
     let (address, what, argument) = (reader.str()?, reader.str()?, reader.raw()?);
@@ -95,7 +95,7 @@ fn ask(
             msgpack::write_uint(&mut out, 0);
             out.extend_from_slice(&value);
         }
-        Err(CallError { error, fate }) => {
+        Err(CallError { error, status: fate }) => {
             msgpack::write_str(&mut out, &format!("{fate:?}"));
             msgpack::write_uint(&mut out, error.number().into());
             msgpack::write_str(&mut out, &error.to_string());
@@ -109,14 +109,14 @@ fn batch(call: &mut Call<'_>) -> Result<()> {
     BATCHES.set(BATCHES.get() + 1);
     let operations = wire::batch::operations(call.args())?;
     let mut out = Vec::new();
-    wire::batch::write_answers_head(&mut out, operations.len());
+    wire::batch::write_results_head(&mut out, operations.len());
     operations.iter().for_each(|operation| out.extend_from_slice(operation));
     call.reply(&out)
 }
 
 /// Starts the server that runs before `box.cfg`, listening on `(address)`.
 fn serve(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy();
+    let args = call.copy_args();
     let mut reader = Reader::new(&args);
     reader.array_len()?;
     let answer = |function: &str, args: &[u8]| match function {
@@ -129,7 +129,7 @@ fn serve(call: &mut Call<'_>) -> Result<()> {
         _ => Err(Error::new(Code::ForeignCluster, "another cluster")),
     };
     let passwords = Passwords { service: SECRET.into(), admin: None };
-    let server = MiniServer::start(reader.str()?, passwords, answer, || "it waits for others".into())?;
+    let server = DiscoveryServer::start(reader.str()?, passwords, answer, || "it waits for others".into())?;
     SERVER.set(Some(ManuallyDrop::new(server)));
     call.reply(NIL)
 }

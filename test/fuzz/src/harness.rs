@@ -55,7 +55,7 @@ mod live {
 
     /// An allocator that counts the memory of the code under test and limits it to `bytes_max`. libFuzzer's own memory
     /// is not counted.
-    pub struct Memory {
+    pub struct LimitedAllocator {
         pub bytes_max: usize,
     }
 
@@ -89,7 +89,7 @@ mod live {
 
     /// Makes panics in dependencies fatal only when uncaught. Our own panics always reach libFuzzer's hook, which
     /// aborts.
-    fn forgive_dependencies() {
+    fn ignore_caught_dependency_panics() {
         // The first backtrace loads the symbols permanently, which would look like a leak later.
         is_in_engine();
         let end = std::panic::take_hook();
@@ -101,7 +101,7 @@ mod live {
     }
 
     /// Whether DataFusion or Arrow called the standard library function that panicked.
-    fn is_in_engine() -> bool {
+    fn is_in_datafusion() -> bool {
         let trace = std::backtrace::Backtrace::force_capture().to_string();
         let frames = trace.lines().filter_map(|line| Some(line.split_once(": ")?.1.trim_start_matches('<')));
         let mut callers = frames.skip_while(|name| !name.starts_with("core::panicking"));

@@ -5,7 +5,7 @@ use model::Code;
 use std::collections::BTreeSet;
 
 /// Returns the names of the crates in `src/`.
-pub fn rooms(sources: &[Source]) -> BTreeSet<&str> {
+pub fn crate_names(sources: &[Source]) -> BTreeSet<&str> {
     sources
         .iter()
         .filter_map(|s| s.path.strip_prefix("src/")?.strip_suffix("/Cargo.toml"))
@@ -25,7 +25,7 @@ fn check_version(sources: &[Source]) -> Option<Finding> {
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::from_iter(check_version(sources));
     let missing = |path: &str, what: String| Finding { path: path.to_owned(), line: 1, what };
-    for name in rooms(sources) {
+    for name in crate_names(sources) {
         // A large crate has one chapter per part: crate-part.md.
         let (whole, part) = (format!("docs/architecture/{name}.md"), format!("docs/architecture/{name}-"));
         if !sources.iter().any(|s| s.path == whole || s.path.starts_with(&part)) {

@@ -4,19 +4,19 @@
 use super::{Identity, Object, quoted};
 use crate::state::State;
 use model::access::ADMIN;
-use model::{Code, Error, Need, Result, Rights, RoleId, Table, TableId, Target};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Table, TableId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that a statement was authorized for, with the privileges that were checked on each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Permits(BTreeMap<TableId, Rights>);
+pub struct TablePermits(BTreeMap<TableId, Rights>);
 
-impl Permits {
+impl TablePermits {
     pub fn on(&self, table: TableId) -> Rights {
         self.0.get(&table).copied().unwrap_or_default()
     }
 
-    pub fn extend(&mut self, more: Permits) {
+    pub fn extend(&mut self, more: TablePermits) {
         more.0.into_iter().for_each(|(table, rights)| self.add(table, rights));
     }
 
@@ -27,7 +27,7 @@ impl Permits {
 
 /// The roles in effect at one point of a statement.
 #[derive(Clone, Copy)]
-struct Roles<'a> {
+struct EffectiveRoles<'a> {
     /// The role whose privileges are checked: inside a view, its owner.
     acting: &'a Identity,
     /// The user, or inside a SECURITY DEFINER function its owner.
@@ -36,33 +36,33 @@ struct Roles<'a> {
 
 struct Authorization<'a> {
     state: &'a State,
-    permits: Permits,
+    permits: TablePermits,
     /// Views and functions that were checked already, with the acting and the calling role.
     seen: BTreeSet<(RoleId, RoleId, Object)>,
 }
 
 impl Authorization<'_> {
-    fn check(&mut self, roles: Roles<'_>, need: &Need) -> Result<()> {
+    fn check(&mut self, roles: EffectiveRoles<'_>, need: &RequiredRights) -> Result<()> {
         let state = self.state;
         let object = state.object(&need.on)?;
         let lacking = need.rights.without(state.access.rights(roles.acting, &object));
         if !lacking.is_empty() {
-            return Err(state.denied(roles.acting, lacking, &need.on));
+            return Err(state.access_denied(roles.acting, lacking, &need.on));
         }
         if let Object::Table(id) = object {
             self.permits.add(id, need.rights);
         }
-        let (needs, is_as_owner) = state.needs_within(&object);
+        let (needs, is_as_owner) = state.inner_needs(&object);
         if needs.is_empty() || !self.seen.insert((roles.acting.role, roles.caller.role, object.clone())) {
             return Ok(());
         }
-        let owner = state.asker(state.access.owner(&object))?;
+        let owner = state.caller_identity(state.access.owner(&object))?;
         let inner = match (&object, is_as_owner) {
-            (Object::View(_), _) => Roles { acting: &owner, ..roles },
-            (_, true) => Roles { acting: &owner, caller: &owner },
+            (Object::View(_), _) => EffectiveRoles { acting: &owner, ..roles },
+            (_, true) => EffectiveRoles { acting: &owner, caller: &owner },
             // A function's owner can replace its body, and must not gain the privileges of a view's owner that way.
             (_, false) if owner.is_admin() || owner.has(roles.acting.role) => roles,
-            (_, false) => Roles { acting: roles.caller, ..roles },
+            (_, false) => EffectiveRoles { acting: roles.caller, ..roles },
         };
         let checked = needs.iter().try_for_each(|need| self.check(inner, need));
         checked.map_err(|error| match is_as_owner {
@@ -79,7 +79,7 @@ impl State {
     /// Checks the privileges that a statement needs, without resolving them to tables for the caller.
     ///
     /// Errors: as `authorize`.
-    pub fn judge(&self, by: &Identity, needs: &[Need]) -> Result<()> {
+    pub fn check_privileges(&self, by: &Identity, needs: &[RequiredRights]) -> Result<()> {
         if by.is_admin() { Ok(()) } else { self.authorize(by, needs).map(drop) }
     }
 
@@ -87,13 +87,14 @@ impl State {
     /// DEFINER functions use their owner's privileges.
     ///
     /// Errors: `AccessDenied`; `NoSuchTable`, because privileges on a table that is created later cannot be checked.
-    pub fn authorize(&self, by: &Identity, needs: &[Need]) -> Result<Permits> {
-        let mut authorization = Authorization { state: self, permits: Permits::default(), seen: BTreeSet::new() };
-        let is_in_schema = |need: &Need| !matches!(&need.on, Target::Routine(name) if self.programs.exports(name));
+    pub fn authorize(&self, by: &Identity, needs: &[RequiredRights]) -> Result<TablePermits> {
+        let mut authorization = Authorization { state: self, permits: TablePermits::default(), seen: BTreeSet::new() };
+        let is_in_schema =
+            |need: &RequiredRights| !matches!(&need.on, PrivilegeTarget::Routine(name) if self.programs.exports(name));
         if needs.iter().any(is_in_schema) {
             self.check_usage(by)?;
         }
-        needs.iter().try_for_each(|need| authorization.check(Roles { acting: by, caller: by }, need))?;
+        needs.iter().try_for_each(|need| authorization.check(EffectiveRoles { acting: by, caller: by }, need))?;
         Ok(authorization.permits)
     }
 
@@ -101,18 +102,18 @@ impl State {
     pub(super) fn check_usage(&self, by: &Identity) -> Result<()> {
         match self.access.rights(by, &Object::Schema).has(Rights::USAGE) {
             true => Ok(()),
-            false => Err(self.denied(by, Rights::USAGE, &Target::Schema)),
+            false => Err(self.access_denied(by, Rights::USAGE, &PrivilegeTarget::Schema)),
         }
     }
 
     /// The privileges that a view or a function needs itself, and whether its owner must hold them.
-    fn needs_within(&self, object: &Object) -> (Vec<Need>, bool) {
+    fn inner_needs(&self, object: &Object) -> (Vec<RequiredRights>, bool) {
         match object {
             Object::View(name) => {
                 let Some(view) = self.schema.views.get(name) else { return (Vec::new(), true) };
-                let tables = view.uses.iter().map(|name| (Target::Table(name.clone()), Rights::SELECT));
-                let functions = view.calls.iter().map(|name| (Target::Routine(name.clone()), Rights::EXECUTE));
-                (tables.chain(functions).map(|(on, rights)| Need { on, rights }).collect(), true)
+                let tables = view.uses.iter().map(|name| (PrivilegeTarget::Table(name.clone()), Rights::SELECT));
+                let functions = view.calls.iter().map(|name| (PrivilegeTarget::Routine(name.clone()), Rights::EXECUTE));
+                (tables.chain(functions).map(|(on, rights)| RequiredRights { on, rights }).collect(), true)
             }
             Object::Routine(id) => match self.schema.routine_by_id(*id) {
                 Some(routine) => (routine.needs.clone(), routine.as_owner),
@@ -125,23 +126,27 @@ impl State {
     /// Checks privileges on an already resolved table, even if it has been renamed since.
     ///
     /// Errors: `AccessDenied`.
-    pub fn judge_table(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
+    pub fn check_table_privileges(&self, by: &Identity, table: &Table, rights: Rights) -> Result<()> {
         table.check_public()?;
         self.check_usage(by)?;
         let lacking = rights.without(self.access.rights(by, &Object::Table(table.id)));
-        if lacking.is_empty() { Ok(()) } else { Err(self.denied(by, lacking, &Target::Table(table.name.clone()))) }
+        if lacking.is_empty() {
+            Ok(())
+        } else {
+            Err(self.access_denied(by, lacking, &PrivilegeTarget::Table(table.name.clone())))
+        }
     }
 
-    fn denied(&self, by: &Identity, lacking: Rights, on: &Target) -> Error {
+    fn access_denied(&self, by: &Identity, lacking: Rights, on: &PrivilegeTarget) -> Error {
         let name = self.access.name_of(by.role);
         let message = format!("user \"{name}\" has no right to {lacking} on {on}");
         let on = match on {
-            Target::Table(name) => quoted(name),
-            Target::Sequence(name) => format!("SEQUENCE {}", quoted(name)),
-            Target::Routine(name) if self.programs.exports(name) => {
+            PrivilegeTarget::Table(name) => quoted(name),
+            PrivilegeTarget::Sequence(name) => format!("SEQUENCE {}", quoted(name)),
+            PrivilegeTarget::Routine(name) if self.programs.exports(name) => {
                 format!("FUNCTION {}", name.split('.').map(quoted).collect::<Vec<_>>().join("."))
             }
-            Target::Routine(name) => format!("ROUTINE {}", quoted(name)),
+            PrivilegeTarget::Routine(name) => format!("ROUTINE {}", quoted(name)),
             other => other.to_string().to_uppercase().replace("PUBLIC", "public"),
         };
         Error::new(Code::AccessDenied, message).with_hint(format!("GRANT {lacking} ON {on} TO {}", quoted(name)))
@@ -150,10 +155,13 @@ impl State {
     /// Checks that a user may call a role's function or a procedure, or submit it as a task.
     ///
     /// Errors: `AccessDenied`, `NoSuchFunction`.
-    pub fn judge_execute(&self, by: RoleId, name: &str) -> Result<()> {
+    pub fn check_execute(&self, by: RoleId, name: &str) -> Result<()> {
         if by == ADMIN {
             return Ok(());
         }
-        self.judge(&self.asker(by)?, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])
+        self.check_privileges(
+            &self.caller_identity(by)?,
+            &[RequiredRights { on: PrivilegeTarget::Routine(name.to_owned()), rights: Rights::EXECUTE }],
+        )
     }
 }

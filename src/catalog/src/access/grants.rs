@@ -1,26 +1,26 @@
 //! GRANT and REVOKE of privileges on objects, and changes of ownership.
 
-use super::{Access, Held, Identity, Object, Role, granted_by_another, may_own};
+use super::{Access, GrantedRights, Identity, Object, Role, check_may_own, granted_by_another};
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
 use model::access::{ADMIN, PUBLIC};
 use model::routine::RoutineKind;
-use model::{Code, Error, Result, Rights, RoleId, Target};
+use model::{Code, Error, PrivilegeTarget, Result, Rights, RoleId};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Held {
-    pub(super) fn add(&mut self, other: Held) {
+impl GrantedRights {
+    pub(super) fn add(&mut self, other: GrantedRights) {
         self.rights = self.rights.with(other.rights);
         self.grantable = self.grantable.with(other.grantable);
     }
 }
 
 /// One object of a GRANT or REVOKE, with the privileges concerned.
-struct Aim {
+struct GrantItem {
     object: Object,
     rights: Rights,
-    target: Target,
+    target: PrivilegeTarget,
     /// The statement says ALL, so it applies to whichever privileges the caller may grant.
     is_partial: bool,
 }
@@ -29,7 +29,12 @@ impl State {
     /// The objects that a statement names.
     ///
     /// Errors: `NoSuchTable`, `InvalidStatement` for privileges that do not apply to the object.
-    fn aims(&self, by: &Identity, (named, on): (Rights, &[Target]), is_revoke: bool) -> Result<Vec<Aim>> {
+    fn grant_items(
+        &self,
+        by: &Identity,
+        (named, on): (Rights, &[PrivilegeTarget]),
+        is_revoke: bool,
+    ) -> Result<Vec<GrantItem>> {
         let mut resolved = Vec::new();
         for target in on {
             // ALL means every privilege that applies to this kind of object.
@@ -42,7 +47,7 @@ impl State {
             }
             let is_partial = named == Rights::ALL && self.format >= FORMAT_7;
             for target in self.single_targets(by, target, is_revoke)? {
-                resolved.push(Aim { object: self.object(&target)?, rights, target, is_partial });
+                resolved.push(GrantItem { object: self.object(&target)?, rights, target, is_partial });
             }
         }
         Ok(resolved)
@@ -52,32 +57,34 @@ impl State {
     /// them removes both kinds.
     ///
     /// Errors: `NoSuchRole`.
-    fn single_targets(&self, by: &Identity, target: &Target, is_revoke: bool) -> Result<Vec<Target>> {
+    fn single_targets(&self, by: &Identity, target: &PrivilegeTarget, is_revoke: bool) -> Result<Vec<PrivilegeTarget>> {
         let routines = |kind: Option<RoutineKind>| {
             let routines = self.schema.routines.values().filter(move |one| kind.is_none_or(|kind| one.kind == kind));
-            routines.map(|routine| Target::Routine(routine.name.clone()))
+            routines.map(|routine| PrivilegeTarget::Routine(routine.name.clone()))
         };
         // Functions of deployed roles belong to admin, so ALL ROUTINES excludes them for other users.
         let with_programs = self.format >= FORMAT_7 && by.is_admin();
         Ok(match target {
-            Target::Database if self.format < FORMAT_7 => Vec::new(),
-            Target::AllTables => {
+            PrivilegeTarget::Database if self.format < FORMAT_7 => Vec::new(),
+            PrivilegeTarget::AllTables => {
                 let names = self.schema.public_tables().map(|table| &table.name).chain(self.schema.views.keys());
-                names.cloned().map(Target::Table).collect()
+                names.cloned().map(PrivilegeTarget::Table).collect()
             }
-            Target::AllSequences => self.sequences.named.keys().cloned().map(Target::Sequence).collect(),
-            Target::AllFunctions => routines(Some(RoutineKind::Function)).collect(),
-            Target::AllProcedures => routines(Some(RoutineKind::Procedure)).collect(),
-            Target::AllRoutines => {
-                let mut all: Vec<Target> = routines(None).collect();
+            PrivilegeTarget::AllSequences => {
+                self.sequences.named.keys().cloned().map(PrivilegeTarget::Sequence).collect()
+            }
+            PrivilegeTarget::AllFunctions => routines(Some(RoutineKind::Function)).collect(),
+            PrivilegeTarget::AllProcedures => routines(Some(RoutineKind::Procedure)).collect(),
+            PrivilegeTarget::AllRoutines => {
+                let mut all: Vec<PrivilegeTarget> = routines(None).collect();
                 for role in self.programs.roles.values().filter(|_| with_programs) {
-                    all.extend(role.exported.iter().cloned().map(Target::Routine));
-                    all.extend(is_revoke.then(|| Target::AllOfRole(role.name.clone())));
+                    all.extend(role.exported.iter().cloned().map(PrivilegeTarget::Routine));
+                    all.extend(is_revoke.then(|| PrivilegeTarget::AllOfRole(role.name.clone())));
                 }
                 all
             }
-            Target::AllOfRole(role) if is_revoke && with_programs => {
-                let functions = self.programs.role(role)?.exported.iter().cloned().map(Target::Routine);
+            PrivilegeTarget::AllOfRole(role) if is_revoke && with_programs => {
+                let functions = self.programs.role(role)?.exported.iter().cloned().map(PrivilegeTarget::Routine);
                 functions.chain([target.clone()]).collect()
             }
             one => vec![one.clone()],
@@ -88,7 +95,7 @@ impl State {
         &self,
         access: &mut Access,
         by: &Identity,
-        what: (Rights, &[Target]),
+        what: (Rights, &[PrivilegeTarget]),
         to: &[String],
         grantable: bool,
     ) -> Result<()> {
@@ -97,9 +104,9 @@ impl State {
             let message = "grant options cannot be granted to PUBLIC";
             return Err(Error::new(Code::InvalidStatement, message));
         }
-        for aim in self.aims(by, what, false)? {
+        for aim in self.grant_items(by, what, false)? {
             for (grantor, rights) in grantors(access, by, &aim)? {
-                let held = Held { rights, grantable: if grantable { rights } else { Rights::NONE } };
+                let held = GrantedRights { rights, grantable: if grantable { rights } else { Rights::NONE } };
                 for grantee in &grantees {
                     if let Some(role) = access.roles.get_mut(grantee) {
                         let grants = role.make_mut().grants.entry(aim.object.clone()).or_default();
@@ -118,12 +125,12 @@ impl State {
         &self,
         access: &mut Access,
         by: &Identity,
-        what: (Rights, &[Target]),
+        what: (Rights, &[PrivilegeTarget]),
         from: &[String],
         (option_only, cascade): (bool, bool),
     ) -> Result<()> {
         let grantees = roles(access, from)?;
-        for aim in self.aims(by, what, true)? {
+        for aim in self.grant_items(by, what, true)? {
             let own = grantors(access, by, &aim)?;
             // The owner revokes privileges regardless of their grantor: there is no GRANTED BY to do it otherwise.
             let takes_all = self.format >= FORMAT_7 && acts_for_owner(access, by, &aim.object);
@@ -136,13 +143,13 @@ impl State {
                 let (mut has_taken, mut other) = (false, None);
                 for (grantor, held) in role.grants.get(&aim.object).cloned().unwrap_or_default() {
                     let rights = if takes_all { aim.rights } else { own.get(&grantor).copied().unwrap_or_default() };
-                    let left = Held {
+                    let left = GrantedRights {
                         rights: if option_only { held.rights } else { held.rights.without(rights) },
                         grantable: held.grantable.without(rights),
                     };
                     if left != held {
                         (has_taken, lost) = (true, lost.with(held.grantable.and(rights)));
-                        put(role, &aim.object, grantor, left);
+                        set_grant(role, &aim.object, grantor, left);
                     } else if !(if option_only { held.grantable } else { held.rights }).and(aim.rights).is_empty() {
                         other = Some(grantor);
                     }
@@ -152,7 +159,7 @@ impl State {
                 }
             }
             if !lost.is_empty() {
-                prune(access, (&aim.object, lost, &aim.target), cascade)?;
+                revoke_dependent_grants(access, (&aim.object, lost, &aim.target), cascade)?;
             }
         }
         Ok(())
@@ -161,7 +168,7 @@ impl State {
     /// Changes the owner of objects. The new owner also becomes the grantor of the old owner's grants.
     ///
     /// Errors: `AccessDenied`, `NoSuchRole`, `InvalidStatement`.
-    pub(super) fn give(
+    pub(super) fn change_owner(
         &self,
         access: &mut Access,
         by: &Identity,
@@ -183,7 +190,7 @@ impl State {
         }
         if let Some(owner) = access.identity(new) {
             let given = self.schema.routines.values().filter(|routine| objects.contains(&Object::Routine(routine.id)));
-            given.into_iter().try_for_each(|routine| may_own(&owner, routine))?;
+            given.into_iter().try_for_each(|routine| check_may_own(&owner, routine))?;
         }
         for object in objects {
             let old = access.owner(&object);
@@ -192,7 +199,7 @@ impl State {
                 let Some(held) = role.grants.get(&object).and_then(|grants| grants.get(&old)).copied() else {
                     continue;
                 };
-                put(role, &object, old, Held::default());
+                set_grant(role, &object, old, GrantedRights::default());
                 role.make_mut().grants.entry(object.clone()).or_default().entry(new).or_default().add(held);
             }
         }
@@ -211,7 +218,7 @@ impl State {
             }
             let owned = access.owners.iter().filter(|(_, owner)| **owner == old).map(|(object, _)| object.clone());
             let owned: Vec<Object> = owned.collect();
-            self.give(access, by, owned, to)?;
+            self.change_owner(access, by, owned, to)?;
         }
         Ok(())
     }
@@ -233,22 +240,24 @@ impl State {
                 None => format!("routine {id}"),
             },
             Object::Program(name) => format!("function \"{name}\""),
-            Object::AllOfRole(role) => Target::AllOfRole(role.clone()).to_string(),
+            Object::AllOfRole(role) => PrivilegeTarget::AllOfRole(role.clone()).to_string(),
             Object::Schema => "schema public".into(),
             Object::Database => "the database".into(),
         }
     }
 
     /// The objects that a role owns.
-    pub fn owned_by(&self, role: RoleId) -> Vec<Target> {
+    pub fn owned_by(&self, role: RoleId) -> Vec<PrivilegeTarget> {
         let target = |object: &Object| match object {
-            Object::Table(id) => self.schema.table_by_id(*id).map(|table| Target::Table(table.name.clone())),
-            Object::View(name) => Some(Target::Table(name.clone())),
+            Object::Table(id) => self.schema.table_by_id(*id).map(|table| PrivilegeTarget::Table(table.name.clone())),
+            Object::View(name) => Some(PrivilegeTarget::Table(name.clone())),
             Object::Sequence(id) => {
                 let found = self.sequences.named.iter().find(|(_, known)| *known == id);
-                found.map(|(name, _)| Target::Sequence(name.clone()))
+                found.map(|(name, _)| PrivilegeTarget::Sequence(name.clone()))
             }
-            Object::Routine(id) => self.schema.routine_by_id(*id).map(|routine| Target::Routine(routine.name.clone())),
+            Object::Routine(id) => {
+                self.schema.routine_by_id(*id).map(|routine| PrivilegeTarget::Routine(routine.name.clone()))
+            }
             Object::Schema | Object::Database | Object::Program(_) | Object::AllOfRole(_) => None,
         };
         self.access
@@ -275,7 +284,7 @@ pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) ->
         for (object, grants) in grants {
             let lost = grants.values().fold(Rights::NONE, |lost, held| lost.with(held.grantable));
             if !lost.is_empty() {
-                prune(access, (&object, lost, &Target::AllTables), true)?;
+                revoke_dependent_grants(access, (&object, lost, &PrivilegeTarget::AllTables), true)?;
             }
         }
     }
@@ -294,12 +303,12 @@ fn acts_for_owner(access: &Access, by: &Identity, object: &Object) -> bool {
 /// owner.
 ///
 /// Errors: `AccessDenied`.
-fn grantors(access: &Access, by: &Identity, aim: &Aim) -> Result<BTreeMap<RoleId, Rights>> {
-    let Aim { object, rights, target, is_partial } = aim;
+fn grantors(access: &Access, by: &Identity, aim: &GrantItem) -> Result<BTreeMap<RoleId, Rights>> {
+    let GrantItem { object, rights, target, is_partial } = aim;
     if acts_for_owner(access, by, object) {
         return Ok(BTreeMap::from([(access.owner(object), *rights)]));
     }
-    let parts = if *is_partial { rights.each().collect() } else { vec![*rights] };
+    let parts = if *is_partial { rights.iter().collect() } else { vec![*rights] };
     let mut grantors: BTreeMap<RoleId, Rights> = BTreeMap::new();
     for part in parts {
         let mut candidates = std::iter::once(&by.role).chain(&by.roles);
@@ -322,7 +331,7 @@ fn grantable(access: &Access, role: RoleId, object: &Object) -> Rights {
 }
 
 /// Replaces one grantor's grant to a role, and removes it if it is empty.
-fn put(role: &mut Shared<Role>, object: &Object, grantor: RoleId, held: Held) {
+fn set_grant(role: &mut Shared<Role>, object: &Object, grantor: RoleId, held: GrantedRights) {
     let all = &mut role.make_mut().grants;
     let Some(grants) = all.get_mut(object) else { return };
     match held.rights.is_empty() {
@@ -337,8 +346,12 @@ fn put(role: &mut Shared<Role>, object: &Object, grantor: RoleId, held: Held) {
 /// Revokes dependent grants, whose grantor has lost the grant option.
 ///
 /// Errors: `InUse` without CASCADE.
-fn prune(access: &mut Access, (object, lost, target): (&Object, Rights, &Target), cascade: bool) -> Result<()> {
-    for right in lost.each() {
+fn revoke_dependent_grants(
+    access: &mut Access,
+    (object, lost, target): (&Object, Rights, &PrivilegeTarget),
+    cascade: bool,
+) -> Result<()> {
+    for right in lost.iter() {
         let owner = access.owner(object);
         let mut valid = BTreeSet::from([owner]);
         // Find the roles whose grant option can be traced back to the owner.
@@ -353,13 +366,13 @@ fn prune(access: &mut Access, (object, lost, target): (&Object, Rights, &Target)
             }
             valid.extend(more);
         }
-        let orphans = |role: &Role| -> Vec<(RoleId, Held)> {
+        let orphans = |role: &Role| -> Vec<(RoleId, GrantedRights)> {
             let grants = role.grants.get(object).into_iter().flatten();
             let orphans = grants.filter(|(by, held)| held.rights.has(right) && !valid.contains(by));
             orphans.map(|(by, held)| (*by, *held)).collect()
         };
         let found = access.roles.values().map(|role| (role.id, orphans(role))).filter(|(_, held)| !held.is_empty());
-        let found: Vec<(RoleId, Vec<(RoleId, Held)>)> = found.collect();
+        let found: Vec<(RoleId, Vec<(RoleId, GrantedRights)>)> = found.collect();
         if let Some((first, _)) = found.first().filter(|_| !cascade) {
             let message = format!("the right to {right} on {target} was passed on, to \"{}\"", access.name_of(*first));
             return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE revokes that too"));
@@ -367,8 +380,9 @@ fn prune(access: &mut Access, (object, lost, target): (&Object, Rights, &Target)
         for (id, orphans) in found {
             let Some(role) = access.roles.get_mut(&id) else { continue };
             for (by, held) in orphans {
-                let left = Held { rights: held.rights.without(right), grantable: held.grantable.without(right) };
-                put(role, object, by, left);
+                let left =
+                    GrantedRights { rights: held.rights.without(right), grantable: held.grantable.without(right) };
+                set_grant(role, object, by, left);
             }
         }
     }

@@ -13,16 +13,16 @@ use crate::apply::{Change, Changes};
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
-use model::access::{ADMIN, PUBLIC, READ_ALL, READY_MADE, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
+use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, READ_ALL, ROLE_ID_FIRST, ROLE_ID_STEP, WRITE_ALL};
 use model::routine::Language;
 use model::{
-    AccessChange, Alteration, Audited, Code, Error, Generated, Need, Result, Rights, RoleId, Routine, RoutineId,
-    SchemaChange, SequenceId, TableId, Target, Verifier,
+    AccessChange, Alteration, AuditScope, Code, Error, Generated, PasswordVerifier, PrivilegeTarget, RequiredRights,
+    Result, Rights, RoleId, Routine, RoutineId, SchemaChange, SequenceId, TableId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use authorize::Permits;
+pub use authorize::TablePermits;
 pub use roles::{LOGINS_MAX, ROLES_MAX};
 
 /// An object that has an owner and on which privileges are granted.
@@ -55,7 +55,7 @@ impl Object {
 
 /// The privileges that one grantor gave to one role on one object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+pub struct GrantedRights {
     pub rights: Rights,
     /// The subset granted WITH GRANT OPTION.
     pub grantable: Rights,
@@ -66,13 +66,13 @@ pub struct Role {
     pub id: RoleId,
     pub name: String,
     pub can_log_in: bool,
-    pub verifier: Option<Verifier>,
+    pub verifier: Option<PasswordVerifier>,
     /// The roles that this one is a member of; for each grantor, whether it was granted WITH ADMIN OPTION.
     pub member_of: BTreeMap<RoleId, BTreeMap<RoleId, bool>>,
     /// The privileges granted directly to this role, by object and grantor.
-    pub grants: BTreeMap<Object, BTreeMap<RoleId, Held>>,
-    #[serde(default, skip_serializing_if = "Audited::is_none")]
-    pub audited: Audited,
+    pub grants: BTreeMap<Object, BTreeMap<RoleId, GrantedRights>>,
+    #[serde(default, skip_serializing_if = "AuditScope::is_none")]
+    pub audited: AuditScope,
 }
 
 /// All users and roles, and the owners of objects that `admin` does not own.
@@ -101,13 +101,13 @@ impl Default for Access {
             verifier: None,
             member_of: BTreeMap::new(),
             grants: BTreeMap::new(),
-            audited: Audited::default(),
+            audited: AuditScope::default(),
         };
         Self {
             version: 0,
             logins_version: 0,
-            roles: READY_MADE.into_iter().map(|known| (known.0, Shared::new(role(known)))).collect(),
-            names: Shared::new(READY_MADE.into_iter().map(|(id, name)| (name.to_owned(), id)).collect()),
+            roles: PREDEFINED_ROLES.into_iter().map(|known| (known.0, Shared::new(role(known)))).collect(),
+            names: Shared::new(PREDEFINED_ROLES.into_iter().map(|(id, name)| (name.to_owned(), id)).collect()),
             owners: Shared::default(),
             id_last: ROLE_ID_FIRST - ROLE_ID_STEP,
             withheld: Rights::NONE,
@@ -147,7 +147,7 @@ impl Access {
     pub fn role(&self, name: &str) -> Result<&Shared<Role>> {
         let names = self.names.keys().map(String::as_str);
         let found = self.names.get(name).and_then(|id| self.roles.get(id));
-        found.ok_or_else(|| model::error::missing(Code::NoSuchRole, "user or role", name, names))
+        found.ok_or_else(|| model::error::unknown_name_error(Code::NoSuchRole, "user or role", name, names))
     }
 
     /// The role's name for messages, or a placeholder if it was dropped.
@@ -186,7 +186,7 @@ impl Access {
             Object::Program(name) => {
                 name.split_once('.').map_or(Rights::NONE, |(role, _)| self.rights(by, &Object::AllOfRole(role.into())))
             }
-            _ => object.default_rights().without(self.withheld).with(ready_made_rights(by, object)),
+            _ => object.default_rights().without(self.withheld).with(predefined_role_rights(by, object)),
         };
         let held = |role: &RoleId| self.roles.get(role)?.grants.get(object);
         let granted = by.roles.iter().filter_map(held).flat_map(|grants| grants.values());
@@ -199,7 +199,7 @@ impl Access {
     }
 
     /// Removes the owner and the grants of a dropped object.
-    fn forget(&mut self, object: &Object) {
+    fn remove_object(&mut self, object: &Object) {
         if self.owners.contains_key(object) {
             self.owners.make_mut().remove(object);
         }
@@ -238,7 +238,7 @@ impl Access {
 }
 
 /// The privileges that the predefined roles give on all existing and future objects.
-fn ready_made_rights(by: &Identity, object: &Object) -> Rights {
+fn predefined_role_rights(by: &Identity, object: &Object) -> Rights {
     let mut rights = Rights::NONE;
     if by.has(READ_ALL) {
         rights = rights.with(if *object == Object::Schema { Rights::USAGE } else { Rights::SELECT });
@@ -279,10 +279,10 @@ impl State {
     /// Resolves a target that names a single object.
     ///
     /// Errors: `NoSuchTable`.
-    fn object(&self, target: &Target) -> Result<Object> {
+    fn object(&self, target: &PrivilegeTarget) -> Result<Object> {
         match target {
-            Target::Table(name) if self.schema.views.contains_key(name) => Ok(Object::View(name.clone())),
-            Target::Table(name) => match self.schema.table(name) {
+            PrivilegeTarget::Table(name) if self.schema.views.contains_key(name) => Ok(Object::View(name.clone())),
+            PrivilegeTarget::Table(name) => match self.schema.table(name) {
                 Ok(table) => table.check_public().map(|()| Object::Table(table.id)),
                 Err(_) if self.sequences.named.contains_key(name) => {
                     let message = format!("\"{name}\" is a sequence");
@@ -294,16 +294,16 @@ impl State {
                 }
                 Err(error) => Err(error),
             },
-            Target::Sequence(name) => {
+            PrivilegeTarget::Sequence(name) => {
                 let names = self.sequences.named.keys().map(String::as_str);
                 let found = self.sequences.named.get(name).map(|id| Object::Sequence(*id));
-                found.ok_or_else(|| model::error::missing(Code::NoSuchTable, "sequence", name, names))
+                found.ok_or_else(|| model::error::unknown_name_error(Code::NoSuchTable, "sequence", name, names))
             }
-            Target::Routine(name) if self.programs.exports(name) => Ok(Object::Program(name.clone())),
-            Target::Routine(name) => self.schema.routine(name).map(|routine| Object::Routine(routine.id)),
-            Target::AllOfRole(role) => self.programs.role(role).map(|_| Object::AllOfRole(role.clone())),
-            Target::Schema => Ok(Object::Schema),
-            Target::Database => Ok(Object::Database),
+            PrivilegeTarget::Routine(name) if self.programs.exports(name) => Ok(Object::Program(name.clone())),
+            PrivilegeTarget::Routine(name) => self.schema.routine(name).map(|routine| Object::Routine(routine.id)),
+            PrivilegeTarget::AllOfRole(role) => self.programs.role(role).map(|_| Object::AllOfRole(role.clone())),
+            PrivilegeTarget::Schema => Ok(Object::Schema),
+            PrivilegeTarget::Database => Ok(Object::Database),
             other => Err(Error::internal(format!("{other} is no single object"))),
         }
     }
@@ -317,7 +317,7 @@ impl State {
     /// Checks that a role may make a schema change.
     ///
     /// Errors: `AccessDenied`.
-    pub(crate) fn authorise_schema(&self, by: RoleId, change: &SchemaChange) -> Result<()> {
+    pub(crate) fn authorize_schema_change(&self, by: RoleId, change: &SchemaChange) -> Result<()> {
         if let SchemaChange::CreateRoutine { routine: Routine { name, .. }, .. }
         | SchemaChange::RenameRoutine { to: name, .. } = change
             && self.programs.role_of(name).is_some()
@@ -328,19 +328,20 @@ impl State {
             // A replaced routine keeps its owner.
             let known = self.schema.routines.get(&routine.name);
             let owner = known.map_or(by, |known| self.access.owner(&Object::Routine(known.id)));
-            may_own(&self.asker(owner)?, routine)?;
+            check_may_own(&self.caller_identity(owner)?, routine)?;
         }
         if by == ADMIN {
             return Ok(());
         }
-        let by = self.asker(by)?;
+        let by = self.caller_identity(by)?;
         self.check_usage(&by)?;
-        let takes_from = |name: &String| Need { on: Target::Sequence(name.clone()), rights: Rights::USAGE };
-        self.judge(&by, &sequences_of_defaults(change).into_iter().map(takes_from).collect::<Vec<_>>())?;
-        let table = |name: &String| Target::Table(name.clone());
+        let takes_from =
+            |name: &String| RequiredRights { on: PrivilegeTarget::Sequence(name.clone()), rights: Rights::USAGE };
+        self.check_privileges(&by, &sequences_of_defaults(change).into_iter().map(takes_from).collect::<Vec<_>>())?;
+        let table = |name: &String| PrivilegeTarget::Table(name.clone());
         let on = match change {
             SchemaChange::Truncate { table: name } => {
-                return self.judge(&by, &[Need { on: table(name), rights: Rights::TRUNCATE }]);
+                return self.check_privileges(&by, &[RequiredRights { on: table(name), rights: Rights::TRUNCATE }]);
             }
             SchemaChange::CreateView { view, replace: true } if self.schema.views.contains_key(&view.name) => {
                 table(&view.name)
@@ -348,13 +349,14 @@ impl State {
             SchemaChange::CreateRoutine { routine, replace: true }
                 if self.schema.routines.contains_key(&routine.name) =>
             {
-                Target::Routine(routine.name.clone())
+                PrivilegeTarget::Routine(routine.name.clone())
             }
             SchemaChange::CreateTable { .. }
             | SchemaChange::CreateView { .. }
             | SchemaChange::CreateRoutine { .. }
             | SchemaChange::CreateSequence { .. } => {
-                return self.judge(&by, &[Need { on: Target::Schema, rights: Rights::CREATE }]);
+                return self
+                    .check_privileges(&by, &[RequiredRights { on: PrivilegeTarget::Schema, rights: Rights::CREATE }]);
             }
             SchemaChange::DropTable { table: name, .. }
             | SchemaChange::CreateIndex { table: name, .. }
@@ -363,16 +365,16 @@ impl State {
             | SchemaChange::DropView { view: name, .. } => table(name),
             // Its changes are authorized one by one.
             SchemaChange::Batch { .. } => return Ok(()),
-            SchemaChange::DropSequence { name } => Target::Sequence(name.clone()),
+            SchemaChange::DropSequence { name } => PrivilegeTarget::Sequence(name.clone()),
             SchemaChange::RenameRoutine { name, .. } | SchemaChange::DropRoutine { name } => {
-                Target::Routine(name.clone())
+                PrivilegeTarget::Routine(name.clone())
             }
         };
         self.require_ownership(&by, &on)
     }
 
     /// Errors: `AccessDenied`, naming the owner. A missing object passes: later checks report it.
-    pub fn require_ownership(&self, by: &Identity, on: &Target) -> Result<()> {
+    pub fn require_ownership(&self, by: &Identity, on: &PrivilegeTarget) -> Result<()> {
         let Ok(object) = self.object(on) else { return Ok(()) };
         let owner = self.access.owner(&object);
         if by.is_admin() || by.has(owner) {
@@ -386,13 +388,13 @@ impl State {
     /// The identity of the user who requested a change, as of this position in the log.
     ///
     /// Errors: `AccessDenied` when the role was dropped.
-    pub fn asker(&self, by: RoleId) -> Result<Identity> {
+    pub fn caller_identity(&self, by: RoleId) -> Result<Identity> {
         let dropped = || Error::new(Code::AccessDenied, "the user was dropped");
         self.access.identity(by).ok_or_else(dropped)
     }
 
     /// Makes the requesting user the owner of the object that a schema change creates.
-    pub(crate) fn own_created(&mut self, by: RoleId, change: &SchemaChange) {
+    pub(crate) fn set_creator_as_owner(&mut self, by: RoleId, change: &SchemaChange) {
         if by == ADMIN {
             return;
         }
@@ -410,9 +412,9 @@ impl State {
     }
 
     /// Removes the owners and grants of dropped objects.
-    pub(crate) fn disown(&mut self, dropped: impl IntoIterator<Item = Object>) {
+    pub(crate) fn remove_object_access(&mut self, dropped: impl IntoIterator<Item = Object>) {
         if !self.access.is_untouched() {
-            dropped.into_iter().for_each(|object| self.access.make_mut().forget(&object));
+            dropped.into_iter().for_each(|object| self.access.make_mut().remove_object(&object));
         }
     }
 
@@ -421,7 +423,7 @@ impl State {
     /// Errors: those of the change.
     pub fn access_after(&self, by: RoleId, change: &AccessChange) -> Result<Access> {
         let mut access = Access::clone(&self.access);
-        self.carry_out(&self.asker(by)?, change, &mut access)?;
+        self.apply_access_change(&self.caller_identity(by)?, change, &mut access)?;
         Ok(access)
     }
 
@@ -442,14 +444,14 @@ impl State {
             return Ok(vec![]);
         }
         access.version = version;
-        if change.is_about_logins() {
+        if change.affects_logins() {
             access.logins_version = version;
         }
         self.access = Shared::new(access);
         Ok(vec![Change::Access])
     }
 
-    fn carry_out(&self, by: &Identity, change: &AccessChange, access: &mut Access) -> Result<()> {
+    fn apply_access_change(&self, by: &Identity, change: &AccessChange, access: &mut Access) -> Result<()> {
         match change {
             AccessChange::CreateRole { name, can_log_in, verifier, if_not_exists } => {
                 roles::create(access, by, name, *can_log_in, verifier.as_ref(), *if_not_exists)
@@ -470,7 +472,7 @@ impl State {
             }
             AccessChange::SetOwner { of, to } => {
                 self.require_ownership(by, of)?;
-                self.give(access, by, [self.object(of)?], to)
+                self.change_owner(access, by, [self.object(of)?], to)
             }
             AccessChange::ReassignOwned { from, to } => self.reassign(access, by, from, to),
             AccessChange::RevokeAll { from } => grants::revoke_all(access, by, from),
@@ -479,7 +481,7 @@ impl State {
 }
 
 /// Errors: `AccessDenied` if the routine is in Lua, which is unrestricted, and the owner is not an admin.
-fn may_own(owner: &Identity, routine: &Routine) -> Result<()> {
+fn check_may_own(owner: &Identity, routine: &Routine) -> Result<()> {
     if routine.language != Language::Lua || owner.is_admin() {
         return Ok(());
     }

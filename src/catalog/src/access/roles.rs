@@ -4,9 +4,9 @@ use super::{Access, Identity, Role, granted_by_another, quoted};
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
 use crate::state::State;
-use model::access::{ADMIN, PUBLIC, READY_MADE, ROLE_ID_FIRST, ROLE_ID_STEP};
+use model::access::{ADMIN, PREDEFINED_ROLES, PUBLIC, ROLE_ID_FIRST, ROLE_ID_STEP};
 use model::table::NAME_BYTES_MAX;
-use model::{Audited, Code, Error, Result, RoleId, Verifier};
+use model::{AuditScope, Code, Error, PasswordVerifier, Result, RoleId};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const ROLES_MAX: usize = 50_000;
@@ -15,7 +15,8 @@ pub const ROLES_MAX: usize = 50_000;
 pub const LOGINS_MAX: usize = 25;
 
 /// Names that Tarantool or this module uses for itself.
-const TAKEN: [&str; 7] = ["guest", "super", "replication", "none", "current_user", "session_user", "current_role"];
+const RESERVED_NAMES: [&str; 7] =
+    ["guest", "super", "replication", "none", "current_user", "session_user", "current_role"];
 const RESERVED: [&str; 2] = ["pg_", "pico_"];
 
 fn denied(message: impl Into<String>) -> Error {
@@ -48,7 +49,7 @@ fn check_new_name(access: &Access, name: &str) -> Result<()> {
     if access.names.contains_key(name) {
         return Err(Error::new(Code::AlreadyExists, format!("user or role \"{name}\" exists already")));
     }
-    if TAKEN.contains(&name) || RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
+    if RESERVED_NAMES.contains(&name) || RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
         let message = format!("the name \"{name}\" is reserved");
         return Err(invalid(message).with_hint("names that begin with pg_ and pico_ are reserved for predefined roles"));
     }
@@ -73,7 +74,7 @@ pub(super) fn create(
     by: &Identity,
     name: &str,
     can_log_in: bool,
-    verifier: Option<&Verifier>,
+    verifier: Option<&PasswordVerifier>,
     if_not_exists: bool,
 ) -> Result<()> {
     require_admin(by, "create users and roles")?;
@@ -94,7 +95,7 @@ pub(super) fn create(
         verifier: verifier.cloned(),
         member_of: BTreeMap::new(),
         grants: BTreeMap::new(),
-        audited: Audited::default(),
+        audited: AuditScope::default(),
     };
     access.roles.insert(id, Shared::new(role));
     check_logins(access)
@@ -106,13 +107,15 @@ pub(super) fn alter(
     by: &Identity,
     name: &str,
     can_log_in: Option<bool>,
-    verifier: Option<&Verifier>,
+    verifier: Option<&PasswordVerifier>,
 ) -> Result<()> {
     let id = access.role(name)?.id;
     if by.role != id || can_log_in.is_some() {
         require_admin(by, "change other users")?;
     }
-    if id < ROLE_ID_FIRST && (id != ADMIN || can_log_in == Some(false) || verifier.is_some_and(Verifier::is_empty)) {
+    if id < ROLE_ID_FIRST
+        && (id != ADMIN || can_log_in == Some(false) || verifier.is_some_and(PasswordVerifier::is_empty))
+    {
         return Err(denied(format!("\"{name}\" is a predefined role: only the password of admin can be changed")));
     }
     if id == ADMIN && verifier.is_some_and(|verifier| verifier.chap_sha1.is_none()) {
@@ -129,7 +132,7 @@ pub(super) fn alter(
     check_logins(access)
 }
 
-pub(super) fn set_audit(access: &mut Access, by: &Identity, name: &str, audited: Audited) -> Result<()> {
+pub(super) fn set_audit(access: &mut Access, by: &Identity, name: &str, audited: AuditScope) -> Result<()> {
     require_admin(by, "change what is audited")?;
     let id = access.role(name)?.id;
     if id < ROLE_ID_FIRST && id != ADMIN {
@@ -156,7 +159,7 @@ pub(super) fn rename(access: &mut Access, by: &Identity, name: &str, to: &str) -
 }
 
 fn check_changeable(id: RoleId, name: &str) -> Result<()> {
-    match READY_MADE.iter().any(|(known, _)| *known == id) {
+    match PREDEFINED_ROLES.iter().any(|(known, _)| *known == id) {
         true => Err(denied(format!("\"{name}\" is a predefined role and cannot be renamed or dropped"))),
         false => Ok(()),
     }
@@ -235,7 +238,7 @@ fn drop(access: &mut Access, id: RoleId) {
 /// The role to record as the grantor of a membership: `admin` for all its members.
 ///
 /// Errors: `AccessDenied`.
-fn maker(access: &Access, by: &Identity, role: &Role) -> Result<RoleId> {
+fn membership_grantor(access: &Access, by: &Identity, role: &Role) -> Result<RoleId> {
     if by.is_admin() {
         return Ok(ADMIN);
     }
@@ -262,7 +265,7 @@ pub(super) fn grant(
         if role.id == PUBLIC {
             return Err(invalid("every user is a member of \"public\" already"));
         }
-        let maker = maker(access, by, &role)?;
+        let maker = membership_grantor(access, by, &role)?;
         for member in to {
             let id = access.role(member)?.id;
             if id == PUBLIC || id == ADMIN {
@@ -293,7 +296,7 @@ impl State {
         let takes_all = self.format >= FORMAT_7 && by.is_admin();
         for name in roles {
             let role = access.role(name)?.arc();
-            let own = maker(access, by, &role)?;
+            let own = membership_grantor(access, by, &role)?;
             for member in from {
                 let member = access.role(member)?.arc();
                 let Some(makers) = member.member_of.get(&role.id) else { continue };
@@ -310,15 +313,15 @@ impl State {
                         false => _ = makers.remove(&maker),
                     }
                 }
-                forget_empty(access, member.id, role.id);
+                remove_empty_membership(access, member.id, role.id);
             }
-            prune(access, &role, cascade)?;
+            revoke_dependent_memberships(access, &role, cascade)?;
         }
         Ok(())
     }
 }
 
-fn forget_empty(access: &mut Access, member: RoleId, of: RoleId) {
+fn remove_empty_membership(access: &mut Access, member: RoleId, of: RoleId) {
     if let Some(member) = access.roles.get_mut(&member)
         && member.member_of.get(&of).is_some_and(BTreeMap::is_empty)
     {
@@ -329,7 +332,7 @@ fn forget_empty(access: &mut Access, member: RoleId, of: RoleId) {
 /// Revokes dependent memberships, whose grantor has lost the admin option.
 ///
 /// Errors: `InUse` without CASCADE.
-fn prune(access: &mut Access, role: &Role, cascade: bool) -> Result<()> {
+fn revoke_dependent_memberships(access: &mut Access, role: &Role, cascade: bool) -> Result<()> {
     let mut valid = BTreeSet::from([ADMIN]);
     let made = |valid: &BTreeSet<RoleId>, member: &Role| {
         let makers = member.member_of.get(&role.id);
@@ -356,7 +359,7 @@ fn prune(access: &mut Access, role: &Role, cascade: bool) -> Result<()> {
         if let Some(member) = access.roles.get_mut(&id) {
             member.make_mut().member_of.entry(role.id).or_default().retain(|maker, _| valid.contains(maker));
         }
-        forget_empty(access, id, role.id);
+        remove_empty_membership(access, id, role.id);
     }
     Ok(())
 }

@@ -3,7 +3,9 @@
 use crate::tests::{bootstrap, table};
 use crate::*;
 use model::access::{ADMIN, ROLE_ID_FIRST, ROLE_ID_STEP};
-use model::{AccessChange, Code, Error, Need, Rights, RoleId, SchemaChange, Target, Verifier, View};
+use model::{
+    AccessChange, Code, Error, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId, SchemaChange, View,
+};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -55,7 +57,9 @@ impl Cluster {
 
     fn may(&self, by: RoleId, table: &str, rights: Rights) -> bool {
         let identity = self.state.access.identity(by).unwrap();
-        self.state.judge(&identity, &[Need { on: Target::Table(table.into()), rights }]).is_ok()
+        self.state
+            .check_privileges(&identity, &[RequiredRights { on: PrivilegeTarget::Table(table.into()), rights }])
+            .is_ok()
     }
 }
 
@@ -140,7 +144,7 @@ impl Naive {
 
 fn change(kind: u8, [to, what, option]: [u8; 3]) -> (AccessChange, What, bool) {
     let (table, right) = (what % 2, what / 2 % 2);
-    let (rights, on) = (RIGHTS[usize::from(right)], vec![Target::Table(format!("t{table}"))]);
+    let (rights, on) = (RIGHTS[usize::from(right)], vec![PrivilegeTarget::Table(format!("t{table}"))]);
     let (to, roles, option) = (vec![user(to)], vec![user(what)], option % 2 == 0);
     let right = What::Right(table, right);
     let member = What::Member(ROLE_ID_FIRST + ROLE_ID_STEP * RoleId::from(what % 5));
@@ -162,7 +166,7 @@ proptest! {
             if kind % 9 == 8 {
                 let (table, owner) = (what % 2, cluster.id(&user(to)));
                 let old = naive.owners[usize::from(table)];
-                let of = Target::Table(format!("t{table}"));
+                let of = PrivilegeTarget::Table(format!("t{table}"));
                 let is_given = cluster.change(by, AccessChange::SetOwner { of, to: user(to) }).is_ok();
                 prop_assert_eq!(is_given, by == ADMIN || naive.is(by, old) && naive.is(by, owner));
                 if is_given {
@@ -206,7 +210,7 @@ proptest! {
 }
 
 fn grant(rights: Rights, on: &str, to: &str, grantable: bool) -> AccessChange {
-    AccessChange::Grant { rights, on: vec![Target::Table(on.into())], to: vec![to.into()], grantable }
+    AccessChange::Grant { rights, on: vec![PrivilegeTarget::Table(on.into())], to: vec![to.into()], grantable }
 }
 
 #[test]
@@ -225,7 +229,7 @@ fn a_view_reads_with_the_privileges_of_its_owner() {
     assert_eq!(cluster.schema(owner, make.clone()).unwrap_err().code, Code::AccessDenied);
     let create = AccessChange::Grant {
         rights: Rights::CREATE,
-        on: vec![Target::Schema],
+        on: vec![PrivilegeTarget::Schema],
         to: vec!["u0".into()],
         grantable: false,
     };
@@ -251,7 +255,7 @@ fn dropping_a_user_keeps_the_grants_that_it_made() {
     cluster.change(first, grant(Rights::SELECT, "t0", "u1", false)).unwrap();
     let revoke = |cascade| AccessChange::Revoke {
         rights: Rights::SELECT,
-        on: vec![Target::Table("t0".into())],
+        on: vec![PrivilegeTarget::Table("t0".into())],
         from: vec!["u0".into()],
         option_only: false,
         cascade,
@@ -263,7 +267,7 @@ fn dropping_a_user_keeps_the_grants_that_it_made() {
     cluster.create("u0");
     assert_ne!(cluster.id("u0"), first, "a number is never used again");
     // An owner cannot be dropped while it owns objects.
-    cluster.change(ADMIN, AccessChange::SetOwner { of: Target::Table("t1".into()), to: "u0".into() }).unwrap();
+    cluster.change(ADMIN, AccessChange::SetOwner { of: PrivilegeTarget::Table("t1".into()), to: "u0".into() }).unwrap();
     let error = cluster.change(ADMIN, drop("u0")).unwrap_err();
     assert_eq!(error.code, Code::InUse);
     assert!(error.message.contains("table \"t1\"") && error.hint.unwrap().contains("REASSIGN OWNED BY u0"));
@@ -278,7 +282,7 @@ fn invalid_access_changes_are_refused() {
     let create = |name: &str| AccessChange::CreateRole {
         name: name.into(),
         can_log_in: true,
-        verifier: Some(Verifier { chap_sha1: Some("x".into()), scram_sha_256: None }),
+        verifier: Some(PasswordVerifier { chap_sha1: Some("x".into()), scram_sha_256: None }),
         if_not_exists: false,
     };
     let to_public = AccessChange::GrantRoles { roles: vec!["u0".into()], to: vec!["public".into()], grantable: false };

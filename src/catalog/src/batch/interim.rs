@@ -9,12 +9,12 @@ fn name(own: &str, id: u32, is_taken: bool) -> String {
     if is_taken { format!("_pico_pending_{id}") } else { own.to_owned() }
 }
 
-pub(super) fn of_new(table: &Table, is_name_taken: bool) -> TableWork {
+pub(super) fn for_new_table(table: &Table, is_name_taken: bool) -> TableWork {
     TableWork::new(Table { name: name(&table.name, table.id, is_name_taken), ..table.clone() })
 }
 
 /// Builds the interim definition: the old one, plus the new constraints and indexes, and the new columns as hidden.
-pub(super) fn between(before: &Table, after: &Table, is_truncated: bool) -> TableWork {
+pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: bool) -> TableWork {
     let durability = before.durability.max(after.durability);
     let mut table = Table { version: after.version, durability, ..before.clone() };
     for (position, column) in after.columns.iter().enumerate() {

@@ -23,7 +23,7 @@ const COLUMNS_MAX: usize = 30_000;
 
 /// The catalog's record of a pending batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Staging {
+pub struct StagedBatch {
     by: RoleId,
     /// The original definitions of the tables that have an interim one.
     before: BTreeMap<TableId, Shared<Table>>,
@@ -36,24 +36,30 @@ impl State {
     /// The state as it would be after one change of a batch, for the next one to build on.
     ///
     /// Errors: those of the change.
-    pub fn after(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
+    pub fn after_change(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
         let mut after = self.clone();
-        after.make(by, change, 0, self.version + 1)?;
+        after.prepare_and_commit(by, change, 0, self.version + 1)?;
         Ok(after)
     }
 
     /// Prepares and commits one change.
-    fn make(&mut self, by: RoleId, change: &SchemaChange, id: SchemaId, version: u64) -> Result<PendingChange> {
-        self.authorise_schema(by, change)?;
-        let (change, table) = self.complete(change, version)?;
-        self.own_created(by, &change);
+    fn prepare_and_commit(
+        &mut self,
+        by: RoleId,
+        change: &SchemaChange,
+        id: SchemaId,
+        version: u64,
+    ) -> Result<PendingChange> {
+        self.authorize_schema_change(by, change)?;
+        let (change, table) = self.validate_change(change, version)?;
+        self.set_creator_as_owner(by, &change);
         self.announce(&change, table, version);
         let part = PendingChange { id, change, table, index: self.index, timeout_ms: 0, staging: None };
         Ok(self.take_effect(part, version))
     }
 
     /// Runs the batch on a copy; returns the resulting state, and the changes with their ids.
-    fn rehearse(
+    fn dry_run(
         &self,
         by: RoleId,
         batch: &SchemaChange,
@@ -63,7 +69,7 @@ impl State {
         let mut after = self.clone();
         let (mut parts, mut columns) = (Vec::new(), 0);
         for change in batch.parts() {
-            parts.push(after.make(by, change, id, version)?);
+            parts.push(after.prepare_and_commit(by, change, id, version)?);
             columns += after.schema.tables.get(change.subject()).map_or(0, |table| table.columns.len());
             if columns > COLUMNS_MAX {
                 let message =
@@ -82,19 +88,19 @@ impl State {
     /// Validates a batch and computes the work for masters.
     ///
     /// Errors: those of its changes; `SchemaChanged` if it is based on outdated definitions; `LimitExceeded`.
-    pub(crate) fn stage(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<Staging> {
+    pub(crate) fn stage(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<StagedBatch> {
         self.schema.check_batch(batch)?;
-        let (after, parts) = self.rehearse(by, batch, 0, version)?;
-        let is_instant = batch.parts().iter().all(SchemaChange::is_instant);
-        let mut staging = Staging { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
+        let (after, parts) = self.dry_run(by, batch, 0, version)?;
+        let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
+        let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
         for table in after.schema.changed_at(version) {
             let Some(before) = self.schema.table_by_id(table.id) else {
-                staging.work.push(interim::of_new(&table, self.schema.tables.contains_key(&table.name)));
+                staging.work.push(interim::for_new_table(&table, self.schema.tables.contains_key(&table.name)));
                 continue;
             };
             let truncates =
                 |part: &PendingChange| part.table == table.id && matches!(part.change, SchemaChange::Truncate { .. });
-            staging.work.push(interim::between(before, &table, parts.iter().any(truncates)));
+            staging.work.push(interim::for_altered_table(before, &table, parts.iter().any(truncates)));
             staging.before.insert(table.id, before.clone());
         }
         Ok(staging)
@@ -104,13 +110,13 @@ impl State {
     pub(crate) fn commit_batch(
         &mut self,
         pending: &PendingChange,
-        staging: &Staging,
+        staging: &StagedBatch,
         version: u64,
     ) -> Result<Vec<PendingChange>> {
         let mut unannounced = self.clone();
         let before = staging.before.values().map(|table| (table.name.clone(), table.clone()));
         unannounced.schema.make_mut().tables.extend(before);
-        let (mut after, parts) = unannounced.rehearse(staging.by, &pending.change, pending.id, version)?;
+        let (mut after, parts) = unannounced.dry_run(staging.by, &pending.change, pending.id, version)?;
         for changed in after.schema.changed_at(version) {
             let before = staging.before.get(&changed.id);
             let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
@@ -166,7 +172,7 @@ impl Schema {
     }
 
     /// Puts the interim definitions in force, without the indexes that are yet to be built.
-    pub(crate) fn announce_batch(&mut self, staging: &Staging) {
+    pub(crate) fn announce_batch(&mut self, staging: &StagedBatch) {
         for TableWork { table, .. } in &staging.work {
             if let Some(before) = staging.before.get(&table.id) {
                 let announced = Table { indexes: before.indexes.clone(), ..table.clone() };
@@ -177,7 +183,7 @@ impl Schema {
 
     /// Undoes an announced batch. New columns stay as dropped ones, because rows may have them. Ids are not reused,
     /// because masters drop the objects with these ids.
-    pub(crate) fn abort_batch(&mut self, staging: &Staging, version: u64) {
+    pub(crate) fn abort_batch(&mut self, staging: &StagedBatch, version: u64) {
         for TableWork { table: built, .. } in &staging.work {
             self.table_id_last = self.table_id_last.max(built.id);
             let Some(before) = staging.before.get(&built.id) else { continue };

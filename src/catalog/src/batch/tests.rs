@@ -33,7 +33,7 @@ fn with_tables() -> State {
 }
 
 /// The rows of the `information_schema` tables whose names match.
-fn seen(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>>> {
+fn visible_schema(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>>> {
     let tables = system::all().filter(|table| table.schema == system::INFORMATION_SCHEMA && passes(table.name));
     tables.map(|table| table.rows(state, &Identity::admin())).collect()
 }
@@ -54,14 +54,14 @@ proptest! {
         let mut pending = before.clone();
         prepare(&mut pending, SchemaChange::Batch { changes, based_on: vec![] }).unwrap();
         let is_no_constraint = |name: &str| !name.ends_with("constraints");
-        prop_assert_eq!(seen(&pending, is_no_constraint), seen(&before, is_no_constraint));
+        prop_assert_eq!(visible_schema(&pending, is_no_constraint), visible_schema(&before, is_no_constraint));
 
         let id = pending.schema.pending.as_ref().unwrap().id;
         let (mut committed, mut aborted) = (pending.clone(), pending.clone());
         apply(&mut committed, Op::SchemaCommit { id }).unwrap();
         apply(&mut aborted, Op::SchemaAbort { id, reason: "late".into() }).unwrap();
-        prop_assert_eq!(seen(&committed, |_| true), seen(&singly, |_| true));
-        prop_assert_eq!(seen(&aborted, |_| true), seen(&before, |_| true));
+        prop_assert_eq!(visible_schema(&committed, |_| true), visible_schema(&singly, |_| true));
+        prop_assert_eq!(visible_schema(&aborted, |_| true), visible_schema(&before, |_| true));
 
         // Nothing is left to build after the commit.
         let work = pending.schema.work();

@@ -1,6 +1,6 @@
 //! The configuration of a role, and the schema that it is checked against. No error quotes a value: it may be secret.
 
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::msgpack::{Reader, write_map_len, write_str};
 use model::options::{Options, entries, items};
 use model::{Code, Error, Result};
@@ -13,7 +13,7 @@ const BYTES_MAX: usize = 256 << 10;
 const HIDDEN: &str = "***";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Kind {
+enum FieldType {
     String,
     Integer,
     Number,
@@ -22,19 +22,19 @@ enum Kind {
     Map,
 }
 
-const KINDS: [(&str, Kind); 6] = [
-    ("string", Kind::String),
-    ("integer", Kind::Integer),
-    ("number", Kind::Number),
-    ("boolean", Kind::Boolean),
-    ("array", Kind::Array),
-    ("map", Kind::Map),
+const KINDS: [(&str, FieldType); 6] = [
+    ("string", FieldType::String),
+    ("integer", FieldType::Integer),
+    ("number", FieldType::Number),
+    ("boolean", FieldType::Boolean),
+    ("array", FieldType::Array),
+    ("map", FieldType::Map),
 ];
 
 /// One entry of the schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
-    kind: Kind,
+    kind: FieldType,
     default: Option<ByteBuf>,
     is_required: bool,
     is_secret: bool,
@@ -45,12 +45,12 @@ impl Field {
         entries(map).map_err(|error| error.with_hint("write it as {type: integer, default: 5}"))?;
         let options = Options::read(Some(map), &[&["type", "default", "required", "secret"]])?;
         let field = Field {
-            kind: options.choice("type", &KINDS)?.unwrap_or(Kind::String),
+            kind: options.choice("type", &KINDS)?.unwrap_or(FieldType::String),
             default: options.raw("default").map(ByteBuf::from),
             is_required: options.flag("required")?.unwrap_or(false),
             is_secret: options.flag("secret")?.unwrap_or(false),
         };
-        if field.is_secret && field.kind != Kind::String {
+        if field.is_secret && field.kind != FieldType::String {
             return Err(Error::new(Code::Config, "a secret must have type string"));
         }
         field.default.iter().try_for_each(|value| field.check("default", value))?;
@@ -65,17 +65,17 @@ impl Field {
         tasks::payload::check(name, value)?;
         let mut reader = Reader::new(value);
         let fits = match self.kind {
-            Kind::String => reader.str().is_ok(),
-            Kind::Integer => reader.int().is_ok(),
-            Kind::Number => reader.number().is_ok(),
-            Kind::Boolean => reader.bool().is_ok(),
-            Kind::Array => items(value).is_ok(),
-            Kind::Map => entries(value).is_ok(),
+            FieldType::String => reader.str().is_ok(),
+            FieldType::Integer => reader.int().is_ok(),
+            FieldType::Number => reader.number().is_ok(),
+            FieldType::Boolean => reader.bool().is_ok(),
+            FieldType::Array => items(value).is_ok(),
+            FieldType::Map => entries(value).is_ok(),
         };
         let error = Error::new(Code::Config, format!("\"{name}\" must be of type {}", self.type_name()));
         match self.kind {
             _ if fits => Ok(()),
-            Kind::String => Err(error.with_hint("put it in quotes")),
+            FieldType::String => Err(error.with_hint("put it in quotes")),
             _ => Err(error),
         }
     }
@@ -99,7 +99,7 @@ impl Config {
         for (name, value) in entries(changes)? {
             if !self.schema.contains_key(name) {
                 let names = self.schema.keys().map(String::as_str);
-                let mut error = missing(Code::Config, "entry of the configuration named", name, names);
+                let mut error = unknown_name_error(Code::Config, "entry of the configuration named", name, names);
                 error
                     .hint
                     .get_or_insert_with(|| "a role's entries are declared under `config` in its role.yaml".into());
@@ -142,12 +142,12 @@ impl Config {
     }
 
     /// The MessagePack map for the role, including secrets.
-    pub fn revealed(&self) -> Vec<u8> {
+    pub fn pack_with_secrets(&self) -> Vec<u8> {
         self.pack(false)
     }
 
     /// The MessagePack map for display, with secrets masked.
-    pub fn shown(&self) -> Vec<u8> {
+    pub fn pack_masked(&self) -> Vec<u8> {
         self.pack(true)
     }
 
@@ -162,7 +162,7 @@ impl Config {
     }
 
     /// Masks the secrets in a string that the role produced.
-    pub fn scrub(&self, text: &str) -> String {
+    pub fn mask_secrets(&self, text: &str) -> String {
         let secrets = self.values().filter(|(_, field, _)| field.is_secret);
         let secrets =
             secrets.filter_map(|(.., value)| Reader::new(value).str().ok()).filter(|secret| !secret.is_empty());

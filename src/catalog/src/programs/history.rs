@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A version that failed, was rolled back or is still being deployed, with the files applied only for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Abandoned {
+pub(super) struct AbandonedRelease {
     pub release: Shared<Release>,
     pub files: BTreeSet<String>,
 }
 
-impl Abandoned {
-    pub fn new(release: &Shared<Release>) -> Abandoned {
-        Abandoned { release: release.clone(), files: BTreeSet::new() }
+impl AbandonedRelease {
+    pub fn new(release: &Shared<Release>) -> AbandonedRelease {
+        AbandonedRelease { release: release.clone(), files: BTreeSet::new() }
     }
 }
 
@@ -114,7 +114,7 @@ fn names_of(files: &[Migration]) -> BTreeSet<&str> {
 
 impl Programs {
     /// The migrations of a role that have run.
-    pub fn applied(&self, role: &str) -> &[Migration] {
+    pub fn applied_migrations(&self, role: &str) -> &[Migration] {
         self.migrated.get(role).map_or(&[], Vec::as_slice)
     }
 
@@ -125,16 +125,16 @@ impl Programs {
             let is_needed = role.current.as_ref().is_some_and(|current| current.migration(&file.name).is_some());
             abandoned.files.contains(&file.name) && !is_needed && !file.is_half_undone
         };
-        let last = self.applied(&role.name).iter().rev().take_while(is_extra);
+        let last = self.applied_migrations(&role.name).iter().rev().take_while(is_extra);
         last.map_while(|file| abandoned.release.migration(&file.name)).collect()
     }
 
     /// Lists the files that a new version is about to apply, or inherits from a failed version before it.
-    pub(super) fn abandoned_if_it_fails(&self, role: &Role, release: &Shared<Release>) -> Abandoned {
-        let applied = names_of(self.applied(&role.name));
+    pub(super) fn abandoned_if_it_fails(&self, role: &Role, release: &Shared<Release>) -> AbandonedRelease {
+        let applied = names_of(self.applied_migrations(&role.name));
         let new = release.migrations.iter().filter(|file| !applied.contains(file.name.as_str()));
         let files = new.chain(self.extra_migrations(role)).map(|file| file.name.clone()).collect();
-        Abandoned { release: release.clone(), files }
+        AbandonedRelease { release: release.clone(), files }
     }
 
     /// Checks that no migration was applied after the files that a rollback would undo. Errors: `InUse`.
@@ -142,7 +142,7 @@ impl Programs {
         let (Some(current), Some(previous)) = (&role.current, &role.previous) else { return Ok(()) };
         let is_undone =
             |file: &&Migration| current.migration(&file.name).is_some() && previous.migration(&file.name).is_none();
-        let mut applied = self.applied(&role.name).iter();
+        let mut applied = self.applied_migrations(&role.name).iter();
         match (applied.find(is_undone), applied.find(|file| !is_undone(file))) {
             (Some(first), Some(later)) => {
                 let message = format!("{} cannot be undone while the later {} is applied", first.name, later.name);

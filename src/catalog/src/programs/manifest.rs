@@ -1,6 +1,6 @@
 //! The description of a version of a role: its `role.yaml`, and the exports of its `init.lua`.
 
-use super::Place;
+use super::RolePlacement;
 use super::config::{Config, Field};
 use model::access::ADMIN;
 use model::msgpack::Reader;
@@ -8,7 +8,7 @@ use model::options::{Options, items};
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tasks::{Policy, Schedule};
+use tasks::{Schedule, TaskPolicy};
 
 /// Limit on the functions, on the tasks and on the schedules of one role.
 const MEMBERS_MAX: usize = 256;
@@ -33,13 +33,13 @@ pub struct Handler {
     pub has_apply: bool,
     /// The C function that implements `compute`.
     pub native: Option<String>,
-    pub policy: Policy,
+    pub policy: TaskPolicy,
 }
 
 impl Handler {
     /// Parses a task's Lua table, in which each function is replaced by `true`.
     fn read(map: &[u8]) -> Result<Handler> {
-        let options = Options::read(Some(map), &[&["run", "compute", "apply"], Policy::OPTIONS])?;
+        let options = Options::read(Some(map), &[&["run", "compute", "apply"], TaskPolicy::OPTIONS])?;
         let has =
             |name| options.get(name, || "a function".into(), |mut value| value.bool().ok()).map(|is| is.is_some());
         let native = options.name("compute").unwrap_or(None).map(str::to_owned);
@@ -50,7 +50,7 @@ impl Handler {
             (false, true) => HandlerKind::Compute,
             (false, false) => HandlerKind::Outside,
         };
-        Ok(Handler { kind, has_apply, native, policy: Policy::read(&options)? })
+        Ok(Handler { kind, has_apply, native, policy: TaskPolicy::read(&options)? })
     }
 }
 
@@ -59,7 +59,7 @@ impl Handler {
 pub struct Manifest {
     pub name: String,
     pub version: String,
-    pub place: Place,
+    pub place: RolePlacement,
     pub needs: BTreeSet<String>,
     pub config: Config,
     pub schedules: BTreeMap<String, Schedule>,
@@ -85,7 +85,10 @@ impl Manifest {
             Ok(Manifest {
                 name: name.to_owned(),
                 version: options.required_name("version")?.to_owned(),
-                place: options.raw("place").map_or(Ok(Place::default()), Place::read).map_err(|e| e.about("place"))?,
+                place: options
+                    .raw("place")
+                    .map_or(Ok(RolePlacement::default()), RolePlacement::read)
+                    .map_err(|e| e.with_subject("place"))?,
                 needs: names(options.array("needs")?)?,
                 config: Config { schema: options.map("config", Field::read)?, given: BTreeMap::new() },
                 schedules: members(name, options.map("schedules", |map| Schedule::read(map, ADMIN, now_us))?)?,
@@ -95,13 +98,13 @@ impl Manifest {
                 hooks: BTreeSet::new(),
             })
         };
-        read().map_err(|error| Error { code: Code::Config, ..error.about("role.yaml") })
+        read().map_err(|error| Error { code: Code::Config, ..error.with_subject("role.yaml") })
     }
 
     /// Adds the exports of `init.lua`: `{functions = {name = true}, tasks = {name = {...}}, hooks = {name, ...}}`.
     ///
     /// Errors: `Config`.
-    pub fn offering(self, offers: &[u8]) -> Result<Manifest> {
+    pub fn with_exports(self, offers: &[u8]) -> Result<Manifest> {
         let read = || -> Result<Manifest> {
             let options = Options::read(Some(offers), &[&["functions", "tasks", "hooks"]])?;
             Ok(Manifest {
@@ -111,7 +114,7 @@ impl Manifest {
                 ..self
             })
         };
-        read().map_err(|error| Error { code: Code::Config, ..error.about("init.lua") })
+        read().map_err(|error| Error { code: Code::Config, ..error.with_subject("init.lua") })
     }
 }
 

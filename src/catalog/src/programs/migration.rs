@@ -4,7 +4,7 @@
 //! - A new leader first takes a new ticket, which invalidates the old leader's proposals, and then reads the receipt.
 
 use super::history::check_order;
-use super::{Archive, Programs, Release, Role, Stage, Trouble};
+use super::{Archive, Programs, Release, Role, RoleError, RolloutStage};
 use crate::op::{FORMAT_7, Op};
 use crate::schema::SchemaId;
 use crate::state::State;
@@ -25,7 +25,7 @@ pub struct Migration {
 
 /// Proof that the current step has reached the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Receipt {
+pub enum StepReceipt {
     Applied,
     /// The step is this schema change, which may still be aborted.
     Prepared(SchemaId),
@@ -34,7 +34,7 @@ pub enum Receipt {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Progress {
+pub enum MigrationProgress {
     /// A leader takes over.
     Resumed,
     Stepped,
@@ -46,7 +46,7 @@ pub enum Progress {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Script {
+pub struct MigrationScript {
     pub archive: Archive,
     pub is_down: bool,
     pub files: Vec<Migration>,
@@ -54,31 +54,40 @@ pub struct Script {
     pub file: usize,
     pub step: usize,
     pub ticket: u64,
-    pub receipt: Option<Receipt>,
+    pub receipt: Option<StepReceipt>,
     /// The step at which the file that is being undone failed. Its down part may undo steps that never ran.
     pub failed_step: Option<usize>,
-    older: Older,
+    older: ExistingObjects,
 }
 
 /// The objects that existed before the current file started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Older {
+struct ExistingObjects {
     /// The number of columns of each table.
     tables: BTreeMap<TableId, usize>,
     /// The names of views, routines, sequences, indexes and checks.
     names: BTreeSet<String>,
 }
 
-impl Script {
-    fn new(state: &State, archive: Archive, is_down: bool, files: Vec<Migration>) -> Option<Script> {
-        let (ticket, older) = (state.version, Older::of(state));
-        let script =
-            Script { archive, is_down, files, file: 0, step: 0, ticket, receipt: None, failed_step: None, older };
+impl MigrationScript {
+    fn new(state: &State, archive: Archive, is_down: bool, files: Vec<Migration>) -> Option<MigrationScript> {
+        let (ticket, older) = (state.version, ExistingObjects::of(state));
+        let script = MigrationScript {
+            archive,
+            is_down,
+            files,
+            file: 0,
+            step: 0,
+            ticket,
+            receipt: None,
+            failed_step: None,
+            older,
+        };
         (!script.files.is_empty()).then_some(script)
     }
 
     /// Builds the script of a version's unapplied migrations. Errors: `AlreadyExists` if an applied file has changed.
-    pub(super) fn up(state: &State, release: &Release) -> Result<Option<Script>> {
+    pub(super) fn up(state: &State, release: &Release) -> Result<Option<MigrationScript>> {
         let migrated = state.programs.migrated.get(&release.manifest.name);
         let known = |file: &Migration| migrated?.iter().find(|known| known.name == file.name);
         let differs = |file: &&Migration| known(file).is_some_and(|known| known.digest != file.digest);
@@ -91,19 +100,19 @@ impl Script {
             return Err(error.with_hint("replace it with a file of a higher number that matches the current schema"));
         }
         if state.format >= FORMAT_7 {
-            check_order(state.programs.applied(&release.manifest.name), &release.migrations)?;
+            check_order(state.programs.applied_migrations(&release.manifest.name), &release.migrations)?;
         }
         let files = release.migrations.iter().filter(|file| known(file).is_none());
-        Ok(Script::new(state, release.archive, false, files.cloned().collect()))
+        Ok(MigrationScript::new(state, release.archive, false, files.cloned().collect()))
     }
 
     /// Builds a script that undoes these files in this order. Errors: `Unsupported` for a file without a down part.
-    pub(super) fn down(state: &State, from: &Release, files: Vec<&Migration>) -> Result<Option<Script>> {
+    pub(super) fn down(state: &State, from: &Release, files: Vec<&Migration>) -> Result<Option<MigrationScript>> {
         if let Some(file) = files.iter().find(|file| !file.has_down) {
             let error = Error::new(Code::Unsupported, format!("{} has no part `-- down`", file.name));
             return Err(error.with_hint("roll back without down"));
         }
-        Ok(Script::new(state, from.archive, true, files.into_iter().cloned().collect()))
+        Ok(MigrationScript::new(state, from.archive, true, files.into_iter().cloned().collect()))
     }
 
     /// Switches the script to undoing after a failure. Returns the first file that cannot be undone, where it will
@@ -118,12 +127,12 @@ impl Script {
     }
 }
 
-impl Older {
-    fn of(state: &State) -> Older {
+impl ExistingObjects {
+    fn of(state: &State) -> ExistingObjects {
         let schema = &state.schema;
         let indexes = schema.tables.values().flat_map(|table| &table.indexes).map(|index| &index.name);
         let checks = schema.tables.values().flat_map(|table| &table.checks).map(|check| &check.name);
-        Older {
+        ExistingObjects {
             tables: schema.tables.values().map(|table| (table.id, table.columns.len())).collect(),
             names: indexes
                 .chain(checks)
@@ -158,27 +167,38 @@ impl Older {
     }
 }
 
-fn overtaken() -> Error {
+fn stale_ticket_error() -> Error {
     Error::new(Code::Cancelled, "another instance has taken the migration over")
 }
 
 impl Programs {
-    pub(super) fn migrate(&mut self, state: &State, role: &mut Role, ticket: u64, progress: &Progress) -> Result<()> {
-        let mut script = role.script().filter(|script| script.ticket == ticket).ok_or_else(overtaken)?.clone();
-        let file = script.files.get(script.file).ok_or_else(overtaken)?.clone();
+    pub(super) fn migrate(
+        &mut self,
+        state: &State,
+        role: &mut Role,
+        ticket: u64,
+        progress: &MigrationProgress,
+    ) -> Result<()> {
+        let mut script = role.script().filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?.clone();
+        let file = script.files.get(script.file).ok_or_else(stale_ticket_error)?.clone();
         script.ticket = state.version;
         let receipt = script.receipt.take();
         match progress {
-            Progress::Resumed => script.receipt = receipt,
-            Progress::Stepped => script.step += 1,
-            Progress::FileDone => {
+            MigrationProgress::Resumed => script.receipt = receipt,
+            MigrationProgress::Stepped => script.step += 1,
+            MigrationProgress::FileDone => {
                 let migrated = self.migrated.entry(role.name.clone()).or_default();
                 migrated.retain(|known| known.name != file.name);
                 migrated.extend((!script.is_down).then_some(file));
-                script =
-                    Script { file: script.file + 1, step: 0, failed_step: None, older: Older::of(state), ..script };
+                script = MigrationScript {
+                    file: script.file + 1,
+                    step: 0,
+                    failed_step: None,
+                    older: ExistingObjects::of(state),
+                    ..script
+                };
             }
-            Progress::Failed { instance, error } if script.is_down => {
+            MigrationProgress::Failed { instance, error } if script.is_down => {
                 script.files.clear();
                 let migrated = self.migrated.get_mut(&role.name).into_iter().flatten();
                 migrated
@@ -187,23 +207,23 @@ impl Programs {
                 let id = role.rollout.as_ref().map(|rollout| rollout.id);
                 let step = format!("{} down", file.name);
                 match role.failure.as_mut().filter(|failure| Some(failure.rollout) == id) {
-                    Some(first) => first.trouble.error += &format!("; then {step} failed: {error}"),
-                    None => role.note_failure(instance, Trouble { step, error: error.clone() }),
+                    Some(first) => first.cause.error += &format!("; then {step} failed: {error}"),
+                    None => role.record_failure(instance, RoleError { step, error: error.clone() }),
                 }
             }
-            Progress::Failed { instance, error } => {
+            MigrationProgress::Failed { instance, error } => {
                 let left = script.reverse().map(|stuck| {
                     format!("; {} has no `-- down`, and stays: undo by hand what is to run again", stuck.name)
                 });
-                role.note_failure(
+                role.record_failure(
                     instance,
-                    Trouble { step: file.name, error: error.clone() + &left.unwrap_or_default() },
+                    RoleError { step: file.name, error: error.clone() + &left.unwrap_or_default() },
                 );
             }
         }
         match &mut role.rollout {
-            Some(rollout) if script.file < script.files.len() => rollout.stage = Stage::Migrating(script),
-            Some(rollout) if !script.is_down => rollout.stage = Stage::Switching,
+            Some(rollout) if script.file < script.files.len() => rollout.stage = RolloutStage::Migrating(script),
+            Some(rollout) if !script.is_down => rollout.stage = RolloutStage::Switching,
             over => *over = None,
         }
         Ok(())
@@ -216,7 +236,7 @@ impl State {
     /// Errors: `Cancelled` for an old ticket; `InUse` if undoing a partly applied file would damage an older object.
     pub(crate) fn check_ticket(&self, role: &str, ticket: u64, op: &Op) -> Result<()> {
         let script = self.programs.roles.get(role).and_then(|role| role.script());
-        let script = script.filter(|script| script.ticket == ticket).ok_or_else(overtaken)?;
+        let script = script.filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?;
         let parts = if let Op::SchemaPrepare { change, .. } = op { change.parts() } else { &[] };
         match parts.iter().find(|part| script.failed_step.is_some() && script.older.is_harmed_by(self, part)) {
             Some(part) => Err(Error::new(Code::InUse, format!("\"{}\" is older than the migration", part.subject()))),
@@ -227,11 +247,11 @@ impl State {
     /// Records that a migration's entry was applied.
     pub(crate) fn write_receipt(&mut self, role: &str, op: &Op) {
         let receipt = match op {
-            Op::GlobalWrite { .. } => Receipt::Rows(self.index),
-            _ => self.schema.prepared.get(&self.index).map_or(Receipt::Applied, |id| Receipt::Prepared(*id)),
+            Op::GlobalWrite { .. } => StepReceipt::Rows(self.index),
+            _ => self.schema.prepared.get(&self.index).map_or(StepReceipt::Applied, |id| StepReceipt::Prepared(*id)),
         };
         let rollout = self.programs.make_mut().roles.get_mut(role).and_then(|role| role.make_mut().rollout.as_mut());
-        if let Some(Stage::Migrating(script)) = rollout.map(|rollout| &mut rollout.stage) {
+        if let Some(RolloutStage::Migrating(script)) = rollout.map(|rollout| &mut rollout.stage) {
             script.receipt = Some(receipt);
         }
     }

@@ -12,14 +12,14 @@ mod role;
 pub(crate) mod tests;
 
 pub use manifest::{Handler, HandlerKind, Manifest};
-pub use place::{Copies, Labels, Place, Seat, Tenancy};
-pub use role::{Failure, Release, Role, RoleChange, Rollout, Stage, Trouble};
+pub use place::{Copies, Labels, LeaseWindow, RolePlacement, SingletonLease};
+pub use role::{Release, Role, RoleChange, RoleError, Rollout, RolloutFailure, RolloutStage};
 
 use crate::apply::{Change, Changes, conflict};
 use crate::shared::Shared;
 use crate::state::State;
 use migration::Migration;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::{Code, Error, InstanceName, Result, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -54,7 +54,8 @@ pub struct Programs {
     pub schedules: BTreeMap<String, Shared<Schedule>>,
     pub labels: BTreeMap<InstanceName, Labels>,
     /// The configured `labels` of each instance at its last start.
-    pub given_labels: BTreeMap<InstanceName, Labels>,
+    #[serde(rename = "given_labels")]
+    pub configured_labels: BTreeMap<InstanceName, Labels>,
     archives: BTreeMap<u64, Vec<Shared<ByteBuf>>>,
     /// A pause outlasts changes of the schedule and deploys of its role.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -125,13 +126,13 @@ impl Programs {
     /// Errors: `NoSuchRole` with the nearest name.
     pub fn role(&self, name: &str) -> Result<&Shared<Role>> {
         let names = self.roles.keys().map(String::as_str);
-        self.roles.get(name).ok_or_else(|| missing(Code::NoSuchRole, "role", name, names))
+        self.roles.get(name).ok_or_else(|| unknown_name_error(Code::NoSuchRole, "role", name, names))
     }
 
     /// Errors: `NoSuchTask` with the nearest name.
     pub fn schedule(&self, name: &str) -> Result<&Shared<Schedule>> {
         let names = self.schedules.keys().map(String::as_str);
-        self.schedules.get(name).ok_or_else(|| missing(Code::NoSuchTask, "schedule", name, names))
+        self.schedules.get(name).ok_or_else(|| unknown_name_error(Code::NoSuchTask, "schedule", name, names))
     }
 
     /// The role that a name such as `shop.total` begins with.
@@ -146,12 +147,12 @@ impl Programs {
 
     /// The handler of a task, in the current version or the one being rolled out.
     pub fn handler(&self, name: &str) -> Option<&Handler> {
-        self.role_of(name)?.live().find_map(|release| release.manifest.tasks.get(name))
+        self.role_of(name)?.active_releases().find_map(|release| release.manifest.tasks.get(name))
     }
 
     /// The manifests of all current versions and those being rolled out.
     pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
-        self.roles.values().flat_map(|role| role.live()).map(|release| &release.manifest)
+        self.roles.values().flat_map(|role| role.active_releases()).map(|release| &release.manifest)
     }
 
     /// The functions that clients call by name.
@@ -160,7 +161,7 @@ impl Programs {
     }
 
     /// The C functions that implement `compute` for tasks.
-    pub fn natives(&self) -> BTreeSet<&str> {
+    pub fn native_functions(&self) -> BTreeSet<&str> {
         let handlers = self.manifests().flat_map(|manifest| manifest.tasks.values());
         handlers.filter_map(|handler| handler.native.as_deref()).collect()
     }
@@ -206,7 +207,7 @@ impl Programs {
         }
         self.labels.insert(instance.clone(), labels.clone());
         if are_given {
-            self.given_labels.insert(instance.clone(), labels.clone());
+            self.configured_labels.insert(instance.clone(), labels.clone());
         }
         Ok(())
     }
@@ -228,7 +229,9 @@ impl Programs {
             return Err(error.with_hint("choose another name, or change role.yaml and deploy"));
         }
         match (schedule, self.schedules.remove(name)) {
-            (None, None) => Err(missing(Code::NoSuchTask, "schedule", name, self.schedules.keys().map(String::as_str))),
+            (None, None) => {
+                Err(unknown_name_error(Code::NoSuchTask, "schedule", name, self.schedules.keys().map(String::as_str)))
+            }
             (None, Some(_)) => Ok(()),
             (Some(_), None) if self.schedules.len() >= SCHEDULES_MAX => {
                 Err(Error::new(Code::LimitExceeded, format!("there are {SCHEDULES_MAX} schedules already")))
@@ -249,7 +252,8 @@ impl Programs {
     /// Errors: `LimitExceeded` when a version of a role adds schedules, and the cluster would have too many. Other
     /// rollouts count with the larger of their versions.
     fn check_schedule_count(&self, state: &State, manifest: &Manifest) -> Result<()> {
-        let count_of = |role: &Role| role.live().map(|release| release.manifest.schedules.len()).max().unwrap_or(0);
+        let count_of =
+            |role: &Role| role.active_releases().map(|release| release.manifest.schedules.len()).max().unwrap_or(0);
         let added =
             manifest.schedules.len().saturating_sub(self.roles.get(&manifest.name).map_or(0, |role| count_of(role)));
         let of_roles: usize = self.roles.values().map(|role| count_of(role)).sum();
@@ -275,7 +279,7 @@ impl Programs {
 
 impl State {
     /// Resolves a schedule's table name to the current table id, and returns it with the schedule's key.
-    pub fn place_of<'s>(&self, schedule: &'s Schedule) -> Option<(TableId, &'s [u8])> {
+    pub fn schedule_key<'s>(&self, schedule: &'s Schedule) -> Option<(TableId, &'s [u8])> {
         let (table, key) = schedule.submission.place.as_ref()?;
         Some((self.schema.tables.get(table)?.id, key))
     }
@@ -309,8 +313,8 @@ impl State {
 
     /// Adjusts singleton leases and rollouts to the online instances. Runs after every catalog change, so it needs no
     /// action by the leader.
-    pub(crate) fn settle_roles(&mut self) {
-        let settled: Vec<Role> = self.programs.roles.values().filter_map(|role| role.settled(self)).collect();
+    pub(crate) fn reconcile_roles(&mut self) {
+        let settled: Vec<Role> = self.programs.roles.values().filter_map(|role| role.reconcile(self)).collect();
         if !settled.is_empty() {
             let mut programs = Programs::clone(&self.programs);
             settled.into_iter().for_each(|role| programs.put_role(role));
@@ -326,9 +330,11 @@ impl State {
             programs.archives.remove(unused);
         }
         let dropped = before.roles.values().filter(|role| !programs.roles.contains_key(&role.name));
-        self.disown(dropped.clone().map(|role| crate::access::Object::AllOfRole(role.name.clone())));
-        self.disown(dropped.flat_map(|role| role.exported.iter().cloned().map(crate::access::Object::Program)));
-        if before.functions() != programs.functions() || before.natives() != programs.natives() {
+        self.remove_object_access(dropped.clone().map(|role| crate::access::Object::AllOfRole(role.name.clone())));
+        self.remove_object_access(
+            dropped.flat_map(|role| role.exported.iter().cloned().map(crate::access::Object::Program)),
+        );
+        if before.functions() != programs.functions() || before.native_functions() != programs.native_functions() {
             let access = self.access.make_mut();
             (access.version, access.logins_version) = (version, version);
         }

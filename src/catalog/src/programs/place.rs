@@ -3,7 +3,7 @@
 use crate::state::State;
 use crate::topology::Instance;
 use model::msgpack::Reader;
-use model::options::{Options, texts};
+use model::options::{Options, string_map};
 use model::{Code, Error, InstanceName, Result, TierName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub enum Copies {
 }
 
 impl Copies {
-    const TAKES: &str = "all, masters, one, or a number from 1";
+    const EXPECTED: &str = "all, masters, one, or a number from 1";
 
     fn read(mut value: Reader<'_>) -> Option<Copies> {
         match value.clone().str() {
@@ -35,25 +35,25 @@ impl Copies {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct RolePlacement {
     pub copies: Copies,
     tier: Option<TierName>,
     failure_domain: Labels,
     labels: Labels,
 }
 
-impl Place {
-    pub(super) fn read(value: &[u8]) -> Result<Place> {
+impl RolePlacement {
+    pub(super) fn read(value: &[u8]) -> Result<RolePlacement> {
         if let Some(copies) = Copies::read(Reader::new(value)) {
-            return Ok(Place { copies, ..Place::default() });
+            return Ok(RolePlacement { copies, ..RolePlacement::default() });
         }
         if Reader::new(value).map_len().is_err() {
-            return Err(Error::new(Code::Argument, format!("expected a map, or {}", Copies::TAKES)));
+            return Err(Error::new(Code::Argument, format!("expected a map, or {}", Copies::EXPECTED)));
         }
         let options = Options::read(Some(value), &[&["copies", "tier", "failure_domain", "labels"]])?;
-        let map = |name| options.raw(name).map_or(Ok(Labels::new()), texts);
-        Ok(Place {
-            copies: options.get("copies", || Copies::TAKES.into(), Copies::read)?.unwrap_or_default(),
+        let map = |name| options.raw(name).map_or(Ok(Labels::new()), string_map);
+        Ok(RolePlacement {
+            copies: options.get("copies", || Copies::EXPECTED.into(), Copies::read)?.unwrap_or_default(),
             tier: options.name("tier")?.map(TierName::from),
             failure_domain: map("failure_domain")?,
             labels: map("labels")?,
@@ -61,7 +61,7 @@ impl Place {
     }
 
     /// The instances that match the tier, failure domains and labels, online or not.
-    pub(super) fn fitting<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s Instance> {
+    pub(super) fn matching_instances<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s Instance> {
         let has = |all: Option<&Labels>, wanted: &Labels| {
             wanted.iter().all(|(name, value)| all.and_then(|all| all.get(name)) == Some(value))
         };
@@ -76,7 +76,7 @@ impl Place {
     /// Errors: `Config` when the cluster has too few matching instances.
     pub(super) fn check(&self, state: &State) -> Result<()> {
         let wanted = if let Copies::Count(count) = self.copies { count } else { 1 };
-        match self.fitting(state).count() {
+        match self.matching_instances(state).count() {
             fitting if fitting >= wanted => Ok(()),
             fitting => {
                 let message =
@@ -90,7 +90,7 @@ impl Place {
     /// Chooses the online instances for a role: spread over failure domains, and otherwise by rendezvous hashing, so
     /// that adding or removing an instance moves few copies.
     pub(super) fn choose<'s>(&self, state: &'s State, role: &str) -> Vec<&'s Instance> {
-        let mut left: Vec<&Instance> = self.fitting(state).filter(|instance| instance.is_online()).collect();
+        let mut left: Vec<&Instance> = self.matching_instances(state).filter(|instance| instance.is_online()).collect();
         let master = |of: &Instance| state.topology.replicasets.get(&of.replicaset)?.master.as_ref();
         let count = match self.copies {
             Copies::All => return left,
@@ -113,7 +113,7 @@ impl Place {
 
 /// The exclusive right of one process to run a role with `place: one`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct SingletonLease {
     pub instance: InstanceName,
     pub incarnation: u64,
     /// The catalog version that granted it.
@@ -126,21 +126,21 @@ pub struct Seat {
 /// 2. The lease passes to another instance. Every read that starts later sees that, so the old period is not extended.
 /// 3. The new holder waits slightly longer than `LEASE_MS` after its first read, so the two never run together.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Tenancy {
-    seat: u64,
+pub struct LeaseWindow {
+    lease_number: u64,
     pub from_ms: u64,
     pub until_ms: u64,
 }
 
-impl Tenancy {
+impl LeaseWindow {
     /// Longer than a Raft election.
     pub const LEASE_MS: u64 = 2_000;
     /// Allows for clock drift, and for the old holder to stop.
     const MARGIN_MS: u64 = 300;
 
     /// Records that a read from `began_ms` to `now_ms` found this process to be the holder.
-    pub fn confirm(&mut self, lease: &Seat, began_ms: u64, now_ms: u64) {
-        if std::mem::replace(&mut self.seat, lease.number) != lease.number {
+    pub fn confirm(&mut self, lease: &SingletonLease, began_ms: u64, now_ms: u64) {
+        if std::mem::replace(&mut self.lease_number, lease.number) != lease.number {
             self.from_ms = now_ms + Self::LEASE_MS + Self::MARGIN_MS;
         }
         self.until_ms = began_ms + Self::LEASE_MS;

@@ -9,9 +9,9 @@
 //! ```
 
 use super::config::Config;
-use super::history::Abandoned;
-use super::migration::{Migration, Progress, Script};
-use super::{Archive, Copies, Manifest, Programs, Seat};
+use super::history::AbandonedRelease;
+use super::migration::{Migration, MigrationProgress, MigrationScript};
+use super::{Archive, Copies, Manifest, Programs, SingletonLease};
 use crate::apply::conflict;
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
@@ -48,7 +48,7 @@ impl Release {
 
 /// An error of a role on one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trouble {
+pub struct RoleError {
     /// Such as `start`, or the name of a migration.
     pub step: String,
     pub error: String,
@@ -56,24 +56,25 @@ pub struct Trouble {
 
 /// The reason why a rollout was rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
+pub struct RolloutFailure {
     pub rollout: u64,
     pub version: String,
     pub instance: InstanceName,
-    pub trouble: Trouble,
+    #[serde(rename = "trouble")]
+    pub cause: RoleError,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for RolloutFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Failure { version, instance, trouble: Trouble { step, error }, .. } = self;
+        let RolloutFailure { version, instance, cause: RoleError { step, error }, .. } = self;
         write!(f, "version {version} failed on {instance} in {step}: {error}")
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stage {
+pub enum RolloutStage {
     /// Migrations are running: up before instances switch; down after they have switched, or after a failure.
-    Migrating(Script),
+    Migrating(MigrationScript),
     Switching,
 }
 
@@ -82,13 +83,13 @@ pub struct Rollout {
     /// The catalog version that began it.
     pub id: u64,
     pub to: Shared<Release>,
-    pub stage: Stage,
+    pub stage: RolloutStage,
     pub settle_ms: u64,
     /// The instance that is trying the version now, and its incarnation.
     pub turn: Option<(InstanceName, u64)>,
     pub switched: BTreeSet<InstanceName>,
     /// The down migrations to run once all instances have switched.
-    pub afterwards: Option<Script>,
+    pub afterwards: Option<MigrationScript>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,17 +100,19 @@ pub struct Role {
     pub previous: Option<Shared<Release>>,
     pub rollout: Option<Rollout>,
     /// The failure of the last finished rollout.
-    pub failure: Option<Failure>,
+    pub failure: Option<RolloutFailure>,
     /// The instances on which the current version is unhealthy.
-    pub troubles: BTreeMap<InstanceName, Trouble>,
-    pub seat: Option<Seat>,
+    #[serde(rename = "troubles")]
+    pub errors: BTreeMap<InstanceName, RoleError>,
+    #[serde(rename = "seat")]
+    pub singleton_lease: Option<SingletonLease>,
     /// The functions and tasks of all versions so far. Privileges on them last as long as the role.
     pub exported: BTreeSet<String>,
     /// The last versions that were current, with the hashes of their files.
     versions: Vec<(String, u64)>,
     /// From format 7 on: kept while a version that failed, or was rolled back, has left migrations applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) abandoned: Option<Abandoned>,
+    pub(super) abandoned: Option<AbandonedRelease>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -145,11 +148,12 @@ pub enum RoleChange {
     Report {
         release: u64,
         instance: InstanceName,
-        trouble: Option<Trouble>,
+        #[serde(rename = "trouble")]
+        error: Option<RoleError>,
     },
     Migrate {
         ticket: u64,
-        progress: Progress,
+        progress: MigrationProgress,
     },
 }
 
@@ -169,8 +173,8 @@ impl fmt::Display for RoleChange {
             RoleChange::Drop { .. } => f.write_str("drop"),
             RoleChange::Begin { instance, .. } => write!(f, "{instance} tries the new version"),
             RoleChange::Switched { instance, .. } => write!(f, "{instance} has switched"),
-            RoleChange::Report { instance, trouble: None, .. } => write!(f, "healthy on {instance}"),
-            RoleChange::Report { instance, trouble: Some(trouble), .. } => {
+            RoleChange::Report { instance, error: None, .. } => write!(f, "healthy on {instance}"),
+            RoleChange::Report { instance, error: Some(trouble), .. } => {
                 write!(f, "{} fails on {instance}", trouble.step)
             }
             RoleChange::Migrate { .. } => f.write_str("migrate"),
@@ -180,19 +184,19 @@ impl fmt::Display for RoleChange {
 
 impl Role {
     /// The current version, and the one being rolled out.
-    pub fn live(&self) -> impl Iterator<Item = &Shared<Release>> {
+    pub fn active_releases(&self) -> impl Iterator<Item = &Shared<Release>> {
         self.current.iter().chain(self.rollout.iter().map(|rollout| &rollout.to))
     }
 
     pub(super) fn archives(&self) -> impl Iterator<Item = Archive> {
         let abandoned = self.abandoned.iter().map(|abandoned| &abandoned.release);
-        let releases = self.live().chain(&self.previous).chain(abandoned).map(|release| release.archive);
+        let releases = self.active_releases().chain(&self.previous).chain(abandoned).map(|release| release.archive);
         releases.chain(self.script().map(|script| script.archive))
     }
 
     /// The migrations that are running.
-    pub fn script(&self) -> Option<&Script> {
-        if let Stage::Migrating(script) = &self.rollout.as_ref()?.stage { Some(script) } else { None }
+    pub fn script(&self) -> Option<&MigrationScript> {
+        if let RolloutStage::Migrating(script) = &self.rollout.as_ref()?.stage { Some(script) } else { None }
     }
 
     /// Whether the migrations run down because one of them has failed, and not on request.
@@ -202,7 +206,7 @@ impl Role {
 
     /// The rollout, if it is in the stage where instances switch.
     pub fn switching(&self) -> Option<&Rollout> {
-        self.rollout.as_ref().filter(|rollout| rollout.stage == Stage::Switching)
+        self.rollout.as_ref().filter(|rollout| rollout.stage == RolloutStage::Switching)
     }
 
     /// The version that takes new calls on an instance.
@@ -212,28 +216,30 @@ impl Role {
     }
 
     /// The instances that should run a version.
-    pub fn holders<'s>(&self, state: &'s State, release: &Release) -> Vec<&'s Instance> {
+    pub fn host_instances<'s>(&self, state: &'s State, release: &Release) -> Vec<&'s Instance> {
         match release.is_exclusive() {
-            true => self.seat.iter().filter_map(|lease| state.topology.instances.get(&lease.instance)).collect(),
+            true => {
+                self.singleton_lease.iter().filter_map(|lease| state.topology.instances.get(&lease.instance)).collect()
+            }
             false => release.manifest.place.choose(state, &self.name),
         }
     }
 
-    pub fn is_held_by(&self, state: &State, release: &Release, instance: &InstanceName) -> bool {
-        self.holders(state, release).iter().any(|holder| holder.name == *instance)
+    pub fn runs_on(&self, state: &State, release: &Release, instance: &InstanceName) -> bool {
+        self.host_instances(state, release).iter().any(|holder| holder.name == *instance)
     }
 
     /// The instance whose turn is next. Instances that run the version go first, so that a bad one is found before it
     /// serves calls.
     pub fn next_turn<'s>(&self, state: &'s State) -> Option<&'s Instance> {
         let rollout = self.switching()?;
-        let mut all = self.holders(state, &rollout.to).into_iter().chain(state.topology.instances.values());
+        let mut all = self.host_instances(state, &rollout.to).into_iter().chain(state.topology.instances.values());
         all.find(|instance| instance.is_online() && !rollout.switched.contains(&instance.name))
     }
 
     /// The errors on instances that are online.
-    pub fn present_troubles(&self, state: &State) -> impl Iterator<Item = (&InstanceName, &Trouble)> {
-        self.troubles.iter().filter(|(name, _)| state.topology.instances.get(name).is_some_and(Instance::is_online))
+    pub fn current_errors(&self, state: &State) -> impl Iterator<Item = (&InstanceName, &RoleError)> {
+        self.errors.iter().filter(|(name, _)| state.topology.instances.get(name).is_some_and(Instance::is_online))
     }
 
     /// The role's status as one word, for display.
@@ -242,94 +248,96 @@ impl Role {
             _ if self.script().is_some() => "migrating",
             _ if self.rollout.is_some() => "deploying",
             None => "failed",
-            Some(_) if self.present_troubles(state).next().is_some() => "unhealthy",
+            Some(_) if self.current_errors(state).next().is_some() => "unhealthy",
             Some(_) if !state.broken_schedules(self).is_empty() => "unhealthy",
-            Some(release) if self.holders(state, release).is_empty() => "unplaced",
+            Some(release) if self.host_instances(state, release).is_empty() => "unplaced",
             Some(_) => "healthy",
         }
     }
 
     /// Updates the rollout and the singleton lease to match the instances in `state`; None if nothing changes.
-    pub(super) fn settled(&self, state: &State) -> Option<Role> {
+    pub(super) fn reconcile(&self, state: &State) -> Option<Role> {
         let mut role = self.switching().and_then(|rollout| match &rollout.turn {
             Some((instance, incarnation)) if !state.topology.is_alive(instance, *incarnation) => {
                 let error = "the instance went away while it tried this version".into();
-                Some(self.clone().taken_back(instance, Trouble { step: "start".into(), error }))
+                Some(self.clone().fail_rollout(instance, RoleError { step: "start".into(), error }))
             }
-            None if !rollout.switched.is_empty() && self.next_turn(state).is_none() => Some(self.finished(rollout)),
+            None if !rollout.switched.is_empty() && self.next_turn(state).is_none() => {
+                Some(self.finish_rollout(rollout))
+            }
             _ => None,
         });
-        let lease = role.as_ref().unwrap_or(self).due_seat(state);
-        if lease != self.seat {
-            role.get_or_insert_with(|| self.clone()).seat = lease;
+        let lease = role.as_ref().unwrap_or(self).choose_singleton_lease(state);
+        if lease != self.singleton_lease {
+            role.get_or_insert_with(|| self.clone()).singleton_lease = lease;
         }
         role
     }
 
     /// Chooses the singleton lease. The holder keeps it as long as its process is alive and matches the placement.
-    fn due_seat(&self, state: &State) -> Option<Seat> {
-        let mut releases = self.switching().map(|rollout| &rollout.to).into_iter().chain(self.live());
+    fn choose_singleton_lease(&self, state: &State) -> Option<SingletonLease> {
+        let mut releases = self.switching().map(|rollout| &rollout.to).into_iter().chain(self.active_releases());
         let place = &releases.find(|release| release.is_exclusive())?.manifest.place;
-        let stays = |lease: &Seat| {
+        let stays = |lease: &SingletonLease| {
             state.topology.is_alive(&lease.instance, lease.incarnation)
-                && place.fitting(state).any(|instance| instance.name == lease.instance)
+                && place.matching_instances(state).any(|instance| instance.name == lease.instance)
         };
-        self.seat.clone().filter(stays).or_else(|| {
+        self.singleton_lease.clone().filter(stays).or_else(|| {
             let next = place.choose(state, &self.name).pop()?;
-            Some(Seat { instance: next.name.clone(), incarnation: next.incarnation, number: state.version })
+            Some(SingletonLease { instance: next.name.clone(), incarnation: next.incarnation, number: state.version })
         })
     }
 
-    fn finished(&self, rollout: &Rollout) -> Role {
-        let mut role = Role { failure: None, troubles: BTreeMap::new(), ..self.clone() };
+    fn finish_rollout(&self, rollout: &Rollout) -> Role {
+        let mut role = Role { failure: None, errors: BTreeMap::new(), ..self.clone() };
         let replaced = role.current.replace(rollout.to.clone());
         // A second rollback must not restore the version that the first one removed.
         role.previous = replaced.filter(|replaced| replaced.number < rollout.to.number);
-        let down = |script| Rollout { stage: Stage::Migrating(script), afterwards: None, ..rollout.clone() };
+        let down = |script| Rollout { stage: RolloutStage::Migrating(script), afterwards: None, ..rollout.clone() };
         role.rollout = rollout.afterwards.clone().map(down);
         role.versions.insert(0, (rollout.to.manifest.version.clone(), rollout.to.archive.digest));
         role.versions.truncate(VERSIONS_MAX);
         role
     }
 
-    pub(super) fn note_failure(&mut self, instance: &InstanceName, trouble: Trouble) {
+    pub(super) fn record_failure(&mut self, instance: &InstanceName, trouble: RoleError) {
         let Some(Rollout { id, to, .. }) = &self.rollout else { return };
         let (version, instance) = (to.manifest.version.clone(), instance.clone());
-        self.failure = Some(Failure { rollout: *id, version, instance, trouble });
+        self.failure = Some(RolloutFailure { rollout: *id, version, instance, cause: trouble });
     }
 
-    fn taken_back(mut self, instance: &InstanceName, trouble: Trouble) -> Role {
-        self.note_failure(instance, trouble);
+    fn fail_rollout(mut self, instance: &InstanceName, trouble: RoleError) -> Role {
+        self.record_failure(instance, trouble);
         Role { rollout: None, ..self }
     }
 
     /// Errors: `Conflict` while a rollout is in progress.
-    fn check_at_rest(&self) -> Result<()> {
+    fn check_no_rollout(&self) -> Result<()> {
         let Some(rollout) = &self.rollout else { return Ok(()) };
         let message = format!("version {} of role \"{}\" is being deployed", rollout.to.manifest.version, self.name);
         Err(conflict(message).with_hint("wait for it to finish, or cancel it with rollback"))
     }
 
-    fn roll_out(&mut self, to: Shared<Release>, stage: Stage, settle_ms: u64, id: u64) -> &mut Rollout {
+    fn roll_out(&mut self, to: Shared<Release>, stage: RolloutStage, settle_ms: u64, id: u64) -> &mut Rollout {
         let switched = BTreeSet::new();
         self.rollout.insert(Rollout { id, to, stage, settle_ms, turn: None, switched, afterwards: None })
     }
 
     /// Returns the rollout with this id if instance `of` has the turn, or for None if no instance has it.
-    fn in_turn(&mut self, id: u64, of: Option<&InstanceName>) -> Result<&mut Rollout> {
+    fn require_turn(&mut self, id: u64, of: Option<&InstanceName>) -> Result<&mut Rollout> {
         let has_turn = |rollout: &Rollout| rollout.turn.as_ref().map(|(instance, _)| instance) == of;
         let rollout =
-            self.rollout.as_mut().filter(|one| one.id == id && one.stage == Stage::Switching && has_turn(one));
+            self.rollout.as_mut().filter(|one| one.id == id && one.stage == RolloutStage::Switching && has_turn(one));
         rollout.ok_or_else(|| conflict("it is not this instance's turn".into()))
     }
 
-    fn reported(mut self, release: u64, instance: &InstanceName, trouble: Option<&Trouble>) -> Role {
+    fn apply_report(mut self, release: u64, instance: &InstanceName, trouble: Option<&RoleError>) -> Role {
         let is_new = self.switching().is_some_and(|rollout| rollout.to.number == release);
         match trouble.cloned() {
-            Some(trouble) if is_new => return self.taken_back(instance, trouble),
-            None => _ = self.troubles.remove(instance),
+            Some(trouble) if is_new => return self.fail_rollout(instance, trouble),
+            None => _ = self.errors.remove(instance),
             Some(_) if self.current.as_ref().is_none_or(|current| current.number != release) => {}
-            Some(trouble) => _ = self.troubles.insert(instance.clone(), trouble),
+            Some(trouble) => _ = self.errors.insert(instance.clone(), trouble),
         }
         self
     }
@@ -350,14 +358,15 @@ impl Programs {
                 if state.format >= FORMAT_7 {
                     role.abandoned = Some(self.abandoned_if_it_fails(&role, &to));
                 }
-                role.roll_out(to, script.map_or(Stage::Switching, Stage::Migrating), *settle_ms, version);
+                role.roll_out(to, script.map_or(RolloutStage::Switching, RolloutStage::Migrating), *settle_ms, version);
             }
             RoleChange::Rollback { down: false, at, .. } if role.switching().is_some() => {
-                role = role.taken_back(at, Trouble { step: "rollback".into(), error: "taken back on request".into() });
+                role =
+                    role.fail_rollout(at, RoleError { step: "rollback".into(), error: "taken back on request".into() });
             }
             RoleChange::Rollback { down, now_us, .. } => self.roll_back(state, &mut role, *down, *now_us, version)?,
             RoleChange::Configure { before, config } => {
-                role.check_at_rest()?;
+                role.check_no_rollout()?;
                 let current = role.current.as_mut().filter(|current| current.manifest.config == *before);
                 let current = current.ok_or_else(|| conflict("the role was changed meanwhile".into()))?;
                 current.make_mut().manifest.config.clone_from(config);
@@ -367,15 +376,15 @@ impl Programs {
                 if !state.topology.is_alive(instance, *incarnation) {
                     return Err(conflict(format!("instance \"{instance}\" is not online")));
                 }
-                role.in_turn(*rollout, None)?.turn = Some((instance.clone(), *incarnation));
+                role.require_turn(*rollout, None)?.turn = Some((instance.clone(), *incarnation));
             }
             RoleChange::Switched { rollout, instance } => {
-                let rollout = role.in_turn(*rollout, Some(instance))?;
+                let rollout = role.require_turn(*rollout, Some(instance))?;
                 rollout.turn = None;
                 rollout.switched.insert(instance.clone());
             }
-            RoleChange::Report { release, instance, trouble } => {
-                role = role.reported(*release, instance, trouble.as_ref());
+            RoleChange::Report { release, instance, error: trouble } => {
+                role = role.apply_report(*release, instance, trouble.as_ref());
             }
             RoleChange::Migrate { ticket, progress } => self.migrate(state, &mut role, *ticket, progress)?,
         }
@@ -396,10 +405,10 @@ impl Programs {
     /// Checks that a version can be deployed; returns its new migrations.
     ///
     /// Errors: `Conflict`, `AlreadyExists`, `NoSuchRole`, `Config`, `LimitExceeded`.
-    pub fn check_deploy(&self, state: &State, release: &Release) -> Result<Option<Script>> {
+    pub fn check_deploy(&self, state: &State, release: &Release) -> Result<Option<MigrationScript>> {
         let Manifest { name, version, place, .. } = &release.manifest;
         if let Some(role) = self.roles.get(name) {
-            role.check_at_rest()?;
+            role.check_no_rollout()?;
             if role.versions.iter().any(|(known, digest)| known == version && *digest != release.archive.digest) {
                 let message = format!("version {version} of role \"{name}\" exists with other files");
                 return Err(Error::new(Code::AlreadyExists, message).with_hint("raise the version in role.yaml"));
@@ -416,7 +425,7 @@ impl Programs {
         self.check_needs(&release.manifest)?;
         self.check_schedule_count(state, &release.manifest)?;
         place.check(state)?;
-        Script::up(state, release)
+        MigrationScript::up(state, release)
     }
 
     fn check_needs(&self, manifest: &Manifest) -> Result<()> {
@@ -432,19 +441,19 @@ impl Programs {
                     let error = Error::new(Code::NoSuchRole, format!("{path}, which is not deployed"));
                     return Err(error.with_hint(format!("deploy {needed} first")));
                 };
-                left.extend(role.live().map(|release| (path.clone(), &release.manifest)));
+                left.extend(role.active_releases().map(|release| (path.clone(), &release.manifest)));
             }
         }
         Ok(())
     }
 
     fn roll_back(&self, state: &State, role: &mut Role, down: bool, now_us: i64, version: u64) -> Result<()> {
-        role.check_at_rest()?;
-        if let Some(Abandoned { release, .. }) = role.abandoned.as_ref().filter(|_| down)
-            && let Some(script) = Script::down(state, release, self.extra_migrations(role))?
+        role.check_no_rollout()?;
+        if let Some(AbandonedRelease { release, .. }) = role.abandoned.as_ref().filter(|_| down)
+            && let Some(script) = MigrationScript::down(state, release, self.extra_migrations(role))?
         {
             let to = role.current.as_ref().unwrap_or(release).clone();
-            role.roll_out(to, Stage::Migrating(script), 0, version);
+            role.roll_out(to, RolloutStage::Migrating(script), 0, version);
             return Ok(());
         }
         let (Some(current), Some(mut previous)) = (&role.current, role.previous.clone()) else {
@@ -459,18 +468,18 @@ impl Programs {
             if down {
                 self.check_down_order(role)?;
             }
-            let abandoned = role.abandoned.get_or_insert_with(|| Abandoned::new(current));
+            let abandoned = role.abandoned.get_or_insert_with(|| AbandonedRelease::new(current));
             abandoned.files.extend(beyond.iter().map(|file| file.name.clone()));
         }
-        let afterwards = if down { Script::down(state, current, beyond)? } else { None };
+        let afterwards = if down { MigrationScript::down(state, current, beyond)? } else { None };
         // A restored schedule has lost its cursor, and must not fire for its past periods again.
         previous.make_mut().manifest.schedules.values_mut().for_each(|schedule| schedule.since_us = now_us);
-        role.roll_out(previous, Stage::Switching, 0, version).afterwards = afterwards;
+        role.roll_out(previous, RolloutStage::Switching, 0, version).afterwards = afterwards;
         Ok(())
     }
 
     fn drop_role(&mut self, role: &Role, forgets_migrations: bool) -> Result<()> {
-        role.check_at_rest()?;
+        role.check_no_rollout()?;
         let name = &role.name;
         self.roles.remove(name);
         self.set_schedules_of(name, &BTreeMap::new());

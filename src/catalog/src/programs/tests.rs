@@ -1,8 +1,8 @@
 //! Rollouts, singleton leases and migrations.
 
-use super::migration::{Migration, Progress, Receipt};
+use super::migration::{Migration, MigrationProgress, StepReceipt};
 use super::*;
-use crate::tests::{bootstrap, newcomer, table};
+use crate::tests::{bootstrap, joining_instance, table};
 use crate::{Entry, Guard, InstanceState, Op};
 use model::{Format, SchemaChange};
 
@@ -14,7 +14,9 @@ impl Cluster {
         let mut cluster = Cluster(State::default());
         cluster.apply(bootstrap(1)).unwrap();
         for n in 2..=3 {
-            cluster.apply(Op::Join { instance: newcomer(n, 0, "a"), tier: "default".into(), replaces: None }).unwrap();
+            cluster
+                .apply(Op::Join { instance: joining_instance(n, 0, "a"), tier: "default".into(), replaces: None })
+                .unwrap();
         }
         let names: Vec<InstanceName> = cluster.0.topology.instances.keys().cloned().collect();
         names.iter().for_each(|name| cluster.set(name, InstanceState::Online));
@@ -86,13 +88,13 @@ impl Cluster {
         std::iter::from_fn(|| self.switch()).collect()
     }
 
-    fn migrate(&mut self, progress: Progress) {
+    fn migrate(&mut self, progress: MigrationProgress) {
         self.change(RoleChange::Migrate { ticket: self.role().script().unwrap().ticket, progress }).unwrap();
     }
 }
 
 /// A cluster with a role, a queue and a schedule.
-pub(crate) fn furnished() -> State {
+pub(crate) fn state_with_programs() -> State {
     let mut cluster = Cluster::new();
     cluster.roll_out(1);
     let options = rmp_serde::to_vec(&BTreeMap::from([("task", "r.a"), ("cron", "@daily")])).unwrap();
@@ -107,13 +109,13 @@ pub(crate) fn furnished() -> State {
 fn the_lease_holder_switches_first_and_offline_instances_are_skipped() {
     let mut cluster = Cluster::new();
     let order = cluster.roll_out(1);
-    assert_eq!((order.len(), &order[0]), (3, &cluster.role().seat.as_ref().unwrap().instance));
+    assert_eq!((order.len(), &order[0]), (3, &cluster.role().singleton_lease.as_ref().unwrap().instance));
     cluster.set(&order[0], InstanceState::Offline);
-    let seat = cluster.role().seat.clone().unwrap();
+    let seat = cluster.role().singleton_lease.clone().unwrap();
     assert_ne!(seat.instance, order[0]);
     assert_eq!((cluster.roll_out(2).len(), cluster.version()), (2, "2"));
     cluster.set(&order[0], InstanceState::Online);
-    assert_eq!(cluster.role().seat, Some(seat));
+    assert_eq!(cluster.role().singleton_lease, Some(seat));
 }
 
 #[test]
@@ -146,10 +148,10 @@ fn a_new_leader_finds_the_migration_receipt_and_invalidates_the_old_ticket() {
     let change = SchemaChange::CreateTable { table: table("t", false) };
     let step = Entry::guarded(Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN }, guard);
     cluster.enter(step.clone()).unwrap();
-    cluster.migrate(Progress::Resumed);
-    assert_eq!(cluster.role().script().unwrap().receipt, Some(Receipt::Prepared(1)));
+    cluster.migrate(MigrationProgress::Resumed);
+    assert_eq!(cluster.role().script().unwrap().receipt, Some(StepReceipt::Prepared(1)));
     assert_eq!(cluster.enter(step), Err(Code::Cancelled));
-    cluster.migrate(Progress::Stepped);
+    cluster.migrate(MigrationProgress::Stepped);
     assert_eq!(cluster.role().script().unwrap().receipt, None);
 }
 
@@ -157,10 +159,10 @@ fn a_new_leader_finds_the_migration_receipt_and_invalidates_the_old_ticket() {
 fn a_failed_migration_is_undone_up_to_the_first_file_without_a_down_part() {
     let mut cluster = Cluster::new();
     cluster.deploy(1, &[("1", true), ("2", false), ("3", true), ("4", true)]).unwrap();
-    (0..3).for_each(|_| cluster.migrate(Progress::FileDone));
-    cluster.migrate(Progress::Failed { instance: "i1".into(), error: "no".into() });
+    (0..3).for_each(|_| cluster.migrate(MigrationProgress::FileDone));
+    cluster.migrate(MigrationProgress::Failed { instance: "i1".into(), error: "no".into() });
     assert!(cluster.role().script().unwrap().files.iter().map(|file| &file.name).eq(["3"]));
-    cluster.migrate(Progress::FileDone);
+    cluster.migrate(MigrationProgress::FileDone);
     assert!(cluster.0.programs.migrated["r"].iter().map(|file| &file.name).eq(["1", "2"]));
     assert_eq!(cluster.role().condition(&cluster.0), "failed");
 }
@@ -176,7 +178,7 @@ impl Cluster {
     /// Returns the files that ran.
     fn run_script(&mut self) -> Vec<String> {
         let files = self.role().script().map_or(Vec::new(), |script| script.files.clone());
-        files.into_iter().map(|file| file.name).inspect(|_| self.migrate(Progress::FileDone)).collect()
+        files.into_iter().map(|file| file.name).inspect(|_| self.migrate(MigrationProgress::FileDone)).collect()
     }
 
     fn switch_all(&mut self) {

@@ -48,7 +48,7 @@ pub const TABLES: &[SystemTable] = &[
             let rows = |table: &Table| {
                 let tiering = table.location.present.as_ref()?;
                 let column = &table.columns[*table.sharding_key()?.get(tiering.part)?].name;
-                let row = |rule: &model::Rule| {
+                let row = |rule: &model::TierRule| {
                     vec![
                         text(&table.name),
                         text(&rule.name),
@@ -85,7 +85,9 @@ pub const TABLES: &[SystemTable] = &[
                     comment(state, table, at + 1),
                 ]
             };
-            tables(state).flat_map(|table| table.visible().enumerate().map(move |column| row(table, column))).collect()
+            tables(state)
+                .flat_map(|table| table.visible_positions().enumerate().map(move |column| row(table, column)))
+                .collect()
         },
     ),
     SystemTable::own(
@@ -183,7 +185,7 @@ fn comment(state: &State, table: &Table, place: usize) -> Value {
 
 /// The columns that users see.
 pub(super) fn columns(table: &Table) -> impl Iterator<Item = &Column> {
-    table.visible().map(|at| &table.columns[at])
+    table.visible_positions().map(|at| &table.columns[at])
 }
 
 pub(super) fn names<'t>(table: &'t Table, columns: &'t [usize]) -> impl Iterator<Item = &'t str> {

@@ -4,7 +4,7 @@ use super::{BOOLEAN, NUMBER, SystemTable, TEXT, list, number, optional, text};
 use crate::programs::Role;
 use crate::state::State;
 use model::{ColumnType, Result, Value};
-use tasks::schedule::{Status, Timing};
+use tasks::schedule::{ScheduleStatus, Timing};
 use tasks::{Queue, Schedule};
 
 pub const SCHEDULES: &str = "_pico_schedule";
@@ -61,7 +61,7 @@ pub const TABLES: &[SystemTable] = &[
         |state, _| state.programs.queues.iter().map(|(name, one)| queue(name, one)).collect(),
     ),
     // An empty placeholder until the first task is submitted. Then a view replaces it.
-    SystemTable::own(model::table::TASKS, tasks::table::SHOWN, |_, _| Vec::new()),
+    SystemTable::own(model::table::TASKS, tasks::table::VIEW_COLUMNS, |_, _| Vec::new()),
 ];
 
 fn role(state: &State, role: &Role) -> Vec<Value> {
@@ -70,7 +70,7 @@ fn role(state: &State, role: &Role) -> Vec<Value> {
         text(&role.name),
         optional(current, |release| text(&release.manifest.version)),
         text(role.condition(state)),
-        optional(current, |release| list(role.holders(state, release).iter().map(|holder| &holder.name))),
+        optional(current, |release| list(role.host_instances(state, release).iter().map(|holder| &holder.name))),
         optional(role.rollout.as_ref(), |rollout| text(&rollout.to.manifest.version)),
         optional(role.previous.as_ref(), |release| text(&release.manifest.version)),
         optional(current, |release| list(&release.manifest.functions)),
@@ -79,11 +79,16 @@ fn role(state: &State, role: &Role) -> Vec<Value> {
 }
 
 /// A row of `SCHEDULES`. The catalog lacks the `status`, which comes from the schedule's master.
-pub fn schedule_row(state: &State, name: &str, schedule: &Schedule, status: Result<Option<Status>>) -> Vec<Value> {
+pub fn schedule_row(
+    state: &State,
+    name: &str,
+    schedule: &Schedule,
+    status: Result<Option<ScheduleStatus>>,
+) -> Vec<Value> {
     let skipped = optional(status.as_ref().ok().and_then(Option::as_ref), |status| number(status.skipped));
     let status = match status {
         Ok(status) => status.unwrap_or_default(),
-        Err(error) => Status { problem: Some(error.message), ..Status::default() },
+        Err(error) => ScheduleStatus { problem: Some(error.message), ..ScheduleStatus::default() },
     };
     let (cron, zone, every) = match &schedule.timing {
         Timing::Cron { line, zone } => (text(line), text(zone), Value::Null),

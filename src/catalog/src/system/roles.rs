@@ -1,9 +1,9 @@
 //! System tables for users, roles, memberships and privileges. Credentials are never shown.
 
 use super::{BOOLEAN, NUMBER, Rows, SystemTable, TEXT, number, text};
-use crate::access::{Held, Object, Role};
+use crate::access::{GrantedRights, Object, Role};
 use crate::state::State;
-use model::{Rights, RoleId, RoutineId, SequenceId, TableId, Target, Value};
+use model::{PrivilegeTarget, Rights, RoleId, RoutineId, SequenceId, TableId, Value};
 use std::collections::HashMap;
 
 pub const TABLES: &[SystemTable] = &[
@@ -75,7 +75,7 @@ pub(super) fn table_privileges(state: &State) -> Vec<(RoleId, RoleId, String, Ri
     let mut rows = Vec::new();
     for (object, name) in tables.chain(views) {
         let owner = state.access.owner(&object);
-        rows.extend(Target::AllTables.rights().each().map(|right| (owner, owner, name.clone(), right, true)));
+        rows.extend(PrivilegeTarget::AllTables.rights().iter().map(|right| (owner, owner, name.clone(), right, true)));
     }
     let names = Names::of(state);
     for Grant { to, on, by, right, is_grantable } in grants(state) {
@@ -99,8 +99,8 @@ pub(super) fn grants(state: &State) -> impl Iterator<Item = Grant<'_>> {
     let held = state.access.roles.values().flat_map(|to| {
         to.grants.iter().flat_map(move |(on, grantors)| grantors.iter().map(move |(by, held)| (to, on, *by, *held)))
     });
-    held.flat_map(|(to, on, by, Held { rights, grantable })| {
-        rights.each().map(move |right| Grant { to, on, by, right, is_grantable: grantable.has(right) })
+    held.flat_map(|(to, on, by, GrantedRights { rights, grantable })| {
+        rights.iter().map(move |right| Grant { to, on, by, right, is_grantable: grantable.has(right) })
     })
 }
 

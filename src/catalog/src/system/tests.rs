@@ -6,10 +6,10 @@ use crate::tests::{random_logs, run, table};
 use std::collections::BTreeSet;
 
 fn with_rule() -> State {
-    let (mut state, mut ruled) = (crate::programs::tests::furnished(), table("ruled", false));
+    let (mut state, mut ruled) = (crate::programs::tests::state_with_programs(), table("ruled", false));
     let mut tiering = state.tiering(&ruled).unwrap();
     let values = model::ValueSet::List(vec![Value::Integer(1)]);
-    tiering.rules.push(model::Rule { name: "first".into(), values, buckets: tiering.rest.clone() });
+    tiering.rules.push(model::TierRule { name: "first".into(), values, buckets: tiering.rest.clone() });
     (ruled.state, ruled.location.present) = (model::TableState::Operable, Some(tiering.into()));
     state.schema.make_mut().tables.insert("ruled".into(), Shared::new(ruled));
     state
@@ -20,7 +20,7 @@ fn rows_fit_their_columns() {
     let mut without_rows: BTreeSet<(&str, &str)> = all().map(|table| (table.schema, table.name)).collect();
     assert_eq!(without_rows.len(), all().count(), "two tables have one name");
     let states = random_logs(200).map(|log| run(&log).0);
-    for state in states.chain([crate::programs::tests::furnished(), with_rule()]) {
+    for state in states.chain([crate::programs::tests::state_with_programs(), with_rule()]) {
         let everybody = state.access.roles.keys().filter_map(|role| state.access.identity(*role));
         let by = everybody.max_by_key(|by| by.role).unwrap_or_else(Identity::admin);
         for table in all() {

@@ -1,6 +1,8 @@
 //! A test cluster of nodes, disks and messages, in which the test triggers every step.
 
-use consensus::{Committed, Config, Log, LogRow, Node, Outgoing, Payload, Persist, Ready, StateKey, describe};
+use consensus::{
+    CommittedEntry, Config, EntryPayload, Log, LogRow, Node, OutgoingMessage, Persist, Ready, StateKey, describe,
+};
 use model::RaftId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -27,9 +29,9 @@ impl Disk {
         self.state.extend(persist.state.iter().cloned());
     }
 
-    pub fn apply(&mut self, committed: &[Committed]) {
+    pub fn apply(&mut self, committed: &[CommittedEntry]) {
         for entry in committed {
-            if let Payload::Data { data, .. } = &entry.payload {
+            if let EntryPayload::Data { data, .. } = &entry.payload {
                 self.applied += &String::from_utf8_lossy(data);
                 self.applied += " ";
             }
@@ -52,7 +54,7 @@ pub struct Instance {
 #[derive(Default)]
 pub struct Cluster {
     pub instances: BTreeMap<RaftId, Instance>,
-    pub queue: VecDeque<(RaftId, Outgoing)>,
+    pub queue: VecDeque<(RaftId, OutgoingMessage)>,
     /// Nodes whose incoming and outgoing messages are dropped.
     pub isolated: BTreeSet<RaftId>,
     pub out: String,
@@ -113,7 +115,7 @@ impl Cluster {
         true
     }
 
-    fn send(&mut self, from: RaftId, messages: Vec<Outgoing>) {
+    fn send(&mut self, from: RaftId, messages: Vec<OutgoingMessage>) {
         for message in messages {
             if !self.isolated.contains(&from) && !self.isolated.contains(&message.to) {
                 self.queue.push_back((from, message));
@@ -175,12 +177,14 @@ fn print_ready(out: &mut String, raft_id: RaftId, ready: &Ready) {
     }
     for entry in &ready.committed {
         let what = match &entry.payload {
-            Payload::Data { data, context } if context.is_empty() => format!("{:?}", String::from_utf8_lossy(data)),
-            Payload::Data { data, context } => {
+            EntryPayload::Data { data, context } if context.is_empty() => {
+                format!("{:?}", String::from_utf8_lossy(data))
+            }
+            EntryPayload::Data { data, context } => {
                 format!("{:?} for {}", String::from_utf8_lossy(data), String::from_utf8_lossy(context))
             }
-            Payload::Members { .. } => "members".to_owned(),
-            Payload::Empty => "empty".to_owned(),
+            EntryPayload::Members { .. } => "members".to_owned(),
+            EntryPayload::Empty => "empty".to_owned(),
         };
         writeln!(out, "{raft_id} applies {}@{} {what}", entry.position.index, entry.position.term).unwrap();
     }

@@ -3,7 +3,7 @@
 use crate::memory::{BUCKETS, column, int, pack, show, table, text, user, users};
 use crud::answer::{cut_rows, write_many_result, write_result};
 use crud::request::Args;
-use crud::wire::Failure;
+use crud::wire::FailedRow;
 use crud::{Layout, RowWriter};
 use model::msgpack::{self, Reader};
 use model::{Code, ColumnType, Error, Value};
@@ -98,7 +98,7 @@ fn cut_rows_keeps_only_the_named_columns() {
 
 #[test]
 fn failed_rows_can_be_part_of_a_result() {
-    let failures = [Failure { position: 1, error: Error::new(Code::DuplicateKey, "it is there").with_hint("look") }];
+    let failures = [FailedRow { position: 1, error: Error::new(Code::DuplicateKey, "it is there").with_hint("look") }];
     let (tuple, mut out) = (user(1, "ann", int(30)), Vec::new());
     write_many_result(&users(), None, &[&tuple], Some(&failures), &mut out).unwrap();
     let mut reader = Reader::new(&out);

@@ -3,9 +3,11 @@
 use crate::memory::{
     COLORS, MemoryStore, Spaces, TwoTables, USERS, colors, guard, int, pack, show, tables, text, user, user_key, users,
 };
-use crud::batch::{ANSWERS_BYTES_MAX, Batch};
+use crud::batch::{Batch, RESPONSES_BYTES_MAX};
 use crud::update::translate;
-use crud::wire::{Answer, FLAG_CHECK, FLAG_NO_RETURN, Mode, Verb, read_answer, read_done_rows, write_op_head};
+use crud::wire::{
+    FLAG_CHECK, FLAG_NO_RETURN, OnRowError, OpResponse, Verb, read_response, read_rows_result, write_op_head,
+};
 use crud::{BucketGuard, BucketState, Layout};
 use model::msgpack::{self, Reader};
 use model::{Durability, Table};
@@ -46,14 +48,14 @@ impl World {
 }
 
 fn describe(answer: &[u8]) -> String {
-    match read_answer(&mut Reader::new(answer)).unwrap() {
-        Answer::Refused(error, version) => format!("{}@{version}", error.code.name()),
-        Answer::Done(done) => match (done.first, done.second) {
+    match read_response(&mut Reader::new(answer)).unwrap() {
+        OpResponse::Refused(error, version) => format!("{}@{version}", error.code.name()),
+        OpResponse::Done(done) => match (done.first, done.second) {
             (None, _) => "done".into(),
             (Some(first), None) if matches!(first[0], 0x90..=0x9f) => show(first),
             (Some(first), None) => format!("count {}", Reader::new(first).uint().unwrap()),
             (Some(_), Some(_)) => {
-                let (count, failures) = read_done_rows(done).unwrap();
+                let (count, failures) = read_rows_result(done).unwrap();
                 let failures: Vec<String> = failures
                     .iter()
                     .map(|failure| format!("{}: {}", failure.position, failure.error.code.name()))
@@ -79,7 +81,7 @@ fn add_to_age(amount: i64) -> Vec<u8> {
     out
 }
 
-fn rows(verb: Verb, mode: Mode, tuples: &[Vec<u8>]) -> Vec<u8> {
+fn rows(verb: Verb, mode: OnRowError, tuples: &[Vec<u8>]) -> Vec<u8> {
     let mut list = Vec::new();
     msgpack::write_array_len(&mut list, tuples.len());
     list.extend(tuples.concat());
@@ -145,15 +147,15 @@ fn an_update_that_overflows_its_column_type_changes_nothing() {
 fn a_failed_row_affects_the_other_rows_according_to_the_mode() {
     let tuples = [ann(), ann(), bob()];
     for (mode, answer, left) in [
-        (Mode::Each, "count 2 [1: DUPLICATE_KEY]", vec!["1 'ann' 30", "2 'bob' 40"]),
-        (Mode::Stop, "count 1 [1: DUPLICATE_KEY]", vec!["1 'ann' 30"]),
-        (Mode::Atomic, "count 0 [1: DUPLICATE_KEY]", vec![]),
+        (OnRowError::Continue, "count 2 [1: DUPLICATE_KEY]", vec!["1 'ann' 30", "2 'bob' 40"]),
+        (OnRowError::Stop, "count 1 [1: DUPLICATE_KEY]", vec!["1 'ann' 30"]),
+        (OnRowError::Atomic, "count 0 [1: DUPLICATE_KEY]", vec![]),
     ] {
         let world = World::new();
         assert_eq!(world.run(&[rows(Verb::Insert, mode, &tuples)]), [answer]);
         assert_eq!(world.users(), left, "{mode:?}");
     }
-    assert_eq!(World::new().run(&[rows(Verb::Replace, Mode::Each, &tuples)]), ["count 3 []"]);
+    assert_eq!(World::new().run(&[rows(Verb::Replace, OnRowError::Continue, &tuples)]), ["count 3 []"]);
 }
 
 #[test]
@@ -192,8 +194,11 @@ fn refusals_for_locked_and_foreign_buckets_carry_the_catalog_version() {
     let world = World::new();
     world.run(&[op(Verb::Insert, 0, &[&ann()])]);
     world.guard.borrow_mut().set_state(BucketRange::new(1, 30), BucketState::ReadOnly);
-    let both =
-        [op(Verb::Get, 0, &[&user_key(1)]), op(Verb::Replace, 0, &[&ann()]), rows(Verb::Replace, Mode::Each, &[ann()])];
+    let both = [
+        op(Verb::Get, 0, &[&user_key(1)]),
+        op(Verb::Replace, 0, &[&ann()]),
+        rows(Verb::Replace, OnRowError::Continue, &[ann()]),
+    ];
     assert_eq!(world.run(&both), ["1 'ann' 30", "BUCKET_LOCKED@7", "count 0 [0: BUCKET_LOCKED]"]);
     world.guard.borrow_mut().set_state(BucketRange::new(1, 30), BucketState::Foreign);
     world.guard.borrow_mut().set_version(8, BucketRange::new(1, 30), true);
@@ -209,7 +214,7 @@ fn operations_past_the_response_size_limit_are_not_run() {
         out.extend(element);
         out
     };
-    let half = text(&"x".repeat(ANSWERS_BYTES_MAX / 2));
+    let half = text(&"x".repeat(RESPONSES_BYTES_MAX / 2));
     let answers = world.run(&[
         color(Verb::Insert, pack(&[text("r"), half])),
         color(Verb::Get, pack(&[text("r")])),
@@ -253,7 +258,7 @@ fn a_read_of_unconfirmed_data_is_deferred_and_waits() {
         describe(&answer)
     };
     world.guard.borrow_mut().end_in_doubt(bucket);
-    assert_eq!(alone(MemoryStore { fail_settle: true, ..store() }), "TIMEOUT@7");
+    assert_eq!(alone(MemoryStore { fail_confirm: true, ..store() }), "TIMEOUT@7");
     assert_eq!(alone(store()), "1 'ann' 30");
     // From then on no read has to wait.
     let answers = Batch::new(store(), &world.tables, &world.guard).run(&[&get[..]]);
@@ -312,7 +317,7 @@ fn an_unconfirmed_read_does_not_fail_other_writes_of_its_batch() {
         operations.iter().for_each(|operation| bytes.extend_from_slice(operation));
         bytes
     };
-    let store = || MemoryStore { fail_settle: true, ..MemoryStore::new(&world.spaces, &world.tables) };
+    let store = || MemoryStore { fail_confirm: true, ..MemoryStore::new(&world.spaces, &world.tables) };
     let operations = [note.clone(), transaction(&[&note, &get]), transaction(&[&get]), note.clone()];
     assert_eq!(world.run_on(store(), &operations), ["done", "UNKNOWN@7", "TIMEOUT@7", "done"]);
     let mut answer = Vec::new();

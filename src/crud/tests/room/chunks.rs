@@ -1,12 +1,12 @@
 //! Tests that scans through the chunk cache see their read views under concurrent writes and other scans.
 
-use crate::memory::{BUCKETS, MemoryWalk, USERS, users};
+use crate::memory::{BUCKETS, MemoryCursor, USERS, users};
 use crate::moments::{Write, tuple};
 use crud::Layout;
-use crud::chunks::{Chunks, Content, Kept, Place};
-use crud::moment::{Course, Moment, MomentScan};
+use crud::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkPosition};
+use crud::moment::{CachedScan, ReadView, ReadViewScan};
 use crud::row::bucket_of_stored;
-use crud::scan::{Direction, Walk, contains};
+use crud::scan::{Direction, IndexCursor, contains};
 use crud::slice::{SliceRange, SliceRequest};
 use model::Result;
 use proptest::prelude::*;
@@ -42,12 +42,12 @@ impl Table {
 }
 
 /// A cursor over the table's primary index that sees the current rows at each step.
-struct TableWalk {
+struct TableCursor {
     table: Rc<RefCell<Table>>,
     from: (Direction, usize, Vec<u8>),
 }
 
-impl Walk for TableWalk {
+impl IndexCursor for TableCursor {
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
         self.from = (direction, parts, key.to_vec());
         Ok(())
@@ -56,7 +56,7 @@ impl Walk for TableWalk {
     fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool> {
         let table = self.table.borrow();
         let rows: Vec<Vec<u8>> = table.rows.values().cloned().collect();
-        let mut walk = MemoryWalk::new(&table.layout, 0, &rows);
+        let mut walk = MemoryCursor::new(&table.layout, 0, &rows);
         walk.seek(self.from.0, self.from.1, &self.from.2)?;
         let start = out.len();
         let is_there = walk.next_into(out)?;
@@ -77,26 +77,26 @@ fn any_write() -> impl Strategy<Value = Write> {
 
 /// Chunk content that caches the tuples themselves, as one column.
 #[derive(Clone, Debug)]
-struct Copied {
+struct CachedTuples {
     rows: usize,
     tuples: Rc<RefCell<Option<Vec<Vec<u8>>>>>,
 }
 
-impl Content for Copied {
-    fn of_rows(rows: usize) -> Self {
+impl ChunkContent for CachedTuples {
+    fn with_rows(rows: usize) -> Self {
         Self { rows, tuples: Rc::default() }
     }
 
-    fn has(&self, columns: &[usize]) -> bool {
+    fn has_columns(&self, columns: &[usize]) -> bool {
         columns.is_empty() || self.tuples.borrow().is_some()
     }
 }
 
 /// A running scan, the rows of its read view, and the rows that it has returned so far.
-struct Running {
-    scan: MomentScan,
-    walk: TableWalk,
-    place: Option<Place>,
+struct RunningScan {
+    scan: ReadViewScan,
+    walk: TableCursor,
+    place: Option<ChunkPosition>,
     expected: Vec<Vec<u8>>,
     found: Vec<Vec<u8>>,
     /// Whether the scan fills the cache with the slices that it reads.
@@ -124,12 +124,12 @@ fn any_step() -> impl Strategy<Value = Step> {
 struct World {
     table: Rc<RefCell<Table>>,
     buckets: Vec<BucketRange>,
-    chunks: Chunks<Copied>,
-    running: Vec<Running>,
-    moments: Vec<Rc<RefCell<Moment>>>,
+    chunks: ChunkCache<CachedTuples>,
+    running: Vec<RunningScan>,
+    read_views: Vec<Rc<RefCell<ReadView>>>,
     now: u64,
     /// The number of slices served from the cache.
-    taken: usize,
+    cache_hits: usize,
 }
 
 impl World {
@@ -137,17 +137,17 @@ impl World {
         let (old, new) = self.table.borrow_mut().change(write);
         self.now += 1;
         for tuple in [&old, &new].into_iter().flatten() {
-            self.chunks.change(tuple, self.now);
+            self.chunks.invalidate(tuple, self.now);
         }
-        self.moments.iter().for_each(|m| m.borrow_mut().change(USERS, old.as_deref(), new.as_deref()));
+        self.read_views.iter().for_each(|m| m.borrow_mut().record_change(USERS, old.as_deref(), new.as_deref()));
     }
 
     fn open(&mut self, fills: bool) {
         let layout = Arc::clone(&self.table.borrow().layout);
-        let mut read_view = Moment::at(self.now);
+        let mut read_view = ReadView::starting_at(self.now);
         read_view.watch(layout);
         let read_view = Rc::new(RefCell::new(read_view));
-        self.moments.push(Rc::clone(&read_view));
+        self.read_views.push(Rc::clone(&read_view));
         let request = SliceRequest {
             layout: Arc::clone(&self.table.borrow().layout),
             index: 0,
@@ -156,11 +156,11 @@ impl World {
             buckets: self.buckets.clone(),
             rows_max: None,
         };
-        let scan = MomentScan::new(read_view, request, false).unwrap().of_slices(3);
+        let scan = ReadViewScan::new(read_view, request, false).unwrap().with_slice_rows(3);
         assert!(scan.is_full());
-        self.running.push(Running {
+        self.running.push(RunningScan {
             scan,
-            walk: TableWalk { table: Rc::clone(&self.table), from: (Direction::GreaterOrEqual, 0, Vec::new()) },
+            walk: TableCursor { table: Rc::clone(&self.table), from: (Direction::GreaterOrEqual, 0, Vec::new()) },
             place: Some(self.chunks.start()),
             expected: self.table.borrow().rows_in(&self.buckets),
             found: Vec::new(),
@@ -172,19 +172,24 @@ impl World {
     fn read(&mut self, at: usize, keeps: bool) -> bool {
         let running = &mut self.running[at];
         let (mut bytes, mut ends) = (Vec::new(), Vec::new());
-        let course =
-            Course { chunks: &mut self.chunks, place: &mut running.place, columns: &[0], now: self.now, keeps };
+        let course = CachedScan {
+            chunks: &mut self.chunks,
+            position: &mut running.place,
+            columns: &[0],
+            now: self.now,
+            may_cache: keeps,
+        };
         let (has_more, kept) = running.scan.next_by_chunks(&mut running.walk, course, &mut bytes, &mut ends).unwrap();
         let (mut tuples, mut start) = (Vec::new(), 0);
         for end in ends {
             tuples.push(bytes[start..end as usize].to_vec());
             start = end as usize;
         }
-        if let Some(Kept { content, is_complete }) = kept {
+        if let Some(CachedChunk { content, is_complete }) = kept {
             if is_complete {
                 assert!(tuples.is_empty(), "a cache hit must not also return rows");
                 tuples = content.tuples.borrow().clone().unwrap();
-                self.taken += 1;
+                self.cache_hits += 1;
             } else if running.fills {
                 content.tuples.borrow_mut().get_or_insert(tuples.clone());
             }
@@ -209,12 +214,12 @@ fn rows_inserted_into_an_emptied_chunk_are_seen_by_the_next_scan() {
     let buckets = vec![BucketRange::new(1, BUCKETS)];
     let mut world = World {
         table: Rc::new(RefCell::new(Table { rows, layout: Arc::clone(&layout) })),
-        chunks: Chunks::new(Arc::clone(&layout), buckets.clone()).unwrap(),
+        chunks: ChunkCache::new(Arc::clone(&layout), buckets.clone()).unwrap(),
         buckets,
         running: Vec::new(),
-        moments: Vec::new(),
+        read_views: Vec::new(),
         now: 7,
-        taken: 0,
+        cache_hits: 0,
     };
     let in_order = {
         let mut ids: Vec<i64> = (0..IDS).collect();
@@ -263,8 +268,8 @@ proptest! {
         let layout = Arc::new(users());
         let mut world = World {
             table: Rc::new(RefCell::new(Table { rows: rows.iter().map(|(id, age)| (*id, tuple(&layout, *id, *age))).collect(), layout: Arc::clone(&layout) })),
-            chunks: Chunks::new(Arc::clone(&layout), buckets.clone()).unwrap(),
-            buckets, running: Vec::new(), moments: Vec::new(), now: 7, taken: 0,
+            chunks: ChunkCache::new(Arc::clone(&layout), buckets.clone()).unwrap(),
+            buckets, running: Vec::new(), read_views: Vec::new(), now: 7, cache_hits: 0,
         };
         for step in steps {
             match step {
@@ -285,11 +290,11 @@ proptest! {
         }
         // Without writes in between, the second scan is served entirely from the cache.
         for _ in 0..2 {
-            world.taken = 0;
+            world.cache_hits = 0;
             world.open(true);
             while !world.read(0, true) {}
             world.finish(0);
         }
-        prop_assert_eq!(world.taken, world.chunks.count());
+        prop_assert_eq!(world.cache_hits, world.chunks.count());
     }
 }

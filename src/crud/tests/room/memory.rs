@@ -3,7 +3,7 @@
 
 use crud::batch::{Store, Tables};
 use crud::compare::{TupleOrder, compare, field_of};
-use crud::scan::{Direction, Walk};
+use crud::scan::{Direction, IndexCursor};
 use crud::selection::index_columns;
 use crud::{BucketGuard, BucketState, Layout, RowWriter};
 use model::msgpack::{self, Reader};
@@ -121,7 +121,7 @@ pub fn user_key(id: i64) -> Vec<u8> {
 pub fn guard() -> RefCell<BucketGuard> {
     let mut guard = BucketGuard::new("i1");
     let tenure = guard.set_version(7, BucketRange::new(1, BUCKETS), true).unwrap();
-    guard.inherited(tenure);
+    guard.confirm_inherited(tenure);
     guard.set_state(BucketRange::new(1, BUCKETS), BucketState::Active);
     RefCell::new(guard)
 }
@@ -145,7 +145,7 @@ pub struct MemoryStore<'a> {
     pub tables: &'a TwoTables,
     pub before: Option<Spaces>,
     pub fail_commit: bool,
-    pub fail_settle: bool,
+    pub fail_confirm: bool,
     /// Simulates too few in-sync members for a replicated write.
     pub too_few: bool,
     /// The durability of the last commit.
@@ -159,7 +159,7 @@ impl<'a> MemoryStore<'a> {
             tables,
             before: None,
             fail_commit: false,
-            fail_settle: false,
+            fail_confirm: false,
             too_few: false,
             committed: Rc::default(),
         }
@@ -177,7 +177,7 @@ impl<'a> MemoryStore<'a> {
                 return Reader::new(field_of(tuple, 0).unwrap()).int() == Reader::new(part).int();
             }
             let column = layout.table.primary_key[at - offset];
-            compare(layout.cells[column].ty, field_of(tuple, column + offset).unwrap(), part).is_eq()
+            compare(layout.codecs[column].ty, field_of(tuple, column + offset).unwrap(), part).is_eq()
         })
     }
 
@@ -206,8 +206,8 @@ impl Store for MemoryStore<'_> {
         Ok(())
     }
 
-    fn settle(&mut self) -> Result<()> {
-        if self.fail_settle { Err(Error::new(Code::Timeout, "not yet")) } else { Ok(()) }
+    fn wait_confirmed(&mut self) -> Result<()> {
+        if self.fail_confirm { Err(Error::new(Code::Timeout, "not yet")) } else { Ok(()) }
     }
 
     fn check_members(&mut self) -> Result<()> {
@@ -298,7 +298,7 @@ impl Store for MemoryStore<'_> {
 }
 
 /// A cursor over the tuples of one index.
-pub struct MemoryWalk<'a> {
+pub struct MemoryCursor<'a> {
     layout: &'a Layout,
     fields: Vec<(usize, ColumnType)>,
     sorted: Vec<Vec<u8>>,
@@ -307,13 +307,13 @@ pub struct MemoryWalk<'a> {
     pub steps: usize,
 }
 
-impl<'a> MemoryWalk<'a> {
+impl<'a> MemoryCursor<'a> {
     pub fn new(layout: &'a Layout, index: u32, tuples: &[Vec<u8>]) -> Self {
         let offset = layout.table.stored_offset();
         let columns = index_columns(layout, index).unwrap();
         let mut fields: Vec<(usize, ColumnType)> = Vec::new();
         let bucket = (0, ColumnType::BigInt);
-        let field = |column: &usize| (column + offset, layout.cells[*column].ty);
+        let field = |column: &usize| (column + offset, layout.codecs[*column].ty);
         if layout.is_sharded() && index == 0 {
             fields.push(bucket);
         }
@@ -329,7 +329,7 @@ impl<'a> MemoryWalk<'a> {
     }
 }
 
-impl Walk for MemoryWalk<'_> {
+impl IndexCursor for MemoryCursor<'_> {
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
         self.steps += 1;
         let mut reader = Reader::new(key);

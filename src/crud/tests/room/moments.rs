@@ -1,8 +1,8 @@
 //! Tests that a scan returns the rows of its read view despite concurrent writes.
 
-use crate::memory::{BUCKETS, MemoryWalk, USERS, int, pack, show, text, users};
-use crud::moment::{BYTES_MAX, Moment, MomentScan};
-use crud::scan::{Direction, Walk};
+use crate::memory::{BUCKETS, MemoryCursor, USERS, int, pack, show, text, users};
+use crud::moment::{BYTES_MAX, ReadView, ReadViewScan};
+use crud::scan::{Direction, IndexCursor};
 use crud::selection::{Condition, Operator};
 use crud::slice::{SLICE_ROWS_MAX, SliceRange, SliceRequest};
 use crud::{Layout, RowWriter};
@@ -15,10 +15,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// A changing table: its rows by id, and the read view that records the changes.
-struct Live {
+struct LiveTable {
     layout: Arc<Layout>,
     rows: BTreeMap<i64, Vec<u8>>,
-    moment: Rc<RefCell<Moment>>,
+    read_view: Rc<RefCell<ReadView>>,
 }
 
 #[derive(Clone, Debug)]
@@ -34,13 +34,13 @@ pub fn tuple(layout: &Layout, id: i64, age: i64) -> Vec<u8> {
     tuple
 }
 
-impl Live {
+impl LiveTable {
     fn new(rows: impl Iterator<Item = (i64, i64)>) -> Rc<RefCell<Self>> {
         let layout = Arc::new(users());
-        let mut moment = Moment::default();
+        let mut moment = ReadView::default();
         moment.watch(Arc::clone(&layout));
         let rows = rows.map(|(id, age)| (id, tuple(&layout, id, age))).collect();
-        Rc::new(RefCell::new(Self { layout, rows, moment: Rc::new(RefCell::new(moment)) }))
+        Rc::new(RefCell::new(Self { layout, rows, read_view: Rc::new(RefCell::new(moment)) }))
     }
 
     fn write(&mut self, write: &Write) {
@@ -51,11 +51,11 @@ impl Live {
             }
             Write::Delete(id) => (self.rows.remove(id), None),
         };
-        self.moment.borrow_mut().change(USERS, old.as_deref(), new.as_deref());
+        self.read_view.borrow_mut().record_change(USERS, old.as_deref(), new.as_deref());
     }
 
-    fn scan(&self, request: SliceRequest, yields: bool) -> MomentScan {
-        MomentScan::new(Rc::clone(&self.moment), request, yields).unwrap()
+    fn scan(&self, request: SliceRequest, yields: bool) -> ReadViewScan {
+        ReadViewScan::new(Rc::clone(&self.read_view), request, yields).unwrap()
     }
 
     fn request(&self, index: u32, descending: bool) -> SliceRequest {
@@ -71,16 +71,16 @@ impl Live {
 }
 
 /// A cursor over the current rows that applies one write before each step.
-struct LiveWalk {
-    live: Rc<RefCell<Live>>,
+struct LiveCursor {
+    live: Rc<RefCell<LiveTable>>,
     index: u32,
     /// The seek arguments for the next step.
     from: (Direction, usize, Vec<u8>),
     writes: std::vec::IntoIter<Write>,
 }
 
-impl LiveWalk {
-    fn new(live: &Rc<RefCell<Live>>, index: u32, writes: Vec<Write>) -> Self {
+impl LiveCursor {
+    fn new(live: &Rc<RefCell<LiveTable>>, index: u32, writes: Vec<Write>) -> Self {
         let from = (Direction::GreaterOrEqual, 0, Vec::new());
         Self { live: Rc::clone(live), index, from, writes: writes.into_iter() }
     }
@@ -93,7 +93,7 @@ impl LiveWalk {
     }
 }
 
-impl Walk for LiveWalk {
+impl IndexCursor for LiveCursor {
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
         self.from = (direction, parts, key.to_vec());
         Ok(())
@@ -105,7 +105,7 @@ impl Walk for LiveWalk {
         }
         let live = self.live.borrow();
         let rows: Vec<Vec<u8>> = live.rows.values().cloned().collect();
-        let mut walk = MemoryWalk::new(&live.layout, self.index, &rows);
+        let mut walk = MemoryCursor::new(&live.layout, self.index, &rows);
         walk.seek(self.from.0, self.from.1, &self.from.2)?;
         let start = out.len();
         let is_there = walk.next_into(out)?;
@@ -123,7 +123,7 @@ impl Walk for LiveWalk {
 }
 
 /// Reads a scan to its end, with writes between its slices.
-fn read(scan: &mut MomentScan, walk: &mut impl Walk, mut between: impl FnMut()) -> Result<Vec<String>> {
+fn read(scan: &mut ReadViewScan, walk: &mut impl IndexCursor, mut between: impl FnMut()) -> Result<Vec<String>> {
     let mut found = Vec::new();
     loop {
         let (mut bytes, mut ends, mut start) = (Vec::new(), Vec::new(), 0);
@@ -162,7 +162,7 @@ proptest! {
         upper in proptest::option::of(0i64..12),
         first_bucket in 1..=BUCKETS,
     ) {
-        let live = Live::new(rows.clone().into_iter());
+        let live = LiveTable::new(rows.clone().into_iter());
         let column = if index == 0 { 0 } else { 2 };
         let lower = lower.map(|value| bound(Operator::Greater, column, value));
         let upper = upper.map(|value| bound(Operator::LessOrEqual, column, value));
@@ -180,7 +180,7 @@ proptest! {
         expected.sort();
         before.iter().for_each(|write| live.borrow_mut().write(write));
         let mut scan = live.borrow().scan(request, true);
-        let mut walk = LiveWalk::new(&live, index, during);
+        let mut walk = LiveCursor::new(&live, index, during);
         prop_assert_eq!(read(&mut scan, &mut walk, || ()).unwrap(), expected);
     }
 
@@ -192,7 +192,7 @@ proptest! {
         index in 0u32..2,
         keys in proptest::collection::btree_set(0i64..12, 2..8),
     ) {
-        let live = Live::new(rows.clone().into_iter());
+        let live = LiveTable::new(rows.clone().into_iter());
         let wanted = |(id, age): (&i64, &i64)| keys.contains(if index == 0 { id } else { age });
         let mut expected: Vec<String> = rows.iter().filter(|row| wanted(*row))
             .map(|(id, age)| show(&tuple(&live.borrow().layout, *id, *age))).collect();
@@ -200,7 +200,7 @@ proptest! {
         let request = SliceRequest { ranges: crate::slices::keys_of(index, &keys), ..live.borrow().request(index, false) };
         before.iter().for_each(|write| live.borrow_mut().write(write));
         let mut scan = live.borrow().scan(request, true);
-        let mut walk = LiveWalk::new(&live, index, during);
+        let mut walk = LiveCursor::new(&live, index, during);
         prop_assert_eq!(read(&mut scan, &mut walk, || ()).unwrap(), expected);
     }
 }
@@ -208,8 +208,8 @@ proptest! {
 #[test]
 fn writes_between_slices_are_not_seen_and_two_scans_agree() {
     const ROWS: i64 = 3 * SLICE_ROWS_MAX as i64;
-    let live = Live::new((0..ROWS).map(|id| (id, id % 100)));
-    let expected = |live: &Live| {
+    let live = LiveTable::new((0..ROWS).map(|id| (id, id % 100)));
+    let expected = |live: &LiveTable| {
         let mut rows: Vec<String> = live.rows.values().map(|tuple| show(tuple)).collect();
         rows.sort();
         rows
@@ -220,7 +220,7 @@ fn writes_between_slices_are_not_seen_and_two_scans_agree() {
         // it.
         let rows: Vec<Vec<u8>> = live.borrow().rows.values().cloned().collect();
         let layout = Arc::clone(&live.borrow().layout);
-        let mut walk = MemoryWalk::new(&layout, 0, &rows);
+        let mut walk = MemoryCursor::new(&layout, 0, &rows);
         let mut scan = live.borrow().scan(live.borrow().request(0, descending), false);
         let mut round = step;
         let found = read(&mut scan, &mut walk, || {
@@ -238,7 +238,7 @@ fn writes_between_slices_are_not_seen_and_two_scans_agree() {
 
 #[test]
 fn a_read_view_over_its_memory_limit_is_invalidated() {
-    let live = Live::new((0..10).map(|id| (id, id)));
+    let live = LiveTable::new((0..10).map(|id| (id, id)));
     let mut scan = live.borrow().scan(live.borrow().request(0, false), false);
     let layout = users();
     // Recording a row takes about a hundred bytes.
@@ -246,6 +246,6 @@ fn a_read_view_over_its_memory_limit_is_invalidated() {
         live.borrow_mut().write(&Write::Replace(id, 1));
     }
     let rows: Vec<Vec<u8>> = live.borrow().rows.values().cloned().collect();
-    let mut walk = MemoryWalk::new(&layout, 0, &rows);
+    let mut walk = MemoryCursor::new(&layout, 0, &rows);
     assert_eq!(read(&mut scan, &mut walk, || ()).unwrap_err().code, Code::Conflict);
 }

@@ -1,6 +1,6 @@
 //! Tests that selections find the same rows as a plain filter and sort, also page by page.
 
-use crate::memory::{BUCKETS, MemoryWalk, column, int, pack, show, text, user, users};
+use crate::memory::{BUCKETS, MemoryCursor, column, int, pack, show, text, user, users};
 use crud::conditions::read_index;
 use crud::scan::{find, merge};
 use crud::selection::Operator;
@@ -33,7 +33,7 @@ fn select(layout: &Layout, selection: &Selection, tuples: &[Vec<u8>]) -> Vec<Vec
     selection.write(&mut bytes);
     let selection = &Selection::read_wire(layout, &mut Reader::new(&bytes)).unwrap();
     let halves = [vec![BucketRange::new(1, 7), BucketRange::new(20, BUCKETS)], vec![BucketRange::new(8, 19)]];
-    let mut walk = MemoryWalk::new(layout, selection.index, tuples);
+    let mut walk = MemoryCursor::new(layout, selection.index, tuples);
     let answers = halves.map(|buckets| find(&mut walk, layout, selection, &buckets, false).unwrap().tuples);
     let counts = halves_count(layout, selection, tuples);
     if selection.rows_max.is_none() {
@@ -44,7 +44,7 @@ fn select(layout: &Layout, selection: &Selection, tuples: &[Vec<u8>]) -> Vec<Vec
 
 fn halves_count(layout: &Layout, selection: &Selection, tuples: &[Vec<u8>]) -> u64 {
     let all = [BucketRange::new(1, BUCKETS)];
-    find(&mut MemoryWalk::new(layout, selection.index, tuples), layout, selection, &all, true).unwrap().count
+    find(&mut MemoryCursor::new(layout, selection.index, tuples), layout, selection, &all, true).unwrap().count
 }
 
 fn any_condition() -> impl Strategy<Value = Sent> {
@@ -177,7 +177,7 @@ fn a_page_does_not_read_the_whole_table() {
     let tuples: Vec<Vec<u8>> = (0..3000).map(|id| user(id, "a", int(1))).collect();
     let mut selection = selection(&layout, &[(">=", "id", int(1000))]).unwrap();
     selection.rows_max = Some(10);
-    let mut walk = MemoryWalk::new(&layout, 0, &tuples);
+    let mut walk = MemoryCursor::new(&layout, 0, &tuples);
     let found = find(&mut walk, &layout, &selection, &[BucketRange::new(1, BUCKETS)], false).unwrap();
     assert_eq!(shown(&found.tuples), (1000..1010).map(|id| format!("{id} 'a' 1")).collect::<Vec<_>>());
     assert!(walk.steps < 30 * 12, "{} steps", walk.steps);

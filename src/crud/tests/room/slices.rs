@@ -1,6 +1,6 @@
 //! Tests that a sliced scan returns the tuples within its buckets and bounds, in index order.
 
-use crate::memory::{BUCKETS, MemoryWalk, int, show, user, users};
+use crate::memory::{BUCKETS, MemoryCursor, int, show, user, users};
 use crud::Layout;
 use crud::row::bucket_of_stored;
 use crud::scan::contains;
@@ -21,7 +21,7 @@ fn bound(operator: Operator, column: usize, value: i64) -> Condition {
 
 fn scan(request: SliceRequest, tuples: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let layout: Arc<Layout> = Arc::clone(&request.layout);
-    let mut walk = MemoryWalk::new(&layout, request.index, tuples);
+    let mut walk = MemoryCursor::new(&layout, request.index, tuples);
     let mut slicer = Slicer::new(request);
     let mut found = Vec::new();
     let (mut bytes, mut ends) = (Vec::new(), Vec::new());

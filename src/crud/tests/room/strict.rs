@@ -6,7 +6,7 @@ use crate::memory::{
 };
 use crud::Layout;
 use crud::batch::Batch;
-use crud::wire::{Answer, Verb, read_answer, write_op_head, write_transaction_head};
+use crud::wire::{OpResponse, Verb, read_response, write_op_head, write_transaction_head};
 use model::msgpack::Reader;
 use model::program::{Comparison, Step};
 use model::{Check, Code, Column, ColumnType, Program, Table, Value};
@@ -38,9 +38,9 @@ impl World {
         let guard = guard();
         let batch = Batch::new(MemoryStore::new(&self.spaces, &self.tables), &self.tables, &guard);
         let answers = batch.run(&[operation]);
-        match read_answer(&mut Reader::new(answers.get(0))).unwrap() {
-            Answer::Done(done) => Ok(done.first.unwrap_or_default().to_vec()),
-            Answer::Refused(error, _) => Err(error.code),
+        match read_response(&mut Reader::new(answers.get(0))).unwrap() {
+            OpResponse::Done(done) => Ok(done.first.unwrap_or_default().to_vec()),
+            OpResponse::Refused(error, _) => Err(error.code),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::memory::{colors, column, int, table, text, user, users};
 use crud::Layout;
-use crud::update::{check_tuple, replaced, translate};
+use crud::update::{check_tuple, merge_corrections, translate};
 use model::msgpack::{self, Reader};
 use model::{Code, ColumnType, Result, Value};
 use proptest::prelude::*;
@@ -83,7 +83,7 @@ fn values_computed_by_tarantool_are_rounded_to_their_column_types() {
     let kept = check_tuple(&layout, &tuple).unwrap().unwrap();
     assert_eq!(Reader::new(&kept).value().unwrap().to_string(), "[['=', 3, 4.61]]");
     let (sum, half) = ([text("+"), int(3), decimal("0.005")], [text("="), int(4), Value::Double(0.25)]);
-    let all = replaced(&operations(&[&sum, &half]), &kept).unwrap();
+    let all = merge_corrections(&operations(&[&sum, &half]), &kept).unwrap();
     assert_eq!(Reader::new(&all).value().unwrap().to_string(), "[['=', 4, 0.25], ['=', 3, 4.61]]");
 }
 
@@ -92,6 +92,6 @@ proptest! {
     fn any_bytes_are_translated_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
         let _ = translate(&users(), &mut Reader::new(&bytes), &mut Vec::new());
         let _ = check_tuple(&users(), &bytes);
-        let _ = replaced(&bytes, &bytes);
+        let _ = merge_corrections(&bytes, &bytes);
     }
 }

@@ -2,12 +2,12 @@
 //! lightly loaded ones.
 
 use super::{memory, propose};
-use crate::balance::Balance;
+use crate::balance::TierBalance;
 use crate::{Step, View};
-use catalog::{Move, Op, Part, Setting, Tier, Upkeep};
+use catalog::{Move, Op, PlacementOp, Setting, StatePart, Tier};
 use model::ReplicasetName;
 use sharding::MovePhase::{Copying, Finished};
-use sharding::balance::{self, Limits, Route};
+use sharding::balance::{self, MoveLimits, RangeMove};
 
 /// The time for which a move waits for a master of its destination.
 const ORPHAN_MS: u64 = 5_000;
@@ -16,14 +16,16 @@ const LEFTOVERS_MAX: usize = 64;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let state = view.state;
-    let mut steps: Vec<Step> = state.placement.moves.values().filter_map(|record| give_up(view, record)).collect();
-    if state.settings.boolean(Setting::Balance) && !state.holds_moves_back() && memory::steps(view).is_empty() {
+    let mut steps: Vec<Step> =
+        state.placement.moves.values().filter_map(|record| abort_if_stuck(view, record)).collect();
+    if state.settings.boolean(Setting::Balance) && !state.schema_change_blocks_moves() && memory::steps(view).is_empty()
+    {
         steps.extend(state.topology.tiers.values().flat_map(|tier| start(view, tier)));
     }
     steps
 }
 
-fn give_up(view: &View<'_>, record: &Move) -> Option<Step> {
+fn abort_if_stuck(view: &View<'_>, record: &Move) -> Option<Step> {
     let (state, id, to) = (view.state, record.id, &record.to);
     let age_ms = view.moves_ms.get(&id).copied().unwrap_or(0);
     let is_late = age_ms >= state.settings.count(Setting::MoveTimeoutS) as u64 * 1000;
@@ -37,19 +39,19 @@ fn give_up(view: &View<'_>, record: &Move) -> Option<Step> {
         // Backups and schema changes wait until there are no moves.
         true if !state.settings.boolean(Setting::Balance) => abort("moves are paused".into()),
         true if is_orphan() => abort(format!("replicaset \"{to}\" has no master")),
-        true if is_late && record.buckets.count() > 1 => Op::Upkeep(Upkeep::Halve(id)),
+        true if is_late && record.buckets.count() > 1 => Op::Placement(PlacementOp::HalveMove(id)),
         _ => return None,
     };
-    Some(propose(view, op, Part::Move(id)))
+    Some(propose(view, op, StatePart::Move(id)))
 }
 
 fn start(view: &View<'_>, tier: &Tier) -> Vec<Step> {
-    let Some(balance) = Balance::of(view, tier).filter(|balance| !balance.is_in_flux()) else { return vec![] };
-    let propose = |op| propose(view, op, Part::Buckets(tier.name.clone()));
+    let Some(balance) = TierBalance::of(view, tier).filter(|balance| !balance.is_in_flux()) else { return vec![] };
+    let propose = |op| propose(view, op, StatePart::Buckets(tier.name.clone()));
     let limits = limits(view, tier, &balance);
     let mut routes = balance.routes(limits.buckets_max);
     if routes.is_empty() {
-        return at_rest(view, tier, &balance).map(Op::Upkeep).map(propose).into_iter().collect();
+        return step_when_balanced(view, tier, &balance).map(Op::Placement).map(propose).into_iter().collect();
     }
     let able = |name: &ReplicasetName| view.live_master(name).is_some();
     let running = match view.state.has_tiers() {
@@ -58,30 +60,30 @@ fn start(view: &View<'_>, tier: &Tier) -> Vec<Step> {
         false => balance.running(&[Copying, Finished]),
     };
     routes.retain(|route| balance.moves.iter().filter(|record| record.from == route.from).count() < LEFTOVERS_MAX);
-    let begin = |Route { buckets, from, to }| propose(Op::MoveStart { tier: tier.name.clone(), buckets, from, to });
-    balance::due(balance.map, &routes, &running, limits, able).into_iter().map(begin).collect()
+    let begin = |RangeMove { buckets, from, to }| propose(Op::MoveStart { tier: tier.name.clone(), buckets, from, to });
+    balance::moves_to_start(balance.map, &routes, &running, limits, able).into_iter().map(begin).collect()
 }
 
 /// The step to take when sizes need no more moves: finish balancing, or swap buckets to even out the load.
-fn at_rest(view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Option<Upkeep> {
-    if !balance.moves.is_empty() || !balance.parties().all(|at| balance.scales.holders[at].is_able) {
+fn step_when_balanced(view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> Option<PlacementOp> {
+    if !balance.moves.is_empty() || !balance.participants().all(|at| balance.balancer.replicasets[at].is_available) {
         return None;
     }
     if view.state.placement.balancing.contains_key(&tier.name) {
-        return Some(Upkeep::Balanced(tier.name.clone()));
+        return Some(PlacementOp::Balanced(tier.name.clone()));
     }
-    let pieces = balance.scales.exchange()?.map(|at| balance.scales.pieces[at]);
-    Some(Upkeep::Exchange {
+    let pieces = balance.balancer.find_swap()?.map(|at| balance.balancer.groups[at]);
+    Some(PlacementOp::Exchange {
         tier: tier.name.clone(),
         sides: pieces.map(|piece| (piece.buckets, balance.replicasets[piece.owner].name.clone())),
     })
 }
 
 /// While a tier has no tables there is nothing to copy, and everything moves at once.
-fn limits(view: &View<'_>, tier: &Tier, balance: &Balance<'_>) -> Limits {
+fn limits(view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> MoveLimits {
     let settings = &view.state.settings;
     let halved = view.state.placement.balancing.get(&tier.name).copied().unwrap_or(u32::MAX);
-    Limits {
+    MoveLimits {
         buckets_max: if balance.has_no_tables() {
             halved
         } else {

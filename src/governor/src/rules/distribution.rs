@@ -3,7 +3,7 @@
 
 use super::propose;
 use crate::{Step, View};
-use catalog::{Op, Part, ReplicasetState, Tier, Upkeep};
+use catalog::{Op, PlacementOp, ReplicasetState, StatePart, Tier};
 use model::ReplicasetName;
 use std::cmp::Reverse;
 
@@ -21,14 +21,14 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 fn abandon(view: &View<'_>, tier: &Tier) -> Option<Step> {
     let is_empty = |name: &ReplicasetName| {
         view.survey.masters.get(name).is_some_and(|report| report.version >= tier.version && report.row_bytes == 0)
-            || view.state.topology.members(name).all(|member| view.has_lapsed(member))
+            || view.state.topology.members(name).all(|member| view.is_replaceable(member))
     };
-    let op = Op::Upkeep(Upkeep::Abandon(tier.name.clone()));
+    let op = Op::Placement(PlacementOp::DropBuckets(tier.name.clone()));
     view.state
         .owners_in(&[tier.name.clone()].into())
         .into_iter()
         .all(is_empty)
-        .then(|| propose(view, op, Part::Buckets(tier.name.clone())))
+        .then(|| propose(view, op, StatePart::Buckets(tier.name.clone())))
 }
 
 fn distribute(view: &View<'_>, tier: &Tier) -> Option<Step> {
@@ -38,5 +38,5 @@ fn distribute(view: &View<'_>, tier: &Tier) -> Option<Step> {
         .filter(|r| view.live_master(&r.name).is_some() && !topology.is_draining(&r.name));
     let first = able.min_by_key(|r| (r.state != ReplicasetState::Ready, Reverse(r.in_sync.len()), r.name.clone()))?;
     let owners = vec![(tier.bucket_range(), first.name.clone())];
-    Some(propose(view, Op::AssignBuckets { tier: tier.name.clone(), owners }, Part::Buckets(tier.name.clone())))
+    Some(propose(view, Op::AssignBuckets { tier: tier.name.clone(), owners }, StatePart::Buckets(tier.name.clone())))
 }

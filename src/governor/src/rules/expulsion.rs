@@ -3,9 +3,9 @@
 
 use super::{propose, propose_for};
 use crate::arrangement::Arrangement;
-use crate::outlook::Why;
+use crate::outlook::WorkStatus;
 use crate::{Step, View};
-use catalog::{Instance, InstanceState, Op, Part};
+use catalog::{Instance, InstanceState, Op, StatePart};
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let leaving = view.state.topology.instances.values().filter(|i| i.expelling && i.state != InstanceState::Expelled);
@@ -14,14 +14,14 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 
 fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let replicaset = view.state.topology.replicasets.get(&instance.replicaset)?;
-    let needed = view.state.needs(&replicaset.name);
+    let needed = view.state.needs_replicaset(&replicaset.name);
     let is_draining = view.state.topology.is_draining(&replicaset.name);
     // Keep all copies until the rows have moved away.
     let is_copy = is_draining && instance.is_online() && replicaset.in_sync.contains(&instance.name);
     let alone = replicaset.in_sync.iter().all(|member| *member == instance.name);
     if view.raft.voters.contains(&instance.raft_id)
         || view.raft.is_joint
-        || needed && (alone || is_copy || succession(view, instance).is_some())
+        || needed && (alone || is_copy || replacement_status(view, instance).is_some())
     {
         return None;
     }
@@ -38,23 +38,23 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     }
     let (name, incarnation) = (instance.name.clone(), instance.incarnation);
     let op = Op::SetInstanceState { instance: name.clone(), incarnation, state: InstanceState::Expelled };
-    Some(propose(view, op, Part::Instance(name)))
+    Some(propose(view, op, StatePart::Instance(name)))
 }
 
 /// Explains why an in-sync member cannot leave yet: a spare must copy its rows first. Without a spare it may leave,
 /// unless `min_in_sync` or the tier's `apart` requires it.
-pub(crate) fn succession(view: &View<'_>, leaver: &Instance) -> Option<Why> {
+pub(crate) fn replacement_status(view: &View<'_>, leaver: &Instance) -> Option<WorkStatus> {
     let tier = view.state.topology.tiers.get(&leaver.tier)?;
     let arrangement = Arrangement::of(view, tier);
     let group = arrangement.groups.iter().find(|group| group.is_in_sync(leaver))?;
     let is_coming = |member: &&Instance| {
         !group.is_in_sync(member)
-            && !view.is_full(member)
+            && !view.is_disk_full(member)
             && (member.state != InstanceState::Offline || member.transfer.is_some())
     };
-    let is_short = group.crew.len() < arrangement.factor;
+    let is_short = group.members.len() < arrangement.factor;
     let spare = || arrangement.recruit(group).filter(|_| is_short).map(|transfer| transfer.instance);
-    if let Some(successor) = group.crew.iter().copied().find(is_coming).or_else(spare) {
+    if let Some(successor) = group.members.iter().copied().find(is_coming).or_else(spare) {
         return Some(Ok(format!("{} copies its rows first", successor.name)));
     }
     let place = tier.policy.apart.iter().find_map(|domain| leaver.failure_domain.get_key_value(domain));
@@ -63,7 +63,7 @@ pub(crate) fn succession(view: &View<'_>, leaver: &Instance) -> Option<Why> {
             "tier \"{}\" has no other instance in {domain}={value}; start an instance there",
             tier.name
         ))),
-        None => (group.crew.len() < view.state.min_in_sync(group.replicaset))
+        None => (group.members.len() < view.state.min_in_sync(group.replicaset))
             .then(|| Err(format!("{} would fall below min_in_sync; start another instance", leaver.replicaset))),
     }
 }

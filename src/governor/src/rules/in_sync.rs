@@ -23,10 +23,10 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 }
 
 fn step(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
-    let master = view.live_master(&replicaset.name).filter(|master| view.is_heard(master))?;
-    let stuck = view.current(master).map(|observed| &observed.stuck);
+    let master = view.live_master(&replicaset.name).filter(|master| view.responded_recently(master))?;
+    let stuck = view.current_report(master).map(|observed| &observed.stuck);
     let counts = |member: &Instance| {
-        let is_stuck = view.is_full(member) || stuck.is_some_and(|stuck| stuck.contains(&member.name));
+        let is_stuck = view.is_disk_full(member) || stuck.is_some_and(|stuck| stuck.contains(&member.name));
         let is_held = replicaset.in_sync.contains(&member.name);
         let keeps_up = || is_held || keeps_up(view, replicaset, master, member);
         member.name == master.name || member.is_online() && !is_stuck && keeps_up()
@@ -54,11 +54,11 @@ fn step(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
 fn keeps_up(view: &View<'_>, replicaset: &Replicaset, master: &Instance, member: &Instance) -> bool {
     let term = replicaset.master_term;
     // Ignore a report from when the member was last in sync: the master may have continued without it since.
-    let in_step = view.current(master).and_then(|observed| observed.in_step.as_ref());
+    let in_step = view.current_report(master).and_then(|observed| observed.caught_up.as_ref());
     let waits_for_it = in_step
         .is_some_and(|in_step| in_step.term == term && in_step.members.get(&member.name) == Some(&member.version));
-    let is_following = view.current(member).is_some_and(|observed| {
-        !view.is_stray(member) && observed.follows.as_ref().is_some_and(|follows| follows.term == term)
+    let is_following = view.current_report(member).is_some_and(|observed| {
+        !view.must_discard_data(member) && observed.follows.as_ref().is_some_and(|follows| follows.term == term)
     });
     waits_for_it && is_following
 }

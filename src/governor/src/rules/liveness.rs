@@ -4,15 +4,16 @@
 
 use super::propose;
 use crate::{Step, View};
-use catalog::{Instance, InstanceState, Op, Part};
+use catalog::{Instance, InstanceState, Op, StatePart};
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let mut offline = vec![];
     let mut online = vec![];
     for instance in view.state.topology.instances.values() {
-        let ready = view.current(instance).is_some_and(|observed| observed.ready && !view.is_stray(instance));
-        match (instance.state, view.answers(instance)) {
-            (InstanceState::Online, _) if view.is_stray(instance) => {
+        let ready =
+            view.current_report(instance).is_some_and(|observed| observed.ready && !view.must_discard_data(instance));
+        match (instance.state, view.is_responding(instance)) {
+            (InstanceState::Online, _) if view.must_discard_data(instance) => {
                 offline.push(set(view, instance, InstanceState::Offline));
             }
             (InstanceState::Online, Some(false)) => offline.push(set(view, instance, InstanceState::Offline)),
@@ -28,5 +29,5 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 
 fn set(view: &View<'_>, instance: &Instance, state: InstanceState) -> Step {
     let op = Op::SetInstanceState { instance: instance.name.clone(), incarnation: instance.incarnation, state };
-    propose(view, op, Part::Instance(instance.name.clone()))
+    propose(view, op, StatePart::Instance(instance.name.clone()))
 }

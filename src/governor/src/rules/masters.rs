@@ -20,7 +20,7 @@ use super::propose_for;
 use crate::{Step, View};
 use catalog::{Instance, Op, Replicaset};
 use model::InstanceName;
-use replication::{Kept, Vclock};
+use replication::{MemberPosition, Vclock};
 use std::cmp::Reverse;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
@@ -29,14 +29,14 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 
 fn step(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     match &replicaset.master {
-        None if replicaset.in_sync.is_empty() => crown_first(view, replicaset),
+        None if replicaset.in_sync.is_empty() => choose_first_master(view, replicaset),
         None => elect(view, replicaset),
         Some(master) => depose(view, replicaset, master),
     }
 }
 
 /// Chooses the first master of a new replicaset: the member that joined first, because it created the data.
-fn crown_first(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
+fn choose_first_master(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     let first = view.state.topology.members(&replicaset.name).min_by_key(|member| member.raft_id)?;
     first.is_online().then(|| set_master(view, replicaset, replicaset.master_term + 1, Some((first, None))))
 }
@@ -46,22 +46,23 @@ fn crown_first(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
 fn depose(view: &View<'_>, replicaset: &Replicaset, master: &InstanceName) -> Option<Step> {
     let present = view.state.topology.instances.get(master)?;
     let replaces = |candidate: &Instance| {
-        let is_wanted = replicaset.heir.as_ref() == Some(&candidate.name);
-        let is_lost = !present.is_online() || view.is_full(present);
+        let is_wanted = replicaset.successor.as_ref() == Some(&candidate.name);
+        let is_lost = !present.is_online() || view.is_disk_full(present);
         candidate.name != *master && (is_lost || (!present.stays() && candidate.stays()) || is_wanted)
     };
-    let deposed = heirs(view, replicaset).any(replaces);
+    let deposed = candidates(view, replicaset).any(replaces);
     deposed.then(|| set_master(view, replicaset, replicaset.master_term + 1, None))
 }
 
 /// In a term without a master, fences the in-sync members and then chooses the best of them.
 fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
-    if view.state.topology.is_draining(&replicaset.name) && !view.state.needs(&replicaset.name) {
+    if view.state.topology.is_draining(&replicaset.name) && !view.state.needs_replicaset(&replicaset.name) {
         return None; // The replicaset is leaving and owns no buckets, so it needs no master.
     }
     let term = replicaset.master_term;
     let fenced = |candidate: &Instance| view.observed(candidate)?.fenced.as_ref().filter(|fenced| fenced.term == term);
-    let unfenced: Vec<&Instance> = heirs(view, replicaset).filter(|candidate| fenced(candidate).is_none()).collect();
+    let unfenced: Vec<&Instance> =
+        candidates(view, replicaset).filter(|candidate| fenced(candidate).is_none()).collect();
     let deposed = replicaset.deposed.as_ref().and_then(|name| view.state.topology.instances.get(name));
     let fence = |members: &[&Instance], reach: Option<&Vclock>| Step::Fence {
         replicaset: replicaset.name.clone(),
@@ -69,11 +70,12 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
         instances: members.iter().map(|member| member.name.clone()).collect(),
         reach: reach.cloned(),
     };
-    let old_master = deposed.filter(|deposed| heirs(view, replicaset).any(|candidate| candidate.name == deposed.name));
-    if old_master.is_some_and(|old_master| view.answers(old_master).is_none()) {
+    let old_master =
+        deposed.filter(|deposed| candidates(view, replicaset).any(|candidate| candidate.name == deposed.name));
+    if old_master.is_some_and(|old_master| view.is_responding(old_master).is_none()) {
         return None; // A new leader does not know yet whether the old master responds.
     }
-    match old_master.filter(|old_master| view.can_ask(old_master)) {
+    match old_master.filter(|old_master| view.is_reachable(old_master)) {
         Some(old_master) if fenced(old_master).is_none() => return Some(fence(&[old_master], None)),
         Some(old_master) if !unfenced.is_empty() => {
             return Some(fence(&unfenced, fenced(old_master).map(|fenced| &fenced.kept.clock)));
@@ -84,10 +86,10 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     if deposed.is_some_and(|deposed| view.may_serve(deposed)) {
         return None;
     }
-    let reported: Vec<(&Instance, &Kept)> =
-        heirs(view, replicaset).filter_map(|candidate| Some((candidate, &fenced(candidate)?.kept))).collect();
+    let reported: Vec<(&Instance, &MemberPosition)> =
+        candidates(view, replicaset).filter_map(|candidate| Some((candidate, &fenced(candidate)?.kept))).collect();
     let (best, kept) = reported.iter().copied().min_by_key(|(candidate, kept)| {
-        let is_wanted = replicaset.heir.as_ref() == Some(&candidate.name);
+        let is_wanted = replicaset.successor.as_ref() == Some(&candidate.name);
         let is_deposed = replicaset.deposed.as_ref() == Some(&candidate.name);
         (!candidate.stays(), Reverse(kept.clock.total()), !is_wanted, is_deposed, candidate.raft_id)
     })?;
@@ -100,13 +102,14 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
 }
 
 /// The members that could be master without losing a write.
-fn heirs<'a>(view: &'a View<'_>, replicaset: &'a Replicaset) -> impl Iterator<Item = &'a Instance> {
+fn candidates<'a>(view: &'a View<'_>, replicaset: &'a Replicaset) -> impl Iterator<Item = &'a Instance> {
     let members = view.state.topology.members(&replicaset.name);
-    members.filter(|member| member.is_online() && replicaset.in_sync.contains(&member.name) && !view.is_full(member))
+    members
+        .filter(|member| member.is_online() && replicaset.in_sync.contains(&member.name) && !view.is_disk_full(member))
 }
 
 /// The new master, if any, and the rows that it starts with.
-type Chosen<'a> = Option<(&'a Instance, Option<&'a Kept>)>;
+type Chosen<'a> = Option<(&'a Instance, Option<&'a MemberPosition>)>;
 
 fn set_master(view: &View<'_>, replicaset: &Replicaset, term: u64, chosen: Chosen<'_>) -> Step {
     let master = chosen.map(|(master, _)| master.name.clone());

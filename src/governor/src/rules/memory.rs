@@ -2,13 +2,13 @@
 
 use super::propose;
 use crate::{Step, View};
-use catalog::{Instance, Op, Part, Upkeep};
+use catalog::{Instance, Op, PlacementOp, StatePart};
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let step = |instance: &Instance| {
         let bytes = view.observed(instance)?.memory_bytes.filter(|bytes| Some(*bytes) != instance.memory_bytes)?;
-        let op = Op::Upkeep(Upkeep::SetMemory { instance: instance.name.clone(), bytes });
-        Some(propose(view, op, Part::Instance(instance.name.clone())))
+        let op = Op::Placement(PlacementOp::SetMemory { instance: instance.name.clone(), bytes });
+        Some(propose(view, op, StatePart::Instance(instance.name.clone())))
     };
     view.state.topology.instances.values().filter(|_| view.state.has_tiers()).filter_map(step).collect()
 }

@@ -16,7 +16,7 @@ mod staffing;
 mod voters;
 
 use crate::{Step, View};
-use catalog::{Entry, Guard, Op, Part, Replicaset};
+use catalog::{Entry, Guard, Op, Replicaset, StatePart};
 
 pub(crate) type Rule = fn(&View<'_>) -> Vec<Step>;
 
@@ -38,12 +38,12 @@ pub(crate) const PLACING: &[(&str, Rule)] =
     &[("staffing", staffing::steps), ("seating", seating::steps), ("balancing", balancing::steps)];
 
 /// A proposal that applies only if `part` is unchanged since planning.
-fn propose(view: &View<'_>, op: Op, part: Part) -> Step {
+fn propose(view: &View<'_>, op: Op, part: StatePart) -> Step {
     let version = view.state.version_of(&part);
     Step::Propose(Box::new(Entry::guarded(op, Guard::Part { part, version })))
 }
 
 /// A proposal about a replicaset.
 fn propose_for(view: &View<'_>, replicaset: &Replicaset, op: Op) -> Step {
-    propose(view, op, Part::Replicaset(replicaset.name.clone()))
+    propose(view, op, StatePart::Replicaset(replicaset.name.clone()))
 }

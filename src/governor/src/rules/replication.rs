@@ -4,7 +4,7 @@
 //! while a term has no master, because the members have just been fenced. The master configures itself before it
 //! accepts writes.
 
-use crate::{Follows, Step, View};
+use crate::{Step, Upstream, View};
 use catalog::{Instance, Replicaset};
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
@@ -18,13 +18,13 @@ fn set_up(view: &View<'_>, replicaset: &Replicaset) -> Vec<Step> {
     let members = || view.state.topology.members(&replicaset.name);
     // Without any data yet, all members wait for the first master.
     let Some(master) = members().find(|member| replicaset.master.as_ref() == Some(&member.name)) else { return vec![] };
-    let wanted = Follows { term: replicaset.master_term, peers: [master.address.clone()].into() };
+    let wanted = Upstream { term: replicaset.master_term, peers: [master.address.clone()].into() };
     let is_wrong = |member: &&Instance| {
         view.observed(member).and_then(|o| o.follows.as_ref()).is_some_and(|follows| *follows != wanted)
     };
-    let replicas =
-        members().filter(|member| member.name != master.name && !view.is_stray(member) && !view.is_full(member));
-    let mut wrong: Vec<_> = replicas.filter(|member| view.can_ask(member)).filter(is_wrong).collect();
+    let replicas = members()
+        .filter(|member| member.name != master.name && !view.must_discard_data(member) && !view.is_disk_full(member));
+    let mut wrong: Vec<_> = replicas.filter(|member| view.is_reachable(member)).filter(is_wrong).collect();
     wrong.sort_by_key(|member| member.raft_id);
     let configure = |instance: &Instance| Step::ConfigureReplication {
         replicaset: replicaset.name.clone(),

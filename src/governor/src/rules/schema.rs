@@ -3,7 +3,7 @@
 
 use super::propose;
 use crate::{Step, View};
-use catalog::{Instance, Op, Part, PendingChange};
+use catalog::{Instance, Op, PendingChange, StatePart};
 use model::{InstanceName, ReplicasetName};
 use std::collections::BTreeSet;
 
@@ -11,33 +11,33 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let Some(pending) = &view.state.schema.pending else { return vec![] };
     let id = pending.id;
     if let Some(reason) = failure(view, pending) {
-        return vec![propose(view, Op::SchemaAbort { id, reason }, Part::Schema)];
+        return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
-    let unready = unready(view, pending);
+    let unready = wait_reasons(view, pending);
     if let Some(waits_for) = unready.first().filter(|_| view.pending_ms >= pending.timeout_ms) {
         let reason = format!("it was not done after {} ms: {waits_for}", pending.timeout_ms);
-        return vec![propose(view, Op::SchemaAbort { id, reason }, Part::Schema)];
+        return vec![propose(view, Op::SchemaAbort { id, reason }, StatePart::Schema)];
     }
     let masters = behind(view, pending, |i| view.live_master(&i.replicaset).is_some_and(|m| m.name == i.name));
     if !masters.is_empty() {
         return vec![Step::ApplySchema { id, instances: masters }];
     }
-    let replicas = behind(view, pending, |i| i.is_online() && !is_excused(view, &i.replicaset));
+    let replicas = behind(view, pending, |i| i.is_online() && !is_exempt(view, &i.replicaset));
     // A replica that reported before its master had checked the rows would count as done if it became master.
     let have_masters =
-        view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_excused(view, name));
+        view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name));
     if have_masters && !replicas.is_empty() {
         return vec![Step::ApplySchema { id, instances: replicas }];
     }
     if unready.is_empty() {
-        return vec![propose(view, Op::SchemaCommit { id }, Part::Schema)];
+        return vec![propose(view, Op::SchemaCommit { id }, StatePart::Schema)];
     }
     vec![]
 }
 
 /// Whether a change need not wait for a masterless replicaset of spares or witnesses. It has no rows to check, and
 /// catches up when it returns.
-fn is_excused(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
+fn is_exempt(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
     let has_no_rows = || !view.state.placement.owns_any(replicaset) || view.state.topology.is_vacant(replicaset);
     view.state.has_tiers() && view.live_master(replicaset).is_none() && has_no_rows()
 }
@@ -52,12 +52,12 @@ fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
 }
 
 /// Describes everything that the change waits for, masters first.
-fn unready(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
+fn wait_reasons(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
     let topology = &view.state.topology;
     let masterless =
-        topology.replicasets.keys().filter(|name| view.live_master(name).is_none() && !is_excused(view, name));
+        topology.replicasets.keys().filter(|name| view.live_master(name).is_none() && !is_exempt(view, name));
     let mut waits: Vec<String> = masterless.map(|name| format!("replicaset \"{name}\" has no master online")).collect();
-    let behind = behind(view, pending, |i| i.is_online() && !is_excused(view, &i.replicaset));
+    let behind = behind(view, pending, |i| i.is_online() && !is_exempt(view, &i.replicaset));
     // An index on many rows takes long to build.
     let hint = "if it works on many rows, raise the setting schema_timeout_s and the statement's own timeout";
     waits.extend(behind.iter().map(|name| format!("instance \"{name}\" has not finished it; {hint}")));

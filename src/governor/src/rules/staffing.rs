@@ -3,7 +3,7 @@
 use super::propose_for;
 use crate::arrangement::{Arrangement, Transfer};
 use crate::{Step, View};
-use catalog::{Entry, Guard, Instance, Op, Tier, Upkeep};
+use catalog::{Entry, Guard, Instance, Op, PlacementOp, Tier};
 
 /// A tier must be unchanged for this long first, so that instances that start together are arranged together: each
 /// transfer costs a restart.
@@ -25,10 +25,10 @@ fn step(view: &View<'_>, Transfer { instance, to }: Transfer<'_>) -> Option<Step
         topology.members(&home.name).filter(|other| other.stays() && other.name != instance.name).peekable();
     if home.master.as_ref() == Some(&instance.name) && others.peek().is_some() {
         let can_lead =
-            |other: &&Instance| other.is_online() && home.in_sync.contains(&other.name) && !view.is_full(other);
-        let to = others.find(can_lead).filter(|_| home.heir.is_none())?.name.clone();
+            |other: &&Instance| other.is_online() && home.in_sync.contains(&other.name) && !view.is_disk_full(other);
+        let to = others.find(can_lead).filter(|_| home.successor.is_none())?.name.clone();
         return Some(propose_for(view, home, Op::HandOver { replicaset: home.name.clone(), to }));
     }
-    let op = Op::Upkeep(Upkeep::Transfer { instance: instance.name.clone(), to: to.cloned() });
+    let op = Op::Placement(PlacementOp::Transfer { instance: instance.name.clone(), to: to.cloned() });
     Some(Step::Propose(Box::new(Entry::guarded(op, Guard::Catalog(view.state.version)))))
 }

@@ -1,16 +1,18 @@
 //! A model cluster that executes the governor's steps at once.
 #![allow(dead_code)] // Each test file uses only a part.
 
-use catalog::{Entry, InstanceState, Newcomer, Op, Outcome, State, TierSpec};
-use governor::outlook::Outlook;
-use governor::survey::{Census, Occasion, Survey};
-use governor::{Action, Fenced, Follows, InStep, Observed, Raft, SchemaReport, Step, View};
+use catalog::{Entry, InstanceState, JoiningInstance, Op, Outcome, State, TierSpec};
+use governor::outlook::PlacementPlan;
+use governor::survey::{SizeReport, SizeSurvey, SurveyReason};
+use governor::{
+    Action, CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, SchemaReport, Step, Upstream, View,
+};
 use model::{
     Column, ColumnType, Distribution, Durability, Engine, Format, InstanceName, SchemaChange, Table, TableState, Value,
 };
-use replication::{Kept, Vclock};
+use replication::{MemberPosition, Vclock};
 use sharding::MovePhase;
-use sharding::sizes::{Grid, Size};
+use sharding::sizes::{CellGrid, Size};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write;
@@ -19,15 +21,15 @@ use std::sync::Arc;
 /// The number of steps after which a run that has not converged fails.
 const STEPS_MAX: usize = 1_000;
 
-type Answer<T = ()> = Result<T, Box<dyn Error>>;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Default)]
 pub struct World {
     pub state: State,
-    pub raft: Raft,
-    observed: BTreeMap<InstanceName, Observed>,
+    pub raft: RaftMembership,
+    observed: BTreeMap<InstanceName, InstanceReport>,
     /// Reports that a new leader has not received yet.
-    unheard: BTreeMap<InstanceName, Observed>,
+    unheard: BTreeMap<InstanceName, InstanceReport>,
     alive: BTreeSet<InstanceName>,
     /// The number of rows of each instance, all written by member 1.
     pub positions: BTreeMap<InstanceName, u64>,
@@ -57,14 +59,14 @@ pub struct World {
     pub memory: BTreeMap<InstanceName, u64>,
     /// The bytes of all moves that were finished.
     pub moved_bytes: u64,
-    survey: Arc<Survey>,
+    survey: Arc<SizeSurvey>,
     pending_ms: u64,
     moves_ms: BTreeMap<u64, u64>,
 }
 
 impl World {
     /// The instance i1 of the newest build, with a table.
-    pub fn founded(dc: &str, factor: u32, bucket_count: u32) -> Answer<Self> {
+    pub fn with_table(dc: &str, factor: u32, bucket_count: u32) -> TestResult<Self> {
         let mut world = Self { is_new: true, bucket_count: Some(bucket_count), ..Self::default() };
         world.bootstrap("i1", dc, factor)?;
         world.run_plans(None, &mut String::new())?;
@@ -72,11 +74,11 @@ impl World {
         world.rebalance(&mut String::new()).map(|()| world)
     }
 
-    pub fn bootstrap(&mut self, name: &str, dc: &str, replication_factor: u32) -> Answer {
+    pub fn bootstrap(&mut self, name: &str, dc: &str, replication_factor: u32) -> TestResult {
         self.propose(Op::Bootstrap {
             cluster: "scene".into(),
             id: "b1a5e5c0-0000-4000-8000-000000000001".into(),
-            instance: newcomer(name, dc),
+            instance: joining_instance(name, dc),
             tier: TierSpec {
                 name: "default".into(),
                 replication_factor,
@@ -85,7 +87,7 @@ impl World {
             },
             settings: BTreeMap::new(),
         })?;
-        self.raft = Raft { leader: 1, voters: BTreeSet::from([1]), ..Raft::default() };
+        self.raft = RaftMembership { leader: 1, voters: BTreeSet::from([1]), ..RaftMembership::default() };
         self.appear(name);
         if self.is_new {
             self.propose(Op::RaiseFormat { format: Format::NEWEST })?;
@@ -94,11 +96,11 @@ impl World {
     }
 
     /// Joins an instance; returns its replicaset.
-    pub fn join(&mut self, name: &str, dc: &str, tier: &str) -> Answer<String> {
-        let instance = Newcomer { reads: self.reads(name), ..newcomer(name, dc) };
+    pub fn join(&mut self, name: &str, dc: &str, tier: &str) -> TestResult<String> {
+        let instance = JoiningInstance { max_format: self.reads(name), ..joining_instance(name, dc) };
         let known =
             self.state.topology.instances.get(&instance.name).filter(|known| known.state != InstanceState::Expelled);
-        let instance = Newcomer { uuid: known.map_or(&instance.uuid, |known| &known.uuid).clone(), ..instance };
+        let instance = JoiningInstance { uuid: known.map_or(&instance.uuid, |known| &known.uuid).clone(), ..instance };
         self.propose(Op::Join { instance, tier: tier.into(), replaces: None })?;
         self.appear(name);
         Ok(self.state.topology.instance(&name.into())?.replicaset.to_string())
@@ -115,18 +117,24 @@ impl World {
         let incarnation = instance.incarnation;
         self.alive.insert(name.clone());
         self.unheard.remove(&name);
-        let follows = Some(Follows::default());
-        let observed = Observed { incarnation: Some(incarnation), ready: true, reads, follows, ..Observed::default() };
+        let follows = Some(Upstream::default());
+        let observed = InstanceReport {
+            incarnation: Some(incarnation),
+            ready: true,
+            max_format: reads,
+            follows,
+            ..InstanceReport::default()
+        };
         self.observed.insert(name, observed);
     }
 
     /// A diverged instance has discarded its data and rejoins without data.
-    pub fn wipe(&mut self, name: &str) -> Answer {
+    pub fn wipe(&mut self, name: &str) -> TestResult {
         let known = self.state.topology.instance(&name.into())?;
         let (old, dc) = (known.uuid.clone(), domains_of(known));
         let tier = known.tier.clone();
         let anew = format!("{}{}", &old[..old.len() - 12], format_args!("{:012x}", known.raft_id + 0xa000));
-        let instance = Newcomer { uuid: anew, reads: self.reads(name), ..newcomer(name, &dc) };
+        let instance = JoiningInstance { uuid: anew, max_format: self.reads(name), ..joining_instance(name, &dc) };
         self.propose(Op::Join { instance, tier, replaces: Some(old) })?;
         let (term, rows) = self.master_of(&name.into());
         self.seen.insert(name.into(), term);
@@ -157,10 +165,10 @@ impl World {
     }
 
     /// Live diverged instances that do not vote, and so may discard their data.
-    pub fn strays(&mut self) -> Vec<String> {
-        self.observe_themselves();
+    pub fn diverged_instances(&mut self) -> Vec<String> {
+        self.refresh_reports();
         let topology = &self.state.topology;
-        let is_stray = |name: &&InstanceName| self.observed.get(*name).is_some_and(|o| o.stray);
+        let is_stray = |name: &&InstanceName| self.observed.get(*name).is_some_and(|o| o.diverged);
         let votes =
             |name: &InstanceName| topology.instances.get(name).is_some_and(|i| self.raft.voters.contains(&i.raft_id));
         let strays = self.alive.iter().filter(is_stray).filter(|name| !votes(name));
@@ -180,7 +188,7 @@ impl World {
     }
 
     /// Updates the report of every live instance.
-    fn observe_themselves(&mut self) {
+    fn refresh_reports(&mut self) {
         let topology = &self.state.topology;
         for name in self.alive.iter().filter(|name| !self.muted.contains(*name)) {
             let Some(instance) = topology.instances.get(name) else { continue };
@@ -190,12 +198,12 @@ impl World {
                 *seen = replicaset.master_term;
             }
             let rows = self.positions.get(name).copied().unwrap_or(0);
-            let stray = replicaset.history.stray(*seen, &[(1, rows)].into_iter().collect()).is_some();
+            let stray = replicaset.history.divergence(*seen, &[(1, rows)].into_iter().collect()).is_some();
             if let Some(observed) = self.observed.get_mut(name) {
-                observed.seen = topology.part_version(instance);
-                observed.stray = stray;
+                observed.assignment_version = topology.assignment_version(instance);
+                observed.diverged = stray;
                 observed.memory_bytes = self.is_new.then(|| self.memory.get(name).unwrap_or(&1024) << 20);
-                observed.full = self.full.contains(name);
+                observed.disk_full = self.full.contains(name);
             }
         }
     }
@@ -205,16 +213,16 @@ impl World {
     }
 
     /// Elects another leader, which has no reports yet.
-    pub fn take_office(&mut self, name: &str) -> Answer {
+    pub fn elect_leader(&mut self, name: &str) -> TestResult {
         self.raft.leader = self.state.topology.instance(&name.into())?.raft_id;
         self.unheard.append(&mut self.observed);
-        let nothing = |name: &InstanceName| (name.clone(), Observed::default());
+        let nothing = |name: &InstanceName| (name.clone(), InstanceReport::default());
         self.observed = self.unheard.keys().map(nothing).collect();
         Ok(())
     }
 
     /// Delivers an instance's first report to the leader.
-    pub fn answer(&mut self, name: &str) {
+    pub fn deliver_first_report(&mut self, name: &str) {
         if let Some((name, observed)) = self.unheard.remove_entry(&InstanceName::from(name)) {
             self.observed.insert(name, observed);
         }
@@ -224,7 +232,7 @@ impl World {
         self.alive.remove(&InstanceName::from(name));
     }
 
-    pub fn restart(&mut self, name: &str) -> Answer {
+    pub fn restart(&mut self, name: &str) -> TestResult {
         let known = self.state.topology.instance(&name.into())?;
         let dc = domains_of(known);
         let tier = known.tier.to_string();
@@ -241,7 +249,7 @@ impl World {
     }
 
     pub fn view(&mut self) -> View<'_> {
-        self.observe_themselves();
+        self.refresh_reports();
         self.observe_masters();
         View {
             state: &self.state,
@@ -258,23 +266,23 @@ impl World {
     /// Makes the masters report the sizes of their buckets, which are steady.
     pub fn take_survey(&mut self) {
         let census = |entry: &catalog::placement::TierMap| {
-            let grid = Grid::new(entry.map.buckets());
+            let grid = CellGrid::new(entry.map.buckets());
             let reading = |cell| {
                 let (memory, load) = self.rows.get(&grid.buckets_of(cell).first).copied().unwrap_or_default();
                 (cell, Size { memory, disk: 0 }, Some(load))
             };
             (
                 entry.map.ranges()[0].replicaset.clone(),
-                Census { readings: (0..grid.cell_count()).map(reading).collect(), ..Census::default() },
+                SizeReport { readings: (0..grid.cell_count()).map(reading).collect(), ..SizeReport::default() },
             )
         };
         let answers: Vec<_> = self.state.placement.maps.values().map(census).collect();
-        Arc::make_mut(&mut self.survey).take(&self.state, Occasion::Round, answers);
-        Arc::make_mut(&mut self.survey).take(&self.state, Occasion::Round, []);
+        Arc::make_mut(&mut self.survey).record(&self.state, SurveyReason::Periodic, answers);
+        Arc::make_mut(&mut self.survey).record(&self.state, SurveyReason::Periodic, []);
     }
 
     /// Makes transferred instances discard their data as soon as nothing relies on them.
-    fn follow_transfers(&mut self) -> Answer {
+    fn follow_transfers(&mut self) -> TestResult {
         let is_free = |i: &&catalog::Instance| {
             i.transfer.is_some()
                 && i.state == InstanceState::Offline
@@ -294,7 +302,7 @@ impl World {
                 continue;
             };
             let term = replicaset.master_term;
-            let star = Some(Follows { term, peers: BTreeSet::from([master.address.clone()]) });
+            let star = Some(Upstream { term, peers: BTreeSet::from([master.address.clone()]) });
             let connected = |name: &InstanceName| {
                 let follows = self.observed.get(name).is_some_and(|o| o.follows == star);
                 self.alive.contains(name) && (*name == master.name || follows)
@@ -302,16 +310,16 @@ impl World {
             // Members in sync are waited for in any case.
             let waits_for = |name: &InstanceName| !self.stuck.contains(name) || replicaset.in_sync.contains(name);
             let followers = members().filter(|member| connected(&member.name) && waits_for(&member.name));
-            let in_step = InStep { term, members: followers.map(|m| (m.name.clone(), m.version)).collect() };
+            let in_step = CaughtUpReplicas { term, members: followers.map(|m| (m.name.clone(), m.version)).collect() };
             if connected(&master.name) && !self.muted.contains(&master.name) {
                 let observed = self.observed.entry(master.name.clone()).or_default();
-                observed.in_step = Some(in_step);
+                observed.caught_up = Some(in_step);
                 observed.stuck = replicaset.in_sync.intersection(&self.stuck).cloned().collect();
             }
         }
     }
 
-    fn propose(&mut self, op: Op) -> Answer {
+    fn propose(&mut self, op: Op) -> TestResult {
         self.apply(&Entry::new(op)).map_err(|error| error.into())
     }
 
@@ -325,7 +333,7 @@ impl World {
     }
 
     /// Applies an operation that a user requested.
-    pub fn ask(&mut self, op: Op, out: &mut String) -> Answer {
+    pub fn request(&mut self, op: Op, out: &mut String) -> TestResult {
         self.pending_ms = 0;
         if let Err(error) = self.propose(op) {
             writeln!(out, "{error}")?;
@@ -333,26 +341,28 @@ impl World {
         Ok(())
     }
 
-    pub fn carry_out(&mut self, action: Action, out: &mut String) -> Answer {
+    pub fn execute(&mut self, action: Action, out: &mut String) -> TestResult {
         match action.step {
             // Every step must be one that the catalog accepts: the governor sees all that the catalog checks.
             Step::Propose(entry) => self.apply(&entry)?,
-            Step::ChangeMembership { voters, learners } => self.raft = Raft { voters, learners, ..self.raft.clone() },
+            Step::ChangeMembership { voters, learners } => {
+                self.raft = RaftMembership { voters, learners, ..self.raft.clone() }
+            }
             Step::TransferLeadership { to } => self.raft.leader = to,
             Step::ConfigureReplication { instance, term, peers, .. } => {
                 let (_, rows) = self.master_of(&instance);
                 self.seen.insert(instance.clone(), term);
                 let behind = self.positions.entry(instance.clone()).or_default();
                 *behind = (*behind).max(rows);
-                self.report(&instance, |o| o.follows = Some(Follows { term, peers }));
+                self.report(&instance, |o| o.follows = Some(Upstream { term, peers }));
             }
             Step::Fence { term, instances, reach, .. } => {
                 for instance in instances {
                     if let Some(reach) = &reach {
                         self.positions.insert(instance.clone(), reach.get(1));
                     }
-                    let kept = Kept::new(100, self.clock(&instance));
-                    self.report(&instance, |o| o.fenced = Some(Fenced { term, kept }));
+                    let kept = MemberPosition::new(100, self.clock(&instance));
+                    self.report(&instance, |o| o.fenced = Some(FenceReport { term, kept }));
                 }
             }
             Step::ApplySchema { id, instances } => {
@@ -379,7 +389,7 @@ impl World {
             self.follow_transfers()?;
             let Some(action) = governor::plan(&self.view()) else { return Ok(()) };
             writeln!(out, "{}: {}", action.rule, action.step)?;
-            self.carry_out(action, out)?;
+            self.execute(action, out)?;
         }
         if steps.is_none() {
             return Err(format!("no rest after {STEPS_MAX} steps:\n{out}").into());
@@ -387,13 +397,13 @@ impl World {
         Ok(())
     }
 
-    fn report(&mut self, instance: &InstanceName, change: impl FnOnce(&mut Observed)) {
+    fn report(&mut self, instance: &InstanceName, change: impl FnOnce(&mut InstanceReport)) {
         if let Some(observed) = self.observed.get_mut(instance).filter(|_| self.alive.contains(instance)) {
             change(observed);
         }
     }
 
-    pub fn finish_moves(&mut self, out: &mut String) -> Answer {
+    pub fn finish_moves(&mut self, out: &mut String) -> TestResult {
         let moves: Vec<_> = self.state.placement.moves.values().cloned().collect();
         for record in moves {
             let topology = &self.state.topology;
@@ -416,7 +426,7 @@ impl World {
     }
 
     /// Runs until convergence, and prints the totals of the moves.
-    pub fn rebalance(&mut self, out: &mut String) -> Answer {
+    pub fn rebalance(&mut self, out: &mut String) -> TestResult {
         let before = self.state.placement.clone();
         self.take_survey();
         self.run_plans(None, &mut String::new())?;
@@ -436,9 +446,9 @@ impl World {
     }
 
     /// Prints the size of each replicaset, and the placement plan.
-    pub fn status(&mut self, out: &mut String) -> Answer {
+    pub fn status(&mut self, out: &mut String) -> TestResult {
         self.take_survey();
-        let outlook = Outlook::of(&self.view());
+        let outlook = PlacementPlan::of(&self.view());
         for (name, bytes) in &outlook.bytes {
             let own = self.rows.iter().filter(|(bucket, _)| self.state.placement.owner(**bucket) == Some(name));
             let load = Some(own.map(|(_, (_, load))| load).sum::<u32>()).filter(|load| *load > 0);
@@ -450,7 +460,7 @@ impl World {
         Ok(outlook.reasons.iter().try_for_each(|reason| writeln!(out, "{reason}"))?)
     }
 
-    pub fn show(&self, out: &mut String) -> Answer {
+    pub fn show(&self, out: &mut String) -> TestResult {
         let topology = &self.state.topology;
         let voters = &self.raft.voters;
         if !self.state.format.is_first() {
@@ -490,10 +500,10 @@ fn domains_of(instance: &catalog::Instance) -> String {
 }
 
 /// `dc` may include a host: `a/h1`.
-fn newcomer(name: &str, dc: &str) -> Newcomer {
+fn joining_instance(name: &str, dc: &str) -> JoiningInstance {
     // The UUID comes from the name, so a restart has the same one.
     let digits: String = name.bytes().map(|byte| format!("{byte:02x}")).collect();
-    Newcomer {
+    JoiningInstance {
         name: name.into(),
         uuid: format!("{digits:0>32}"),
         address: format!("{name}:3301"),
@@ -504,8 +514,8 @@ fn newcomer(name: &str, dc: &str) -> Newcomer {
             .collect(),
         lost_power: false,
         labels: Default::default(),
-        succeeds: None,
-        reads: Format::FIRST,
+        predecessor: None,
+        max_format: Format::FIRST,
     }
 }
 

@@ -4,7 +4,7 @@ use crate::host::{audit, door, session};
 use catalog::State;
 use model::msgpack::Reader;
 use model::options::{entries, items};
-use model::{Audited, RoleId};
+use model::{AuditScope, RoleId};
 use sql::front::{TextLimits, secrets};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -15,7 +15,7 @@ const NAME_BYTES_MAX: usize = 1_024;
 const SEARCHED_BYTES_MAX: usize = 16 << 10;
 
 thread_local! {
-    static AUDITED: RefCell<HashMap<RoleId, Audited>> = RefCell::default();
+    static AUDITED: RefCell<HashMap<RoleId, AuditScope>> = RefCell::default();
     /// The access version that `AUDITED` was built from.
     static VERSION: Cell<u64> = const { Cell::new(0) };
 }
@@ -25,12 +25,12 @@ pub fn on_change(state: &State) {
     if VERSION.replace(state.access.version) == state.access.version {
         return;
     }
-    audit::forget_names();
+    audit::clear_client_cache();
     let users = state.access.roles.values().filter(|role| !role.audited.is_none());
-    let users: HashMap<RoleId, Audited> = users.map(|role| (role.id, role.audited)).collect();
+    let users: HashMap<RoleId, AuditScope> = users.map(|role| (role.id, role.audited)).collect();
     let is_wanted = audit::is_open() && !users.is_empty();
     AUDITED.replace(users);
-    door::observe(is_wanted.then_some(observe));
+    door::set_observer(is_wanted.then_some(observe));
 }
 
 fn observe(function: &'static str, args: &[u8]) {
@@ -38,14 +38,14 @@ fn observe(function: &'static str, args: &[u8]) {
     let Some(audited) = AUDITED.with_borrow(|users| users.get(&user).copied()) else { return };
     let is_audited =
         |is_read: Option<bool>| is_read.is_none_or(|is_read| if is_read { audited.reads } else { audited.writes });
-    let first = text_at(args, 0);
+    let first = string_at(args, 0);
     let (is_read, (key, name)) = match function.strip_prefix("picodata.") {
         Some("sql") => {
             // A longer statement is rejected anyway.
             let text = prefix(first, TextLimits::default().bytes_max);
-            if audited.reads && audited.writes || is_audited(reads(text)) {
-                let statement = audit::Statement { text: text.to_owned(), shown: secrets::shown };
-                audit::note_statement(&[("function", function.into())], statement);
+            if audited.reads && audited.writes || is_audited(is_read_only(text)) {
+                let statement = audit::Statement { text: text.to_owned(), mask_passwords: secrets::mask_passwords };
+                audit::record_statement(&[("function", function.into())], statement);
             }
             return;
         }
@@ -55,7 +55,7 @@ fn observe(function: &'static str, args: &[u8]) {
             (Some(true), ("table", first))
         }
         // The function name follows a table, a key and a mode.
-        Some("call") => (None, ("called", text_at(args, 3))),
+        Some("call") => (None, ("called", string_at(args, 3))),
         Some("role.call") => (None, ("called", first)),
         Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task"))),
         Some("task.claim") => (Some(false), ("queue", option_at(args, "queue"))),
@@ -69,7 +69,7 @@ fn observe(function: &'static str, args: &[u8]) {
     };
     if is_audited(is_read) {
         let name = prefix(name, NAME_BYTES_MAX);
-        audit::note_of_client("statement", &[("function", function.into()), (key, name.into())]);
+        audit::record_for_client("statement", &[("function", function.into()), (key, name.into())]);
     }
 }
 
@@ -79,7 +79,7 @@ fn prefix(text: &str, bytes_max: usize) -> &str {
 }
 
 /// Returns the argument at this position if it is a string, and "" otherwise.
-fn text_at(args: &[u8], at: usize) -> &str {
+fn string_at(args: &[u8], at: usize) -> &str {
     let mut reader = Reader::new(args);
     let is_there = reader.array_len().is_ok_and(|count| count > at) && (0..at).all(|_| reader.skip().is_ok());
     if is_there { reader.str().unwrap_or_default() } else { "" }
@@ -94,7 +94,7 @@ fn option_at<'a>(args: &'a [u8], name: &str) -> &'a str {
 
 /// Whether a statement only reads (true) or only writes (false); None when it may do both. Keywords in comments and
 /// literals count too: they can add a statement to the audit, but never hide one.
-fn reads(text: &str) -> Option<bool> {
+fn is_read_only(text: &str) -> Option<bool> {
     let text = text.trim_start_matches([' ', '\n', '\t', '\r', '(']);
     let mut words = text.split(|c: char| !c.is_ascii_alphabetic());
     let first = words.next().filter(|word| word.len() < 16)?.to_ascii_uppercase();

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
-pub const DOOR: &str = "picodata.peer.access";
+pub const ACCESS_RPC: &str = "picodata.peer.access";
 
 /// The timeout for catching up with the cluster, or for fetching the privileges from a master.
 const WAIT_MS: u64 = 1_000;
@@ -27,32 +27,32 @@ const FIBERS_MAX: usize = 16;
 /// The margins added to the lease of an instance that went offline: a twentieth for clock drift, and the time for the
 /// news to reach the leader and this instance.
 const DRIFT: u64 = 20;
-const NEWS_MS: u64 = 200;
+const PROPAGATION_MS: u64 = 200;
 
 thread_local! {
     /// The access version of the local catalog, and whether this instance is online in it.
-    static HERE: Cell<(u64, bool)> = const { Cell::new((0, false)) };
+    static LOCAL_VERSION: Cell<(u64, bool)> = const { Cell::new((0, false)) };
     /// The number of the lease during which this instance last caught up with the log.
     static CAUGHT_UP_IN: Cell<u64> = const { Cell::new(0) };
     /// The privileges last fetched from a master.
-    static BORROWED: RefCell<Option<Shared<Access>>> = const { RefCell::new(None) };
+    static FETCHED: RefCell<Option<Shared<Access>>> = const { RefCell::new(None) };
     /// The time at which each offline instance's lease expires, in nanoseconds since boot.
     static OFFLINE: RefCell<HashMap<InstanceName, u64>> = RefCell::default();
 }
 
 /// The catalog state against which a call is authorized.
 #[derive(Clone, Debug)]
-pub struct Basis {
+pub struct AccessView {
     pub state: Arc<State>,
     /// Whether it is known to include every change of privileges that has been acknowledged.
-    pub is_certain: bool,
+    pub is_up_to_date: bool,
 }
 
-impl Basis {
+impl AccessView {
     /// Errors: `Unreachable` for a sharded table while the privileges may be stale.
     pub fn check(&self, table: TableId) -> Result<()> {
         let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
-        if self.is_certain || is_global() {
+        if self.is_up_to_date || is_global() {
             return Ok(());
         }
         let message =
@@ -65,19 +65,19 @@ impl Basis {
 pub fn on_change(node: &Node, state: &State) {
     let instances = &state.topology.instances;
     let is_online = instances.get(&node.me.name).is_some_and(Instance::is_online);
-    HERE.set((state.access.version, is_online));
+    LOCAL_VERSION.set((state.access.version, is_online));
     let lease_ms = state.settings.count(Setting::LeaseMs) as u64;
     OFFLINE.with_borrow_mut(|offline| {
         offline.retain(|name, _| instances.get(name).is_some_and(|record| record.state == InstanceState::Offline));
         for record in instances.values().filter(|record| record.state == InstanceState::Offline) {
-            let over = || clock::since_boot_ns() + (lease_ms + lease_ms / DRIFT + NEWS_MS) * 1_000_000;
+            let over = || clock::since_boot_ns() + (lease_ms + lease_ms / DRIFT + PROPAGATION_MS) * 1_000_000;
             offline.entry(record.name.clone()).or_insert_with(over);
         }
     });
 }
 
 /// Whether an instance may still be authorizing requests against its own catalog.
-pub fn may_judge(instance: &Instance) -> bool {
+pub fn may_authorize(instance: &Instance) -> bool {
     let over = || OFFLINE.with_borrow(|offline| offline.get(&instance.name).copied());
     match instance.state {
         InstanceState::Offline => over().is_none_or(|over| clock::since_boot_ns() < over),
@@ -88,30 +88,30 @@ pub fn may_judge(instance: &Instance) -> bool {
 /// Returns the local access version; None while the local privileges may be stale.
 #[inline]
 pub fn version() -> Option<u64> {
-    let (version, is_online) = HERE.get();
+    let (version, is_online) = LOCAL_VERSION.get();
     (is_online && lease::holds() && CAUGHT_UP_IN.get() == lease::number()).then_some(version)
 }
 
 /// Returns the catalog with up-to-date privileges, catching up only if the local ones may be stale.
 ///
 /// Errors: `NotReady` before this instance is a member.
-pub fn basis() -> Result<Basis> {
+pub fn access_view() -> Result<AccessView> {
     let node = node::get()?;
-    if version().is_some() { Ok(Basis { state: node.state(), is_certain: true }) } else { caught_up() }
+    if version().is_some() { Ok(AccessView { state: node.state(), is_up_to_date: true }) } else { caught_up_view() }
 }
 
 /// Like `access_view`, but always catches up, so that it includes all changes made before the call.
 ///
 /// Errors: `NotReady` before this instance is a member.
-pub fn caught_up() -> Result<Basis> {
+pub fn caught_up_view() -> Result<AccessView> {
     let node = node::get()?;
     if catch_up(node) {
-        return Ok(Basis { state: node.state(), is_certain: true });
+        return Ok(AccessView { state: node.state(), is_up_to_date: true });
     }
     let state = node.state();
-    Ok(match ask_masters(node, &state)? {
-        Some(access) => Basis { state: Arc::new(State { access, ..State::clone(&state) }), is_certain: true },
-        None => Basis { state, is_certain: false },
+    Ok(match fetch_from_masters(node, &state)? {
+        Some(access) => AccessView { state: Arc::new(State { access, ..State::clone(&state) }), is_up_to_date: true },
+        None => AccessView { state, is_up_to_date: false },
     })
 }
 
@@ -126,8 +126,8 @@ fn catch_up(node: &Node) -> bool {
 }
 
 /// Returns the newest privileges among the masters that hold leases; None when none responds.
-fn ask_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<Access>>> {
-    let borrowed = || BORROWED.with_borrow(Clone::clone).filter(|borrowed| borrowed.version > state.access.version);
+fn fetch_from_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<Access>>> {
+    let borrowed = || FETCHED.with_borrow(Clone::clone).filter(|borrowed| borrowed.version > state.access.version);
     let known = borrowed().map_or(state.access.version, |access| access.version);
     let masters = state.topology.replicasets.values().filter_map(|replicaset| replicaset.master.clone());
     let ask = |master: InstanceName| -> Task<Result<Option<Access>>> {
@@ -138,7 +138,7 @@ fn ask_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<
             write_uint(&mut args, known);
             let recipient = Recipient::from(state.topology.instance(&master)?);
             let answer =
-                node.call(&recipient, DOOR, &args, Deadline::after_ms(WAIT_MS)).map_err(CallError::for_read)?;
+                node.call(&recipient, ACCESS_RPC, &args, Deadline::after_ms(WAIT_MS)).map_err(CallError::for_read)?;
             let mut reader = Reader::new(&answer);
             if reader.take_nil() { Ok(None) } else { decode(reader.bin()?).map(Some) }
         })
@@ -150,7 +150,7 @@ fn ask_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<Shared<
         return Ok(None);
     }
     if let Some(newest) = answers.into_iter().flatten().max_by_key(|access| access.version) {
-        BORROWED.set(Some(Shared::new(newest)));
+        FETCHED.set(Some(Shared::new(newest)));
     }
     Ok(Some(borrowed().unwrap_or_else(|| state.access.clone())))
 }

@@ -5,7 +5,7 @@
 
 use crate::access::latest;
 use crate::host::lua::bytes_arg;
-use crate::host::{Deadline, Due, audit, door, fiber, session, setup, space};
+use crate::host::{Deadline, WorkSignal, audit, door, fiber, session, setup, space};
 use crate::node::{self, Node};
 use catalog::State;
 use catalog::access::LOGINS_MAX;
@@ -18,7 +18,7 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use wire::message::decode;
 
-const LUA: setup::Part = setup::Part { name: "picodata.logins", source: include_str!("logins.lua") };
+const LUA: setup::LuaChunk = setup::LuaChunk { name: "picodata.logins", source: include_str!("logins.lua") };
 
 /// The pause before a failed attempt is retried.
 const RETRY_MS: u64 = 200;
@@ -26,7 +26,7 @@ const RETRY_MS: u64 = 200;
 const BOX_INFO: &str = "box.info";
 
 thread_local! {
-    static DUE: OnceCell<&'static Due> = const { OnceCell::new() };
+    static DUE: OnceCell<&'static WorkSignal> = const { OnceCell::new() };
     /// The master term, the logins version and the format for which Tarantool's users were last written.
     static WRITTEN: Cell<Option<(u64, u64, Format)>> = const { Cell::new(None) };
     /// The logins version that Tarantool's users were last seen to match.
@@ -35,13 +35,13 @@ thread_local! {
 
 /// Starts the fiber that writes Tarantool's users on a master.
 pub fn start(node: &'static Node) -> Result<()> {
-    let due: &'static Due = Box::leak(Box::new(Due::new()?));
+    let due: &'static WorkSignal = Box::leak(Box::new(WorkSignal::new()?));
     DUE.with(|cell| cell.set(due)).map_err(|_| Error::internal("the logins fiber is started twice"))?;
     fiber::spawn("pico_logins", move || {
         let mut last = None;
         while !fiber::is_cancelled() {
             due.wait();
-            let failure = follow(node).err();
+            let failure = sync_users(node).err();
             if let Some(error) = &failure {
                 if last != failure {
                     log::error!("users: Tarantool's users do not match the catalog yet: {error}");
@@ -64,7 +64,7 @@ pub fn on_change() {
 /// On a master, makes Tarantool's users match the catalog, unless they are known to already.
 ///
 /// Errors: Tarantool's.
-fn follow(node: &Node) -> Result<()> {
+fn sync_users(node: &Node) -> Result<()> {
     let wanted = || {
         let state = node.state();
         let term = node.master_term().filter(|_| !space::is_read_only() && state.format >= ACCESS);
@@ -86,9 +86,9 @@ fn follow(node: &Node) -> Result<()> {
 /// Like `sync_users`, but unconditionally: the users were changed manually.
 ///
 /// Errors: Tarantool's.
-pub fn mend(node: &Node) -> Result<()> {
+pub fn repair(node: &Node) -> Result<()> {
     WRITTEN.set(None);
-    follow(node)
+    sync_users(node)
 }
 
 /// Returns a description of Tarantool's users, their grants and our functions, and their differences from the catalog.
@@ -101,7 +101,7 @@ pub fn inspect(state: &State) -> Result<(String, Vec<String>)> {
 /// Returns the names of the users that were created manually on this replicaset.
 ///
 /// Errors: Tarantool's.
-pub fn made_by_hand() -> Result<Vec<String>> {
+pub fn manually_created() -> Result<Vec<String>> {
     decode(&setup::call_in(&LUA, "made_by_hand", &[0x90])?)
 }
 
@@ -115,7 +115,7 @@ fn users_and_functions(state: &State) -> Vec<u8> {
     let of_roles = state.programs.functions();
     let mut granted = if is_shared { [BOX_INFO].into() } else { of_roles.clone() };
     granted.extend(door::names().into_iter().filter(|name| door::is_for_users(name)));
-    for names in [granted, of_roles, state.programs.natives()] {
+    for names in [granted, of_roles, state.programs.native_functions()] {
         write_array_len(&mut args, names.len());
         names.iter().for_each(|name| write_str(&mut args, name));
     }
@@ -127,7 +127,7 @@ fn users_and_functions(state: &State) -> Vec<u8> {
 /// password. A user whose password was removed gets an empty hash while it exists in Tarantool, so that its open
 /// connections keep working.
 fn write_users(state: &State, out: &mut Vec<u8>) {
-    let is_kept = |id| state.format >= FORMAT_7 && id != ADMIN && session::is_there(id).unwrap_or(false);
+    let is_kept = |id| state.format >= FORMAT_7 && id != ADMIN && session::user_exists(id).unwrap_or(false);
     let roles = state.access.roles.values().filter(|role| role.can_log_in);
     let users: Vec<_> = roles.filter(|role| hash_of(role).is_some() || is_kept(role.id)).collect();
     write_array_len(out, users.len());
@@ -143,7 +143,7 @@ fn write_users(state: &State, out: &mut Vec<u8>) {
 /// catalog does not know about.
 ///
 /// Errors: `LimitExceeded` with their names.
-pub fn check_room(change: &AccessChange, state: &State) -> Result<()> {
+pub fn check_user_limit(change: &AccessChange, state: &State) -> Result<()> {
     let gives_login = match change {
         AccessChange::CreateRole { can_log_in: true, verifier: Some(verifier), name, .. } => {
             verifier.chap_sha1.is_some().then_some(name)
@@ -157,7 +157,7 @@ pub fn check_room(change: &AccessChange, state: &State) -> Result<()> {
     let Some(name) = gives_login.filter(|name| !state.access.role(name).is_ok_and(|role| logs_in(role))) else {
         return Ok(());
     };
-    let mut names = made_by_hand()?;
+    let mut names = manually_created()?;
     names.retain(|known| known != name);
     let logins = state.access.roles.values().filter(|role| role.id >= ROLE_ID_FIRST && logs_in(role)).count();
     if names.is_empty() || logins + names.len() < LOGINS_MAX {
@@ -178,7 +178,7 @@ fn hash_of(role: &catalog::access::Role) -> Option<&String> {
 /// Waits until Tarantool's users match the catalog, provided that there is a master to write them.
 ///
 /// Errors: `Timeout`; Tarantool's.
-pub fn await_in_place(node: &Node, deadline: Deadline) -> Result<()> {
+pub fn await_synced(node: &Node, deadline: Deadline) -> Result<()> {
     node.storage_changed.wait_until(deadline, "Tarantool's users", || {
         let state = node.state();
         let version = state.access.logins_version;
@@ -206,7 +206,7 @@ fn has_master(node: &Node, state: &State) -> bool {
 pub unsafe extern "C-unwind" fn check_login(l: *mut lua_State) -> c_int {
     // SAFETY: the strings are arguments and stay on the stack until this function returns.
     unsafe {
-        crate::host::lua::answer_bytes(l, || {
+        crate::host::lua::return_bytes(l, || {
             let text = |index| bytes_arg(l, index).and_then(|bytes| std::str::from_utf8(bytes).ok());
             match (text(1), text(2)) {
                 (Some(name), Some(hash)) => check(name, hash).map(|()| Vec::new()),
@@ -223,10 +223,10 @@ pub unsafe extern "C-unwind" fn check_login(l: *mut lua_State) -> c_int {
 pub unsafe extern "C-unwind" fn note_login(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     unsafe {
-        crate::host::lua::answer_bytes(l, || {
+        crate::host::lua::return_bytes(l, || {
             let text = |index| bytes_arg(l, index).map(String::from_utf8_lossy).unwrap_or_default().into_owned();
             let event = if text(3) == "yes" { "login" } else { "login refused" };
-            audit::note(event, &[("user", text(1).into()), ("address", text(2).into())]);
+            audit::record(event, &[("user", text(1).into()), ("address", text(2).into())]);
             Ok(Vec::new())
         })
     }
@@ -237,7 +237,7 @@ fn check(name: &str, hash: &str) -> Result<()> {
     if node::get().is_err() {
         return Ok(());
     }
-    let state = latest::basis()?.state;
+    let state = latest::access_view()?.state;
     let role = state.access.role(name).ok().filter(|role| role.id >= ROLE_ID_FIRST || role.id == ADMIN);
     let is_managed = |role: &catalog::access::Role| role.id != ADMIN || role.verifier.is_some();
     match role.filter(|role| is_managed(role)) {

@@ -18,101 +18,105 @@ pub mod password;
 
 use crate::host::session;
 use crate::node;
-use catalog::access::Permits;
+use catalog::access::TablePermits;
 use catalog::{Identity, State};
-use latest::Basis;
+use latest::AccessView;
 use model::access::{ADMIN, MONITOR, OPERATOR};
-use model::{Code, Error, Need, Result, Rights, RoleId, Table, TableId, Target};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, Table, TableId};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// A user's cached privileges on tables, as of an access version of the catalog.
 #[derive(Default)]
-struct Known {
+struct CachedRights {
     version: u64,
     tables: HashMap<TableId, Rights>,
 }
 
 thread_local! {
-    static KNOWN: RefCell<HashMap<RoleId, Known>> = RefCell::default();
+    static RIGHTS_CACHE: RefCell<HashMap<RoleId, CachedRights>> = RefCell::default();
 }
 
 /// The cluster user who makes a call.
 #[derive(Clone, Debug)]
-pub struct Asker {
+pub struct Caller {
     pub identity: Identity,
     pub name: String,
     /// The privileges as of the start of the call.
-    basis: Basis,
+    view: AccessView,
 }
 
 /// Returns the calling cluster user; None for `admin` and manually created users, who may do everything.
 ///
 /// Errors: `AccessDenied` when the user was dropped or may not log in any more.
-pub fn asker() -> Result<Option<Asker>> {
+pub fn current_caller() -> Result<Option<Caller>> {
     let user = session::user();
-    match session::is_of_cluster(user) {
-        true => asker_of(user, latest::basis()?).map(Some),
-        false => check_made_by_hand(user).map(|()| None),
+    match session::is_cluster_user(user) {
+        true => caller_for(user, latest::access_view()?).map(Some),
+        false => check_manual_user(user).map(|()| None),
     }
 }
 
 /// Errors: `AccessDenied` when the user was dropped since it logged in.
-fn check_made_by_hand(user: u32) -> Result<()> {
-    if user == ADMIN || session::is_there(user)? { Ok(()) } else { Err(gone()) }
+fn check_manual_user(user: u32) -> Result<()> {
+    if user == ADMIN || session::user_exists(user)? { Ok(()) } else { Err(dropped_user_error()) }
 }
 
-fn gone() -> Error {
+fn dropped_user_error() -> Error {
     Error::new(Code::AccessDenied, "this user was dropped, or may not log in any more")
 }
 
-fn asker_of(user: RoleId, basis: Basis) -> Result<Asker> {
+fn caller_for(user: RoleId, basis: AccessView) -> Result<Caller> {
     let access = &basis.state.access;
-    let role = access.roles.get(&user).filter(|role| role.can_log_in || session::is_acting()).ok_or_else(gone)?;
-    let identity = access.identity(user).ok_or_else(gone)?;
-    Ok(Asker { identity, name: role.name.clone(), basis })
+    let role = access
+        .roles
+        .get(&user)
+        .filter(|role| role.can_log_in || session::is_acting())
+        .ok_or_else(dropped_user_error)?;
+    let identity = access.identity(user).ok_or_else(dropped_user_error)?;
+    Ok(Caller { identity, name: role.name.clone(), view: basis })
 }
 
-impl Asker {
+impl Caller {
     /// Checks that the user has the privileges that a statement needs. Uses the schema in `state`, and the newer of its
     /// privileges and those from the start of the call.
     ///
     /// Errors: `AccessDenied`; `NoSuchTable` and the like for missing objects; `Unreachable` when the privileges may be
     /// stale.
-    pub fn judge(&self, state: &State, needs: &[Need]) -> Result<()> {
+    pub fn check_privileges(&self, state: &State, needs: &[RequiredRights]) -> Result<()> {
         self.authorize(state, needs).map(drop)
     }
 
     /// Like `check_privileges`, and returns the tables that the needs resolve to: none for members of `admin`, who need
     /// no permits.
-    pub fn authorize(&self, state: &State, needs: &[Need]) -> Result<Permits> {
+    pub fn authorize(&self, state: &State, needs: &[RequiredRights]) -> Result<TablePermits> {
         let authorize = |state: &State, by: &Identity| match by.is_admin() && self.identity.is_admin() {
-            true => Ok(Permits::default()),
+            true => Ok(TablePermits::default()),
             false => state.authorize(by, needs),
         };
         for need in needs {
-            if let Target::Table(name) = &need.on
+            if let PrivilegeTarget::Table(name) = &need.on
                 && let Ok(table) = state.schema.table(name)
             {
-                self.basis.check(table.id)?;
+                self.view.check(table.id)?;
             }
         }
-        if state.access.version >= self.basis.state.access.version {
-            return authorize(state, &state.access.identity(self.identity.role).ok_or_else(gone)?);
+        if state.access.version >= self.view.state.access.version {
+            return authorize(state, &state.access.identity(self.identity.role).ok_or_else(dropped_user_error)?);
         }
-        let access = self.basis.state.access.clone();
+        let access = self.view.state.access.clone();
         authorize(&State { access, ..State::clone(state) }, &self.identity)
     }
 
     /// Returns the role whose privileges apply instead of the caller's, such as a routine's owner. None for `admin`.
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
-    pub fn acting_as(state: &Arc<State>, role: &str) -> Result<Option<Asker>> {
+    pub fn acting_as(state: &Arc<State>, role: &str) -> Result<Option<Caller>> {
         let role = state.access.role(role)?;
-        let identity = state.access.identity(role.id).ok_or_else(gone)?;
-        let basis = Basis { state: Arc::clone(state), is_certain: true };
-        Ok((role.id != ADMIN).then(|| Asker { identity, name: role.name.clone(), basis }))
+        let identity = state.access.identity(role.id).ok_or_else(dropped_user_error)?;
+        let basis = AccessView { state: Arc::clone(state), is_up_to_date: true };
+        Ok((role.id != ADMIN).then(|| Caller { identity, name: role.name.clone(), view: basis }))
     }
 }
 
@@ -120,7 +124,7 @@ impl Asker {
 ///
 /// Errors: `AccessDenied` when the user was dropped.
 pub fn role() -> Result<RoleId> {
-    Ok(asker()?.map_or(ADMIN, |caller| caller.identity.role))
+    Ok(current_caller()?.map_or(ADMIN, |caller| caller.identity.role))
 }
 
 /// Checks that the caller has the given privileges on a table.
@@ -129,12 +133,12 @@ pub fn role() -> Result<RoleId> {
 #[inline]
 pub fn check(table: &Table, needed: Rights) -> Result<()> {
     let user = session::user();
-    if user == ADMIN || is_known(user, table.id, needed) { Ok(()) } else { look_up(user, table, needed) }
+    if user == ADMIN || is_cached(user, table.id, needed) { Ok(()) } else { check_in_catalog(user, table, needed) }
 }
 
-fn is_known(user: RoleId, table: TableId, needed: Rights) -> bool {
+fn is_cached(user: RoleId, table: TableId, needed: Rights) -> bool {
     let Some(version) = latest::version() else { return false };
-    KNOWN.with_borrow(|known| {
+    RIGHTS_CACHE.with_borrow(|known| {
         let known = known.get(&user).filter(|known| known.version == version);
         known.and_then(|known| known.tables.get(&table)).is_some_and(|rights| rights.has(needed))
     })
@@ -142,24 +146,24 @@ fn is_known(user: RoleId, table: TableId, needed: Rights) -> bool {
 
 /// Checks the privileges in the catalog and caches them. A denial is checked again after catching up with the cluster,
 /// because the privilege may have just been granted.
-fn look_up(user: u32, table: &Table, needed: Rights) -> Result<()> {
-    if !session::is_of_cluster(user) {
-        return check_made_by_hand(user);
+fn check_in_catalog(user: u32, table: &Table, needed: Rights) -> Result<()> {
+    if !session::is_cluster_user(user) {
+        return check_manual_user(user);
     }
-    let authorize = |basis: Basis| -> Result<u64> {
+    let authorize = |basis: AccessView| -> Result<u64> {
         basis.check(table.id)?;
-        let caller = asker_of(user, basis)?;
-        let state = &caller.basis.state;
-        state.judge_table(&caller.identity, table, needed).map(|()| state.access.version)
+        let caller = caller_for(user, basis)?;
+        let state = &caller.view.state;
+        state.check_table_privileges(&caller.identity, table, needed).map(|()| state.access.version)
     };
-    let version = match authorize(latest::basis()?) {
+    let version = match authorize(latest::access_view()?) {
         Ok(version) => version,
-        Err(_) => authorize(latest::caught_up()?)?,
+        Err(_) => authorize(latest::caught_up_view()?)?,
     };
-    KNOWN.with_borrow_mut(|known| {
+    RIGHTS_CACHE.with_borrow_mut(|known| {
         let known = known.entry(user).or_default();
         if known.version != version {
-            *known = Known { version, tables: HashMap::new() };
+            *known = CachedRights { version, tables: HashMap::new() };
         }
         let rights = known.tables.entry(table.id).or_default();
         *rights = rights.with(needed);
@@ -175,12 +179,12 @@ pub fn by_names(_: &str) -> Result<()> {
 /// The access check for functions that any user who can log in may call.
 pub fn all(_: &str) -> Result<()> {
     // Before this instance is a member, only `admin` can be connected.
-    if node::get().is_ok() { asker().map(drop) } else { Ok(()) }
+    if node::get().is_ok() { current_caller().map(drop) } else { Ok(()) }
 }
 
 /// Whether the caller has a predefined role.
 fn is_member(role: RoleId) -> Result<bool> {
-    Ok(asker()?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has(role)))
+    Ok(current_caller()?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has(role)))
 }
 
 /// Whether the caller may see other users' activity.
@@ -200,7 +204,7 @@ pub fn operator(function: &str) -> Result<()> {
 
 pub fn admin(function: &str) -> Result<()> {
     // Before this instance is a member, only `admin` can be connected.
-    match session::is_of_cluster(session::user()) && !is_member(ADMIN)? {
+    match session::is_cluster_user(session::user()) && !is_member(ADMIN)? {
         true => Err(denied(function, "admin")),
         false => Ok(()),
     }

@@ -2,7 +2,7 @@
 //! overrides an ALTER USER. Also computes password verifiers for the SQL prompt.
 
 use crate::access::change;
-use crate::host::lua::{answer_bytes, bytes_arg};
+use crate::host::lua::{bytes_arg, return_bytes};
 use crate::host::{Deadline, random};
 use crate::local::notes;
 use crate::node::Node;
@@ -21,7 +21,7 @@ const TIMEOUT_MS: u64 = 10_000;
 /// Sets the configured password if it has changed since the last start. The instance must be online.
 ///
 /// Errors: the reason why a new password could not be set; the next start tries again.
-pub fn follow(node: &Node) -> Result<()> {
+pub fn apply_configured(node: &Node) -> Result<()> {
     let Some(password) = node.config.admin_password.as_deref() else { return Ok(()) };
     let hash = verifier::chap_sha1(password);
     let mut last = None;
@@ -30,8 +30,8 @@ pub fn follow(node: &Node) -> Result<()> {
         Ok(false)
     })?;
     let is_unchanged = last.as_deref() == Some(hash.as_bytes());
-    if sets(&node.state(), &hash, last.is_some() && !is_unchanged) {
-        let made = verifier::of_password(password.as_bytes(), &random::bytes()?)?;
+    if should_set(&node.state(), &hash, last.is_some() && !is_unchanged) {
+        let made = verifier::from_password(password.as_bytes(), &random::bytes()?)?;
         let change = AccessChange::AlterRole { name: "admin".into(), can_log_in: None, verifier: Some(made) };
         change::change(change, ADMIN, Deadline::after_ms(TIMEOUT_MS))?;
         log::info!("users: the password of admin was set from this instance's configuration");
@@ -40,7 +40,7 @@ pub fn follow(node: &Node) -> Result<()> {
 }
 
 /// Whether to set the password in the cluster: it has changed in the configuration, or `admin` has none yet.
-fn sets(state: &State, hash: &str, is_new: bool) -> bool {
+fn should_set(state: &State, hash: &str, is_new: bool) -> bool {
     let known = state.access.roles.get(&ADMIN).and_then(|admin| admin.verifier.as_ref());
     let is_same = known.is_some_and(|verifier| verifier.chap_sha1.as_deref() == Some(hash));
     state.format >= ACCESS && !is_same && (is_new || known.is_none())
@@ -54,10 +54,10 @@ fn sets(state: &State, hash: &str, is_new: bool) -> bool {
 pub unsafe extern "C-unwind" fn make_verifier(l: *mut lua_State) -> c_int {
     // SAFETY: the string is an argument and stays on the stack until this function returns.
     unsafe {
-        answer_bytes(l, || {
+        return_bytes(l, || {
             let password =
                 bytes_arg(l, 1).ok_or_else(|| Error::new(Code::Argument, "the password must be a string"))?;
-            Ok(verifier::written(&verifier::of_password(password, &random::bytes()?)?).into_bytes())
+            Ok(verifier::format_verifier(&verifier::from_password(password, &random::bytes()?)?).into_bytes())
         })
     }
 }

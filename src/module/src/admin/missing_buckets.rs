@@ -17,7 +17,7 @@ struct Plan {
 /// Returns the recovery plan, and runs it if `confirmed` equals its confirmation string.
 ///
 /// Errors: `Argument` when nothing is missing here; `Conflict` when something else was confirmed; those of a write.
-pub fn give_up(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
+pub fn accept_loss(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
     let (state, count) = (node.state(), storage::get()?.missing_count());
     let me = state.topology.instance(&node.me.name)?;
     if count == 0 {
@@ -37,7 +37,7 @@ pub fn give_up(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
         Some(confirmed) if confirmed == plan.confirm => {
             holdings::accept_missing(&state, me)?;
             log::warn!("{}", plan.summary);
-            audit::note_of_client("recover", &[("message", plan.summary.as_str().into())]);
+            audit::record_for_client("recover", &[("message", plan.summary.as_str().into())]);
             router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
         }
         Some(_) => {

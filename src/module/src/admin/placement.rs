@@ -5,7 +5,7 @@ use crate::node::{self, Node, TIMEOUT_DEFAULT};
 use crate::outlook;
 use crate::outlook::plan::Plan;
 use catalog::topology::WEIGHT_MAX;
-use catalog::{Op, Setting, Upkeep};
+use catalog::{Op, PlacementOp, Setting};
 use crud::request::Args;
 use model::msgpack::Reader;
 use model::options::Options;
@@ -28,14 +28,14 @@ pub fn serve_expel(call: &mut Call<'_>) -> Result<()> {
     let names = names.ok().filter(|names| !names.is_empty()).ok_or_else(usage)?;
     let [is_dry_run, cancels] = flags(args, ["dry_run", "cancel"])?;
     let op = match names.first() {
-        _ if cancels => Op::Upkeep(Upkeep::Retain(names)),
+        _ if cancels => Op::Placement(PlacementOp::CancelExpel(names)),
         Some(only) if names.len() == 1 && !node.state().has_tiers() => Op::Expel { instance: only.clone() },
         _ => {
-            let op = Op::Upkeep(Upkeep::Expel(names));
+            let op = Op::Placement(PlacementOp::Expel(names));
             Plan::after(node, Some(&op), Deadline::after(TIMEOUT_DEFAULT))?.overflow.map_or(Ok(op), Err)?
         }
     };
-    call.reply(&carry_out(node, op, is_dry_run)?)
+    call.reply(&propose_or_plan(node, op, is_dry_run)?)
 }
 
 /// `picodata.set_weight(replicaset, weight or 'auto'[, {dry_run=}])`
@@ -46,7 +46,7 @@ pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
         Value::Integer(weight) if (0..=WEIGHT_MAX.into()).contains(&weight) => {
             Op::SetWeight { replicaset, weight: weight as u32 }
         }
-        Value::Text(word) if word == "auto" => Op::Upkeep(Upkeep::ResetWeight(replicaset)),
+        Value::Text(word) if word == "auto" => Op::Placement(PlacementOp::ResetWeight(replicaset)),
         other => {
             let message =
                 format!("the weight of {replicaset} must be an integer from 0 to {WEIGHT_MAX} or 'auto', not {other}");
@@ -54,7 +54,7 @@ pub fn serve_set_weight(call: &mut Call<'_>) -> Result<()> {
         }
     };
     let [is_dry_run] = flags(args, ["dry_run"])?;
-    call.reply(&carry_out(node::get()?, op, is_dry_run)?)
+    call.reply(&propose_or_plan(node::get()?, op, is_dry_run)?)
 }
 
 /// `picodata.balance('on' or 'off' or MiB a second[, {dry_run=}])`
@@ -77,11 +77,11 @@ pub fn serve_balance(call: &mut Call<'_>) -> Result<()> {
         .filter(|limit| !limit.is_null() || node.state().has_tiers())
         .map(|limit| put(Setting::MoveMibPerS, limit))
     {
-        Some(limit) if is_dry_run => return call.reply(&carry_out(node, limit, true)?),
+        Some(limit) if is_dry_run => return call.reply(&propose_or_plan(node, limit, true)?),
         Some(limit) => _ = node.propose(limit, Deadline::after(TIMEOUT_DEFAULT))?,
         None => {}
     }
-    call.reply(&carry_out(node, switch, is_dry_run)?)
+    call.reply(&propose_or_plan(node, switch, is_dry_run)?)
 }
 
 /// Reads the named boolean options from the last argument.
@@ -94,7 +94,7 @@ fn flags<const N: usize>(mut args: Args<'_>, names: [&str; N]) -> Result<[bool; 
 }
 
 /// Proposes the change and returns the new catalog version; for a dry run, returns its plan instead.
-fn carry_out(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<u8>> {
+fn propose_or_plan(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<u8>> {
     let deadline = Deadline::after(TIMEOUT_DEFAULT);
     if is_dry_run {
         return encode(&Plan::after(node, Some(&op), deadline)?);
@@ -102,7 +102,7 @@ fn carry_out(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<u8>> {
     let version = node.propose(op, deadline)?.version;
     // An expelled instance may exit before the next placement report.
     if node.record().is_some_and(|me| me.stays()) {
-        outlook::await_bulletin(version);
+        outlook::await_report(version);
     }
     encode(&version)
 }

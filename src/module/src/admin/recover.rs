@@ -11,7 +11,7 @@
 use crate::host::{Call, Deadline, fiber, process};
 use crate::net::{CallError, protocol};
 use crate::node::{self, Node, Recipient};
-use catalog::{Entry, Guard, Instance, InstanceState, Losses, Op, Setting, State};
+use catalog::{Entry, Guard, Instance, InstanceState, Op, RecoveryLosses, Setting, State};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str};
 use model::{Code, Error, InstanceName, Result};
 use serde::Deserialize;
@@ -19,14 +19,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 /// The RPC that returns the end of an instance's Raft log.
-pub const LOG_DOOR: &str = protocol::LOG_END_PROCEDURE;
+pub const LOG_END_RPC: &str = protocol::LOG_END_PROCEDURE;
 
 /// How long to wait for a majority to respond.
 const MAJORITY_MS: u64 = 2_000;
-const ASK_MS: u64 = 1_000;
+const REQUEST_MS: u64 = 1_000;
 const WRITE_MS: u64 = 10_000;
 /// The time given to the reply to leave before the process restarts; there is no notification that it was sent.
-const FAREWELL_S: f64 = 0.3;
+const REPLY_DELAY_S: f64 = 0.3;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -52,11 +52,11 @@ struct LogEnd {
 /// The plan of a recovery.
 struct Plan {
     survivors: BTreeSet<InstanceName>,
-    losses: Losses,
-    way: Way,
+    losses: RecoveryLosses,
+    mode: RecoveryMode,
 }
 
-enum Way {
+enum RecoveryMode {
     /// The majority continues its log, provided that the catalog is still at this version.
     Majority { version: u64 },
     /// This instance continues alone from the end of its log, in a term that no survivor has seen.
@@ -80,7 +80,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         if !lost.is_empty() {
             return Err(Error::new(Code::Argument, "picodata.recover takes lost or missing, not both"));
         }
-        return call.reply(&super::missing_buckets::give_up(node, options.confirm.as_deref())?);
+        return call.reply(&super::missing_buckets::accept_loss(node, options.confirm.as_deref())?);
     }
     let mut plan = plan(node, &lost)?;
     let Some(confirmed) = options.confirm else { return call.reply(&plan.encode(&lost)) };
@@ -91,18 +91,18 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     plan = self::plan(node, &lost)?;
     plan.check(&lost, &confirmed)?;
     log::warn!("{}", plan.summary(&lost));
-    match plan.way {
-        Way::Majority { version } => {
+    match plan.mode {
+        RecoveryMode::Majority { version } => {
             let entry = Entry::guarded(Op::Recover { lost: lost.clone() }, Guard::Catalog(version));
             let deadline = Deadline::after_ms(WRITE_MS);
             crate::node::propose::propose(node, &entry, deadline, deadline)?;
             call.reply(&plan.encode(&lost))
         }
-        Way::Alone { term, .. } => go_on_alone(call, node, &plan, &lost, term),
+        RecoveryMode::Alone { term, .. } => continue_alone(call, node, &plan, &lost, term),
     }
 }
 
-fn go_on_alone(
+fn continue_alone(
     call: &mut Call<'_>,
     node: &'static Node,
     plan: &Plan,
@@ -110,14 +110,14 @@ fn go_on_alone(
     term: u64,
 ) -> Result<()> {
     // An instance that is still starting fails and exits now: make it restart in that case too.
-    process::set_tireless(true);
+    process::set_restart_on_failure(true);
     node.raft
         .recover(lost.clone(), term, Deadline::after_ms(WRITE_MS))
-        .inspect_err(|_| process::set_tireless(false))?;
+        .inspect_err(|_| process::set_restart_on_failure(false))?;
     call.reply(&plan.encode(lost))?;
     fiber::spawn("pico_recover", || {
-        fiber::sleep(FAREWELL_S);
-        let error = process::begin_again();
+        fiber::sleep(REPLY_DELAY_S);
+        let error = process::restart();
         log::error!("the process could not restart and is shutting down: {error}");
         // SAFETY: sends this process the signal on which Tarantool shuts down gracefully.
         unsafe { libc::kill(libc::getpid(), libc::SIGTERM) };
@@ -136,7 +136,7 @@ fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
     if has_majority {
         return plan_of_majority(node, &state, lost, losses);
     }
-    let mine = here(node);
+    let mine = own_log_end(node);
     let (mut survivors, mut term, mut longest) = (BTreeSet::new(), mine.term, (mine, &node.me.name));
     for instance in state.topology.instances.values().filter(|other| other.state != InstanceState::Expelled) {
         let name = &instance.name;
@@ -144,7 +144,7 @@ fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
             survivors.insert(name.clone());
             continue;
         }
-        match (ask_log(node, instance), lost.contains(name)) {
+        match (fetch_log_end(node, instance), lost.contains(name)) {
             (Ok(_), true) => return Err(refuse(format!("instance \"{name}\" answers: it is not lost"))),
             (Ok(end), false) => {
                 survivors.insert(name.clone());
@@ -164,12 +164,12 @@ fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
         let name = longest.1;
         return Err(refuse(format!("instance \"{name}\" has a longer log")).with_hint("call picodata.recover there"));
     }
-    Ok(Plan { survivors, losses, way: Way::Alone { end: mine, term: term + 1 } })
+    Ok(Plan { survivors, losses, mode: RecoveryMode::Alone { end: mine, term: term + 1 } })
 }
 
-fn plan_of_majority(node: &Node, state: &State, lost: &BTreeSet<InstanceName>, losses: Losses) -> Result<Plan> {
+fn plan_of_majority(node: &Node, state: &State, lost: &BTreeSet<InstanceName>, losses: RecoveryLosses) -> Result<Plan> {
     let refuse = |message: String| Error::new(Code::Argument, message);
-    if losses == Losses::default() {
+    if losses == RecoveryLosses::default() {
         let message = "the cluster has a majority of its voters, and other instances have all rows of the lost ones: \
             nothing has to be given up";
         let hint = "picodata.expel removes an instance that does not come back";
@@ -178,21 +178,22 @@ fn plan_of_majority(node: &Node, state: &State, lost: &BTreeSet<InstanceName>, l
     let stays = |instance: &&Instance| instance.state != InstanceState::Expelled;
     let (gone, left): (Vec<_>, Vec<_>) =
         state.topology.instances.values().filter(stays).partition(|instance| lost.contains(&instance.name));
-    if let Some(back) = gone.iter().find(|instance| instance.is_online() || ask_log(node, instance).is_ok()) {
+    if let Some(back) = gone.iter().find(|instance| instance.is_online() || fetch_log_end(node, instance).is_ok()) {
         return Err(refuse(format!("instance \"{}\" answers: it is not lost", back.name)));
     }
     let survivors = left.into_iter().map(|instance| instance.name.clone()).collect();
-    Ok(Plan { survivors, losses, way: Way::Majority { version: state.version } })
+    Ok(Plan { survivors, losses, mode: RecoveryMode::Majority { version: state.version } })
 }
 
-fn here(node: &Node) -> LogEnd {
+fn own_log_end(node: &Node) -> LogEnd {
     let status = node.raft.status();
     LogEnd { last_term: status.last_term, last_index: status.last_index, term: status.term }
 }
 
-fn ask_log(node: &Node, instance: &Instance) -> Result<LogEnd> {
+fn fetch_log_end(node: &Node, instance: &Instance) -> Result<LogEnd> {
     let recipient = Recipient::from(instance);
-    let answer = node.call(&recipient, LOG_DOOR, &[0x90], Deadline::after_ms(ASK_MS)).map_err(CallError::for_read)?;
+    let answer =
+        node.call(&recipient, LOG_END_RPC, &[0x90], Deadline::after_ms(REQUEST_MS)).map_err(CallError::for_read)?;
     let mut reader = Reader::new(&answer);
     reader.array_len()?;
     Ok(LogEnd { last_term: reader.uint()?, last_index: reader.uint()?, term: reader.uint()? })
@@ -200,7 +201,7 @@ fn ask_log(node: &Node, instance: &Instance) -> Result<LogEnd> {
 
 /// `picodata.peer.log_end()`: returns the end of this instance's Raft log, and its protocol version.
 pub fn serve_log(call: &mut Call<'_>) -> Result<()> {
-    let end = here(node::get()?);
+    let end = own_log_end(node::get()?);
     let mut reply = Vec::new();
     protocol::write_log_end([end.last_term, end.last_index, end.term], &mut reply);
     call.reply(&reply)
@@ -210,11 +211,11 @@ impl Plan {
     /// Returns the confirmation string: the lost instances, and either the last log index or the affected replicasets.
     fn confirm(&self, lost: &BTreeSet<InstanceName>) -> String {
         let lost = list(lost);
-        match &self.way {
-            Way::Alone { end, .. } => format!("give up {lost} at {}", end.last_index),
-            Way::Majority { .. } => {
+        match &self.mode {
+            RecoveryMode::Alone { end, .. } => format!("give up {lost} at {}", end.last_index),
+            RecoveryMode::Majority { .. } => {
                 let replicasets: BTreeSet<&str> =
-                    self.losses.behind.iter().chain(self.losses.gone.keys()).map(|name| name.as_str()).collect();
+                    self.losses.behind.iter().chain(self.losses.lost.keys()).map(|name| name.as_str()).collect();
                 format!("give up {lost} and what only they have of {}", Vec::from_iter(replicasets).join(", "))
             }
         }
@@ -236,7 +237,7 @@ impl Plan {
             list(&self.survivors),
             list(lost)
         );
-        if let Way::Alone { end, .. } = &self.way {
+        if let RecoveryMode::Alone { end, .. } = &self.mode {
             let _ = write!(
                 text,
                 "\nCatalog changes after entry {} of the log are lost, even if they were committed.",
@@ -249,14 +250,14 @@ impl Plan {
                 "\nReplicaset {replicaset} may lose its last acknowledged writes: no in-sync member is left."
             );
         }
-        for (replicaset, buckets) in &self.losses.gone {
+        for (replicaset, buckets) in &self.losses.lost {
             let _ = write!(text, "\nReplicaset {replicaset} is gone, with all rows of its {buckets} buckets.");
         }
         let relocation = crate::node::get().ok().and_then(|node| node.state().placement.relocation.clone());
         if let Some(relocation) = relocation.filter(catalog::Relocation::is_undecided) {
             let _ = write!(text, "\n{} is cancelled: run it again afterwards.", relocation.statement);
         }
-        if self.losses == Losses::default() {
+        if self.losses == RecoveryLosses::default() {
             text.push_str("\nEvery replicaset has a member that holds all acknowledged writes: no row is lost.");
         }
         text
@@ -276,7 +277,7 @@ impl Plan {
         };
         names("survivors", self.survivors.iter().map(InstanceName::as_str).collect());
         names("behind", self.losses.behind.iter().map(|name| name.as_str()).collect());
-        names("gone", self.losses.gone.keys().map(|name| name.as_str()).collect());
+        names("gone", self.losses.lost.keys().map(|name| name.as_str()).collect());
         out
     }
 }

@@ -9,7 +9,7 @@
 
 use crate::admin::topology;
 use crate::host::drain::{self, Phase};
-use crate::host::{Deadline, Parked, clock, fiber, setup, supervisor};
+use crate::host::{Deadline, WaitOutcome, clock, fiber, setup, supervisor};
 use crate::local::notes;
 use crate::node::{self, Node};
 use crate::query::fragments;
@@ -121,7 +121,7 @@ fn hand_replicaset_over(node: &Node) -> Result<()> {
     let deadline = Deadline::after_ms(REPLICASET_MS);
     loop {
         match try_to_hand_over(node, deadline) {
-            Err(error) if error.code == Code::Conflict && node.raft.changed.wait(deadline) == Parked::Woken => {}
+            Err(error) if error.code == Code::Conflict && node.raft.changed.wait(deadline) == WaitOutcome::Woken => {}
             outcome => return outcome,
         }
     }
@@ -151,7 +151,7 @@ fn hand_raft_over(node: &Node) {
     if !node.raft.is_leader() {
         return;
     }
-    let is_fit = |follower: &&consensus::Follower| {
+    let is_fit = |follower: &&consensus::FollowerProgress| {
         follower.is_active
             && follower.state == FollowerState::Replicate
             && status.membership.voters.contains(&follower.raft_id)
@@ -164,7 +164,7 @@ fn hand_raft_over(node: &Node) {
     // Stay until local proposals finish, because their callers learn the outcome only from here, and until the next
     // leader is known, which the others learn at about the same time.
     let is_needed = || node.raft.is_leader() || node.raft.is_proposing() || node.raft.status().leader.is_none();
-    while is_needed() && node.raft.changed.wait(deadline) == Parked::Woken {}
+    while is_needed() && node.raft.changed.wait(deadline) == WaitOutcome::Woken {}
     // Responses are sent at the end of a turn of the event loop.
     fiber::sleep_zero();
 }

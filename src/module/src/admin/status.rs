@@ -4,7 +4,7 @@ use crate::host::Call;
 use crate::moving::troubles;
 use crate::node::progress::{self, Lag};
 use crate::node::{self, Node};
-use crate::outlook::{self, Bulletin};
+use crate::outlook::{self, PlacementReport};
 use catalog::{Instance, InstanceState, Move, Replicaset, State};
 use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_map_len, write_nil, write_str, write_uint};
@@ -18,7 +18,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
-    let report = outlook::bulletin(state);
+    let report = outlook::latest_report(state);
     let raft = node.raft.status();
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
@@ -55,7 +55,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
         topology.replicasets.values().filter_map(|replicaset| unserved(node, state, replicaset)).collect();
     let (counts, reasons): (Vec<u32>, Vec<String>) = unserved.into_iter().unzip();
     let undistributed =
-        topology.tiers.values().filter(|tier| tier.is_founding() && state.placement.map(&tier.name).is_none());
+        topology.tiers.values().filter(|tier| tier.is_initial() && state.placement.map(&tier.name).is_none());
     let count = counts.into_iter().chain(undistributed.map(|tier| tier.bucket_count)).map(u64::from).sum();
     number(out, "unserved_buckets", count);
     texts(out, "unserved", &reasons);
@@ -129,7 +129,7 @@ fn write_move(m: &Move, out: &mut Vec<u8>) {
     number(out, "first_bucket", m.buckets.first.into());
     number(out, "last_bucket", m.buckets.last.into());
     text(out, "phase", Some(phase));
-    text(out, "trouble", troubles::of(m.id).as_deref());
+    text(out, "trouble", troubles::reason(m.id).as_deref());
 }
 
 fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consensus::Status, out: &mut Vec<u8>) {
@@ -172,7 +172,7 @@ fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consen
     labels.into_iter().flatten().for_each(|(name, value)| text(out, name, Some(value)));
 }
 
-fn write_replicaset(state: &State, replicaset: &Replicaset, report: &Bulletin, out: &mut Vec<u8>) {
+fn write_replicaset(state: &State, replicaset: &Replicaset, report: &PlacementReport, out: &mut Vec<u8>) {
     let map = state.placement.map(&replicaset.tier);
     let buckets = map.map_or(0, |map| {
         let owned = map.ranges().iter().filter(|range| range.replicaset == replicaset.name);

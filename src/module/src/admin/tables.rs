@@ -87,7 +87,7 @@ struct IndexOptions {
 
 /// `create_table(options)`: true when the table was created, false when it existed and `if_not_exists` was given.
 pub fn serve_create_table(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let mut reader = arguments(&bytes, 1..=1, "picodata.create_table takes one table of options")?;
     let options: TableOptions = read(reader.raw()?, "picodata.create_table")?;
     let (if_not_exists, timeout_s) = (options.if_not_exists, options.timeout);
@@ -105,7 +105,7 @@ pub fn serve_drop_table(call: &mut Call<'_>) -> Result<()> {
         if_exists: bool,
         timeout: Option<f64>,
     }
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let mut reader = arguments(&bytes, 1..=2, "picodata.drop_table takes the name of a table and options")?;
     let table = reader.str()?.to_owned();
     let options: Options = match reader.rest() {
@@ -118,7 +118,7 @@ pub fn serve_drop_table(call: &mut Call<'_>) -> Result<()> {
 
 /// `create_index(table, options)`.
 pub fn serve_create_index(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let mut reader = arguments(&bytes, 2..=2, "picodata.create_index takes the name of a table and options")?;
     let table = reader.str()?.to_owned();
     let options: IndexOptions = read(reader.raw()?, "picodata.create_index")?;
@@ -170,7 +170,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
     };
     let durability = match options.durability.as_deref() {
         None => Durability::default(),
-        Some(name) => Durability::named(name).ok_or_else(|| {
+        Some(name) => Durability::from_name(name).ok_or_else(|| {
             Error::new(Code::Argument, format!("durability must be 'replicated' or 'local', not '{name}'"))
         })?,
     };

@@ -2,7 +2,7 @@
 
 use crate::host::{Call, Deadline};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
-use catalog::{Instance, Op, Upkeep};
+use catalog::{Instance, Op, PlacementOp};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
 
@@ -54,7 +54,7 @@ pub fn hand_over(
         return Ok(to);
     }
     let op = match is_chosen && state.has_tiers() {
-        true => Op::Upkeep(Upkeep::ChooseMaster { replicaset: name.clone(), master: to.clone() }),
+        true => Op::Placement(PlacementOp::ChooseMaster { replicaset: name.clone(), master: to.clone() }),
         false => Op::HandOver { replicaset: name.clone(), to: to.clone() },
     };
     node.propose(op, deadline)?;

@@ -27,5 +27,5 @@ pub fn spawn(future: impl Future<Output = ()> + Send + 'static) -> Result<tokio:
 pub fn shut_down() {
     threads::stop();
     crate::host::inbox::close();
-    run::give_up();
+    run::wake_all();
 }

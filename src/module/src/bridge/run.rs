@@ -2,7 +2,7 @@
 
 use super::threads;
 use crate::host::clock::Deadline;
-use crate::host::fiber::{Parked, Waiter};
+use crate::host::fiber::{WaitOutcome, Waiter};
 use crate::host::{fiber, inbox};
 use futures::FutureExt;
 use model::{Code, Error, Result};
@@ -18,11 +18,11 @@ pub const RUNNING_MAX: usize = 8 << 10;
 thread_local! {
     /// The waiting fibers. Their results are stored separately, in `ResultCell`s.
     static WAITING: RefCell<Slots<Waiter>> = RefCell::new(Slots::new(RUNNING_MAX));
-    static GAVE_UP: Cell<bool> = const { Cell::new(false) };
+    static IS_STOPPED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Holds a future's result until its fiber takes it.
-type Parcel<T> = Arc<Mutex<Option<Result<T>>>>;
+type ResultCell<T> = Arc<Mutex<Option<Result<T>>>>;
 
 /// Runs `future` on the worker threads and parks the fiber until it is done. When `deadline` passes first, or the fiber
 /// is cancelled, the future is dropped at its next await.
@@ -35,11 +35,11 @@ pub fn run<T: Send + 'static>(
 ) -> Result<T> {
     let threads = threads::handle()?;
     let waiting = Waiting::new()?;
-    let parcel: Parcel<T> = Arc::default();
-    let delivery = Delivery { key: waiting.key, parcel: Arc::clone(&parcel), result: None };
+    let parcel: ResultCell<T> = Arc::default();
+    let delivery = Delivery { key: waiting.key, cell: Arc::clone(&parcel), result: None };
     let task = threads.spawn(async move {
         let result = AssertUnwindSafe(future).catch_unwind().await;
-        delivery.bring(result.unwrap_or_else(|_| Err(panicked())));
+        delivery.deliver(result.unwrap_or_else(|_| Err(panic_error())));
     });
     let parked = waiting.park(deadline);
     if let Some(result) = parcel.lock().unwrap_or_else(PoisonError::into_inner).take() {
@@ -47,16 +47,16 @@ pub fn run<T: Send + 'static>(
     }
     task.abort();
     parked.or_error("the end of the statement")?;
-    Err(threads::stopped())
+    Err(threads::stopped_error())
 }
 
-fn panicked() -> Error {
+fn panic_error() -> Error {
     Error::internal("the request failed because of a bug in picodata").with_hint("the instance's log has the backtrace")
 }
 
 /// Wakes all waiting fibers, because the worker threads have stopped.
-pub(super) fn give_up() {
-    GAVE_UP.set(true);
+pub(super) fn wake_all() {
+    IS_STOPPED.set(true);
     WAITING.with_borrow_mut(|waiting| waiting.iter_mut().for_each(|waiter| waiter.wake()));
 }
 
@@ -74,19 +74,19 @@ impl Waiting {
         Ok(Waiting { key })
     }
 
-    fn park(&self, deadline: Deadline) -> Parked {
+    fn park(&self, deadline: Deadline) -> WaitOutcome {
         loop {
             let is_woken = WAITING.with_borrow_mut(|waiting| waiting.get_mut(self.key).is_none_or(|w| w.is_woken()));
-            if is_woken || GAVE_UP.get() {
-                return Parked::Woken;
+            if is_woken || IS_STOPPED.get() {
+                return WaitOutcome::Woken;
             }
             if fiber::is_cancelled() {
-                return Parked::Cancelled;
+                return WaitOutcome::Cancelled;
             }
             if deadline.has_passed() {
-                return Parked::Late;
+                return WaitOutcome::TimedOut;
             }
-            fiber::doze(deadline.left_s());
+            fiber::suspend_for(deadline.left_s());
         }
     }
 }
@@ -100,19 +100,19 @@ impl Drop for Waiting {
 /// Delivers the result and wakes the fiber however the task ends, even if it is dropped unfinished.
 struct Delivery<T: Send + 'static> {
     key: Key,
-    parcel: Parcel<T>,
+    cell: ResultCell<T>,
     result: Option<Result<T>>,
 }
 
 impl<T: Send + 'static> Delivery<T> {
-    fn bring(mut self, result: Result<T>) {
+    fn deliver(mut self, result: Result<T>) {
         self.result = Some(result);
     }
 }
 
 impl<T: Send + 'static> Drop for Delivery<T> {
     fn drop(&mut self) {
-        *self.parcel.lock().unwrap_or_else(PoisonError::into_inner) = self.result.take();
+        *self.cell.lock().unwrap_or_else(PoisonError::into_inner) = self.result.take();
         let key = self.key;
         // This fails only during shutdown, when `wake_all` wakes the fiber instead.
         inbox::post(move || {

@@ -39,7 +39,7 @@ pub fn handle() -> Result<Handle> {
     let mut state = STATE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     match &*state {
         State::Running(runtime) => Ok(runtime.handle().clone()),
-        State::Stopped => Err(stopped()),
+        State::Stopped => Err(stopped_error()),
         State::NotStarted => {
             let runtime = start()?;
             let handle = runtime.handle().clone();
@@ -49,7 +49,7 @@ pub fn handle() -> Result<Handle> {
     }
 }
 
-pub fn stopped() -> Error {
+pub fn stopped_error() -> Error {
     Error::new(Code::NotReady, "the instance is shutting down")
 }
 

@@ -19,22 +19,22 @@ const _: () = assert!(REQUESTS_MAX + super::run::RUNNING_MAX <= inbox::JOBS_MAX 
 ///
 /// Errors: those of `f`; `Internal` when it panicked; `NotReady` during shutdown.
 pub async fn on_tx<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    cross(f, |job| job()).await
+    send_to_tx(f, |job| job()).await
 }
 
 /// Runs `f` on the tx thread in a fiber, where it may yield.
 ///
 /// Errors: as `on_tx`.
 pub async fn on_tx_fiber<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    cross(f, fibers::submit).await
+    send_to_tx(f, fibers::submit).await
 }
 
 /// Sends `f` to the tx thread, where `start` runs it, at once or later.
-async fn cross<T: Send + 'static>(
+async fn send_to_tx<T: Send + 'static>(
     f: impl FnOnce() -> Result<T> + Send + 'static,
     start: impl FnOnce(fibers::Job) + Send + 'static,
 ) -> Result<T> {
-    let permit = PERMITS.acquire().await.map_err(|_| threads::stopped())?;
+    let permit = PERMITS.acquire().await.map_err(|_| threads::stopped_error())?;
     let (sender, receiver) = oneshot::channel();
     let is_posted = inbox::post(move || {
         let job = move || {
@@ -47,9 +47,9 @@ async fn cross<T: Send + 'static>(
         start(Box::new(job));
     });
     if !is_posted {
-        return Err(threads::stopped());
+        return Err(threads::stopped_error());
     }
     // The tx thread may be waiting for this processor.
-    processor::give_way();
-    receiver.await.unwrap_or_else(|_| Err(threads::stopped()))
+    processor::yield_if_due();
+    receiver.await.unwrap_or_else(|_| Err(threads::stopped_error()))
 }

@@ -1,10 +1,10 @@
 //! `picodata.atomic(function)`: runs the function's single-row operations as one transaction on this replicaset. The
 //! handler of a task runs in the same way, restricted to one bucket.
 
-use crate::host::lua::{answer_bytes, around_function, bytes_arg};
+use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
 use crate::host::{door, fiber, txn};
 use crate::storage;
-use crud::batch::Steps;
+use crud::batch::StepRunner;
 use model::{BucketId, Code, Engine, Error, Result, Rights, Table};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -33,11 +33,11 @@ const FOLLOW_UPS_MAX: usize = 1_000;
 const HINT: &str = "use only the single-row functions of picodata.crud, and nothing that yields";
 
 /// The transaction of a running `picodata.atomic` function or task handler.
-struct Running {
+struct OpenTransaction {
     /// None while an operation runs, because a trigger on its space may try to run another.
-    steps: Cell<Option<NonNull<Steps<'static>>>>,
+    steps: Cell<Option<NonNull<StepRunner<'static>>>>,
     /// The error that forces a rollback, even if the function catches it.
-    broken: RefCell<Option<Error>>,
+    abort_error: RefCell<Option<Error>>,
     task: Option<TaskScope>,
 }
 
@@ -47,33 +47,33 @@ struct TaskScope {
     follow_ups: RefCell<Vec<Task>>,
 }
 
-impl Running {
+impl OpenTransaction {
     /// Marks the transaction for rollback, even if its function catches the error. Returns the error.
-    fn breaks(&self, error: Error) -> Error {
-        self.broken.replace(Some(error.clone()));
+    fn abort(&self, error: Error) -> Error {
+        self.abort_error.replace(Some(error.clone()));
         error
     }
 }
 
 thread_local! {
     /// The open transactions, by fiber id.
-    static RUNNING: RefCell<BTreeMap<usize, Rc<Running>>> = const { RefCell::new(BTreeMap::new()) };
+    static RUNNING: RefCell<BTreeMap<usize, Rc<OpenTransaction>>> = const { RefCell::new(BTreeMap::new()) };
     static COUNT: Cell<usize> = const { Cell::new(0) };
 }
 
 #[inline]
-fn running() -> Option<Rc<Running>> {
+fn running() -> Option<Rc<OpenTransaction>> {
     if COUNT.get() == 0 { None } else { RUNNING.with_borrow(|all| all.get(&fiber::id()).cloned()) }
 }
 
-fn set(fiber: usize, running: Option<Rc<Running>>) {
+fn set(fiber: usize, running: Option<Rc<OpenTransaction>>) {
     RUNNING.with_borrow_mut(|all| {
         match running {
             Some(running) => all.insert(fiber, running),
             None => all.remove(&fiber),
         };
         COUNT.set(all.len());
-        door::restrict((!all.is_empty()).then_some(admits));
+        door::set_restriction((!all.is_empty()).then_some(check_function_allowed));
     });
 }
 
@@ -83,7 +83,7 @@ fn set(fiber: usize, running: Option<Rc<Running>>) {
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn atomic(l: *mut lua_State) -> c_int {
     // SAFETY: `l` comes from Lua, and `run` raises nothing.
-    unsafe { around_function(l, run) }
+    unsafe { with_function_arg(l, run) }
 }
 
 /// Runs `body` as a transaction. `body` returns false if the Lua function raised an error.
@@ -93,11 +93,11 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     let mut body = || if body() { Ok(()) } else { Err(Error::new(Code::Procedure, "picodata.atomic raised an error")) };
     match running() {
         // A task's handler is already one transaction.
-        Some(running) if running.task.is_some() => return body().map_err(|error| running.breaks(error)),
+        Some(running) if running.task.is_some() => return body().map_err(|error| running.abort(error)),
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
         None => door::check_no_transaction("picodata.atomic")?,
     }
-    let ended = storage::get()?.run_steps(|steps| within(steps, None, body)?.0);
+    let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {
         true => Error::new(Code::InvalidStatement, "the function of picodata.atomic waited, so nothing of it was kept")
             .with_hint(HINT),
@@ -105,30 +105,39 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     })
 }
 
-fn within<T>(steps: &mut Steps<'_>, task: Option<TaskScope>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
-    struct Ends(usize);
-    impl Drop for Ends {
+fn run_registered<T>(
+    steps: &mut StepRunner<'_>,
+    task: Option<TaskScope>,
+    body: impl FnOnce() -> T,
+) -> Result<(T, Vec<Task>)> {
+    struct Unregister(usize);
+    impl Drop for Unregister {
         fn drop(&mut self) {
             set(self.0, None);
         }
     }
     // SAFETY: only the lifetime changes. `Unregister` removes the pointer before `steps` ends, and only this fiber uses
     // it, in calls that `body` makes.
-    let steps = unsafe { std::mem::transmute::<NonNull<Steps<'_>>, NonNull<Steps<'static>>>(NonNull::from(steps)) };
-    let running = Rc::new(Running { steps: Cell::new(Some(steps)), broken: RefCell::new(None), task });
-    let ends = Ends(fiber::id());
+    let steps =
+        unsafe { std::mem::transmute::<NonNull<StepRunner<'_>>, NonNull<StepRunner<'static>>>(NonNull::from(steps)) };
+    let running = Rc::new(OpenTransaction { steps: Cell::new(Some(steps)), abort_error: RefCell::new(None), task });
+    let ends = Unregister(fiber::id());
     set(ends.0, Some(Rc::clone(&running)));
     let result = body();
     drop(ends);
     let follow_ups = running.task.as_ref().map_or_else(Vec::new, |task| task.follow_ups.take());
-    running.broken.take().map_or(Ok((result, follow_ups)), Err)
+    running.abort_error.take().map_or(Ok((result, follow_ups)), Err)
 }
 
 /// Runs the handler of a task in this bucket; returns its result, and the tasks that it has submitted.
 ///
 /// Errors: any action that is forbidden in a handler, even if the handler caught the error.
-pub fn handle<T>(steps: &mut Steps<'_>, bucket: Option<BucketId>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
-    within(steps, Some(TaskScope { bucket, follow_ups: RefCell::default() }), body)
+pub fn run_task_handler<T>(
+    steps: &mut StepRunner<'_>,
+    bucket: Option<BucketId>,
+    body: impl FnOnce() -> T,
+) -> Result<(T, Vec<Task>)> {
+    run_registered(steps, Some(TaskScope { bucket, follow_ups: RefCell::default() }), body)
 }
 
 #[inline]
@@ -137,7 +146,7 @@ pub fn is_in_task() -> bool {
 }
 
 /// Queues a task to be submitted when the running handler returns. Errors: `LimitExceeded`.
-pub fn follow_up(task: Task) -> Result<()> {
+pub fn add_follow_up(task: Task) -> Result<()> {
     let running = running();
     let scope = running.as_ref().and_then(|running| running.task.as_ref());
     let mut follow_ups = scope.ok_or_else(|| Error::internal("no handler is running"))?.follow_ups.borrow_mut();
@@ -150,7 +159,7 @@ pub fn follow_up(task: Task) -> Result<()> {
 }
 
 /// The error for an action that is not allowed inside a task's transaction.
-pub fn not_in_task(what: &str) -> Error {
+pub fn forbidden_in_task(what: &str) -> Error {
     Error::new(Code::InvalidStatement, format!("{what} within the transaction of a task, so nothing of it was kept"))
         .with_hint("do that in the task's `compute`, and write its result in `apply`")
 }
@@ -162,10 +171,10 @@ pub fn not_in_task(what: &str) -> Error {
 pub unsafe extern "C-unwind" fn check_outside_of_task(l: *mut lua_State) -> c_int {
     // SAFETY: the string is the first argument and stays on the stack until this function returns.
     unsafe {
-        answer_bytes(l, || {
+        return_bytes(l, || {
             let Some(running) = running().filter(|running| running.task.is_some()) else { return Ok(Vec::new()) };
             let name = String::from_utf8_lossy(bytes_arg(l, 1).unwrap_or_default());
-            Err(running.breaks(not_in_task(&format!("{name} was called"))))
+            Err(running.abort(forbidden_in_task(&format!("{name} was called"))))
         })
     }
 }
@@ -177,18 +186,19 @@ pub unsafe extern "C-unwind" fn check_outside_of_task(l: *mut lua_State) -> c_in
 pub unsafe extern "C-unwind" fn call_in_task(l: *mut lua_State) -> c_int {
     let is_over = || Err(Error::new(Code::InvalidStatement, "tx was used outside of the handler that it was given to"));
     // SAFETY: `l` comes from Lua.
-    unsafe { if is_in_task() { crate::host::lua::call(l) } else { answer_bytes(l, is_over) } }
+    unsafe { if is_in_task() { crate::host::lua::call(l) } else { return_bytes(l, is_over) } }
 }
 
 /// Errors: `InvalidStatement` when a handler is running and this is not its task's bucket. Another bucket may be on the
 /// same replicaset now, but not after the next move.
 #[inline]
 pub fn check_bucket(table: &Table, bucket: BucketId) -> Result<()> {
-    let is_other = |running: &Rc<Running>| running.task.as_ref().is_some_and(|task| task.bucket != Some(bucket));
+    let is_other =
+        |running: &Rc<OpenTransaction>| running.task.as_ref().is_some_and(|task| task.bucket != Some(bucket));
     let Some(running) = running().filter(|running| is_other(running) && !table.is_global()) else { return Ok(()) };
     let message = format!("a row of table \"{}\" is not in the bucket of the task's key", table.name);
     let hint = "submit the task with `table` and `key`; reach other keys by follow-ups, with tx.submit";
-    Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
+    Err(running.abort(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }
 
 /// Runs an operation within the running fiber's transaction; None when it has none.
@@ -200,7 +210,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
     let result = match (storage::get(), running.steps.take()) {
         (Ok(storage), Some(steps)) => {
             // The function may have yielded since the last check.
-            storage.look_at_lease();
+            storage.check_lease();
             // SAFETY: the pointer is valid while it is in `RUNNING`, and nobody else has it.
             let result = unsafe { (*steps.as_ptr())(operation, &mut answer) };
             running.steps.set(Some(steps));
@@ -210,24 +220,24 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
         (_, None) => Err(Error::new(Code::InvalidStatement, "a trigger cannot write within picodata.atomic")),
     };
     Some(result.map(|()| answer).map_err(|error| match error.code {
-        Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.breaks(error),
+        Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.abort(error),
         Code::WrongBucket | Code::NoMaster => {
             let message = format!("a row of table \"{}\" is not on this replicaset, so nothing was kept", table.name);
             let hint = "have the procedure run where its rows are: ON TABLE name (parameters with the sharding key)";
-            running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint))
+            running.abort(Error::new(Code::InvalidStatement, message).with_hint(hint))
         }
         _ => error,
     }))
 }
 
 /// Errors: `InvalidStatement` when the running fiber has a transaction and this function is not allowed in it.
-fn admits(function: &str) -> Result<()> {
+fn check_function_allowed(function: &str) -> Result<()> {
     let Some(running) = running() else { return door::check_no_transaction(function) };
     if FUNCTIONS.contains(&function) {
         return Ok(());
     }
     if running.task.is_some() {
-        let refused = || running.breaks(not_in_task(&format!("{function} was called")));
+        let refused = || running.abort(forbidden_in_task(&format!("{function} was called")));
         return if FUNCTIONS_OF_TASKS.contains(&function) { Ok(()) } else { Err(refused()) };
     }
     let message = format!("{function} cannot be called within picodata.atomic");
@@ -235,11 +245,11 @@ fn admits(function: &str) -> Result<()> {
         "picodata.task.submit" => "to submit a task with rows, INSERT INTO _pico_task within BEGIN ... COMMIT",
         _ => HINT,
     };
-    Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
+    Err(running.abort(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }
 
 /// Errors: `InvalidStatement` when the running fiber has a transaction and this use of the table is not allowed in it.
-pub fn check(table: &Table, needed: Rights) -> Result<()> {
+pub fn check_table_allowed(table: &Table, needed: Rights) -> Result<()> {
     let Some(running) = running() else { return Ok(()) };
     let is_read = needed == Rights::SELECT || needed == Rights::NONE;
     let (what, hint) = match table.engine {
@@ -251,8 +261,8 @@ pub fn check(table: &Table, needed: Rights) -> Result<()> {
     };
     if running.task.is_some() {
         let (kind, verb) = if table.is_global() { ("global", "written") } else { ("vinyl", "used") };
-        return Err(running.breaks(not_in_task(&format!("the {kind} table \"{}\" was {verb}", table.name))));
+        return Err(running.abort(forbidden_in_task(&format!("the {kind} table \"{}\" was {verb}", table.name))));
     }
     let message = format!("table \"{}\" {what}", table.name);
-    Err(running.breaks(Error::new(Code::InvalidStatement, message).with_hint(hint)))
+    Err(running.abort(Error::new(Code::InvalidStatement, message).with_hint(hint)))
 }

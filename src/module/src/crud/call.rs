@@ -4,7 +4,7 @@ use super::{read_options, table_of};
 use crate::access;
 use crate::host::{Call, Deadline};
 use crate::node::schema_change;
-use crate::router::execute::Remote;
+use crate::router::execute::RemoteFunction;
 use crate::router::{self, TableRoute};
 use crate::storage::procedure;
 use crud::request::Args;
@@ -12,7 +12,7 @@ use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, Rights, SchemaChange, TableId};
 
 /// The arguments of `call(table, key, 'read'|'write', function, args[, opts])`.
-pub struct AtKey<'a> {
+pub struct KeyCall<'a> {
     pub table: TableId,
     pub stored_key: Vec<u8>,
     pub is_write: bool,
@@ -23,16 +23,17 @@ pub struct AtKey<'a> {
 
 /// Runs a global Lua function on the master that owns the key and returns its first result.
 pub fn call(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
-    let at = at_key(Args::new(call.name(), &bytes)?)?;
+    let bytes = call.copy_args();
+    let at = parse_key_call(Args::new(call.name(), &bytes)?)?;
     let request =
         |key: &[u8], switched| Ok(procedure::write_args(key, at.is_write, at.function, at.arguments, switched));
-    let function = Remote { door: procedure::DOOR, here: procedure::answer, is_write: at.is_write };
+    let function =
+        RemoteFunction { endpoint: procedure::PROCEDURE_RPC, local: procedure::execute, is_write: at.is_write };
     call.reply(&router::get()?.run_at_key((at.table, &at.stored_key), &function, request, at.deadline)?)
 }
 
 /// Errors: `Argument`, `NoSuchTable`, those of a key.
-pub fn at_key(mut args: Args<'_>) -> Result<AtKey<'_>> {
+pub fn parse_key_call(mut args: Args<'_>) -> Result<KeyCall<'_>> {
     let route = table_of(&mut args, Rights::NONE)?;
     let key = args.required("the key")?;
     let is_write = match args.text("the mode")? {
@@ -53,7 +54,7 @@ pub fn at_key(mut args: Args<'_>) -> Result<AtKey<'_>> {
     }
     let mut stored_key = Vec::new();
     bucket_of_key(&route, key, &mut stored_key)?;
-    Ok(AtKey { table: route.layout.table.id, stored_key, is_write, function, arguments, deadline })
+    Ok(KeyCall { table: route.layout.table.id, stored_key, is_write, function, arguments, deadline })
 }
 
 /// Appends a primary key as it is stored; returns its bucket.
@@ -84,7 +85,7 @@ pub fn bucket_id(call: &mut Call<'_>) -> Result<()> {
 
 /// `truncate(table[, opts])`: deletes all rows, as a schema change.
 pub fn truncate(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(&mut args, Rights::TRUNCATE)?;
     let (deadline, _) = read_options(&args.options()?, &route)?;

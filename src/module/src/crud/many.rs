@@ -4,15 +4,15 @@
 //! one operation and writes them in one transaction. If some rows fail, the others are still written unless the options
 //! say otherwise. The call then raises an error that names the failed rows, or lists them in its result.
 
-use super::{across_change, read_options, rights_to, table_of};
+use super::{read_options, retry_on_schema_change, rights_for, table_of};
 use crate::host::{Call, Deadline};
-use crate::router::scatter::Rows;
+use crate::router::scatter::EncodedRows;
 use crate::router::{self, TableRoute, global};
 use crud::answer::write_many_result;
 use crud::batch::ROWS_MAX;
 use crud::request::{Args, Options};
 use crud::update;
-use crud::wire::{Failure, Mode, Verb};
+use crud::wire::{FailedRow, OnRowError, Verb};
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 use std::collections::HashSet;
@@ -20,36 +20,36 @@ use std::ops::Range;
 use std::rc::Rc;
 
 /// Maximum number of failed rows named in the error message.
-const TOLD_MAX: usize = 10;
+const REPORTED_ROWS_MAX: usize = 10;
 
 pub fn insert_many(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_many(call, Verb::Insert, false))
+    retry_on_schema_change(call, |call| write_many(call, Verb::Insert, false))
 }
 
 pub fn insert_object_many(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_many(call, Verb::Insert, true))
+    retry_on_schema_change(call, |call| write_many(call, Verb::Insert, true))
 }
 
 pub fn replace_many(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_many(call, Verb::Replace, false))
+    retry_on_schema_change(call, |call| write_many(call, Verb::Replace, false))
 }
 
 pub fn replace_object_many(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_many(call, Verb::Replace, true))
+    retry_on_schema_change(call, |call| write_many(call, Verb::Replace, true))
 }
 
 pub fn upsert_many(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_many(call, Verb::Upsert, false))
+    retry_on_schema_change(call, |call| write_many(call, Verb::Upsert, false))
 }
 
 pub fn upsert_object_many(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_many(call, Verb::Upsert, true))
+    retry_on_schema_change(call, |call| write_many(call, Verb::Upsert, true))
 }
 
 /// `*_many(table, rows[, opts])`, where a row of an upsert is `{row, operations}`.
 fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_to(verb))?;
+    let route = table_of(&mut args, rights_for(verb))?;
     let list = args.required("the rows")?;
     let options = args.options()?;
     let mode = mode_of(&options);
@@ -69,7 +69,7 @@ fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
         None => write_global(&route, &rows, deadline)?,
     };
     if !return_errors {
-        fail_if_any(rows.places.len(), &failures)?;
+        fail_if_any(rows.spans.len(), &failures)?;
         if shape.noreturn {
             return Ok(());
         }
@@ -83,27 +83,32 @@ fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
 }
 
 /// The tuples of the rows that did not fail.
-fn written_tuples<'r>(rows: &'r Rows, tuples: Vec<Range<usize>>, failures: &[Failure]) -> Vec<&'r [u8]> {
+fn written_tuples<'r>(rows: &'r EncodedRows, tuples: Vec<Range<usize>>, failures: &[FailedRow]) -> Vec<&'r [u8]> {
     let failed: HashSet<usize> = failures.iter().map(|failure| failure.position).collect();
     let written = tuples.into_iter().enumerate().filter(|(position, _)| !failed.contains(position));
     written.map(|(_, tuple)| &rows.bytes[tuple]).collect()
 }
 
-fn mode_of(options: &Options<'_>) -> Mode {
+fn mode_of(options: &Options<'_>) -> OnRowError {
     match (options.rollback_on_error, options.stop_on_error) {
-        (true, _) => Mode::Atomic,
-        (false, true) => Mode::Stop,
-        (false, false) => Mode::Each,
+        (true, _) => OnRowError::Atomic,
+        (false, true) => OnRowError::Stop,
+        (false, false) => OnRowError::Continue,
     }
 }
 
-struct Written {
-    rows: Rows,
+struct ParsedRows {
+    rows: EncodedRows,
     /// The byte range of each row's tuple in `rows.bytes`.
     tuples: Vec<Range<usize>>,
 }
 
-fn read_rows(route: &Rc<TableRoute>, list: &[u8], (verb, mode): (Verb, Mode), is_object: bool) -> Result<Written> {
+fn read_rows(
+    route: &Rc<TableRoute>,
+    list: &[u8],
+    (verb, mode): (Verb, OnRowError),
+    is_object: bool,
+) -> Result<ParsedRows> {
     let mut reader = Reader::new(list);
     let count = reader.array_len().map_err(|_| Error::new(Code::Argument, "the rows must be an array"))?;
     if count > ROWS_MAX {
@@ -112,9 +117,9 @@ fn read_rows(route: &Rc<TableRoute>, list: &[u8], (verb, mode): (Verb, Mode), is
             format!("{count} rows in one call, at most {ROWS_MAX} are allowed"),
         ));
     }
-    let mut rows = Rows::new(&route.layout, verb, mode);
+    let mut rows = EncodedRows::new(&route.layout, verb, mode);
     rows.bytes.reserve(list.len() + count * 4);
-    rows.places.reserve(count);
+    rows.spans.reserve(count);
     let mut tuples = Vec::with_capacity(count);
     for position in 0..count {
         let tuple = read_row(route, &mut reader, &mut rows, is_object).map_err(|mut error| {
@@ -123,11 +128,16 @@ fn read_rows(route: &Rc<TableRoute>, list: &[u8], (verb, mode): (Verb, Mode), is
         })?;
         tuples.push(tuple);
     }
-    Ok(Written { rows, tuples })
+    Ok(ParsedRows { rows, tuples })
 }
 
 /// Appends one row to `rows`; returns the byte range of its tuple.
-fn read_row(route: &TableRoute, reader: &mut Reader<'_>, rows: &mut Rows, is_object: bool) -> Result<Range<usize>> {
+fn read_row(
+    route: &TableRoute,
+    reader: &mut Reader<'_>,
+    rows: &mut EncodedRows,
+    is_object: bool,
+) -> Result<Range<usize>> {
     let writer = route.writer();
     let start = rows.bytes.len();
     let is_upsert = rows.verb == Verb::Upsert;
@@ -151,42 +161,42 @@ fn read_row(route: &TableRoute, reader: &mut Reader<'_>, rows: &mut Rows, is_obj
         msgpack::write_bool(&mut tail, check);
         rows.bytes.append(&mut tail);
     }
-    rows.places.push((start..rows.bytes.len(), bucket));
+    rows.spans.push((start..rows.bytes.len(), bucket));
     Ok(tuple)
 }
 
 /// Writes rows to a global table: all or none in one Raft entry, except upserts, which run one by one. Returns the
 /// failed rows.
-fn write_global(route: &TableRoute, rows: &Rows, deadline: Deadline) -> Result<Vec<Failure>> {
-    let elements = rows.places.iter().map(|(place, _)| &rows.bytes[place.clone()]);
+fn write_global(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<Vec<FailedRow>> {
+    let elements = rows.spans.iter().map(|(place, _)| &rows.bytes[place.clone()]);
     if rows.verb != Verb::Upsert {
         return global::write_rows(&route.layout, rows.verb, elements, deadline).map(|_| Vec::new());
     }
-    if rows.mode == Mode::Atomic {
+    if rows.mode == OnRowError::Atomic {
         let message = format!("upserts of the global table \"{}\" cannot be undone together", route.layout.table.name);
         return Err(
             Error::new(Code::Unsupported, message).with_hint("leave out rollback_on_error, or use replace_many")
         );
     }
-    let mut failures: Vec<Failure> = Vec::new();
+    let mut failures: Vec<FailedRow> = Vec::new();
     for (position, element) in elements.enumerate() {
-        if rows.mode == Mode::Stop && !failures.is_empty() {
+        if rows.mode == OnRowError::Stop && !failures.is_empty() {
             let error = Error::new(Code::Cancelled, "not written, because another row failed");
-            failures.push(Failure { position, error });
+            failures.push(FailedRow { position, error });
             continue;
         }
         let mut reader = Reader::new(element);
         reader.array_len()?;
         let (row, key, operations, check) = (reader.raw()?, reader.raw()?, reader.raw()?, reader.bool()?);
         if let Err(error) = global::upsert(&route.layout, row, key, operations, check, deadline) {
-            failures.push(Failure { position, error });
+            failures.push(FailedRow { position, error });
         }
     }
     Ok(failures)
 }
 
 /// Returns an error if some rows were not written. If others were, the error must not be retryable.
-fn fail_if_any(count: usize, failures: &[Failure]) -> Result<()> {
+fn fail_if_any(count: usize, failures: &[FailedRow]) -> Result<()> {
     // Prefer the row that caused the failure to rows that were skipped because of it.
     let main = failures.iter().find(|failure| failure.error.code != Code::Cancelled).or(failures.first());
     let Some(main) = main else { return Ok(()) };
@@ -195,7 +205,7 @@ fn fail_if_any(count: usize, failures: &[Failure]) -> Result<()> {
         return Err(main.error.clone());
     }
     let mut causes: Vec<(&str, Vec<String>)> = Vec::new();
-    for failure in failures.iter().take(TOLD_MAX) {
+    for failure in failures.iter().take(REPORTED_ROWS_MAX) {
         let (row, cause) = ((failure.position + 1).to_string(), failure.error.message.as_str());
         match causes.iter_mut().find(|(known, _)| *known == cause) {
             Some((_, rows)) => rows.push(row),
@@ -206,7 +216,7 @@ fn fail_if_any(count: usize, failures: &[Failure]) -> Result<()> {
         format!("row{} {}: {cause}", if rows.len() > 1 { "s" } else { "" }, rows.join(", "))
     };
     let mut descriptions: Vec<String> = causes.iter().map(describe).collect();
-    if failures.len() > TOLD_MAX {
+    if failures.len() > REPORTED_ROWS_MAX {
         descriptions.push("...".into());
     }
     let message = format!("{} of {count} rows were not written: {}", failures.len(), descriptions.join("; "));

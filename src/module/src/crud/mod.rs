@@ -26,17 +26,17 @@ fn table_of(args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
     let snapshot: Rc<Snapshot> = router::get()?.snapshot();
     let route = snapshot.table(name)?;
     access::check(&route.layout.table, needed)?;
-    atomic::check(&route.layout.table, needed)?;
+    atomic::check_table_allowed(&route.layout.table, needed)?;
     Ok(Rc::clone(route))
 }
 
 /// Runs a handler, and retries once if the pending schema change made its request outdated. The arguments are copied
 /// for the retry only while a change is pending, so other calls do not pay for it.
-fn across_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<()>) -> Result<()> {
-    if !router::get()?.snapshot().is_changing {
+fn retry_on_schema_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<()>) -> Result<()> {
+    if !router::get()?.snapshot().has_pending_schema_change {
         return handler(call);
     }
-    let args = call.copy();
+    let args = call.copy_args();
     match call.with_args(&args, &handler) {
         Err(error) if error.code == Code::SchemaChanged => call.with_args(&args, &handler),
         result => result,
@@ -45,7 +45,7 @@ fn across_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<
 
 /// The privileges needed for a write. Naming a row by its key reads that key and may return the old row, so it also
 /// needs SELECT.
-fn rights_to(verb: Verb) -> Rights {
+fn rights_for(verb: Verb) -> Rights {
     match verb {
         Verb::Insert => Rights::INSERT,
         Verb::Delete => Rights::DELETE.with(Rights::SELECT),
@@ -55,13 +55,13 @@ fn rights_to(verb: Verb) -> Rights {
 }
 
 /// The options that determine the form of the result.
-struct Shape {
+struct ResultShape {
     projection: Option<Projection>,
     noreturn: bool,
 }
 
 /// Extracts the deadline and the form of the result from the options.
-fn read_options(options: &Options<'_>, route: &TableRoute) -> Result<(Deadline, Shape)> {
+fn read_options(options: &Options<'_>, route: &TableRoute) -> Result<(Deadline, ResultShape)> {
     let projection = options.projection(&route.layout)?;
-    Ok((Deadline::after_ms(options.timeout_ms()), Shape { projection, noreturn: options.noreturn }))
+    Ok((Deadline::after_ms(options.timeout_ms()), ResultShape { projection, noreturn: options.noreturn }))
 }

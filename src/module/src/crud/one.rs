@@ -1,6 +1,6 @@
 //! Functions that touch one row.
 
-use super::{Shape, across_change, atomic, read_options, rights_to, table_of};
+use super::{ResultShape, atomic, read_options, retry_on_schema_change, rights_for, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::execute::{Reply, Request};
 use crate::router::{self, TableRoute, global};
@@ -17,44 +17,44 @@ use std::rc::Rc;
 const OPERATION_BYTES: usize = 256;
 
 pub fn insert(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_row(call, Verb::Insert, false))
+    retry_on_schema_change(call, |call| write_row(call, Verb::Insert, false))
 }
 
 pub fn insert_object(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_row(call, Verb::Insert, true))
+    retry_on_schema_change(call, |call| write_row(call, Verb::Insert, true))
 }
 
 pub fn replace(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_row(call, Verb::Replace, false))
+    retry_on_schema_change(call, |call| write_row(call, Verb::Replace, false))
 }
 
 pub fn replace_object(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| write_row(call, Verb::Replace, true))
+    retry_on_schema_change(call, |call| write_row(call, Verb::Replace, true))
 }
 
 pub fn upsert(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| upsert_row(call, false))
+    retry_on_schema_change(call, |call| upsert_row(call, false))
 }
 
 pub fn upsert_object(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| upsert_row(call, true))
+    retry_on_schema_change(call, |call| upsert_row(call, true))
 }
 
 /// An operation that is ready to send, and the form of its result.
-struct Prepared {
+struct PreparedOperation {
     route: Rc<TableRoute>,
     operation: Vec<u8>,
     bucket: BucketId,
     deadline: Deadline,
-    shape: Shape,
+    shape: ResultShape,
 }
 
-impl Prepared {
-    fn new(route: Rc<TableRoute>, deadline: Deadline, shape: Shape) -> Self {
+impl PreparedOperation {
+    fn new(route: Rc<TableRoute>, deadline: Deadline, shape: ResultShape) -> Self {
         Self { route, operation: Vec::with_capacity(OPERATION_BYTES), bucket: 0, deadline, shape }
     }
 
-    fn head(&mut self, verb: Verb, flags: u8, elements: usize) {
+    fn write_header(&mut self, verb: Verb, flags: u8, elements: usize) {
         write_op_head(&mut self.operation, verb, flags, &self.route.layout.table, elements);
     }
 
@@ -88,11 +88,11 @@ impl Prepared {
 /// `insert(table, row[, opts])`, `replace(table, row[, opts])` and their forms with objects.
 fn write_row(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_to(verb))?;
+    let route = table_of(&mut args, rights_for(verb))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;
-    let mut prepared = Prepared::new(route, deadline, shape);
-    prepared.head(verb, 0, 1);
+    let mut prepared = PreparedOperation::new(route, deadline, shape);
+    prepared.write_header(verb, 0, 1);
     let tuple = append_row(&mut prepared, row, is_object)?;
     let tuple = &prepared.operation[tuple];
     if prepared.route.tier.is_none() {
@@ -104,7 +104,7 @@ fn write_row(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
 }
 
 /// Appends the tuple of a row or an object to the operation and sets the bucket. Returns the tuple's byte range.
-fn append_row(prepared: &mut Prepared, row: &[u8], is_object: bool) -> Result<Range<usize>> {
+fn append_row(prepared: &mut PreparedOperation, row: &[u8], is_object: bool) -> Result<Range<usize>> {
     let start = prepared.operation.len();
     let (writer, mut reader) = (prepared.route.writer(), Reader::new(row));
     prepared.bucket = match is_object {
@@ -116,7 +116,7 @@ fn append_row(prepared: &mut Prepared, row: &[u8], is_object: bool) -> Result<Ra
 
 /// Appends the primary key to the operation and sets the bucket. Returns the key's byte range; None when no row can
 /// have it.
-fn append_key(prepared: &mut Prepared, key: &[u8]) -> Result<Option<Range<usize>>> {
+fn append_key(prepared: &mut PreparedOperation, key: &[u8]) -> Result<Option<Range<usize>>> {
     let start = prepared.operation.len();
     let bucket = prepared.route.writer().key(&mut Reader::new(key), &mut prepared.operation)?;
     prepared.bucket = bucket.unwrap_or_default();
@@ -125,13 +125,13 @@ fn append_key(prepared: &mut Prepared, key: &[u8]) -> Result<Option<Range<usize>
 
 /// `get(table, key[, opts])`
 pub fn get(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| {
+    retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(&mut args, Rights::SELECT)?;
         let key = args.required("the key")?;
         let (deadline, shape) = read_options(&args.options()?, &route)?;
-        let mut prepared = Prepared::new(route, deadline, shape);
-        prepared.head(Verb::Get, 0, 1);
+        let mut prepared = PreparedOperation::new(route, deadline, shape);
+        prepared.write_header(Verb::Get, 0, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
             let mut row = Vec::new();
@@ -140,42 +140,42 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
             return prepared.reply(call, is_found.then_some(row.as_slice()));
         }
         let answer = prepared.execute(false)?;
-        prepared.reply(call, answer.done()?.first)
+        prepared.reply(call, answer.decode()?.first)
     })
 }
 
 /// `delete(table, key[, opts])`
 pub fn delete(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| {
+    retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(&mut args, rights_to(Verb::Delete))?;
+        let route = table_of(&mut args, rights_for(Verb::Delete))?;
         let key = args.required("the key")?;
         let (deadline, shape) = read_options(&args.options()?, &route)?;
-        let mut prepared = Prepared::new(route, deadline, shape);
+        let mut prepared = PreparedOperation::new(route, deadline, shape);
         let flags = if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
-        prepared.head(Verb::Delete, flags, 1);
+        prepared.write_header(Verb::Delete, flags, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
             let old = global::delete(&prepared.route.layout, &prepared.operation[key], prepared.deadline)?;
             return prepared.reply(call, old.as_deref());
         }
         let answer = prepared.execute(true)?;
-        prepared.reply(call, answer.done()?.first)
+        prepared.reply(call, answer.decode()?.first)
     })
 }
 
 /// `update(table, key, operations[, opts])`
 pub fn update(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| {
+    retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(&mut args, rights_to(Verb::Update))?;
+        let route = table_of(&mut args, rights_for(Verb::Update))?;
         let (key, operations) = (args.required("the key")?, args.required("the operations")?);
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut translated = Vec::new();
         let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
-        let mut prepared = Prepared::new(route, deadline, shape);
+        let mut prepared = PreparedOperation::new(route, deadline, shape);
         let flags = if check { FLAG_CHECK } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
-        prepared.head(Verb::Update, flags, 2);
+        prepared.write_header(Verb::Update, flags, 2);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
             let key = &prepared.operation[key];
@@ -184,21 +184,21 @@ pub fn update(call: &mut Call<'_>) -> Result<()> {
         }
         prepared.operation.append(&mut translated);
         let answer = prepared.execute(true)?;
-        prepared.reply(call, answer.done()?.first)
+        prepared.reply(call, answer.decode()?.first)
     })
 }
 
 /// `upsert(table, row, operations[, opts])`. Returns no rows, because it is not known whether it inserted or updated.
 fn upsert_row(call: &mut Call<'_>, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_to(Verb::Upsert))?;
+    let route = table_of(&mut args, rights_for(Verb::Upsert))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
     let operations = args.required("the operations")?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;
     let mut translated = Vec::new();
     let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
-    let mut prepared = Prepared::new(route, deadline, shape);
-    prepared.head(Verb::Upsert, if check { FLAG_CHECK } else { 0 }, 3);
+    let mut prepared = PreparedOperation::new(route, deadline, shape);
+    prepared.write_header(Verb::Upsert, if check { FLAG_CHECK } else { 0 }, 3);
     let tuple = append_row(&mut prepared, row, is_object)?;
     let mut key = Vec::new();
     prepared.route.writer().key_of_stored(&prepared.operation[tuple.clone()], &mut key)?;

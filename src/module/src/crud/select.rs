@@ -1,6 +1,6 @@
 //! Functions that look for rows by conditions: `select`, `count`, `min`, `max`, `len`.
 
-use super::{across_change, atomic, read_options, table_of};
+use super::{atomic, read_options, retry_on_schema_change, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
 use crate::storage::{self, BoxWalk};
@@ -9,13 +9,13 @@ use crud::answer::{self, write_result};
 use crud::batch::Tables;
 use crud::conditions::read_index;
 use crud::request::Args;
-use crud::scan::Found;
+use crud::scan::FoundRows;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Rights};
 use sharding::BucketRange;
 
 /// Finds or counts the rows of a selection, wherever they are.
-fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: Deadline) -> Result<Found> {
+fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: Deadline) -> Result<FoundRows> {
     if atomic::is_in_task() {
         return find_in_task(route, &selection);
     }
@@ -23,9 +23,9 @@ fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: De
 }
 
 /// Finds rows of the running handler's bucket, or of a global table. Does not yield.
-fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<Found> {
+fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<FoundRows> {
     let (table, served) = (&route.layout.table, storage::get()?.served());
-    served.get(table.id).ok_or_else(|| served.why_not(table.id))?;
+    served.get(table.id).ok_or_else(|| served.missing_table_error(table.id))?;
     let bucket = if table.is_global() { Some(0) } else { selection.single_bucket(&route.writer())? };
     let bucket = bucket.ok_or_else(|| {
         Error::new(
@@ -35,14 +35,14 @@ fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<Found> {
         .with_hint("add conditions with == on its columns, or search in the task's `compute`")
     })?;
     atomic::check_bucket(table, bucket)?;
-    let walk = &mut BoxWalk::without_pause(table.id, selection.index);
+    let walk = &mut BoxWalk::non_yielding(table.id, selection.index);
     crud::scan::find(walk, &route.layout, selection, &[BucketRange { first: bucket, last: bucket }], false)
 }
 
 /// `select(table, conditions[, opts])`
 pub fn select(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| {
-        let bytes = call.copy();
+    retry_on_schema_change(call, |call| {
+        let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(&mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
@@ -53,7 +53,7 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
             let message = "a negative `first` needs `after`: it asks for the rows before that one";
             return Err(Error::new(Code::Argument, message));
         }
-        let mut found = Found::default();
+        let mut found = FoundRows::default();
         if let Some(mut selection) = Selection::read(&route.layout, &mut Reader::new(conditions))? {
             if let Some(after) = options.after {
                 let shown = shape.projection.as_ref().map_or(&route.layout.visible, |projection| &projection.columns);
@@ -74,8 +74,8 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
 
 /// `count(table[, conditions[, opts]])`
 pub fn count(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| {
-        let bytes = call.copy();
+    retry_on_schema_change(call, |call| {
+        let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(&mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
@@ -91,8 +91,8 @@ pub fn count(call: &mut Call<'_>) -> Result<()> {
 
 /// `len(table[, opts])`
 pub fn len(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| {
-        let bytes = call.copy();
+    retry_on_schema_change(call, |call| {
+        let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(&mut args, Rights::SELECT)?;
         let (deadline, _) = read_options(&args.options()?, &route)?;
@@ -108,16 +108,16 @@ fn reply_count(call: &mut Call<'_>, count: u64) -> Result<()> {
 
 /// `min(table[, index[, opts]])`
 pub fn min(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| border(call, false))
+    retry_on_schema_change(call, |call| min_or_max(call, false))
 }
 
 /// `max(table[, index[, opts]])`
 pub fn max(call: &mut Call<'_>) -> Result<()> {
-    across_change(call, |call| border(call, true))
+    retry_on_schema_change(call, |call| min_or_max(call, true))
 }
 
-fn border(call: &mut Call<'_>, descending: bool) -> Result<()> {
-    let bytes = call.copy();
+fn min_or_max(call: &mut Call<'_>, descending: bool) -> Result<()> {
+    let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(&mut args, Rights::SELECT)?;
     let index = args.optional()?.map(|bytes| read_index(&route.layout, &mut Reader::new(bytes))).transpose()?;

@@ -10,10 +10,10 @@ mod steps;
 use crate::host::{Deadline, Event, clock, failpoint, fiber};
 use crate::node::progress::{self, Build, Lag};
 use crate::node::{self, Node};
-use crate::outlook::Office;
+use crate::outlook::PlacementPlanner;
 use catalog::State;
-use governor::survey::Occasion;
-use governor::{Leader, Raft};
+use governor::survey::SurveyReason;
+use governor::{Leader, RaftMembership};
 use model::{Code, InstanceName, Result};
 use observer::Observer;
 use std::cell::RefCell;
@@ -23,11 +23,11 @@ use std::rc::Rc;
 pub use steps::serve_apply_schema;
 
 /// The RPC by which the leader tells instances to apply a schema change.
-pub const SCHEMA_DOOR: &str = "picodata.peer.apply_schema";
+pub const SCHEMA_RPC: &str = "picodata.peer.apply_schema";
 
 /// The replanning interval, needed because timeouts raise no event. It is shorter while waiting for a lease to expire.
-const LOOK_MS: u64 = 50;
-const LOOK_SOON_MS: u64 = 5;
+const REPLAN_MS: u64 = 50;
+const REPLAN_SOON_MS: u64 = 5;
 /// How often the leader confirms its leadership with a majority. Leases depend on these rounds.
 const ROUND_MS: u64 = 50;
 /// The timeout of one such round.
@@ -72,18 +72,18 @@ struct Term {
     wakeup: Rc<Event>,
     number: u64,
     leader: Rc<RefCell<Leader>>,
-    office: Rc<Office>,
+    leader_state: Rc<PlacementPlanner>,
     observers: BTreeMap<InstanceName, Rc<Observer>>,
 }
 
 impl Term {
     fn new(node: &'static Node, wakeup: Rc<Event>) -> Self {
-        let leader = Rc::new(RefCell::new(Leader::new(clock::since_boot_ns(), LOOK_MS * NS_IN_MS)));
+        let leader = Rc::new(RefCell::new(Leader::new(clock::since_boot_ns(), REPLAN_MS * NS_IN_MS)));
         Self {
             node,
             wakeup,
             number: node.raft.status().term,
-            office: Office::open(node, Rc::clone(&leader)),
+            leader_state: PlacementPlanner::open(node, Rc::clone(&leader)),
             leader,
             observers: BTreeMap::new(),
         }
@@ -111,10 +111,10 @@ impl Term {
     }
 
     fn start_surveys(&self) -> Result<()> {
-        let (node, number, office) = (self.node, self.number, Rc::clone(&self.office));
+        let (node, number, office) = (self.node, self.number, Rc::clone(&self.leader_state));
         let surveys = move || {
             while !is_over(node, number) && !fiber::is_cancelled() {
-                fiber::sleep(if office.survey(Occasion::Round) { SURVEY_S } else { SURVEY_SOON_S });
+                fiber::sleep(if office.survey(SurveyReason::Periodic) { SURVEY_S } else { SURVEY_SOON_S });
             }
         };
         fiber::spawn("pico_surveys", surveys).map(drop)
@@ -140,13 +140,13 @@ impl Term {
                 let changes_catalog = matches!(action.step, governor::Step::Propose(_));
                 let level = if changes_catalog { log::Level::Info } else { log::Level::Debug };
                 log::log!(level, "governor: {}: {key}", action.rule);
-                self.leader.borrow_mut().begin(key, u64::MAX);
-                self.carry_out(action);
+                self.leader.borrow_mut().begin_step(key, u64::MAX);
+                self.spawn_step(action);
                 continue;
             }
             let state = self.node.state();
             let is_waiting = state.topology.replicasets.values().any(|replicaset| replicaset.deposed.is_some());
-            self.wakeup.wait(Deadline::after_ms(if is_waiting { LOOK_SOON_MS } else { LOOK_MS }));
+            self.wakeup.wait(Deadline::after_ms(if is_waiting { REPLAN_SOON_MS } else { REPLAN_MS }));
         }
         self.observers.values().for_each(|observer| observer.stop());
         log::info!("governor: this instance is no longer the leader");
@@ -184,9 +184,9 @@ impl Term {
     }
 
     /// Stores the list of instances that lag behind the Raft log, which is sent with the next report requests.
-    fn tell_who_is_behind(&self, state: &State, commit: u64, now_s: f64) {
+    fn publish_lags(&self, state: &State, commit: u64, now_s: f64) {
         let builds: BTreeSet<Option<Build>> = self.observers.values().map(|observer| observer.build()).collect();
-        let usual = Lag::none(self.node.facts.inspection.borrow().clone());
+        let usual = Lag::none(self.node.status.inspection.borrow().clone());
         let lag = |(name, observer): (&InstanceName, &Rc<Observer>)| {
             let mut lag = observer.lag(commit, now_s);
             lag.build = observer.build().filter(|_| builds.len() > 1);
@@ -196,7 +196,7 @@ impl Term {
             }
             (lag != usual).then(|| (name.clone(), lag))
         };
-        progress::told(
+        progress::store_lags(
             self.observers.iter().filter_map(lag).chain([(progress::OTHERS.into(), usual.clone())]).collect(),
         );
     }
@@ -205,24 +205,24 @@ impl Term {
         let state = self.node.state();
         let status = self.node.raft.status();
         let now_s = clock::now_s();
-        self.tell_who_is_behind(&state, status.commit, now_s);
-        let view = self.leader.borrow_mut().look(&state, raft_of(self.node), clock::since_boot_ns());
+        self.publish_lags(&state, status.commit, now_s);
+        let view = self.leader.borrow_mut().view(&state, raft_of(self.node), clock::since_boot_ns());
         let action = self.leader.borrow_mut().plan(&view);
         if action.is_none() {
-            self.office.publish(&view);
+            self.leader_state.publish(&view);
         }
         action
     }
 
     /// Runs a step on its own fiber, so that a slow step does not delay others.
-    fn carry_out(&self, action: governor::Action) {
+    fn spawn_step(&self, action: governor::Action) {
         let key = action.step.key();
         let (node, leader, wakeup) = (self.node, Rc::clone(&self.leader), Rc::clone(&self.wakeup));
-        let ended = move |key: &str, is_done| leader.borrow_mut().ended(key, is_done, clock::since_boot_ns());
+        let ended = move |key: &str, is_done| leader.borrow_mut().end_step(key, is_done, clock::since_boot_ns());
         let (failed_key, failed) = (key.clone(), ended.clone());
         let spawned = fiber::spawn("pico_step", move || {
             failpoint::reach("governor.step_begins");
-            let result = steps::carry_out(node, &action.step);
+            let result = steps::execute(node, &action.step);
             failpoint::reach("governor.step_done");
             if let Err(error) = &result {
                 // A conflict only means that the plan was stale: the next plan uses the new state.
@@ -239,9 +239,9 @@ impl Term {
     }
 }
 
-fn raft_of(node: &Node) -> Raft {
+fn raft_of(node: &Node) -> RaftMembership {
     let status = node.raft.status();
-    Raft {
+    RaftMembership {
         leader: node.me.raft_id,
         voters: status.membership.voters.iter().copied().collect(),
         learners: status.membership.learners.iter().copied().collect(),

@@ -4,12 +4,12 @@ use crate::governor::report::{self, PING_MS, Report};
 use crate::host::fiber::FiberHandle;
 use crate::host::{Deadline, Event, clock, fiber};
 use crate::net::{CallError, Socket};
-use crate::node::progress::{self, Build, Heard, Lag, Progress};
+use crate::node::progress::{self, Build, Lag, LastProgress, Progress};
 use crate::node::{Node, Recipient};
 use crate::replication::lease;
 use crate::router;
 use catalog::{InstanceState, Setting};
-use governor::{Leader, Observed};
+use governor::{InstanceReport, Leader};
 use model::msgpack::Reader;
 use model::{InstanceName, Result};
 use std::cell::{Cell, RefCell};
@@ -42,7 +42,7 @@ pub struct Observer {
     /// The last report. It is sent with the next request, and the instance delays an identical response.
     report: RefCell<Option<Report>>,
     /// The instance's last reported progress in the Raft log.
-    following: RefCell<Option<Heard>>,
+    progress: RefCell<Option<LastProgress>>,
     fiber: RefCell<Option<FiberHandle>>,
     /// Whether a process listened at the address at the last probe.
     was_listening: Cell<bool>,
@@ -62,7 +62,7 @@ impl Observer {
             address: address.to_owned(),
             leader,
             report: RefCell::new(None),
-            following: RefCell::new(None),
+            progress: RefCell::new(None),
             fiber: RefCell::new(None),
             was_listening: Cell::new(false),
         });
@@ -70,7 +70,7 @@ impl Observer {
         let this = Rc::clone(&observer);
         let handle = fiber::spawn("pico_observer", move || {
             while !fiber::is_cancelled() {
-                let polled = if is_me { this.look(node) } else { this.ask(node) };
+                let polled = if is_me { this.poll_local(node) } else { this.poll_remote(node) };
                 match polled {
                     Ok(true) => wakeup.notify_all(),
                     Ok(false) => {}
@@ -98,44 +98,44 @@ impl Observer {
     }
 
     /// Takes this instance's own report. Returns whether it has changed.
-    fn look(&self, node: &Node) -> Result<bool> {
+    fn poll_local(&self, node: &Node) -> Result<bool> {
         let (report, progress) = (report::report(node)?, progress::progress(node));
-        let has_changed = self.heard(node, report, Some(progress), None);
+        let has_changed = self.record_report(node, report, Some(progress), None);
         // No request is sent: the last leadership confirmation is the lease's timestamp.
-        let stamp_ns = if self.has_lease(node) { self.leader.borrow().confirmed_at() } else { 0 };
+        let stamp_ns = if self.may_have_lease(node) { self.leader.borrow().confirmed_at() } else { 0 };
         if lease::renew(stamp_ns, lease_ms(node)) {
-            router::retry();
+            router::wake_waiters();
         }
         if !has_changed {
-            node.facts.changed.wait(Deadline::after_ms(PING_MS));
+            node.status.changed.wait(Deadline::after_ms(PING_MS));
         }
         Ok(has_changed)
     }
 
     /// Requests another instance's report. Returns whether it has changed.
-    fn ask(&self, node: &Node) -> Result<bool> {
+    fn poll_remote(&self, node: &Node) -> Result<bool> {
         // An instance that rejoins without its data keeps its observer, and has another UUID.
         let uuid = node.state().topology.instance(&self.name)?.uuid.clone();
         let target = Recipient { address: self.address.clone(), uuid };
         let known = self.report.borrow().as_ref().map_or_else(|| Ok(Vec::new()), encode)?;
         let stamp_ns = self.leader.borrow_mut().stamp(&self.name);
-        let stamp_ns = if self.has_lease(node) { stamp_ns } else { 0 };
-        let args = report::args(&known, stamp_ns, lease_ms(node), &progress::tell()?);
+        let stamp_ns = if self.may_have_lease(node) { stamp_ns } else { 0 };
+        let args = report::args(&known, stamp_ns, lease_ms(node), &progress::encode_lags()?);
         let deadline = Deadline::after_ms(PING_MS + GRACE_MS);
-        let answer = node.call(&target, report::DOOR, &args, deadline).map_err(CallError::for_read)?;
+        let answer = node.call(&target, report::REPORT_RPC, &args, deadline).map_err(CallError::for_read)?;
         let mut reader = Reader::new(&answer);
         let count = reader.array_len()?;
         let report: Report = decode(reader.bin()?)?;
         let stamp_ns = reader.uint()?;
         // Older builds do not send their progress.
         let progress = if count > 2 { Some(decode(reader.bin()?)?) } else { None };
-        node.pool.peer(&self.address)?.watch_end();
-        Ok(self.heard(node, report, progress, Some(stamp_ns)))
+        node.pool.peer(&self.address)?.watch_exit();
+        Ok(self.record_report(node, report, progress, Some(stamp_ns)))
     }
 
     /// Whether the instance may get a lease. Changes of privileges do not wait for offline instances, so those must not
     /// authorize requests against their own catalog.
-    fn has_lease(&self, node: &Node) -> bool {
+    fn may_have_lease(&self, node: &Node) -> bool {
         let state = node.state();
         state.topology.instances.get(&self.name).is_none_or(|record| record.state != InstanceState::Offline)
     }
@@ -144,7 +144,7 @@ impl Observer {
     fn probe(&self, node: &Node, is_me: bool) -> bool {
         let is_gone = !is_me && Socket::is_refused(&self.address, Deadline::after_ms(PROBE_MS));
         let has_ended =
-            || node.pool.peer(&self.address).is_ok_and(|peer| peer.has_ended(Deadline::after_ms(CLOSING_MS)));
+            || node.pool.peer(&self.address).is_ok_and(|peer| peer.has_exited(Deadline::after_ms(CLOSING_MS)));
         let has_ended = is_gone && has_ended();
         if fiber::is_cancelled() {
             return false;
@@ -158,12 +158,12 @@ impl Observer {
         {
             peer.retry_now();
         }
-        self.leader.borrow_mut().missed(&self.name, is_gone, has_ended);
+        self.leader.borrow_mut().record_no_response(&self.name, is_gone, has_ended);
         is_gone
     }
 
     /// Records a report and returns whether it has changed.
-    fn heard(&self, node: &Node, report: Report, progress: Option<Progress>, stamp_ns: Option<u64>) -> bool {
+    fn record_report(&self, node: &Node, report: Report, progress: Option<Progress>, stamp_ns: Option<u64>) -> bool {
         // This observer was stopped, and another may be running for the same name.
         if fiber::is_cancelled() {
             return false;
@@ -174,29 +174,36 @@ impl Observer {
         let lacks_memory = progress.as_ref().is_some_and(|progress| progress.lacks_memory);
         let missing_buckets = progress.as_ref().map_or(0, |progress| progress.missing_buckets);
         let reads = reads.unwrap_or_default();
-        let observed = Observed { full, memory_bytes, lacks_memory, missing_buckets, reads, ..report.clone().into() };
+        let observed = InstanceReport {
+            disk_full: full,
+            memory_bytes,
+            lacks_memory,
+            missing_buckets,
+            max_format: reads,
+            ..report.clone().into()
+        };
         self.report.replace(Some(report));
         if let Some(progress) = progress {
-            self.follows(node, progress);
+            self.record_progress(node, progress);
         }
         let (state, now_ns) = (node.state(), clock::since_boot_ns());
-        self.leader.borrow_mut().heard(&self.name, observed, stamp_ns, &state.topology, now_ns)
+        self.leader.borrow_mut().record_report(&self.name, observed, stamp_ns, &state.topology, now_ns)
     }
 
     /// Records the instance's progress in the Raft log.
-    fn follows(&self, node: &Node, progress: Progress) {
-        let mut following = self.following.borrow_mut();
-        *following = Some(Heard::next(following.as_ref(), progress, node.raft.status().commit, clock::now_s()));
+    fn record_progress(&self, node: &Node, progress: Progress) {
+        let mut following = self.progress.borrow_mut();
+        *following = Some(LastProgress::next(following.as_ref(), progress, node.raft.status().commit, clock::now_s()));
     }
 
     /// Returns the instance's build; None before its first report, or if it does not report one.
     pub fn build(&self) -> Option<Build> {
-        self.following.borrow().as_ref().and_then(|heard| heard.build().cloned())
+        self.progress.borrow().as_ref().and_then(|heard| heard.build().cloned())
     }
 
     /// Returns the instance's lag behind `commit`. It is unknown before the first report, and for older builds.
     pub fn lag(&self, commit: u64, now_s: f64) -> Lag {
         let is_silent = self.leader.borrow().silent_ms(&self.name, clock::since_boot_ns()) >= SILENT_MS;
-        self.following.borrow().as_ref().map_or_else(Lag::default, |heard| heard.lag(commit, now_s, is_silent))
+        self.progress.borrow().as_ref().map_or_else(Lag::default, |heard| heard.lag(commit, now_s, is_silent))
     }
 }

@@ -13,51 +13,52 @@ use crate::replication::history;
 use crate::replication::lease;
 use crate::router;
 use catalog::{Instance, SchemaId, Setting, State};
-use governor::{Fenced, Follows, InStep, Observed, SchemaReport};
+use governor::{CaughtUpReplicas, FenceReport, InstanceReport, SchemaReport, Upstream};
 use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, InstanceName, Result};
-use replication::{Follower, Kept, Vclock};
+use replication::{Follower, MemberPosition, Vclock};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::message::{decode, encode};
 
-pub const DOOR: &str = "picodata.peer.report";
+pub const REPORT_RPC: &str = "picodata.peer.report";
 
 /// The longest time for which a response waits for a change.
 pub const PING_MS: u64 = 100;
 /// How long a replica counts as out of memory. It retries each second, and looks healthy during the attempt.
-const LACK_MS: u64 = 2_000;
+const LACKS_MEMORY_MS: u64 = 2_000;
 
-/// The wire form of the governor's `Observed`.
+/// The wire form of the governor's `InstanceReport`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub incarnation: u64,
     /// The version of the catalog records about this instance that the other fields refer to.
     pub seen: u64,
     pub ready: bool,
-    pub stray: bool,
+    #[serde(rename = "stray")]
+    pub diverged: bool,
     /// The members that this instance follows, by address, and the master term that this is for.
     pub follows: Option<(u64, BTreeSet<String>)>,
     pub schema: Option<(SchemaId, Option<String>)>,
     /// The term that this instance was fenced for, and the rows that it has.
-    pub fenced: Option<(u64, Kept)>,
+    pub fenced: Option<(u64, MemberPosition)>,
     pub stuck: BTreeSet<InstanceName>,
     /// The term, and the versions of the members' records.
     pub in_step: Option<(u64, BTreeMap<InstanceName, u64>)>,
 }
 
-impl From<Report> for Observed {
+impl From<Report> for InstanceReport {
     fn from(report: Report) -> Self {
         Self {
             incarnation: Some(report.incarnation),
-            seen: report.seen,
+            assignment_version: report.seen,
             ready: report.ready,
-            stray: report.stray,
-            follows: report.follows.map(|(term, peers)| Follows { term, peers }),
+            diverged: report.diverged,
+            follows: report.follows.map(|(term, peers)| Upstream { term, peers }),
             schema: report.schema.map(|(id, error)| SchemaReport { id, error }),
-            fenced: report.fenced.map(|(term, kept)| Fenced { term, kept }),
+            fenced: report.fenced.map(|(term, kept)| FenceReport { term, kept }),
             stuck: report.stuck,
-            in_step: report.in_step.map(|(term, members)| InStep { term, members }),
+            caught_up: report.in_step.map(|(term, members)| CaughtUpReplicas { term, members }),
             ..Self::default()
         }
     }
@@ -69,14 +70,14 @@ pub fn on_change(node: &Node, state: &State) {
     // A delayed request from an earlier attempt to join may have incremented the incarnation. No other process exists,
     // so this one adopts the new number.
     let counted = record.filter(|record| record.uuid == node.me.uuid).map_or(0, |record| record.incarnation);
-    let is_counted = node.facts.incarnation.get() > 0;
-    if is_counted && counted > 0 && node.facts.incarnation.replace(counted) != counted {
+    let is_counted = node.status.incarnation.get() > 0;
+    if is_counted && counted > 0 && node.status.incarnation.replace(counted) != counted {
         log::warn!("the cluster has registered this process again, as incarnation {counted}");
-        node.facts.changed.notify_all();
+        node.status.changed.notify_all();
     }
-    let seen = record.map_or(0, |record| state.topology.part_version(record));
-    if node.facts.seen.replace(seen) != seen {
-        node.facts.changed.notify_all();
+    let seen = record.map_or(0, |record| state.topology.assignment_version(record));
+    if node.status.seen_version.replace(seen) != seen {
+        node.status.changed.notify_all();
     }
 }
 
@@ -101,7 +102,7 @@ fn links() -> Result<BTreeMap<String, Link>> {
 
 /// Builds this instance's current report.
 pub fn report(node: &Node) -> Result<Report> {
-    let facts = &node.facts;
+    let facts = &node.status;
     let state = node.state();
     let links = links()?;
     let topology = &state.topology;
@@ -125,33 +126,33 @@ pub fn report(node: &Node) -> Result<Report> {
         Ok((replicaset.master_term, in_step))
     });
     let in_step = in_step.transpose()?;
-    let is_in_place = record.is_none_or(|me| topology.is_in_place(me, follows));
-    let stray = history::is_stray();
+    let is_in_place = record.is_none_or(|me| topology.is_replicating(me, follows));
+    let stray = history::is_diverged();
     if let Some(master) = master.filter(|_| !is_master).and_then(|master| topology.instances.get(master)) {
         let link = links.get(&master.uuid);
         if link.is_some_and(|link| link.lacks_memory) {
-            facts.lacks_memory_until.set(Deadline::after_ms(LACK_MS));
+            facts.lacks_memory_until.set(Deadline::after_ms(LACKS_MEMORY_MS));
         }
-        history::saw_own_rows(acks::written());
+        history::observe_own_rows(acks::written());
         let is_following = link.is_some_and(|link| link.upstream);
         let term = replicaset.map(|replicaset| replicaset.master_term);
         let is_configured = facts.follows.borrow().as_ref().map(|(term, _)| *term) == term;
         let has_wrong_upstream = is_configured && links.values().any(|other| other.upstream);
         let wrong_upstream = has_wrong_upstream.then_some("it follows another member than the master");
-        history::saw_link(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
+        history::observe_link(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !stray;
     facts.was_ready.set(facts.was_ready.get() || ready);
     Ok(Report {
         incarnation: facts.incarnation.get(),
-        seen: record.map_or(0, |record| topology.part_version(record)),
+        seen: record.map_or(0, |record| topology.assignment_version(record)),
         ready,
-        stray,
+        diverged: stray,
         follows: facts.follows.borrow().clone(),
         schema: facts.schema.borrow().clone(),
         fenced: facts.fenced.borrow().clone(),
         stuck: if is_master {
-            acks::stuck(state.settings.count(Setting::OfflineAfterMs) as u64)
+            acks::stuck_members(state.settings.count(Setting::OfflineAfterMs) as u64)
         } else {
             BTreeSet::new()
         },
@@ -169,7 +170,7 @@ pub fn args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8
     write_uint(&mut args, stamp_ns);
     write_uint(&mut args, lease_ms);
     write_bin(&mut args, behind);
-    write_bin(&mut args, &outlook::tell());
+    write_bin(&mut args, &outlook::encoded_report());
     args
 }
 
@@ -178,7 +179,7 @@ fn watch_leader(node: &Node) {
     let leader = node.raft.leader().filter(|leader| *leader != node.me.raft_id);
     let address = leader.and_then(|leader| node.address_of(leader).ok());
     if let Some(peer) = address.and_then(|address| node.pool.peer(&address.to_string()).ok()) {
-        peer.watch_end();
+        peer.watch_exit();
     }
 }
 
@@ -190,18 +191,18 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let count = reader.array_len()?;
     let known = reader.bin()?.to_vec();
     if lease::renew(reader.uint()?, reader.uint()?) {
-        router::retry();
+        router::wake_waiters();
     }
     if count > 3 {
-        progress::told(decode(reader.bin()?)?);
+        progress::store_lags(decode(reader.bin()?)?);
     }
     if count > 4 {
-        outlook::hear(reader.bin()?);
+        outlook::receive_report(reader.bin()?);
     }
     watch_leader(node);
     let mut bytes = encode(&report(node)?)?;
     if bytes == known {
-        node.facts.changed.wait(Deadline::after_ms(PING_MS));
+        node.status.changed.wait(Deadline::after_ms(PING_MS));
         bytes = encode(&report(node)?)?;
     }
     let progress = encode(&progress::progress(node))?;

@@ -3,8 +3,8 @@
 //! A handler leaves its result in the instance's `LocalStatus`, and the next report takes it to the leader. All these
 //! RPCs are idempotent.
 
-use super::SCHEMA_DOOR;
-use crate::host::{Call, Deadline, Parked, failpoint};
+use super::SCHEMA_RPC;
+use crate::host::{Call, Deadline, WaitOutcome, failpoint};
 use crate::node::Node;
 use crate::node::propose;
 use crate::replication::history;
@@ -20,7 +20,7 @@ const STEP_TIMEOUT_MS: u64 = 5_000;
 /// The timeout of a leadership transfer; Raft abandons the attempt at about the same time.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub fn carry_out(node: &'static Node, step: &Step) -> Result<()> {
+pub fn execute(node: &'static Node, step: &Step) -> Result<()> {
     let deadline = Deadline::after_ms(STEP_TIMEOUT_MS);
     match step {
         // Never forward to a new leader: it makes its own plan from its own observations.
@@ -37,28 +37,28 @@ pub fn carry_out(node: &'static Node, step: &Step) -> Result<()> {
             node.raft.transfer_leader(*to);
             // Wait for the transfer, or the step would be planned again before any message is sent.
             let until = deadline.min(Deadline::after(TRANSFER_TIMEOUT));
-            while node.raft.is_leader() && node.raft.changed.wait(until) == Parked::Woken {}
+            while node.raft.is_leader() && node.raft.changed.wait(until) == WaitOutcome::Woken {}
             Ok(())
         }
         Step::ConfigureReplication { replicaset, term, instance, peers } => {
-            node.ask(instance, history::FOLLOW_DOOR, &history::follow_args(replicaset, *term, peers), deadline)
+            node.invoke(instance, history::FOLLOW_RPC, &history::follow_args(replicaset, *term, peers), deadline)
         }
         Step::Fence { replicaset, term, instances, reach } => {
             let args = history::fence_args(replicaset, *term, reach.as_ref())?;
-            ask_all(node, instances, history::FENCE_DOOR, &args, deadline)
+            invoke_all(node, instances, history::FENCE_RPC, &args, deadline)
         }
         Step::ApplySchema { id, instances } => {
             let mut args = Vec::new();
             write_array_len(&mut args, 2);
             write_uint(&mut args, *id);
             write_uint(&mut args, node.state().version);
-            ask_all(node, instances, SCHEMA_DOOR, &args, deadline)
+            invoke_all(node, instances, SCHEMA_RPC, &args, deadline)
         }
     }
 }
 
 /// Calls an RPC on several instances concurrently and returns the first error.
-fn ask_all(
+fn invoke_all(
     node: &'static Node,
     names: &BTreeSet<InstanceName>,
     rpc: &'static str,
@@ -69,7 +69,7 @@ fn ask_all(
         .iter()
         .map(|name| {
             let (name, args) = (name.clone(), args.to_vec());
-            let task = move || node.ask(&name, rpc, &args, deadline);
+            let task = move || node.invoke(&name, rpc, &args, deadline);
             Box::new(task) as crate::host::side_by_side::Task<Result<()>>
         })
         .collect();
@@ -104,8 +104,8 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
         Err(error) => Some(error.to_string()),
     };
     failpoint::reach("schema.built");
-    *node.facts.schema.borrow_mut() = Some((id, outcome));
-    node.facts.changed.notify_all();
+    *node.status.schema.borrow_mut() = Some((id, outcome));
+    node.status.changed.notify_all();
     Ok(())
 }
 

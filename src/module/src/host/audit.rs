@@ -27,9 +27,9 @@ const CONNECTED_MAX: usize = 10_000;
 /// The target size of one write.
 const WRITE_BYTES: usize = 256 << 10;
 /// Lines accumulate for this long after a write: waking the thread for each line costs more than formatting it.
-const GATHER: Duration = Duration::from_millis(5);
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// How long shutdown waits for the remaining lines to be written.
-const CLOSE: Duration = Duration::from_millis(200);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 struct Audit {
     lines: SyncSender<Line>,
@@ -54,7 +54,7 @@ thread_local! {
 /// Errors: `Config` when the file cannot be opened.
 pub fn open(path: &Path, instance: &str) -> Result<()> {
     let is_pipe = path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
-    let file = if is_pipe { None } else { Some(append_to(path).map_err(|error| failed(path, &error))?) };
+    let file = if is_pipe { None } else { Some(append_to(path).map_err(|error| open_error(path, &error))?) };
     let (lines, left) = sync_channel(LINES_MAX);
     let (path, instance) = (path.to_owned(), instance.to_owned());
     let (lives, writer) = sync_channel(0);
@@ -71,7 +71,7 @@ fn append_to(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> Error {
+fn open_error(path: &Path, error: &std::io::Error) -> Error {
     let message = format!("picodata.start: the audit file {} cannot be opened: {error}", path.display());
     Error::new(Code::Config, message).with_hint("audit takes the name of a file or of a named pipe")
 }
@@ -89,7 +89,7 @@ struct Line {
 /// The field `text`. The writer masks its passwords, since that takes too long for the tx thread.
 pub struct Statement {
     pub text: String,
-    pub shown: fn(&str) -> String,
+    pub mask_passwords: fn(&str) -> String,
 }
 
 impl Line {
@@ -106,7 +106,7 @@ impl Line {
         WAITING_BYTES.fetch_sub(self.bytes(), Ordering::Relaxed);
         text.extend_from_slice(&self.fields);
         if let Some(statement) = &self.statement {
-            append_field(text, "text", (statement.shown)(&statement.text));
+            append_field(text, "text", (statement.mask_passwords)(&statement.text));
         }
         if self.lost + lost > 0 {
             append_field(text, "lost", self.lost + lost);
@@ -144,13 +144,13 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
             _ => (file, lost) = (None, count),
         }
         if text.len() < WRITE_BYTES {
-            park_timeout(GATHER);
+            park_timeout(BATCH_DELAY);
         }
     }
 }
 
 /// Records an event with additional fields.
-pub fn note(event: &'static str, details: &[(&'static str, Value)]) {
+pub fn record(event: &'static str, details: &[(&'static str, Value)]) {
     send(event, None, details, None);
 }
 
@@ -229,7 +229,7 @@ pub fn client() -> Option<Client> {
 }
 
 /// Clears the client cache, because users may have been renamed.
-pub fn forget_names() {
+pub fn clear_client_cache() {
     CONNECTED.with_borrow_mut(HashMap::clear);
 }
 
@@ -237,8 +237,8 @@ pub fn forget_names() {
 pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
     let Some(client) = client else { return f() };
     /// Restores the previous client, also after a panic: another fiber may get the same id later.
-    struct Working(usize, Option<Client>);
-    impl Drop for Working {
+    struct ClientGuard(usize, Option<Client>);
+    impl Drop for ClientGuard {
         fn drop(&mut self) {
             FOR_CLIENTS.with_borrow_mut(|clients| match self.1.take() {
                 Some(before) => clients.insert(self.0, before),
@@ -246,19 +246,19 @@ pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
             });
         }
     }
-    let _working = Working(fiber::id(), FOR_CLIENTS.with_borrow_mut(|clients| clients.insert(fiber::id(), client)));
+    let _working = ClientGuard(fiber::id(), FOR_CLIENTS.with_borrow_mut(|clients| clients.insert(fiber::id(), client)));
     f()
 }
 
 /// Records an event with the current client's user and address. Does nothing on internal fibers.
-pub fn note_of_client(event: &'static str, details: &[(&'static str, Value)]) {
+pub fn record_for_client(event: &'static str, details: &[(&'static str, Value)]) {
     if let Some(client) = client() {
         send(event, Some(&client), details, None);
     }
 }
 
 /// Like `record_for_client`, for an SQL statement.
-pub fn note_statement(details: &[(&'static str, Value)], statement: Statement) {
+pub fn record_statement(details: &[(&'static str, Value)], statement: Statement) {
     if let Some(client) = client() {
         send("statement", Some(&client), details, Some(statement));
     }
@@ -272,5 +272,5 @@ pub fn is_open() -> bool {
 pub fn close() {
     let Some(Audit { lines, writer, .. }) = AUDIT.take() else { return };
     drop(lines);
-    let _ = writer.recv_timeout(CLOSE);
+    let _ = writer.recv_timeout(CLOSE_TIMEOUT);
 }

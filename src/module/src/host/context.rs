@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Default)]
-pub struct Context {
+pub struct CallContext {
     /// The user who called the function. The function itself has the privileges of `admin`.
     pub caller: Option<RoleId>,
     /// The name and id of the task, for log lines.
@@ -15,18 +15,18 @@ pub struct Context {
 }
 
 thread_local! {
-    static BY_FIBER: RefCell<BTreeMap<usize, Context>> = const { RefCell::new(BTreeMap::new()) };
+    static BY_FIBER: RefCell<BTreeMap<usize, CallContext>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-impl Context {
-    pub fn of_caller(caller: Option<RoleId>) -> Context {
-        Context { caller, task: None }
+impl CallContext {
+    pub fn of_caller(caller: Option<RoleId>) -> CallContext {
+        CallContext { caller, task: None }
     }
 
     /// Runs `f` in this context.
     pub fn enter<T>(self, f: impl FnOnce() -> T) -> T {
         /// Restores the previous context, also after a panic: another fiber may have the same id later.
-        struct Previous(usize, Option<Context>);
+        struct Previous(usize, Option<CallContext>);
         impl Drop for Previous {
             fn drop(&mut self) {
                 BY_FIBER.with_borrow_mut(|all| match self.1.take() {

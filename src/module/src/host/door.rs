@@ -8,7 +8,7 @@ use super::audit;
 use super::drain::{self, Work};
 use super::error;
 use super::guard;
-use super::parts::{self, Arrived};
+use super::parts::{self, Reassembly};
 use super::session;
 use super::txn;
 use model::{Code, Error, Result};
@@ -21,7 +21,7 @@ use tarantool::ffi::tarantool::{self as ffi, BoxFunctionCtx};
 pub type Handler = fn(&mut Call<'_>) -> Result<()>;
 
 /// Checks that the caller may call the named function. Handlers check access to the objects in their arguments.
-pub type Admission = fn(&str) -> Result<()>;
+pub type AccessCheck = fn(&str) -> Result<()>;
 
 /// A callback that receives the name and arguments of each call of a user-facing function.
 pub type Observer = fn(&'static str, &[u8]);
@@ -29,11 +29,11 @@ pub type Observer = fn(&'static str, &[u8]);
 /// A registered function. The first field is the binary interface to the crate `doors`. An `Endpoint` lives as long as
 /// the process.
 #[repr(C)]
-pub struct Door {
-    enter: unsafe extern "C" fn(*const Door, *mut BoxFunctionCtx, *const c_char, *const c_char) -> c_int,
+pub struct Endpoint {
+    enter: unsafe extern "C" fn(*const Endpoint, *mut BoxFunctionCtx, *const c_char, *const c_char) -> c_int,
     handler: Cell<Handler>,
     /// None for RPCs between instances, where Tarantool's own access check is enough.
-    admits: Option<Admission>,
+    access_check: Option<AccessCheck>,
     name: &'static str,
     /// Whether only other instances call the function. Their requests may arrive in parts.
     is_for_peers: bool,
@@ -41,7 +41,7 @@ pub struct Door {
     work: Cell<Option<Work>>,
 }
 
-impl Door {
+impl Endpoint {
     /// Runs the function for a caller in this process and returns the encoded reply.
     pub fn run(&self, args: &[u8]) -> Result<Vec<u8>> {
         let handler = self.handler.get();
@@ -56,21 +56,21 @@ impl Door {
     }
 }
 
-impl Door {
+impl Endpoint {
     /// Checks access, then runs the handler.
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
         let _tracked = self.work.get().map(drain::admit).transpose()?;
-        if let (Some(observer), Some(_)) = (OBSERVER.get(), self.admits) {
+        if let (Some(observer), Some(_)) = (OBSERVER.get(), self.access_check) {
             observer(self.name, call.args);
         }
-        let restriction = self.admits.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
-        let mut admissions = self.admits.into_iter().chain(restriction);
+        let restriction = self.access_check.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
+        let mut admissions = self.access_check.into_iter().chain(restriction);
         let admitted = admissions.try_for_each(|admits| admits(self.name));
         admitted.and_then(|()| handler(call)).inspect_err(|error| {
             // A denied RPC is audited on the calling instance, which knows the user.
             if error.code == Code::AccessDenied && !self.is_for_peers {
                 let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
-                audit::note_of_client("denied", &about);
+                audit::record_for_client("denied", &about);
             }
         })
     }
@@ -78,22 +78,22 @@ impl Door {
 
 const NIL: u8 = 0xc0;
 /// The name prefix of the RPCs between instances.
-pub const PEERS: &str = "picodata.peer.";
+pub const PEER_PREFIX: &str = "picodata.peer.";
 /// The size limits of a reply without its frame: to another instance, which accepts no longer frames, and to a client,
 /// where the limit is Tarantool's.
 const REPLY_TO_PEER_BYTES_MAX: usize = wire::FRAME_BYTES_MAX - 1024;
 const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
 
 thread_local! {
-    static DOORS: RefCell<HashMap<&'static str, &'static Door>> = RefCell::new(HashMap::new());
+    static ENDPOINTS: RefCell<HashMap<&'static str, &'static Endpoint>> = RefCell::new(HashMap::new());
     static OBSERVER: Cell<Option<Observer>> = const { Cell::new(None) };
-    static RESTRICTION: Cell<Option<Admission>> = const { Cell::new(None) };
-    static PEER_ADMISSION: Cell<Option<Admission>> = const { Cell::new(None) };
+    static RESTRICTION: Cell<Option<AccessCheck>> = const { Cell::new(None) };
+    static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
 }
 
 /// Sets a check that runs before each RPC from another instance.
-pub fn admit_peers(admits: Admission) {
-    PEER_ADMISSION.set(Some(admits));
+pub fn set_peer_check(admits: AccessCheck) {
+    PEER_CHECK.set(Some(admits));
 }
 
 /// Errors: `InvalidStatement` inside a transaction that the caller began with Tarantool's own functions. A request
@@ -102,36 +102,36 @@ pub fn check_no_transaction(function: &str) -> Result<()> {
     const LOCAL: [&str; 5] =
         ["picodata.bucket_id", "picodata.help", "picodata.options", "picodata.settings", "picodata.status"];
     match txn::is_active() && !LOCAL.contains(&function) {
-        true => Err(txn::refusal_in_box_transaction(function)),
+        true => Err(txn::in_box_transaction_error(function)),
         false => Ok(()),
     }
 }
 
 /// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
-pub fn restrict(admits: Option<Admission>) {
+pub fn set_restriction(admits: Option<AccessCheck>) {
     RESTRICTION.set(admits);
 }
 
 /// Sets or clears the observer of user-facing calls.
-pub fn observe(observer: Option<Observer>) {
+pub fn set_observer(observer: Option<Observer>) {
     OBSERVER.set(observer);
 }
 
 /// Registers the function `name`, such as `picodata.peer.raft`, or replaces its handler. Only Tarantool's own access
 /// check applies to it.
 pub fn register(name: &'static str, handler: Handler) {
-    register_for(name, handler, None);
+    register_with_check(name, handler, None);
 }
 
 /// Like `register`, with a check of the caller's privileges.
-pub fn register_for(name: &'static str, handler: Handler, admits: Option<Admission>) {
-    DOORS.with_borrow_mut(|endpoints| {
+pub fn register_with_check(name: &'static str, handler: Handler, admits: Option<AccessCheck>) {
+    ENDPOINTS.with_borrow_mut(|endpoints| {
         let endpoint = endpoints.entry(name).or_insert_with(|| {
-            let is_for_peers = name.starts_with(PEERS);
-            Box::leak(Box::new(Door {
+            let is_for_peers = name.starts_with(PEER_PREFIX);
+            Box::leak(Box::new(Endpoint {
                 enter: enter_from_iproto,
                 handler: Cell::new(handler),
-                admits,
+                access_check: admits,
                 name,
                 is_for_peers,
                 work: Cell::new(admits.map(|_| Work::Client)),
@@ -146,24 +146,24 @@ pub fn set_work(name: &str, work: Work) {
     find(name).inspect(|endpoint| endpoint.work.set(Some(work)));
 }
 
-pub fn find(name: &str) -> Option<&'static Door> {
-    DOORS.with_borrow(|endpoints| endpoints.get(name).copied())
+pub fn find(name: &str) -> Option<&'static Endpoint> {
+    ENDPOINTS.with_borrow(|endpoints| endpoints.get(name).copied())
 }
 
 /// The names of all registered functions, sorted.
 pub fn names() -> Vec<&'static str> {
-    let mut names: Vec<&'static str> = DOORS.with_borrow(|endpoints| endpoints.keys().copied().collect());
+    let mut names: Vec<&'static str> = ENDPOINTS.with_borrow(|endpoints| endpoints.keys().copied().collect());
     names.sort_unstable();
     names
 }
 
 /// Whether users may call the function over IPROTO.
 pub fn is_for_users(name: &str) -> bool {
-    !name.starts_with(PEERS) && name != "picodata.start"
+    !name.starts_with(PEER_PREFIX) && name != "picodata.start"
 }
 
 /// The error for a name without a registered function.
-pub fn not_open(name: &str) -> Error {
+pub fn not_registered_error(name: &str) -> Error {
     Error::new(Code::NotReady, format!("{name} is not available on this instance"))
         .with_hint("picodata.start has to finish first")
 }
@@ -173,7 +173,7 @@ pub fn not_open(name: &str) -> Error {
 /// # Safety
 /// `name` points to `len` bytes.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *const Door {
+pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *const Endpoint {
     let mut found = std::ptr::null();
     let _ = guard::contain(|| {
         // SAFETY: guaranteed by the caller.
@@ -187,7 +187,7 @@ pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *
 }
 
 unsafe extern "C" fn enter_from_iproto(
-    endpoint: *const Door,
+    endpoint: *const Endpoint,
     ctx: *mut BoxFunctionCtx,
     args: *const c_char,
     args_end: *const c_char,
@@ -200,21 +200,21 @@ unsafe extern "C" fn enter_from_iproto(
         };
         // SAFETY: the context of the call that has just begun.
         unsafe { super::reply::unwrap(ctx) };
-        if let Some(admits) = PEER_ADMISSION.get().filter(|_| endpoint.is_for_peers) {
+        if let Some(admits) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
             admits(endpoint.name)?;
         }
-        let arrived = if endpoint.is_for_peers { parts::take(args)? } else { Arrived::All };
+        let arrived = if endpoint.is_for_peers { parts::receive(args)? } else { Reassembly::Unsplit };
         let args = match &arrived {
-            Arrived::All => args,
-            Arrived::Part => &[],
-            Arrived::Last(whole) => whole,
+            Reassembly::Unsplit => args,
+            Reassembly::Incomplete => &[],
+            Reassembly::Complete(whole) => whole,
         };
         // Authorizing a user may yield, which invalidates Tarantool's argument buffer.
-        let needs_authorization = endpoint.admits.is_some() && session::is_of_cluster(session::user());
+        let needs_authorization = endpoint.access_check.is_some() && session::is_cluster_user(session::user());
         let kept = if needs_authorization { args.to_vec() } else { Vec::new() };
         let args = if needs_authorization { &kept } else { args };
         let mut call = Call { args, name: endpoint.name, replied: false, sink: Sink::Iproto(ctx) };
-        if matches!(arrived, Arrived::Part) {
+        if matches!(arrived, Reassembly::Incomplete) {
             return call.reply(&[NIL]);
         }
         endpoint.enter(endpoint.handler.get(), &mut call)?;
@@ -248,7 +248,7 @@ impl Call<'_> {
     }
 
     /// Returns a copy of the arguments that stays valid across yields.
-    pub fn copy(&self) -> Vec<u8> {
+    pub fn copy_args(&self) -> Vec<u8> {
         self.args.to_vec()
     }
 
@@ -285,7 +285,7 @@ impl Call<'_> {
 }
 
 fn check_reply(name: &str, bytes: usize) -> Result<()> {
-    let bytes_max = if name.starts_with(PEERS) { REPLY_TO_PEER_BYTES_MAX } else { REPLY_BYTES_MAX };
+    let bytes_max = if name.starts_with(PEER_PREFIX) { REPLY_TO_PEER_BYTES_MAX } else { REPLY_BYTES_MAX };
     if bytes <= bytes_max {
         return Ok(());
     }

@@ -32,7 +32,7 @@ thread_local! {
     static PHASE: Cell<Phase> = const { Cell::new(Phase::Serving) };
     /// The kind and the serial number of each fiber's work.
     static RUNNING: RefCell<HashMap<usize, (Work, u64)>> = RefCell::default();
-    static LAST: Cell<u64> = const { Cell::new(0) };
+    static LAST_SERIAL: Cell<u64> = const { Cell::new(0) };
     /// Fires during a stop, when work ends. None before `start`.
     static ENDED: Cell<Option<&'static Event>> = const { Cell::new(None) };
 }
@@ -62,7 +62,7 @@ pub fn accepts(work: Work) -> bool {
 }
 
 /// The error for work that is refused.
-pub fn stopping() -> Error {
+pub fn stopping_error() -> Error {
     Error::new(Code::NotReady, "the instance is stopping").with_hint("repeat the call on another instance")
 }
 
@@ -72,9 +72,9 @@ pub fn current() -> Option<Work> {
 }
 
 /// Keeps a fiber's work tracked until it is dropped.
-pub struct Tracked(usize);
+pub struct WorkGuard(usize);
 
-impl Drop for Tracked {
+impl Drop for WorkGuard {
     fn drop(&mut self) {
         RUNNING.with_borrow_mut(|running| running.remove(&self.0));
         ENDED.get().filter(|_| is_stopping()).inspect(|ended| ended.notify_all());
@@ -82,22 +82,22 @@ impl Drop for Tracked {
 }
 
 /// Tracks the work of the running fiber. None when it is part of work that is tracked already.
-pub fn track(work: Work) -> Option<Tracked> {
+pub fn track(work: Work) -> Option<WorkGuard> {
     let fiber = fiber::id();
-    LAST.set(LAST.get() + 1);
-    let number = RUNNING.with_borrow_mut(|running| running.entry(fiber).or_insert((work, LAST.get())).1);
-    (number == LAST.get()).then(|| Tracked(fiber))
+    LAST_SERIAL.set(LAST_SERIAL.get() + 1);
+    let number = RUNNING.with_borrow_mut(|running| running.entry(fiber).or_insert((work, LAST_SERIAL.get())).1);
+    (number == LAST_SERIAL.get()).then(|| WorkGuard(fiber))
 }
 
 /// Tracks a call that arrived over a connection. Local calls are always accepted: running work may depend on them.
 ///
 /// Errors: `NotReady` when the instance refuses this kind of work.
-pub fn admit(work: Work) -> Result<Option<Tracked>> {
+pub fn admit(work: Work) -> Result<Option<WorkGuard>> {
     if ENDED.get().is_none() || !session::is_connected() {
         return Ok(None);
     }
     match track(work) {
-        Some(_) if !accepts(work) => Err(stopping()),
+        Some(_) if !accepts(work) => Err(stopping_error()),
         tracked => Ok(tracked),
     }
 }
@@ -105,7 +105,7 @@ pub fn admit(work: Work) -> Result<Option<Tracked>> {
 /// Waits until the work that is running now has ended and `is_done` holds. Work that begins later does not count.
 /// Returns false when the deadline comes first.
 pub fn await_running(deadline: Deadline, is_done: impl Fn() -> bool) -> bool {
-    let last = LAST.get();
+    let last = LAST_SERIAL.get();
     let is_running = || RUNNING.with_borrow(|running| running.values().any(|(_, number)| *number <= last));
     let has_ended = || (!is_running() && is_done()).then_some(());
     ENDED.get().is_none_or(|ended| ended.wait_until(deadline, "running work", has_ended).is_ok())

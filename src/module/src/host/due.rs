@@ -1,15 +1,15 @@
 //! A "work is pending" flag for a background fiber: the fiber waits on it, and other code sets it to wake the fiber.
 
-use super::{Deadline, Event, Parked};
+use super::{Deadline, Event, WaitOutcome};
 use model::Result;
 use std::cell::Cell;
 
-pub struct Due {
+pub struct WorkSignal {
     is_due: Cell<bool>,
     event: Event,
 }
 
-impl Due {
+impl WorkSignal {
     /// Starts with work pending. Errors: `Storage` when out of memory.
     pub fn new() -> Result<Self> {
         Ok(Self { is_due: Cell::new(true), event: Event::new()? })
@@ -27,7 +27,7 @@ impl Due {
 
     /// Like `wait`, but returns at the deadline at the latest.
     pub fn wait_until(&self, deadline: Deadline) {
-        while !self.is_due.replace(false) && self.event.wait(deadline) == Parked::Woken {}
+        while !self.is_due.replace(false) && self.event.wait(deadline) == WaitOutcome::Woken {}
     }
 
     /// Keeps failed work pending and sleeps for the pause, or until new work arrives.

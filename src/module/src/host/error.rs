@@ -16,12 +16,12 @@ const ROLLED_BACK: u32 = Host::CheckpointRollback as u32;
 
 thread_local! {
     /// The instance name and data folder, appended to disk errors because those are also read on other machines.
-    static PLACE: RefCell<String> = const { RefCell::new(String::new()) };
+    static LOCATION: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// Sets the instance name and data folder that disk errors mention.
-pub fn set_place(instance: &str, folder: &str) {
-    PLACE.set(format!("instance \"{instance}\", data_dir {folder}"));
+pub fn set_location(instance: &str, folder: &str) {
+    LOCATION.set(format!("instance \"{instance}\", data_dir {folder}"));
 }
 
 /// Makes `error` Tarantool's last error. A C procedure that then returns -1 fails with it, over IPROTO and in Lua.
@@ -54,7 +54,7 @@ pub fn last() -> Error {
         let number = ffi::box_error_code(error);
         let mut error = from_wire(number, &message);
         if [WAL_IO, ROLLED_BACK].contains(&number) {
-            PLACE.with_borrow(|place| error.message = format!("{} ({place})", error.message));
+            LOCATION.with_borrow(|place| error.message = format!("{} ({place})", error.message));
         }
         error
     }
@@ -86,7 +86,7 @@ pub fn unreadable_storage() -> Option<String> {
 
 /// Converts an error from IPROTO or Tarantool's diagnostics. Our codes are kept; Tarantool's are mapped to ours.
 pub fn from_wire(number: u32, message: &str) -> Error {
-    if let Some(error) = Error::of_application(number, message) {
+    if let Some(error) = Error::from_application(number, message) {
         return error;
     }
     match Code::from_number(number) {

@@ -5,14 +5,14 @@ use model::Result;
 use std::cell::Cell;
 use std::rc::Rc;
 
-pub struct Exclusive {
+pub struct FiberMutex {
     /// Names the work in timeout errors.
     name: &'static str,
     busy: Cell<bool>,
     idle: Event,
 }
 
-impl Exclusive {
+impl FiberMutex {
     /// Errors: `Storage` when there is no memory.
     pub fn new(name: &'static str) -> Result<Rc<Self>> {
         Ok(Rc::new(Self { name, busy: Cell::new(false), idle: Event::new()? }))

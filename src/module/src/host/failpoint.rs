@@ -24,7 +24,7 @@ static IS_ON: AtomicBool = AtomicBool::new(false);
 static FILE: OnceLock<PathBuf> = OnceLock::new();
 
 /// Enables failpoints if the environment variable is set.
-pub fn open() {
+pub fn init() {
     if let Some(path) = std::env::var_os(VARIABLE).map(PathBuf::from)
         && FILE.set(path).is_ok()
     {
@@ -36,12 +36,12 @@ pub fn open() {
 #[inline]
 pub fn reach(name: &str) {
     if IS_ON.load(Ordering::Relaxed) {
-        look(name);
+        trigger_if_armed(name);
     }
 }
 
 #[cold]
-fn look(name: &str) {
+fn trigger_if_armed(name: &str) {
     let Some(path) = FILE.get() else { return };
     let Ok(text) = std::fs::read_to_string(path) else { return };
     let mut words = text.split_whitespace();

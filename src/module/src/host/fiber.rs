@@ -106,21 +106,21 @@ unsafe extern "C" fn run_body(mut args: VaList) -> c_int {
 
 /// How a wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Parked {
+pub enum WaitOutcome {
     Woken,
     /// The deadline passed first.
-    Late,
+    TimedOut,
     /// The fiber was cancelled.
     Cancelled,
 }
 
-impl Parked {
+impl WaitOutcome {
     /// Errors: `Timeout` and `Cancelled`, with a message that names `what` was awaited.
     pub fn or_error(self, what: &str) -> Result<()> {
         match self {
-            Parked::Woken => Ok(()),
-            Parked::Late => Err(Error::new(Code::Timeout, format!("timed out waiting for {what}"))),
-            Parked::Cancelled => Err(Error::new(Code::Cancelled, format!("cancelled while waiting for {what}"))),
+            WaitOutcome::Woken => Ok(()),
+            WaitOutcome::TimedOut => Err(Error::new(Code::Timeout, format!("timed out waiting for {what}"))),
+            WaitOutcome::Cancelled => Err(Error::new(Code::Cancelled, format!("cancelled while waiting for {what}"))),
         }
     }
 }
@@ -153,22 +153,22 @@ impl Waiter {
     }
 
     /// Sleeps until `wake`, without a timer when the deadline is `NEVER`. Yields only when not woken yet.
-    pub fn park(&self, deadline: Deadline) -> Parked {
+    pub fn park(&self, deadline: Deadline) -> WaitOutcome {
         while !self.woken.get() {
             if is_cancelled() {
-                return Parked::Cancelled;
+                return WaitOutcome::Cancelled;
             }
             if deadline == Deadline::NEVER {
                 // SAFETY: called on a fiber of the tx thread.
                 unsafe { ffi::fiber_yield() };
             } else if deadline.has_passed() {
-                return Parked::Late;
+                return WaitOutcome::TimedOut;
             } else {
                 // SAFETY: as above.
                 unsafe { ffi::fiber_sleep(deadline.left_s().min(TIMEOUT_MAX_S)) };
             }
         }
-        Parked::Woken
+        WaitOutcome::Woken
     }
 }
 
@@ -209,16 +209,16 @@ impl Event {
     }
 
     /// Waits for one notification. Always yields; there may be spurious wake-ups.
-    pub fn wait(&self, deadline: Deadline) -> Parked {
+    pub fn wait(&self, deadline: Deadline) -> WaitOutcome {
         if is_cancelled() {
-            return Parked::Cancelled;
+            return WaitOutcome::Cancelled;
         }
         // SAFETY: as above; a fiber that waits borrows `self`, so it is not freed meanwhile.
         let outcome = unsafe { ffi::fiber_cond_wait_timeout(self.cond, deadline.left_s().min(TIMEOUT_MAX_S)) };
         match outcome {
-            0 => Parked::Woken,
-            _ if is_cancelled() => Parked::Cancelled,
-            _ => Parked::Late,
+            0 => WaitOutcome::Woken,
+            _ if is_cancelled() => WaitOutcome::Cancelled,
+            _ => WaitOutcome::TimedOut,
         }
     }
 
@@ -229,7 +229,7 @@ impl Event {
                 return Ok(value);
             }
             let parked = self.wait(deadline);
-            if parked != Parked::Woken {
+            if parked != WaitOutcome::Woken {
                 return match done() {
                     Some(value) => Ok(value),
                     None => Err(parked.or_error(what).err().unwrap_or_else(|| Error::internal("woken"))),
@@ -265,7 +265,7 @@ pub fn suspend() {
 }
 
 /// Like `suspend`, for at most `seconds`.
-pub fn doze(seconds: f64) {
+pub fn suspend_for(seconds: f64) {
     // SAFETY: as above.
     unsafe { ffi::fiber_sleep(seconds.clamp(0.0, TIMEOUT_MAX_S)) };
 }

@@ -57,7 +57,7 @@ pub fn start() -> Result<()> {
 }
 
 /// Like `post`, for jobs that may be lost: fails as soon as the queue is half full.
-pub fn post_minor(job: impl FnOnce() + Send + 'static) -> bool {
+pub fn post_droppable(job: impl FnOnce() + Send + 'static) -> bool {
     INBOX.get().is_some_and(|inbox| inbox.jobs.len() < JOBS_MAX / 2) && post(job)
 }
 

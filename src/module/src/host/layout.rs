@@ -2,7 +2,7 @@
 //! `readahead` and `relays` try each layout and use the one whose reads match what Tarantool's API returns.
 
 /// The offsets that lead from an iterator to its tuple in a memtx tree.
-pub struct Tree {
+pub struct TreeLayout {
     /// In an iterator: the function that advances it, the index, the leaf and the position in the leaf.
     pub next: usize,
     pub index: usize,
@@ -18,8 +18,8 @@ pub struct Tree {
 }
 
 /// The layouts of Tarantool 2.6, 2.11 and 3.6.
-pub const TREES: [Tree; 3] = [
-    Tree {
+pub const TREES: [TreeLayout; 3] = [
+    TreeLayout {
         next: 0x00,
         index: 0x20,
         leaf: 0x28,
@@ -30,7 +30,7 @@ pub const TREES: [Tree; 3] = [
         shifts: [0x98, 0x9c],
         masks: [0xa0, 0xa4],
     },
-    Tree {
+    TreeLayout {
         next: 0x00,
         index: 0x38,
         leaf: 0x48,
@@ -41,7 +41,7 @@ pub const TREES: [Tree; 3] = [
         shifts: [0xc8, 0xcc],
         masks: [0xd0, 0xd4],
     },
-    Tree {
+    TreeLayout {
         next: 0x20,
         index: 0x18,
         leaf: 0x50,

@@ -49,7 +49,7 @@ impl Log for HostLog {
         if super::is_tx_thread() {
             say(level, location, text);
         } else {
-            inbox::post_minor(move || say(level, location, text));
+            inbox::post_droppable(move || say(level, location, text));
         }
     }
 
@@ -57,7 +57,7 @@ impl Log for HostLog {
 }
 
 /// Logs an error immediately from any thread, for a process that is about to exit while its tx thread is stuck.
-pub fn say_last(text: &str) {
+pub fn log_fatal(text: &str) {
     say(SAY_ERROR, (file!(), line!()), format!("picodata: {text}"));
 }
 

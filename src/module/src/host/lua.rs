@@ -42,7 +42,7 @@ pub unsafe fn open(l: *mut lua_State, functions: &[(&CStr, lua_CFunction)]) -> c
 ///
 /// # Safety
 /// As `return_bytes`.
-pub unsafe fn around_function(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut() -> bool) -> Result<()>) -> c_int {
+pub unsafe fn with_function_arg(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut() -> bool) -> Result<()>) -> c_int {
     let mut raised_at = None;
     let result = guard::contain(|| {
         // SAFETY: reads the stack of this call.
@@ -71,7 +71,7 @@ pub unsafe fn around_function(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut()
 ///
 /// # Safety
 /// `l` is the state that Tarantool passed in; `f` may yield but not raise a Lua error.
-pub unsafe fn answer_bytes(l: *mut lua_State, f: impl FnOnce() -> Result<Vec<u8>>) -> c_int {
+pub unsafe fn return_bytes(l: *mut lua_State, f: impl FnOnce() -> Result<Vec<u8>>) -> c_int {
     if unsafe { push_bytes(l, f) } {
         return 1;
     }
@@ -141,13 +141,13 @@ pub unsafe fn tuple_arg(l: *mut lua_State, index: c_int) -> Option<Tuple> {
 pub unsafe extern "C-unwind" fn call(l: *mut lua_State) -> c_int {
     // SAFETY: the strings are arguments 1 and 2 and stay on the stack until this function returns.
     unsafe {
-        answer_bytes(l, || {
+        return_bytes(l, || {
             let (Some(name), Some(args)) = (bytes_arg(l, 1), bytes_arg(l, 2)) else {
                 return Err(Error::new(Code::Argument, "core.call takes a name and the arguments as MessagePack"));
             };
             let name = std::str::from_utf8(name).map_err(|_| Error::new(Code::Argument, "the name is not UTF-8"))?;
-            let endpoint = door::find(name).ok_or_else(|| door::not_open(name))?;
-            supervisor::giving_way_after_waits(|| endpoint.run(args))
+            let endpoint = door::find(name).ok_or_else(|| door::not_registered_error(name))?;
+            supervisor::throttle_if_yielded(|| endpoint.run(args))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The limit on Lua's memory. Running out of that memory kills the process, so roles and procedures get no new work
 //! while usage is above `lua_memory_max_mb`. `roles::memory` frees memory.
 
-use super::{Deadline, Due, Event, script};
+use super::{Deadline, Event, WorkSignal, script};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 use std::sync::atomic::AtomicUsize;
@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 struct Signals {
-    shortage: Due,
+    shortage: WorkSignal,
     /// Fires when memory may have been freed, and when an inspection ends.
     changed: Event,
 }
@@ -22,8 +22,9 @@ thread_local! {
 }
 
 /// Returns the signal for the fiber that frees memory; `is_over_limit` raises it whenever the limit is exceeded.
-pub fn start() -> Result<&'static Due> {
-    let signals: &'static Signals = Box::leak(Box::new(Signals { shortage: Due::new()?, changed: Event::new()? }));
+pub fn start() -> Result<&'static WorkSignal> {
+    let signals: &'static Signals =
+        Box::leak(Box::new(Signals { shortage: WorkSignal::new()?, changed: Event::new()? }));
     SIGNALS.set(Some(signals));
     Ok(&signals.shortage)
 }
@@ -41,7 +42,7 @@ pub fn is_above_percent(percent: usize) -> bool {
     script::memory_bytes() > (limit() / 100).saturating_mul(percent)
 }
 
-pub fn is_short() -> bool {
+pub fn is_over_limit() -> bool {
     let is_short = script::memory_bytes() > limit();
     SIGNALS.get().filter(|_| is_short).inspect(|signals| signals.shortage.wake());
     is_short
@@ -49,7 +50,7 @@ pub fn is_short() -> bool {
 
 /// Errors: `NotReady` while Lua is over its limit.
 pub fn check() -> Result<()> {
-    if !is_short() {
+    if !is_over_limit() {
         return Ok(());
     }
     let message = format!("Lua uses more than {} MiB on this instance", limit() >> 20);
@@ -57,7 +58,7 @@ pub fn check() -> Result<()> {
 }
 
 /// Waits until Lua is within its limit. Errors: as `check`, when the deadline passes first.
-pub fn await_room(deadline: Deadline) -> Result<()> {
+pub fn await_free_memory(deadline: Deadline) -> Result<()> {
     let Some(signals) = SIGNALS.get() else { return Ok(()) };
     signals.changed.wait_until(deadline, "memory", || check().ok()).or_else(|_| check())
 }

@@ -46,9 +46,9 @@ pub mod version;
 
 pub use clock::Deadline;
 pub use door::Call;
-pub use due::Due;
-pub use exclusive::Exclusive;
-pub use fiber::{Event, Parked, Waiter};
+pub use due::WorkSignal;
+pub use exclusive::FiberMutex;
+pub use fiber::{Event, WaitOutcome, Waiter};
 pub use space::{IteratorKind, Space, TupleIterator};
 pub use tuple::Tuple;
 pub use txn::Transaction;
@@ -73,8 +73,8 @@ pub fn init() -> Result<()> {
     IS_TX.set(true);
     symbols::find()?;
     stay_loaded()?;
-    failpoint::open();
-    process::remember();
+    failpoint::init();
+    process::save_start_command();
     logger::install();
     guard::install_panic_hook();
     Ok(())

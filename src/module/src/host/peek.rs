@@ -2,16 +2,16 @@
 //! verifying them.
 
 /// A way to read this process's memory.
-pub trait Memory {
+pub trait MemoryReader {
     /// # Safety
     /// The address holds a `T`, unless the implementation checks the address itself.
     unsafe fn read<T: Copy + Default>(&self, address: usize) -> Option<T>;
 }
 
 /// Plain loads.
-pub struct Trusted;
+pub struct DirectMemory;
 
-impl Memory for Trusted {
+impl MemoryReader for DirectMemory {
     #[inline]
     unsafe fn read<T: Copy + Default>(&self, address: usize) -> Option<T> {
         // SAFETY: guaranteed by the caller.
@@ -20,9 +20,9 @@ impl Memory for Trusted {
 }
 
 /// Reads through the kernel, which returns an error for an unmapped address.
-pub struct Untrusted;
+pub struct CheckedMemory;
 
-impl Untrusted {
+impl CheckedMemory {
     /// Writes a word; None where there is no writable memory.
     ///
     /// # Safety
@@ -37,7 +37,7 @@ impl Untrusted {
     }
 }
 
-impl Memory for Untrusted {
+impl MemoryReader for CheckedMemory {
     unsafe fn read<T: Copy + Default>(&self, address: usize) -> Option<T> {
         let mut value = T::default();
         let len = size_of::<T>();

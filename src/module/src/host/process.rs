@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The command that started the process.
-struct Beginning {
+struct StartCommand {
     program: CString,
     arguments: Vec<CString>,
     folder: PathBuf,
@@ -25,21 +25,21 @@ static UNREADABLE: OnceLock<String> = OnceLock::new();
 static IS_OPENING: AtomicBool = AtomicBool::new(false);
 
 /// Not thread-local: it is needed at exit, after thread-locals are destroyed.
-static BEGINNING: OnceLock<Beginning> = OnceLock::new();
+static START_COMMAND: OnceLock<StartCommand> = OnceLock::new();
 
 /// Whether the process restarts when Tarantool exits with an error.
-static IS_TIRELESS: AtomicBool = AtomicBool::new(false);
+static RESTARTS_ON_FAILURE: AtomicBool = AtomicBool::new(false);
 /// The pause before that restart.
-const TIRELESS_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Whether `SIGTERM` has arrived since our handler was installed. Tarantool handles signals only between fibers.
-static IS_TO_END: AtomicBool = AtomicBool::new(false);
+static IS_TERMINATING: AtomicBool = AtomicBool::new(false);
 /// Tarantool's own handler of `SIGTERM`.
 static ON_TERMINATE: OnceLock<libc::sigaction> = OnceLock::new();
 
 /// Saves the command that started this process. Call on the tx thread, before `box.cfg`.
-pub fn remember() {
-    if let Some(command) = read() {
-        let _ = BEGINNING.set(command);
+pub fn save_start_command() {
+    if let Some(command) = read_start_command() {
+        let _ = START_COMMAND.set(command);
     }
     if let Ok(reason) = std::env::var(UNREADABLE_VARIABLE) {
         let _ = UNREADABLE.set(reason);
@@ -65,23 +65,23 @@ pub fn raise_open_files_limit() {
     }
 }
 
-fn read() -> Option<Beginning> {
+fn read_start_command() -> Option<StartCommand> {
     let program = CString::new(std::fs::read_link("/proc/self/exe").ok()?.into_os_string().into_vec()).ok()?;
     let line = std::fs::read("/proc/self/cmdline").ok()?;
     let words = line.strip_suffix(&[0])?.split(|byte| *byte == 0);
     let arguments = words.map(|word| CString::new(word).ok()).collect::<Option<Vec<_>>>()?;
-    Some(Beginning { program, arguments, folder: std::env::current_dir().ok()? })
+    Some(StartCommand { program, arguments, folder: std::env::current_dir().ok()? })
 }
 
 /// Restarts the process, keeping its pid. This closes all files and connections and drops all locks and threads.
 /// Returns only on failure.
-pub fn begin_again() -> Error {
+pub fn restart() -> Error {
     let failed = |what: &str| {
         let cause = std::io::Error::last_os_error();
         Error::new(Code::Storage, format!("the process cannot restart: {what}: {cause}"))
             .with_hint("stop it and start it again")
     };
-    let Some(command) = BEGINNING.get() else {
+    let Some(command) = START_COMMAND.get() else {
         return Error::new(Code::Storage, "the process cannot restart: its command line is unknown")
             .with_hint("stop it and start it again");
     };
@@ -107,8 +107,8 @@ pub fn begin_again() -> Error {
 
 /// Makes the process restart, after a pause, whenever Tarantool exits with an error status, as it does when storage
 /// cannot be opened. `SIGTERM` still stops the process, even while storage is being opened.
-pub fn set_tireless(restarts: bool) {
-    IS_TIRELESS.store(restarts, Ordering::Relaxed);
+pub fn set_restart_on_failure(restarts: bool) {
+    RESTARTS_ON_FAILURE.store(restarts, Ordering::Relaxed);
     if restarts {
         watch_exit();
     }
@@ -124,7 +124,7 @@ pub fn set_opening(is_opening: bool) {
 }
 
 /// Returns why Tarantool could not read the storage before the process restarted; None if that did not happen.
-pub fn unreadable() -> Option<&'static str> {
+pub fn unreadable_reason() -> Option<&'static str> {
     UNREADABLE.get().map(String::as_str)
 }
 
@@ -136,12 +136,12 @@ fn watch_exit() {
     if !IS_REGISTERED.swap(true, Ordering::Relaxed) {
         // SAFETY: the module stays loaded as long as the process lives.
         unsafe { on_exit(at_exit, std::ptr::null_mut()) };
-        note_termination();
+        install_sigterm_handler();
     }
 }
 
 /// Installs a handler that records `SIGTERM` and then passes it on to Tarantool.
-fn note_termination() {
+fn install_sigterm_handler() {
     // SAFETY: the structures live on this stack, and zero is valid for all their fields. The handler is installed after
     // the previous one has been saved.
     unsafe {
@@ -155,7 +155,7 @@ fn note_termination() {
 }
 
 extern "C" fn on_terminate(signal: c_int, info: *mut libc::siginfo_t, context: *mut c_void) {
-    IS_TO_END.store(true, Ordering::Relaxed);
+    IS_TERMINATING.store(true, Ordering::Relaxed);
     match ON_TERMINATE.get() {
         Some(before) if ![libc::SIG_DFL, libc::SIG_IGN].contains(&before.sa_sigaction) => {
             // SAFETY: a handler that was installed for this signal, called as its flags say.
@@ -173,16 +173,16 @@ extern "C" fn on_terminate(signal: c_int, info: *mut libc::siginfo_t, context: *
 }
 
 extern "C" fn at_exit(status: c_int, _: *mut c_void) {
-    if status != 0 && IS_OPENING.load(Ordering::Relaxed) && !IS_TO_END.load(Ordering::Relaxed) {
-        begin_again_if_unreadable();
+    if status != 0 && IS_OPENING.load(Ordering::Relaxed) && !IS_TERMINATING.load(Ordering::Relaxed) {
+        restart_if_unreadable();
     }
-    if status != 0 && IS_TIRELESS.load(Ordering::Relaxed) {
+    if status != 0 && RESTARTS_ON_FAILURE.load(Ordering::Relaxed) {
         // Timers still run, and their signals interrupt each wait.
-        let until = Instant::now() + TIRELESS_PAUSE;
-        while !IS_TO_END.load(Ordering::Relaxed) {
+        let until = Instant::now() + RESTART_PAUSE;
+        while !IS_TERMINATING.load(Ordering::Relaxed) {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                begin_again();
+                restart();
                 return;
             }
             // SAFETY: only sleeps, on a thread that has finished its work.
@@ -191,11 +191,11 @@ extern "C" fn at_exit(status: c_int, _: *mut c_void) {
     }
 }
 
-fn begin_again_if_unreadable() {
-    let Some(reason) = super::error::unreadable_storage().filter(|_| unreadable().is_none()) else { return };
+fn restart_if_unreadable() {
+    let Some(reason) = super::error::unreadable_storage().filter(|_| unreadable_reason().is_none()) else { return };
     // SAFETY: nothing that could read the environment is still running.
     unsafe { std::env::set_var(UNREADABLE_VARIABLE, reason) };
-    begin_again();
+    restart();
 }
 
 /// Marks every file descriptor except the three standard ones to be closed by `execv`.

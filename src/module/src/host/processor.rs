@@ -20,16 +20,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, compiler_fen
 /// long request, so signals that are not ours are passed on.
 const SIGNAL: libc::c_int = libc::SIGURG;
 /// The timer interval for a thread that does not yield by itself, and for a thread that does.
-const TURN_NS: i64 = 300_000;
-const LOOK_NS: i64 = 2_000_000;
+const FORCED_YIELD_NS: i64 = 300_000;
+const CHECK_INTERVAL_NS: i64 = 2_000_000;
 /// The minimum CPU time that a thread uses between two yields.
-const OWN_TURN_NS: u64 = 200_000;
+const RUN_MIN_NS: u64 = 200_000;
 /// A thread also runs for at least its last wait divided by this. The scheduler penalizes threads that yield, so on a
 /// busy machine a thread that yields all the time would hardly run.
-const AWAY_PER_OWN_TURN: u64 = 4;
+const WAIT_TO_RUN_RATIO: u64 = 4;
 
 /// The yield timer of one thread. It is never freed, because a signal may be pending.
-struct Turns {
+struct YieldTimer {
     /// None if the timer could not be created; the thread then yields only after requests to the tx thread.
     timer: Option<libc::timer_t>,
     is_parked: AtomicBool,
@@ -42,53 +42,53 @@ struct Turns {
 }
 
 // SAFETY: the timer is a process-wide id that any thread may use.
-unsafe impl Sync for Turns {}
+unsafe impl Sync for YieldTimer {}
 
 thread_local! {
-    static TURNS: OnceCell<&'static Turns> = const { OnceCell::new() };
+    static YIELD_TIMER: OnceCell<&'static YieldTimer> = const { OnceCell::new() };
 }
 
 /// Marks the calling thread as busy and starts its timer.
 pub fn unpark() {
-    let turns = TURNS.with(|turns| *turns.get_or_init(Turns::of_this_thread));
+    let turns = YIELD_TIMER.with(|turns| *turns.get_or_init(YieldTimer::of_this_thread));
     turns.is_parked.store(false, Ordering::Relaxed);
     // The handler runs on this same thread, so only the order of instructions matters.
     compiler_fence(Ordering::SeqCst);
     if turns.interval_ns.load(Ordering::Relaxed) == 0 {
-        turns.set_interval(LOOK_NS);
+        turns.set_interval(CHECK_INTERVAL_NS);
     }
 }
 
 /// Marks the calling thread as idle, just before it waits.
 pub fn park() {
-    if let Some(turns) = TURNS.with(|turns| turns.get().copied()) {
+    if let Some(turns) = YIELD_TIMER.with(|turns| turns.get().copied()) {
         turns.is_parked.store(true, Ordering::Relaxed);
     }
 }
 
 /// Runs a long computation with a timer that makes the thread yield regularly.
-pub fn giving_way<T>(compute: impl FnOnce() -> T) -> T {
-    struct Meanwhile(&'static Turns);
-    impl Drop for Meanwhile {
+pub fn with_periodic_yield<T>(compute: impl FnOnce() -> T) -> T {
+    struct TimerGuard(&'static YieldTimer);
+    impl Drop for TimerGuard {
         fn drop(&mut self) {
-            self.0.end();
+            self.0.delete();
         }
     }
-    let guard = Meanwhile(Turns::of_this_thread());
-    guard.0.set_interval(LOOK_NS);
+    let guard = TimerGuard(YieldTimer::of_this_thread());
+    guard.0.set_interval(CHECK_INTERVAL_NS);
     compute()
 }
 
 /// Yields the processor if this thread has used enough CPU time since its last yield.
-pub fn give_way() {
-    if let Some(turns) = TURNS.with(|turns| turns.get().copied())
-        && turns.offer()
+pub fn yield_if_due() {
+    if let Some(turns) = YIELD_TIMER.with(|turns| turns.get().copied())
+        && turns.try_yield()
     {
         turns.has_yielded.store(true, Ordering::Relaxed);
     }
 }
 
-impl Turns {
+impl YieldTimer {
     fn of_this_thread() -> &'static Self {
         install_handler();
         let turns = Box::into_raw(Box::new(Self {
@@ -118,7 +118,7 @@ impl Turns {
     }
 
     /// Yields if the thread has used enough CPU time since its last yield; returns whether it did. Async-signal-safe.
-    fn offer(&self) -> bool {
+    fn try_yield(&self) -> bool {
         if cpu_ns() < self.next_cpu_ns.load(Ordering::Relaxed) {
             return false;
         }
@@ -126,13 +126,13 @@ impl Turns {
         // SAFETY: has no preconditions.
         unsafe { libc::sched_yield() };
         let away_ns = clock::precise_ns().saturating_sub(began_ns);
-        let own_ns = OWN_TURN_NS.max(away_ns / AWAY_PER_OWN_TURN);
+        let own_ns = RUN_MIN_NS.max(away_ns / WAIT_TO_RUN_RATIO);
         self.next_cpu_ns.store(cpu_ns() + own_ns, Ordering::Relaxed);
         true
     }
 
     /// Deletes the timer. A pending signal then has no effect.
-    fn end(&self) {
+    fn delete(&self) {
         let Some(timer) = self.timer else { return };
         self.is_parked.store(true, Ordering::Relaxed);
         self.interval_ns.store(0, Ordering::Relaxed);
@@ -182,12 +182,12 @@ pub(super) fn install_handler() {
 ///
 /// # Safety
 /// The thread is alive.
-pub(super) unsafe fn signal_supervisor(tx: libc::pthread_t) {
+pub(super) unsafe fn signal_watchdog(tx: libc::pthread_t) {
     // SAFETY: guaranteed by the caller.
-    unsafe { libc::pthread_sigqueue(tx, SIGNAL, libc::sigval { sival_ptr: supervisor_mark() }) };
+    unsafe { libc::pthread_sigqueue(tx, SIGNAL, libc::sigval { sival_ptr: watchdog_marker() }) };
 }
 
-fn supervisor_mark() -> *mut libc::c_void {
+fn watchdog_marker() -> *mut libc::c_void {
     (&raw const PREVIOUS).cast_mut().cast()
 }
 
@@ -214,17 +214,17 @@ extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, context
     unsafe {
         let errno = libc::__errno_location();
         let before = *errno;
-        if (*info).si_code == libc::SI_QUEUE && (*info).si_value().sival_ptr == supervisor_mark() {
+        if (*info).si_code == libc::SI_QUEUE && (*info).si_value().sival_ptr == watchdog_marker() {
             super::supervisor::on_signal();
         } else if (*info).si_code == libc::SI_TIMER {
-            let turns = &*(*info).si_value().sival_ptr.cast::<Turns>();
+            let turns = &*(*info).si_value().sival_ptr.cast::<YieldTimer>();
             if turns.is_parked.load(Ordering::Relaxed) {
                 turns.set_interval(0);
             } else if turns.has_yielded.swap(false, Ordering::Relaxed) {
-                turns.set_interval(LOOK_NS);
+                turns.set_interval(CHECK_INTERVAL_NS);
             } else {
-                turns.set_interval(TURN_NS);
-                turns.offer();
+                turns.set_interval(FORCED_YIELD_NS);
+                turns.try_yield();
             }
         } else {
             call_previous_handler(signal, info, context);

@@ -8,7 +8,7 @@
 //! that are read are used only for prefetches.
 
 use super::layout::TREES;
-use super::peek::{Memory, Trusted, Untrusted};
+use super::peek::{CheckedMemory, DirectMemory, MemoryReader};
 use super::space::{IteratorKind, Space};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,7 +17,7 @@ mod place {
     /// The block kind, the tuple count, the number of the next leaf, and pairs of a tuple pointer and a hint.
     pub const KIND: usize = 0x00;
     pub const LEN: usize = 0x02;
-    pub const BEHIND: usize = 0x04;
+    pub const NEXT_LEAF: usize = 0x04;
     pub const TUPLES: usize = 0x10;
     pub const TUPLE_STEP: usize = 0x10;
 }
@@ -38,24 +38,24 @@ static TREE_NEXT: AtomicUsize = AtomicUsize::new(0);
 static LAYOUT: AtomicUsize = AtomicUsize::new(0);
 
 /// The position of an iterator in its tree.
-struct Standing {
+struct TreeCursor {
     index: usize,
     leaf: u32,
     position: u16,
 }
 
-impl Standing {
+impl TreeCursor {
     /// Reads an iterator's position; None when it is at the end, or reads an older version of its tree.
     ///
     /// # Safety
     /// As `Memory::read`, for an iterator.
     #[inline]
-    unsafe fn of<M: Memory, const T: usize>(memory: &M, iterator: usize) -> Option<Standing> {
+    unsafe fn of<M: MemoryReader, const T: usize>(memory: &M, iterator: usize) -> Option<TreeCursor> {
         // SAFETY: guaranteed by the caller.
         unsafe {
             let tree = &TREES[T];
             let view: usize = tree.view.map_or(Some(0), |view| memory.read(iterator + view))?;
-            let cursor = Standing {
+            let cursor = TreeCursor {
                 index: memory.read(iterator + tree.index)?,
                 leaf: memory.read(iterator + tree.leaf)?,
                 position: memory.read(iterator + tree.position)?,
@@ -70,7 +70,7 @@ impl Standing {
 /// # Safety
 /// As `Memory::read`, for a memtx tree and a block of it.
 #[inline]
-unsafe fn block<M: Memory, const T: usize>(memory: &M, index: usize, number: u32) -> Option<usize> {
+unsafe fn block<M: MemoryReader, const T: usize>(memory: &M, index: usize, number: u32) -> Option<usize> {
     // SAFETY: guaranteed by the caller.
     unsafe {
         let tree = &TREES[T];
@@ -90,12 +90,12 @@ unsafe fn block<M: Memory, const T: usize>(memory: &M, index: usize, number: u32
 /// # Safety
 /// As `Memory::read`, for a block.
 #[inline]
-unsafe fn leaf<M: Memory>(memory: &M, address: usize) -> Option<(u16, u32)> {
+unsafe fn leaf<M: MemoryReader>(memory: &M, address: usize) -> Option<(u16, u32)> {
     // SAFETY: guaranteed by the caller.
     unsafe {
         let kind: u16 = memory.read(address + place::KIND)?;
         let len: u16 = memory.read(address + place::LEN)?;
-        (kind == KIND_LEAF && len <= LEN_MAX).then_some((len, memory.read(address + place::BEHIND)?))
+        (kind == KIND_LEAF && len <= LEN_MAX).then_some((len, memory.read(address + place::NEXT_LEAF)?))
     }
 }
 
@@ -121,12 +121,12 @@ fn verify<const T: usize>() -> Option<usize> {
         let iterator = walk.address();
         // SAFETY: these reads cannot fault, and their results are only compared.
         unsafe {
-            let next: usize = Untrusted.read(iterator + TREES[T].next)?;
-            let cursor = Standing::of::<_, T>(&Untrusted, iterator)?;
-            let address = block::<_, T>(&Untrusted, cursor.index, cursor.leaf)?;
-            let (len, next_leaf) = leaf(&Untrusted, address)?;
+            let next: usize = CheckedMemory.read(iterator + TREES[T].next)?;
+            let cursor = TreeCursor::of::<_, T>(&CheckedMemory, iterator)?;
+            let address = block::<_, T>(&CheckedMemory, cursor.index, cursor.leaf)?;
+            let (len, next_leaf) = leaf(&CheckedMemory, address)?;
             let at = address + place::TUPLES + usize::from(cursor.position) * place::TUPLE_STEP;
-            let is_same = Untrusted.read::<usize>(at)? == tuple.as_ptr() as usize;
+            let is_same = CheckedMemory.read::<usize>(at)? == tuple.as_ptr() as usize;
             if cursor.position >= len || !is_same || *function.get_or_insert(next) != next {
                 return None;
             }
@@ -175,12 +175,12 @@ unsafe fn look_ahead_in_tree<const T: usize>(iterator: usize, tree_next: usize) 
     // index and tree are alive because the iterator has just returned a tuple; the blocks are those that the tree lists
     // now.
     unsafe {
-        if Trusted.read(iterator + TREES[T].next) != Some(tree_next) {
+        if DirectMemory.read(iterator + TREES[T].next) != Some(tree_next) {
             return None;
         }
-        let cursor = Standing::of::<_, T>(&Trusted, iterator)?;
-        let here = block::<_, T>(&Trusted, cursor.index, cursor.leaf)?;
-        let (len, next_leaf) = leaf(&Trusted, here)?;
+        let cursor = TreeCursor::of::<_, T>(&DirectMemory, iterator)?;
+        let here = block::<_, T>(&DirectMemory, cursor.index, cursor.leaf)?;
+        let (len, next_leaf) = leaf(&DirectMemory, here)?;
         let ahead = cursor.position.checked_add(DISTANCE)?;
         if ahead < len {
             return prefetch_tuple(here, ahead);
@@ -188,10 +188,10 @@ unsafe fn look_ahead_in_tree<const T: usize>(iterator: usize, tree_next: usize) 
         if next_leaf == NO_BLOCK {
             return None;
         }
-        let next = block::<_, T>(&Trusted, cursor.index, next_leaf)?;
-        let (next_len, after) = leaf(&Trusted, next)?;
+        let next = block::<_, T>(&DirectMemory, cursor.index, next_leaf)?;
+        let (next_len, after) = leaf(&DirectMemory, next)?;
         if ahead == len && after != NO_BLOCK {
-            prefetch(block::<_, T>(&Trusted, cursor.index, after)?, LEAF_BYTES);
+            prefetch(block::<_, T>(&DirectMemory, cursor.index, after)?, LEAF_BYTES);
         }
         let ahead = ahead - len;
         if ahead < next_len { prefetch_tuple(next, ahead) } else { None }
@@ -208,7 +208,7 @@ const TUPLE_BYTES: usize = 2 * CACHE_LINE;
 unsafe fn prefetch_tuple(leaf: usize, position: u16) -> Option<()> {
     let at = leaf + place::TUPLES + usize::from(position) * place::TUPLE_STEP;
     // SAFETY: guaranteed by the caller.
-    prefetch(unsafe { Trusted.read(at)? }, TUPLE_BYTES);
+    prefetch(unsafe { DirectMemory.read(at)? }, TUPLE_BYTES);
     Some(())
 }
 

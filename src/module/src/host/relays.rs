@@ -6,14 +6,14 @@
 //! or if the check fails, it returns nothing and callers fall back to Lua.
 
 use super::layout;
-use super::peek::{Memory, Trusted, Untrusted};
+use super::peek::{CheckedMemory, DirectMemory, MemoryReader};
 use super::symbols;
 use std::cell::Cell;
 
 /// Byte offsets in a vector clock: the bitmap of replica ids, and the array of their LSNs.
 mod place {
-    pub const NUMBERS: usize = 0x00;
-    pub const POSITIONS: usize = 0x10;
+    pub const IDS: usize = 0x00;
+    pub const LSNS: usize = 0x10;
 }
 
 /// Replica ids are less than this.
@@ -29,13 +29,13 @@ thread_local! {
 ///
 /// # Safety
 /// As `Memory::read`, for a vector clock.
-unsafe fn component<M: Memory>(memory: &M, clock: usize, id: u32) -> Option<u64> {
+unsafe fn component<M: MemoryReader>(memory: &M, clock: usize, id: u32) -> Option<u64> {
     // SAFETY: guaranteed by the caller.
     unsafe {
-        let numbers: u32 = memory.read(clock + place::NUMBERS)?;
+        let numbers: u32 = memory.read(clock + place::IDS)?;
         match numbers & (1 << id) {
             0 => Some(0),
-            _ => memory.read(clock + place::POSITIONS + id as usize * size_of::<u64>()),
+            _ => memory.read(clock + place::LSNS + id as usize * size_of::<u64>()),
         }
     }
 }
@@ -56,7 +56,7 @@ fn verify(place: usize) -> Option<()> {
         let me = symbols::instance_id();
         for id in 0..MEMBERS_MAX {
             let expected: u64 = clock.call_with_args(id).ok()?;
-            if component(&Untrusted, symbols::box_vclock(), id)? != expected {
+            if component(&CheckedMemory, symbols::box_vclock(), id)? != expected {
                 return None;
             }
         }
@@ -66,23 +66,23 @@ fn verify(place: usize) -> Option<()> {
         }
         // The instance has a relay to itself, which never runs. It must be readable up to its clock and point back to
         // its replica, which no other structure that could be at this offset does.
-        let relay: usize = Untrusted.read(member as usize + place)?;
+        let relay: usize = CheckedMemory.read(member as usize + place)?;
         let clock = symbols::relay_vclock(relay as *const _) as usize;
-        let _: u64 = Untrusted.read(clock + place::POSITIONS + MEMBERS_MAX as usize * size_of::<u64>())?;
+        let _: u64 = CheckedMemory.read(clock + place::LSNS + MEMBERS_MAX as usize * size_of::<u64>())?;
         let mut fields = (relay..clock).step_by(size_of::<usize>());
-        fields.find(|field| Untrusted.read(*field) == Some(member as usize))?;
+        fields.find(|field| CheckedMemory.read(*field) == Some(member as usize))?;
         (symbols::relay_get_state(relay as *const _) != RELAY_FOLLOWS).then_some(())
     }
 }
 
 /// Returns the LSN of this instance's own writes; None when direct reads are disabled.
-pub fn written() -> Option<u64> {
+pub fn written_lsn() -> Option<u64> {
     // SAFETY: the offsets were verified; the clock lives as long as the process.
-    unsafe { component(&Trusted, RELAY.get().map(|_| symbols::box_vclock())?, symbols::instance_id()) }
+    unsafe { component(&DirectMemory, RELAY.get().map(|_| symbols::box_vclock())?, symbols::instance_id()) }
 }
 
 /// Returns this instance's LSN as acknowledged by the replica `id`; 0 while that replica does not follow this instance.
-pub fn acknowledged(id: u32) -> u64 {
+pub fn acknowledged_lsn(id: u32) -> u64 {
     let Some(place) = RELAY.get().filter(|_| id < MEMBERS_MAX) else { return 0 };
     // SAFETY: as above; a member that Tarantool returns is alive, and so is its relay.
     unsafe {
@@ -90,10 +90,10 @@ pub fn acknowledged(id: u32) -> u64 {
         if member.is_null() {
             return 0;
         }
-        match Trusted.read::<usize>(member as usize + place) {
+        match DirectMemory.read::<usize>(member as usize + place) {
             Some(relay) if relay != 0 && symbols::relay_get_state(relay as *const _) == RELAY_FOLLOWS => {
                 let clock = symbols::relay_vclock(relay as *const _) as usize;
-                component(&Trusted, clock, symbols::instance_id()).unwrap_or(0)
+                component(&DirectMemory, clock, symbols::instance_id()).unwrap_or(0)
             }
             _ => 0,
         }

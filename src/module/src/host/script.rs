@@ -21,7 +21,7 @@ pub struct Script {
     pub uses: &'static [&'static Script],
 }
 
-pub static OWN: Script = Script { name: c"=picodata.own", source: include_str!("own.lua"), uses: &[] };
+pub static INTERNAL: Script = Script { name: c"=picodata.own", source: include_str!("own.lua"), uses: &[] };
 pub static COMMON: Script = Script { name: c"=picodata.script", source: include_str!("script.lua"), uses: &[] };
 
 #[derive(Clone, Copy)]
@@ -40,7 +40,7 @@ impl<'a> From<&'a str> for Arg<'a> {
 /// An error raised in Lua. A picodata error keeps its code; all others are `Procedure`, possibly with the application's
 /// own error number.
 #[derive(Clone, Debug)]
-pub struct Raised {
+pub struct LuaError {
     pub error: Error,
     /// The retry decision of a task handler.
     pub retry_after_ms: Option<u64>,
@@ -49,7 +49,7 @@ pub struct Raised {
     pub traceback: String,
 }
 
-impl Raised {
+impl LuaError {
     /// Appends the traceback to the message, unless the message already starts with it or the error was deliberate.
     pub fn with_traceback(mut self) -> Self {
         let traceback = std::mem::take(&mut self.traceback);
@@ -61,14 +61,14 @@ impl Raised {
     }
 }
 
-impl From<Error> for Raised {
+impl From<Error> for LuaError {
     fn from(error: Error) -> Self {
         Self { error, retry_after_ms: None, gives_up: false, traceback: String::new() }
     }
 }
 
-impl From<Raised> for Error {
-    fn from(raised: Raised) -> Self {
+impl From<LuaError> for Error {
+    fn from(raised: LuaError) -> Self {
         raised.error
     }
 }
@@ -80,7 +80,7 @@ thread_local! {
 
 impl Script {
     /// Calls a function with up to 12 arguments. Returns its string result, or an empty vector. May yield.
-    pub fn call(&self, function: &CStr, args: &[Arg<'_>]) -> Result<Vec<u8>, Raised> {
+    pub fn call(&self, function: &CStr, args: &[Arg<'_>]) -> Result<Vec<u8>, LuaError> {
         let new = || std::mem::ManuallyDrop::new(tarantool::lua_state()).as_lua();
         let l = IDLE.with_borrow_mut(Vec::pop).unwrap_or_else(new);
         // SAFETY: nothing else uses the thread, its stack is empty and has room for 20 values, and all Lua runs in
@@ -97,7 +97,7 @@ impl Script {
                 }
                 protected_call(l, args.len() as c_int)
             } else {
-                Err(raised(l))
+                Err(error_on_stack(l))
             };
             let result = called.map(|()| bytes_arg(l, -1).unwrap_or_default().to_vec());
             lua::lua_settop(l, 0);
@@ -132,12 +132,12 @@ impl Script {
 ///
 /// # Safety
 /// `l` is the running thread, and its stack has room for four more values.
-pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), Raised> {
+pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), LuaError> {
     // SAFETY: guaranteed by the caller.
     unsafe {
         traceback::protected_call(l, arg_count).map_err(|traceback| {
             let top = lua::lua_gettop(l);
-            let raised = Raised { traceback, ..raised(l) };
+            let raised = LuaError { traceback, ..error_on_stack(l) };
             lua::lua_settop(l, top);
             raised
         })
@@ -145,7 +145,7 @@ pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), 
 }
 
 /// Converts the Lua error on top of the stack.
-unsafe fn raised(l: *mut lua_State) -> Raised {
+unsafe fn error_on_stack(l: *mut lua_State) -> LuaError {
     // SAFETY: as in `call`.
     unsafe {
         if let Some(text) = bytes_arg(l, -1) {
@@ -163,7 +163,7 @@ unsafe fn raised(l: *mut lua_State) -> Raised {
     }
 }
 
-fn read_description(bytes: &[u8]) -> Result<Raised> {
+fn read_description(bytes: &[u8]) -> Result<LuaError> {
     let mut reader = Reader::new(bytes);
     reader.array_len()?;
     let (kind, message) = (reader.value()?, reader.str_lossy()?);
@@ -171,12 +171,12 @@ fn read_description(bytes: &[u8]) -> Result<Raised> {
     let error = match kind {
         model::Value::Integer(number) => {
             let number = u32::try_from(number).unwrap_or(0);
-            Error::of_application(number, &message).unwrap_or_else(|| with_code(Code::from_number(number)))
+            Error::from_application(number, &message).unwrap_or_else(|| with_code(Code::from_number(number)))
         }
         model::Value::Text(name) => with_code(Code::ALL.iter().copied().find(|code| code.name() == name)),
         _ => with_code(None),
     };
-    Ok(Raised { retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()?, ..error.into() })
+    Ok(LuaError { retry_after_ms: u64::try_from(reader.int()?).ok(), gives_up: reader.bool()?, ..error.into() })
 }
 
 /// Returns the memory used by all Lua in this process, garbage included. Async-signal-safe.

@@ -17,15 +17,15 @@ unsafe extern "C-unwind" {
 
 /// A function of `box.session` that returns a number, and a dedicated Lua thread to call it on.
 #[derive(Clone, Copy)]
-struct Source {
+struct SessionGetter {
     function: lua_CFunction,
     thread: *mut lua_State,
 }
 
 thread_local! {
-    static ID: Cell<Option<Source>> = const { Cell::new(None) };
-    static USER: Cell<Option<Source>> = const { Cell::new(None) };
-    static SOCKET: Cell<Option<Source>> = const { Cell::new(None) };
+    static ID: Cell<Option<SessionGetter>> = const { Cell::new(None) };
+    static USER: Cell<Option<SessionGetter>> = const { Cell::new(None) };
+    static SOCKET: Cell<Option<SessionGetter>> = const { Cell::new(None) };
     /// The user that each fiber acts as, by fiber id, and the number of entries.
     static ACTING: RefCell<BTreeMap<usize, u32>> = const { RefCell::new(BTreeMap::new()) };
     static ACTING_COUNT: Cell<usize> = const { Cell::new(0) };
@@ -40,8 +40,8 @@ fn acting() -> Option<u32> {
 /// Runs `f` with the privileges of the given user or role instead of those of the connection's user.
 pub fn acting_as<T>(role: u32, f: impl FnOnce() -> T) -> T {
     /// Restores the previous user, also after a panic: another fiber may get the same id later.
-    struct Before(usize, Option<u32>);
-    impl Drop for Before {
+    struct PreviousUser(usize, Option<u32>);
+    impl Drop for PreviousUser {
         fn drop(&mut self) {
             set(self.0, self.1);
         }
@@ -57,7 +57,7 @@ pub fn acting_as<T>(role: u32, f: impl FnOnce() -> T) -> T {
         })
     }
     let fiber = fiber::id();
-    let _before = Before(fiber, set(fiber, Some(role)));
+    let _before = PreviousUser(fiber, set(fiber, Some(role)));
     f()
 }
 
@@ -68,7 +68,7 @@ pub fn is_acting() -> bool {
 
 /// Returns `box.session.id()`, or 0 if it is unavailable. Call on the tx thread, after `box.cfg`.
 pub fn id() -> u64 {
-    ask(&ID, c"id").unwrap_or(0)
+    call_getter(&ID, c"id").unwrap_or(0)
 }
 
 /// Whether the running fiber works for a client whose connection is open.
@@ -78,7 +78,7 @@ pub fn is_connected() -> bool {
 
 /// The descriptor of the connection that the running fiber works for, while it is open.
 pub fn socket() -> Option<u64> {
-    ask(&SOCKET, c"fd").filter(|socket| *socket > 0)
+    call_getter(&SOCKET, c"fd").filter(|socket| *socket > 0)
 }
 
 /// Returns the id of the role that the fiber acts as, or else of the logged-in user (`box.session.uid()`, which ignores
@@ -90,19 +90,19 @@ pub fn user() -> u32 {
     if let Some(role) = acting() {
         return role;
     }
-    ask(&USER, c"uid").unwrap_or(GUEST) as u32
+    call_getter(&USER, c"uid").unwrap_or(GUEST) as u32
 }
 
 /// Whether a Tarantool user id belongs to a cluster user, that is, a user created with SQL.
 #[inline]
-pub fn is_of_cluster(user: u32) -> bool {
+pub fn is_cluster_user(user: u32) -> bool {
     user >= ROLE_ID_FIRST && user.is_multiple_of(ROLE_ID_STEP)
 }
 
 /// Whether the user still exists in Tarantool: a connection can outlive its user.
 ///
 /// Errors: Tarantool's.
-pub fn is_there(user: u32) -> Result<bool> {
+pub fn user_exists(user: u32) -> Result<bool> {
     const USERS: Space = Space(304);
     let mut key = Vec::with_capacity(8);
     write_array_len(&mut key, 1);
@@ -111,7 +111,7 @@ pub fn is_there(user: u32) -> Result<bool> {
 }
 
 #[inline]
-fn ask(cache: &'static std::thread::LocalKey<Cell<Option<Source>>>, name: &CStr) -> Option<u64> {
+fn call_getter(cache: &'static std::thread::LocalKey<Cell<Option<SessionGetter>>>, name: &CStr) -> Option<u64> {
     let source = cache.get().or_else(|| find(name))?;
     cache.set(Some(source));
     // SAFETY: the function leaves one number on the stack of a thread that nothing else uses, and does not yield.
@@ -123,7 +123,7 @@ fn ask(cache: &'static std::thread::LocalKey<Cell<Option<Source>>>, name: &CStr)
     }
 }
 
-fn find(name: &CStr) -> Option<Source> {
+fn find(name: &CStr) -> Option<SessionGetter> {
     let l = tarantool::lua_state().as_lua();
     // SAFETY: reads fields of tables that exist after `box.cfg`, and restores the stack. The registry keeps the thread
     // alive.
@@ -135,7 +135,7 @@ fn find(name: &CStr) -> Option<Source> {
         let source = lua_tocfunction(l, -1).map(|function| {
             let thread = lua::lua_newthread(l);
             lua::luaL_ref(l, lua::LUA_REGISTRYINDEX);
-            Source { function, thread }
+            SessionGetter { function, thread }
         });
         lua::lua_settop(l, top);
         source

@@ -8,7 +8,7 @@
 //! All stored Lua functions share one method table. `install` replaces its `call` method with one that checks the depth
 //! first, and replies with the original MessagePack when a role's result has binary data.
 
-use super::peek::{Memory, Untrusted};
+use super::peek::{CheckedMemory, MemoryReader};
 use super::{error, guard, reply, symbols, version};
 use model::nested;
 use std::cell::Cell;
@@ -74,8 +74,8 @@ fn replace_call_method() -> Option<()> {
             symbols::function(function_by_name);
         // Each Tarantool has a stored Lua function of this name.
         let sample = function_by_name(b"LUA".as_ptr(), 3);
-        let methods: usize = Untrusted.read(sample as usize + std::mem::offset_of!(Function, methods))?;
-        let original: usize = Untrusted.read(methods)?;
+        let methods: usize = CheckedMemory.read(sample as usize + std::mem::offset_of!(Function, methods))?;
+        let original: usize = CheckedMemory.read(methods)?;
         let host = Host {
             call: symbols::function(original),
             function_by_name,
@@ -84,7 +84,7 @@ fn replace_call_method() -> Option<()> {
             loses_binary: !version::has_varbinary_in_lua(),
         };
         HOST.set(host).ok()?;
-        Untrusted::write(methods, call as CallMethod as usize)
+        CheckedMemory::write(methods, call as CallMethod as usize)
     }
 }
 

@@ -13,7 +13,7 @@
 //! Hooks do not fire in compiled code, so programs are loaded with the JIT off. The hook does not interrupt picodata's
 //! own Lua code, which a marked fiber may be running.
 
-use super::script::{self, Raised};
+use super::script::{self, LuaError};
 use super::{Deadline, Event, fiber, guard, inbox, lua_memory, processor, setup, traceback, turn};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
@@ -47,20 +47,20 @@ unsafe extern "C" {
 
 /// Programs that are stopped together, such as all those of one version of a role or procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Group(pub u64);
+pub struct ProgramGroup(pub u64);
 
 /// The reason for interrupting a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum InterruptReason {
     Busy,
     Memory,
-    Ended,
+    GroupClosed,
     Stopping,
 }
 
-struct Run {
-    group: Option<Group>,
-    verdict: Option<Verdict>,
+struct RunningProgram {
+    group: Option<ProgramGroup>,
+    interrupt: Option<InterruptReason>,
     /// A loop turn, and the number of watchdog ticks that found the program running in that turn.
     ticks: (u64, u64),
     /// Lua's memory at the first of those ticks.
@@ -70,8 +70,8 @@ struct Run {
 }
 
 /// The running programs, by fiber id.
-static RUNS: Mutex<BTreeMap<usize, Run>> = Mutex::new(BTreeMap::new());
-static CONDEMNED: AtomicUsize = AtomicUsize::new(0);
+static RUNS: Mutex<BTreeMap<usize, RunningProgram>> = Mutex::new(BTreeMap::new());
+static INTERRUPTED_COUNT: AtomicUsize = AtomicUsize::new(0);
 static TURNS: AtomicU64 = AtomicU64::new(0);
 static IS_OVERDUE: AtomicBool = AtomicBool::new(false);
 /// The fiber that was running at the last signal; 0 once the watchdog has read it.
@@ -84,13 +84,13 @@ thread_local! {
     static IS_STARTED: Cell<bool> = const { Cell::new(false) };
     static GROUP_LAST: Cell<u64> = const { Cell::new(0) };
     /// The open groups, each with its root.
-    static OPEN: RefCell<BTreeMap<Group, Group>> = const { RefCell::new(BTreeMap::new()) };
+    static OPEN: RefCell<BTreeMap<ProgramGroup, ProgramGroup>> = const { RefCell::new(BTreeMap::new()) };
     /// Fibers that must not yield, and have not so far.
-    static STRICT: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
-    static RESTS_UNTIL: Cell<Option<Deadline>> = const { Cell::new(None) };
+    static MUST_NOT_YIELD: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+    static THROTTLED_UNTIL: Cell<Option<Deadline>> = const { Cell::new(None) };
 }
 
-fn runs() -> MutexGuard<'static, BTreeMap<usize, Run>> {
+fn runs() -> MutexGuard<'static, BTreeMap<usize, RunningProgram>> {
     RUNS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -98,30 +98,30 @@ pub fn set_busy_max_ms(busy_max_ms: u64) {
     BUSY_MAX_MS.store(busy_max_ms, Relaxed);
 }
 
-impl Group {
-    pub fn open() -> Group {
+impl ProgramGroup {
+    pub fn open() -> ProgramGroup {
         Self::open_below(None)
     }
 
     /// Opens a group for some programs of the same sandbox; it can be closed separately.
-    pub fn open_part(self) -> Group {
+    pub fn open_subgroup(self) -> ProgramGroup {
         Self::open_below(Some(self))
     }
 
-    fn open_below(root: Option<Group>) -> Group {
-        let group = Group(GROUP_LAST.get() + 1);
+    fn open_below(root: Option<ProgramGroup>) -> ProgramGroup {
+        let group = ProgramGroup(GROUP_LAST.get() + 1);
         GROUP_LAST.set(group.0);
         OPEN.with_borrow_mut(|open| open.insert(group, root.unwrap_or(group)));
         group
     }
 
     /// The group whose number is the key of this one's sandbox.
-    pub fn root(self) -> Group {
+    pub fn root(self) -> ProgramGroup {
         OPEN.with_borrow(|open| open.get(&self).copied()).unwrap_or(self)
     }
 
     /// The group of the running fiber's program.
-    pub fn current() -> Option<Group> {
+    pub fn current() -> Option<ProgramGroup> {
         runs().get(&fiber::id())?.group
     }
 
@@ -132,39 +132,44 @@ impl Group {
     /// Interrupts all programs of the group before their next Lua instruction.
     pub fn close(self) {
         OPEN.with_borrow_mut(|open| open.remove(&self));
-        end_where(|_, run| run.group == Some(self));
+        interrupt_where(|_, run| run.group == Some(self));
     }
 
     /// Like `close`, but the programs fail with an out-of-memory error.
     pub fn close_for_memory(self) {
-        runs().values_mut().filter(|run| run.group == Some(self)).for_each(|run| run.condemn(Verdict::Memory));
+        runs()
+            .values_mut()
+            .filter(|run| run.group == Some(self))
+            .for_each(|run| run.mark_interrupted(InterruptReason::Memory));
         self.close();
     }
 }
 
-impl Run {
-    fn condemn(&mut self, reason: Verdict) {
-        if self.verdict.is_none() {
-            self.verdict = Some(reason);
-            CONDEMNED.fetch_add(1, Relaxed);
+impl RunningProgram {
+    fn mark_interrupted(&mut self, reason: InterruptReason) {
+        if self.interrupt.is_none() {
+            self.interrupt = Some(reason);
+            INTERRUPTED_COUNT.fetch_add(1, Relaxed);
         }
     }
 }
 
-impl Verdict {
+impl InterruptReason {
     fn error(self) -> Error {
         let busy = format!("it ran for {} ms without yielding", BUSY_MAX_MS.load(Relaxed));
         match self {
-            Verdict::Busy => Error::new(Code::LimitExceeded, busy)
+            InterruptReason::Busy => Error::new(Code::LimitExceeded, busy)
                 .with_hint("call fiber.yield() regularly, or raise the setting lua_busy_max_ms"),
-            Verdict::Memory => {
+            InterruptReason::Memory => {
                 Error::new(Code::LimitExceeded, "it was interrupted because it used too much Lua memory")
                     .with_hint("keep less data in Lua, or raise the setting lua_memory_max_mb")
             }
-            Verdict::Ended => {
+            InterruptReason::GroupClosed => {
                 Error::new(Code::Cancelled, "it was interrupted because its version of the role was stopped")
             }
-            Verdict::Stopping => Error::new(Code::Cancelled, "it was interrupted because the instance is stopping"),
+            InterruptReason::Stopping => {
+                Error::new(Code::Cancelled, "it was interrupted because the instance is stopping")
+            }
         }
     }
 }
@@ -173,39 +178,45 @@ impl Verdict {
 /// would continue, and Tarantool 3 exits with a fatal error when a fiber does not end.
 pub fn close_all() {
     OPEN.with_borrow_mut(BTreeMap::clear);
-    runs().values_mut().filter(|run| run.group.is_some()).for_each(|run| run.condemn(Verdict::Stopping));
-    end_where(|_, run| run.group.is_some());
+    runs()
+        .values_mut()
+        .filter(|run| run.group.is_some())
+        .for_each(|run| run.mark_interrupted(InterruptReason::Stopping));
+    interrupt_where(|_, run| run.group.is_some());
 }
 
-fn end_where(matches_run: impl Fn(usize, &Run) -> bool) {
+fn interrupt_where(matches_run: impl Fn(usize, &RunningProgram) -> bool) {
     for (fiber, run) in runs().iter_mut().filter(|(fiber, run)| matches_run(**fiber, run)) {
-        run.condemn(Verdict::Ended);
+        run.mark_interrupted(InterruptReason::GroupClosed);
         // SAFETY: a fiber lives as long as its run is listed.
         unsafe { tarantool::ffi::tarantool::fiber_cancel(*fiber as *mut _) };
     }
-    arm();
+    install_hook();
 }
 
 /// Runs a program on this fiber, which is cancelled if its group is closed.
 ///
 /// Errors: the program's, with its traceback; `LimitExceeded` when it ran too long without yielding or used too much
 /// memory; `Cancelled` when its group was closed.
-pub fn run<T>(group: Option<Group>, program: impl FnOnce() -> Result<T, Raised>) -> Result<T, Raised> {
+pub fn run<T>(group: Option<ProgramGroup>, program: impl FnOnce() -> Result<T, LuaError>) -> Result<T, LuaError> {
     start()?;
     if group.is_some_and(|group| !group.is_open()) {
-        return Err(Verdict::Ended.error().into());
+        return Err(InterruptReason::GroupClosed.error().into());
     }
     let fiber = fiber::id();
     if runs().contains_key(&fiber) {
-        return program().map_err(Raised::with_traceback);
+        return program().map_err(LuaError::with_traceback);
     }
-    runs().insert(fiber, Run { group, verdict: None, ticks: (0, 0), memory_bytes: 0, stack_start: stack_position() });
+    runs().insert(
+        fiber,
+        RunningProgram { group, interrupt: None, ticks: (0, 0), memory_bytes: 0, stack_start: stack_position() },
+    );
     let result = guard::contain(|| Ok(program())).unwrap_or_else(|panic| Err(panic.into()));
-    let Some(verdict) = runs().remove(&fiber).and_then(|run| run.verdict) else {
-        return result.map_err(Raised::with_traceback);
+    let Some(verdict) = runs().remove(&fiber).and_then(|run| run.interrupt) else {
+        return result.map_err(LuaError::with_traceback);
     };
-    CONDEMNED.fetch_sub(1, Relaxed);
-    result.map_err(|Raised { traceback, .. }| Raised { traceback, ..verdict.error().into() }.with_traceback())
+    INTERRUPTED_COUNT.fetch_sub(1, Relaxed);
+    result.map_err(|LuaError { traceback, .. }| LuaError { traceback, ..verdict.error().into() }.with_traceback())
 }
 
 #[inline(never)]
@@ -222,17 +233,17 @@ pub(super) fn has_stack_left() -> bool {
 /// Runs a program on a new fiber, and interrupts it if the deadline passes first.
 ///
 /// Errors: as `run`; `Unknown` when it did not end in time.
-pub fn run_apart<T: 'static>(
-    group: Group,
+pub fn run_on_new_fiber<T: 'static>(
+    group: ProgramGroup,
     deadline: Deadline,
-    program: impl FnOnce() -> Result<T, Raised> + 'static,
-) -> Result<T, Raised> {
+    program: impl FnOnce() -> Result<T, LuaError> + 'static,
+) -> Result<T, LuaError> {
     // The completion event, the result, and the fiber's id while it runs the program.
     let shared = Rc::new((Event::new()?, RefCell::new(None), Cell::new(0)));
     let for_fiber = Rc::clone(&shared);
     let handle = fiber::spawn("pico_program", move || {
         let (over, result, id) = &*for_fiber;
-        rest();
+        throttle();
         id.set(fiber::id());
         let ended = (!fiber::is_cancelled()).then(|| run(Some(group), program));
         id.set(0);
@@ -242,25 +253,26 @@ pub fn run_apart<T: 'static>(
     let (over, result, id) = &*shared;
     over.wait_until(deadline, "the program to finish", || result.take()).unwrap_or_else(|error| {
         handle.cancel();
-        end_where(|fiber, _| fiber == id.get());
+        interrupt_where(|fiber, _| fiber == id.get());
         Err(Error::new(Code::Unknown, format!("{}: it was interrupted", error.message)).into())
     })
 }
 
 /// Runs work that must not yield. If it yields, interrupts its program, cancels the fiber and returns None.
-pub fn without_waiting<T>(work: impl FnOnce() -> T) -> Option<T> {
+pub fn without_yielding<T>(work: impl FnOnce() -> T) -> Option<T> {
     let fiber = fiber::id();
-    STRICT.with_borrow_mut(|strict| strict.push(fiber));
+    MUST_NOT_YIELD.with_borrow_mut(|strict| strict.push(fiber));
     let result = guard::contain(|| Ok(work()));
-    let has_gone_on = STRICT.with_borrow_mut(|strict| strict.extract_if(.., |other| *other == fiber).count() > 0);
+    let has_gone_on =
+        MUST_NOT_YIELD.with_borrow_mut(|strict| strict.extract_if(.., |other| *other == fiber).count() > 0);
     result.ok().filter(|_| has_gone_on)
 }
 
 /// Delays a program until the instance has had time for its own work after a long loop turn. Otherwise many programs,
 /// each within its limit, could together make the instance lose its lease.
-pub fn rest() {
+pub fn throttle() {
     while !fiber::is_cancelled() {
-        match RESTS_UNTIL.get().filter(|until| !until.has_passed()) {
+        match THROTTLED_UNTIL.get().filter(|until| !until.has_passed()) {
             Some(until) => fiber::sleep(until.left_s()),
             None if IS_OVERDUE.load(Relaxed) => fiber::sleep_zero(),
             None => return,
@@ -270,22 +282,22 @@ pub fn rest() {
 
 /// Throttles a program that has just woken up. Otherwise all programs that wake in one turn would run before the
 /// instance does anything else.
-pub(super) fn give_way() {
+pub(super) fn throttle_after_wake() {
     let is_needed = IS_OVERDUE.load(Relaxed)
-        || RESTS_UNTIL.get().is_some_and(|until| !until.has_passed())
+        || THROTTLED_UNTIL.get().is_some_and(|until| !until.has_passed())
         || lua_memory::must_pause();
-    if is_needed && Group::current().is_some() {
+    if is_needed && ProgramGroup::current().is_some() {
         lua_memory::pause();
-        rest();
+        throttle();
     }
 }
 
 /// Runs work for Lua, then throttles the program if the work yielded. Work that did not yield must not be made to.
-pub(super) fn giving_way_after_waits<T>(work: impl FnOnce() -> T) -> T {
+pub(super) fn throttle_if_yielded<T>(work: impl FnOnce() -> T) -> T {
     let turn = TURNS.load(Relaxed);
     let result = work();
     if TURNS.load(Relaxed) != turn {
-        give_way();
+        throttle_after_wake();
     }
     result
 }
@@ -299,7 +311,7 @@ fn start() -> Result<()> {
     let tx = unsafe { libc::pthread_self() };
     let watchdog = std::thread::Builder::new().name("pico_watchdog".into()).spawn(move || watch(tx));
     watchdog.map_err(|error| Error::new(Code::Storage, format!("cannot start the watchdog thread: {error}")))?;
-    turn::each(on_turn);
+    turn::on_each_turn(on_turn);
     IS_STARTED.set(true);
     Ok(())
 }
@@ -311,11 +323,11 @@ fn on_turn() {
         // end.
         let taken_s = super::clock::precise_ns() as f64 / 1e9 - super::clock::now_s();
         let rest_s = (taken_s / 4.0).min(0.05);
-        RESTS_UNTIL.set(Some(Deadline::after(Duration::from_secs_f64((taken_s + rest_s).max(0.0)))));
+        THROTTLED_UNTIL.set(Some(Deadline::after(Duration::from_secs_f64((taken_s + rest_s).max(0.0)))));
     }
-    if STRICT.with_borrow(|strict| !strict.is_empty()) {
-        let waiting = STRICT.take();
-        end_where(|fiber, _| waiting.contains(&fiber));
+    if MUST_NOT_YIELD.with_borrow(|strict| !strict.is_empty()) {
+        let waiting = MUST_NOT_YIELD.take();
+        interrupt_where(|fiber, _| waiting.contains(&fiber));
     }
 }
 
@@ -328,7 +340,7 @@ fn watch(tx: libc::pthread_t) {
         libc::sigfillset(&raw mut all);
         libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
     }
-    let (mut asked, mut shares) = (None, BTreeMap::<Group, u64>::new());
+    let (mut asked, mut shares) = (None, BTreeMap::<ProgramGroup, u64>::new());
     loop {
         let busy_max_ms = BUSY_MAX_MS.load(Relaxed);
         let tick_ms = (busy_max_ms / TICKS).clamp(1, 50);
@@ -347,13 +359,13 @@ fn watch(tx: libc::pthread_t) {
             if run.ticks.1 == 1 {
                 run.memory_bytes = memory_bytes;
             } else if memory_bytes / 3 * 2 > lua_memory::limit() && memory_bytes > run.memory_bytes + GROWTH_BYTES_MAX {
-                run.condemn(Verdict::Memory);
+                run.mark_interrupted(InterruptReason::Memory);
             }
             if run.ticks.1 * tick_ms >= busy_max_ms {
-                run.condemn(Verdict::Busy);
+                run.mark_interrupted(InterruptReason::Busy);
             }
             if run.ticks.1 * tick_ms >= busy_max_ms + HANG_MS && run.group.is_some() {
-                super::logger::say_last("a role or procedure hangs where it cannot be interrupted; this process ends");
+                super::logger::log_fatal("a role or procedure hangs where it cannot be interrupted; this process ends");
                 // SAFETY: exits the process without running any handlers, because the tx thread is stuck.
                 unsafe { libc::_exit(HANG_STATUS) };
             }
@@ -361,12 +373,14 @@ fn watch(tx: libc::pthread_t) {
             if let (Some(group), own) = (run.group, run.ticks.1) {
                 let share = *shares.entry(group).and_modify(|share| *share += 1).or_insert(1);
                 if share * tick_ms >= busy_max_ms / 2 * 3 && share.saturating_sub(own) * tick_ms >= busy_max_ms / 2 {
-                    runs.values_mut().filter(|run| run.group == Some(group)).for_each(|run| run.condemn(Verdict::Busy));
+                    runs.values_mut()
+                        .filter(|run| run.group == Some(group))
+                        .for_each(|run| run.mark_interrupted(InterruptReason::Busy));
                 }
             }
         }
         // SAFETY: the tx thread lives as long as the process.
-        unsafe { processor::signal_supervisor(tx) };
+        unsafe { processor::signal_watchdog(tx) };
     }
 }
 
@@ -374,25 +388,25 @@ fn watch(tx: libc::pthread_t) {
 pub(crate) fn on_signal() {
     MEMORY_BYTES.store(script::memory_bytes(), Relaxed);
     SIGNALLED.store(fiber::id(), Relaxed);
-    arm();
+    install_hook();
 }
 
-fn arm() {
-    if CONDEMNED.load(Relaxed) > 0 {
+fn install_hook() {
+    if INTERRUPTED_COUNT.load(Relaxed) > 0 {
         // SAFETY: on the tx thread. This is the only Lua function that a signal handler may call.
         unsafe { lua_sethook(tarantool::ffi::tarantool::luaT_state(), Some(hook), MASK_COUNT, 1) };
     }
 }
 
 unsafe extern "C-unwind" fn hook(l: *mut lua_State, _: *mut c_void) {
-    let is_condemned = runs().get(&fiber::id()).is_some_and(|run| run.verdict.is_some());
+    let is_condemned = runs().get(&fiber::id()).is_some_and(|run| run.interrupt.is_some());
     // SAFETY: a hook may raise and may remove itself; nothing with a destructor is alive.
     unsafe {
         if is_condemned && !traceback::is_within(l, &setup::UNINTERRUPTED) {
             leave_hook(l);
             lua::lua_pushstring(l, c"interrupted".as_ptr());
             lua::lua_error(l);
-        } else if CONDEMNED.load(Relaxed) == 0 {
+        } else if INTERRUPTED_COUNT.load(Relaxed) == 0 {
             lua_sethook(l, None, 0, 0);
         }
     }

@@ -16,7 +16,7 @@ struct PrepareWatcher {
 
 /// Registers `run` to be called in every turn until the process exits. It must not yield and should be cheap when idle;
 /// it may wake fibers.
-pub fn each(run: fn()) {
+pub fn on_each_turn(run: fn()) {
     let watcher = Box::leak(Box::new(PrepareWatcher {
         active: 0,
         pending: 0,

@@ -23,7 +23,7 @@ const NO_TRANSACTION: i64 = -1;
 thread_local! {
     static ON_FAILED_COMMIT: Cell<fn()> = const { Cell::new(|| ()) };
     /// The id of the last transaction started by `Transaction::begin`.
-    static OURS: Cell<i64> = const { Cell::new(-1) };
+    static LAST_OWN_ID: Cell<i64> = const { Cell::new(-1) };
 }
 
 /// Sets a callback for failed commits. The transaction's changes are already rolled back when it runs.
@@ -40,7 +40,7 @@ pub fn has_yielded(error: &Error) -> bool {
 /// transactions, which can yield before they commit.
 pub fn is_foreign() -> bool {
     // SAFETY: reads a field of the running fiber.
-    unsafe { own::box_txn_id() != OURS.get() }
+    unsafe { own::box_txn_id() != LAST_OWN_ID.get() }
 }
 
 /// Whether the running fiber is in a transaction.
@@ -51,7 +51,7 @@ pub fn is_active() -> bool {
 }
 
 /// The error for a request that is made within a transaction of Tarantool.
-pub fn refusal_in_box_transaction(function: &str) -> Error {
+pub fn in_box_transaction_error(function: &str) -> Error {
     let message = format!("{function} cannot be called within box.begin or box.atomic");
     Error::new(Code::InvalidStatement, message)
         .with_hint("use picodata.atomic for a transaction: Tarantool's own covers only the spaces of this instance")
@@ -64,7 +64,7 @@ impl Transaction {
         match unsafe { ffi::box_txn_begin() } {
             0 => {
                 // SAFETY: reads a field of the running fiber.
-                OURS.set(unsafe { own::box_txn_id() });
+                LAST_OWN_ID.set(unsafe { own::box_txn_id() });
                 Ok(Transaction { _not_send: PhantomData })
             }
             _ => Err(error::last()),
@@ -92,17 +92,17 @@ impl Transaction {
 /// A savepoint in the running fiber's transaction, for code that runs inside a transaction that other code began. It
 /// stores the transaction id, so using it after the transaction has ended is safe.
 #[derive(Clone, Copy)]
-pub struct Bookmark {
+pub struct Savepoint {
     point: *mut TxnSavepoint,
     transaction: i64,
 }
 
-impl Bookmark {
+impl Savepoint {
     /// Errors: `Internal` outside a transaction.
-    pub fn new() -> Result<Bookmark> {
+    pub fn new() -> Result<Savepoint> {
         // SAFETY: called on a fiber of the tx thread; null is checked.
         let (transaction, point) = unsafe { (own::box_txn_id(), own::box_txn_savepoint()) };
-        if point.is_null() { Err(error::last()) } else { Ok(Bookmark { point, transaction }) }
+        if point.is_null() { Err(error::last()) } else { Ok(Savepoint { point, transaction }) }
     }
 
     /// Rolls the transaction back to this savepoint.

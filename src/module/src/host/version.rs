@@ -3,34 +3,34 @@
 use std::ffi::{CStr, c_char};
 
 /// The first version in which a running replica never fetches its own lost rows from other members.
-const KEEPS_NO_LOOKOUT: (u32, u32) = (3, 5);
+const FIRST_WITHOUT_OWN_ROW_FETCH: (u32, u32) = (3, 5);
 
 unsafe extern "C" {
     fn tarantool_version() -> *const c_char;
 }
 
 /// Whether `box_cfg::set_fetch_own_rows` has an effect.
-pub fn can_ask_for_own_rows() -> bool {
-    running().is_some_and(|release| release < KEEPS_NO_LOOKOUT)
+pub fn can_fetch_own_rows() -> bool {
+    running_version().is_some_and(|release| release < FIRST_WITHOUT_OWN_ROW_FETCH)
 }
 
 /// Whether a rollback also removes a write from a memtx index that is being built.
 pub fn rolls_back_in_index_builds() -> bool {
-    running().is_some_and(|release| release >= (2, 10))
+    running_version().is_some_and(|release| release >= (2, 10))
 }
 
 /// Whether Lua has a type for binary data.
 pub fn has_varbinary_in_lua() -> bool {
-    running().is_none_or(|(major, _)| major >= 3)
+    running_version().is_none_or(|(major, _)| major >= 3)
 }
 
-fn running() -> Option<(u32, u32)> {
+fn running_version() -> Option<(u32, u32)> {
     // SAFETY: returns a constant NUL-terminated string.
-    release(&unsafe { CStr::from_ptr(tarantool_version()) }.to_string_lossy())
+    parse_version(&unsafe { CStr::from_ptr(tarantool_version()) }.to_string_lossy())
 }
 
 /// The first two numbers of a version such as `2.6.0-0-g47aa4e01e`.
-fn release(text: &str) -> Option<(u32, u32)> {
+fn parse_version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
@@ -41,8 +41,8 @@ mod tests {
 
     #[test]
     fn versions_are_parsed_and_compared_numerically() {
-        assert_eq!(release("2.6.0-0-g47aa4e01e"), Some((2, 6)));
-        assert!(release("3.10.1-entrypoint") > release("3.6.4"));
-        assert_eq!(release("unknown"), None);
+        assert_eq!(parse_version("2.6.0-0-g47aa4e01e"), Some((2, 6)));
+        assert!(parse_version("3.10.1-entrypoint") > parse_version("3.6.4"));
+        assert_eq!(parse_version("unknown"), None);
     }
 }

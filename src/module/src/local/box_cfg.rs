@@ -75,7 +75,7 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
     options.uint("replication_connect_quorum", 0);
     options.bool("read_only", !is_first);
     // This reads all of the instance's files in one call, which must not starve other processes on the machine.
-    processor::giving_way(|| call("open", &options.finish()))
+    processor::with_periodic_yield(|| call("open", &options.finish()))
 }
 
 /// Starts accepting clients. Users and functions must already exist.
@@ -84,7 +84,7 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
 pub fn listen(config: &Config) -> Result<()> {
     setup::call("load_libraries", &[0x90]).map_err(|error| {
         let hint = "set TMPDIR to a folder that has free space and is not mounted noexec";
-        error.about("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
+        error.with_subject("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
     })?;
     crate::host::stored_functions::install();
     let mut listen = Options::default();
@@ -110,7 +110,7 @@ pub fn set_replication(config: &Config, members: &[Address]) -> Result<()> {
 
 /// Sets whether upstreams that are added from now on also send this instance's own rows. Tarantool requests those only
 /// in orphan mode, which lasts until one member is connected and its rows have arrived.
-pub fn ask_for_own_rows(is_enabled: bool) -> Result<()> {
+pub fn set_fetch_own_rows(is_enabled: bool) -> Result<()> {
     let mut options = Options::default();
     options.uint("replication_connect_quorum", is_enabled.into());
     options.uint("replication_connect_timeout", CONNECT_S);
@@ -143,7 +143,7 @@ pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> R
         write_str(&mut spec, "name");
         write_str(&mut spec, name);
         write_str(&mut spec, "peer");
-        write_bool(&mut spec, name.starts_with(door::PEERS));
+        write_bool(&mut spec, name.starts_with(door::PEER_PREFIX));
     }
     write_str(&mut spec, "spaces");
     let spaces = local.iter().chain([&notes::LOCAL]).map(|space| (space, true)).chain([(&notes::REPLICATED, false)]);

@@ -2,7 +2,7 @@
 
 use super::format;
 use boot::identity::{FILE_NAME, Identity};
-use boot::{Followed, followed};
+use boot::{LastFollowed, followed};
 use model::{Code, Error, Result};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -16,26 +16,26 @@ const LOG_EXTENSION: &str = "xlog";
 const VINYL_EXTENSIONS: [&str; 3] = ["run", "index", "inprogress"];
 
 /// A data folder that this process has locked.
-pub struct Folder {
+pub struct DataFolder {
     path: PathBuf,
     _lock: File,
 }
 
 /// A storage file that is being copied from another instance, under a temporary name.
-pub struct Incoming<'a> {
-    folder: &'a Folder,
+pub struct IncomingFile<'a> {
+    folder: &'a DataFolder,
     file: File,
     temporary: PathBuf,
     path: PathBuf,
 }
 
-impl Incoming<'_> {
+impl IncomingFile<'_> {
     pub fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.file.write_all(bytes).map_err(|e| self.folder.failed("writing a copy", &e))
     }
 
     /// Syncs the complete file and durably renames it to its final name.
-    pub fn keep(self) -> Result<()> {
+    pub fn commit(self) -> Result<()> {
         let keep = || {
             self.file.sync_all()?;
             fs::rename(&self.temporary, &self.path)?;
@@ -46,7 +46,7 @@ impl Incoming<'_> {
     }
 }
 
-impl Folder {
+impl DataFolder {
     /// Creates the folder if it is missing, and locks it.
     ///
     /// Errors: `Config` when it cannot be created or another process is using it.
@@ -75,7 +75,7 @@ impl Folder {
 
     /// Logs a warning if all users of this machine can read the folder. The mode is not changed, because it may be
     /// intentional.
-    pub fn warn_if_open(&self) {
+    pub fn warn_if_world_readable(&self) {
         const OTHERS: u32 = 0o007;
         if fs::metadata(&self.path).is_ok_and(|folder| folder.permissions().mode() & OTHERS != 0) {
             let path = self.path.display();
@@ -86,7 +86,7 @@ impl Folder {
     /// Reads the identity file; None if no instance has used this folder.
     pub fn identity(&self) -> Result<Option<Identity>> {
         match fs::read(self.path.join(FILE_NAME)) {
-            Ok(bytes) => Identity::from_bytes(&bytes, format::reads()).map(Some),
+            Ok(bytes) => Identity::from_bytes(&bytes, format::newest_readable()).map(Some),
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
             Err(e) => Err(self.failed("reading the identity", &e)),
         }
@@ -107,40 +107,40 @@ impl Folder {
     }
 
     /// Reads the file that records the last master followed; None if it is missing or unreadable.
-    pub fn followed(&self) -> Option<Followed> {
-        fs::read(self.path.join(followed::FILE_NAME)).ok().and_then(|bytes| Followed::from_bytes(&bytes))
+    pub fn last_followed(&self) -> Option<LastFollowed> {
+        fs::read(self.path.join(followed::FILE_NAME)).ok().and_then(|bytes| LastFollowed::from_bytes(&bytes))
     }
 
     /// Returns the newest WAL file, if any. Their names are increasing numbers.
-    pub fn last_log(&self) -> Result<Option<PathBuf>> {
+    pub fn last_wal(&self) -> Result<Option<PathBuf>> {
         let is_log = |path: &PathBuf| path.extension().is_some_and(|ext| ext == LOG_EXTENSION);
-        Ok(self.files_of_storage()?.into_iter().filter(is_log).max())
+        Ok(self.storage_files()?.into_iter().filter(is_log).max())
     }
 
     /// Whether the folder has a complete snapshot or WAL file.
     pub fn has_storage(&self) -> Result<bool> {
         let is_whole = |path: &PathBuf| path.extension().is_some_and(|ext| ext == "snap" || ext == LOG_EXTENSION);
-        Ok(self.files_of_storage()?.iter().any(is_whole))
+        Ok(self.storage_files()?.iter().any(is_whole))
     }
 
     /// Creates a storage file under a temporary name. It takes effect on `IncomingFile::commit`.
-    pub fn incoming(&self, name: &str) -> Result<Incoming<'_>> {
+    pub fn create_incoming(&self, name: &str) -> Result<IncomingFile<'_>> {
         let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.inprogress")));
         let make = || {
             fs::create_dir_all(path.parent().unwrap_or(&self.path))?;
             File::create(&temporary)
         };
         let file = make().map_err(|e| self.failed("creating a file", &e))?;
-        Ok(Incoming { folder: self, file, temporary, path })
+        Ok(IncomingFile { folder: self, file, temporary, path })
     }
 
     /// Deletes Tarantool's storage files, after an interrupted attempt or before rejoining.
     pub fn clear_storage(&self) -> Result<()> {
-        for file in self.files_of_storage()? {
+        for file in self.storage_files()? {
             fs::remove_file(&file).map_err(|e| self.failed("clearing", &e))?;
         }
         self.clear_vinyl().map_err(|e| self.failed("clearing", &e))?;
-        forget_followed(&self.path)
+        delete_followed(&self.path)
     }
 
     /// Deletes vinyl's files: a new storage restarts their numbering and fails on an existing name.
@@ -160,7 +160,7 @@ impl Folder {
         Ok(())
     }
 
-    fn files_of_storage(&self) -> Result<Vec<PathBuf>> {
+    fn storage_files(&self) -> Result<Vec<PathBuf>> {
         let entries = fs::read_dir(&self.path).map_err(|e| self.failed("listing", &e))?;
         let mut files = Vec::new();
         for entry in entries {
@@ -176,8 +176,8 @@ impl Folder {
     }
 
     /// Syncs the WAL files to disk, regardless of `wal_mode`.
-    pub fn sync_logs(&self) -> Result<()> {
-        for file in self.files_of_storage()? {
+    pub fn sync_wal(&self) -> Result<()> {
+        for file in self.storage_files()? {
             if file.extension().is_some_and(|ext| ext == LOG_EXTENSION) {
                 File::open(&file).and_then(|log| log.sync_all()).map_err(|e| self.failed("syncing a log", &e))?;
             }
@@ -226,19 +226,19 @@ fn make_private(path: &Path) -> std::io::Result<()> {
 }
 
 /// Atomically replaces the file that records which master this instance follows.
-pub fn keep_followed(path: &Path, followed: &Followed) -> Result<()> {
-    keep_note(path, followed::FILE_NAME, &followed.to_bytes()?)
+pub fn save_followed(path: &Path, followed: &LastFollowed) -> Result<()> {
+    save_small_file(path, followed::FILE_NAME, &followed.to_bytes()?)
 }
 
 /// Atomically replaces a small file in a data folder, without syncing it.
-pub fn keep_note(path: &Path, name: &str, bytes: &[u8]) -> Result<()> {
+pub fn save_small_file(path: &Path, name: &str, bytes: &[u8]) -> Result<()> {
     let (name, temporary) = (path.join(name), path.join(format!("{name}.new")));
     let kept = fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, &name));
     kept.map_err(|e| Error::new(Code::Storage, format!("{} cannot be written: {e}", name.display())))
 }
 
 /// Deletes the file that records which master this instance follows, if it exists.
-pub fn forget_followed(path: &Path) -> Result<()> {
+pub fn delete_followed(path: &Path) -> Result<()> {
     let name = path.join(followed::FILE_NAME);
     match fs::remove_file(&name) {
         Err(e) if e.kind() != ErrorKind::NotFound => {

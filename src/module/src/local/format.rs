@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// The newest format that this instance reads.
-pub fn reads() -> Format {
+pub fn newest_readable() -> Format {
     static READS: OnceLock<Format> = OnceLock::new();
     let chosen = || std::env::var(VARIABLE).ok().and_then(|number| number.parse().ok().map(Format));
     *READS.get_or_init(|| chosen().map_or(Format::NEWEST, |chosen| chosen.clamp(Format::FIRST, Format::NEWEST)))
@@ -32,7 +32,7 @@ pub fn on_change(format: Format) {
     if is_marked(format) {
         return;
     }
-    match restart::mark(format) {
+    match restart::mark_format(format) {
         Ok(()) => MARKED.set(format),
         // The next catalog change retries; until then this instance's files keep their format.
         Err(error) => log::error!("the data folder cannot be marked for format {format}: {error}"),

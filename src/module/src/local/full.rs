@@ -20,7 +20,7 @@ pub fn is_full() -> bool {
 }
 
 /// Records a failed WAL write and starts probing the disk.
-pub fn refused() {
+pub fn on_write_failed() {
     if SINCE_S.get().is_some() {
         return;
     }

@@ -21,11 +21,11 @@ pub const FENCE_KEY: &str = "fence";
 /// Written as a barrier: once it is in the WAL, so are all earlier writes.
 pub const BARRIER_KEY: &str = "barrier";
 /// The machine's boot id when this instance was last online.
-pub const MACHINE_KEY: &str = "machine";
+pub const BOOT_ID_KEY: &str = "machine";
 /// Whether all of this instance's writes are synced to disk: 1 or 0.
-pub const FORCED_KEY: &str = "forced";
+pub const SYNCED_KEY: &str = "forced";
 /// The last term whose master this instance followed or was.
-pub const SEEN_KEY: &str = "seen";
+pub const SEEN_TERM_KEY: &str = "seen";
 /// The time of this instance's last graceful shutdown, in microseconds since 1970.
 pub const STOPPED_KEY: &str = "stopped";
 

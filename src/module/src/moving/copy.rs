@@ -1,12 +1,12 @@
 //! Builds the slices that the source of a move sends to the destination: first all rows of the buckets, then the rows
 //! that changed meanwhile.
 
-use super::payload::{Payload, Place, Reach};
-use crate::storage::tracker::{RowKey, Tracker};
+use super::payload::{Granularity, Payload, ReadPosition};
+use crate::storage::tracker::{ChangeTracker, RowKey};
 use model::msgpack::{write_array_len, write_bin, write_uint};
 use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
-use sharding::moves::{Answer, MoveView, Pull, Pulled, Rounds, Source};
+use sharding::moves::{CatchUpRounds, MoveView, PullAction, PullRequest, PullResponse, Source};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use wire::message::encode;
@@ -19,16 +19,16 @@ const CHANGED_BYTES_MAX: usize = 1 << 20;
 #[derive(Default)]
 struct Scan {
     buckets: Vec<BucketId>,
-    place: Place,
+    position: ReadPosition,
     /// Whether every bucket has been read once.
-    is_through: bool,
+    is_complete: bool,
     /// Buckets to resend in full, for a destination that runs an older build.
-    again: BTreeSet<BucketId>,
+    resend: BTreeSet<BucketId>,
 }
 
-pub struct Copy {
+pub struct MoveCopy {
     pub machine: Source<RowKey, ()>,
-    pub rounds: Rounds,
+    pub rounds: CatchUpRounds,
     buckets: BucketRange,
     scan: Scan,
     /// The response with the latest slice, and how often it was requested again.
@@ -50,9 +50,9 @@ impl Slice<'_> {
             return false;
         }
         self.changed += 1;
-        match self.payload.reach {
-            Reach::Rows => self.outcome = self.payload.add_changed(key),
-            Reach::Parts | Reach::Buckets => _ = self.scan.again.insert(key.bucket),
+        match self.payload.granularity {
+            Granularity::Rows => self.outcome = self.payload.add_changed(key),
+            Granularity::Parts | Granularity::Buckets => _ = self.scan.resend.insert(key.bucket),
         }
         true
     }
@@ -60,38 +60,45 @@ impl Slice<'_> {
     /// Continues the scan; returns whether nothing is left to read.
     fn scan(&mut self) -> bool {
         let (scan, before) = (&mut *self.scan, self.payload.size());
-        if scan.place.at == scan.buckets.len() {
-            (scan.buckets, scan.place) = (std::mem::take(&mut scan.again).into_iter().collect(), Place::default());
+        if scan.position.bucket_index == scan.buckets.len() {
+            (scan.buckets, scan.position) =
+                (std::mem::take(&mut scan.resend).into_iter().collect(), ReadPosition::default());
         }
-        self.outcome = self.outcome.clone().and_then(|()| self.payload.read(&scan.buckets, &mut scan.place));
+        self.outcome = self.outcome.clone().and_then(|()| self.payload.read(&scan.buckets, &mut scan.position));
         self.scanned_bytes = self.payload.size() - before;
-        let is_at_end = self.outcome.is_ok() && scan.place.at == scan.buckets.len();
-        scan.is_through |= is_at_end;
-        is_at_end && scan.again.is_empty()
+        let is_at_end = self.outcome.is_ok() && scan.position.bucket_index == scan.buckets.len();
+        scan.is_complete |= is_at_end;
+        is_at_end && scan.resend.is_empty()
     }
 }
 
-impl Copy {
+impl MoveCopy {
     pub fn new(machine: Source<RowKey, ()>, buckets: BucketRange) -> Self {
-        Self { machine, buckets, rounds: Rounds::default(), scan: Scan::default(), latest: Default::default() }
+        Self { machine, buckets, rounds: CatchUpRounds::default(), scan: Scan::default(), latest: Default::default() }
     }
 
     pub fn is_scanned(&self) -> bool {
-        self.scan.is_through
+        self.scan.is_complete
     }
 
     /// Collects the keys of changed rows. Errors: `Conflict` when changes were missed; the copy is then abandoned.
-    pub fn note_changes(&mut self, tracker: &Tracker, is_closed: bool) -> Result<()> {
-        let keys = tracker.take(is_closed).inspect_err(|_| self.machine.give_up_copy())?;
-        if self.machine.writes() {
-            keys.into_iter().for_each(|key| self.machine.wrote(key));
+    pub fn collect_changes(&mut self, tracker: &ChangeTracker, is_closed: bool) -> Result<()> {
+        let keys = tracker.take(is_closed).inspect_err(|_| self.machine.abandon_copy())?;
+        if self.machine.serves_writes() {
+            keys.into_iter().for_each(|key| self.machine.on_write(key));
         }
         Ok(())
     }
 
     /// Returns the response `[pulled, catalog version, payload]`, and how many of its bytes are sent for the first
     /// time. Only a slice read while the buckets are closed can be the last.
-    pub fn answer(&mut self, view: &MoveView, pull: &Pull, reach: Reach, is_closed: bool) -> Result<(Vec<u8>, usize)> {
+    pub fn serve_pull(
+        &mut self,
+        view: &MoveView,
+        pull: &PullRequest,
+        reach: Granularity,
+        is_closed: bool,
+    ) -> Result<(Vec<u8>, usize)> {
         let backlog = self.machine.backlog();
         let slice = RefCell::new(Slice {
             scan: &mut self.scan,
@@ -104,7 +111,7 @@ impl Copy {
             let mut slice = slice.borrow_mut();
             if cursor.is_none() {
                 *slice.scan = Scan { buckets: (self.buckets.first..=self.buckets.last).collect(), ..Scan::default() };
-                self.rounds = Rounds::default();
+                self.rounds = CatchUpRounds::default();
             }
             let is_last = slice.scan() && is_closed && slice.changed == backlog;
             (!is_last).then_some(())
@@ -112,27 +119,28 @@ impl Copy {
         let answer = self.machine.pull(view, pull, |key| slice.borrow_mut().take(key), scan);
         let Slice { payload, changed, scanned_bytes, outcome, .. } = slice.into_inner();
         if let Err(error) = outcome {
-            self.machine.give_up_copy();
-            self.latest = (reply(&Pulled::StartOver { copy: pull.copy.clone() }, &Payload::new(reach))?, 0);
+            self.machine.abandon_copy();
+            self.latest = (reply(&PullResponse::StartOver { copy: pull.copy.clone() }, &Payload::new(reach))?, 0);
             return Err(error);
         }
-        self.rounds.sent(changed);
+        self.rounds.on_sent(changed);
         let pulled = match answer {
-            Answer::Nothing => return Err(Error::new(Code::Conflict, "the pull request is outdated")),
+            PullAction::Ignore => return Err(Error::new(Code::Conflict, "the pull request is outdated")),
             // An older build cannot store a part in which a row has the same unique key as a row of an earlier part.
-            Answer::SendAgain if reach == Reach::Parts && self.latest.1 > 1 => {
-                Pulled::StartOver { copy: pull.copy.clone() }
+            PullAction::SendAgain if reach == Granularity::Parts && self.latest.1 > 1 => {
+                PullResponse::StartOver { copy: pull.copy.clone() }
             }
-            Answer::SendAgain => {
+            PullAction::SendAgain => {
                 log::info!("move of {}: the latest slice is sent again", self.buckets);
                 self.latest.1 += 1;
                 return Ok((self.latest.0.clone(), 0));
             }
-            Answer::Send(Pulled::Later) => Pulled::Later,
-            Answer::Send(Pulled::StartOver { copy }) => Pulled::StartOver { copy },
-            Answer::Send(Pulled::Slice { copy, source, number, last, .. }) => {
+            PullAction::Send(PullResponse::Later) => PullResponse::Later,
+            PullAction::Send(PullResponse::StartOver { copy }) => PullResponse::StartOver { copy },
+            PullAction::Send(PullResponse::Slice { copy, source, number, last, .. }) => {
                 // The changed keys are in the payload.
-                self.latest = (reply(&Pulled::Slice { copy, source, number, last, changed: Vec::new() }, &payload)?, 0);
+                self.latest =
+                    (reply(&PullResponse::Slice { copy, source, number, last, changed: Vec::new() }, &payload)?, 0);
                 return Ok((self.latest.0.clone(), scanned_bytes));
             }
         };
@@ -140,7 +148,7 @@ impl Copy {
     }
 }
 
-fn reply(pulled: &Pulled<BucketId>, payload: &Payload) -> Result<Vec<u8>> {
+fn reply(pulled: &PullResponse<BucketId>, payload: &Payload) -> Result<Vec<u8>> {
     let mut reply = Vec::with_capacity(payload.size() + 256);
     write_array_len(&mut reply, 3);
     write_bin(&mut reply, &encode(pulled)?);

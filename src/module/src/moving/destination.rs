@@ -2,7 +2,7 @@
 //! change of owner, and opens the buckets for writes.
 
 use super::troubles::{self, Subject};
-use super::{PULL_DOOR, RELEASE_DOOR, check_tenure, delete_rows, intake, my_tenure, view};
+use super::{PULL_RPC, RELEASE_RPC, check_tenure, delete_rows, intake, my_tenure, view};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
 use crate::node::{Node, Recipient};
@@ -10,7 +10,7 @@ use crate::storage::{self, holdings};
 use catalog::{Entry, Move, Op, State};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result};
-use sharding::moves::{Destination, DestinationCommand, MovePhase, Pull, Pulled, Tenure};
+use sharding::moves::{Destination, DestinationCommand, MovePhase, PullRequest, PullResponse, Tenure};
 use sharding::receipts::Receipt;
 use wire::message::{decode, encode};
 
@@ -20,11 +20,11 @@ const PAUSE_MS: u64 = 20;
 /// The pause after a part of a slice that could not be fetched or stored: the disk may be full.
 const STEP_PAUSE_MS: u64 = 100;
 /// The pause after an error that needs an operator's action.
-const TROUBLE_PAUSE_MS: u64 = 60_000;
+const STALLED_PAUSE_MS: u64 = 60_000;
 
 /// A slice, or a part of it.
-struct Part {
-    pulled: Pulled<BucketId>,
+struct SlicePart {
+    pulled: PullResponse<BucketId>,
     payload: Vec<u8>,
     /// Whether the slice has further parts.
     has_more: bool,
@@ -53,7 +53,7 @@ impl Worker {
                 return Ok(());
             }
             let done = match command.take() {
-                Some(command) => self.carry_out(&mut machine, command),
+                Some(command) => self.execute(&mut machine, command),
                 None => Ok(None),
             };
             command = match done {
@@ -61,7 +61,7 @@ impl Worker {
                 Err(error) => {
                     log::debug!("move {}: {error}", self.record.id);
                     if error.code == Code::LimitExceeded {
-                        self.wait_in_trouble(error);
+                        self.wait_stalled(error);
                     }
                     None
                 }
@@ -69,40 +69,40 @@ impl Worker {
             let state = self.node.state();
             if state.index != seen.index {
                 seen = state;
-                command = machine.applied(&view(&seen, &self.record)).or(command);
+                command = machine.on_applied(&view(&seen, &self.record)).or(command);
             }
             if command.is_none() {
                 // Retry after the pause or the next catalog change, whichever comes first.
-                self.node.catalog.changed.wait(if machine.writes() {
+                self.node.catalog.changed.wait(if machine.serves_writes() {
                     Deadline::NEVER
                 } else {
                     Deadline::after_ms(PAUSE_MS)
                 });
-                command = machine.again();
+                command = machine.current_command();
             }
         }
     }
 
-    fn carry_out(&self, machine: &mut Destination, command: DestinationCommand) -> Result<Option<DestinationCommand>> {
+    fn execute(&self, machine: &mut Destination, command: DestinationCommand) -> Result<Option<DestinationCommand>> {
         match command {
             DestinationCommand::Wipe => {
                 delete_rows(self.node, &self.record, &self.me, 0)?;
                 failpoint::reach("move.wiped");
-                Ok(machine.wiped())
+                Ok(machine.on_wiped())
             }
             DestinationCommand::Pull(pull) => self.pull(machine, &pull),
             // `pull` has already stored the slice.
-            DestinationCommand::Store { number } => Ok(machine.stored(number)),
+            DestinationCommand::Store { number } => Ok(machine.on_stored(number)),
             DestinationCommand::ProposeFinish { source, destination } => {
                 check_tenure(self.node, &self.me)?;
-                holdings::record([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
+                holdings::record_receipts([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
                 failpoint::reach("move.finishing");
                 self.propose(Op::MoveFinish { id: self.record.id, source, destination })
             }
-            DestinationCommand::AskRelease { finish_index } => {
-                if self.ask_release(finish_index)? {
+            DestinationCommand::RequestRelease { finish_index } => {
+                if self.request_release(finish_index)? {
                     failpoint::reach("move.released");
-                    machine.released();
+                    machine.on_released();
                     storage::get()?.release(self.record.id, self.record.buckets);
                 }
                 Ok(None)
@@ -113,14 +113,14 @@ impl Worker {
 
     /// Reports that a bucket is too large for a source that sends whole buckets, and pauses for long: every attempt
     /// transfers the bucket again.
-    fn wait_in_trouble(&self, error: Error) {
+    fn wait_stalled(&self, error: Error) {
         let hint = format!("run this version of the module on the instances of {} too", self.record.from);
-        troubles::note(Subject::Move(self.record.id), &error.with_hint(hint));
+        troubles::record(Subject::Move(self.record.id), &error.with_hint(hint));
         let is_over = |state: &State| {
             let record = state.placement.moves.get(&self.record.id);
             record.is_none_or(|record| record.phase != MovePhase::Copying).then_some(())
         };
-        let _ = self.node.wait_for(Deadline::after_ms(TROUBLE_PAUSE_MS), "the end of the move", is_over);
+        let _ = self.node.wait_for(Deadline::after_ms(STALLED_PAUSE_MS), "the end of the move", is_over);
     }
 
     fn propose(&self, op: Op) -> Result<Option<DestinationCommand>> {
@@ -129,14 +129,14 @@ impl Worker {
     }
 
     /// Pulls the next slice and stores its rows before the state machine takes its next step.
-    fn pull(&self, machine: &mut Destination, pull: &Pull) -> Result<Option<DestinationCommand>> {
-        let part = self.ask(pull, 0)?;
-        let next = machine.answered(&part.pulled);
+    fn pull(&self, machine: &mut Destination, pull: &PullRequest) -> Result<Option<DestinationCommand>> {
+        let part = self.request_part(pull, 0)?;
+        let next = machine.on_response(&part.pulled);
         if let Some(DestinationCommand::Store { number }) = next {
             if let Err(error) = self.store_parts(pull, part) {
                 log::debug!("move {}: slice {number} is pulled again: {error}", self.record.id);
                 let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
-                return Ok(machine.interrupted(number));
+                return Ok(machine.on_interrupted(number));
             }
             troubles::clear(Subject::Move(self.record.id));
             failpoint::reach("move.stored");
@@ -145,14 +145,14 @@ impl Worker {
     }
 
     /// Stores a slice: the given part, then all following parts.
-    fn store_parts(&self, pull: &Pull, mut part: Part) -> Result<()> {
+    fn store_parts(&self, pull: &PullRequest, mut part: SlicePart) -> Result<()> {
         for number in 1.. {
-            self.patiently(|| intake::store(&part.payload))?;
+            self.with_retries(|| intake::store(&part.payload))?;
             failpoint::reach("move.part_stored");
             if !part.has_more {
                 break;
             }
-            let next = self.patiently(|| self.ask(pull, number))?;
+            let next = self.with_retries(|| self.request_part(pull, number))?;
             if next.pulled != part.pulled {
                 return Err(Error::new(Code::Conflict, "the source has moved on to another slice"));
             }
@@ -165,7 +165,7 @@ impl Worker {
     ///
     /// Errors: the last attempt's error, when the move has ended, either side has a new master, or the error is
     /// permanent.
-    fn patiently<T>(&self, mut step: impl FnMut() -> Result<T>) -> Result<T> {
+    fn with_retries<T>(&self, mut step: impl FnMut() -> Result<T>) -> Result<T> {
         let source = self.node.state().topology.tenure(&self.record.from);
         loop {
             let error = match step() {
@@ -181,15 +181,15 @@ impl Worker {
             if !is_needed || is_final || fiber::is_cancelled() {
                 return Err(error);
             }
-            troubles::note(Subject::Move(self.record.id), &error);
+            troubles::record(Subject::Move(self.record.id), &error);
             let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
         }
     }
 
     /// Requests one part of a slice. Only some older builds send more than one.
-    fn ask(&self, pull: &Pull, part: u64) -> Result<Part> {
+    fn request_part(&self, pull: &PullRequest, part: u64) -> Result<SlicePart> {
         let mut args = Vec::new();
-        let takes_parts = protocol::own() >= protocol::PARTS;
+        let takes_parts = protocol::own_version() >= protocol::PARTS;
         let takes_rows = takes_parts && self.node.state().has_tiers();
         write_array_len(&mut args, 2 + usize::from(takes_parts) + usize::from(takes_rows));
         write_uint(&mut args, self.record.id);
@@ -200,25 +200,25 @@ impl Worker {
         if takes_rows {
             write_bool(&mut args, true);
         }
-        let answer = self.call(PULL_DOOR, &args)?;
+        let answer = self.call(PULL_RPC, &args)?;
         let mut reader = Reader::new(&answer);
         let elements = reader.array_len()?;
-        let pulled: Pulled<BucketId> = decode(reader.bin()?)?;
+        let pulled: PullResponse<BucketId> = decode(reader.bin()?)?;
         // A table that this instance does not know yet would be mistaken for a dropped one.
         let version = reader.uint()?;
         let deadline = Deadline::after_ms(CALL_TIMEOUT_MS);
         self.node.wait_for(deadline, "the catalog of the other side", |s| (s.version >= version).then_some(()))?;
         let payload = reader.raw()?.to_vec();
         let has_more = elements > 3 && reader.bool()?;
-        Ok(Part { pulled, payload, has_more })
+        Ok(SlicePart { pulled, payload, has_more })
     }
 
-    fn ask_release(&self, finish_index: u64) -> Result<bool> {
+    fn request_release(&self, finish_index: u64) -> Result<bool> {
         let mut args = Vec::new();
         write_array_len(&mut args, 2);
         write_uint(&mut args, self.record.id);
         write_uint(&mut args, finish_index);
-        Reader::new(&self.call(RELEASE_DOOR, &args)?).bool()
+        Reader::new(&self.call(RELEASE_RPC, &args)?).bool()
     }
 
     /// Calls an RPC of the source's master.

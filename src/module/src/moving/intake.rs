@@ -46,7 +46,7 @@ fn read_entry<'a>(
     let keys = if elements > 4 { list(reader)? } else { Vec::new() };
     // The catalog here is at least as new as that of the rows: a table that is not known was dropped since.
     let Some(layout) = TableId::try_from(table).ok().and_then(|id| tables.get(id)) else { return Ok(()) };
-    if !storage::get()?.truncations.has_seen(layout.table.id, truncation) {
+    if !storage::get()?.truncations.has_applied(layout.table.id, truncation) {
         return Err(Error::new(
             Code::NotReady,
             format!("table \"{}\" is not yet truncated on this instance", layout.table.name),
@@ -87,14 +87,14 @@ impl Change<'_> {
             // Vinyl mishandles statements that change nothing, so look the row up first.
             return space.get(0, self.bytes)?.map_or(Ok(()), |_| space.delete(0, self.bytes).map(drop));
         }
-        memory::admit(self.bytes.len(), || table.engine == Engine::Vinyl)?;
-        self.evict_rivals()?;
+        memory::check_row_fits(self.bytes.len(), || table.engine == Engine::Vinyl)?;
+        self.delete_conflicting_rows()?;
         space.replace(self.bytes).map(drop)
     }
 
     /// Deletes local rows that conflict with this one in a unique index. They have changed at the source since they
     /// were sent, so they will be sent again.
-    fn evict_rivals(&self) -> Result<()> {
+    fn delete_conflicting_rows(&self) -> Result<()> {
         let space = Space(self.layout.table.id);
         for index in self.layout.table.indexes.iter().filter(|index| index.unique) {
             let value =

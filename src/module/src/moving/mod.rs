@@ -26,12 +26,12 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-pub const PULL_DOOR: &str = "picodata.peer.move_pull";
-pub const RELEASE_DOOR: &str = "picodata.peer.move_release";
+pub const PULL_RPC: &str = "picodata.peer.move_pull";
+pub const RELEASE_RPC: &str = "picodata.peer.move_release";
 
 thread_local! {
     /// Incoming moves that have a running fiber, each with the tenure in which it started.
-    static ARRIVING: RefCell<HashSet<(MoveId, Tenure)>> = RefCell::default();
+    static INCOMING: RefCell<HashSet<(MoveId, Tenure)>> = RefCell::default();
 }
 
 /// Returns the catalog's state of a move.
@@ -50,7 +50,7 @@ fn view(state: &State, m: &Move) -> MoveView {
 fn my_tenure(node: &Node, state: &State) -> Option<Tenure> {
     let record = state.topology.instances.get(&node.me.name)?;
     let tenure = state.topology.tenure(&record.replicaset)?;
-    (tenure.instance == node.me.name && tenure.incarnation == node.facts.incarnation.get()).then_some(tenure)
+    (tenure.instance == node.me.name && tenure.incarnation == node.status.incarnation.get()).then_some(tenure)
 }
 
 /// Errors: `Conflict` when the tenure has ended or the fiber was cancelled.
@@ -66,13 +66,13 @@ fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Res
         false => Err(Error::new(Code::Conflict, "the move is over")),
     };
     is_wanted()?;
-    holdings::record([(record.buckets, Receipt::Deleted(epoch))])?;
+    holdings::record_receipts([(record.buckets, Receipt::Deleted(epoch))])?;
     sweep::delete(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
 }
 
 /// Starts and updates the work on moves after a catalog change. Called on Raft's fiber; does not wait.
 pub fn on_change(node: &'static Node, state: &Arc<State>) {
-    troubles::forget(state);
+    troubles::remove_finished(state);
     meter::on_change(state);
     let Some(me) = my_tenure(node, state) else {
         source::forget_all();
@@ -83,7 +83,7 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
     relocation::on_change(node, state, &me, replicaset);
     for m in state.placement.moves.values().filter(|m| m.to == *replicaset) {
         let name = (m.id, me.clone());
-        if !ARRIVING.with_borrow_mut(|arriving| arriving.insert(name.clone())) {
+        if !INCOMING.with_borrow_mut(|arriving| arriving.insert(name.clone())) {
             continue;
         }
         let (m, me) = (m.clone(), me.clone());
@@ -92,7 +92,7 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
             if let Err(error) = destination::Worker::new(node, m, me).run() {
                 log::warn!("move {id}: {error}");
             }
-            ARRIVING.with_borrow_mut(|arriving| arriving.remove(&name));
+            INCOMING.with_borrow_mut(|arriving| arriving.remove(&name));
             // The catalog may have changed meanwhile.
             on_change(node, &node.state());
         });

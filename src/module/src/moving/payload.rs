@@ -23,7 +23,7 @@ const WHOLE_BYTES_MAX: usize = 255 << 20;
 
 /// The smallest unit of transfer that the receiver's build supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum Granularity {
     /// Whole buckets.
     Buckets,
     /// Also buckets in parts.
@@ -34,22 +34,22 @@ pub enum Reach {
 
 /// The last row of a payload that ended within a bucket.
 #[derive(Clone, Debug)]
-struct Last {
+struct LastRow {
     table: TableId,
     key: Vec<u8>,
 }
 
 /// The position of a read in a list of buckets.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct ReadPosition {
     /// The index of the bucket in the list.
-    pub at: usize,
-    behind: Option<Last>,
+    pub bucket_index: usize,
+    after: Option<LastRow>,
 }
 
 /// A payload that is being built.
 pub struct Payload {
-    pub reach: Reach,
+    pub granularity: Granularity,
     bytes: Vec<u8>,
     /// The number of bucket entries.
     count: usize,
@@ -58,8 +58,8 @@ pub struct Payload {
 }
 
 impl Payload {
-    pub fn new(reach: Reach) -> Self {
-        Self { reach, bytes: Vec::new(), count: 0, bytes_max: 0 }
+    pub fn new(reach: Granularity) -> Self {
+        Self { granularity: reach, bytes: Vec::new(), count: 0, bytes_max: 0 }
     }
 
     pub fn size(&self) -> usize {
@@ -94,7 +94,7 @@ impl Payload {
         self.begin_bucket(bucket, 1);
         write_array_len(&mut self.bytes, 5);
         write_uint(&mut self.bytes, table.into());
-        write_uint(&mut self.bytes, truncation::seen(table));
+        write_uint(&mut self.bytes, truncation::last_applied(table));
         list(&mut self.bytes, tuple)?;
         write_bool(&mut self.bytes, true);
         list(&mut self.bytes, key)
@@ -110,20 +110,25 @@ impl Payload {
     /// Reads one slice from `position`, or up to the end of the buckets. Yields only for vinyl tables.
     ///
     /// Errors: `LimitExceeded` for a bucket that is too large to send whole; any Tarantool error.
-    pub fn read(&mut self, buckets: &[BucketId], position: &mut Place) -> Result<()> {
+    pub fn read(&mut self, buckets: &[BucketId], position: &mut ReadPosition) -> Result<()> {
         let layouts = sweep::sharded_tables()?;
         self.bytes_max = self.size() + SLICE_BYTES;
-        while let Some(&bucket) = buckets.get(position.at).filter(|_| self.size() < self.bytes_max) {
-            position.behind = self.read_bucket(&layouts, bucket, position.behind.take())?;
-            if position.behind.is_none() {
-                position.at += 1;
+        while let Some(&bucket) = buckets.get(position.bucket_index).filter(|_| self.size() < self.bytes_max) {
+            position.after = self.read_bucket(&layouts, bucket, position.after.take())?;
+            if position.after.is_none() {
+                position.bucket_index += 1;
             }
         }
         Ok(())
     }
 
     /// Appends the rows of one bucket. Returns the last row read if there may be more.
-    fn read_bucket(&mut self, layouts: &[Arc<Layout>], bucket: BucketId, behind: Option<Last>) -> Result<Option<Last>> {
+    fn read_bucket(
+        &mut self,
+        layouts: &[Arc<Layout>],
+        bucket: BucketId,
+        behind: Option<LastRow>,
+    ) -> Result<Option<LastRow>> {
         let (mut tables, mut count, mut last) = (Vec::new(), 0, None);
         let first = behind.as_ref().map_or(0, |behind| behind.table);
         for layout in layouts.iter().filter(|layout| layout.table.id >= first) {
@@ -131,10 +136,10 @@ impl Payload {
             let behind = behind.as_ref().filter(|behind| behind.table == id);
             let (mut rows, mut row_count) = (Vec::new(), 0);
             last = self.read_table(layout, bucket, behind, tables.len(), (&mut rows, &mut row_count))?;
-            let keeps_other_rows = behind.is_some() || self.reach == Reach::Rows;
+            let keeps_other_rows = behind.is_some() || self.granularity == Granularity::Rows;
             write_array_len(&mut tables, if keeps_other_rows { 4 } else { 3 });
             write_uint(&mut tables, id.into());
-            write_uint(&mut tables, truncation::seen(id));
+            write_uint(&mut tables, truncation::last_applied(id));
             write_array_len(&mut tables, row_count);
             tables.append(&mut rows);
             if keeps_other_rows {
@@ -155,16 +160,16 @@ impl Payload {
         &self,
         layout: &Layout,
         bucket: BucketId,
-        behind: Option<&Last>,
+        behind: Option<&LastRow>,
         others: usize,
         (rows, count): (&mut Vec<u8>, &mut usize),
-    ) -> Result<Option<Last>> {
+    ) -> Result<Option<LastRow>> {
         let space = Space(layout.table.id);
         let mut tuples = match behind {
             None => space.iterate(0, IteratorKind::Eq, &bucket_key(bucket))?,
             Some(behind) => space.iterate(0, IteratorKind::Gt, &behind.key)?,
         };
-        let bytes_max = if self.reach == Reach::Buckets { WHOLE_BYTES_MAX } else { self.bytes_max };
+        let bytes_max = if self.granularity == Granularity::Buckets { WHOLE_BYTES_MAX } else { self.bytes_max };
         loop {
             let start = rows.len();
             if !tuples.copy_next(rows)? {
@@ -178,13 +183,13 @@ impl Payload {
             if self.bytes.len() + others + rows.len() < bytes_max {
                 continue;
             }
-            if self.reach == Reach::Buckets {
+            if self.granularity == Granularity::Buckets {
                 let mib = WHOLE_BYTES_MAX >> 20;
                 let message = format!("bucket {bucket} exceeds the {mib} MiB that can be sent at once");
                 return Err(Error::new(Code::LimitExceeded, message));
             }
             let key = key_of(layout, &rows[start..])?;
-            return Ok(Some(Last { table: layout.table.id, key }));
+            return Ok(Some(LastRow { table: layout.table.id, key }));
         }
     }
 }

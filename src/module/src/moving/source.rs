@@ -1,20 +1,20 @@
 //! The source of a bucket move: serves the destination's pulls, closes the buckets for writes, and deletes its own
 //! copy.
 
-use super::copy::Copy;
-use super::payload::Reach;
+use super::copy::MoveCopy;
+use super::payload::Granularity;
 use super::troubles::{self, Subject};
 use super::{check_tenure, delete_rows, sweep, throttle, view};
-use crate::host::{Call, Deadline, Exclusive, failpoint, fiber};
+use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber};
 use crate::net::protocol;
 use crate::node::Node;
-use crate::storage::tracker::{RowKey, Tracker};
+use crate::storage::tracker::{ChangeTracker, RowKey};
 use crate::storage::{self, Storage};
 use catalog::{Move, MoveId, Op, State};
 use crud::row::bucket_of_stored;
 use model::msgpack::{Reader, write_bool};
 use model::{Code, Error, ReplicasetName, Result};
-use sharding::moves::{MovePhase, Pull, Source, SourceCommand, SourceState, Tenure};
+use sharding::moves::{MovePhase, PullRequest, Source, SourceCommand, SourceState, Tenure};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -25,19 +25,19 @@ const REFUSED_MS: u64 = 60_000;
 /// How long a handler waits; shorter than its caller's timeout.
 const WAIT_MS: u64 = 5_000;
 /// Tables that get their triggers in one turn of the loop.
-const TABLES_A_TURN: usize = 20;
+const TABLES_PER_YIELD: usize = 20;
 
 /// An outgoing move.
-struct Leaving {
+struct OutgoingMove {
     record: Move,
     storage: &'static Storage,
     /// A slice is being read: for vinyl that yields, with the copy borrowed.
     is_busy: Cell<bool>,
     /// The catalog changed during that read, and the state machine has not been updated.
     is_behind: Cell<bool>,
-    copy: RefCell<Copy>,
+    copy: RefCell<MoveCopy>,
     /// The tracker, created at the first pull, and whether all writes that began before it have ended.
-    tracker: RefCell<Option<(Rc<Tracker>, bool)>>,
+    tracker: RefCell<Option<(Rc<ChangeTracker>, bool)>>,
     /// The time at which closed buckets reopen if the copy is not finished; None while they are open, or closed for
     /// good.
     closed_until: Cell<Option<Deadline>>,
@@ -45,19 +45,20 @@ struct Leaving {
     refused: RefCell<Option<(Deadline, Error)>>,
 }
 
-impl Leaving {
+impl OutgoingMove {
     fn new(storage: &'static Storage, record: Move, machine: Source<RowKey, ()>) -> Rc<Self> {
-        let copy = RefCell::new(Copy::new(machine, record.buckets));
+        let copy = RefCell::new(MoveCopy::new(machine, record.buckets));
         let (is_busy, is_behind, tracker, closed_until, refused) = Default::default();
         Rc::new(Self { record, storage, is_busy, is_behind, copy, tracker, closed_until, refused })
     }
 
     /// Returns the tracker, once it is sure to see every change that a scan starting now could miss.
-    fn track(&self) -> Result<Rc<Tracker>> {
-        let new = || (Tracker::new(self.storage, self.record.buckets, |_, tuple| bucket_of_stored(tuple).ok()), false);
+    fn track(&self) -> Result<Rc<ChangeTracker>> {
+        let new =
+            || (ChangeTracker::new(self.storage, self.record.buckets, |_, tuple| bucket_of_stored(tuple).ok()), false);
         let (tracker, is_ready) = self.tracker.borrow_mut().get_or_insert_with(new).clone();
         if !is_ready {
-            for some in sweep::sharded_tables()?.chunks(TABLES_A_TURN) {
+            for some in sweep::sharded_tables()?.chunks(TABLES_PER_YIELD) {
                 some.iter().for_each(|layout| tracker.watch(layout.table.id));
                 fiber::sleep_zero();
             }
@@ -78,20 +79,20 @@ impl Leaving {
             let outgoing = Rc::downgrade(self);
             fiber::spawn("pico_move_close", move || {
                 fiber::sleep(until.left_s());
-                outgoing.upgrade().inspect(|outgoing| outgoing.open_if(|now| now <= until));
+                outgoing.upgrade().inspect(|outgoing| outgoing.reopen_if(|now| now <= until));
             })
         });
-        closed.map(drop).inspect_err(|_| self.open_if(|_| true))
+        closed.map(drop).inspect_err(|_| self.reopen_if(|_| true))
     }
 
     /// Reopens the buckets before the copy is finished. Does nothing during a read, which checks the deadline itself
     /// afterwards.
-    fn open_if(&self, is_late: impl Fn(Deadline) -> bool) {
+    fn reopen_if(&self, is_late: impl Fn(Deadline) -> bool) {
         if let Ok(mut copy) = self.copy.try_borrow_mut()
             && self.closed_until.get().is_some_and(is_late)
         {
             log::info!("move {}: writes resume, the rest of the copy takes too long", self.record.id);
-            copy.rounds.opened_again();
+            copy.rounds.on_reopened();
             self.reopen();
         }
     }
@@ -102,7 +103,7 @@ impl Leaving {
     }
 
     /// Updates the state machine from the catalog.
-    fn applied(&self, state: &State) -> Vec<SourceCommand> {
+    fn apply_catalog(&self, state: &State) -> Vec<SourceCommand> {
         let view = view(state, &self.record);
         self.tracker.borrow_mut().take_if(|_| view.phase != Some(MovePhase::Copying));
         // A new table has had no write yet.
@@ -118,7 +119,7 @@ impl Leaving {
             return Vec::new();
         };
         let before = copy.machine.state();
-        let commands = copy.machine.applied(&view);
+        let commands = copy.machine.on_applied(&view);
         if before != copy.machine.state() && copy.machine.state() == SourceState::Active {
             self.reopen();
         }
@@ -126,17 +127,17 @@ impl Leaving {
     }
 
     fn is_closed(&self) -> bool {
-        self.closed_until.get().is_some() || !self.copy.borrow().machine.writes()
+        self.closed_until.get().is_some() || !self.copy.borrow().machine.serves_writes()
     }
 
-    fn note_changes(&self, tracker: &Tracker) -> Result<()> {
+    fn collect_changes(&self, tracker: &ChangeTracker) -> Result<()> {
         let is_closed = self.is_closed();
-        self.copy.borrow_mut().note_changes(tracker, is_closed).inspect_err(|_| _ = self.tracker.take())
+        self.copy.borrow_mut().collect_changes(tracker, is_closed).inspect_err(|_| _ = self.tracker.take())
     }
 
-    fn answer(self: &Rc<Self>, node: &Node, pull: &Pull, reach: Reach) -> Result<Vec<u8>> {
+    fn serve_pull(self: &Rc<Self>, node: &Node, pull: &PullRequest, reach: Granularity) -> Result<Vec<u8>> {
         if let Some((_, error)) =
-            self.refused.borrow().as_ref().filter(|(until, _)| reach == Reach::Buckets && !until.has_passed())
+            self.refused.borrow().as_ref().filter(|(until, _)| reach == Granularity::Buckets && !until.has_passed())
         {
             return Err(error.clone());
         }
@@ -146,21 +147,21 @@ impl Leaving {
             throttle::await_turn(node, Deadline::after_ms(WAIT_MS / 10))?;
         }
         let tracker = self.track()?;
-        self.note_changes(&tracker)?;
+        self.collect_changes(&tracker)?;
         if let Some(closed_ms) = self.close_for_ms() {
             failpoint::reach("move.closing");
             self.close(closed_ms)?;
-            self.note_changes(&tracker)?;
+            self.collect_changes(&tracker)?;
         }
         let (state, is_closed) = (node.state(), self.is_closed());
-        let answer = self.copy.borrow_mut().answer(&view(&state, &self.record), pull, reach, is_closed);
+        let answer = self.copy.borrow_mut().serve_pull(&view(&state, &self.record), pull, reach, is_closed);
         match self.copy.borrow().machine.state() {
             // The destination may become the owner at any time, so only the catalog may reopen the buckets.
             SourceState::Closed => self.closed_until.set(None),
             SourceState::Active => self.reopen(),
             _ => {}
         }
-        self.open_if(Deadline::has_passed);
+        self.reopen_if(Deadline::has_passed);
         let (reply, new_bytes) =
             answer.map_err(|error| if error.code == Code::LimitExceeded { self.refuse(error) } else { error })?;
         throttle::spend(&state, new_bytes);
@@ -180,45 +181,45 @@ impl Leaving {
     fn refuse(&self, error: Error) -> Error {
         let error =
             error.with_hint(format!("run this version of the module on the instances of {} too", self.record.to));
-        troubles::note(Subject::Move(self.record.id), &error);
+        troubles::record(Subject::Move(self.record.id), &error);
         self.refused.replace(Some((Deadline::after_ms(REFUSED_MS), error.clone())));
         error
     }
 }
 
 /// The outgoing moves, each with the tenure in which its state machine was created.
-type Machines = HashMap<MoveId, (Tenure, Rc<Leaving>)>;
+type OutgoingMoves = HashMap<MoveId, (Tenure, Rc<OutgoingMove>)>;
 
 thread_local! {
-    static LEAVING: RefCell<Machines> = RefCell::default();
+    static OUTGOING: RefCell<OutgoingMoves> = RefCell::default();
 /// Leftover rows are deleted for one move at a time, concurrently with later moves.
-static DELETING: Result<Rc<Exclusive>> = Exclusive::new("the leftovers of other moves");
+static DELETING: Result<Rc<FiberMutex>> = FiberMutex::new("the leftovers of other moves");
 }
 
 /// Drops all outgoing moves: this instance is no longer master, so its promises are void.
 pub fn forget_all() {
-    LEAVING.with_borrow_mut(HashMap::clear);
+    OUTGOING.with_borrow_mut(HashMap::clear);
 }
 
 /// Creates or updates the state machine of every outgoing move after a catalog change.
 pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &ReplicasetName) {
     let Ok(storage) = storage::get() else { return };
     let mut work = Vec::new();
-    LEAVING.with_borrow_mut(|outgoing| {
+    OUTGOING.with_borrow_mut(|outgoing| {
         outgoing.retain(|_, (tenure, _)| tenure == me);
         for m in state.placement.moves.values().filter(|m| m.from == *replicaset) {
             outgoing.entry(m.id).or_insert_with(|| {
                 let (machine, commands) = Source::new(me.clone(), &view(state, m));
-                if machine.writes() {
+                if machine.serves_writes() {
                     // This process may have closed the buckets in an earlier tenure.
                     storage.reopen(m.id, m.buckets);
                 }
-                let outgoing = Leaving::new(storage, m.clone(), machine);
+                let outgoing = OutgoingMove::new(storage, m.clone(), machine);
                 work.push((Rc::clone(&outgoing), commands));
                 (me.clone(), outgoing)
             });
         }
-        work.extend(outgoing.values().map(|(_, one)| (Rc::clone(one), one.applied(state))));
+        work.extend(outgoing.values().map(|(_, one)| (Rc::clone(one), one.apply_catalog(state))));
         outgoing.retain(|id, (_, one)| state.placement.moves.contains_key(id) || one.is_behind.get());
     });
     for (one, commands) in work {
@@ -233,15 +234,15 @@ pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &R
 }
 
 /// Deletes the moved rows once no scan needs them, and proposes the end of the move.
-fn delete_copy(node: &'static Node, outgoing: &Leaving, me: &Tenure) {
+fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
     let record = &outgoing.record;
     let work = || -> Result<()> {
-        outgoing.storage.wait_unread(record.buckets, Deadline::NEVER)?;
+        outgoing.storage.await_bucket_scans(record.buckets, Deadline::NEVER)?;
         failpoint::reach("move.dropping");
         DELETING.with(Clone::clone)?.run(Deadline::NEVER, || delete_rows(node, record, me, record.epoch))?;
         failpoint::reach("move.dropped");
         // Nothing is borrowed while the proposal waits.
-        let commands = outgoing.copy.borrow().machine.deleted();
+        let commands = outgoing.copy.borrow().machine.on_deleted();
         if commands.contains(&SourceCommand::ProposeDone) {
             node.propose(Op::MoveDone { id: record.id }, Deadline::after_ms(WAIT_MS))?;
         }
@@ -257,8 +258,8 @@ fn delete_copy(node: &'static Node, outgoing: &Leaving, me: &Tenure) {
     }
 }
 
-fn find(id: MoveId) -> Result<Rc<Leaving>> {
-    let found = LEAVING.with_borrow(|outgoing| outgoing.get(&id).map(|(_, one)| Rc::clone(one)));
+fn find(id: MoveId) -> Result<Rc<OutgoingMove>> {
+    let found = OUTGOING.with_borrow(|outgoing| outgoing.get(&id).map(|(_, one)| Rc::clone(one)));
     found.ok_or_else(|| Error::new(Code::NotReady, format!("move {id} is not known on this instance yet")))
 }
 
@@ -267,18 +268,18 @@ pub fn serve_pull(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     let elements = reader.array_len()?;
     let id = reader.uint()?;
-    let pull: Pull = decode(reader.bin()?)?;
+    let pull: PullRequest = decode(reader.bin()?)?;
     let reach = match elements {
-        _ if elements < 3 || protocol::own() < protocol::PARTS => Reach::Buckets,
-        3 => Reach::Parts,
-        _ => Reach::Rows,
+        _ if elements < 3 || protocol::own_version() < protocol::PARTS => Granularity::Buckets,
+        3 => Granularity::Parts,
+        _ => Granularity::Rows,
     };
     // The destination may have learned of the move first.
     let outgoing = node.wait_for(Deadline::after_ms(WAIT_MS / 10), "the move", |_| find(id).ok())?;
     if outgoing.is_busy.replace(true) {
         return Err(Error::new(Code::NotReady, "another slice of this move is being read"));
     }
-    let answer = outgoing.answer(node, &pull, reach);
+    let answer = outgoing.serve_pull(node, &pull, reach);
     outgoing.is_busy.set(false);
     if outgoing.is_behind.take() {
         super::on_change(node, &node.state());

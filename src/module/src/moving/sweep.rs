@@ -18,7 +18,7 @@ pub const WRITE_ROWS: usize = 128;
 pub const SLICE_BYTES: usize = 128 << 10;
 
 /// After each transaction, deletion sleeps for as long as it worked, up to this limit: a slow network is pause enough.
-const DELETE_REST_S_MAX: f64 = 0.002;
+const DELETE_PAUSE_S_MAX: f64 = 0.002;
 
 pub const ALL_BUCKETS: BucketRange = BucketRange { first: 1, last: BucketId::MAX };
 
@@ -85,7 +85,7 @@ impl Sweep {
             let began_ns = clock::precise_ns();
             write(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
             // This is background work: leave the CPU to client requests.
-            fiber::sleep(((clock::precise_ns() - began_ns) as f64 / 1e9).min(DELETE_REST_S_MAX));
+            fiber::sleep(((clock::precise_ns() - began_ns) as f64 / 1e9).min(DELETE_PAUSE_S_MAX));
         }
         Ok(has_more)
     }

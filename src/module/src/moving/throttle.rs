@@ -22,7 +22,7 @@ pub fn spend(state: &State, bytes: usize) {
         .relocation
         .iter()
         .filter(|one| one.is_undecided())
-        .flat_map(|one| state.awaited(one))
+        .flat_map(|one| state.pending_replicasets(one))
         .collect::<Vec<_>>();
     sources.extend(
         placement.moves.values().filter(|record| record.phase == MovePhase::Copying).map(|record| &record.from),

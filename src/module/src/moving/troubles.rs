@@ -12,13 +12,13 @@ pub enum Subject {
 }
 
 thread_local! {
-    static TROUBLES: RefCell<BTreeMap<Subject, String>> = RefCell::default();
+    static STALLS: RefCell<BTreeMap<Subject, String>> = RefCell::default();
 }
 
 /// Records the error that blocks a move or the relocation, and logs it if it is new.
-pub fn note(subject: Subject, error: &Error) {
+pub fn record(subject: Subject, error: &Error) {
     let text = error.to_string();
-    if TROUBLES.with_borrow_mut(|stalls| stalls.insert(subject, text.clone())).as_ref() != Some(&text) {
+    if STALLS.with_borrow_mut(|stalls| stalls.insert(subject, text.clone())).as_ref() != Some(&text) {
         match subject {
             Subject::Move(id) => log::warn!("move {id} is stalled: {text}"),
             Subject::Relocation => log::warn!("the relocation is stalled: {text}"),
@@ -28,12 +28,12 @@ pub fn note(subject: Subject, error: &Error) {
 
 /// Clears the recorded error after progress was made.
 pub fn clear(subject: Subject) {
-    TROUBLES.with_borrow_mut(|stalls| stalls.remove(&subject));
+    STALLS.with_borrow_mut(|stalls| stalls.remove(&subject));
 }
 
 /// Drops the errors of moves and relocations that have ended.
-pub fn forget(state: &State) {
-    TROUBLES.with_borrow_mut(|stalls| {
+pub fn remove_finished(state: &State) {
+    STALLS.with_borrow_mut(|stalls| {
         stalls.retain(|subject, _| match subject {
             Subject::Move(id) => state.placement.moves.contains_key(id),
             Subject::Relocation => state.placement.relocation.is_some(),
@@ -42,10 +42,10 @@ pub fn forget(state: &State) {
 }
 
 /// The error that blocks a move. Only the masters of its two sides know it.
-pub fn of(id: MoveId) -> Option<String> {
-    TROUBLES.with_borrow(|stalls| stalls.get(&Subject::Move(id)).cloned())
+pub fn reason(id: MoveId) -> Option<String> {
+    STALLS.with_borrow(|stalls| stalls.get(&Subject::Move(id)).cloned())
 }
 
-pub fn any() -> Option<String> {
-    TROUBLES.with_borrow(|stalls| stalls.values().next().cloned())
+pub fn first_reason() -> Option<String> {
+    STALLS.with_borrow(|stalls| stalls.values().next().cloned())
 }

@@ -4,7 +4,7 @@ use model::{Code, Error};
 
 /// How far a failed request got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum RequestStatus {
     /// The request did not leave this instance: nothing was done.
     NotSent,
     /// The request was sent and no response came: it may have been executed, or may still be.
@@ -16,20 +16,20 @@ pub enum Fate {
 #[derive(Clone, Debug)]
 pub struct CallError {
     pub error: Error,
-    pub fate: Fate,
+    pub status: RequestStatus,
 }
 
 impl CallError {
     pub fn not_sent(error: Error) -> CallError {
-        CallError { error, fate: Fate::NotSent }
+        CallError { error, status: RequestStatus::NotSent }
     }
 
     pub fn sent(error: Error) -> CallError {
-        CallError { error, fate: Fate::Sent }
+        CallError { error, status: RequestStatus::Sent }
     }
 
     pub fn answered(error: Error) -> CallError {
-        CallError { error, fate: Fate::Answered }
+        CallError { error, status: RequestStatus::Answered }
     }
 
     /// The error for a request that changes nothing, or that can be repeated.
@@ -39,9 +39,9 @@ impl CallError {
 
     /// The error for a write: without a response, its outcome is `Unknown`.
     pub fn for_write(self) -> Error {
-        match self.fate {
-            Fate::NotSent | Fate::Answered => self.error,
-            Fate::Sent => {
+        match self.status {
+            RequestStatus::NotSent | RequestStatus::Answered => self.error,
+            RequestStatus::Sent => {
                 Error::new(Code::Unknown, format!("the write may or may not have happened: {}", self.error.message))
                     .with_hint("read before trying again")
             }

@@ -41,7 +41,7 @@ impl Expiry {
 
     /// Makes sure that a scan runs once `deadline` has passed.
     #[inline]
-    pub fn note(&self, deadline: Deadline) {
+    pub fn add_deadline(&self, deadline: Deadline) {
         if deadline < self.earliest.get() {
             self.earliest.set(deadline);
             self.wake();
@@ -84,7 +84,7 @@ fn run(weak: &Weak<Expiry>) {
         }
         let sleep_s = expiry.earliest.get().left_s().max(scan_after_s - now_s());
         drop(expiry);
-        fiber::doze(sleep_s);
+        fiber::suspend_for(sleep_s);
         if fiber::is_cancelled() {
             return;
         }

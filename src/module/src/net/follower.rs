@@ -43,7 +43,7 @@ fn round_trip_us(fd: c_int) -> Option<u32> {
 }
 
 /// The interval between checks of the connections: Tarantool does not report when it reconnects.
-const LOOK_S: f64 = 1.0;
+const CHECK_INTERVAL_S: f64 = 1.0;
 
 thread_local! {
     static FOLLOWING: OnceCell<&'static Following> = const { OnceCell::new() };
@@ -55,19 +55,19 @@ struct Following {
     ports: RefCell<BTreeSet<u16>>,
     /// Tarantool's connections to them.
     sockets: RefCell<Vec<c_int>>,
-    next_look_s: Cell<f64>,
+    next_check_s: Cell<f64>,
 }
 
 /// Sets the ports of the members that this instance replicates from.
 pub fn follow(ports: BTreeSet<u16>) {
     let following = FOLLOWING.with(|cell| {
         *cell.get_or_init(|| {
-            turn::each(acknowledge);
+            turn::on_each_turn(acknowledge);
             Box::leak(Box::default())
         })
     });
     following.ports.replace(ports);
-    following.next_look_s.set(0.0);
+    following.next_check_s.set(0.0);
 }
 
 /// Runs in each turn of the loop.
@@ -78,13 +78,13 @@ fn acknowledge() {
         return;
     }
     let now_s = clock::now_s();
-    if now_s >= following.next_look_s.get() {
-        following.next_look_s.set(now_s + LOOK_S);
+    if now_s >= following.next_check_s.get() {
+        following.next_check_s.set(now_s + CHECK_INTERVAL_S);
         let mut sockets = following.sockets.borrow_mut();
-        sockets.retain(|fd| is_appliers(*fd, &ports));
+        sockets.retain(|fd| is_applier_socket(*fd, &ports));
         // Scan all descriptors only when a connection is missing: there may be thousands.
         if sockets.len() < ports.len() {
-            *sockets = descriptors().filter(|fd| is_appliers(*fd, &ports)).collect();
+            *sockets = descriptors().filter(|fd| is_applier_socket(*fd, &ports)).collect();
         }
     }
     for fd in following.sockets.borrow().iter() {
@@ -99,7 +99,7 @@ fn descriptors() -> impl Iterator<Item = c_int> {
 }
 
 /// Whether `fd` is an applier's connection: one to these ports without TCP_USER_TIMEOUT, which our own sockets set.
-fn is_appliers(fd: c_int, ports: &BTreeSet<u16>) -> bool {
+fn is_applier_socket(fd: c_int, ports: &BTreeSet<u16>) -> bool {
     // SAFETY: the structure has only integers, so zero is valid.
     let mut peer: libc::sockaddr_in6 = unsafe { std::mem::zeroed() };
     let mut size = size_of::<libc::sockaddr_in6>() as libc::socklen_t;

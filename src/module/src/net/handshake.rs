@@ -5,7 +5,7 @@ use super::socket::Socket;
 use crate::host::clock::Deadline;
 use crate::host::error::from_wire;
 use model::{Code, Error, Result};
-use wire::frame::{self, Answer};
+use wire::frame::{self, ResponseBody};
 use wire::greeting;
 use wire::inbound::Inbound;
 use wire::scramble::scramble;
@@ -27,7 +27,7 @@ pub trait Verifier {
 }
 
 /// A connection whose handshake is done.
-pub struct Opened {
+pub struct Connection {
     pub socket: Socket,
     /// Bytes that were read beyond the handshake.
     pub inbound: Inbound,
@@ -43,9 +43,9 @@ pub fn connect(
     (user, password): (&str, &str),
     verifier: Option<&dyn Verifier>,
     deadline: Deadline,
-) -> Result<Opened> {
+) -> Result<Connection> {
     let mut opened =
-        Opened { socket: Socket::connect(address, deadline)?, inbound: Inbound::default(), instance: None };
+        Connection { socket: Socket::connect(address, deadline)?, inbound: Inbound::default(), instance: None };
     let mut shake_hands = || {
         let greeted_as = opened.authenticate(user, password, deadline)?;
         let Some(verifier) = verifier else { return Ok(None) };
@@ -55,10 +55,10 @@ pub fn connect(
     };
     let instance =
         shake_hands().map_err(|error| Error { message: format!("{address}: {}", error.message), ..error })?;
-    Ok(Opened { instance, ..opened })
+    Ok(Connection { instance, ..opened })
 }
 
-impl Opened {
+impl Connection {
     /// Returns the UUID in the server's greeting.
     fn authenticate(&mut self, user: &str, password: &str, deadline: Deadline) -> Result<String> {
         let greeting = self.socket.read_until(&mut self.inbound, deadline, |inbound| Ok(inbound.take()))?;
@@ -77,10 +77,12 @@ impl Opened {
         self.socket.write_all(&request, deadline)?;
         self.socket.read_until(&mut self.inbound, deadline, |inbound| {
             let Some(frame) = inbound.frame()? else { return Ok(None) };
-            match frame.answer()? {
-                Answer::Values(values) if frame.sync == SYNC => Ok(Some(Ok(values.to_vec()))),
-                Answer::Values(_) => Err(Error::new(Code::Unreachable, "the response does not match the request")),
-                Answer::Error(number, text) => Ok(Some(Err(from_wire(number, &text)))),
+            match frame.response()? {
+                ResponseBody::Values(values) if frame.sync == SYNC => Ok(Some(Ok(values.to_vec()))),
+                ResponseBody::Values(_) => {
+                    Err(Error::new(Code::Unreachable, "the response does not match the request"))
+                }
+                ResponseBody::Error(number, text) => Ok(Some(Err(from_wire(number, &text)))),
             }
         })
     }

@@ -19,31 +19,31 @@ const GREETING_BYTES: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Nothing is known about the process.
-    Absent,
-    Held,
+    Unknown,
+    Connected,
     /// The other side closed the last connection with FIN.
     Closed,
 }
 
-pub struct Lifeline {
+pub struct ExitWatch {
     address: String,
     state: Cell<State>,
     changed: Event,
     fiber: RefCell<Option<FiberHandle>>,
 }
 
-impl Lifeline {
+impl ExitWatch {
     pub fn new(address: &str) -> Result<Rc<Self>> {
-        let (address, state) = (address.to_owned(), Cell::new(State::Absent));
+        let (address, state) = (address.to_owned(), Cell::new(State::Unknown));
         Ok(Rc::new(Self { address, state, changed: Event::new()?, fiber: RefCell::new(None) }))
     }
 
     /// Starts to connect, unless already connected. Call when the process is known to be alive. Does not wait.
-    pub fn hold(self: &Rc<Self>) {
+    pub fn start(self: &Rc<Self>) {
         if self.fiber.borrow().as_ref().is_some_and(FiberHandle::is_running) {
             return;
         }
-        self.state.set(State::Absent);
+        self.state.set(State::Unknown);
         let lifeline = Rc::clone(self);
         match fiber::spawn("pico_lifeline", move || lifeline.watch()) {
             Ok(fiber) => *self.fiber.borrow_mut() = Some(fiber),
@@ -53,15 +53,15 @@ impl Lifeline {
 
     fn watch(&self) {
         let Ok(socket) = Socket::connect(&self.address, Deadline::after_ms(CONNECT_MS)) else { return };
-        self.state.set(State::Held);
+        self.state.set(State::Connected);
         let mut buffer = [0; GREETING_BYTES];
         let end = loop {
             match socket.read(&mut buffer) {
                 Ok(Some(0)) => break State::Closed,
                 Ok(Some(_)) => {}
-                Ok(None) if fiber::is_cancelled() => break State::Absent,
+                Ok(None) if fiber::is_cancelled() => break State::Unknown,
                 Ok(None) => _ = socket.wait_readable(Deadline::NEVER),
-                Err(_) => break State::Absent,
+                Err(_) => break State::Unknown,
             }
         };
         self.state.set(end);
@@ -70,7 +70,7 @@ impl Lifeline {
 
     /// Whether the process closed the last connection with FIN. If it is still open, waits until the deadline.
     pub fn was_closed(&self, deadline: Deadline) -> bool {
-        while self.state.get() == State::Held && !deadline.has_passed() && !fiber::is_cancelled() {
+        while self.state.get() == State::Connected && !deadline.has_passed() && !fiber::is_cancelled() {
             self.changed.wait(deadline);
         }
         self.state.get() == State::Closed

@@ -17,8 +17,8 @@ use std::cell::{Cell, RefCell};
 use std::io::IoSlice;
 use std::rc::Rc;
 use wire::batch::{self, BatchArgs};
-use wire::frame::{self, Answer};
-use wire::inbound::{Arrival, Inbound};
+use wire::frame::{self, ResponseBody};
+use wire::inbound::{Inbound, InboundItem};
 use wire::outbound::{ChunkId, Outbound, SLICES_MAX};
 use wire::parts::PART_BYTES;
 use wire::slots::{Key, Slots};
@@ -39,7 +39,7 @@ const NO_SYNC: Key = 0;
 type Outcome = Result<Vec<u8>, CallError>;
 
 /// A fiber that waits for a response.
-struct Wait {
+struct PendingCall {
     waiter: Waiter,
     deadline: Deadline,
     outcome: Option<Outcome>,
@@ -70,13 +70,13 @@ pub struct Link {
     outbound: RefCell<Outbound>,
     /// One batch for each durability level, so that a write that needs only the master's WAL does not wait for others.
     batches: [RefCell<Batch>; Durability::ALL.len()],
-    waits: RefCell<Slots<Wait>>,
+    waits: RefCell<Slots<PendingCall>>,
     frames: RefCell<Slots<Frame>>,
     /// Whether the writer has been woken for pending data.
     write_requested: Cell<bool>,
     writer: RefCell<Option<FiberHandle>>,
-    room: Event,
-    waiting_for_room: Cell<usize>,
+    capacity_freed: Event,
+    waiting_for_capacity: Cell<usize>,
     broken: RefCell<Option<Error>>,
     was_closed: Cell<bool>,
     /// The other side's protocol version; None until it is queried.
@@ -85,15 +85,15 @@ pub struct Link {
 }
 
 /// Unregisters a waiting fiber when it stops waiting, for any reason.
-struct Registered<'a> {
+struct PendingCallGuard<'a> {
     link: &'a Link,
     key: Key,
 }
 
-impl Drop for Registered<'_> {
+impl Drop for PendingCallGuard<'_> {
     fn drop(&mut self) {
         self.link.waits.borrow_mut().remove(self.key);
-        self.link.tell_room();
+        self.link.notify_capacity();
     }
 }
 
@@ -115,8 +115,8 @@ impl Link {
             frames: RefCell::new(Slots::new(FRAMES_MAX)),
             write_requested: Cell::new(false),
             writer: RefCell::new(None),
-            room: Event::new()?,
-            waiting_for_room: Cell::new(0),
+            capacity_freed: Event::new()?,
+            waiting_for_capacity: Cell::new(0),
             broken: RefCell::new(None),
             was_closed: Cell::new(false),
             protocol: Cell::new(None),
@@ -128,11 +128,11 @@ impl Link {
         let reading = Rc::clone(&link);
         let reader = fiber::spawn("pico_read", move || {
             let cause = reading.read_all(inbound);
-            reading.break_off(cause.clone());
+            reading.disconnect(cause.clone());
             on_break(&cause);
         });
         if let Err(error) = reader {
-            link.break_off(error.clone());
+            link.disconnect(error.clone());
             return Err(error);
         }
         let as_expire: Rc<dyn Expire> = link.clone();
@@ -146,7 +146,7 @@ impl Link {
 
     /// Calls `procedure` and waits for what it returns.
     pub fn call(&self, procedure: &str, args: &[u8], priority: Priority, deadline: Deadline) -> Outcome {
-        if args.len() > PART_BYTES && self.reads(protocol::PARTS, deadline)? {
+        if args.len() > PART_BYTES && self.supports(protocol::PARTS, deadline)? {
             return self.call_in_parts(procedure, args, priority, deadline);
         }
         self.call_whole(procedure, args, priority, deadline)
@@ -164,8 +164,8 @@ impl Link {
         args: &[u8],
         priority: Priority,
         deadline: Deadline,
-    ) -> Result<Registered<'_>, CallError> {
-        self.wait_for_room(deadline)?;
+    ) -> Result<PendingCallGuard<'_>, CallError> {
+        self.wait_for_capacity(deadline)?;
         let wait = self.register(deadline)?;
         self.push_frame(priority, procedure, args, Content::Call(wait.key))?;
         Ok(wait)
@@ -173,11 +173,11 @@ impl Link {
 
     /// Adds `operation` to the batch for its durability, which is sent at the end of this loop turn, and waits for its
     /// result.
-    pub fn operate(&self, operation: &[u8], durability: Durability, deadline: Deadline) -> Outcome {
+    pub fn call_batched(&self, operation: &[u8], durability: Durability, deadline: Deadline) -> Outcome {
         if operation.len() > PART_BYTES {
-            return self.operate_alone(operation, deadline);
+            return self.call_in_own_batch(operation, deadline);
         }
-        self.wait_for_room(deadline)?;
+        self.wait_for_capacity(deadline)?;
         let wait = self.register(deadline)?;
         let batch = &self.batches[durability as usize];
         let is_full = {
@@ -205,7 +205,7 @@ impl Link {
     }
 
     /// Closes the connection; waiting fibers fail with `cause`.
-    pub fn break_off(&self, cause: Error) {
+    pub fn disconnect(&self, cause: Error) {
         if self.is_broken() {
             return;
         }
@@ -216,7 +216,7 @@ impl Link {
         for wait in self.waits.borrow_mut().iter_mut() {
             settle(wait, Err(CallError::not_sent(cause.clone())));
         }
-        self.room.notify_all();
+        self.capacity_freed.notify_all();
         if let Some(writer) = &*self.writer.borrow() {
             writer.wake();
         }
@@ -246,7 +246,7 @@ impl Link {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         !self.waits.borrow().is_full()
             && self.frames.borrow().len() < FRAMES_MAX - 1
             && self.outbound.borrow().len_bytes() < OUTBOUND_BYTES_MAX
@@ -256,17 +256,17 @@ impl Link {
         Error::new(Code::LimitExceeded, format!("too many requests are waiting for {}", self.address))
     }
 
-    fn wait_for_room(&self, deadline: Deadline) -> Result<(), CallError> {
+    fn wait_for_capacity(&self, deadline: Deadline) -> Result<(), CallError> {
         self.check_up()?;
-        while !self.has_room() {
-            self.waiting_for_room.set(self.waiting_for_room.get() + 1);
-            let parked = self.room.wait(deadline);
-            self.waiting_for_room.set(self.waiting_for_room.get() - 1);
+        while !self.has_capacity() {
+            self.waiting_for_capacity.set(self.waiting_for_capacity.get() + 1);
+            let parked = self.capacity_freed.wait(deadline);
+            self.waiting_for_capacity.set(self.waiting_for_capacity.get() - 1);
             self.check_up()?;
-            if parked == fiber::Parked::Late && !self.has_room() {
+            if parked == fiber::WaitOutcome::TimedOut && !self.has_capacity() {
                 return Err(CallError::not_sent(self.congested()));
             }
-            if parked == fiber::Parked::Cancelled {
+            if parked == fiber::WaitOutcome::Cancelled {
                 return Err(CallError::not_sent(cancelled()));
             }
         }
@@ -274,21 +274,21 @@ impl Link {
     }
 
     #[inline]
-    fn tell_room(&self) {
-        if self.waiting_for_room.get() > 0 && self.has_room() {
-            self.room.notify_one();
+    fn notify_capacity(&self) {
+        if self.waiting_for_capacity.get() > 0 && self.has_capacity() {
+            self.capacity_freed.notify_one();
         }
     }
 
-    fn register(&self, deadline: Deadline) -> Result<Registered<'_>, CallError> {
-        let wait = Wait { waiter: Waiter::new(), deadline, outcome: None };
+    fn register(&self, deadline: Deadline) -> Result<PendingCallGuard<'_>, CallError> {
+        let wait = PendingCall { waiter: Waiter::new(), deadline, outcome: None };
         let key = self.waits.borrow_mut().insert(wait).map_err(|_| CallError::not_sent(self.congested()))?;
-        self.expiry.note(deadline);
-        Ok(Registered { link: self, key })
+        self.expiry.add_deadline(deadline);
+        Ok(PendingCallGuard { link: self, key })
     }
 
     /// Parks the fiber until the response arrives, the link breaks or the deadline passes.
-    fn await_outcome(&self, wait: &Registered<'_>) -> Outcome {
+    fn await_outcome(&self, wait: &PendingCallGuard<'_>) -> Outcome {
         loop {
             match self.waits.borrow_mut().get_mut(wait.key) {
                 Some(pending) => {
@@ -362,7 +362,7 @@ impl Link {
             }
             self.batches.iter().for_each(|batch| self.close_batch(batch));
             if let Err(error) = self.write_pending() {
-                self.break_off(self.lost(&error));
+                self.disconnect(self.lost(&error));
             }
         }
     }
@@ -377,8 +377,8 @@ impl Link {
             };
             match written {
                 Some(count) => {
-                    self.outbound.borrow_mut().written(count);
-                    self.tell_room();
+                    self.outbound.borrow_mut().on_written(count);
+                    self.notify_capacity();
                 }
                 None => {
                     self.socket.wait_writable(Deadline::NEVER);
@@ -399,7 +399,7 @@ impl Link {
             if fiber::is_cancelled() {
                 return self.lost(&"this process is exiting");
             }
-            let room = inbound.room();
+            let room = inbound.free_space();
             let room_bytes = room.len();
             let is_drained = match self.socket.read(room) {
                 Ok(Some(0)) => {
@@ -407,7 +407,7 @@ impl Link {
                     return self.lost(&"the other side closed the connection");
                 }
                 Ok(Some(count)) => {
-                    inbound.filled(count);
+                    inbound.on_read(count);
                     if let Err(error) = self.take_frames(&mut inbound) {
                         return self.lost(&error);
                     }
@@ -438,10 +438,10 @@ impl Link {
     }
 
     fn take_frames(&self, inbound: &mut Inbound) -> Result<()> {
-        while let Some(arrival) = inbound.arrival()? {
+        while let Some(arrival) = inbound.next_item()? {
             let (sync, answer) = match arrival {
-                Arrival::Frame(frame) => (frame.sync, frame.answer().map_err(|error| self.unreadable(&error))),
-                Arrival::TooLarge { sync, bytes } => (sync, Err(self.answer_too_large(bytes))),
+                InboundItem::Frame(frame) => (frame.sync, frame.response().map_err(|error| self.unreadable(&error))),
+                InboundItem::TooLarge { sync, bytes } => (sync, Err(self.answer_too_large(bytes))),
             };
             let Some(request) = self.frames.borrow_mut().remove(sync) else { continue };
             match answer {
@@ -449,7 +449,7 @@ impl Link {
                 // This affects no other request, and the request may have been executed.
                 Err(error) => self.settle_all(request.content.keys(), &CallError::sent(error)),
             }
-            self.tell_room();
+            self.notify_capacity();
         }
         Ok(())
     }
@@ -465,19 +465,19 @@ impl Link {
         Error::new(Code::LimitExceeded, message).with_hint("request less data at a time")
     }
 
-    fn meaningless(&self) -> Error {
+    fn malformed_batch_error(&self) -> Error {
         Error::internal(format!("{} sent a malformed response to a batch", self.address))
     }
 
     /// Delivers a response to the fibers that wait for it.
-    fn deliver(&self, content: Content, answer: Answer<'_>) {
+    fn deliver(&self, content: Content, answer: ResponseBody<'_>) {
         match (content, answer) {
             (Content::Call(key), answer) => {
                 if let Some(wait) = self.waits.borrow_mut().get_mut(key) {
                     settle(wait, outcome_of(answer));
                 }
             }
-            (Content::Batch(keys), Answer::Values(value)) => match batch::answers(value) {
+            (Content::Batch(keys), ResponseBody::Values(value)) => match batch::split_results(value) {
                 Ok(answers) if answers.len() == keys.len() => {
                     let mut waits = self.waits.borrow_mut();
                     for (key, answer) in keys.iter().zip(answers) {
@@ -487,10 +487,10 @@ impl Link {
                     }
                 }
                 _ => {
-                    self.settle_all(&keys, &CallError::sent(self.meaningless()));
+                    self.settle_all(&keys, &CallError::sent(self.malformed_batch_error()));
                 }
             },
-            (Content::Batch(keys), Answer::Error(number, text)) => {
+            (Content::Batch(keys), ResponseBody::Error(number, text)) => {
                 self.settle_all(&keys, &CallError::answered(from_wire(number, &text)));
             }
         }
@@ -506,10 +506,10 @@ impl Content {
     }
 }
 
-fn outcome_of(answer: Answer<'_>) -> Outcome {
+fn outcome_of(answer: ResponseBody<'_>) -> Outcome {
     match answer {
-        Answer::Values(values) => Ok(values.to_vec()),
-        Answer::Error(number, text) => Err(CallError::answered(from_wire(number, &text))),
+        ResponseBody::Values(values) => Ok(values.to_vec()),
+        ResponseBody::Error(number, text) => Err(CallError::answered(from_wire(number, &text))),
     }
 }
 
@@ -518,7 +518,7 @@ fn cancelled() -> Error {
 }
 
 /// Sets a waiting call's outcome, unless it already has one, and wakes its fiber.
-fn settle(wait: &mut Wait, outcome: Outcome) {
+fn settle(wait: &mut PendingCall, outcome: Outcome) {
     if wait.outcome.is_none() {
         wait.outcome = Some(outcome);
         wait.waiter.wake();

@@ -29,7 +29,7 @@ const BIND_TIMEOUT_MS: u64 = 5_000;
 const ACCEPT_PAUSE_S: f64 = 0.05;
 
 /// Handles a call: `(function, args) -> one MessagePack object`. May yield.
-pub type Answerer = dyn Fn(&str, &[u8]) -> Result<Vec<u8>>;
+pub type CallHandler = dyn Fn(&str, &[u8]) -> Result<Vec<u8>>;
 
 const ADMIN: &str = "admin";
 
@@ -61,16 +61,16 @@ impl Passwords {
 }
 
 /// A running server. Dropping it stops it without waiting.
-pub struct MiniServer {
+pub struct DiscoveryServer {
     state: Rc<State>,
     accepting: FiberHandle,
 }
 
 struct State {
     passwords: Passwords,
-    answer: Box<Answerer>,
+    answer: Box<CallHandler>,
     /// Describes what the instance is waiting for.
-    waits: Box<dyn Fn() -> String>,
+    describe_wait: Box<dyn Fn() -> String>,
     stopping: Cell<bool>,
     listener: RefCell<Option<Rc<Listener>>>,
     sockets: RefCell<Vec<Weak<Socket>>>,
@@ -81,7 +81,7 @@ struct State {
 
 impl State {
     /// Whether the running fiber must exit. Tarantool 3 cancels all fibers when the process exits, and waits for them.
-    fn is_over(&self) -> bool {
+    fn must_stop(&self) -> bool {
         self.stopping.get() || fiber::is_cancelled()
     }
 }
@@ -103,7 +103,7 @@ impl Drop for Running {
     }
 }
 
-impl MiniServer {
+impl DiscoveryServer {
     /// Listens on `host:port`.
     ///
     /// Errors: `Config` when the address cannot be bound.
@@ -112,12 +112,12 @@ impl MiniServer {
         passwords: Passwords,
         answer: impl Fn(&str, &[u8]) -> Result<Vec<u8>> + 'static,
         waits: impl Fn() -> String + 'static,
-    ) -> Result<MiniServer> {
+    ) -> Result<DiscoveryServer> {
         let listener = Rc::new(Listener::bind(listen, Deadline::after_ms(BIND_TIMEOUT_MS))?);
         let state = Rc::new(State {
             passwords,
             answer: Box::new(answer),
-            waits: Box::new(waits),
+            describe_wait: Box::new(waits),
             stopping: Cell::new(false),
             listener: RefCell::new(Some(Rc::clone(&listener))),
             sockets: RefCell::default(),
@@ -126,7 +126,7 @@ impl MiniServer {
         });
         let running = Running::new(&state);
         let accepting = fiber::spawn("pico_discovery", move || accept_all(running, listener))?;
-        Ok(MiniServer { state, accepting })
+        Ok(DiscoveryServer { state, accepting })
     }
 
     /// Stops listening, closes all connections and waits until the last fiber has ended: then the address is free.
@@ -150,7 +150,7 @@ impl MiniServer {
     }
 }
 
-impl Drop for MiniServer {
+impl Drop for DiscoveryServer {
     fn drop(&mut self) {
         self.begin_stop();
     }
@@ -158,9 +158,9 @@ impl Drop for MiniServer {
 
 fn accept_all(running: Running, listener: Rc<Listener>) {
     let state = &running.0;
-    while !state.is_over() {
+    while !state.must_stop() {
         match listener.accept() {
-            Ok(Some(socket)) => welcome(state, socket),
+            Ok(Some(socket)) => spawn_connection(state, socket),
             Ok(None) => {
                 listener.wait();
             }
@@ -173,7 +173,7 @@ fn accept_all(running: Running, listener: Rc<Listener>) {
 }
 
 /// Starts a fiber for a connection, unless there are too many.
-fn welcome(state: &Rc<State>, socket: Socket) {
+fn spawn_connection(state: &Rc<State>, socket: Socket) {
     let mut sockets = state.sockets.borrow_mut();
     sockets.retain(|socket| socket.strong_count() > 0);
     if sockets.len() >= CONNECTIONS_MAX {
@@ -198,14 +198,14 @@ fn serve(state: &State, socket: &Socket) -> Result<()> {
     let mut inbound = Inbound::new(REQUEST_BYTES_MAX);
     let mut user = None;
     let mut out = Vec::new();
-    while !state.is_over() {
+    while !state.must_stop() {
         let timeout_ms = if user.is_some() { IDLE_TIMEOUT_MS } else { HANDSHAKE_TIMEOUT_MS };
         out.clear();
         socket.read_until(&mut inbound, Deadline::after_ms(timeout_ms), |inbound| {
             let Some(frame) = inbound.frame()? else { return Ok(None) };
             let answer = respond(state, &frame, &salt, &mut user);
             match &answer {
-                Ok(object) => frame::write_answer(&mut out, frame.sync, object.as_deref()),
+                Ok(object) => frame::write_response(&mut out, frame.sync, object.as_deref()),
                 Err(error) => frame::write_error(&mut out, frame.sync, error),
             }
             Ok(Some(()))
@@ -233,9 +233,10 @@ fn respond(state: &State, frame: &Frame<'_>, salt: &Scramble, user: &mut Option<
             let (function, args) = frame.call()?;
             guard::contain(|| (state.answer)(function, args)).map(Some)
         }
-        _ => {
-            Err(Error::new(Code::NotReady, format!("this instance is not part of a cluster yet: {}", (state.waits)())))
-        }
+        _ => Err(Error::new(
+            Code::NotReady,
+            format!("this instance is not part of a cluster yet: {}", (state.describe_wait)()),
+        )),
     }
 }
 

@@ -19,10 +19,10 @@ pub mod pool;
 pub mod protocol;
 mod socket;
 
-pub use error::{CallError, Fate};
+pub use error::{CallError, RequestStatus};
 pub use handshake::Verifier;
 pub use link::ARGS_BYTES_MAX;
-pub use mini_server::{MiniServer, Passwords};
+pub use mini_server::{DiscoveryServer, Passwords};
 pub use peer::InstancePeer;
 pub use pool::{LinkEvent, Pool};
 pub use socket::{Listener, Socket};

@@ -5,8 +5,8 @@
 
 use super::Priority;
 use super::error::CallError;
-use super::handshake::{self, Opened};
-use super::lifeline::Lifeline;
+use super::handshake::{self, Connection};
+use super::lifeline::ExitWatch;
 use super::link::Link;
 use super::pool::{LinkEvent, Shared};
 use crate::host::clock::Deadline;
@@ -42,9 +42,9 @@ pub struct Peer {
     settled: Event,
     pause_ms: Cell<u64>,
     was_closed: Cell<bool>,
-    lifeline: Rc<Lifeline>,
+    exit_watch: Rc<ExitWatch>,
     /// Whether calls fail at once instead of waiting for a connection, because none is expected.
-    is_given_up: Cell<bool>,
+    fails_fast: Cell<bool>,
     /// The UUID of the instance that the last connection led to; None in a pool that does not verify.
     instance: RefCell<Option<String>>,
 }
@@ -73,8 +73,13 @@ impl InstancePeer {
 
     /// Sends one operation in the batch that its durability has in this loop turn; returns the object that
     /// `picodata.peer.batch` returned for it.
-    pub fn operate(&self, operation: &[u8], durability: Durability, deadline: Deadline) -> Result<Vec<u8>, CallError> {
-        self.link(deadline)?.operate(operation, durability, deadline)
+    pub fn call_batched(
+        &self,
+        operation: &[u8],
+        durability: Durability,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>, CallError> {
+        self.link(deadline)?.call_batched(operation, durability, deadline)
     }
 
     /// Checks that the instance accepts an operation of this size.
@@ -105,8 +110,8 @@ impl Peer {
             settled: Event::new()?,
             pause_ms: Cell::new(PAUSE_MIN_MS),
             was_closed: Cell::new(false),
-            lifeline: Lifeline::new(address)?,
-            is_given_up: Cell::new(false),
+            exit_watch: ExitWatch::new(address)?,
+            fails_fast: Cell::new(false),
             instance: RefCell::new(None),
         }))
     }
@@ -131,14 +136,14 @@ impl Peer {
     }
 
     /// Starts watching for the exit of the process, for `has_exited`. Call after it has responded.
-    pub fn watch_end(&self) {
-        self.lifeline.hold();
+    pub fn watch_exit(&self) {
+        self.exit_watch.start();
     }
 
     /// Whether the process closed the watch connection with FIN and has accepted none since; waits for that until the
     /// deadline. Together with refused connections, this proves that it has exited.
-    pub fn has_ended(&self, deadline: Deadline) -> bool {
-        self.lifeline.was_closed(deadline)
+    pub fn has_exited(&self, deadline: Deadline) -> bool {
+        self.exit_watch.was_closed(deadline)
     }
 
     /// Calls a C procedure with `args`, one MessagePack array. Returns its result, one MessagePack object. Connects
@@ -156,8 +161,8 @@ impl Peer {
     /// Whether the instance supports this protocol version.
     ///
     /// Errors: any error from querying its version.
-    pub fn reads(self: &Rc<Self>, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
-        self.link(deadline)?.reads(protocol, deadline)
+    pub fn supports(self: &Rc<Self>, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
+        self.link(deadline)?.supports(protocol, deadline)
     }
 
     /// Sends a one-way call ahead of all others. Never waits: without a connection the message is lost, and a
@@ -206,7 +211,7 @@ impl Peer {
         if let Ok(link) = self.link_now() {
             return Ok(link);
         }
-        while matches!(&*self.state.borrow(), State::Connecting(_)) && !self.is_given_up.get() {
+        while matches!(&*self.state.borrow(), State::Connecting(_)) && !self.fails_fast.get() {
             let parked = self.settled.wait(deadline);
             parked.or_error(&format!("a connection to {}", self.address)).map_err(CallError::not_sent)?;
         }
@@ -239,7 +244,7 @@ impl Peer {
         let result = self.attempt();
         if matches!(&*self.state.borrow(), State::Closed) {
             if let Ok(link) = result {
-                link.break_off(self.why_down());
+                link.disconnect(self.why_down());
             }
             return;
         }
@@ -247,10 +252,10 @@ impl Peer {
             Ok(link) => {
                 self.pause_ms.set(PAUSE_MIN_MS);
                 self.was_closed.set(false);
-                self.is_given_up.set(false);
+                self.fails_fast.set(false);
                 self.state.replace(State::Up(link));
                 self.settled.notify_all();
-                self.shared.tell(&self.address, LinkEvent::Up);
+                self.shared.notify(&self.address, LinkEvent::Up);
             }
             Err(error) => self.went_down(&error),
         }
@@ -259,7 +264,7 @@ impl Peer {
     fn attempt(self: &Rc<Self>) -> Result<Rc<Link>> {
         let deadline = Deadline::after_ms(CONNECT_TIMEOUT_MS);
         let Shared { user, password, verifier, .. } = &*self.shared;
-        let Opened { socket, inbound, instance } =
+        let Connection { socket, inbound, instance } =
             handshake::connect(&self.address, (user, password), verifier.as_deref(), deadline)?;
         self.instance.replace(instance);
         let peer = Rc::downgrade(self);
@@ -287,28 +292,28 @@ impl Peer {
         self.pause_ms.set((pause_ms * 2).min(PAUSE_MAX_MS));
         self.state.replace(State::Down { retry_after, cause: Some(cause.clone()) });
         self.settled.notify_all();
-        self.shared.tell(&self.address, if was_up { LinkEvent::Down } else { LinkEvent::Failed });
+        self.shared.notify(&self.address, if was_up { LinkEvent::Down } else { LinkEvent::Failed });
     }
 
     /// Fails all waiting calls. Until a connection succeeds again, requests fail at once and each starts a connection
     /// attempt.
-    pub fn give_up(&self, cause: Error) {
-        self.is_given_up.set(true);
+    pub fn fail_fast(&self, cause: Error) {
+        self.fails_fast.set(true);
         let link = match &*self.state.borrow() {
             State::Up(link) => Some(Rc::clone(link)),
             _ => None,
         };
         match link {
-            Some(link) => link.break_off(cause),
+            Some(link) => link.disconnect(cause),
             None => self.settled.notify_all(),
         }
     }
 
     /// Closes the connection for good.
     pub(super) fn close(&self) {
-        self.lifeline.stop();
+        self.exit_watch.stop();
         if let State::Up(link) = self.state.replace(State::Closed) {
-            link.break_off(self.why_down());
+            link.disconnect(self.why_down());
         }
         self.settled.notify_all();
     }

@@ -33,7 +33,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub fn tell(&self, address: &str, event: LinkEvent) {
+    pub fn notify(&self, address: &str, event: LinkEvent) {
         let listeners = self.listeners.borrow().clone();
         for listener in listeners {
             // The hook logs a listener's panic, which must not affect the connection.

@@ -16,7 +16,7 @@ pub const SNAPSHOT_ROWS: u64 = 2;
 const VARIABLE: &str = "PICODATA_PROTOCOL";
 
 /// This instance's protocol version.
-pub fn own() -> u64 {
+pub fn own_version() -> u64 {
     static OWN: OnceLock<u64> = OnceLock::new();
     let chosen = || std::env::var(VARIABLE).ok().and_then(|number| number.parse().ok()).unwrap_or(SNAPSHOT_ROWS);
     *OWN.get_or_init(chosen)
@@ -24,7 +24,7 @@ pub fn own() -> u64 {
 
 /// Writes the response of `LOG_END_PROCEDURE`.
 pub fn write_log_end(log_end: [u64; 3], out: &mut Vec<u8>) {
-    let protocol = Some(own()).filter(|own| *own > 0);
+    let protocol = Some(own_version()).filter(|own| *own > 0);
     write_array_len(out, log_end.len() + usize::from(protocol.is_some()));
     log_end.into_iter().chain(protocol).for_each(|number| write_uint(out, number));
 }
@@ -32,7 +32,7 @@ pub fn write_log_end(log_end: [u64; 3], out: &mut Vec<u8>) {
 /// Returns the protocol version from a response to `LOG_END_PROCEDURE`; 0 if the instance reports none.
 ///
 /// Errors: the call's, such as `NotReady`.
-pub fn read(answer: Result<Vec<u8>, CallError>) -> Result<u64, CallError> {
+pub fn parse_version(answer: Result<Vec<u8>, CallError>) -> Result<u64, CallError> {
     let number = |answer: &[u8]| -> Result<u64> {
         let mut reader = Reader::new(answer);
         if reader.array_len()? < 4 {

@@ -20,8 +20,8 @@ const WAIT_S: f64 = 60.0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// The socket is ready, or the wake-up was spurious: try the operation.
-    Maybe,
-    Late,
+    MaybeReady,
+    TimedOut,
 }
 
 /// A connected socket.
@@ -104,11 +104,11 @@ impl Socket {
             if let Some(found) = done(inbound)? {
                 return Ok(found);
             }
-            match self.read(inbound.room()) {
+            match self.read(inbound.free_space()) {
                 Ok(Some(0)) => return Err(broken(&"the other side closed it")),
-                Ok(Some(count)) => inbound.filled(count),
+                Ok(Some(count)) => inbound.on_read(count),
                 Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "cancelled")),
-                Ok(None) if self.wait_readable(deadline) == Readiness::Late => {
+                Ok(None) if self.wait_readable(deadline) == Readiness::TimedOut => {
                     return Err(Error::new(Code::Timeout, "timed out waiting for a response"));
                 }
                 Ok(None) => {}
@@ -123,7 +123,7 @@ impl Socket {
             match self.write(&[IoSlice::new(bytes)]) {
                 Ok(Some(count)) => bytes = &bytes[count..],
                 Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "cancelled")),
-                Ok(None) if self.wait_writable(deadline) == Readiness::Late => {
+                Ok(None) if self.wait_writable(deadline) == Readiness::TimedOut => {
                     return Err(Error::new(Code::Timeout, "timed out waiting for the other side to read"));
                 }
                 Ok(None) => {}
@@ -186,11 +186,11 @@ fn none_if_would_block<T>(result: std::io::Result<T>) -> std::io::Result<Option<
 fn wait(fd: RawFd, events: CoIOFlags, deadline: Deadline) -> Readiness {
     let left_s = deadline.left_s();
     if left_s == 0.0 {
-        return Readiness::Late;
+        return Readiness::TimedOut;
     }
     // SAFETY: the descriptor is open, because the caller borrows its owner; called on a fiber of the tx thread.
     unsafe { coio_wait(fd, events.bits(), left_s.min(WAIT_S)) };
-    Readiness::Maybe
+    Readiness::MaybeReady
 }
 
 fn set_option(fd: RawFd, level: c_int, option: c_int, value: c_int) -> std::io::Result<()> {
@@ -263,7 +263,7 @@ fn connect_one(address: SocketAddr, deadline: Deadline) -> std::io::Result<Socke
     start_connect(stream.as_raw_fd(), address)?;
     let socket = Socket::new(stream)?;
     loop {
-        if socket.wait_writable(deadline) == Readiness::Late {
+        if socket.wait_writable(deadline) == Readiness::TimedOut {
             return Err(std::io::Error::new(ErrorKind::TimedOut, "connection timed out"));
         }
         if let Some(error) = socket.stream.take_error()? {

@@ -6,7 +6,7 @@
 //! after the whole cluster has moved, when the addresses in the catalog are stale and only those in `peers` work.
 //! Instances that start together may not be listening yet, so the announcement is repeated until a leader is known.
 
-use crate::host::{Call, Deadline, Parked, failpoint, fiber};
+use crate::host::{Call, Deadline, WaitOutcome, failpoint, fiber};
 use crate::net::CallError;
 use crate::node::{self, Node};
 use boot::Address;
@@ -15,39 +15,39 @@ use model::{RaftId, Result};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub const AWAKE_DOOR: &str = "picodata.peer.awake";
+pub const AWAKE_RPC: &str = "picodata.peer.awake";
 
 /// The most members to notify; each forwards the announcement to the leader.
-const TOLD_MAX: usize = 8;
+const NOTIFIED_MAX: usize = 8;
 const TIMEOUT_MS: u64 = 2_000;
 /// The pause before an unreachable member is tried again, and how long to keep trying.
-const AGAIN_MS: u64 = 200;
+const RETRY_MS: u64 = 200;
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 
 /// Announces this instance's start to other members, the configured peers first. Does not wait: they would eventually
 /// reconnect anyway.
-pub fn tell(node: &'static Node, members: &BTreeSet<Address>) {
+pub fn announce_start(node: &'static Node, members: &BTreeSet<Address>) {
     let me = &node.config.advertise;
     let peers: BTreeSet<Address> = node.config.peers.iter().cloned().collect();
     let rest = me.others(members).filter(|member| !peers.contains(*member));
-    for member in me.others(&peers).chain(rest).take(TOLD_MAX) {
+    for member in me.others(&peers).chain(rest).take(NOTIFIED_MAX) {
         let member = member.clone();
-        if let Err(error) = fiber::spawn("pico_awake", move || tell_one(node, &member)) {
+        if let Err(error) = fiber::spawn("pico_awake", move || announce_to(node, &member)) {
             log::warn!("cannot start a fiber to announce this instance: {error}");
         }
     }
 }
 
-fn tell_one(node: &Node, member: &Address) {
+fn announce_to(node: &Node, member: &Address) {
     let args = args(&node.config.advertise.to_string(), false, Some(node.me.raft_id));
     let give_up = Deadline::after(GIVE_UP_AFTER);
-    while let Err(error) = node.call_any(member, AWAKE_DOOR, &args, Deadline::after_ms(TIMEOUT_MS)) {
+    while let Err(error) = node.call_any(member, AWAKE_RPC, &args, Deadline::after_ms(TIMEOUT_MS)) {
         let error = CallError::for_read(error);
         if node.raft.leader().is_some() || give_up.has_passed() {
             log::debug!("could not announce this instance to {member}: {error}");
             return;
         }
-        if node.raft.changed.wait(Deadline::after_ms(AGAIN_MS)) == Parked::Cancelled {
+        if node.raft.changed.wait(Deadline::after_ms(RETRY_MS)) == WaitOutcome::Cancelled {
             return;
         }
     }
@@ -61,12 +61,12 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let raft_id = if count > 2 { Some(reader.uint()?) } else { None };
     failpoint::reach("start.heard");
     if let Some(raft_id) = raft_id.filter(|raft_id| !node.is_expelled(*raft_id)) {
-        node.heard_from(raft_id, &address)?;
+        node.record_sender(raft_id, &address)?;
     }
     if is_forwarded {
         connect(node, &address)?;
     } else {
-        announce(node, &address, raft_id)?;
+        connect_and_forward(node, &address, raft_id)?;
     }
     let mut reply = Vec::new();
     write_nil(&mut reply);
@@ -74,12 +74,12 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Reconnects to the instance at `address` and forwards the announcement to the leader, with the Raft id if known.
-pub fn announce(node: &Node, address: &str, raft_id: Option<RaftId>) -> Result<()> {
+pub fn connect_and_forward(node: &Node, address: &str, raft_id: Option<RaftId>) -> Result<()> {
     connect(node, address)?;
     if let Some(leader) = node.raft.leader().filter(|leader| *leader != node.me.raft_id) {
         // Best effort: if this instance knows no leader or an old one, other members were notified too.
         let sent = node.pool.peer(&node.address_of(leader)?.to_string()).map_err(CallError::not_sent);
-        let _ = sent.and_then(|leader| leader.send(AWAKE_DOOR, &args(address, true, raft_id)));
+        let _ = sent.and_then(|leader| leader.send(AWAKE_RPC, &args(address, true, raft_id)));
     }
     Ok(())
 }

@@ -3,14 +3,14 @@
 use crate::host::{Deadline, Event};
 use catalog::SchemaId;
 use model::Result;
-use replication::Kept;
+use replication::MemberPosition;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 /// The result of comparing an instance's actual schema with the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inspection {
+pub struct SchemaInspection {
     /// The catalog version that last changed a definition, or who can log in.
     pub version: u64,
     pub digest: u64,
@@ -20,21 +20,21 @@ pub struct Inspection {
     pub users_by_hand: Vec<String>,
 }
 
-pub struct Facts {
+pub struct LocalStatus {
     /// This process's incarnation; 0 until the cluster has registered it.
     pub incarnation: Cell<u64>,
     /// The version of the catalog records about this instance that its reports refer to.
-    pub seen: Cell<u64>,
+    pub seen_version: Cell<u64>,
     /// Whether this incarnation has ever reported being ready.
     pub was_ready: Cell<bool>,
     pub follows: RefCell<Option<(u64, BTreeSet<String>)>>,
     pub schema: RefCell<Option<(SchemaId, Option<String>)>>,
     /// The master term in which this instance last reconciled Tarantool's schema with the catalog, and the last schema
     /// change that was finished then.
-    pub conformed: Cell<(u64, SchemaId)>,
+    pub reconciled: Cell<(u64, SchemaId)>,
     /// The result of the last schema inspection.
-    pub inspection: RefCell<Option<Inspection>>,
-    pub fenced: RefCell<Option<(u64, Kept)>>,
+    pub inspection: RefCell<Option<SchemaInspection>>,
+    pub fenced: RefCell<Option<(u64, MemberPosition)>>,
     /// The time until which it counts as a replica that lacks memory for its master's rows.
     pub lacks_memory_until: Cell<Deadline>,
     /// The number of buckets that it owns as a master but does not have in its data.
@@ -43,16 +43,16 @@ pub struct Facts {
     pub changed: Event,
 }
 
-impl Facts {
+impl LocalStatus {
     /// The initial status, of an instance that does not follow any other yet.
     pub fn new() -> Result<Self> {
         Ok(Self {
             incarnation: Cell::new(0),
-            seen: Cell::new(0),
+            seen_version: Cell::new(0),
             was_ready: Cell::new(false),
             follows: RefCell::new(Some((0, BTreeSet::new()))),
             schema: RefCell::new(None),
-            conformed: Cell::new((0, 0)),
+            reconciled: Cell::new((0, 0)),
             inspection: RefCell::new(None),
             fenced: RefCell::new(None),
             lacks_memory_until: Cell::new(Deadline::after_ms(0)),

@@ -12,8 +12,8 @@ use crate::host::{Deadline, session};
 use crate::local::format;
 use crate::net::{Pool, SERVICE_USER, Verifier};
 use crate::node;
-use boot::member::Record;
-use boot::{Address, Answer, Config, Hello, Introduction, Member};
+use boot::member::InstanceRecord;
+use boot::{Address, Config, Hello, HelloResponse, Introduction, Member};
 use catalog::op::FORMAT_7;
 use catalog::{Instance, InstanceState};
 use model::msgpack::{Reader, write_array_len, write_bin};
@@ -24,7 +24,7 @@ use std::fmt;
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
-pub const DISCOVER_DOOR: &str = "picodata.peer.discover";
+pub const DISCOVER_RPC: &str = "picodata.peer.discover";
 
 /// Tarantool's number of `admin`, who may call any function.
 const ADMIN_UID: u32 = 1;
@@ -71,7 +71,7 @@ pub fn own() -> Result<Member> {
 
 /// False in processes that behave as an older build, for tests.
 pub fn is_exchanged() -> bool {
-    format::reads() >= FORMAT_7
+    format::newest_readable() >= FORMAT_7
 }
 
 /// Creates a pool that connects only to members of this instance's cluster.
@@ -100,13 +100,15 @@ impl Verifier for Client {
         let mut args = Vec::new();
         write_array_len(&mut args, 1);
         write_bin(&mut args, &encode(&hello)?);
-        Ok((DISCOVER_DOOR, args))
+        Ok((DISCOVER_RPC, args))
     }
 
     fn verify(&self, greeted_as: &str, answer: Result<Vec<u8>>) -> Result<String> {
-        let identified = match answer.and_then(|bytes| decode::<Answer>(Reader::new(&bytes).bin()?)) {
-            Ok(Answer::Accepted(server)) => server.check_cluster_id(&self.own.cluster_id).map(|()| server.uuid),
-            Ok(Answer::Member { cluster_id, .. }) => self.own.check_cluster_id(&cluster_id).map(|()| greeted_as.into()),
+        let identified = match answer.and_then(|bytes| decode::<HelloResponse>(Reader::new(&bytes).bin()?)) {
+            Ok(HelloResponse::Accepted(server)) => server.check_cluster_id(&self.own.cluster_id).map(|()| server.uuid),
+            Ok(HelloResponse::Member { cluster_id, .. }) => {
+                self.own.check_cluster_id(&cluster_id).map(|()| greeted_as.into())
+            }
             Err(error) if error.code != Code::NotReady => Err(error),
             // An older build cannot name its cluster before Raft has sent it the catalog, over this connection.
             _ if !names_of(|instance| instance.uuid == greeted_as).is_empty() => Ok(greeted_as.into()),
@@ -128,10 +130,10 @@ fn names_of(is_wanted: impl Fn(&Instance) -> bool) -> BTreeSet<String> {
 /// Checks a member's introduction and returns this instance's identity.
 ///
 /// Errors: `ForeignCluster`, `NameTaken`; `NotReady`.
-pub fn accept(hello: &Hello, caller: &Member) -> Result<Answer> {
+pub fn accept(hello: &Hello, caller: &Member) -> Result<HelloResponse> {
     let (own, state) = (own()?, node::get().ok().map(node::Node::state));
     let record = state.as_ref().and_then(|state| state.topology.instances.get(&caller.name.as_str().into()));
-    let record = record.map(|record| Record {
+    let record = record.map(|record| InstanceRecord {
         uuid: &record.uuid,
         raft_id: record.raft_id,
         is_expelled: record.state == InstanceState::Expelled,
@@ -143,7 +145,7 @@ pub fn accept(hello: &Hello, caller: &Member) -> Result<Answer> {
         }
         return Err(error);
     }
-    Ok(Answer::Accepted(own))
+    Ok(HelloResponse::Accepted(own))
 }
 
 /// Allows all further RPCs on the running fiber's connection.

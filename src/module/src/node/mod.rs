@@ -14,13 +14,13 @@ pub mod sequences;
 pub mod silence;
 pub mod table_exists;
 
-use crate::host::{Deadline, Due, Event, Exclusive, door};
+use crate::host::{Deadline, Event, FiberMutex, WorkSignal, door};
 use crate::net::{CallError, InstancePeer, Pool, Priority};
-use crate::node::raft::{Published, Runtime};
-use crate::node::silence::Silence;
+use crate::node::raft::{PublishedCatalog, RaftRuntime};
+use crate::node::silence::OnlineInstances;
 use boot::{Address, Config, Member};
 use catalog::{Entry, Instance, InstanceState, Op, State};
-pub use facts::{Facts, Inspection};
+pub use facts::{LocalStatus, SchemaInspection};
 pub use identity::Recipient;
 use model::{Code, Error, InstanceName, RaftId, Result};
 use std::cell::{OnceCell, RefCell};
@@ -31,7 +31,7 @@ use std::time::Duration;
 
 /// This instance's identity; fixed while the process lives.
 #[derive(Clone, Debug)]
-pub struct Me {
+pub struct LocalIdentity {
     pub name: InstanceName,
     pub raft_id: RaftId,
     pub uuid: String,
@@ -39,7 +39,7 @@ pub struct Me {
     pub replicaset_uuid: String,
 }
 
-impl Me {
+impl LocalIdentity {
     /// The identity that this instance presents to others.
     pub fn member(&self) -> Member {
         let Self { name, raft_id, uuid, cluster_id, .. } = self.clone();
@@ -49,24 +49,24 @@ impl Me {
 
 pub struct Node {
     pub config: Config,
-    pub me: Me,
+    pub me: LocalIdentity,
     pub pool: Rc<Pool>,
-    pub raft: Rc<Runtime>,
-    pub catalog: Rc<Published>,
+    pub raft: Rc<RaftRuntime>,
+    pub catalog: Rc<PublishedCatalog>,
     /// The addresses that Raft messages recently came from, where the catalog has none or a stale one.
-    pub senders: RefCell<HashMap<RaftId, Sender>>,
-    pub silence: Silence,
-    pub facts: Facts,
+    pub senders: RefCell<HashMap<RaftId, RaftSender>>,
+    pub online_instances: OnlineInstances,
+    pub status: LocalStatus,
     /// Signalled when this instance may have become a master or a replica.
-    pub mastership: Due,
+    pub mastership: WorkSignal,
     /// Serializes changes to Tarantool's schema.
-    pub schema_work: Rc<Exclusive>,
+    pub schema_work: Rc<FiberMutex>,
     /// Fires when this instance became writable or read-only, or its spaces changed.
     pub storage_changed: Rc<Event>,
 }
 
 /// The address that a Raft message came from.
-pub struct Sender {
+pub struct RaftSender {
     address: Address,
     /// The address in the catalog at that time. Once the catalog changes it, the catalog wins.
     recorded: Option<String>,
@@ -106,7 +106,7 @@ impl Node {
 
     /// Whether the catalog lists this incarnation of the instance as online.
     pub fn is_online(&self, state: &State) -> bool {
-        state.topology.is_alive(&self.me.name, self.facts.incarnation.get())
+        state.topology.is_alive(&self.me.name, self.status.incarnation.get())
     }
 
     /// The term of this instance as the master of its replicaset; None while it is not.
@@ -140,7 +140,7 @@ impl Node {
 
     /// Records the address that a Raft message came from. A voter that has moved gets its replies there: without its
     /// vote there may be no leader to record the new address.
-    pub fn heard_from(&self, raft_id: RaftId, address: &str) -> Result<()> {
+    pub fn record_sender(&self, raft_id: RaftId, address: &str) -> Result<()> {
         let state = self.state();
         let recorded = state.topology.instance_by_raft_id(raft_id).map(|instance| &instance.address);
         let mut senders = self.senders.borrow_mut();
@@ -148,9 +148,10 @@ impl Node {
             senders.remove(&raft_id);
             return Ok(());
         }
-        let is_known = |sender: &Sender| sender.recorded.as_ref() == recorded && sender.address.to_string() == address;
+        let is_known =
+            |sender: &RaftSender| sender.recorded.as_ref() == recorded && sender.address.to_string() == address;
         if !senders.get(&raft_id).is_some_and(is_known) {
-            senders.insert(raft_id, Sender { address: address.parse()?, recorded: recorded.cloned() });
+            senders.insert(raft_id, RaftSender { address: address.parse()?, recorded: recorded.cloned() });
         }
         Ok(())
     }
@@ -192,14 +193,14 @@ impl Node {
 
     /// Calls an RPC on an instance, which may be this one, and discards the result. Errors: `NoSuchInstance`, and the
     /// RPC's.
-    pub fn ask(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<()> {
+    pub fn invoke(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<()> {
         self.request(name, rpc, args, deadline).map(drop)
     }
 
     /// Like `invoke`, but returns the result.
     pub fn request(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
         if *name == self.me.name {
-            let endpoint = door::find(rpc).ok_or_else(|| door::not_open(rpc))?;
+            let endpoint = door::find(rpc).ok_or_else(|| door::not_registered_error(rpc))?;
             return endpoint.run(args);
         }
         self.peer(name)?.call(rpc, args, Priority::Normal, deadline).map_err(CallError::for_read)
@@ -209,19 +210,19 @@ impl Node {
     ///
     /// Errors: `NoLeader` when none appears within the time that an election may take; `Storage`.
     pub fn catch_up(&self, deadline: Deadline) -> Result<()> {
-        self.raft.catch_up(deadline.min(self.raft.leader_by()))
+        self.raft.catch_up(deadline.min(self.raft.leader_deadline()))
     }
 
     /// Proposes a change through the current leader and waits until it is applied here. Waits for a leader only as long
     /// as an election may take.
     ///
     /// Errors: the catalog's rejections; `NoLeader` when nothing happened; `Unknown` when the outcome is not known.
-    pub fn propose(&self, op: Op, deadline: Deadline) -> Result<crate::node::propose::Answer> {
+    pub fn propose(&self, op: Op, deadline: Deadline) -> Result<crate::node::propose::ProposalResult> {
         crate::node::propose::propose(
             self,
             &Entry::guarded(op, propose::guard()),
             deadline,
-            deadline.min(self.raft.leader_by()),
+            deadline.min(self.raft.leader_deadline()),
         )
     }
 }

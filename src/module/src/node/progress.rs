@@ -5,7 +5,7 @@
 
 use crate::host::clock;
 use crate::local::{format, full, memory};
-use crate::node::{Inspection, Node};
+use crate::node::{Node, SchemaInspection};
 use model::{Format, InstanceName, Result};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -15,7 +15,7 @@ use wire::message::encode;
 /// No entry takes this long to apply on a healthy instance.
 const SLOW_S: f64 = 3.0;
 /// The leader's list expires after this time.
-const TOLD_S_MAX: f64 = 2.0;
+const LAGS_TTL_S: f64 = 2.0;
 
 /// An instance's report of its own progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct Progress {
     #[serde(default)]
     pub build: Option<Build>,
     #[serde(default)]
-    pub schema: Option<Inspection>,
+    pub schema: Option<SchemaInspection>,
     /// Its `memtx_memory`.
     #[serde(default)]
     pub memory_bytes: Option<u64>,
@@ -53,7 +53,7 @@ pub struct Build {
 
 impl Build {
     pub fn own() -> Self {
-        Self { version: env!("CARGO_PKG_VERSION").to_owned(), reads: format::reads() }
+        Self { version: env!("CARGO_PKG_VERSION").to_owned(), reads: format::newest_readable() }
     }
 }
 
@@ -67,7 +67,7 @@ pub struct Lag {
     #[serde(default)]
     pub build: Option<Build>,
     #[serde(default)]
-    pub schema: Option<Inspection>,
+    pub schema: Option<SchemaInspection>,
     /// As in `Progress`.
     #[serde(default)]
     pub lacks_memory: bool,
@@ -77,7 +77,7 @@ pub struct Lag {
 
 impl Lag {
     /// An instance that has every entry, and this schema.
-    pub fn none(schema: Option<Inspection>) -> Lag {
+    pub fn none(schema: Option<SchemaInspection>) -> Lag {
         Lag { entries: Some(0), schema, ..Lag::default() }
     }
 }
@@ -89,23 +89,23 @@ pub const OTHERS: &str = "";
 
 thread_local! {
     /// The last list from the leader, and the time when it arrived.
-    static TOLD: RefCell<(Lags, f64)> = const { RefCell::new((Lags::new(), f64::NEG_INFINITY)) };
+    static LEADER_LAGS: RefCell<(Lags, f64)> = const { RefCell::new((Lags::new(), f64::NEG_INFINITY)) };
 }
 
 /// Stores the leader's list of lagging instances.
-pub fn told(lags: Lags) {
-    TOLD.set((lags, clock::now_s()));
+pub fn store_lags(lags: Lags) {
+    LEADER_LAGS.set((lags, clock::now_s()));
 }
 
 /// Encodes the stored list, for the leader to send.
-pub fn tell() -> Result<Vec<u8>> {
-    TOLD.with_borrow(|(lags, _)| encode(lags))
+pub fn encode_lags() -> Result<Vec<u8>> {
+    LEADER_LAGS.with_borrow(|(lags, _)| encode(lags))
 }
 
 /// Returns an instance's lag, as far as it is known here.
 pub fn lag(node: &Node, name: &InstanceName) -> Lag {
-    let reported = TOLD.with_borrow(|(lags, at_s)| {
-        let is_new = clock::now_s() - at_s < TOLD_S_MAX;
+    let reported = LEADER_LAGS.with_borrow(|(lags, at_s)| {
+        let is_new = clock::now_s() - at_s < LAGS_TTL_S;
         is_new.then(|| lags.get(name).or(lags.get(&OTHERS.into())).cloned().unwrap_or(Lag::none(None)))
     });
     if *name != node.me.name {
@@ -126,10 +126,10 @@ pub fn progress(node: &Node) -> Progress {
         error: error(node),
         full: full::is_full(),
         memory_bytes: Some(node.config.memtx_memory_bytes),
-        lacks_memory: memory::is_full() || !node.facts.lacks_memory_until.get().has_passed(),
-        missing_buckets: node.facts.missing_buckets.get(),
+        lacks_memory: memory::is_full() || !node.status.lacks_memory_until.get().has_passed(),
+        missing_buckets: node.status.missing_buckets.get(),
         build: Some(Build::own()),
-        schema: node.facts.inspection.borrow().clone(),
+        schema: node.status.inspection.borrow().clone(),
     }
 }
 
@@ -137,14 +137,14 @@ fn error(node: &Node) -> Option<String> {
     if let Err(error) = node.raft.check_running() {
         return Some(error.to_string());
     }
-    if !node.facts.lacks_memory_until.get().has_passed() {
+    if !node.status.lacks_memory_until.get().has_passed() {
         return Some("its memtx_memory is too small for its master's rows; delete rows, or increase it".into());
     }
-    let still_s = node.raft.stands_still_s();
+    let still_s = node.raft.stalled_for_s();
     if still_s >= SLOW_S {
         return Some(format!("it has been stuck at the entry after {} for {still_s:.0} s", node.raft.applied()));
     }
-    let (table, waited_s) = node.raft.oldest_held().filter(|(_, waited_s)| *waited_s >= SLOW_S)?;
+    let (table, waited_s) = node.raft.oldest_deferred().filter(|(_, waited_s)| *waited_s >= SLOW_S)?;
     let state = node.state();
     let name = state.schema.table_by_id(table).map_or_else(|| table.to_string(), |table| format!("\"{}\"", table.name));
     let cause = "for its definition, which comes from the replicaset's master, or for memory";
@@ -153,7 +153,7 @@ fn error(node: &Node) -> Option<String> {
 
 /// The leader's record of an instance's last progress report.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct LastProgress {
     progress: Progress,
     /// The number of entries that it was behind then.
     entries: u64,
@@ -161,14 +161,14 @@ pub struct Heard {
     since_s: f64,
 }
 
-impl Heard {
+impl LastProgress {
     /// Records a new report; `commit` is the leader's commit index.
-    pub fn next(before: Option<&Heard>, progress: Progress, commit: u64, now_s: f64) -> Heard {
+    pub fn next(before: Option<&LastProgress>, progress: Progress, commit: u64, now_s: f64) -> LastProgress {
         let entries = commit.saturating_sub(progress.applied);
         let is_stuck =
-            |before: &&Heard| entries > 0 && before.entries > 0 && before.progress.applied == progress.applied;
+            |before: &&LastProgress| entries > 0 && before.entries > 0 && before.progress.applied == progress.applied;
         let since_s = before.filter(is_stuck).map_or(now_s, |before| before.since_s);
-        Heard { progress, entries, since_s }
+        LastProgress { progress, entries, since_s }
     }
 
     /// Computes the lag. `is_silent` means that the instance has not responded since its last report.

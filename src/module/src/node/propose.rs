@@ -2,8 +2,8 @@
 //!
 //! A proposal is retried only when it certainly had no effect, or when it is idempotent.
 
-use crate::host::{Call, Deadline, Parked, audit, fiber, guard::contain};
-use crate::net::Fate;
+use crate::host::{Call, Deadline, WaitOutcome, audit, fiber, guard::contain};
+use crate::net::RequestStatus;
 use crate::node::raft::runtime::check_size;
 use crate::node::{self, Node, progress};
 use boot::Address;
@@ -16,20 +16,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
-pub const DOOR: &str = "picodata.peer.propose";
+pub const PROPOSE_RPC: &str = "picodata.peer.propose";
 
 /// The retry interval while there is no news of a leader.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The timeout of a proposal sent to an instance that may not be the leader.
-const ASK_ANY: Duration = Duration::from_secs(2);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait for the cluster's format to be raised after the last instance was upgraded.
 const FORMAT_WAIT: Duration = Duration::from_secs(3);
 
 /// The result of an applied proposal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Answer {
+pub struct ProposalResult {
     /// Its index in the log.
     pub index: u64,
     /// The catalog version after it.
@@ -45,7 +45,7 @@ thread_local! {
 }
 
 /// Runs `work` so that whatever it proposes has this guard.
-pub fn guarded<T>(guard: Option<Guard>, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn with_guard<T>(guard: Option<Guard>, work: impl FnOnce() -> Result<T>) -> Result<T> {
     GUARDS.with_borrow_mut(|guards| guards.extend(guard.map(|guard| (fiber::id(), guard))));
     let result = contain(work);
     GUARDS.with_borrow_mut(|guards| guards.remove(&fiber::id()));
@@ -57,7 +57,7 @@ pub(super) fn guard() -> Guard {
 }
 
 /// Proposes an entry and waits until it is applied on this instance. Waits for a leader only until `leader_by`.
-pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadline) -> Result<Answer> {
+pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadline) -> Result<ProposalResult> {
     let (bytes, needed) = (entry.to_bytes()?, entry.op.format());
     if needed > node.state().format && !matches!(entry.op, Op::RaiseFormat { .. }) {
         await_format(node, needed, deadline)?;
@@ -67,16 +67,16 @@ pub fn propose(node: &Node, entry: &Entry, deadline: Deadline, leader_by: Deadli
             Ok(answer) => {
                 if node.raft.wait_applied(answer.index, deadline) {
                     if entry.op.is_administrative() {
-                        audit::note_of_client("asked", &[("index", answer.index.into())]);
+                        audit::record_for_client("asked", &[("index", answer.index.into())]);
                     }
                     return Ok(answer);
                 }
-                return Err(not_learned());
+                return Err(not_applied_error());
             }
             // Nothing happened: wait for a leader, or for another one.
             Err(error) if error.code == Code::NoLeader => {
-                let parked = node.raft.changed.wait(leader_by.min(Deadline::after(ASK_AGAIN)));
-                if leader_by.has_passed() || parked == Parked::Cancelled {
+                let parked = node.raft.changed.wait(leader_by.min(Deadline::after(RETRY_INTERVAL)));
+                if leader_by.has_passed() || parked == WaitOutcome::Cancelled {
                     return Err(error);
                 }
             }
@@ -102,7 +102,7 @@ pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<(
 }
 
 /// Proposes an idempotent entry, retrying until its outcome is known.
-pub fn propose_until_known(node: &Node, entry: &Entry, deadline: Deadline) -> Result<Answer> {
+pub fn propose_until_known(node: &Node, entry: &Entry, deadline: Deadline) -> Result<ProposalResult> {
     loop {
         match propose(node, entry, deadline, deadline) {
             Err(error) if error.code == Code::Unknown && !deadline.has_passed() => {
@@ -125,21 +125,21 @@ pub fn propose_through_any(node: &Node, entry: &Entry, deadline: Deadline) -> Re
         let is_other = |other: &&Instance| other.name != node.me.name && other.state != InstanceState::Expelled;
         for instance in node.state().topology.instances.values().filter(is_other) {
             let address: Address = instance.address.parse()?;
-            match ask(node, &address, &bytes, deadline.min(Deadline::after(ASK_ANY))) {
+            match forward(node, &address, &bytes, deadline.min(Deadline::after(FORWARD_TIMEOUT))) {
                 Ok(answer) if node.raft.wait_applied(answer.index, deadline) => return Ok(()),
-                Ok(_) => return Err(not_learned()),
+                Ok(_) => return Err(not_applied_error()),
                 Err(error) if matches!(error.code, Code::NoLeader | Code::Unknown | Code::NotReady) => last = error,
                 Err(error) => return Err(error),
             }
         }
-        let parked = node.raft.changed.wait(deadline.min(Deadline::after(ASK_AGAIN)));
-        if deadline.has_passed() || parked == Parked::Cancelled {
+        let parked = node.raft.changed.wait(deadline.min(Deadline::after(RETRY_INTERVAL)));
+        if deadline.has_passed() || parked == WaitOutcome::Cancelled {
             return Err(last);
         }
     }
 }
 
-fn not_learned() -> Error {
+fn not_applied_error() -> Error {
     Error::new(Code::Unknown, "the change is committed, but this instance did not apply it in time")
 }
 
@@ -148,7 +148,7 @@ fn no_leader() -> Error {
         .with_hint("check that most voters run and reach one another: picodata.status()")
 }
 
-fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<Answer> {
+fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<ProposalResult> {
     check_size(entry.len())?;
     // This instance could not learn of the outcome.
     node.raft.check_running()?;
@@ -159,27 +159,29 @@ fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<Answer> {
     if leader == node.me.raft_id {
         return propose_here(node, entry.to_vec(), deadline);
     }
-    ask(node, &node.address_of(leader)?, entry, deadline)
+    forward(node, &node.address_of(leader)?, entry, deadline)
 }
 
 /// Forwards a proposal to the instance at an address.
-fn ask(node: &Node, address: &Address, entry: &[u8], deadline: Deadline) -> Result<Answer> {
+fn forward(node: &Node, address: &Address, entry: &[u8], deadline: Deadline) -> Result<ProposalResult> {
     let mut args = Vec::with_capacity(entry.len() + 16);
     write_array_len(&mut args, 2);
     write_bin(&mut args, entry);
     write_double(&mut args, deadline.left_s());
-    match node.call_any(address, DOOR, &args, deadline) {
+    match node.call_any(address, PROPOSE_RPC, &args, deadline) {
         Ok(answer) => decode(Reader::new(&answer).bin()?),
-        Err(failure) if failure.fate == Fate::NotSent => Err(Error { code: Code::NoLeader, ..failure.error }),
+        Err(failure) if failure.status == RequestStatus::NotSent => {
+            Err(Error { code: Code::NoLeader, ..failure.error })
+        }
         Err(failure) => Err(failure.for_write()),
     }
 }
 
 /// Proposes once, as the leader. Errors: `NoLeader` when this instance is not the leader or has lost its majority.
-pub fn propose_here(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Result<Answer> {
+pub fn propose_here(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Result<ProposalResult> {
     let committed = node.raft.propose(entry, deadline)?;
     let version = committed.outcome.into_result()?;
-    Ok(Answer { index: committed.index, version, rows: committed.rows.transpose()? })
+    Ok(ProposalResult { index: committed.index, version, rows: committed.rows.transpose()? })
 }
 
 /// The handler on the leader: takes `[entry, seconds]`, returns a `ProposalResult`.

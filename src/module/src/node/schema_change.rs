@@ -10,15 +10,15 @@ use model::msgpack::{Reader, write_array_len, write_double, write_uint};
 use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Table};
 use std::time::Duration;
 
-pub const CATCH_UP_DOOR: &str = "picodata.peer.catch_up";
-pub const APPLIED_DOOR: &str = "picodata.peer.schema_applied";
+pub const CATCH_UP_RPC: &str = "picodata.peer.catch_up";
+pub const APPLIED_RPC: &str = "picodata.peer.schema_applied";
 
 /// How long to wait for an instance to apply the change before rechecking that it is still online.
 const ROUND_MS: u64 = 1_000;
 /// The share of a call's timeout that the other instance may spend waiting, so that its error still arrives in time.
 const WAITED_SHARE: f64 = 0.9;
 /// How often the log names the instances that a change is waiting for.
-const QUIET_MS: u64 = 5_000;
+const WARN_INTERVAL_MS: u64 = 5_000;
 /// The pause before unreachable instances are tried again.
 const PAUSE_MS: u64 = 20;
 /// The most instances that are queried concurrently.
@@ -38,7 +38,7 @@ pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()
 }
 
 /// Like `change`, but creates one of picodata's system tables.
-pub fn create_own(table: Table, deadline: Deadline) -> Result<()> {
+pub fn create_system_table(table: Table, deadline: Deadline) -> Result<()> {
     carry_out(SchemaChange::CreateTable { table }, model::access::ADMIN, deadline)
 }
 
@@ -55,11 +55,11 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
             .with_hint("it will be finished or undone everywhere; check the table again shortly"));
     };
     failpoint::reach("schema.finished");
-    let everywhere = Everywhere {
-        door: if is_batch { APPLIED_DOOR } else { CATCH_UP_DOOR },
+    let everywhere = ClusterWait {
+        rpc: if is_batch { APPLIED_RPC } else { CATCH_UP_RPC },
         what: "the schema change",
         includes: Instance::is_online,
-        here: if is_batch { conformed } else { applied },
+        local: if is_batch { wait_reconciled } else { wait_applied },
     };
     let everywhere = wait_everywhere(node, &everywhere, finished_at.max(index), deadline);
     match reason {
@@ -113,30 +113,30 @@ fn timeout_ms(node: &Node, deadline: Deadline) -> u64 {
 }
 
 /// A function that waits until the log entry with the given index has had some effect on this instance.
-pub type Wait = fn(&Node, u64, Deadline) -> Result<()>;
+pub type WaitFn = fn(&Node, u64, Deadline) -> Result<()>;
 
 /// Describes an effect to wait for on all instances.
-pub struct Everywhere {
+pub struct ClusterWait {
     /// The RPC that returns once a log entry has had the effect there. It takes the index and a timeout in seconds.
-    pub door: &'static str,
+    pub rpc: &'static str,
     /// The name of the change in error messages.
     pub what: &'static str,
     pub includes: fn(&Instance) -> bool,
     /// The local equivalent of the RPC.
-    pub here: Wait,
+    pub local: WaitFn,
 }
 
 /// Waits until the log's entry `index` has had its effects on every instance that is included.
 ///
 /// Errors: `Unknown` when the deadline passes first.
-pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadline: Deadline) -> Result<()> {
+pub fn wait_everywhere(node: &'static Node, all: &ClusterWait, index: u64, deadline: Deadline) -> Result<()> {
     let included = || -> Vec<InstanceName> {
         let state = node.state();
         let instances = state.topology.instances.values().filter(|instance| (all.includes)(instance));
         instances.map(|instance| instance.name.clone()).collect()
     };
-    let (rpc, here) = (all.door, all.here);
-    let (mut behind, mut next_warning) = (included(), Deadline::after_ms(QUIET_MS));
+    let (rpc, here) = (all.rpc, all.local);
+    let (mut behind, mut next_warning) = (included(), Deadline::after_ms(WARN_INTERVAL_MS));
     loop {
         let tasks: Vec<Task<Option<(InstanceName, Error)>>> = behind
             .into_iter()
@@ -146,7 +146,7 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
                     let result = if name == node.me.name {
                         here(node, index, round)
                     } else {
-                        ask_at(node, &name, rpc, index, round)
+                        call_wait_rpc(node, &name, rpc, index, round)
                     };
                     result.err().map(|error| (name, error))
                 };
@@ -165,7 +165,7 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
         }
         if next_warning.has_passed() {
             log::warn!("{} is committed, but has not reached {names} yet: {error}", all.what);
-            next_warning = Deadline::after_ms(QUIET_MS);
+            next_warning = Deadline::after_ms(WARN_INTERVAL_MS);
         }
         behind = late.into_iter().map(|(name, _)| name).collect();
         // An unreachable instance will soon be either reachable or offline.
@@ -174,11 +174,11 @@ pub fn wait_everywhere(node: &'static Node, all: &Everywhere, index: u64, deadli
 }
 
 /// Waits until an instance has applied the log's entry `index`.
-pub fn ask(node: &Node, name: &InstanceName, index: u64, deadline: Deadline) -> Result<()> {
-    if *name == node.me.name { Ok(()) } else { ask_at(node, name, CATCH_UP_DOOR, index, deadline) }
+pub fn wait_applied_on(node: &Node, name: &InstanceName, index: u64, deadline: Deadline) -> Result<()> {
+    if *name == node.me.name { Ok(()) } else { call_wait_rpc(node, name, CATCH_UP_RPC, index, deadline) }
 }
 
-fn ask_at(node: &Node, name: &InstanceName, rpc: &str, index: u64, deadline: Deadline) -> Result<()> {
+fn call_wait_rpc(node: &Node, name: &InstanceName, rpc: &str, index: u64, deadline: Deadline) -> Result<()> {
     let recipient = Recipient::from(node.state().topology.instance(name)?);
     let mut args = Vec::new();
     write_array_len(&mut args, 2);
@@ -189,17 +189,17 @@ fn ask_at(node: &Node, name: &InstanceName, rpc: &str, index: u64, deadline: Dea
 
 /// `picodata.peer.catch_up(index, seconds)`: returns when this instance has applied the entry.
 pub fn serve_catch_up(call: &mut Call<'_>) -> Result<()> {
-    serve_wait(call, applied)
+    serve_wait(call, wait_applied)
 }
 
 /// `picodata.peer.schema_applied(index, seconds)`: like `catch_up`, but a master also waits until its spaces are
 /// updated.
 pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
-    serve_wait(call, conformed)
+    serve_wait(call, wait_reconciled)
 }
 
 /// Serves the RPC of a `ClusterWait`.
-pub fn serve_wait(call: &mut Call<'_>, wait: Wait) -> Result<()> {
+pub fn serve_wait(call: &mut Call<'_>, wait: WaitFn) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let index = reader.uint()?;
@@ -207,14 +207,14 @@ pub fn serve_wait(call: &mut Call<'_>, wait: Wait) -> Result<()> {
 }
 
 /// Errors: `Timeout`.
-pub fn applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+pub fn wait_applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     let late = || Error::new(Code::Timeout, format!("entry {index} is not applied on this instance yet"));
     node.raft.wait_applied(index, deadline).then_some(()).ok_or_else(late)
 }
 
-fn conformed(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
-    applied(node, index, deadline)?;
+fn wait_reconciled(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
+    wait_applied(node, index, deadline)?;
     let last = node.state().schema.finished_last();
-    let has_followed = || (node.master_term().is_none() || node.facts.conformed.get().1 >= last).then_some(());
+    let has_followed = || (node.master_term().is_none() || node.status.reconciled.get().1 >= last).then_some(());
     node.storage_changed.wait_until(deadline, "the spaces of this master", has_followed)
 }

@@ -7,7 +7,7 @@ use crate::host::{Deadline, Event};
 use crate::node;
 use catalog::Op;
 use model::{Code, Error, Result, Sequence, SequenceId};
-use sql::cluster::sequence_is_used_up;
+use sql::cluster::sequence_exhausted;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{HashMap, HashSet};
 
@@ -102,7 +102,7 @@ fn lease(sequence: &Sequence, missing: usize, deadline: Deadline) -> Result<Leas
             .running
             .get(&sequence.id)
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the sequence was dropped while a statement used it"))?;
-        let from = running.next.ok_or_else(|| sequence_is_used_up(&running.sequence))?;
+        let from = running.next.ok_or_else(|| sequence_exhausted(&running.sequence))?;
         let (count, _) = running.sequence.range(from, wanted);
         match node.propose(Op::SequenceLease { id: sequence.id, from, count }, deadline) {
             Ok(_) => return Ok(Lease { from, count }),

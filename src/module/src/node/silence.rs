@@ -9,19 +9,19 @@ use std::collections::BTreeMap;
 
 /// The instances that are online, with their incarnations.
 #[derive(Default)]
-pub struct Silence(RefCell<BTreeMap<InstanceName, u64>>);
+pub struct OnlineInstances(RefCell<BTreeMap<InstanceName, u64>>);
 
 /// Fails the pending requests to instances that this catalog change has marked offline.
 pub fn on_change(node: &Node, state: &State) {
     let instances = &state.topology.instances;
-    let mut online = node.silence.0.borrow_mut();
+    let mut online = node.online_instances.0.borrow_mut();
     online.retain(|name, incarnation| {
         // An instance that has restarted has already closed its connections.
         let Some(instance) = instances.get(name).filter(|instance| instance.incarnation == *incarnation) else {
             return false;
         };
         if instance.state == InstanceState::Offline && *name != node.me.name {
-            give_up(node, instance);
+            fail_requests(node, instance);
         }
         instance.is_online()
     });
@@ -32,9 +32,9 @@ pub fn on_change(node: &Node, state: &State) {
     }
 }
 
-fn give_up(node: &Node, instance: &Instance) {
+fn fail_requests(node: &Node, instance: &Instance) {
     let message = format!("instance \"{}\" does not answer and counts as offline", instance.name);
     if let Ok(peer) = node.pool.peer(&instance.address) {
-        peer.give_up(Error::new(Code::Unreachable, message));
+        peer.fail_fast(Error::new(Code::Unreachable, message));
     }
 }

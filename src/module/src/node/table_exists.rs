@@ -6,7 +6,7 @@ use crate::node;
 use model::msgpack::{Reader, write_bool};
 use model::{Result, TableId};
 
-pub const DOOR: &str = "picodata.peer.table_exists";
+pub const TABLE_EXISTS_RPC: &str = "picodata.peer.table_exists";
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;

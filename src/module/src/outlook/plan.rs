@@ -5,7 +5,7 @@ use crate::host::side_by_side::{self, Task};
 use crate::moving::relocation::estimate;
 use crate::node::Node;
 use catalog::{Op, Relocation, Setting, State};
-use governor::outlook::{Shipment, Work};
+use governor::outlook::{ExpectedMove, PendingWork};
 use model::{Code, Engine, Error, ReplicasetName, Result, TierName};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ const FIBERS_MAX: usize = 64;
 
 #[derive(Serialize)]
 pub struct Plan {
-    moves: Vec<Shipment>,
+    moves: Vec<ExpectedMove>,
     bytes: u64,
     seconds: u64,
     /// The reasons for these moves, or for there being none.
@@ -41,17 +41,17 @@ impl Plan {
         if !node.state().has_tiers() {
             return Err(Error::new(Code::NotReady, "there are no plans before all instances run this version"));
         }
-        let (mut plan, measured) = super::ask(node, op, deadline)?;
+        let (mut plan, measured) = super::request_plan(node, op, deadline)?;
         let state = node.state();
         let after = op.map_or_else(|| Ok(State::clone(&state)), |op| super::state_after(&state, op.clone()))?;
         let mut warnings = Vec::new();
         match after.placement.relocation.as_ref().filter(|relocation| relocation.is_undecided()) {
             Some(_) if state.placement.relocation.is_none() => {
-                let shipments = leavers(node, &after, deadline)?;
-                warnings.extend(shortages(&after, &shipments));
+                let shipments = estimate_relocation(node, &after, deadline)?;
+                warnings.extend(memory_warnings(&after, &shipments));
                 plan.moves.extend(shipments);
             }
-            Some(relocation) => plan.moves.push(rest_of(node, &after, relocation, &plan.work, deadline)),
+            Some(relocation) => plan.moves.push(remaining_transfer(node, &after, relocation, &plan.work, deadline)),
             None => {}
         }
         warnings.extend(plan.overflow.iter().map(|(name, bytes)| {
@@ -60,7 +60,7 @@ impl Plan {
         let limit = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|limit| *limit > 0);
         let speed = measured.unwrap_or(BYTES_PER_S).min(limit.unwrap_or(u64::MAX));
         let bytes: u64 = plan.moves.iter().map(|shipment| shipment.bytes).sum();
-        let line = |Shipment { from, to, buckets, bytes }: &Shipment| {
+        let line = |ExpectedMove { from, to, buckets, bytes }: &ExpectedMove| {
             let buckets = buckets
                 .map_or_else(String::new, |count| format!(" in {count} bucket{}", if count == 1 { "" } else { "s" }));
             format!("{}{buckets} from {from} to {to}", mib(*bytes))
@@ -89,24 +89,30 @@ impl Plan {
 
 /// Estimates the remainder of a running relocation, which is the first item of `work`. Rows are counted only while its
 /// sources have reported no progress, and only if they respond.
-fn rest_of(node: &'static Node, state: &State, relocation: &Relocation, work: &[Work], deadline: Deadline) -> Shipment {
+fn remaining_transfer(
+    node: &'static Node,
+    state: &State,
+    relocation: &Relocation,
+    work: &[PendingWork],
+    deadline: Deadline,
+) -> ExpectedMove {
     let named = |tiers: &BTreeSet<TierName>| {
         format!("tier {}", tiers.iter().map(TierName::as_str).collect::<Vec<_>>().join(", "))
     };
     let bytes = match work.first().filter(|work| work.bytes_total > 0) {
         Some(work) => work.bytes_total.saturating_sub(work.bytes_done),
-        None => leavers(node, state, deadline).into_iter().flatten().map(|shipment| shipment.bytes).sum(),
+        None => estimate_relocation(node, state, deadline).into_iter().flatten().map(|shipment| shipment.bytes).sum(),
     };
-    Shipment { from: named(&relocation.from), to: named(&relocation.to), buckets: None, bytes }
+    ExpectedMove { from: named(&relocation.from), to: named(&relocation.to), buckets: None, bytes }
 }
 
 /// Returns a warning for each destination that lacks memory for this catalog's relocation. Returns none if some rows go
 /// to vinyl.
-fn shortages(state: &State, shipments: &[Shipment]) -> Vec<String> {
+fn memory_warnings(state: &State, shipments: &[ExpectedMove]) -> Vec<String> {
     if state.schema.public_tables().any(|table| table.is_relocating() && table.engine == Engine::Vinyl) {
         return Vec::new();
     }
-    let known = super::bulletin(state).bytes;
+    let known = super::latest_report(state).bytes;
     let shortage = |name: &ReplicasetName| {
         let used = known.get(name).map_or(0, |(used, _)| *used);
         let room = governor::fill_limit(state.topology.memory_of(name)?).saturating_sub(used);
@@ -118,19 +124,22 @@ fn shortages(state: &State, shipments: &[Shipment]) -> Vec<String> {
 }
 
 /// Estimates the bytes that this catalog's relocation would send between each pair of replicasets.
-fn leavers(node: &'static Node, state: &State, deadline: Deadline) -> Result<Vec<Shipment>> {
+fn estimate_relocation(node: &'static Node, state: &State, deadline: Deadline) -> Result<Vec<ExpectedMove>> {
     let Some(relocation) = &state.placement.relocation else { return Ok(Vec::new()) };
     let tierings: Vec<_> =
         state.schema.public_tables().filter_map(|table| Some((table.id, table.location.shadow.as_ref()?))).collect();
     let args = encode(&(tierings, (deadline.left_s() * 1e3) as u64))?;
-    let ask = |from: &ReplicasetName| -> Task<Result<Vec<Shipment>>> {
+    let ask = |from: &ReplicasetName| -> Task<Result<Vec<ExpectedMove>>> {
         let (from, master, args) = (from.to_string(), state.topology.tenure(from), args.clone());
         Box::new(move || {
             let master = master
                 .ok_or_else(|| Error::new(Code::NoMaster, format!("replicaset {from} has no master just now")))?;
             let bytes: BTreeMap<String, u64> =
-                decode(&node.request(&master.instance, estimate::DOOR, &args, deadline)?)?;
-            Ok(bytes.into_iter().map(|(to, bytes)| Shipment { from: from.clone(), to, buckets: None, bytes }).collect())
+                decode(&node.request(&master.instance, estimate::ESTIMATE_RPC, &args, deadline)?)?;
+            Ok(bytes
+                .into_iter()
+                .map(|(to, bytes)| ExpectedMove { from: from.clone(), to, buckets: None, bytes })
+                .collect())
         })
     };
     let answers = side_by_side::run(

@@ -5,23 +5,23 @@
 //! differently is rejected.
 
 use super::schema::{self, CatalogSchema};
-use crate::access::Asker;
-use catalog::access::{Identity, Permits};
-use model::{Code, Error, Need, Result, Rights, TableId};
-use sql::cluster::NeedsIn;
+use crate::access::Caller;
+use catalog::access::{Identity, TablePermits};
+use model::{Code, Error, RequiredRights, Result, Rights, TableId};
+use sql::cluster::RequiredPrivilegesFn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The authorization state of one statement. The default, for `admin` and internal statements, allows everything.
 #[derive(Default)]
 pub struct Admission {
-    user: Option<Asker>,
+    user: Option<Caller>,
     admitted: Mutex<Option<Admitted>>,
 }
 
 struct Admitted {
     schema: Arc<CatalogSchema>,
-    needs: Vec<Need>,
-    permits: Permits,
+    needs: Vec<RequiredRights>,
+    permits: TablePermits,
 }
 
 fn current() -> Result<Arc<CatalogSchema>> {
@@ -31,7 +31,7 @@ fn current() -> Result<Arc<CatalogSchema>> {
 /// An administrator has all rights, but a view or a SECURITY DEFINER function still reads with those of its owner.
 ///
 /// Errors: `AccessDenied`. Other errors in the statement are left to its execution.
-fn check_owners(needs: NeedsIn<'_>) -> Result<()> {
+fn check_owners(needs: RequiredPrivilegesFn<'_>) -> Result<()> {
     let Some(schema) = schema::current() else { return Ok(()) };
     let state = &schema.state;
     if state.schema.views.is_empty() && state.schema.routines.is_empty() {
@@ -48,11 +48,11 @@ fn check_owners(needs: NeedsIn<'_>) -> Result<()> {
 
 impl Admission {
     /// `user` is None for callers that may do everything.
-    pub fn of(user: Option<Asker>) -> Self {
+    pub fn of(user: Option<Caller>) -> Self {
         Self { user, admitted: Mutex::default() }
     }
 
-    pub fn user(&self) -> Option<&Asker> {
+    pub fn user(&self) -> Option<&Caller> {
         self.user.as_ref()
     }
 
@@ -61,7 +61,7 @@ impl Admission {
     }
 
     /// The user, unless it may do everything.
-    fn restricted(&self) -> Option<&Asker> {
+    fn restricted(&self) -> Option<&Caller> {
         self.user().filter(|user| !user.identity.is_admin())
     }
 
@@ -84,7 +84,7 @@ impl Admission {
     /// Authorizes a statement in the newest schema, and drops the permits of the previous statement.
     ///
     /// Errors: those of `needs` and of `Caller::authorize`.
-    pub fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
+    pub fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
         let Some(user) = self.restricted() else { return check_owners(needs) };
         *self.admitted() = None;
         let schema = Arc::new(current()?.seen_by(&user.identity));
@@ -105,7 +105,7 @@ impl Admission {
     /// Authorizes additional needs in the statement's schema.
     ///
     /// Errors: those of `Caller::authorize`.
-    pub fn extend(&self, needs: &[Need]) -> Result<()> {
+    pub fn extend(&self, needs: &[RequiredRights]) -> Result<()> {
         let Some(user) = self.restricted() else { return Ok(()) };
         let permits = user.authorize(&self.schema().state, needs)?;
         if let Some(admitted) = &mut *self.admitted() {
@@ -138,6 +138,6 @@ impl Admission {
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
     pub fn acting_as(&self, role: &str) -> Result<Self> {
-        Asker::acting_as(&current()?.state, role).map(Self::of)
+        Caller::acting_as(&current()?.state, role).map(Self::of)
     }
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 
 /// Maximum number of Lua procedure calls that run or wait on one instance.
-const BODIES_MAX: usize = 1_000;
+const CALLS_MAX: usize = 1_000;
 
 static LAST: AtomicU64 = AtomicU64::new(0);
 
@@ -22,27 +22,27 @@ thread_local! {
 }
 
 /// One of the `CALLS_MAX` slots, held until dropped.
-struct Place;
+struct CallSlot;
 
-impl Place {
-    fn take() -> Result<Place> {
-        if COUNT.get() >= BODIES_MAX {
-            let message = format!("{BODIES_MAX} procedures in Lua run or wait on this instance already");
+impl CallSlot {
+    fn take() -> Result<CallSlot> {
+        if COUNT.get() >= CALLS_MAX {
+            let message = format!("{CALLS_MAX} procedures in Lua run or wait on this instance already");
             return Err(Error::new(Code::LimitExceeded, message));
         }
         COUNT.set(COUNT.get() + 1);
-        Ok(Place)
+        Ok(CallSlot)
     }
 }
 
-impl Drop for Place {
+impl Drop for CallSlot {
     fn drop(&mut self) {
         COUNT.set(COUNT.get() - 1);
     }
 }
 
 fn start(body: impl FnOnce() + 'static) -> Result<FiberHandle> {
-    let slot = Place::take()?;
+    let slot = CallSlot::take()?;
     fiber::spawn("pico_procedure", move || {
         let _slot = slot;
         body();
@@ -53,8 +53,8 @@ fn start(body: impl FnOnce() + 'static) -> Result<FiberHandle> {
 ///
 /// Errors: the body's; `LimitExceeded`; `NotReady` during shutdown.
 pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    struct Awaits(u64);
-    impl Drop for Awaits {
+    struct CancelOnDrop(u64);
+    impl Drop for CancelOnDrop {
         fn drop(&mut self) {
             let number = self.0;
             inbox::post(move || {
@@ -76,8 +76,8 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
         Ok(())
     })
     .await?;
-    let awaits = Awaits(number);
-    let result = answered.await.unwrap_or_else(|_| Err(threads::stopped()));
+    let awaits = CancelOnDrop(number);
+    let result = answered.await.unwrap_or_else(|_| Err(threads::stopped_error()));
     // The call has finished, so there is nothing to cancel.
     std::mem::forget(awaits);
     result
@@ -87,6 +87,6 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
 ///
 /// Errors: the body's; `LimitExceeded`.
 pub fn run_here<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
-    let _slot = Place::take()?;
+    let _slot = CallSlot::take()?;
     body()
 }

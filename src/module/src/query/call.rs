@@ -38,8 +38,12 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let text = format!("CALL \"{quoted}\"({})", vec!["?"; count].join(", "));
     let params = if count == 0 { &[][..] } else { &params };
     let arguments = Arguments { text: &text, params, timeout, rows_max: usize::MAX, memory_bytes_max: usize::MAX };
-    let out =
-        run_on_threads(Sql::get()?, &arguments, ModuleCluster::for_asker(access::asker()?), Deadline::after(timeout))?;
+    let out = run_on_threads(
+        Sql::get()?,
+        &arguments,
+        ModuleCluster::for_caller(access::current_caller()?),
+        Deadline::after(timeout),
+    )?;
     call.reply(&out)
 }
 

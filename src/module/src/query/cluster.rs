@@ -3,11 +3,11 @@
 
 use super::admission::Admission;
 use super::{bodies, fragments, lua, moments, scans, schema, scripts};
-use crate::access::{self, Asker};
+use crate::access::{self, Caller};
 use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit::{self, Client};
-use crate::host::context::{self, Context};
+use crate::host::context::{self, CallContext};
 use crate::host::random;
 use crate::node::schema_change;
 use crate::node::sequences;
@@ -18,13 +18,14 @@ use async_trait::async_trait;
 use catalog::{Guard, State};
 use model::access::ADMIN;
 use model::{
-    AccessChange, Code, Durability, Error, InstanceName, Need, ReplicasetName, Result, Rights, RoleId, Routine,
-    SchemaChange, Sequence, Table, TableId, Value,
+    AccessChange, Code, Durability, Error, InstanceName, ReplicasetName, RequiredRights, Result, Rights, RoleId,
+    Routine, SchemaChange, Sequence, Table, TableId, Value,
 };
 use sql::cluster::{
-    Cluster, Frames, Moment, NeedsIn, Operation, QueryKey, RowChange, Scan, ScanRequest, Schema, move_row,
+    Cluster, FragmentFrames, Operation, QueryKey, ReadView, RequiredPrivilegesFn, RowChange, Scan, ScanRequest, Schema,
+    move_row,
 };
-use sql::front::routine::Given;
+use sql::front::routine::ScriptInput;
 use sql::front::statement::PlacementStatement;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,19 +45,19 @@ pub struct ModuleCluster {
     admission: Admission,
     /// The client to name in audit events.
     client: Option<Client>,
-    has_read: HasRead,
+    has_read: UnsettledReads,
     /// The caller of the role's function that sent the statement: its tasks belong to that user.
     caller: Option<RoleId>,
     /// The key of the fragment, when running part of another instance's query.
     fragment: Option<QueryKey>,
-    once: Option<Once>,
+    once: Option<ExactlyOnce>,
     /// Whether the statement has used sequence values or random numbers.
-    has_drawn: AtomicBool,
+    has_generated_values: AtomicBool,
 }
 
 /// Prevents a statement of a migration from taking effect twice.
 #[derive(Clone)]
-pub struct Once {
+pub struct ExactlyOnce {
     /// The guard for its Raft entries.
     pub guard: Guard,
     /// The receipt stored in each bucket that it changes.
@@ -65,9 +66,9 @@ pub struct Once {
 
 /// Whether the statement read local rows that may not be replicated yet, so that its response must wait.
 #[derive(Clone, Default)]
-pub struct HasRead(Arc<AtomicBool>);
+pub struct UnsettledReads(Arc<AtomicBool>);
 
-impl HasRead {
+impl UnsettledReads {
     /// Waits until the rows that were read are replicated. Must run on a fiber of the tx thread.
     ///
     /// Errors: `Timeout`.
@@ -77,7 +78,7 @@ impl HasRead {
 }
 
 impl ModuleCluster {
-    pub fn for_asker(user: Option<Asker>) -> Self {
+    pub fn for_caller(user: Option<Caller>) -> Self {
         Self { admission: Admission::of(user), client: audit::client(), caller: context::caller(), ..Self::default() }
     }
 
@@ -85,21 +86,21 @@ impl ModuleCluster {
         Self { fragment: Some(key), ..Self::default() }
     }
 
-    pub fn for_cluster(once: Option<Once>) -> Self {
+    pub fn internal(once: Option<ExactlyOnce>) -> Self {
         Self { once, ..Self::default() }
     }
 
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
-        bridge::on_tx_fiber(move || audit::for_client(client, || propose::guarded(guard, change))).await
+        bridge::on_tx_fiber(move || audit::for_client(client, || propose::with_guard(guard, change))).await
     }
 
     fn role(&self) -> RoleId {
         self.admission.user().map_or(ADMIN, |user| user.identity.role)
     }
 
-    pub fn has_read(&self) -> HasRead {
+    pub fn has_read(&self) -> UnsettledReads {
         self.has_read.clone()
     }
 }
@@ -110,7 +111,7 @@ impl Cluster for ModuleCluster {
         self.admission.schema()
     }
 
-    fn takes_one_write(&self) -> bool {
+    fn requires_single_write(&self) -> bool {
         self.once.is_some()
     }
 
@@ -122,11 +123,11 @@ impl Cluster for ModuleCluster {
         self.admission.is_admin()
     }
 
-    fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
+    fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
         self.admission.admit(needs)
     }
 
-    fn judge(&self, needs: &[Need]) -> Result<()> {
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
         self.admission.extend(needs)
     }
 
@@ -135,13 +136,13 @@ impl Cluster for ModuleCluster {
         tables.iter().try_for_each(|table| self.admission.check(*table, Rights::ALL))
     }
 
-    fn asked_by(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
+    fn as_role(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
         let admission = self.admission.acting_as(role)?;
         let (client, has_read) = (self.client.clone(), self.has_read.clone());
         Ok(Some(Arc::new(Self { admission, client, has_read, ..Self::default() })))
     }
 
-    async fn run_script(&self, of: (&Arc<Routine>, u64), given: Given, deadline: Instant) -> Result<Vec<u8>> {
+    async fn run_script(&self, of: (&Arc<Routine>, u64), given: ScriptInput, deadline: Instant) -> Result<Vec<u8>> {
         let (routine, definitions) = (Arc::clone(of.0), of.1);
         bridge::on_tx_fiber(move || scripts::run(&routine, definitions, &given, Deadline::at(deadline))).await
     }
@@ -176,7 +177,7 @@ impl Cluster for ModuleCluster {
         schema::current().is_some_and(|schema| is_master(&schema.state, &schema.me))
     }
 
-    fn moment(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<Moment> {
+    fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
         let is_wanted = || self.fragment.as_ref().is_none_or(fragments::is_known);
         moments::begin(tables, scans, query, is_wanted)
     }
@@ -191,14 +192,19 @@ impl Cluster for ModuleCluster {
         moments::end_everywhere(query, others.collect());
     }
 
-    async fn scan(&self, request: ScanRequest, moment: Arc<Moment>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         if !request.table.is_global() && request.table.durability == Durability::Replicated {
             self.has_read.0.store(true, Ordering::Release);
         }
         scans::open(request, moment).await
     }
 
-    async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn Frames>> {
+    async fn fragment(
+        &self,
+        to: &ReplicasetName,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<Box<dyn FragmentFrames>> {
         fragments::start(to, request, deadline).await
     }
 
@@ -210,12 +216,12 @@ impl Cluster for ModuleCluster {
     ) -> Result<Vec<Option<Vec<Value>>>> {
         self.admission.check(table.id, Rights::ALL)?;
         let table = Arc::clone(table);
-        bridge::on_tx_fiber(move || router::get()?.rows(&table, keys, Deadline::at(deadline))).await
+        bridge::on_tx_fiber(move || router::get()?.get_rows(&table, keys, Deadline::at(deadline))).await
     }
 
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
         self.admission.check(table.id, WRITES)?;
-        if self.once.is_some() && self.has_drawn.load(Ordering::Relaxed) {
+        if self.once.is_some() && self.has_generated_values.load(Ordering::Relaxed) {
             check_repeatable(table, &changes)?;
         }
         let (table, once) = (Arc::clone(table), self.once.clone());
@@ -224,7 +230,7 @@ impl Cluster for ModuleCluster {
             match once {
                 Some(once) if !table.is_global() => router.write_once(&table, &changes, once.receipt, deadline),
                 once => {
-                    propose::guarded(once.map(|once| once.guard), || router.write_changes(&table, changes, deadline))
+                    propose::with_guard(once.map(|once| once.guard), || router.write_changes(&table, changes, deadline))
                 }
             }
         })
@@ -269,7 +275,7 @@ impl Cluster for ModuleCluster {
         until: Instant,
     ) -> Result<(Vec<u8>, Vec<String>)> {
         rows.iter().try_for_each(|operation| self.admission.check(operation.table.id, Rights::ALL))?;
-        let (by, context) = (self.role(), Context::of_caller(self.caller));
+        let (by, context) = (self.role(), CallContext::of_caller(self.caller));
         let submit = move || router::get()?.submit(&rows, &tasks, by, Deadline::at(until));
         bridge::on_tx_fiber(move || context.enter(submit)).await
     }
@@ -282,14 +288,14 @@ impl Cluster for ModuleCluster {
         self.admission.renew()
     }
 
-    async fn numbers(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
-        self.has_drawn.store(true, Ordering::Relaxed);
+    async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
+        self.has_generated_values.store(true, Ordering::Relaxed);
         let sequence = sequence.clone();
         bridge::on_tx_fiber(move || sequences::take(&sequence, count, Deadline::at(deadline))).await
     }
 
     fn random(&self) -> Result<[u8; 16]> {
-        self.has_drawn.store(true, Ordering::Relaxed);
+        self.has_generated_values.store(true, Ordering::Relaxed);
         random::bytes()
     }
 

@@ -17,7 +17,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-pub const DOOR: &str = "picodata.peer.row_counts";
+pub const ROW_COUNTS_RPC: &str = "picodata.peer.row_counts";
 
 /// The age at which cached counts are stale.
 const AGE_MAX_S: f64 = 5.0;
@@ -29,18 +29,18 @@ type Counts = HashMap<TableId, u64>;
 
 /// The counts received from another instance, and the state of the last request.
 #[derive(Default)]
-struct Told {
+struct RemoteCounts {
     counts: Counts,
     /// The time of the last request, and the schema version at that time.
-    asked_s: f64,
+    requested_s: f64,
     version: u64,
-    is_asking: bool,
+    is_requesting: bool,
     /// The number of consecutive failed requests.
     failures: usize,
 }
 
 thread_local! {
-    static TOLD: RefCell<HashMap<TierName, Told>> = RefCell::default();
+    static REMOTE_COUNTS: RefCell<HashMap<TierName, RemoteCounts>> = RefCell::default();
 }
 
 /// Brings the estimates up to date, for the statement that is planned next. May yield.
@@ -49,10 +49,10 @@ thread_local! {
 pub fn refresh(deadline: Deadline) -> Result<()> {
     let Some(schema) = schema::current() else { return Ok(()) };
     let state = &schema.state;
-    let (mut counts, elsewhere) = counts_here(state)?;
+    let (mut counts, elsewhere) = local_counts(state)?;
     for tier in elsewhere {
-        ask_in_time(state, &tier, deadline);
-        TOLD.with_borrow(|cached| {
+        refresh_remote_counts(state, &tier, deadline);
+        REMOTE_COUNTS.with_borrow(|cached| {
             let of_tier = cached.get(&tier).into_iter().flat_map(|cached| &cached.counts);
             counts.extend(of_tier.map(|(table, rows)| (*table, *rows)));
         });
@@ -62,7 +62,7 @@ pub fn refresh(deadline: Deadline) -> Result<()> {
 }
 
 /// Returns the estimates that follow from the local rows, and the tiers in which this instance has no bucket.
-fn counts_here(state: &State) -> Result<(Counts, Vec<TierName>)> {
+fn local_counts(state: &State) -> Result<(Counts, Vec<TierName>)> {
     let storage = storage::get()?;
     let me = node::get()?.me.name.clone();
     let replicaset = state.topology.instances.get(&me).map(|instance| &instance.replicaset);
@@ -92,30 +92,30 @@ fn counts_here(state: &State) -> Result<(Counts, Vec<TierName>)> {
 }
 
 /// Requests a tier's counts if they are missing or stale. Waits only for the first request.
-fn ask_in_time(state: &State, tier: &TierName, deadline: Deadline) {
+fn refresh_remote_counts(state: &State, tier: &TierName, deadline: Deadline) {
     let now_s = clock::now_s();
     let version = state.schema.version;
-    let due = TOLD.with_borrow_mut(|cached| {
+    let due = REMOTE_COUNTS.with_borrow_mut(|cached| {
         let is_first = !cached.contains_key(tier);
         let cached = cached.entry(tier.clone()).or_default();
-        let is_known = cached.version == version && now_s - cached.asked_s < AGE_MAX_S;
-        if cached.is_asking || (is_known && !is_first) {
+        let is_known = cached.version == version && now_s - cached.requested_s < AGE_MAX_S;
+        if cached.is_requesting || (is_known && !is_first) {
             return None;
         }
-        (cached.asked_s, cached.version, cached.is_asking) = (now_s, version, true);
+        (cached.requested_s, cached.version, cached.is_requesting) = (now_s, version, true);
         Some((is_first, cached.failures))
     });
     let Some((is_first, failures)) = due else { return };
     let tier = tier.clone();
-    let Some(owner) = owner_of_most(state, &tier, failures) else { return note(&tier, None) };
+    let Some(owner) = owner_of_most(state, &tier, failures) else { return record_result(&tier, None) };
     if is_first {
         // Leave most of the time to the statement itself.
         let share = Deadline::after(Duration::from_secs_f64(deadline.left_s().max(0.0) / 4.0));
-        ask(&owner, &tier, Deadline::after_ms(FIRST_TIMEOUT_MS).min(share));
+        fetch_counts(&owner, &tier, Deadline::after_ms(FIRST_TIMEOUT_MS).min(share));
     } else {
         let of = tier.clone();
-        if fiber::spawn("pico_counts", move || ask(&owner, &of, Deadline::after_ms(TIMEOUT_MS))).is_err() {
-            note(&tier, None);
+        if fiber::spawn("pico_counts", move || fetch_counts(&owner, &of, Deadline::after_ms(TIMEOUT_MS))).is_err() {
+            record_result(&tier, None);
         }
     }
 }
@@ -131,25 +131,25 @@ fn owner_of_most(state: &State, tier: &TierName, failures: usize) -> Option<Repl
 }
 
 /// Requests counts from a master and caches them. A failure is only logged: the statement is planned without them.
-fn ask(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) {
+fn fetch_counts(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) {
     match counts_at(owner, tier, deadline) {
-        Ok(counts) => note(tier, Some(counts)),
+        Ok(counts) => record_result(tier, Some(counts)),
         Err(error) => {
             let is_first_failure =
-                TOLD.with_borrow(|cached| cached.get(tier).is_none_or(|cached| cached.failures == 0));
+                REMOTE_COUNTS.with_borrow(|cached| cached.get(tier).is_none_or(|cached| cached.failures == 0));
             if is_first_failure {
                 log::info!("cannot get the table sizes of tier \"{tier}\": {error}");
             }
-            note(tier, None);
+            record_result(tier, None);
         }
     }
 }
 
 /// Records the result of a request. The old counts are kept if it failed, or if the master no longer has any bucket.
-fn note(tier: &TierName, answer: Option<Counts>) {
-    TOLD.with_borrow_mut(|cached| {
+fn record_result(tier: &TierName, answer: Option<Counts>) {
+    REMOTE_COUNTS.with_borrow_mut(|cached| {
         let cached = cached.entry(tier.clone()).or_default();
-        cached.is_asking = false;
+        cached.is_requesting = false;
         match answer {
             Some(counts) if !counts.is_empty() => (cached.counts, cached.failures) = (counts, 0),
             _ => cached.failures += 1,
@@ -162,7 +162,7 @@ fn counts_at(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) -> Res
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
     write_str(&mut args, tier.as_str());
-    let answer = node::get()?.call(&address, DOOR, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node::get()?.call(&address, ROW_COUNTS_RPC, &args, deadline).map_err(CallError::for_read)?;
     let mut reader = Reader::new(&answer);
     let mut counts = Counts::new();
     for _ in 0..reader.array_len()? {
@@ -181,7 +181,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     reader.array_len()?;
     let tier: TierName = reader.str()?.into();
     let Some(schema) = schema::current() else { return call.reply(&[0x90]) };
-    let (counts, _) = counts_here(&schema.state)?;
+    let (counts, _) = local_counts(&schema.state)?;
     let is_of_tier = |table: &TableId| {
         let distribution = schema.state.schema.table_by_id(*table).map(|table| &table.distribution);
         matches!(distribution, Some(Distribution::Sharded { tier: of, .. }) if *of == tier)

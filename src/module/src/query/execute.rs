@@ -3,7 +3,7 @@
 //! `picodata.sql`.
 
 use crate::host::door;
-use crate::host::lua::{answer_bytes, bytes_arg};
+use crate::host::lua::{bytes_arg, return_bytes};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str, write_uint};
 use model::{Code, Error, Result};
 use std::ffi::c_int;
@@ -26,9 +26,9 @@ const ROW_COUNT: u64 = 0;
 pub unsafe extern "C-unwind" fn execute(l: *mut lua_State) -> c_int {
     // SAFETY: the string is the first argument and stays on the stack until this function returns.
     unsafe {
-        answer_bytes(l, || {
+        return_bytes(l, || {
             let body = bytes_arg(l, 1).ok_or_else(|| Error::internal("execute was called without its body"))?;
-            let sql = door::find("picodata.sql").ok_or_else(|| door::not_open("picodata.sql"))?;
+            let sql = door::find("picodata.sql").ok_or_else(|| door::not_registered_error("picodata.sql"))?;
             reply(&sql.run(&arguments(body)?)?)
         })
     }

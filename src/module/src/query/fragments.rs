@@ -3,7 +3,7 @@
 //!
 //! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline.
 
-use super::cluster::{HasRead, ModuleCluster};
+use super::cluster::{ModuleCluster, UnsettledReads};
 use super::{Sql, moments, schema};
 use crate::bridge;
 use crate::host::{Call, Deadline, fiber, inbox};
@@ -14,20 +14,20 @@ use async_trait::async_trait;
 use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_double, write_str, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
-use sql::cluster::{FRAME_BYTES_MAX, Frames, QueryKey};
+use sql::cluster::{FRAME_BYTES_MAX, FragmentFrames, QueryKey};
 use sql::stop::Stop;
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-pub const DOOR: &str = "picodata.peer.fragment";
-pub const NEXT_DOOR: &str = "picodata.peer.fragment_next";
-pub const CANCEL_DOOR: &str = "picodata.peer.fragment_cancel";
+pub const FRAGMENT_RPC: &str = "picodata.peer.fragment";
+pub const NEXT_RPC: &str = "picodata.peer.fragment_next";
+pub const CANCEL_RPC: &str = "picodata.peer.fragment_cancel";
 
 /// The size at which a response takes no more frames.
-const ANSWER_BYTES: usize = 1 << 20;
-const _: () = assert!(ANSWER_BYTES + FRAME_BYTES_MAX < wire::FRAME_BYTES_MAX - (64 << 10));
+const RESPONSE_BYTES: usize = 1 << 20;
+const _: () = assert!(RESPONSE_BYTES + FRAME_BYTES_MAX < wire::FRAME_BYTES_MAX - (64 << 10));
 /// The timeout for telling a storage to cancel a fragment.
 const CANCEL_TIMEOUT_MS: u64 = 1_000;
 
@@ -39,7 +39,7 @@ struct Fragment {
     state: State,
     /// The task that ends the fragment at its deadline.
     expiry: tokio::task::AbortHandle,
-    has_read: HasRead,
+    has_read: UnsettledReads,
     stop: Stop,
 }
 
@@ -47,7 +47,7 @@ enum State {
     /// A worker thread is collecting a response.
     Working(AbortHandle),
     /// The remaining frames wait for the next request.
-    Waiting(Box<dyn Frames>),
+    Waiting(Box<dyn FragmentFrames>),
 }
 
 impl Drop for Fragment {
@@ -88,7 +88,7 @@ fn end(key: &Key) {
 }
 
 /// Starts a fragment at the master of a replicaset. Called on a worker thread.
-pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn Frames>> {
+pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn FragmentFrames>> {
     let to = to.clone();
     let address = bridge::on_tx(move || master_of(&to)).await?;
     let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
@@ -101,7 +101,7 @@ pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> 
     write_bin(&mut args, &request);
     // Tarantool's clock must not be used on worker threads.
     write_double(&mut args, deadline.saturating_duration_since(Instant::now()).as_secs_f64());
-    frames.ask(DOOR, args).await?;
+    frames.fetch(FRAGMENT_RPC, args).await?;
     Ok(Box::new(frames))
 }
 
@@ -114,7 +114,7 @@ fn read_key(reader: &mut Reader<'_>) -> Result<Key> {
     Ok(Key { router: reader.str()?.into(), number: reader.uint()? })
 }
 
-fn only_key(key: &Key) -> Vec<u8> {
+fn key_args(key: &Key) -> Vec<u8> {
     let mut args = Vec::with_capacity(64);
     write_array_len(&mut args, 2);
     write_key(&mut args, key);
@@ -144,11 +144,11 @@ struct RemoteFrames {
 
 impl RemoteFrames {
     /// Makes one call and queues the returned frames. After an error, dropping `self` cancels the fragment.
-    async fn ask(&mut self, endpoint: &'static str, args: Vec<u8>) -> Result<()> {
+    async fn fetch(&mut self, endpoint: &'static str, args: Vec<u8>) -> Result<()> {
         let (address, deadline) = (self.address.clone(), self.deadline);
         let answer = bridge::on_tx_fiber(move || {
             let answer = node::get()?.call(&address, endpoint, &args, Deadline::at(deadline));
-            answer.map_err(|error| not_answered(&address, error))
+            answer.map_err(|error| call_error(&address, error))
         })
         .await?;
         let mut reader = Reader::new(&answer);
@@ -162,7 +162,7 @@ impl RemoteFrames {
 }
 
 /// Converts a storage's `NotReady` to `Unreachable`: the router itself is ready, and the storage has only just started.
-fn not_answered(address: &Recipient, error: CallError) -> Error {
+fn call_error(address: &Recipient, error: CallError) -> Error {
     let error = error.for_read();
     match error.code {
         Code::NotReady => Error::new(Code::Unreachable, format!("{address} is starting: {}", error.message)),
@@ -171,10 +171,10 @@ fn not_answered(address: &Recipient, error: CallError) -> Error {
 }
 
 #[async_trait]
-impl Frames for RemoteFrames {
+impl FragmentFrames for RemoteFrames {
     async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while self.ready.is_empty() && !self.is_over {
-            self.ask(NEXT_DOOR, only_key(&self.key)).await?;
+            self.fetch(NEXT_RPC, key_args(&self.key)).await?;
         }
         Ok(self.ready.pop_front())
     }
@@ -185,12 +185,12 @@ impl Drop for RemoteFrames {
         if self.is_over {
             return;
         }
-        let (address, args) = (self.address.clone(), only_key(&self.key));
+        let (address, args) = (self.address.clone(), key_args(&self.key));
         inbox::post(move || {
             let cancel = move || {
                 let deadline = Deadline::after_ms(CANCEL_TIMEOUT_MS);
                 // If the call is lost, the storage ends the fragment at its deadline.
-                let _ = node::get().map(|node| node.call(&address, CANCEL_DOOR, &args, deadline));
+                let _ = node::get().map(|node| node.call(&address, CANCEL_RPC, &args, deadline));
             };
             let _ = fiber::spawn("pico_cancel", cancel);
         });
@@ -216,14 +216,14 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let stops = stop.clone();
     let first = async move {
         let frames = sql.engine.run_fragment(Arc::new(cluster), request, stops).await?;
-        Ok(Box::new(frames) as Box<dyn Frames>)
+        Ok(Box::new(frames) as Box<dyn FragmentFrames>)
     };
     let (abort, registration) = AbortHandle::new_pair();
     fragments(|fragments| {
         let state = State::Working(abort);
         fragments.insert(key.clone(), Fragment { state, expiry, has_read: has_read.clone(), stop })
     });
-    answer(call, key, registration, has_read, first)
+    respond(call, key, registration, has_read, first)
 }
 
 /// `picodata.peer.fragment_next(router, number)`: the next frames, in the same form.
@@ -245,7 +245,7 @@ pub fn serve_next(call: &mut Call<'_>) -> Result<()> {
         Error::new(Code::Cancelled, "the fragment is not running any more")
             .with_hint("it timed out, or the storage restarted")
     })?;
-    answer(call, key, registration, has_read, async move { Ok(frames) })
+    respond(call, key, registration, has_read, async move { Ok(frames) })
 }
 
 /// `picodata.peer.fragment_cancel(router, number)`.
@@ -261,12 +261,12 @@ fn argument(call: &Call<'_>) -> Result<Key> {
 }
 
 /// Collects the fragment's next frames on a worker thread and sends them. Remaining frames are kept under the key.
-fn answer(
+fn respond(
     call: &mut Call<'_>,
     key: Key,
     registration: AbortRegistration,
-    has_read: HasRead,
-    frames: impl Future<Output = Result<Box<dyn Frames>>> + Send + 'static,
+    has_read: UnsettledReads,
+    frames: impl Future<Output = Result<Box<dyn FragmentFrames>>> + Send + 'static,
 ) -> Result<()> {
     let under = key.clone();
     let work = Abortable::new(async move { collect(frames.await?, &under).await }, registration);
@@ -283,9 +283,9 @@ fn answer(
 }
 
 /// Reads frames until they fill a response or run out. Returns the response, and whether all frames were read.
-async fn collect(mut frames: Box<dyn Frames>, key: &Key) -> Result<(Vec<u8>, bool)> {
+async fn collect(mut frames: Box<dyn FragmentFrames>, key: &Key) -> Result<(Vec<u8>, bool)> {
     let (mut batch, mut bytes, mut is_over) = (Vec::new(), 0, false);
-    while bytes < ANSWER_BYTES {
+    while bytes < RESPONSE_BYTES {
         match frames.next().await? {
             Some(frame) => {
                 bytes += frame.len();

@@ -3,7 +3,7 @@
 use super::arguments::Arguments;
 use super::{point, point_plan, schema, scripts};
 use crate::crud::atomic;
-use crate::host::script::Raised;
+use crate::host::script::LuaError;
 use crate::host::{Deadline, clock, random, session};
 use crate::node::{self, TIMEOUT_DEFAULT, sequences};
 use crate::router;
@@ -14,8 +14,8 @@ use model::msgpack::Reader;
 use model::options::items;
 use model::routine::Language;
 use model::{BucketId, Code, Error, Result, Rights, RoleId, Routine, Value};
-use sql::front::point::{BoundPlan, Outcome};
-use sql::front::routine::{Given, Procedure, Site, lua};
+use sql::front::point::{BindOutcome, BoundPlan};
+use sql::front::routine::{Procedure, ScriptInput, ScriptStorage, lua};
 use std::sync::Arc;
 
 /// Runs a statement with the rights of a role; `args` are those of `picodata.sql`. Never waits.
@@ -33,11 +33,11 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
     let plan = compiled.as_ref().as_ref().ok_or_else(not_by_key)?;
     if by != ADMIN {
         let state = node::get()?.state();
-        state.judge_table(&state.asker(by)?, &plan.layout.table, point::rights(plan))?;
+        state.check_table_privileges(&state.caller_identity(by)?, &plan.layout.table, point::rights(plan))?;
     }
     let mut bound = BoundPlan::default();
     let writer = snapshot.table_by_id(plan.layout.table.id)?.writer();
-    if plan.bind(arguments.params, &writer, &mut bound)? == Outcome::Engine {
+    if plan.bind(arguments.params, &writer, &mut bound)? == BindOutcome::NeedsEngine {
         return Err(not_by_key().with_hint("pass values of the columns' own types"));
     }
     // Send one operation, so that a statement on several rows fails as a whole.
@@ -50,19 +50,19 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
     let (answers, mut out) = (step(&plan.layout, &operation)?, Vec::new());
     let mut answers = Reader::new(&answers);
     answers.array_len().and_then(|_| answers.array_len())?;
-    sql::front::transaction::answer(plan, &bound, &mut answers)?.write(&mut out);
+    sql::front::transaction::read_result(plan, &bound, &mut answers)?.write(&mut out);
     Ok(out)
 }
 
 /// Runs an operation in the task's transaction. No write check is needed: plans and scripts never write global tables.
 fn step(layout: &Layout, operation: &[u8]) -> Result<Vec<u8>> {
-    atomic::check(&layout.table, Rights::NONE)?;
+    atomic::check_table_allowed(&layout.table, Rights::NONE)?;
     atomic::step(&layout.table, operation).unwrap_or_else(|| Err(Error::internal("no transaction is running")))
 }
 
 struct TaskSite;
 
-impl Site for TaskSite {
+impl ScriptStorage for TaskSite {
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
         atomic::check_bucket(&layout.table, bucket)?;
         step(layout, operation).map(|bytes| answer.extend(bytes))
@@ -71,7 +71,7 @@ impl Site for TaskSite {
 
 /// A prepared procedure call: everything that may yield has already been done.
 pub enum ProcedureCall {
-    Script(Arc<Procedure>, Given),
+    Script(Arc<Procedure>, ScriptInput),
     Lua { routine: Arc<Routine>, args: Vec<u8>, role: RoleId },
 }
 
@@ -85,11 +85,11 @@ impl ProcedureCall {
         let state = Arc::clone(&schema.state);
         let routine = state.schema.routine(name)?.arc();
         let values = items(args)?.into_iter().map(|value| Reader::new(value).value()).collect::<Result<_>>()?;
-        let arguments = lua::given(&routine, values)?;
+        let arguments = lua::bind_arguments(&routine, values)?;
         let id_of = |role: Option<&str>| role.map_or(Ok(by), |role| state.access.role(role).map(|role| role.id));
         if routine.language == Language::Lua {
             let (mut args, role) = (Vec::new(), id_of(routine.as_owner.then(|| state.owner_of_routine(name)))?);
-            Value::Array(arguments).write_shown(&mut args);
+            Value::Array(arguments).write_external(&mut args);
             return Ok(Self::Lua { routine, args, role });
         }
         let procedure = scripts::compiled(&routine, schema)?;
@@ -101,23 +101,23 @@ impl ProcedureCall {
             .with_hint("use only statements by primary key in it, or call it from the `compute` of a role")
         })?;
         for (role, needs) in &script.needs {
-            state.judge(&state.asker(id_of(role.as_deref())?)?, needs)?;
+            state.check_privileges(&state.caller_identity(id_of(role.as_deref())?)?, needs)?;
         }
         let uuids = (0..script.uuids()).map(|_| random::bytes()).collect::<Result<Vec<_>>>()?.concat();
         let take = |(_, sequence): &(usize, _)| sequences::take(sequence, 1, Deadline::after(TIMEOUT_DEFAULT));
-        let numbers = script.numbers.iter().map(take).collect::<Result<Vec<_>>>()?.concat();
+        let numbers = script.sequences.iter().map(take).collect::<Result<Vec<_>>>()?.concat();
         let user = state.access.name_of(by).to_owned();
-        Ok(Self::Script(procedure, Given { arguments, user, now_us: clock::wall_us(), uuids, numbers }))
+        Ok(Self::Script(procedure, ScriptInput { arguments, user, now_us: clock::wall_us(), uuids, numbers }))
     }
 
     /// Runs the procedure and returns the same result as CALL.
-    pub fn run(&self) -> Result<Vec<u8>, Raised> {
+    pub fn run(&self) -> Result<Vec<u8>, LuaError> {
         let mut out = Vec::new();
         match self {
             Self::Script(procedure, given) => scripts::script_of(procedure)?.run(given, &mut TaskSite, &mut out)?,
             Self::Lua { routine, args, role } => {
                 let rows = session::acting_as(*role, || programs::run(routine, args))?;
-                lua::answer(routine, &rows)?.write(&mut out);
+                lua::decode_result(routine, &rows)?.write(&mut out);
             }
         }
         Ok(out)

@@ -1,24 +1,24 @@
 //! Calls Lua procedures: routes each call to the master chosen by its ON TABLE clause, and serves `picodata.peer.lua`.
 
-use super::scripts::{at_definitions, routine_of};
+use super::scripts::{routine_of, schema_at_version};
 use super::{bodies, schema};
 use crate::access;
 use crate::host::{Call, Deadline, audit};
-use crate::router::{self, execute::Remote};
+use crate::router::{self, execute::RemoteFunction};
 use crate::storage::{self, programs};
 use model::access::ADMIN;
 use model::msgpack::{self, Reader};
 use model::routine::{Language, Routine};
-use model::{BucketId, Code, Error, Need, Result, Rights, RoleId, TableId, Target, Value};
+use model::{BucketId, Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, TableId, Value};
 
-pub const DOOR: &str = "picodata.peer.lua";
+pub const LUA_RPC: &str = "picodata.peer.lua";
 
 /// Runs a procedure with the privileges of a role. `definitions` is the schema version in which the call was
 /// authorized.
 ///
 /// Errors: those of its body; `SchemaChanged` when the schema version has changed.
 pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    let place = place(routine, values)?;
+    let place = target_bucket(routine, values)?;
     let mut args = Vec::with_capacity(128);
     msgpack::write_array_len(&mut args, 7);
     msgpack::write_uint(&mut args, definitions);
@@ -29,7 +29,7 @@ pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, 
         None => msgpack::write_nil(&mut args),
     }
     msgpack::write_array_len(&mut args, values.len());
-    values.iter().for_each(|value| value.write_shown(&mut args));
+    values.iter().for_each(|value| value.write_external(&mut args));
     msgpack::write_uint(&mut args, (deadline.left_s() * 1e3) as u64);
     match audit::client() {
         Some(client) => msgpack::write_bin(&mut args, client.as_bytes()),
@@ -37,10 +37,10 @@ pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, 
     }
     let result = match place {
         Some(place) => {
-            let function = Remote { door: DOOR, here: answer, is_write: true };
+            let function = RemoteFunction { endpoint: LUA_RPC, local: execute, is_write: true };
             router::get()?.run_at_owner(place, &function, &args, deadline)
         }
-        None => answer(&args),
+        None => execute(&args),
     };
     result.map_err(|error| match error.code {
         Code::Conflict => Error { code: Code::SchemaChanged, ..error },
@@ -58,9 +58,12 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
     let Some(routine) = state.schema.routines.get(name).filter(|routine| routine.language == Language::Lua) else {
         return Ok(None);
     };
-    let caller = access::asker()?;
+    let caller = access::current_caller()?;
     if let Some(caller) = &caller {
-        caller.judge(state, &[Need { on: Target::Routine(name.to_owned()), rights: Rights::EXECUTE }])?;
+        caller.check_privileges(
+            state,
+            &[RequiredRights { on: PrivilegeTarget::Routine(name.to_owned()), rights: Rights::EXECUTE }],
+        )?;
     }
     let role = match routine.as_owner {
         true => state.access.role(state.owner_of_routine(name))?.id,
@@ -69,20 +72,20 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
     let mut reader = Reader::new(params);
     let count = if params == [0x80] { 0 } else { reader.array_len()? };
     let values = (0..count).map(|_| reader.value()).collect::<Result<Vec<_>>>()?;
-    let given = sql::front::routine::lua::given(routine, values)?;
+    let given = sql::front::routine::lua::bind_arguments(routine, values)?;
     let returned = match bodies::run_here(|| run(routine, state.schema.version, &given, role, deadline)) {
         Err(error) if error.code == Code::SchemaChanged => return Ok(None),
         returned => returned?,
     };
     let mut out = Vec::with_capacity(returned.len() + 64);
-    sql::front::routine::lua::answer(routine, &returned)?.write(&mut out);
+    sql::front::routine::lua::decode_result(routine, &returned)?.write(&mut out);
     Ok(Some(out))
 }
 
 /// The bucket of the key that ON TABLE names.
 ///
 /// Errors: `SchemaChanged` when the table has changed; errors for values that are not a valid key.
-fn place(routine: &Routine, values: &[Value]) -> Result<Option<(TableId, BucketId)>> {
+fn target_bucket(routine: &Routine, values: &[Value]) -> Result<Option<(TableId, BucketId)>> {
     let Some(place) = &routine.place else { return Ok(None) };
     let snapshot = router::get()?.snapshot();
     let route = snapshot.table(&place.table)?;
@@ -106,22 +109,22 @@ fn place(routine: &Routine, values: &[Value]) -> Result<Option<(TableId, BucketI
 
 /// `picodata.peer.lua(definitions, name, role, bucket or nil, arguments[, milliseconds, client or nil])`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy();
-    let reply = answer(&args)?;
+    let args = call.copy_args();
+    let reply = execute(&args)?;
     call.reply(&reply)
 }
 
-fn answer(args: &[u8]) -> Result<Vec<u8>> {
+fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     let has_client = reader.array_len()? > 6;
-    let schema = at_definitions(reader.uint()?)?;
+    let schema = schema_at_version(reader.uint()?)?;
     let routine = routine_of(&schema, reader.str()?)?;
     let role = RoleId::try_from(reader.uint()?).map_err(|_| Error::internal("a role id is out of range"))?;
     let bucket = if reader.take_nil() { None } else { BucketId::try_from(reader.uint()?).ok() };
     let arguments = reader.raw()?;
     // Older builds send no timeout.
     let deadline = if reader.is_empty() { Deadline::NEVER } else { Deadline::after_ms(reader.uint()?) };
-    let run = || programs::run_apart(&routine, arguments, role, deadline);
+    let run = || programs::run_on_new_fiber(&routine, arguments, role, deadline);
     let client = if has_client && !reader.take_nil() { Some(audit::Client::from_bytes(reader.bin()?)) } else { None };
     let run = || audit::for_client(client.clone(), run);
     match bucket {

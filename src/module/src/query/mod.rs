@@ -31,16 +31,16 @@ use crate::node::{self, Node};
 use crate::router;
 use arguments::Arguments;
 use catalog::{Setting, State};
+pub use cluster::ExactlyOnce;
 use cluster::ModuleCluster;
-pub use cluster::Once;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
-use running::{Running, outcome_of_unfinished};
+use running::{RunningQuery, outcome_of_unfinished};
 use sql::cluster::Cluster;
 use sql::engine::Engine;
-use sql::front::bridge::{EngineQueries, QueryBounds};
+use sql::front::bridge::{LimitedEngine, QueryLimits};
 use sql::front::secrets;
-use sql::front::{Executor, Limits, PointPlan, StatementCache, Within, is_simple, parse};
+use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, is_simple, parse};
 use sql::stop::Stop;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
@@ -56,7 +56,7 @@ const POOL_BYTES: usize = 2 << 30;
 pub struct Sql {
     pub engine: Arc<Engine>,
     pub executor: Executor,
-    bounds: Arc<QueryBounds>,
+    bounds: Arc<QueryLimits>,
 }
 
 static SQL: OnceLock<Sql> = OnceLock::new();
@@ -67,9 +67,9 @@ impl Sql {
         let node = node::get()?;
         Ok(SQL.get_or_init(|| {
             let engine = Arc::new(Engine::new(POOL_BYTES));
-            let bounds = Arc::new(QueryBounds::new(0, 0, 0));
-            take_over_limits(&bounds, &node.state());
-            let queries = EngineQueries { engine: Arc::clone(&engine), bounds: Arc::clone(&bounds) };
+            let bounds = Arc::new(QueryLimits::new(0, 0, 0));
+            apply_limits(&bounds, &node.state());
+            let queries = LimitedEngine { engine: Arc::clone(&engine), limits: Arc::clone(&bounds) };
             // The settings limit the size of results, so the executor's own limit is disabled.
             let limits = Limits { result_rows_max: usize::MAX, ..Limits::default() };
             let executor = Executor::new(Arc::new(queries), limits);
@@ -88,20 +88,20 @@ thread_local! {
 pub fn on_change(node: &Node, state: &Arc<State>) {
     schema::publish(state, &node.me.name);
     if let Some(sql) = SQL.get() {
-        take_over_limits(&sql.bounds, state);
+        apply_limits(&sql.bounds, state);
     }
 }
 
-fn take_over_limits(bounds: &QueryBounds, state: &State) {
+fn apply_limits(bounds: &QueryLimits, state: &State) {
     let settings = &state.settings;
     bounds.rows_max.store(settings.count(Setting::SqlRowsMax), Ordering::Relaxed);
     bounds.memory_bytes_max.store(settings.count(Setting::SqlMemoryMaxMb) << 20, Ordering::Relaxed);
-    bounds.places.resize(settings.count(Setting::SqlConcurrentMax));
+    bounds.slots.resize(settings.count(Setting::SqlConcurrentMax));
 }
 
 /// `picodata.sql(text[, params[, opts]])`.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     if atomic::is_in_task() {
         return call.reply(&handlers::statement(&bytes, session::user())?);
     }
@@ -111,15 +111,15 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut out = Vec::new();
     if !run_as_point(&arguments, deadline, &mut out)? {
         out.clear();
-        out = run_on_threads(sql, &arguments, ModuleCluster::for_asker(access::asker()?), deadline)?;
+        out = run_on_threads(sql, &arguments, ModuleCluster::for_caller(access::current_caller()?), deadline)?;
     }
     call.reply(&out)
 }
 
 /// Runs an internal statement; `args` are those of `picodata.sql`.
-pub fn run_own(args: &[u8], once: Option<Once>) -> Result<Vec<u8>> {
+pub fn run_internal(args: &[u8], once: Option<ExactlyOnce>) -> Result<Vec<u8>> {
     let arguments = Arguments::read(args)?;
-    run_on_threads(Sql::get()?, &arguments, ModuleCluster::for_cluster(once), Deadline::after(arguments.timeout))
+    run_on_threads(Sql::get()?, &arguments, ModuleCluster::internal(once), Deadline::after(arguments.timeout))
 }
 
 /// Runs the statement on this fiber if it is a point statement; returns false if it is not.
@@ -174,19 +174,19 @@ fn run_on_threads(
         },
     };
     let (text, params): (Arc<str>, Arc<[Value]>) = (arguments.text.into(), params.into());
-    let context = Within {
+    let context = StatementContext {
         deadline: deadline.instant(),
         rows_max: arguments.rows_max,
         memory_bytes_max: arguments.memory_bytes_max,
         began_writing: Arc::default(),
-        obstacle: Arc::default(),
+        retry_cause: Arc::default(),
         stop: Stop::default(),
     };
     let stop = context.stop.clone();
-    let (began_writing, obstacle) = (Arc::clone(&context.began_writing), Arc::clone(&context.obstacle));
+    let (began_writing, obstacle) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
     let has_read = cluster.has_read();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
-    let (_running, work) = Running::of(arguments.text, context.deadline, stop, async move {
+    let (_running, work) = RunningQuery::register(arguments.text, context.deadline, stop, async move {
         let answer = sql.executor.execute(&cluster, &text, &params, &context).await?;
         let mut out = Vec::new();
         answer.write(&mut out);
@@ -196,7 +196,7 @@ fn run_on_threads(
     answer.map_err(|error| {
         let obstacle = obstacle.lock().unwrap_or_else(PoisonError::into_inner).take();
         let error = match obstacle {
-            Some(obstacle) if error.code == Code::Timeout => crud::retry::out_of_time(&obstacle),
+            Some(obstacle) if error.code == Code::Timeout => crud::retry::timeout_error(&obstacle),
             _ => error,
         };
         outcome_of_unfinished(error, &began_writing)

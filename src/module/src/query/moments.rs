@@ -6,29 +6,29 @@ use crate::host::{Call, Deadline, fiber, inbox};
 use crate::node;
 use model::msgpack::{Reader, write_array_len, write_str, write_uint};
 use model::{ReplicasetName, Result, TableId};
-use sql::cluster::{Moment, QueryKey};
+use sql::cluster::{QueryKey, ReadView};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 use tokio::task::AbortHandle;
 
-pub const END_DOOR: &str = "picodata.peer.moment_end";
+pub const END_RPC: &str = "picodata.peer.moment_end";
 
 /// The timeout for telling a storage that a query has ended.
 const END_TIMEOUT_MS: u64 = 1_000;
 
-static SHARED: Mutex<Option<HashMap<QueryKey, Kept>>> = Mutex::new(None);
-static LAST_MOMENT: AtomicU64 = AtomicU64::new(0);
+static SHARED: Mutex<Option<HashMap<QueryKey, QueryReadView>>> = Mutex::new(None);
+static LAST_READ_VIEW: AtomicU64 = AtomicU64::new(0);
 static LAST_QUERY: AtomicU64 = AtomicU64::new(0);
 
 /// A read view kept for further fragments of its query, and the task that ends it at the query's deadline.
-struct Kept {
-    moment: Arc<Moment>,
+struct QueryReadView {
+    view: Arc<ReadView>,
     expiry: AbortHandle,
 }
 
-fn shared<T>(f: impl FnOnce(&mut HashMap<QueryKey, Kept>) -> T) -> T {
+fn shared<T>(f: impl FnOnce(&mut HashMap<QueryKey, QueryReadView>) -> T) -> T {
     f(SHARED.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default())
 }
 
@@ -57,15 +57,15 @@ pub fn begin(
     scans: usize,
     query: Option<(QueryKey, Instant)>,
     is_wanted: impl FnOnce() -> bool,
-) -> Arc<Moment> {
+) -> Arc<ReadView> {
     let fresh = |scans| {
-        let number = LAST_MOMENT.fetch_add(1, Ordering::Relaxed) + 1;
-        Arc::new(Moment::new(number, tables, scans, scans::end_moment))
+        let number = LAST_READ_VIEW.fetch_add(1, Ordering::Relaxed) + 1;
+        Arc::new(ReadView::new(number, tables, scans, scans::end_read_view))
     };
     let Some((key, deadline)) = query else { return fresh(scans) };
     shared(|views| {
         if let Some(kept) = views.get(&key) {
-            return Arc::clone(&kept.moment);
+            return Arc::clone(&kept.view);
         }
         // The number of further scans is unknown.
         let moment = fresh(usize::MAX);
@@ -78,7 +78,7 @@ pub fn begin(
             tokio::time::sleep_until(deadline.into()).await;
             end(&ending);
         });
-        views.insert(key, Kept { moment: Arc::clone(&moment), expiry: expiry.abort_handle() });
+        views.insert(key, QueryReadView { view: Arc::clone(&moment), expiry: expiry.abort_handle() });
         moment
     })
 }
@@ -105,7 +105,7 @@ pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>) {
             for replicaset in replicasets {
                 // If the call is lost, the storage ends the read view at the query's deadline.
                 let _ = super::fragments::master_of(&replicaset)
-                    .map(|address| node.call(&address, END_DOOR, &args, Deadline::after_ms(END_TIMEOUT_MS)));
+                    .map(|address| node.call(&address, END_RPC, &args, Deadline::after_ms(END_TIMEOUT_MS)));
             }
         };
         let _ = fiber::spawn("pico_moment_end", notify);

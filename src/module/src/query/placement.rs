@@ -31,7 +31,7 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
     }
     if after.placement.relocation.is_some() {
         // Tasks submitted during the relocation must move too.
-        router::get()?.make_task_table(deadline)?;
+        router::get()?.ensure_task_table(deadline)?;
     }
     let version = node.propose(op, deadline)?.version;
     if statement.waits {
@@ -42,7 +42,7 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
             Deadline::after_ms(((deadline.left_s() * 1e3) as u64).saturating_sub(MARGIN_MS)),
         )?;
     }
-    outlook::await_bulletin(node.state().version);
+    outlook::await_report(node.state().version);
     Ok(warnings)
 }
 

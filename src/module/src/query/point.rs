@@ -3,13 +3,13 @@
 
 use crate::host::Deadline;
 use crate::router::execute::Request;
-use crate::router::scatter::{RowFailure, Rows};
+use crate::router::scatter::{EncodedRows, RowFailure};
 use crate::router::{self, Snapshot, TableRoute};
-use crud::report::Report;
-use crud::wire::{Mode, Verb};
+use crud::report::WriteReport;
+use crud::wire::{OnRowError, Verb};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str, write_uint};
 use model::{Code, Engine, Result, Rights};
-use sql::front::point::{Action, BoundPlan, Outcome, PointPlan};
+use sql::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan};
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -31,11 +31,11 @@ struct Buffers {
 /// The rights that a plan needs on its table.
 pub fn rights(plan: &PointPlan) -> Rights {
     match &plan.action {
-        Action::Select(_) => Rights::SELECT,
-        Action::Insert { verb: Verb::Replace, .. } => Rights::INSERT.with(Rights::UPDATE),
-        Action::Insert { .. } => Rights::INSERT,
-        Action::Update { .. } => Rights::UPDATE.with(Rights::SELECT),
-        Action::Delete { .. } => Rights::DELETE.with(Rights::SELECT),
+        PointAction::Select(_) => Rights::SELECT,
+        PointAction::Insert { verb: Verb::Replace, .. } => Rights::INSERT.with(Rights::UPDATE),
+        PointAction::Insert { .. } => Rights::INSERT,
+        PointAction::Update { .. } => Rights::UPDATE.with(Rights::SELECT),
+        PointAction::Delete { .. } => Rights::DELETE.with(Rights::SELECT),
     }
 }
 
@@ -52,8 +52,8 @@ pub fn execute(
     let route = Rc::clone(snapshot.table_by_id(plan.layout.table.id)?);
     let mut buffers = SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
     let result = match plan.bind(params, &route.writer(), &mut buffers.bound) {
-        Ok(Outcome::Ready) => run(plan, &route, deadline, &mut buffers, out),
-        Ok(Outcome::Engine) => Ok(false),
+        Ok(BindOutcome::Ready) => run(plan, &route, deadline, &mut buffers, out),
+        Ok(BindOutcome::NeedsEngine) => Ok(false),
         Err(error) => Err(error),
     };
     SPARE.with_borrow_mut(|spare| {
@@ -72,18 +72,20 @@ fn run(
     out: &mut Vec<u8>,
 ) -> Result<bool> {
     match &plan.action {
-        Action::Select(_) if route.tier.is_some() && buffers.bound.len() > 1 => {
+        PointAction::Select(_) if route.tier.is_some() && buffers.bound.len() > 1 => {
             select_many(plan, route, deadline, &buffers.bound, out)
         }
-        Action::Select(_) => select(plan, route, deadline, buffers, out).map(|()| true),
+        PointAction::Select(_) => select(plan, route, deadline, buffers, out).map(|()| true),
         // The response to a multi-row batch does not count the skipped rows.
-        Action::Insert { verb: Verb::InsertOrSkip, .. } if route.tier.is_some() && buffers.bound.len() > 1 => Ok(false),
-        Action::Insert { verb, .. } => insert(*verb, route, deadline, buffers, out).map(|()| true),
+        PointAction::Insert { verb: Verb::InsertOrSkip, .. } if route.tier.is_some() && buffers.bound.len() > 1 => {
+            Ok(false)
+        }
+        PointAction::Insert { verb, .. } => insert(*verb, route, deadline, buffers, out).map(|()| true),
         // Each key would be a separate transaction, so several keys are left to the worker threads, which group them.
-        Action::Update { .. } | Action::Delete { .. } if route.tier.is_some() && buffers.bound.len() == 1 => {
+        PointAction::Update { .. } | PointAction::Delete { .. } if route.tier.is_some() && buffers.bound.len() == 1 => {
             change(plan, route, deadline, buffers, out).map(|()| true)
         }
-        Action::Update { .. } | Action::Delete { .. } => Ok(false),
+        PointAction::Update { .. } | PointAction::Delete { .. } => Ok(false),
     }
 }
 
@@ -110,7 +112,7 @@ fn select(
         plan.write_operation(bound, at, operation);
         let request = Request { route, bucket, is_write: false, operation, deadline };
         let reply = router::get()?.execute(&request)?;
-        if let Some(tuple) = reply.done()?.first {
+        if let Some(tuple) = reply.decode()?.first {
             count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
         }
     }
@@ -136,7 +138,7 @@ fn select_many(
         (bound.item(at).1, operation)
     };
     let gets: Vec<_> = (0..bound.len()).map(get).collect();
-    let Some(tuples) = router::transaction::read_together(route, &gets, deadline) else { return Ok(false) };
+    let Some(tuples) = router::transaction::get_batch(route, &gets, deadline) else { return Ok(false) };
     let (mut count, mut rows) = (0, Vec::new());
     for tuple in tuples.iter().flatten() {
         count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
@@ -166,7 +168,7 @@ fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buff
         buffers.operation.extend_from_slice(tuple);
         let request = Request { route, bucket, is_write: true, operation: &buffers.operation, deadline };
         let reply = router::get()?.execute(&request)?;
-        if verb == Verb::InsertOrSkip { count(reply.done()?.first)? } else { 1 }
+        if verb == Verb::InsertOrSkip { count(reply.decode()?.first)? } else { 1 }
     } else {
         insert_many(verb, route, deadline, bound)?
     };
@@ -176,13 +178,13 @@ fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buff
 
 /// Inserts rows of several buckets, all or none on each replicaset.
 fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &BoundPlan) -> Result<u64> {
-    let mut rows = Rows::new(&route.layout, verb, Mode::Atomic);
-    rows.places.reserve(bound.len());
+    let mut rows = EncodedRows::new(&route.layout, verb, OnRowError::Atomic);
+    rows.spans.reserve(bound.len());
     for at in 0..bound.len() {
         let (tuple, bucket) = bound.item(at);
         let start = rows.bytes.len();
         rows.bytes.extend_from_slice(tuple);
-        rows.places.push((start..rows.bytes.len(), bucket));
+        rows.spans.push((start..rows.bytes.len(), bucket));
     }
     let router = router::get()?;
     router.check_rows(route, &rows, deadline)?;
@@ -191,7 +193,7 @@ fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &Bound
         return Ok(bound.len() as u64);
     }
     let owner = |at: usize| route.target(bound.item(at).1).map(|target| &target.replicaset);
-    let mut report = Report::default();
+    let mut report = WriteReport::default();
     for at in (0..bound.len()).filter(|at| failures.iter().all(|failure| failure.position != *at)) {
         owner(at).into_iter().for_each(|replicaset| report.done(replicaset, 1));
     }
@@ -219,7 +221,7 @@ fn change(
     plan.write_operation(bound, 0, operation);
     let request = Request { route, bucket, is_write: true, operation, deadline };
     let reply = router::get()?.execute(&request)?;
-    write_count(out, reply.done()?.first.is_some().into());
+    write_count(out, reply.decode()?.first.is_some().into());
     Ok(())
 }
 

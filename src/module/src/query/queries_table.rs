@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 #[derive(Deserialize)]
-struct Listed {
+struct QueryInfo {
     id: String,
     instance: String,
     session: i64,
@@ -20,8 +20,8 @@ struct Listed {
 /// Lists the statements of one user, or of all, on the instances that respond. Must run on a fiber of the tx thread.
 pub fn rows(user_filter: Option<RoleId>) -> Result<Vec<Vec<Value>>> {
     let mut rows = Vec::new();
-    for answer in running::ask_all(user_filter)?.into_iter().filter_map(|(_, answer)| answer.ok()) {
-        let (listed, _): (Vec<Listed>, IgnoredAny) = rmp_serde::from_slice(&answer)
+    for answer in running::list_all(user_filter)?.into_iter().filter_map(|(_, answer)| answer.ok()) {
+        let (listed, _): (Vec<QueryInfo>, IgnoredAny) = rmp_serde::from_slice(&answer)
             .map_err(|error| Error::internal(format!("cannot decode a list of queries: {error}")))?;
         rows.extend(listed.into_iter().map(|query| {
             vec![

@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-pub const LIST_DOOR: &str = "picodata.peer.queries";
-pub const CANCEL_DOOR: &str = "picodata.peer.query_cancel";
+pub const LIST_RPC: &str = "picodata.peer.queries";
+pub const CANCEL_RPC: &str = "picodata.peer.query_cancel";
 
 /// How much of a statement's text is shown.
 const SHOWN_CHARS_MAX: usize = 1_000;
@@ -54,11 +54,11 @@ fn running() -> MutexGuard<'static, BTreeMap<u64, Entry>> {
 }
 
 /// Keeps a statement registered until dropped.
-pub struct Running(u64);
+pub struct RunningQuery(u64);
 
-impl Running {
+impl RunningQuery {
     /// Registers `work`, so that it is listed and can be cancelled. Called on the tx thread.
-    pub fn of<T, F: Future<Output = Result<T>>>(
+    pub fn register<T, F: Future<Output = Result<T>>>(
         text: &str,
         deadline: Instant,
         stop: Stop,
@@ -85,7 +85,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningQuery {
     fn drop(&mut self) {
         let entry = running().remove(&self.0);
         entry.inspect(|entry| entry.stop.set());
@@ -95,7 +95,7 @@ impl Drop for Running {
 /// Converts a timeout or cancellation to `Unknown` if the statement had begun to write, because its progress is
 /// unknown.
 pub fn outcome_of_unfinished(error: Error, began_writing: &AtomicBool) -> Error {
-    let is_about_waiting = matches!(error.code, Code::Timeout | Code::Cancelled) || error == threads::stopped();
+    let is_about_waiting = matches!(error.code, Code::Timeout | Code::Cancelled) || error == threads::stopped_error();
     if !is_about_waiting || !began_writing.load(Ordering::Relaxed) {
         return error;
     }
@@ -113,7 +113,7 @@ fn id(node: &Node, number: u64) -> String {
 /// has a name and an `error`.
 pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
     let user_filter = if access::is_monitor()? { None } else { Some(session::user()) };
-    let answers = ask_all(user_filter)?;
+    let answers = list_all(user_filter)?;
     let (mut queries, mut count) = (Vec::new(), 0);
     let mut instances = Vec::new();
     for (name, answer) in &answers {
@@ -144,13 +144,13 @@ pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
     call.reply(&out)
 }
 
-type Answer = (String, Result<Vec<u8>>);
+type InstanceResponse = (String, Result<Vec<u8>>);
 
 /// Requests the statements of one user, or of all, from all online instances.
-pub(super) fn ask_all(user_filter: Option<u32>) -> Result<Vec<Answer>> {
+pub(super) fn list_all(user_filter: Option<u32>) -> Result<Vec<InstanceResponse>> {
     let node = node::get()?;
     let state = node.state();
-    let mut tasks: Vec<Task<Answer>> = Vec::new();
+    let mut tasks: Vec<Task<InstanceResponse>> = Vec::new();
     let online = state.topology.instances.values().filter(|instance| instance.state == InstanceState::Online);
     for instance in online {
         let name = instance.name.as_str().to_owned();
@@ -164,7 +164,7 @@ pub(super) fn ask_all(user_filter: Option<u32>) -> Result<Vec<Answer>> {
             let mut args = Vec::with_capacity(8);
             write_array_len(&mut args, usize::from(user_filter.is_some()));
             user_filter.iter().for_each(|user| write_uint(&mut args, (*user).into()));
-            let answer = node.call(&recipient, LIST_DOOR, &args, deadline).map_err(CallError::for_read);
+            let answer = node.call(&recipient, LIST_RPC, &args, deadline).map_err(CallError::for_read);
             (name, answer)
         }));
     }
@@ -210,7 +210,7 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
             // Users created outside picodata act as `admin`.
             write_str(&mut out, node.state().access.roles.get(&entry.user).map_or("admin", |role| &role.name));
             write_str(&mut out, "text");
-            write_str(&mut out, &sql::front::secrets::shown(&entry.text));
+            write_str(&mut out, &sql::front::secrets::mask_passwords(&entry.text));
             write_str(&mut out, "seconds");
             write_double(&mut out, entry.began.elapsed().as_secs_f64());
             write_str(&mut out, "seconds_left");
@@ -236,8 +236,8 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
 
 /// `picodata.cancel(id)`: true, or false when no such query runs.
 pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
-    let (instance, number) = named(&bytes)?;
+    let bytes = call.copy_args();
+    let (instance, number) = parse_query_id(&bytes)?;
     let node = node::get()?;
     let user_filter = if access::is_operator()? { None } else { Some(session::user()) };
     let was_running = if instance == node.me.name.as_str() {
@@ -249,14 +249,14 @@ pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
         write_uint(&mut args, number);
         user_filter.iter().for_each(|user| write_uint(&mut args, (*user).into()));
         let deadline = Deadline::after_ms(CANCEL_TIMEOUT_MS);
-        let answer = node.call(&recipient, CANCEL_DOOR, &args, deadline).map_err(CallError::for_read)?;
+        let answer = node.call(&recipient, CANCEL_RPC, &args, deadline).map_err(CallError::for_read)?;
         Reader::new(&answer).bool()?
     };
     reply(call, was_running)
 }
 
 /// Parses a query id into its instance and number.
-fn named(args: &[u8]) -> Result<(&str, u64)> {
+fn parse_query_id(args: &[u8]) -> Result<(&str, u64)> {
     let usage = || {
         Error::new(Code::Argument, "picodata.cancel takes the id of a query, such as \"i1-17\"")
             .with_hint("picodata.queries() lists the running queries with their ids")

@@ -8,7 +8,7 @@ use crate::bridge;
 use crate::host::inbox;
 use crate::storage::{self, moments, scan::ScanCursor};
 use async_trait::async_trait;
-use crud::moment::Moment;
+use crud::moment::ReadView;
 use model::{Engine, Error, Result};
 use sql::cluster::{self, Scan, ScanRequest, TupleBatch};
 use std::cell::{Cell, RefCell};
@@ -23,7 +23,7 @@ thread_local! {
 }
 
 /// Opens a scan. Called on a worker thread.
-pub async fn open(request: ScanRequest, view: Arc<cluster::Moment>) -> Result<Box<dyn Scan>> {
+pub async fn open(request: ScanRequest, view: Arc<cluster::ReadView>) -> Result<Box<dyn Scan>> {
     let yields = request.table.engine == Engine::Vinyl;
     let of = Arc::clone(&view);
     let (first, kept) = match yields {
@@ -31,7 +31,7 @@ pub async fn open(request: ScanRequest, view: Arc<cluster::Moment>) -> Result<Bo
         true => bridge::on_tx(move || open_watched(&request, &of).map(|kept| (None, Some(kept)))).await?,
         false => bridge::on_tx(move || open_and_read(&request, &of)).await?,
     };
-    Ok(Box::new(OpenScan { kept, first, yields, _moment: view }))
+    Ok(Box::new(OpenScan { cursor: kept, first, yields, _read_view: view }))
 }
 
 /// How many scans are open here.
@@ -41,63 +41,66 @@ pub fn count() -> usize {
 
 /// The number of an open cursor. Dropping it on any thread closes the cursor: the worker may have been cancelled while
 /// the scan was opened, and then nothing else knows of the cursor.
-struct Kept(u64);
+struct CursorHandle(u64);
 
-impl Drop for Kept {
+impl Drop for CursorHandle {
     fn drop(&mut self) {
         let number = self.0;
         inbox::post(move || close(number));
     }
 }
 
-fn keep(cursor: ScanCursor) -> Kept {
+fn register(cursor: ScanCursor) -> CursorHandle {
     let number = LAST.get() + 1;
     LAST.set(number);
     CURSORS.with_borrow_mut(|cursors| cursors.insert(number, Some(cursor)));
-    Kept(number)
+    CursorHandle(number)
 }
 
 /// Returns the query's read view, creating and registering it if necessary.
-fn watch(view: &cluster::Moment) -> Result<Rc<RefCell<Moment>>> {
-    if let Some(watched) = moments::watched(view.number) {
+fn watch(view: &cluster::ReadView) -> Result<Rc<RefCell<ReadView>>> {
+    if let Some(watched) = moments::find(view.number) {
         return Ok(watched);
     }
-    let fresh = moments::fresh();
+    let fresh = moments::create();
     moments::watch(storage::get()?, view.number, &fresh, &view.tables)?;
     Ok(fresh)
 }
 
-fn open_watched(request: &ScanRequest, view: &cluster::Moment) -> Result<Kept> {
+fn open_watched(request: &ScanRequest, view: &cluster::ReadView) -> Result<CursorHandle> {
     let watched = watch(view)?;
-    storage::get()?.open_scan(request, watched).map(keep)
+    storage::get()?.open_scan(request, watched).map(register)
 }
 
 /// Opens a scan of a table that does not yield, and reads its first slice. The cursor is None if that was all rows.
-fn open_and_read(request: &ScanRequest, view: &cluster::Moment) -> Result<(Option<TupleBatch>, Option<Kept>)> {
+fn open_and_read(
+    request: &ScanRequest,
+    view: &cluster::ReadView,
+) -> Result<(Option<TupleBatch>, Option<CursorHandle>)> {
     let storage = storage::get()?;
-    let known = moments::watched(view.number);
-    let own = known.clone().unwrap_or_else(moments::fresh);
+    let known = moments::find(view.number);
+    let own = known.clone().unwrap_or_else(moments::create);
     let mut cursor = storage.open_scan(request, Rc::clone(&own))?;
     let (slice, has_more) = cursor.next_slice()?;
     if known.is_none() && (has_more || view.scans > 1) {
         moments::watch(storage, view.number, &own, &view.tables)?;
     }
-    Ok((Some(slice), has_more.then(|| keep(cursor))))
+    Ok((Some(slice), has_more.then(|| register(cursor))))
 }
 
 /// Ends a read view. May be called on any thread.
-pub fn end_moment(number: u64) {
+pub fn end_read_view(number: u64) {
     inbox::post(move || moments::end(number));
 }
 
 struct OpenScan {
     /// The cursor; None when all is read.
-    kept: Option<Kept>,
+    cursor: Option<CursorHandle>,
     /// The slice that was read when the scan was opened.
     first: Option<TupleBatch>,
     /// Whether reading may wait for the disk.
     yields: bool,
-    _moment: Arc<cluster::Moment>,
+    _read_view: Arc<cluster::ReadView>,
 }
 
 #[async_trait]
@@ -106,18 +109,18 @@ impl Scan for OpenScan {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
         }
-        let Some(number) = self.kept.as_ref().map(|kept| kept.0) else { return Ok(None) };
+        let Some(number) = self.cursor.as_ref().map(|kept| kept.0) else { return Ok(None) };
         let read = move || read(number);
         let answer = if self.yields { bridge::on_tx_fiber(read).await } else { bridge::on_tx(read).await };
         match answer {
             Ok((slice, has_more)) => {
                 if !has_more {
-                    self.kept = None;
+                    self.cursor = None;
                 }
                 Ok(Some(slice))
             }
             Err(error) => {
-                self.kept = None;
+                self.cursor = None;
                 Err(error)
             }
         }

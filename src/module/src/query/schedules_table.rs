@@ -6,7 +6,7 @@ use catalog::op::FORMAT_7;
 use catalog::{State, system};
 use model::{Result, Value};
 use tasks::request::Request;
-use tasks::schedule::Status;
+use tasks::schedule::ScheduleStatus;
 use wire::message::decode;
 
 /// If a master takes longer, the progress of its schedules is shown as NULL.
@@ -17,9 +17,9 @@ pub fn rows(state: &State) -> Result<Vec<Vec<Value>>> {
     let (router, schedules): (&'static Router, _) = (router::get()?, &state.programs.schedules);
     let cursors: Vec<_> = schedules.iter().map(|(name, schedule)| router.cursor_of(name, schedule)).collect();
     let requests = cursors.iter().flatten().filter(|_| state.format >= FORMAT_7).map(|id| Request::ScheduleStatus(*id));
-    let mut answers = router.ask_all(requests.collect(), Deadline::after_ms(TIMEOUT_MS))?.into_iter();
+    let mut answers = router.task_requests(requests.collect(), Deadline::after_ms(TIMEOUT_MS))?.into_iter();
     let rows = schedules.iter().zip(cursors).map(|((name, schedule), cursor)| {
-        let status = cursor.and_then(|_| answers.next().map(|answer| decode::<Status>(&answer?)).transpose());
+        let status = cursor.and_then(|_| answers.next().map(|answer| decode::<ScheduleStatus>(&answer?)).transpose());
         system::schedule_row(state, name, schedule, status)
     });
     Ok(rows.collect())

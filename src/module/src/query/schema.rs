@@ -8,8 +8,8 @@ use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
 use model::table::{TASK_ROWS, TASKS};
 use model::{
-    AccessChange, InstanceName, Need, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, TableId,
-    TableState, Target, TierName, View,
+    AccessChange, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange,
+    Sequence, Table, TableId, TableState, TierName, View,
 };
 use sql::cluster::{BucketRange, OwnedRange, Schema, SystemColumns, SystemRows};
 use std::collections::HashMap;
@@ -35,7 +35,7 @@ impl CatalogSchema {
         self.state.schema.operable(TASK_ROWS).is_some() && !self.state.schema.tables.contains_key(TASKS)
     }
 
-    fn asker(&self) -> Identity {
+    fn caller(&self) -> Identity {
         self.by.clone().unwrap_or_else(Identity::admin)
     }
 
@@ -77,7 +77,7 @@ impl Schema for CatalogSchema {
         self.state.version
     }
 
-    fn definitions(&self) -> u64 {
+    fn definitions_version(&self) -> u64 {
         self.state.schema.version
     }
 
@@ -115,7 +115,7 @@ impl Schema for CatalogSchema {
     }
 
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
-        let (by, table) = (self.asker(), self.state.system_table(schema, name));
+        let (by, table) = (self.caller(), self.state.system_table(schema, name));
         if name == system::QUERIES.name {
             let of = (!by.is_admin() && !by.has(MONITOR)).then_some(by.role);
             return Box::pin(bridge::on_tx_fiber(move || queries_table::rows(of)));
@@ -128,25 +128,25 @@ impl Schema for CatalogSchema {
         Box::pin(async { Ok(rows) })
     }
 
-    fn takes_batches(&self) -> bool {
+    fn supports_ddl_batches(&self) -> bool {
         self.state.format >= BATCHES
     }
 
-    fn after(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
-        let by = self.asker();
-        Ok(Arc::new(Self { state: Arc::new(self.state.after(by.role, change)?), ..self.seen_by(&by) }))
+    fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
+        let by = self.caller();
+        Ok(Arc::new(Self { state: Arc::new(self.state.after_change(by.role, change)?), ..self.seen_by(&by) }))
     }
 
-    fn judge(&self, needs: &[Need]) -> Result<()> {
-        self.state.judge(&self.asker(), needs)
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
+        self.state.check_privileges(&self.caller(), needs)
     }
 
-    fn require_ownership(&self, of: &Target) -> Result<()> {
-        self.state.require_ownership(&self.asker(), of)
+    fn require_ownership(&self, of: &PrivilegeTarget) -> Result<()> {
+        self.state.require_ownership(&self.caller(), of)
     }
 
     fn check_access_change(&self, change: &AccessChange) -> Result<()> {
-        self.state.access_after(self.asker().role, change).map(drop)
+        self.state.access_after(self.caller().role, change).map(drop)
     }
 
     fn bucket_count(&self, tier: &TierName) -> Option<u32> {
@@ -193,7 +193,7 @@ impl Schema for CatalogSchema {
         self.state.owner_of_routine(name).to_owned()
     }
 
-    fn owned_by(&self, role: &str) -> Vec<Target> {
+    fn owned_by(&self, role: &str) -> Vec<PrivilegeTarget> {
         self.state.access.role(role).map_or_else(|_| Vec::new(), |role| self.state.owned_by(role.id))
     }
 

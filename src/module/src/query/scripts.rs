@@ -8,18 +8,18 @@ use super::schema::{self, CatalogSchema};
 use crate::bridge;
 use crate::host::{Call, Deadline};
 use crate::router;
-use crate::router::execute::Remote;
+use crate::router::execute::RemoteFunction;
 use crate::storage;
 use ::wire::message::{decode, encode};
 use crud::Layout;
-use crud::batch::Steps;
-use crud::wire::{self, Answer};
+use crud::batch::StepRunner;
+use crud::wire::{self, OpResponse};
 use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_str, write_uint};
 use model::{BucketId, Code, Error, Result, Routine, TableId};
-use sql::front::routine::{Given, Procedure, Site};
+use sql::front::routine::{Procedure, ScriptInput, ScriptStorage};
 use std::sync::Arc;
 
-pub const DOOR: &str = "picodata.peer.script";
+pub const SCRIPT_RPC: &str = "picodata.peer.script";
 
 /// The timeout for compiling a procedure.
 const COMPILE_MS: u64 = 10_000;
@@ -28,16 +28,16 @@ const COMPILE_MS: u64 = 10_000;
 ///
 /// Errors: those of its statements; `SchemaChanged` when the schema version has changed, after which the statement is
 /// authorized again; `InvalidStatement` when its rows are on several replicasets.
-pub fn run(routine: &Arc<Routine>, definitions: u64, given: &Given, deadline: Deadline) -> Result<Vec<u8>> {
+pub fn run(routine: &Arc<Routine>, definitions: u64, given: &ScriptInput, deadline: Deadline) -> Result<Vec<u8>> {
     run_at_rows(routine, definitions, given, deadline).map_err(|error| match error.code {
         Code::Conflict => Error { code: Code::SchemaChanged, ..error },
         _ => error,
     })
 }
 
-fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &Given, deadline: Deadline) -> Result<Vec<u8>> {
-    let procedure = compiled(routine, at_definitions(definitions)?)?;
-    let (mut out, mut search) = (Vec::new(), Search::default());
+fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &ScriptInput, deadline: Deadline) -> Result<Vec<u8>> {
+    let procedure = compiled(routine, schema_at_version(definitions)?)?;
+    let (mut out, mut search) = (Vec::new(), OwnerSearch::default());
     let is_over = script_of(&procedure)?.run(given, &mut search, &mut out);
     let Some(place) = search.found else { return is_over.map(|()| out) };
     let mut args = Vec::with_capacity(128);
@@ -50,14 +50,14 @@ fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &Given, deadline
         _ => write_nil(&mut args),
     }
     given.write(&mut args);
-    let function = Remote { door: DOOR, here: answer, is_write: true };
+    let function = RemoteFunction { endpoint: SCRIPT_RPC, local: execute, is_write: true };
     router::get()?.run_at_owner(place, &function, &args, deadline)
 }
 
 /// Returns the local schema, which must have the version in which the call was authorized.
 ///
 /// Errors: `SchemaChanged` when it is older and will catch up; `Conflict` when it is newer.
-pub(super) fn at_definitions(definitions: u64) -> Result<Arc<CatalogSchema>> {
+pub(super) fn schema_at_version(definitions: u64) -> Result<Arc<CatalogSchema>> {
     let schema =
         schema::current().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))?;
     let known = schema.state.schema.version;
@@ -78,7 +78,7 @@ pub(super) fn routine_of(schema: &CatalogSchema, name: &str) -> Result<Arc<Routi
 pub(super) fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
     let sql = Sql::get()?;
     let is_named = routine.id != 0;
-    let known = if is_named { sql.executor.known_procedure(&routine.name, schema.state.version) } else { None };
+    let known = if is_named { sql.executor.cached_procedure(&routine.name, schema.state.version) } else { None };
     if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
         return Ok(known);
     }
@@ -100,18 +100,18 @@ pub(super) fn script_of(procedure: &Procedure) -> Result<&sql::front::routine::S
 
 /// Runs a script up to its first sharded row, and records that row's bucket.
 #[derive(Default)]
-struct Search {
+struct OwnerSearch {
     found: Option<(TableId, BucketId)>,
 }
 
-impl Site for Search {
+impl ScriptStorage for OwnerSearch {
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
         if layout.is_sharded() {
             self.found = Some((layout.table.id, bucket));
             return Err(Error::internal("a script was not forwarded to the owner of its rows"));
         }
         let read = storage::get()?.run_one(operation);
-        if let Answer::Refused(error, _) = wire::read_answer(&mut Reader::new(&read))? {
+        if let OpResponse::Refused(error, _) = wire::read_response(&mut Reader::new(&read))? {
             return Err(error);
         }
         answer.extend(read);
@@ -120,12 +120,12 @@ impl Site for Search {
 }
 
 /// Runs a script on the master that owns its rows.
-struct Master<'a, 'b> {
-    steps: &'a mut Steps<'b>,
+struct MasterSite<'a, 'b> {
+    steps: &'a mut StepRunner<'b>,
     first: Option<BucketId>,
 }
 
-impl Site for Master<'_, '_> {
+impl ScriptStorage for MasterSite<'_, '_> {
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
         let is_first = !layout.is_sharded() || *self.first.get_or_insert(bucket) == bucket;
         (self.steps)(operation, answer).map_err(|error| match error.code {
@@ -144,15 +144,15 @@ impl Site for Master<'_, '_> {
 
 /// `picodata.peer.script(definitions, name, routine or nil, ...)`, where the rest is the call's encoded inputs.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy();
-    let reply = answer(&args)?;
+    let args = call.copy_args();
+    let reply = execute(&args)?;
     call.reply(&reply)
 }
 
-fn answer(args: &[u8]) -> Result<Vec<u8>> {
+fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     reader.array_len()?;
-    let schema = at_definitions(reader.uint()?)?;
+    let schema = schema_at_version(reader.uint()?)?;
     let name = reader.str()?;
     let routine = match reader.take_nil() {
         false => Arc::new(decode::<Routine>(reader.bin()?)?),
@@ -160,8 +160,8 @@ fn answer(args: &[u8]) -> Result<Vec<u8>> {
     };
     let procedure = compiled(&routine, schema)?;
     let script = script_of(&procedure)?;
-    let given = Given::read(&mut reader, script)?;
+    let given = ScriptInput::read(&mut reader, script)?;
     let mut out = Vec::new();
-    storage::get()?.run_steps(|steps| script.run(&given, &mut Master { steps, first: None }, &mut out))?;
+    storage::get()?.run_steps(|steps| script.run(&given, &mut MasterSite { steps, first: None }, &mut out))?;
     Ok(out)
 }

@@ -19,7 +19,7 @@ use crate::node::Node;
 use crate::replication::history;
 use catalog::{Replicaset, Setting, State};
 use model::{Code, Error, InstanceName, Result};
-use replication::{Follower, Standing};
+use replication::{Follower, ReplicasetSyncState};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::{Rc, Weak};
@@ -27,7 +27,7 @@ use std::rc::{Rc, Weak};
 /// The interval for polling through Lua when Tarantool's vector clocks cannot be read directly.
 const POLL_S: f64 = 0.001;
 /// A member without a replica id has never replicated, so it has no rows.
-const NO_NUMBER: u32 = u32::MAX;
+const NO_REPLICA_ID: u32 = u32::MAX;
 
 type Rules = replication::Acks<InstanceName>;
 
@@ -36,7 +36,7 @@ thread_local! {
 }
 
 /// A fiber that waits until all members have `target` rows of this instance.
-struct Waiting {
+struct AckWaiter {
     target: u64,
     waiter: Waiter,
     since_ms: u64,
@@ -48,7 +48,7 @@ struct Waiting {
 /// Tracks the commits that are waiting for the WAL.
 struct Commits {
     last: Cell<u64>,
-    underway: RefCell<BTreeSet<u64>>,
+    in_flight: RefCell<BTreeSet<u64>>,
     /// Fires when a commit ends while a fiber is waiting.
     ended: Event,
     awaited: Cell<usize>,
@@ -60,7 +60,7 @@ struct Acks {
     /// Decides which members a write waits for.
     rules: RefCell<Rules>,
     /// In the order of their targets, because commits end in the order of the log.
-    waiting: RefCell<VecDeque<Weak<Waiting>>>,
+    waiting: RefCell<VecDeque<Weak<AckWaiter>>>,
     timeout_ms: Cell<u64>,
     /// This instance's LSN at the last report in which a follower lagged.
     nudged: Cell<u64>,
@@ -76,48 +76,48 @@ fn commits() -> Result<&'static Commits> {
         None => {
             let (last, underway) = (Cell::default(), RefCell::default());
             let (awaited, functions) = (Cell::default(), Cell::default());
-            let commits = Commits { last, underway, ended: Event::new()?, awaited, functions };
+            let commits = Commits { last, in_flight: underway, ended: Event::new()?, awaited, functions };
             Ok(*cell.get_or_init(|| Box::leak(Box::new(commits))))
         }
     })
 }
 
 /// Marks a commit as possibly not yet in the WAL, until dropped.
-pub struct Commit {
+pub struct CommitGuard {
     commits: &'static Commits,
     number: u64,
 }
 
 /// Registers a commit. Errors: `Storage` when there is no memory.
-pub fn begin_commit() -> Result<Commit> {
+pub fn begin_commit() -> Result<CommitGuard> {
     let commits = commits()?;
     let number = commits.last.get() + 1;
     commits.last.set(number);
-    commits.underway.borrow_mut().insert(number);
-    Ok(Commit { commits, number })
+    commits.in_flight.borrow_mut().insert(number);
+    Ok(CommitGuard { commits, number })
 }
 
 /// Marks a user function that may commit as running, until dropped.
-pub struct Function {
+pub struct FunctionGuard {
     commits: &'static Commits,
 }
 
 /// Registers a function that may commit. Errors: `Storage` when there is no memory.
-pub fn begin_function() -> Result<Function> {
+pub fn begin_function() -> Result<FunctionGuard> {
     let commits = commits()?;
     commits.functions.set(commits.functions.get() + 1);
-    Ok(Function { commits })
+    Ok(FunctionGuard { commits })
 }
 
-impl Drop for Function {
+impl Drop for FunctionGuard {
     fn drop(&mut self) {
         self.commits.functions.set(self.commits.functions.get() - 1);
     }
 }
 
-impl Drop for Commit {
+impl Drop for CommitGuard {
     fn drop(&mut self) {
-        self.commits.underway.borrow_mut().remove(&self.number);
+        self.commits.in_flight.borrow_mut().remove(&self.number);
         if self.commits.awaited.get() > 0 {
             self.commits.ended.notify_all();
         }
@@ -130,7 +130,7 @@ impl Drop for Commit {
 pub fn settle() -> Result<()> {
     let commits = commits()?;
     let last = commits.last.get();
-    let is_logged = || commits.underway.borrow().first().is_none_or(|first| *first > last);
+    let is_logged = || commits.in_flight.borrow().first().is_none_or(|first| *first > last);
     if !is_logged() {
         let deadline = Deadline::after_ms(acks().timeout_ms.get());
         commits.awaited.set(commits.awaited.get() + 1);
@@ -154,7 +154,7 @@ pub fn settle() -> Result<()> {
 fn acks() -> &'static Acks {
     ACKS.with(|cell| {
         *cell.get_or_init(|| {
-            turn::each(wake_acknowledged);
+            turn::on_each_turn(wake_acknowledged);
             Box::leak(Box::new(Acks {
                 rules: RefCell::default(),
                 waiting: RefCell::default(),
@@ -171,32 +171,32 @@ pub fn on_change(node: &'static Node, state: &State) {
     acks.timeout_ms.set(state.settings.count(Setting::AckTimeoutMs) as u64);
     let Some(me) = state.topology.instances.get(&node.me.name) else { return };
     let Some(replicaset) = state.topology.replicasets.get(&me.replicaset) else { return };
-    let numbers = Numbers::read();
-    let standing = Standing {
+    let numbers = ReplicaIds::read();
+    let standing = ReplicasetSyncState {
         me: &me.name,
         master: replicaset.master.as_ref(),
         master_term: replicaset.master_term,
         in_sync: &replicaset.in_sync,
         min_in_sync: state.min_in_sync(replicaset),
-        shared: shared(numbers.of(&node.me.uuid), replicaset),
+        shared: rows_shared_at_switch(numbers.of(&node.me.uuid), replicaset),
     };
     let holds = |name: &InstanceName, version| {
         state.topology.instances.get(name).is_some_and(|i| i.is_online() && i.version == version)
     };
     let now = (written(), now_ms());
-    acks.rules.borrow_mut().take_over(&standing, holds, |name| numbers.of_member(state, name), now);
+    acks.rules.borrow_mut().update(&standing, holds, |name| numbers.of_member(state, name), now);
     if acks.rules.borrow().is_deposed() {
-        acks.let_go();
+        acks.depose_waiters();
     }
     acks.wake(false);
 }
 
 /// The members' replica ids in Tarantool's replication.
-struct Numbers(Vec<(u32, String)>);
+struct ReplicaIds(Vec<(u32, String)>);
 
-impl Numbers {
+impl ReplicaIds {
     fn read() -> Self {
-        Self(history::numbers().unwrap_or_else(|error| {
+        Self(history::replica_ids().unwrap_or_else(|error| {
             log::error!("the members' replica ids cannot be read: {error}");
             Vec::new()
         }))
@@ -208,13 +208,13 @@ impl Numbers {
     }
 
     fn of_member(&self, state: &State, name: &InstanceName) -> u32 {
-        state.topology.instances.get(name).and_then(|instance| self.of(&instance.uuid)).unwrap_or(NO_NUMBER)
+        state.topology.instances.get(name).and_then(|instance| self.of(&instance.uuid)).unwrap_or(NO_REPLICA_ID)
     }
 }
 
 /// The number of rows from the instance with this replica id that all members in sync had when the current master took
 /// over.
-fn shared(number: Option<u32>, replicaset: &Replicaset) -> u64 {
+fn rows_shared_at_switch(number: Option<u32>, replicaset: &Replicaset) -> u64 {
     replicaset.history.last().map_or(0, |switch_point| switch_point.kept.shared.get(number.unwrap_or(0)))
 }
 
@@ -222,14 +222,14 @@ fn shared(number: Option<u32>, replicaset: &Replicaset) -> u64 {
 /// on no write is acknowledged without them; they have all earlier writes, and no rows that this master lacks.
 pub fn promise(state: &State, followers: &[Follower<InstanceName>]) -> Result<BTreeMap<InstanceName, u64>> {
     failpoint::reach("ack.promising");
-    let (numbers, mine) = (Numbers::read(), history::clock()?);
+    let (numbers, mine) = (ReplicaIds::read(), history::clock()?);
     let number = |name: &InstanceName| numbers.of_member(state, name);
     Ok(acks().rules.borrow_mut().promise(followers, (mine.number, &mine.clock), number))
 }
 
 /// The members that have left a write of this instance unacknowledged for `after_ms`, whether or not a client waits for
 /// it.
-pub fn stuck(after_ms: u64) -> BTreeSet<InstanceName> {
+pub fn stuck_members(after_ms: u64) -> BTreeSet<InstanceName> {
     let acks = acks();
     let oldest = acks.waiting.borrow().iter().find_map(Weak::upgrade).map(|waiting| (waiting.target, waiting.since_ms));
     let (now, position) = ((written(), now_ms()), positions());
@@ -283,20 +283,20 @@ fn wait(is_write: bool) -> Result<()> {
     if acks.rules.borrow().is_deposed() {
         return acks.check_shared(written());
     }
-    if acks.rules.borrow().is_alone() && acks.rules.borrow().are_enough(is_write) {
+    if acks.rules.borrow().is_alone() && acks.rules.borrow().has_enough_in_sync(is_write) {
         return Ok(());
     }
     failpoint::reach("ack.waiting");
     let target = written();
-    let is_reached = || acks.acknowledged() >= target && acks.rules.borrow().are_enough(is_write);
+    let is_reached = || acks.acknowledged() >= target && acks.rules.borrow().has_enough_in_sync(is_write);
     if is_reached() {
         return Ok(());
     }
     let (waiter, since_ms, is_deposed) = (Waiter::new(), now_ms(), Cell::new(false));
-    let waiting = Rc::new(Waiting { target, waiter, since_ms, is_write, is_deposed });
+    let waiting = Rc::new(AckWaiter { target, waiter, since_ms, is_write, is_deposed });
     acks.waiting.borrow_mut().push_back(Rc::downgrade(&waiting));
     let deadline = Deadline::after_ms(acks.timeout_ms.get());
-    if relays::written().is_some() {
+    if relays::written_lsn().is_some() {
         waiting.waiter.park(deadline);
     } else {
         let is_over = || deadline.has_passed() || waiting.is_deposed.get() || fiber::is_cancelled();
@@ -350,7 +350,7 @@ impl Acks {
     }
 
     /// Wakes all waiters after this master was deposed: it no longer decides which rows are kept.
-    fn let_go(&self) {
+    fn depose_waiters(&self) {
         for waiting in self.waiting.borrow_mut().drain(..).filter_map(|waiting| waiting.upgrade()) {
             waiting.is_deposed.set(true);
             waiting.waiter.wake();
@@ -359,13 +359,13 @@ impl Acks {
 
     /// Wakes the waiters whose target is reached. If vector clocks cannot be read directly, waiters poll instead.
     fn wake(&self, may_poll: bool) {
-        if relays::written().is_none() && may_poll {
+        if relays::written_lsn().is_none() && may_poll {
             return;
         }
         let acknowledged = self.acknowledged();
         let mut waiting = self.waiting.borrow_mut();
-        if !self.rules.borrow().are_enough(true) {
-            let waits = |one: &Rc<Waiting>| one.is_write || one.target > acknowledged;
+        if !self.rules.borrow().has_enough_in_sync(true) {
+            let waits = |one: &Rc<AckWaiter>| one.is_write || one.target > acknowledged;
             waiting.retain(|one| {
                 one.upgrade().is_some_and(|one| {
                     waits(&one) || {
@@ -389,7 +389,7 @@ impl Acks {
 
 /// The number of rows that this instance has written itself: its own LSN.
 pub fn written() -> u64 {
-    relays::written().unwrap_or_else(|| told_by_lua().get(&0).copied().unwrap_or(u64::MAX))
+    relays::written_lsn().unwrap_or_else(|| positions_from_lua().get(&0).copied().unwrap_or(u64::MAX))
 }
 
 /// Milliseconds of the monotonic clock, which stands still while the machine is suspended.
@@ -399,14 +399,14 @@ fn now_ms() -> u64 {
 
 /// Returns a function from a member's replica id to the number of this instance's rows that it has acknowledged.
 fn positions() -> impl Fn(&InstanceName, u32) -> u64 {
-    let from_lua = if relays::written().is_some() { None } else { Some(told_by_lua()) };
+    let from_lua = if relays::written_lsn().is_some() { None } else { Some(positions_from_lua()) };
     move |_, number| match &from_lua {
-        None => relays::acknowledged(number),
+        None => relays::acknowledged_lsn(number),
         Some(from_lua) => from_lua.get(&number).copied().unwrap_or(0),
     }
 }
 
-fn told_by_lua() -> BTreeMap<u32, u64> {
+fn positions_from_lua() -> BTreeMap<u32, u64> {
     let answer = setup::call("acknowledged", &[0x90]);
     let positions = answer.and_then(|bytes| {
         rmp_serde::from_slice(&bytes).map_err(|e| Error::internal(format!("positions of replication: {e}")))

@@ -10,9 +10,9 @@ use std::cell::Cell;
 
 thread_local! {
     static END_NS: Cell<u64> = const { Cell::new(0) };
-    static BEGUN: Cell<u64> = const { Cell::new(0) };
+    static LEASE_COUNT: Cell<u64> = const { Cell::new(0) };
     /// The approximate start time of this process: none of its own stamps is older.
-    static BEGAN_NS: u64 = clock::since_boot_ns();
+    static PROCESS_START_NS: u64 = clock::since_boot_ns();
 }
 
 /// Whether the lease is valid now, so that this instance may serve as master.
@@ -24,7 +24,7 @@ pub fn holds() -> bool {
 /// The number of leases begun so far. If it has changed, this instance was without a lease in between.
 #[inline]
 pub fn number() -> u64 {
-    BEGUN.get()
+    LEASE_COUNT.get()
 }
 
 /// Renews the lease from a timestamp of this instance that the leader has echoed. Never shortens it. Returns whether a
@@ -33,12 +33,12 @@ pub fn number() -> u64 {
 /// A timestamp from an earlier process at this address is ignored: it may be from another boot or another machine, so
 /// it means nothing on this clock.
 pub fn renew(stamp_ns: u64, lease_ms: u64) -> bool {
-    if !(BEGAN_NS.with(|began_ns| *began_ns)..=clock::since_boot_ns()).contains(&stamp_ns) {
+    if !(PROCESS_START_NS.with(|began_ns| *began_ns)..=clock::since_boot_ns()).contains(&stamp_ns) {
         return false;
     }
     let had_lease = holds();
     END_NS.set(END_NS.get().max(lease::end(stamp_ns, lease_ms.saturating_mul(1_000_000))));
     let begins = !had_lease && holds();
-    BEGUN.set(BEGUN.get() + u64::from(begins));
+    LEASE_COUNT.set(LEASE_COUNT.get() + u64::from(begins));
     begins
 }

@@ -1,7 +1,7 @@
 //! `picodata.role.deploy`, `configure`, `rollback` and `drop`. Each returns when all online instances have applied the
 //! change.
 
-use super::loaded::{KIND, Loaded};
+use super::loaded::{KIND, LoadedRole};
 use super::package::Package;
 use super::status;
 use crate::host::{Call, Deadline, clock, sandbox};
@@ -13,7 +13,7 @@ use catalog::programs::config::Config;
 use catalog::programs::{Manifest, ProgramChange, Release, RoleChange};
 use catalog::{Entry, Op};
 use crud::request::Args;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::options::{EMPTY_MAP, Options};
 use model::{Code, Error, Result};
 use serde::Deserialize;
@@ -34,9 +34,9 @@ fn read_options<'a>(node: &Node, mut args: Args<'a>, known: &[&str]) -> Result<(
 
 /// `deploy(files or folder[, {config=, settle=, draft=, timeout=}])`: returns the role's status.
 pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes) = (node::get()?, call.copy());
+    let (node, bytes) = (node::get()?, call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
-    let package = Package::given(args.required("the files of the role")?)?;
+    let package = Package::from_argument(args.required("the files of the role")?)?;
     let (options, deadline) = read_options(node, args, &["config", "settle", "draft"])?;
     let (mut manifest, archive) = (package.manifest()?, package.archive());
     if options.flag("draft")? == Some(true) {
@@ -53,9 +53,9 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let is_deployed =
         current.is_some_and(|now| now.archive == archive && now.manifest.version == release.manifest.version);
     if !is_deployed || earlier != Some(&release.manifest.config) {
-        release.manifest = inspect(&release, &package, Loaded::check_hooks)?;
+        release.manifest = inspect(&release, &package, LoadedRole::check_hooks)?;
         if !release.manifest.tasks.is_empty() || !release.manifest.schedules.is_empty() {
-            router::get()?.make_task_table(deadline)?;
+            router::get()?.ensure_task_table(deadline)?;
         }
         for (at, piece) in package.pieces().enumerate() {
             let upload = ProgramChange::Upload { digest: archive.digest, at, bytes: piece.to_vec().into() };
@@ -63,13 +63,13 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
         }
         roll_out(node, &name, RoleChange::Deploy { release: Box::new(release), settle_ms }, deadline)?;
     }
-    call.reply(&status::of(&node.state(), &name)?)
+    call.reply(&status::role_status(&node.state(), &name)?)
 }
 
 /// Loads a version temporarily, to list its functions, tasks and hooks, run `check` on it, and let it validate its
 /// configuration.
-fn inspect(release: &Release, package: &Package, check: fn(&Loaded) -> Result<()>) -> Result<Manifest> {
-    let inspected = Loaded::load(Arc::new(release.clone()), package).map(|(loaded, offers)| {
+fn inspect(release: &Release, package: &Package, check: fn(&LoadedRole) -> Result<()>) -> Result<Manifest> {
+    let inspected = LoadedRole::load(Arc::new(release.clone()), package).map(|(loaded, offers)| {
         let validated = check(&loaded).and_then(|()| validate(&loaded, &release.manifest.config));
         loaded.unload();
         (validated, offers)
@@ -77,19 +77,23 @@ fn inspect(release: &Release, package: &Package, check: fn(&Loaded) -> Result<()
     sandbox::release_ports(KIND, &release.manifest.name);
     let (validated, offers) = inspected.map_err(|error| match error.code {
         Code::Syntax | Code::Config => error,
-        _ => Error { code: Code::RoleFailed, ..error.about("init.lua") },
+        _ => Error { code: Code::RoleFailed, ..error.with_subject("init.lua") },
     })?;
-    let manifest = validated.and_then(|()| release.manifest.clone().offering(&offers))?;
+    let manifest = validated.and_then(|()| release.manifest.clone().with_exports(&offers))?;
     let mut scheduled = manifest.schedules.values().map(|schedule| &schedule.submission.task);
     match scheduled.find(|task| task.starts_with(&format!("{}.", manifest.name)) && !manifest.tasks.contains_key(*task))
     {
-        Some(task) => Err(missing(Code::NoSuchFunction, "task", task, manifest.tasks.keys().map(String::as_str))),
+        Some(task) => {
+            Err(unknown_name_error(Code::NoSuchFunction, "task", task, manifest.tasks.keys().map(String::as_str)))
+        }
         None => Ok(manifest),
     }
 }
 
-fn validate(loaded: &Loaded, config: &Config) -> Result<()> {
-    loaded.hook("validate", config).map_err(|failure| Error::from_text(Code::Config, &failure.error).about("validate"))
+fn validate(loaded: &LoadedRole, config: &Config) -> Result<()> {
+    loaded
+        .hook("validate", config)
+        .map_err(|failure| Error::from_text(Code::Config, &failure.error).with_subject("validate"))
 }
 
 /// Proposes a change that starts a roll-out, and waits for its end. Errors: `RoleFailed`; `Unknown` when it is still
@@ -105,12 +109,12 @@ fn roll_out(node: &'static Node, name: &str, change: RoleChange, deadline: Deadl
     };
     let failure = over.map_err(still_running)?;
     let followed = super::await_everywhere(node, true, deadline);
-    failure.map_or(followed, |failure| Err(Error::from_text(Code::RoleFailed, &failure.to_string()).about(name)))
+    failure.map_or(followed, |failure| Err(Error::from_text(Code::RoleFailed, &failure.to_string()).with_subject(name)))
 }
 
 /// `rollback(name[, {down=, timeout=}])`: returns the role's status.
 pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes) = (node::get()?, call.copy());
+    let (node, bytes) = (node::get()?, call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
     let name = args.text("the name of a role")?;
     let (options, deadline) = read_options(node, args, &["down"])?;
@@ -121,13 +125,13 @@ pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
     }
     let change = RoleChange::Rollback { down, at: node.me.name.clone(), now_us: clock::wall_us() };
     roll_out(node, name, change, deadline)?;
-    call.reply(&status::of(&node.state(), name)?)
+    call.reply(&status::role_status(&node.state(), name)?)
 }
 
 /// `configure(name, changes[, {timeout=}])`: returns the role's status. A configuration that makes the role fail is
 /// rolled back.
 pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes) = (node::get()?, call.copy());
+    let (node, bytes) = (node::get()?, call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
     let (name, changes) = (args.text("the name of a role")?, args.required("the configuration")?);
     let ((_, deadline), state) = (read_options(node, args, &[])?, node.state());
@@ -137,7 +141,7 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let before = std::mem::replace(&mut release.manifest.config, config.clone());
     match super::agent(name).and_then(|agent| agent.serving()) {
         Some(loaded) => validate(&loaded, &config)?,
-        None => _ = inspect(&release, &Package::stored(&state.programs, release.archive)?, |_| Ok(()))?,
+        None => _ = inspect(&release, &Package::from_catalog(&state.programs, release.archive)?, |_| Ok(()))?,
     }
     let configure = |from: &Config, to: &Config| {
         let change = RoleChange::Configure { before: from.clone(), config: to.clone() };
@@ -146,11 +150,11 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
         node.catch_up(deadline)
     };
     configure(&before, &config)?;
-    let (failed_before, state) = (&state.programs.role(name)?.troubles, node.state());
+    let (failed_before, state) = (&state.programs.role(name)?.errors, node.state());
     // Prefer an instance that was healthy before: only then is restoring the old configuration an improvement.
-    let failures = state.programs.role(name)?.present_troubles(&state);
+    let failures = state.programs.role(name)?.current_errors(&state);
     let Some((instance, failure)) = failures.min_by_key(|(instance, _)| failed_before.contains_key(*instance)) else {
-        return call.reply(&status::of(&state, name)?);
+        return call.reply(&status::role_status(&state, name)?);
     };
     let hint = match (!failed_before.contains_key(instance)).then(|| configure(&config, &before)) {
         Some(Ok(())) => "the previous configuration is restored".to_owned(),
@@ -163,7 +167,7 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
 
 /// `drop(name[, {force=, forget_migrations=, timeout=}])`
 pub fn serve_drop(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes) = (node::get()?, call.copy());
+    let (node, bytes) = (node::get()?, call.copy_args());
     let mut args = Args::new(call.name(), &bytes)?;
     let name = args.text("the name of a role")?;
     let (options, deadline) = read_options(node, args, &["force", "forget_migrations"])?;
@@ -181,7 +185,7 @@ fn check_no_tasks(role: &str) -> Result<()> {
         rows: [[u64; 1]; 1],
     }
     let text = "SELECT count(*) FROM _pico_task WHERE starts_with(task, ?) AND state IN ('waiting', 'running')";
-    match decode(&query::run_own(&encode(&(text, [format!("{role}.")]))?, None)?)? {
+    match decode(&query::run_internal(&encode(&(text, [format!("{role}.")]))?, None)?)? {
         Counted { rows: [[0]] } => Ok(()),
         Counted { rows: [[count]] } => {
             Err(Error::new(Code::InUse, format!("{count} tasks of role \"{role}\" wait or run"))

@@ -4,13 +4,13 @@
 //! At most two versions are loaded: the serving one, and either a version on trial during this instance's turn of a
 //! roll-out, or a retiring version whose calls have not ended yet.
 
-use super::loaded::{KIND, Loaded, trouble};
+use super::loaded::{KIND, LoadedRole, role_error};
 use super::package::Package;
 use super::seat::{self, Lease};
-use crate::host::{Deadline, Due, fiber, sandbox};
+use crate::host::{Deadline, WorkSignal, fiber, sandbox};
 use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::router;
-use catalog::programs::{ProgramChange, Release, Role, RoleChange, Rollout, Trouble};
+use catalog::programs::{ProgramChange, Release, Role, RoleChange, RoleError, Rollout};
 use catalog::{Op, Setting, Shared, State};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
@@ -28,37 +28,37 @@ const RETRY_MS: u64 = 200;
 pub struct Agent {
     pub node: &'static Node,
     pub name: String,
-    pub due: Due,
+    pub due: WorkSignal,
     pub lease: Lease,
     pub must_reload: Cell<bool>,
     /// The last catalog version that the agent has applied.
-    pub followed: Cell<u64>,
-    serving: RefCell<Option<Rc<Loaded>>>,
+    pub applied_version: Cell<u64>,
+    serving: RefCell<Option<Rc<LoadedRole>>>,
     trial: RefCell<Option<Trial>>,
     /// The retiring version, and the deadline for its calls to end.
-    retiring: RefCell<Option<(Rc<Loaded>, Deadline)>>,
-    setback: RefCell<Option<Setback>>,
+    retiring: RefCell<Option<(Rc<LoadedRole>, Deadline)>>,
+    backoff: RefCell<Option<Backoff>>,
     /// The time of the next pass if no event comes first.
-    next_look: Cell<Deadline>,
+    next_pass: Cell<Deadline>,
 }
 
 #[derive(Clone)]
 struct Trial {
     rollout: u64,
-    loaded: Result<Rc<Loaded>, Trouble>,
+    loaded: Result<Rc<LoadedRole>, RoleError>,
     /// The time at which it will have been healthy for long enough; None until it runs.
     settled: Option<Deadline>,
 }
 
 /// The last failure of the version that should serve, and its restart delay.
-struct Setback {
+struct Backoff {
     release: Shared<Release>,
     /// None once it runs again.
-    trouble: Option<Trouble>,
+    error: Option<RoleError>,
     pause_ms: u64,
     retry: Deadline,
     /// A failure after this time restarts the backoff from the first pause.
-    forgiven: Deadline,
+    reset_at: Deadline,
 }
 
 /// A file that exists while a process starts a role for the first time. If that kills the process, the next process
@@ -87,48 +87,48 @@ impl Agent {
         Ok(Agent {
             node,
             name: name.to_owned(),
-            due: Due::new()?,
+            due: WorkSignal::new()?,
             lease: Lease::default(),
             must_reload: Cell::new(false),
-            followed: Cell::new(0),
+            applied_version: Cell::new(0),
             serving: RefCell::default(),
             trial: RefCell::default(),
             retiring: RefCell::default(),
-            setback: RefCell::default(),
-            next_look: Cell::new(Deadline::NEVER),
+            backoff: RefCell::default(),
+            next_pass: Cell::new(Deadline::NEVER),
         })
     }
 
     /// The version that takes new calls. A version on trial does so if the old one is absent or cannot run beside it.
-    pub fn serving(&self) -> Option<Rc<Loaded>> {
+    pub fn serving(&self) -> Option<Rc<LoadedRole>> {
         let serving = self.serving.borrow().clone();
         let stands_in =
-            |tried: &Rc<Loaded>| tried.is_started() && serving.as_ref().is_none_or(|old| excludes(tried, old));
-        self.tried().filter(stands_in).or(serving)
+            |tried: &Rc<LoadedRole>| tried.is_started() && serving.as_ref().is_none_or(|old| excludes(tried, old));
+        self.trial_version().filter(stands_in).or(serving)
     }
 
-    fn tried(&self) -> Option<Rc<Loaded>> {
+    fn trial_version(&self) -> Option<Rc<LoadedRole>> {
         self.trial.borrow().as_ref()?.loaded.clone().ok()
     }
 
-    pub fn loaded(&self) -> impl Iterator<Item = Rc<Loaded>> {
+    pub fn loaded(&self) -> impl Iterator<Item = Rc<LoadedRole>> {
         let retiring = self.retiring.borrow().clone().map(|(loaded, _)| loaded);
-        [self.serving.borrow().clone(), self.tried(), retiring].into_iter().flatten()
+        [self.serving.borrow().clone(), self.trial_version(), retiring].into_iter().flatten()
     }
 
-    pub fn trouble(&self) -> Option<Trouble> {
-        self.setback.borrow().as_ref()?.trouble.clone()
+    pub fn last_error(&self) -> Option<RoleError> {
+        self.backoff.borrow().as_ref()?.error.clone()
     }
 
-    fn look_again(&self, at: Deadline) {
-        self.next_look.set(self.next_look.get().min(at));
+    fn schedule_pass(&self, at: Deadline) {
+        self.next_pass.set(self.next_pass.get().min(at));
     }
 
     /// Runs until the role is dropped or the process stops.
     pub fn run(self: &Rc<Self>) {
         while !fiber::is_cancelled() {
-            self.due.wait_until(self.next_look.replace(Deadline::NEVER));
-            if super::IS_ENDING.get() {
+            self.due.wait_until(self.next_pass.replace(Deadline::NEVER));
+            if super::IS_STOPPING.get() {
                 return self.unload_all();
             }
             if self.must_reload.get() {
@@ -137,9 +137,9 @@ impl Agent {
             }
             let (state, gone) = (self.node.state(), Role::default());
             let role = state.programs.roles.get(&self.name).map_or(&gone, |role| role);
-            if self.followed.get() > 0 || self.may_begin(&state, role) {
-                seat::keep(self);
-                self.follow(&state, role);
+            if self.applied_version.get() > 0 || self.may_begin(&state, role) {
+                seat::ensure_renewing(self);
+                self.reconcile(&state, role);
             }
             // Release ports only now, so that a new version can take over those of the version that it replaces.
             sandbox::release_ports(KIND, &self.name);
@@ -153,28 +153,29 @@ impl Agent {
     /// Whether the first pass may run: this instance must be online, because its catalog may be stale until then, and
     /// the roles that this one needs must go first.
     fn may_begin(&self, state: &State, role: &Role) -> bool {
-        let mut needs = role.live().flat_map(|release| &release.manifest.needs).filter_map(|name| super::agent(name));
-        self.node.is_online(state) && needs.all(|needed| needed.followed.get() > 0)
+        let mut needs =
+            role.active_releases().flat_map(|release| &release.manifest.needs).filter_map(|name| super::agent(name));
+        self.node.is_online(state) && needs.all(|needed| needed.applied_version.get() > 0)
     }
 
     fn unload_all(&self) {
-        let all: Vec<Rc<Loaded>> = self.loaded().collect();
+        let all: Vec<Rc<LoadedRole>> = self.loaded().collect();
         // Stop them while they are still listed, so that the lease's fiber can find them.
         all.iter().for_each(|loaded| loaded.stop());
         self.serving.take();
         self.retiring.take();
         if let Some(trial) = self.trial.borrow_mut().as_mut() {
-            trial.loaded = Err(trouble("start", &Error::internal("Lua took more than lua_memory_max_mb")));
+            trial.loaded = Err(role_error("start", &Error::internal("Lua took more than lua_memory_max_mb")));
         }
         all.iter().for_each(|loaded| loaded.unload());
     }
 
-    fn follow(&self, state: &State, role: &Role) {
+    fn reconcile(&self, state: &State, role: &Role) {
         let me = &self.node.me.name;
         let wanted = role.release_on(me);
         let turn = role.switching().filter(|rollout| rollout.turn.as_ref().is_some_and(|(instance, _)| instance == me));
         if self.trial.borrow().as_ref().is_some_and(|trial| turn.is_none_or(|rollout| rollout.id != trial.rollout)) {
-            match self.tried() {
+            match self.trial_version() {
                 Some(tried) if wanted.is_some_and(|wanted| wanted.number == tried.release.number) => {
                     self.switch(Some(tried))
                 }
@@ -188,59 +189,62 @@ impl Agent {
             None => self.switch(None),
         }
         self.retire(false);
-        let trouble = self.trouble();
-        if let Some(release) = wanted.filter(|_| role.troubles.get(me) != trouble.as_ref()) {
-            self.propose(RoleChange::Report { release: release.number, instance: me.clone(), trouble });
+        let trouble = self.last_error();
+        if let Some(release) = wanted.filter(|_| role.errors.get(me) != trouble.as_ref()) {
+            self.propose(RoleChange::Report { release: release.number, instance: me.clone(), error: trouble });
         }
-        if self.followed.replace(state.version) == 0 {
+        if self.applied_version.replace(state.version) == 0 {
             super::wake_agents();
         }
         super::notify();
         match turn {
-            Some(rollout) => self.try_out(state, role, rollout),
-            None => self.ask_for_turn(state, role),
+            Some(rollout) => self.run_trial(state, role, rollout),
+            None => self.request_turn(state, role),
         }
     }
 
     fn serve_with_backoff(&self, state: &State, role: &Role, release: &Shared<Release>) {
         // A different version or configuration is tried at once.
-        self.setback.borrow_mut().take_if(|backoff| backoff.release != *release);
-        if let Some(backoff) = self.setback.borrow().as_ref().filter(|backoff| !backoff.retry.has_passed()) {
-            return self.look_again(backoff.retry);
+        self.backoff.borrow_mut().take_if(|backoff| backoff.release != *release);
+        if let Some(backoff) = self.backoff.borrow().as_ref().filter(|backoff| !backoff.retry.has_passed()) {
+            return self.schedule_pass(backoff.retry);
         }
-        let is_first = self.followed.get() == 0 && release.manifest.hooks.contains("start");
+        let is_first = self.applied_version.get() == 0 && release.manifest.hooks.contains("start");
         let mark = is_first.then(|| StartMark::set(self));
         let (served, first_ms) = match mark.as_ref().is_some_and(|mark| mark.was_there) {
             true => (
-                Err(trouble("start", &Error::internal("the last process ended while it started the role"))),
+                Err(role_error("start", &Error::internal("the last process ended while it started the role"))),
                 PAUSE_MAX_MS,
             ),
             false => (self.serve(state, role, release), PAUSE_FIRST_MS),
         };
-        let mut backoff = self.setback.borrow_mut();
+        let mut backoff = self.backoff.borrow_mut();
         let Err(trouble) = served else {
-            return backoff.iter_mut().for_each(|backoff| backoff.trouble = None);
+            return backoff.iter_mut().for_each(|backoff| backoff.error = None);
         };
-        let last = backoff.as_ref().filter(|last| !last.forgiven.has_passed());
+        let last = backoff.as_ref().filter(|last| !last.reset_at.has_passed());
         let pause_ms = last.map_or(first_ms, |last| (last.pause_ms * 2).min(PAUSE_MAX_MS));
         log::error!("role {}: {}: {}; it is started again in {pause_ms} ms", self.name, trouble.step, trouble.error);
         let (retry, forgiven) = (Deadline::after_ms(pause_ms), Deadline::after_ms(pause_ms + 2 * PAUSE_MAX_MS));
-        *backoff = Some(Setback { release: release.clone(), trouble: Some(trouble), pause_ms, retry, forgiven });
-        self.look_again(retry);
+        *backoff =
+            Some(Backoff { release: release.clone(), error: Some(trouble), pause_ms, retry, reset_at: forgiven });
+        self.schedule_pass(retry);
     }
 
-    fn serve(&self, state: &State, role: &Role, release: &Shared<Release>) -> Result<(), Trouble> {
+    fn serve(&self, state: &State, role: &Role, release: &Shared<Release>) -> Result<(), RoleError> {
         let serving = self.serving.borrow().clone().filter(|serving| serving.release.number == release.number);
         match serving {
-            Some(serving) if self.tried().is_some_and(|tried| tried.is_started() && excludes(&tried, &serving)) => {
+            Some(serving)
+                if self.trial_version().is_some_and(|tried| tried.is_started() && excludes(&tried, &serving)) =>
+            {
                 Ok(())
             }
-            Some(serving) => self.tend(state, role, release, &serving),
+            Some(serving) => self.apply_placement(state, role, release, &serving),
             None => {
                 let loaded = self.obtain(state, release)?;
                 // List it temporarily, so that the lease's fiber can find it while it starts.
                 self.retiring.replace(Some((Rc::clone(&loaded), Deadline::NEVER)));
-                let tended = self.tend(state, role, release, &loaded);
+                let tended = self.apply_placement(state, role, release, &loaded);
                 self.retiring.take();
                 self.switch(Some(loaded));
                 tended
@@ -249,7 +253,7 @@ impl Agent {
     }
 
     /// Returns the retiring version if it is this release; otherwise unloads that and loads this release.
-    fn obtain(&self, state: &State, release: &Shared<Release>) -> Result<Rc<Loaded>, Trouble> {
+    fn obtain(&self, state: &State, release: &Shared<Release>) -> Result<Rc<LoadedRole>, RoleError> {
         if let Some((loaded, _)) = self.retiring.borrow_mut().take_if(|(old, _)| old.release.number == release.number) {
             loaded.is_retiring.set(false);
             return Ok(loaded);
@@ -263,19 +267,25 @@ impl Agent {
                     format!("it needs role \"{needed}\", which is not loaded here"),
                 ));
             }
-            Loaded::load(release.arc(), &Package::stored(&state.programs, release.archive)?)
+            LoadedRole::load(release.arc(), &Package::from_catalog(&state.programs, release.archive)?)
         };
-        load().map(|(loaded, _)| loaded).map_err(|error| trouble("load", &error))
+        load().map(|(loaded, _)| loaded).map_err(|error| role_error("load", &error))
     }
 
     /// Starts or stops a version according to its placement.
-    fn tend(&self, state: &State, role: &Role, release: &Release, loaded: &Rc<Loaded>) -> Result<(), Trouble> {
+    fn apply_placement(
+        &self,
+        state: &State,
+        role: &Role,
+        release: &Release,
+        loaded: &Rc<LoadedRole>,
+    ) -> Result<(), RoleError> {
         let may_run = || !release.is_exclusive() || self.lease.holds();
-        if role.is_held_by(state, release, &self.node.me.name) && may_run() {
+        if role.runs_on(state, release, &self.node.me.name) && may_run() {
             let others = self.loaded().filter(|other| !Rc::ptr_eq(other, loaded) && excludes(other, loaded));
             others.for_each(|other| other.stop());
             loaded.keep_running(&release.manifest.config, may_run)?;
-            self.look_again(loaded.next_check.get());
+            self.schedule_pass(loaded.next_check.get());
         } else if !loaded.is_finishing() {
             loaded.keep_stopped(&release.manifest.config)?;
         }
@@ -283,7 +293,7 @@ impl Agent {
     }
 
     /// Sends new calls to another version, and retires the current one.
-    fn switch(&self, to: Option<Rc<Loaded>>) {
+    fn switch(&self, to: Option<Rc<LoadedRole>>) {
         to.as_ref().inspect(|to| log::info!("role {}: version {} serves", self.name, to.manifest().version));
         if let Some(old) = self.serving.replace(to) {
             self.retire(true);
@@ -300,12 +310,12 @@ impl Agent {
                 old.unload();
                 self.retiring.take();
             }
-            Some((_, until)) => self.look_again(until),
+            Some((_, until)) => self.schedule_pass(until),
             None => {}
         }
     }
 
-    fn ask_for_turn(&self, state: &State, role: &Role) {
+    fn request_turn(&self, state: &State, role: &Role) {
         let Some(rollout) = role.switching().filter(|rollout| rollout.turn.is_none()) else { return };
         let has_room = self.retiring.borrow().as_ref().is_none_or(|(old, _)| old.release.number == rollout.to.number);
         if let Some(me) = role.next_turn(state).filter(|next| next.name == self.node.me.name && has_room) {
@@ -314,7 +324,7 @@ impl Agent {
         }
     }
 
-    fn try_out(&self, state: &State, role: &Role, rollout: &Rollout) {
+    fn run_trial(&self, state: &State, role: &Role, rollout: &Rollout) {
         let (release, instance) = (&rollout.to, self.node.me.name.clone());
         let known = self.trial.borrow().clone();
         let mut trial = known.unwrap_or_else(|| {
@@ -326,10 +336,10 @@ impl Agent {
             if trial.settled.is_some_and(Deadline::has_passed) {
                 loaded.next_check.set(Deadline::after_ms(0));
             }
-            if let Err(trouble) = self.tend(state, role, release, &loaded) {
+            if let Err(trouble) = self.apply_placement(state, role, release, &loaded) {
                 loaded.unload();
                 trial.loaded = Err(trouble);
-            } else if loaded.is_started() || !role.is_held_by(state, release, &instance) {
+            } else if loaded.is_started() || !role.runs_on(state, release, &instance) {
                 // A role without a `start` or `check` hook runs nothing by itself, so waiting would prove nothing.
                 let runs =
                     loaded.is_started() && ["start", "check"].iter().any(|hook| release.manifest.hooks.contains(*hook));
@@ -339,10 +349,10 @@ impl Agent {
         self.trial.replace(Some(trial.clone()));
         match (trial.loaded, trial.settled) {
             (Err(trouble), _) => {
-                self.propose(RoleChange::Report { release: release.number, instance, trouble: Some(trouble) });
+                self.propose(RoleChange::Report { release: release.number, instance, error: Some(trouble) });
             }
             (_, Some(at)) if at.has_passed() => self.propose(RoleChange::Switched { rollout: rollout.id, instance }),
-            (_, at) => self.look_again(at.unwrap_or(Deadline::NEVER)),
+            (_, at) => self.schedule_pass(at.unwrap_or(Deadline::NEVER)),
         }
     }
 
@@ -350,21 +360,21 @@ impl Agent {
         let op = Op::Programs(ProgramChange::Role { name: self.name.clone(), change });
         if let Err(error) = self.node.propose(op, Deadline::after(TIMEOUT_DEFAULT)) {
             log::debug!("role {}: {error}", self.name);
-            self.look_again(Deadline::after_ms(RETRY_MS));
+            self.schedule_pass(Deadline::after_ms(RETRY_MS));
         }
     }
 }
 
 /// Whether two versions must not be started at the same time.
-fn excludes(one: &Loaded, other: &Loaded) -> bool {
+fn excludes(one: &LoadedRole, other: &LoadedRole) -> bool {
     one.release.is_exclusive() || other.release.is_exclusive()
 }
 
 /// Checks the tables and procedures that schedules name. This happens only now, because the migrations may create them.
-fn check_schedules(state: &State, release: &Release) -> Result<(), Trouble> {
+fn check_schedules(state: &State, release: &Release) -> Result<(), RoleError> {
     release.manifest.schedules.iter().try_for_each(|(name, schedule)| {
         let found = router::submission::policy_of(state, &schedule.submission.task);
         let found = found.and_then(|_| router::get()?.home_of(&schedule.submission));
-        found.map(drop).map_err(|error| trouble(&format!("schedule {name}"), &error))
+        found.map(drop).map_err(|error| role_error(&format!("schedule {name}"), &error))
     })
 }

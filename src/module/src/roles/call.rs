@@ -1,6 +1,6 @@
 //! Calls the functions of roles from any instance: `picodata.role.call`, and `picodata.call` on the master of a key.
 
-use super::Loaded;
+use super::LoadedRole;
 use crate::access;
 use crate::crud;
 use crate::host::audit::{self, Client};
@@ -8,32 +8,32 @@ use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, context, random, stored_functions};
 use crate::node::{self, Node};
 use crate::query;
-use crate::router::{self, execute::Remote, peer};
-use crate::storage::{self, procedure::begun};
+use crate::router::{self, execute::RemoteFunction, peer};
+use crate::storage::{self, procedure::mark_not_retryable};
 use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
-use ::crud::retry::Failure;
+use ::crud::retry::AttemptFailure;
 use catalog::op::FORMAT_7;
 use catalog::programs::Role;
 use catalog::{Instance, State};
 use model::access::ADMIN;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::msgpack::{Reader, write_map_len, write_str};
 use model::options::{EMPTY_ARRAY, Options, items};
-use model::{BucketId, Code, Error, InstanceName, Need, Result, Rights, RoleId, Target, nested};
+use model::{BucketId, Code, Error, InstanceName, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, nested};
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
-pub const DOOR: &str = "picodata.peer.role_call";
+pub const ROLE_CALL_RPC: &str = "picodata.peer.role_call";
 
 /// How long an instance waits for its role to be ready before the caller tries another instance.
-const PATIENCE_MS: u64 = 200;
+const READY_TIMEOUT_MS: u64 = 200;
 const FIBERS_MAX: usize = 32;
 
 /// The reason why a call was routed to this instance.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-enum Site {
+enum CallTarget {
     Named,
     /// The role is placed here.
     Holder,
@@ -47,9 +47,9 @@ enum Site {
 
 /// The arguments of `serve_peer`: name, arguments, site, milliseconds, and the caller.
 #[derive(Deserialize)]
-struct Request<'a>(&'a str, &'a Bytes, Site, u64, #[serde(default)] Option<RoleId>);
+struct Request<'a>(&'a str, &'a Bytes, CallTarget, u64, #[serde(default)] Option<RoleId>);
 
-fn request(name: &str, args: &[u8], site: Site, caller: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+fn request(name: &str, args: &[u8], site: CallTarget, caller: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let (args, timeout_ms) = (Bytes::new(args), (deadline.left_s() * 1e3) as u64);
     // Older builds refuse a fifth argument.
     match node::get()?.state().format >= FORMAT_7 {
@@ -60,29 +60,29 @@ fn request(name: &str, args: &[u8], site: Site, caller: RoleId, deadline: Deadli
 
 /// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller])`
 pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let request: Request<'_> = decode(&bytes)?;
     // The audit names the caller, and not the service user of the instance that forwarded the call.
     let client = request.4.and_then(client_of);
     call.reply(&audit::for_client(client, || run(request))?)
 }
 
-fn answer(request: &[u8]) -> Result<Vec<u8>> {
+fn execute(request: &[u8]) -> Result<Vec<u8>> {
     run(decode(request)?)
 }
 
 fn run(Request(name, args, site, timeout_ms, caller): Request<'_>) -> Result<Vec<u8>> {
     let deadline = Deadline::after_ms(timeout_ms);
-    let loaded = await_function(name, site == Site::Holder)?;
+    let loaded = await_function(name, site == CallTarget::Holder)?;
     let run = || loaded.call(name, args, caller, deadline);
     match site {
-        Site::Master { bucket, is_write: false, switched } => {
+        CallTarget::Master { bucket, is_write: false, switched } => {
             storage::get()?.run_function((bucket, switched), false, run)
         }
-        Site::Master { bucket, switched, .. } => {
-            storage::get()?.run_function((bucket, switched), true, || run().map_err(begun))
+        CallTarget::Master { bucket, switched, .. } => {
+            storage::get()?.run_function((bucket, switched), true, || run().map_err(mark_not_retryable))
         }
-        Site::Named | Site::Holder => run().map_err(begun),
+        CallTarget::Named | CallTarget::Holder => run().map_err(mark_not_retryable),
     }
 }
 
@@ -95,36 +95,44 @@ fn client_of(caller: RoleId) -> Option<Client> {
 /// Waits for a ready version that has the function; with `is_placed`, also for it to be started on this instance.
 ///
 /// Errors: `NotReady`.
-fn await_function(name: &str, is_placed: bool) -> Result<Rc<Loaded>> {
-    let trouble = || super::agent(name.split_once('.')?.0)?.trouble();
+fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
+    let trouble = || super::agent(name.split_once('.')?.0)?.last_error();
     let ready = || {
         let loaded =
             super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name) && loaded.is_ready());
         loaded.filter(|loaded| !is_placed || loaded.is_started())
     };
-    let loaded = super::changed()?.wait_until(Deadline::after_ms(PATIENCE_MS), "", ready).map_err(|_| {
+    let loaded = super::changed()?.wait_until(Deadline::after_ms(READY_TIMEOUT_MS), "", ready).map_err(|_| {
         let cause = trouble().map_or_else(String::new, |trouble| format!(": {}", trouble.error));
         Error::new(Code::NotReady, format!("{name} is not ready on the instance that it is to run on{cause}"))
             .with_hint("see picodata.role.status()")
     })?;
-    loaded.check_room().map(|()| loaded)
+    loaded.check_capacity().map(|()| loaded)
 }
 
 /// Authorizes a call and returns the calling user. A function that calls another passes on its own caller.
 ///
 /// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`, `LimitExceeded`.
-fn admit(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
+fn authorize_call(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
     items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} must be an array")))?;
     nested::check_depth(args)?;
     let check = || {
-        let (user, state) = (access::asker()?, node.state());
-        let has = |role: &Role| role.live().any(|release| release.manifest.functions.contains(name));
+        let (user, state) = (access::current_caller()?, node.state());
+        let has = |role: &Role| role.active_releases().any(|release| release.manifest.functions.contains(name));
         if !state.programs.role_of(name).is_some_and(|role| has(role)) {
-            return Err(missing(Code::NoSuchFunction, "function", name, state.programs.functions().into_iter()));
+            return Err(unknown_name_error(
+                Code::NoSuchFunction,
+                "function",
+                name,
+                state.programs.functions().into_iter(),
+            ));
         }
         let Some(by) = user else { return Ok(context::caller().unwrap_or(ADMIN)) };
-        by.judge(&state, &[Need { on: Target::Routine(name.into()), rights: Rights::EXECUTE }])
-            .map(|()| by.identity.role)
+        by.check_privileges(
+            &state,
+            &[RequiredRights { on: PrivilegeTarget::Routine(name.into()), rights: Rights::EXECUTE }],
+        )
+        .map(|()| by.identity.role)
     };
     check().or_else(|error| node.catch_up(deadline).map_or(Err(error), |()| check()))
 }
@@ -136,9 +144,9 @@ pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
     if name.is_none_or(|name| node.state().programs.role_of(name).is_none()) {
         return query::call::serve(call);
     }
-    let bytes = call.copy();
-    let at = crud::call::at_key(Args::new(call.name(), &bytes)?)?;
-    let caller = match admit(node, at.function, at.arguments, at.deadline) {
+    let bytes = call.copy_args();
+    let at = crud::call::parse_key_call(Args::new(call.name(), &bytes)?)?;
+    let caller = match authorize_call(node, at.function, at.arguments, at.deadline) {
         // A global function may begin with the name of a role.
         Err(unknown) if unknown.code == Code::NoSuchFunction => {
             return query::call::serve(call).map_err(|error| if error.code == unknown.code { unknown } else { error });
@@ -146,28 +154,28 @@ pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
         admitted => admitted?,
     };
     let request = |key: &[u8], switched| {
-        let site = Site::Master { bucket: ::crud::row::bucket_of_stored(key)?, is_write: at.is_write, switched };
+        let site = CallTarget::Master { bucket: ::crud::row::bucket_of_stored(key)?, is_write: at.is_write, switched };
         request(at.function, at.arguments, site, caller, at.deadline)
     };
-    let function = Remote { door: DOOR, here: answer, is_write: at.is_write };
+    let function = RemoteFunction { endpoint: ROLE_CALL_RPC, local: execute, is_write: at.is_write };
     call.reply(&router::get()?.run_at_key((at.table, &at.stored_key), &function, request, at.deadline)?)
 }
 
 /// `picodata.role.call(name[, args[, {on=, timeout=}]])`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes) = (node::get()?, call.copy());
+    let (node, bytes) = (node::get()?, call.copy_args());
     let mut given = Args::new(call.name(), &bytes)?;
     let (name, args) = (given.text("the name of a function")?, given.optional()?.unwrap_or(EMPTY_ARRAY));
     let options = Options::read(given.optional()?, &[&["on", "timeout"]])?;
     given.end()?;
     let timeout_ms = options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_DEFAULT_MS);
     let deadline = Deadline::after_ms(timeout_ms);
-    let caller = admit(node, name, args, deadline)?;
+    let caller = authorize_call(node, name, args, deadline)?;
     let request = |site| request(name, args, site, caller, deadline);
     let result = match options.name("on")?.unwrap_or("any") {
-        "any" => send(node, || any_holder(node, name), &request(Site::Holder)?, deadline)?,
-        "all" => on_all(node, name, request(Site::Holder)?.into(), deadline)?,
-        instance => send(node, || Ok(instance.into()), &request(Site::Named)?, deadline)?,
+        "any" => send(node, || any_holder(node, name), &request(CallTarget::Holder)?, deadline)?,
+        "all" => call_on_all(node, name, request(CallTarget::Holder)?.into(), deadline)?,
+        instance => send(node, || Ok(instance.into()), &request(CallTarget::Named)?, deadline)?,
     };
     stored_functions::note_result(name, &result);
     call.reply(&result)
@@ -175,11 +183,11 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 
 /// Retries a call until it starts on some instance. Never runs it twice.
 fn send(node: &Node, to: impl Fn() -> Result<InstanceName>, request: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
-    router::get()?.patiently(deadline, true, || match to().map_err(Failure::NotSent)? {
-        here if here == node.me.name => answer(request).map_err(|error| Failure::Refused(error, 0)),
+    router::get()?.with_retries(deadline, true, || match to().map_err(AttemptFailure::NotSent)? {
+        here if here == node.me.name => execute(request).map_err(|error| AttemptFailure::Refused(error, 0)),
         other => {
             let peer = node.peer(&other);
-            peer::call(&peer.map_err(Failure::NotSent)?, DOOR, request, deadline)
+            peer::call(&peer.map_err(AttemptFailure::NotSent)?, ROLE_CALL_RPC, request, deadline)
         }
     })
 }
@@ -188,9 +196,9 @@ fn send(node: &Node, to: impl Fn() -> Result<InstanceName>, request: &[u8], dead
 fn holders(state: &State, name: &str) -> Result<Vec<InstanceName>> {
     let mut found = Vec::new();
     if let Some(role) = state.programs.role_of(name) {
-        for release in role.live().filter(|release| release.manifest.functions.contains(name)) {
+        for release in role.active_releases().filter(|release| release.manifest.functions.contains(name)) {
             let serves = |one: &&Instance| role.release_on(&one.name).is_some_and(|its| its.number == release.number);
-            found.extend(role.holders(state, release).into_iter().filter(serves).map(|one| one.name.clone()));
+            found.extend(role.host_instances(state, release).into_iter().filter(serves).map(|one| one.name.clone()));
         }
     }
     if found.is_empty() {
@@ -207,14 +215,14 @@ fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
     }
     let state = node.state();
     let is_unhealthy =
-        |one: &InstanceName| state.programs.role_of(name).is_some_and(|role| role.troubles.contains_key(one));
+        |one: &InstanceName| state.programs.role_of(name).is_some_and(|role| role.errors.contains_key(one));
     let best = holders(&state, name)?.into_iter().min_by_key(|one| (is_unhealthy(one), random::number()));
     best.ok_or_else(|| Error::internal("no instance was chosen among the role's holders"))
 }
 
 /// Calls the function on all holders, and returns a map from their names to their results. Errors: the first error,
 /// after all calls have ended.
-fn on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline) -> Result<Vec<u8>> {
+fn call_on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline) -> Result<Vec<u8>> {
     let holders = holders(&node.state(), name)?;
     // An instance that stops before the call starts there is no longer a holder, and is skipped.
     let offline = || Error::new(Code::NoSuchInstance, "the instance is offline");
@@ -231,7 +239,7 @@ fn on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline
     write_map_len(&mut out, results.len());
     for (instance, result) in results {
         write_str(&mut out, instance.as_str());
-        out.extend(result.map_err(|error| begun(error).about(instance))?);
+        out.extend(result.map_err(|error| mark_not_retryable(error).with_subject(instance))?);
     }
     Ok(out)
 }

@@ -1,9 +1,9 @@
 //! Functions that a sandbox calls to supervise the fibers that its code starts, and to query the state of their role.
 
-use super::loaded::Loaded;
-use crate::host::lua::{answer_bytes, uint_arg};
-use crate::host::script::{self, Raised};
-use crate::host::supervisor::{self, Group};
+use super::loaded::LoadedRole;
+use crate::host::lua::{return_bytes, uint_arg};
+use crate::host::script::{self, LuaError};
+use crate::host::supervisor::{self, ProgramGroup};
 use crate::host::{context, fiber, guard};
 use crate::node;
 use model::{Code, Error};
@@ -18,7 +18,9 @@ use tlua::ffi::{self as lua, lua_State};
 pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
     // SAFETY: works on the stack of this call. Nothing with a destructor is alive when the error on top of it is raised.
     unsafe {
-        let (Some(key), Some(group)) = (uint_arg(l, 2).map(Group), uint_arg(l, 3).map(Group)) else { return 0 };
+        let (Some(key), Some(group)) = (uint_arg(l, 2).map(ProgramGroup), uint_arg(l, 3).map(ProgramGroup)) else {
+            return 0;
+        };
         let is_connection = lua::lua_toboolean(l, 4) != 0;
         lua::lua_settop(l, 1);
         let has_failed = group.is_open() && guard::contain(|| Ok(run_body(l, key, group, is_connection))) != Ok(true);
@@ -27,13 +29,13 @@ pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
 }
 
 /// Calls the function on the stack; returns whether it succeeded. On failure the error to raise is on top of the stack.
-unsafe fn run_body(l: *mut lua_State, key: Group, group: Group, is_connection: bool) -> bool {
-    let (role, mut original) = (Loaded::find(key), None);
-    let connection = role.as_deref().filter(|_| is_connection).and_then(Loaded::count_connection);
+unsafe fn run_body(l: *mut lua_State, key: ProgramGroup, group: ProgramGroup, is_connection: bool) -> bool {
+    let (role, mut original) = (LoadedRole::find(key), None);
+    let connection = role.as_deref().filter(|_| is_connection).and_then(LoadedRole::count_connection);
     // SAFETY: guaranteed by the caller.
     let body =
         || unsafe { script::protected_call(l, 0) }.inspect_err(|raised| original = Some(raised.error.to_string()));
-    let Err(Raised { error, .. }) = supervisor::run(Some(group), body) else { return true };
+    let Err(LuaError { error, .. }) = supervisor::run(Some(group), body) else { return true };
     drop(connection);
     let scrub = |text: &str| role.as_ref().map_or_else(|| text.to_owned(), |role| role.scrub(text));
     let is_interrupted = matches!(error.code, Code::LimitExceeded | Code::Cancelled);
@@ -57,10 +59,10 @@ unsafe fn run_body(l: *mut lua_State, key: Group, group: Group, is_connection: b
 pub unsafe extern "C-unwind" fn group_state(l: *mut lua_State) -> c_int {
     // SAFETY: `l` comes from Lua.
     unsafe {
-        answer_bytes(l, || {
-            let state = match uint_arg(l, 1).map(Group).ok_or_else(|| Error::internal("a group is a number"))? {
+        return_bytes(l, || {
+            let state = match uint_arg(l, 1).map(ProgramGroup).ok_or_else(|| Error::internal("a group is a number"))? {
                 group if !group.is_open() => "closed",
-                group if Loaded::find(group.root()).is_some_and(|role| role.is_retiring.get()) => "retiring",
+                group if LoadedRole::find(group.root()).is_some_and(|role| role.is_retiring.get()) => "retiring",
                 _ => "open",
             };
             Ok(state.into())
@@ -79,5 +81,5 @@ pub unsafe extern "C-unwind" fn caller(l: *mut lua_State) -> c_int {
         Ok(user.map(|user| user.name.as_bytes().to_vec()).unwrap_or_default())
     };
     // SAFETY: `l` comes from Lua.
-    unsafe { answer_bytes(l, name) }
+    unsafe { return_bytes(l, name) }
 }

@@ -7,12 +7,12 @@ use catalog::programs::ProgramChange;
 use catalog::{Entry, Op};
 use crud::request::Args;
 use model::Result;
-use model::options::texts;
+use model::options::string_map;
 
 /// `picodata.set_labels(instance, labels)`: replaces all labels of an instance.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let (instance, labels) = (args.text("the name of an instance")?.into(), texts(args.required("the labels")?)?);
+    let (instance, labels) = (args.text("the name of an instance")?.into(), string_map(args.required("the labels")?)?);
     args.end()?;
     super::change(ProgramChange::SetLabels { instance, labels, are_given: false }, Deadline::after(TIMEOUT_DEFAULT))
 }
@@ -21,7 +21,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 /// `set_labels` since then are kept.
 pub(super) fn announce(node: &'static Node) {
     let (instance, labels) = (node.me.name.clone(), node.config.labels.clone());
-    if node.state().programs.given_labels.get(&instance).map_or(labels.is_empty(), |given| *given == labels) {
+    if node.state().programs.configured_labels.get(&instance).map_or(labels.is_empty(), |given| *given == labels) {
         return;
     }
     let entry = Entry::new(Op::Programs(ProgramChange::SetLabels { instance, labels, are_given: true }));

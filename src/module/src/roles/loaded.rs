@@ -1,13 +1,13 @@
 //! One loaded version of a role in this process: its Lua sandbox, its life cycle, and the calls into it.
 
 use super::package::Package;
-use crate::host::context::Context;
-use crate::host::script::{Arg, COMMON, Raised, Script};
-use crate::host::supervisor::{self, Group};
+use crate::host::context::CallContext;
+use crate::host::script::{Arg, COMMON, LuaError, Script};
+use crate::host::supervisor::{self, ProgramGroup};
 use crate::host::{Deadline, audit, drain, fiber, sandbox};
-use crate::storage::programs::{for_clients, named};
+use crate::storage::programs::{sanitize_result, with_program_name};
 use catalog::programs::config::Config;
-use catalog::programs::{Manifest, Release, Trouble};
+use catalog::programs::{Manifest, Release, RoleError};
 use model::msgpack::Reader;
 use model::options::entries;
 use model::{Code, Error, Result, RoleId, nested};
@@ -29,15 +29,15 @@ const CHECK_MS: u64 = 1_000;
 const ERROR_BYTES_MAX: usize = 1_000;
 
 thread_local! {
-    static LOADED: RefCell<BTreeMap<Group, Weak<Loaded>>> = const { RefCell::new(BTreeMap::new()) };
+    static LOADED: RefCell<BTreeMap<ProgramGroup, Weak<LoadedRole>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-pub struct Loaded {
+pub struct LoadedRole {
     pub release: Arc<Release>,
     /// The supervision group of its calls and the fibers that they start. Lua identifies the version by its number.
-    pub(super) group: Group,
+    pub(super) group: ProgramGroup,
     /// The supervision group of the fibers created by `start`; set from the beginning of `start` until `stop`.
-    life: Cell<Option<Group>>,
+    start_group: Cell<Option<ProgramGroup>>,
     is_started: Cell<bool>,
     /// Whether the role's placement includes this instance.
     is_placed: Cell<bool>,
@@ -52,17 +52,17 @@ pub struct Loaded {
 }
 
 /// A connection that a retiring version waits for, until this is dropped.
-pub(super) struct Connection<'a>(&'a Loaded);
+pub(super) struct Connection<'a>(&'a LoadedRole);
 
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
         self.0.connections.set(self.0.connections.get() - 1);
-        self.0.tell_if_drained();
+        self.0.notify_if_drained();
     }
 }
 
-pub(super) fn trouble(step: &str, error: &Error) -> Trouble {
-    Trouble { step: step.to_owned(), error: error.to_text(ERROR_BYTES_MAX) }
+pub(super) fn role_error(step: &str, error: &Error) -> RoleError {
+    RoleError { step: step.to_owned(), error: error.to_text(ERROR_BYTES_MAX) }
 }
 
 /// The name of a function or task within its role.
@@ -70,15 +70,15 @@ fn member(name: &str) -> &str {
     name.split_once('.').map_or(name, |(_, member)| member)
 }
 
-impl Loaded {
+impl LoadedRole {
     /// Runs `init.lua`, and also returns the encoded list of the role's functions, tasks and hooks. Errors: `Syntax`,
     /// `Config`, any error that it raises.
-    pub(super) fn load(release: Arc<Release>, package: &Package) -> Result<(Rc<Loaded>, Vec<u8>)> {
-        let loaded = Rc::new(Loaded {
+    pub(super) fn load(release: Arc<Release>, package: &Package) -> Result<(Rc<LoadedRole>, Vec<u8>)> {
+        let loaded = Rc::new(LoadedRole {
             config: RefCell::new(release.manifest.config.clone()),
             release,
-            group: Group::open(),
-            life: Cell::new(None),
+            group: ProgramGroup::open(),
+            start_group: Cell::new(None),
             is_started: Cell::new(false),
             is_placed: Cell::new(false),
             crash: RefCell::default(),
@@ -89,7 +89,7 @@ impl Loaded {
         });
         LOADED.with_borrow_mut(|all| all.insert(loaded.group, Rc::downgrade(&loaded)));
         let (name, deadline) = (&loaded.manifest().name, || Deadline::after_ms(loaded.manifest().timeout_ms));
-        let load = |()| loaded.run((loaded.group, Context::default()), c"load", name, Vec::new(), deadline());
+        let load = |()| loaded.run((loaded.group, CallContext::default()), c"load", name, Vec::new(), deadline());
         match loaded.unpack(package).and_then(load) {
             Ok(offers) => Ok((loaded, offers)),
             Err(raised) => {
@@ -100,25 +100,25 @@ impl Loaded {
     }
 
     /// The version that has the sandbox with this key.
-    pub(super) fn find(key: Group) -> Option<Rc<Loaded>> {
+    pub(super) fn find(key: ProgramGroup) -> Option<Rc<LoadedRole>> {
         LOADED.with_borrow(|all| all.get(&key)?.upgrade())
     }
 
     /// Creates the sandbox and compiles the files in it. This does not count against the role's timeout.
-    fn unpack(&self, package: &Package) -> Result<(), Raised> {
+    fn unpack(&self, package: &Package) -> Result<(), LuaError> {
         sandbox::open(self.group, KIND, &self.manifest().name)?;
         for (path, content) in entries(&package.0)? {
             fiber::sleep_zero();
             let args = [Arg::Number(self.group.0), path.into(), Arg::Bytes(Reader::new(content).bin()?)];
             sandbox::LUA.call(c"add_file", &args)?;
         }
-        self.show_config(&self.manifest().config)
+        self.publish_config(&self.manifest().config)
     }
 
     /// Errors: `Config` when the role has only the life cycle of Cartridge or Tarantool 3.
     pub(super) fn check_hooks(&self) -> Result<()> {
         let deadline = Deadline::after_ms(self.manifest().timeout_ms);
-        Ok(self.run((self.group, Context::default()), c"check_hooks", "", Vec::new(), deadline).map(drop)?)
+        Ok(self.run((self.group, CallContext::default()), c"check_hooks", "", Vec::new(), deadline).map(drop)?)
     }
 
     /// Stops it, and interrupts what still runs.
@@ -133,48 +133,49 @@ impl Loaded {
     }
 
     pub fn is_started(&self) -> bool {
-        self.is_started.get() && self.life.get().is_some_and(Group::is_open)
+        self.is_started.get() && self.start_group.get().is_some_and(ProgramGroup::is_open)
     }
 
     /// Whether functions and handlers may run. Where the role is placed they depend on `start`, so until it ends only
     /// `start` and its fibers may call them.
     pub fn is_ready(&self) -> bool {
-        self.is_started.get() || self.life.get().map_or(!self.is_placed.get(), |life| Group::current() == Some(life))
+        self.is_started.get()
+            || self.start_group.get().map_or(!self.is_placed.get(), |life| ProgramGroup::current() == Some(life))
     }
 
     /// Sets the configuration that `role_config()` returns.
-    fn show_config(&self, config: &Config) -> Result<(), Raised> {
-        LUA.call(c"set_config", &[Arg::Number(self.group.0), Arg::Bytes(&config.revealed())]).map(drop)
+    fn publish_config(&self, config: &Config) -> Result<(), LuaError> {
+        LUA.call(c"set_config", &[Arg::Number(self.group.0), Arg::Bytes(&config.pack_with_secrets())]).map(drop)
     }
 
     /// Ensures that it is stopped, but loaded with this configuration.
-    pub(super) fn keep_stopped(&self, config: &Config) -> Result<(), Trouble> {
+    pub(super) fn keep_stopped(&self, config: &Config) -> Result<(), RoleError> {
         self.stop();
         self.is_placed.set(false);
         self.config.replace(config.clone());
-        self.show_config(config).map_err(|raised| trouble("configure", &raised.error))
+        self.publish_config(config).map_err(|raised| role_error("configure", &raised.error))
     }
 
     fn run(
         &self,
-        (group, context): (Group, Context),
+        (group, context): (ProgramGroup, CallContext),
         entry: &'static CStr,
         name: &str,
         input: Vec<u8>,
         until: Deadline,
-    ) -> Result<Vec<u8>, Raised> {
+    ) -> Result<Vec<u8>, LuaError> {
         let (key, name, client) = (Arg::Number(self.group.0), member(name).to_owned(), audit::client());
         let call = move || LUA.call(entry, &[key, name.as_str().into(), Arg::Bytes(&input)]);
         let program = move || audit::for_client(client, || context.enter(call));
-        supervisor::run_apart(group, until, program).map_err(|raised| self.scrubbed(raised))
+        supervisor::run_on_new_fiber(group, until, program).map_err(|raised| self.scrubbed(raised))
     }
 
     /// Removes the configuration's secrets from a string.
     pub(super) fn scrub(&self, text: &str) -> String {
-        self.config.borrow().scrub(text)
+        self.config.borrow().mask_secrets(text)
     }
 
-    fn scrubbed(&self, mut raised: Raised) -> Raised {
+    fn scrubbed(&self, mut raised: LuaError) -> LuaError {
         // Scrub both as one string: a secret may span the message and the hint.
         let Error { message, hint, .. } = Error::from_text(raised.error.code, &self.scrub(&raised.error.to_string()));
         (raised.error.message, raised.error.hint) = (message, hint);
@@ -182,22 +183,23 @@ impl Loaded {
     }
 
     /// Runs a life cycle hook, if the role has it.
-    pub(super) fn hook(&self, step: &str, config: &Config) -> Result<(), Trouble> {
-        let group = self.life.get().filter(|life| life.is_open()).unwrap_or(self.group);
+    pub(super) fn hook(&self, step: &str, config: &Config) -> Result<(), RoleError> {
+        let group = self.start_group.get().filter(|life| life.is_open()).unwrap_or(self.group);
         let deadline = Deadline::after_ms(self.manifest().timeout_ms);
-        let ran = self.run((group, Context::default()), c"hook", step, config.revealed(), deadline);
-        ran.map(drop).map_err(|raised| trouble(step, &Error::internal(config.scrub(&raised.error.to_string()))))
+        let ran = self.run((group, CallContext::default()), c"hook", step, config.pack_with_secrets(), deadline);
+        ran.map(drop)
+            .map_err(|raised| role_error(step, &Error::internal(config.mask_secrets(&raised.error.to_string()))))
     }
 
     /// Ensures that it runs with this configuration, and checks its health when due. Stops it after a failure.
     /// `may_start` is called immediately before the start.
-    pub(super) fn keep_running(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), Trouble> {
-        self.tend(config, may_start).inspect_err(|_| self.stop())
+    pub(super) fn keep_running(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), RoleError> {
+        self.reconcile(config, may_start).inspect_err(|_| self.stop())
     }
 
-    fn tend(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), Trouble> {
+    fn reconcile(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), RoleError> {
         self.is_placed.set(true);
-        self.show_config(config).map_err(|raised| trouble("configure", &raised.error))?;
+        self.publish_config(config).map_err(|raised| role_error("configure", &raised.error))?;
         let is_changed = *self.config.borrow() != *config;
         if !self.is_started() || is_changed && !self.manifest().hooks.contains("configure") {
             self.stop();
@@ -205,7 +207,7 @@ impl Loaded {
                 return Ok(());
             }
             self.config.replace(config.clone());
-            self.life.set(Some(self.group.open_part()));
+            self.start_group.set(Some(self.group.open_subgroup()));
             self.hook("start", config)?;
             self.is_started.set(true);
             self.next_check.set(Deadline::after_ms(0));
@@ -218,33 +220,33 @@ impl Loaded {
             let has_check = self.manifest().hooks.contains("check");
             self.next_check.set(if has_check { Deadline::after_ms(CHECK_MS) } else { Deadline::NEVER });
         }
-        self.crash.take().map_or(Ok(()), |error| Err(trouble("a fiber", &Error::internal(error))))
+        self.crash.take().map_or(Ok(()), |error| Err(role_error("a fiber", &Error::internal(error))))
     }
 
     /// Runs the `stop` hook and ends its fibers. Also runs after a failed `start`, which may have acquired resources.
     pub(super) fn stop(&self) {
-        if self.life.get().is_none() {
+        if self.start_group.get().is_none() {
             return;
         }
         self.is_started.set(false);
         let config = self.config.borrow().clone();
-        if let Err(Trouble { error, .. }) = self.hook("stop", &config) {
+        if let Err(RoleError { error, .. }) = self.hook("stop", &config) {
             log::warn!("role {}: stop: {error}", self.manifest().name);
         }
         self.end_fibers();
-        self.life.set(None);
+        self.start_group.set(None);
         self.crash.take();
         self.next_check.set(Deadline::NEVER);
     }
 
     /// Interrupts the fibers created by `start`. Does not yield.
     pub(super) fn end_fibers(&self) {
-        self.life.get().inspect(|life| life.close());
+        self.start_group.get().inspect(|life| life.close());
     }
 
     /// Handles an error in a fiber of this group. If `start` created the fiber, the role fails.
-    pub(super) fn fiber_failed(&self, group: Group, error: String) {
-        if self.life.get() == Some(group) {
+    pub(super) fn fiber_failed(&self, group: ProgramGroup, error: String) {
+        if self.start_group.get() == Some(group) {
             self.crash.replace(Some(error));
             super::wake_agents();
         }
@@ -269,14 +271,14 @@ impl Loaded {
         drain::is_stopping() && self.is_started() && self.calls.get() > 0 && !self.release.is_exclusive()
     }
 
-    fn tell_if_drained(&self) {
+    fn notify_if_drained(&self) {
         if self.is_retiring.get() && self.is_drained() || drain::is_stopping() && self.calls.get() == 0 {
             super::wake_agents();
         }
     }
 
     /// Errors: `NotReady` when it cannot accept a call now.
-    pub(super) fn check_room(&self) -> Result<()> {
+    pub(super) fn check_capacity(&self) -> Result<()> {
         super::memory::check()?;
         if self.calls.get() >= CALLS_MAX {
             return Err(Error::new(
@@ -287,33 +289,40 @@ impl Loaded {
         Ok(())
     }
 
-    fn counted(
+    fn run_counted(
         &self,
-        scope: (Group, Context),
+        scope: (ProgramGroup, CallContext),
         entry: &'static CStr,
         name: &str,
         input: Vec<u8>,
         deadline: Deadline,
-    ) -> Result<Vec<u8>, Raised> {
+    ) -> Result<Vec<u8>, LuaError> {
         self.calls.set(self.calls.get() + 1);
         let result = self.run(scope, entry, name, input, deadline);
         self.calls.set(self.calls.get() - 1);
-        self.tell_if_drained();
+        self.notify_if_drained();
         result
     }
 
     /// Calls a function with a MessagePack array of arguments.
     pub(super) fn call(&self, name: &str, args: &[u8], caller: Option<RoleId>, deadline: Deadline) -> Result<Vec<u8>> {
         nested::check_depth(args)?;
-        let result = self.counted((self.group, Context::of_caller(caller)), c"call", name, args.to_vec(), deadline);
-        result.map(for_clients).map_err(|raised| named(raised, name).error)
+        let result =
+            self.run_counted((self.group, CallContext::of_caller(caller)), c"call", name, args.to_vec(), deadline);
+        result.map(sanitize_result).map_err(|raised| with_program_name(raised, name).error)
     }
 
     /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version ended.
-    pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, Raised> {
+    pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, LuaError> {
         // For a role with `place: one`, computing must stop when the lease ends.
-        let group = self.life.get().filter(|_| self.release.is_exclusive()).unwrap_or(self.group);
-        self.counted((group, context_of(task)), c"compute", &task.name, shown::order(task, None), deadline)
+        let group = self.start_group.get().filter(|_| self.release.is_exclusive()).unwrap_or(self.group);
+        self.run_counted(
+            (group, context_of(task)),
+            c"compute",
+            &task.name,
+            shown::encode_assignment(task, None),
+            deadline,
+        )
     }
 
     /// Whether `compute` may run. Running attempts are interrupted when this becomes false.
@@ -322,7 +331,7 @@ impl Loaded {
     }
 
     /// Runs a task's transaction on this fiber: its `run`, or its `apply` if `computed` is given.
-    pub fn handle(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, Raised> {
+    pub fn handle(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, LuaError> {
         let id = task.id().to_string();
         let args = [
             Arg::Number(self.group.0),
@@ -339,6 +348,6 @@ impl Loaded {
     }
 }
 
-fn context_of(task: &Task) -> Context {
-    Context { caller: None, task: Some(format!("{} {}", task.name, task.id())) }
+fn context_of(task: &Task) -> CallContext {
+    CallContext { caller: None, task: Some(format!("{} {}", task.name, task.id())) }
 }

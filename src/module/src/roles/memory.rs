@@ -3,12 +3,12 @@
 
 use super::agent::Agent;
 use crate::host::lua_memory::{self, is_above_percent};
-use crate::host::supervisor::Group;
+use crate::host::supervisor::ProgramGroup;
 use crate::host::{Deadline, fiber, sandbox, script, turn};
 use crate::storage::programs;
 use model::Result;
 
-pub use lua_memory::{check, is_short};
+pub use lua_memory::{check, is_over_limit};
 
 /// The pause when no reset has helped.
 const PAUSE_S: f64 = 5.0;
@@ -18,11 +18,11 @@ const PROCEDURE_BYTES_MIN: usize = 1 << 20;
 
 pub(super) fn start() -> Result<()> {
     let shortage = lua_memory::start()?;
-    turn::each(|| _ = is_short());
+    turn::on_each_turn(|| _ = is_over_limit());
     fiber::spawn("pico_lua_memory", move || {
         while !fiber::is_cancelled() {
             shortage.wait();
-            if is_short() && make_room() != Ok(true) {
+            if is_over_limit() && free_memory() != Ok(true) {
                 fiber::sleep(PAUSE_S);
             }
             lua_memory::notify();
@@ -33,7 +33,7 @@ pub(super) fn start() -> Result<()> {
 }
 
 /// Frees Lua memory; returns whether enough is free now.
-fn make_room() -> Result<bool> {
+fn free_memory() -> Result<bool> {
     // Aim for 90% of the limit: just below it, all time would be spent collecting garbage.
     let collect = || lua_memory::inspect(sandbox::collect).map(|bytes| bytes < lua_memory::limit() / 10 * 9);
     // Far above the limit there may be no time to collect first.
@@ -59,7 +59,7 @@ fn make_room() -> Result<bool> {
         }
         is_collected = true;
     }
-    Ok(!is_collected && collect()? || !is_short())
+    Ok(!is_collected && collect()? || !is_over_limit())
 }
 
 fn reload(agent: &Agent, bytes: usize) -> Result<()> {
@@ -71,7 +71,7 @@ fn reload(agent: &Agent, bytes: usize) -> Result<()> {
     super::changed()?.wait_until(Deadline::NEVER, "a role", is_reloaded)
 }
 
-fn reset_procedure(group: Group, bytes: usize) {
+fn reset_procedure(group: ProgramGroup, bytes: usize) {
     if let Some(name) = programs::reset(group) {
         let total_mib = script::memory_bytes() >> 20;
         log::warn!("procedure {name}: reset, as Lua takes {total_mib} MiB; the procedure holds about {}", bytes >> 20);

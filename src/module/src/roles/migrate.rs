@@ -1,15 +1,15 @@
 //! Runs the migrations of roll-outs, on the Raft leader. `catalog::programs::migration` explains why each step runs
 //! exactly once.
 
-use super::loaded::trouble;
+use super::loaded::role_error;
 use super::package::Package;
-use super::steps::{self, Effect, Located, Step};
-use super::undo::Created;
+use super::steps::{self, Effect, LocatedStatement, Step};
+use super::undo::CreatedObjects;
 use crate::host::{Deadline, failpoint, fiber};
 use crate::local::notes;
 use crate::node::{Node, TIMEOUT_DEFAULT};
-use crate::query::{self, Once};
-use catalog::programs::migration::{Progress, Receipt, Script};
+use crate::query::{self, ExactlyOnce};
+use catalog::programs::migration::{MigrationProgress, MigrationScript, StepReceipt};
 use catalog::programs::{ProgramChange, RoleChange};
 use catalog::{Guard, Op};
 use model::{Code, Error, Result};
@@ -25,7 +25,7 @@ const EMPTY: &str = "has no statements";
 
 pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_migrate", move || {
-        let mut created = BTreeMap::<String, Created>::new();
+        let mut created = BTreeMap::<String, CreatedObjects>::new();
         while !fiber::is_cancelled() {
             let state = node.state();
             created.retain(|name, _| state.programs.roles.get(name).is_some_and(|role| role.script().is_some()));
@@ -36,7 +36,8 @@ pub fn start(node: &'static Node) -> Result<()> {
                 Some(_) if !node.raft.is_leader() => _ = node.raft.changed.wait(Deadline::NEVER),
                 Some(role) => {
                     let created = created.entry(role.name.clone()).or_default();
-                    if let Err(error) = Runner::take_over(node, &role.name).and_then(|runner| runner.run_file(created))
+                    if let Err(error) =
+                        MigrationRunner::take_over(node, &role.name).and_then(|runner| runner.run_file(created))
                     {
                         log::warn!("role {}: its migration is interrupted: {error}", role.name);
                         fiber::sleep(RETRY_S);
@@ -48,86 +49,95 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-struct Runner<'a> {
+struct MigrationRunner<'a> {
     node: &'static Node,
     role: &'a str,
     rollout: u64,
     /// The script as of this runner's last Raft entry, including its ticket.
-    script: Script,
+    script: MigrationScript,
 }
 
-impl<'a> Runner<'a> {
+impl<'a> MigrationRunner<'a> {
     fn take_over(node: &'static Node, role: &'a str) -> Result<Self> {
-        let (rollout, script) = present(node, role)?;
+        let (rollout, script) = current_script(node, role)?;
         let mut runner = Self { node, role, rollout, script };
-        runner.go_on(Progress::Resumed).map(|()| runner)
+        runner.advance(MigrationProgress::Resumed).map(|()| runner)
     }
 
     /// Proposes a progress record, and returns the next ticket.
-    fn note(&self, progress: Progress) -> Result<u64> {
+    fn record_progress(&self, progress: MigrationProgress) -> Result<u64> {
         let change = RoleChange::Migrate { ticket: self.script.ticket, progress };
         let op = Op::Programs(ProgramChange::Role { name: self.role.to_owned(), change });
         Ok(self.node.propose(op, Deadline::after(TIMEOUT_DEFAULT))?.version - 1)
     }
 
-    fn go_on(&mut self, progress: Progress) -> Result<()> {
-        let ticket = self.note(progress)?;
-        self.script =
-            Some(present(self.node, self.role)?.1).filter(|now| now.ticket == ticket).ok_or_else(overtaken)?;
+    fn advance(&mut self, progress: MigrationProgress) -> Result<()> {
+        let ticket = self.record_progress(progress)?;
+        self.script = Some(current_script(self.node, self.role)?.1)
+            .filter(|now| now.ticket == ticket)
+            .ok_or_else(taken_over_error)?;
         Ok(())
     }
 
-    fn run_file(mut self, created: &mut Created) -> Result<()> {
-        let file = self.script.files.get(self.script.file).ok_or_else(overtaken)?.name.clone();
+    fn run_file(mut self, created: &mut CreatedObjects) -> Result<()> {
+        let file = self.script.files.get(self.script.file).ok_or_else(taken_over_error)?.name.clone();
         let state = self.node.state();
         created.continue_in(self.rollout, self.node.raft.status().term);
-        let text = Package::stored(&state.programs, self.script.archive)?.migration(&file)?;
+        let text = Package::from_catalog(&state.programs, self.script.archive)?.migration(&file)?;
         let (up, down) = (text.up, text.down.unwrap_or_default());
         let steps = match self.script {
-            Script { failed_step: Some(failed), .. } => undoing(&steps::of(up, true)?, failed, down.clone())?,
-            Script { is_down: true, .. } => steps::of(down.clone(), true)?,
-            _ => steps::of(up, true)?,
+            MigrationScript { failed_step: Some(failed), .. } => {
+                partial_down_steps(&steps::parse_steps(up, true)?, failed, down.clone())?
+            }
+            MigrationScript { is_down: true, .. } => steps::parse_steps(down.clone(), true)?,
+            _ => steps::parse_steps(up, true)?,
         };
         // A file that ran to its end is undone completely or not at all.
-        if let Script { is_down: true, failed_step: None, step: 0, receipt: None, .. } = self.script
+        if let MigrationScript { is_down: true, failed_step: None, step: 0, receipt: None, .. } = self.script
             && state.programs.role(self.role)?.is_undoing_failure()
             && let Some(reason) =
-                created.objection(&self.node.state(), &steps).or(steps.is_empty().then(|| EMPTY.into()))
+                created.reason_not_to_undo(&self.node.state(), &steps).or(steps.is_empty().then(|| EMPTY.into()))
         {
             return self.fail(format!("it is not run, as it {reason}; the file stays applied"));
         }
         while let Some(step) = steps.get(self.script.step) {
             let is_half_file = self.script.failed_step.is_some();
             let before = self.node.state();
-            let is_skipped = is_half_file && created.objection(&before, std::slice::from_ref(step)).is_some();
+            let is_skipped = is_half_file && created.reason_not_to_undo(&before, std::slice::from_ref(step)).is_some();
             let ran = if is_skipped { Ok(()) } else { self.run_until_known(&file, &step.text)? };
             if !self.script.is_down {
-                created.note(step, &before, &self.node.state(), ran.is_ok());
+                created.record_step(step, &before, &self.node.state(), ran.is_ok());
             }
             match ran {
                 Err(error) if !(is_half_file && finds_nothing(error.code)) => {
-                    let remains = self.remains(&steps, down, created)?;
-                    return self.fail(trouble(&file, &step.locate(error)).error + &remains);
+                    let remains = self.describe_leftovers(&steps, down, created)?;
+                    return self.fail(role_error(&file, &step.locate(error)).error + &remains);
                 }
-                _ => self.go_on(Progress::Stepped)?,
+                _ => self.advance(MigrationProgress::Stepped)?,
             }
         }
-        self.note(Progress::FileDone).map(drop)
+        self.record_progress(MigrationProgress::FileDone).map(drop)
     }
 
     fn fail(&self, error: String) -> Result<()> {
-        self.note(Progress::Failed { instance: self.node.me.name.clone(), error }).map(drop)
+        self.record_progress(MigrationProgress::Failed { instance: self.node.me.name.clone(), error }).map(drop)
     }
 
     /// Describes the parts of a failed file that will not be undone, for the error message.
-    fn remains(&self, steps: &[Step], down: Vec<Located>, created: &Created) -> Result<String> {
+    fn describe_leftovers(
+        &self,
+        steps: &[Step],
+        down: Vec<LocatedStatement>,
+        created: &CreatedObjects,
+    ) -> Result<String> {
         let (state, at, mut text) = (self.node.state(), self.script.step, String::new());
         if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
             text += "; rows that this file has changed may stay so: look at them before it runs again";
         }
         if !self.script.is_down
             && at > 0
-            && let Some(reason) = undoing(steps, at, down)?.chunks(1).find_map(|step| created.objection(&state, step))
+            && let Some(reason) =
+                partial_down_steps(steps, at, down)?.chunks(1).find_map(|step| created.reason_not_to_undo(&state, step))
         {
             text += &format!("; a part of its down migration is skipped, as it {reason}");
         }
@@ -143,7 +153,9 @@ impl<'a> Runner<'a> {
             let ran = self.run_step(file, text);
             failpoint::reach("migration.step_done");
             match ran {
-                Err(error) if may_pass(error.code) && attempts < ATTEMPTS_MAX => self.go_on(Progress::Resumed)?,
+                Err(error) if is_transient(error.code) && attempts < ATTEMPTS_MAX => {
+                    self.advance(MigrationProgress::Resumed)?
+                }
                 ran => return Ok(ran),
             }
             attempts += 1;
@@ -151,21 +163,21 @@ impl<'a> Runner<'a> {
     }
 
     fn run_step(&self, file: &str, text: &str) -> Result<()> {
-        let Script { ticket, receipt, is_down, step, .. } = self.script;
+        let MigrationScript { ticket, receipt, is_down, step, .. } = self.script;
         let has_run = match receipt {
-            Some(Receipt::Prepared(id)) => self.node.wait_for(Deadline::NEVER, "a schema change", |state| {
+            Some(StepReceipt::Prepared(id)) => self.node.wait_for(Deadline::NEVER, "a schema change", |state| {
                 let is_over = state.schema.finished_last() >= id;
                 is_over.then(|| state.schema.finished.get(&id) == Some(&None))
             })?,
-            Some(Receipt::Rows(index)) => are_written(self.role, index)?,
+            Some(StepReceipt::Rows(index)) => are_written(self.role, index)?,
             receipt => receipt.is_some(),
         };
         if has_run {
             return Ok(());
         }
         let receipt = xxh3_64(&encode(&(self.rollout, file, is_down, step))?) as i64;
-        let once = Once { guard: Guard::Migration { role: self.role.to_owned(), ticket }, receipt };
-        query::run_own(&encode(&[text])?, Some(once)).map(drop)
+        let once = ExactlyOnce { guard: Guard::Migration { role: self.role.to_owned(), ticket }, receipt };
+        query::run_internal(&encode(&[text])?, Some(once)).map(drop)
     }
 }
 
@@ -176,21 +188,21 @@ fn has(steps: &[Step], effect: Effect) -> bool {
 /// Returns the down steps for a file that failed at step `failed`. They run one by one, because each may find nothing
 /// to undo. It is not known which down statement undoes which up statement, so those on rows, and those on privileges,
 /// run only if all up statements of their kind ran.
-fn undoing(up: &[Step], failed: usize, down: Vec<Located>) -> Result<Vec<Step>> {
+fn partial_down_steps(up: &[Step], failed: usize, down: Vec<LocatedStatement>) -> Result<Vec<Step>> {
     let (done, left) = up.split_at(failed.min(up.len()));
-    let mut down = steps::of(down, false)?;
+    let mut down = steps::parse_steps(down, false)?;
     down.retain(|Step { effect, .. }| *effect == Effect::Schema || has(done, *effect) && !has(left, *effect));
     Ok(down)
 }
 
 /// The id of a role's roll-out, and its script.
-fn present(node: &Node, role: &str) -> Result<(u64, Script)> {
+fn current_script(node: &Node, role: &str) -> Result<(u64, MigrationScript)> {
     let state = node.state();
     let role = state.programs.role(role)?;
-    role.rollout.as_ref().map(|rollout| rollout.id).zip(role.script().cloned()).ok_or_else(overtaken)
+    role.rollout.as_ref().map(|rollout| rollout.id).zip(role.script().cloned()).ok_or_else(taken_over_error)
 }
 
-fn overtaken() -> Error {
+fn taken_over_error() -> Error {
     Error::new(Code::Cancelled, "another instance has taken it over")
 }
 
@@ -202,7 +214,7 @@ fn are_written(role: &str, index: u64) -> Result<bool> {
     [true, false].into_iter().find(is_noted).ok_or_else(unknown)
 }
 
-fn may_pass(code: Code) -> bool {
+fn is_transient(code: Code) -> bool {
     code == Code::Unknown || code.is_retryable()
 }
 

@@ -2,7 +2,7 @@
 //! others are checked before any of them runs.
 
 use super::package::{MigrationText, Package};
-use super::steps::{self, Located};
+use super::steps::{self, LocatedStatement};
 use catalog::State;
 use catalog::op::FORMAT_7;
 use catalog::programs::history::{check_order, number_of, recorded_name, unnumbered_folders};
@@ -45,7 +45,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
     let mut paths: Vec<&str> = package.paths()?.into_iter().filter(is_up).collect();
     paths.sort_by_cached_key(|path| (number_of(&recorded_name(path)), digit_groups(path)));
     let numbers: Vec<_> = paths.iter().map(|path| number_of(&recorded_name(path))).collect();
-    let (applied, mut files) = (state.programs.applied(role), Vec::new());
+    let (applied, mut files) = (state.programs.applied_migrations(role), Vec::new());
     let mut suspect = None;
     for (at, path) in paths.into_iter().enumerate() {
         let is_shared = numbers[..at].last() == Some(&numbers[at]) || numbers.get(at + 1) == Some(&numbers[at]);
@@ -59,7 +59,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
             Some(known) => recognise(package, state, role, known).map(Some),
             None => check_new(package, state, path),
         };
-        files.extend(file.map_err(|error| error.about(path))?);
+        files.extend(file.map_err(|error| error.with_subject(path))?);
     }
     // A renamed file is found by its hash, which older records have in another form.
     let mut compared = files.clone();
@@ -135,9 +135,9 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
         let message = "instances of the older build would read it differently";
         return refused(message, "finish the upgrade of the cluster first");
     };
-    let (steps_up, has_down) = (steps::of(up, true)?, down.is_some());
-    steps::of(down.unwrap_or_default(), true)?;
-    if let Some(object) = steps::created_in_vain(&steps_up).filter(|_| has_inner_comment && !has_down) {
+    let (steps_up, has_down) = (steps::parse_steps(up, true)?, down.is_some());
+    steps::parse_steps(down.unwrap_or_default(), true)?;
+    if let Some(object) = steps::created_then_dropped(&steps_up).filter(|_| has_inner_comment && !has_down) {
         let message =
             format!("it creates {object} and drops it again, so one of its comments may begin the down migration");
         return refused(&message, "write `-- down` alone on a line where the down migration begins, or at the end");
@@ -154,7 +154,7 @@ fn recognise(package: &Package, state: &State, role: &str, known: &Migration) ->
         has_down: text.down.is_some(),
         is_half_undone: false,
     };
-    steps::of(text.down.unwrap_or_default(), true)?;
+    steps::parse_steps(text.down.unwrap_or_default(), true)?;
     if file.digest == known.digest {
         return Ok(file);
     }
@@ -174,10 +174,10 @@ fn deployed_text(state: &State, role: &str, known: &Migration) -> Result<Option<
     let current = state.programs.roles.get(role).and_then(|role| role.current.as_ref());
     let release =
         current.filter(|release| release.migration(&known.name).is_some_and(|its| its.digest == known.digest));
-    release.map(|release| Package::stored(&state.programs, release.archive)?.migration(&known.name)).transpose()
+    release.map(|release| Package::from_catalog(&state.programs, release.archive)?.migration(&known.name)).transpose()
 }
 
-fn has_texts(statements: &[Located], texts: &[String]) -> bool {
+fn has_texts(statements: &[LocatedStatement], texts: &[String]) -> bool {
     statements.iter().map(|statement| &statement.text).eq(texts)
 }
 

@@ -26,19 +26,19 @@ mod undo;
 
 use crate::access::logins;
 use crate::host::{Call, Deadline, Event, fiber, lua_memory, supervisor};
-use crate::node::schema_change::{self, Everywhere};
+use crate::node::schema_change::{self, ClusterWait};
 use crate::node::{self, Node};
 use crate::storage::programs;
 use agent::Agent;
 use catalog::programs::ProgramChange;
 use catalog::{Instance, Op, Setting, State};
-pub use loaded::Loaded;
+pub use loaded::LoadedRole;
 use model::{Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub const APPLIED_DOOR: &str = "picodata.peer.roles_applied";
+pub const APPLIED_RPC: &str = "picodata.peer.roles_applied";
 
 /// How long the start of the process waits for roles.
 const START_MS: u64 = 60_000;
@@ -47,8 +47,8 @@ thread_local! {
     static AGENTS: RefCell<BTreeMap<String, Rc<Agent>>> = const { RefCell::new(BTreeMap::new()) };
     static CHANGED: Cell<Option<&'static Event>> = const { Cell::new(None) };
     /// The last catalog version that the agents were notified of.
-    static TOLD: Cell<u64> = const { Cell::new(0) };
-    static IS_ENDING: Cell<bool> = const { Cell::new(false) };
+    static NOTIFIED_VERSION: Cell<u64> = const { Cell::new(0) };
+    static IS_STOPPING: Cell<bool> = const { Cell::new(false) };
 }
 
 pub fn start(node: &'static Node) -> Result<()> {
@@ -68,13 +68,13 @@ fn notify() {
 
 /// Applies settings and wakes the agents after a catalog change. Does not wait.
 pub fn on_change(node: &'static Node, state: &State) {
-    if TOLD.replace(state.version) == state.version {
+    if NOTIFIED_VERSION.replace(state.version) == state.version {
         return;
     }
     supervisor::set_busy_max_ms(state.settings.count(Setting::LuaBusyMaxMs) as u64);
     lua_memory::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
     programs::on_change(state);
-    for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_ENDING.get()) {
+    for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_STOPPING.get()) {
         if let Err(error) = start_agent(node, name) {
             log::error!("role {name}: cannot start a fiber: {error}");
         }
@@ -107,19 +107,19 @@ fn wake_agents() {
 }
 
 /// The version that takes new calls of a function or task, such as `shop.total`, on this instance.
-pub fn serving(name: &str) -> Option<Rc<Loaded>> {
+pub fn serving(name: &str) -> Option<Rc<LoadedRole>> {
     agent(name.split_once('.')?.0)?.serving()
 }
 
 /// The versions that are placed here and take new calls.
-pub fn started() -> Vec<Rc<Loaded>> {
+pub fn started() -> Vec<Rc<LoadedRole>> {
     agents().iter().filter_map(|agent| agent.serving()).filter(|loaded| loaded.is_started()).collect()
 }
 
 /// Waits until all agents have applied the current catalog version, successfully or not.
 fn await_agents(node: &Node, deadline: Deadline) -> Result<()> {
     let version = node.state().version;
-    let have_followed = || agents().iter().all(|agent| agent.followed.get() >= version).then_some(());
+    let have_followed = || agents().iter().all(|agent| agent.applied_version.get() >= version).then_some(());
     changed()?.wait_until(deadline, "the roles of this instance", have_followed)
 }
 
@@ -134,7 +134,7 @@ pub fn await_start(node: &'static Node) {
 
 /// Stops all roles before the process exits.
 pub fn shut_down(deadline: Deadline) -> Result<()> {
-    IS_ENDING.set(true);
+    IS_STOPPING.set(true);
     wake_agents();
     changed()?.wait_until(deadline, "roles to stop", || agents().is_empty().then_some(()))
 }
@@ -148,19 +148,19 @@ pub fn change(change: ProgramChange, deadline: Deadline) -> Result<()> {
 }
 
 fn await_everywhere(node: &'static Node, with_roles: bool, deadline: Deadline) -> Result<()> {
-    let everywhere = Everywhere {
-        door: if with_roles { APPLIED_DOOR } else { schema_change::CATCH_UP_DOOR },
+    let everywhere = ClusterWait {
+        rpc: if with_roles { APPLIED_RPC } else { schema_change::CATCH_UP_RPC },
         what: "the change",
         includes: Instance::is_online,
-        here: if with_roles { applied } else { schema_change::applied },
+        local: if with_roles { applied } else { schema_change::wait_applied },
     };
     schema_change::wait_everywhere(node, &everywhere, node.state().index, deadline)
 }
 
 fn applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
-    schema_change::applied(node, index, deadline)?;
+    schema_change::wait_applied(node, index, deadline)?;
     await_agents(node, deadline)?;
-    logins::await_in_place(node, deadline)
+    logins::await_synced(node, deadline)
 }
 
 /// `picodata.peer.roles_applied(index, seconds)`: returns when the local roles have applied a Raft entry.

@@ -1,7 +1,7 @@
 //! A role's package of files: builds it from a deploy's argument, splits it for storage in the catalog, and reads its
 //! manifest and migrations.
 
-use super::steps::Located;
+use super::steps::LocatedStatement;
 use crate::host::script::{Arg, COMMON, Script};
 use crate::host::{clock, supervisor};
 use boot::yaml;
@@ -30,7 +30,7 @@ impl Package {
     /// Builds a package from a map of paths to contents in any order, or from the name of a folder on this machine.
     ///
     /// Errors: `Argument`, `Config`, `LimitExceeded`.
-    pub fn given(argument: &[u8]) -> Result<Package> {
+    pub fn from_argument(argument: &[u8]) -> Result<Package> {
         let folder = Reader::new(argument).str().ok().map(|path| read(c"folder", path.as_bytes())).transpose()?;
         let mut files = BTreeMap::new();
         for (path, content) in entries(folder.as_deref().unwrap_or(argument))? {
@@ -57,7 +57,7 @@ impl Package {
     }
 
     /// Reads a package from the catalog. Errors: `Conflict` when it is no longer there.
-    pub fn stored(programs: &Programs, archive: Archive) -> Result<Package> {
+    pub fn from_catalog(programs: &Programs, archive: Archive) -> Result<Package> {
         Ok(Package(programs.pieces(archive)?.iter().map(|piece| piece.as_slice()).collect::<Vec<_>>().concat()))
     }
 
@@ -84,7 +84,7 @@ impl Package {
         if text.len() > MANIFEST_BYTES_MAX {
             return Err(Error::new(Code::Config, format!("role.yaml has more than {} KiB", MANIFEST_BYTES_MAX >> 10)));
         }
-        let yaml = read_manifest(text).map_err(|error| error.about("role.yaml"))?;
+        let yaml = read_manifest(text).map_err(|error| error.with_subject("role.yaml"))?;
         Manifest::read(&yaml, clock::wall_us())
     }
 
@@ -120,8 +120,8 @@ impl Package {
 /// A migration file as parsed by `lua/picodata/migration.lua`, which documents the fields.
 #[derive(Deserialize)]
 pub struct MigrationText {
-    pub up: Vec<Located>,
-    pub down: Option<Vec<Located>>,
+    pub up: Vec<LocatedStatement>,
+    pub down: Option<Vec<LocatedStatement>>,
     pub normalized: String,
     pub refusal: Option<String>,
     pub has_inner_comment: bool,

@@ -3,16 +3,16 @@
 
 use super::agent::Agent;
 use crate::host::{Deadline, clock, fiber};
-use catalog::programs::{Seat, Tenancy};
+use catalog::programs::{LeaseWindow, SingletonLease};
 use std::cell::Cell;
 use std::rc::Rc;
 
-const RENEW_MS: u64 = Tenancy::LEASE_MS / 8;
+const RENEW_MS: u64 = LeaseWindow::LEASE_MS / 8;
 
 #[derive(Default)]
 pub struct Lease {
-    tenancy: Cell<Tenancy>,
-    is_kept: Cell<bool>,
+    tenancy: Cell<LeaseWindow>,
+    is_renewing: Cell<bool>,
 }
 
 fn now_ms() -> u64 {
@@ -25,25 +25,25 @@ impl Lease {
     }
 
     /// The time of the next check: after the renewal interval, or earlier if the lease begins or ends.
-    fn next_look(&self) -> Deadline {
-        let (Tenancy { from_ms, until_ms, .. }, now_ms) = (self.tenancy.get(), now_ms());
+    fn next_check(&self) -> Deadline {
+        let (LeaseWindow { from_ms, until_ms, .. }, now_ms) = (self.tenancy.get(), now_ms());
         let ahead = [from_ms, until_ms].into_iter().filter(|at_ms| *at_ms > now_ms).map(|at_ms| at_ms - now_ms);
         Deadline::after_ms(ahead.fold(RENEW_MS, u64::min))
     }
 }
 
 /// The role's lease record in the catalog, if it names this process.
-fn own_seat(agent: &Agent) -> Option<Seat> {
-    let seat = agent.node.state().programs.roles.get(&agent.name)?.seat.clone()?;
-    (seat.instance == agent.node.me.name && seat.incarnation == agent.node.facts.incarnation.get()).then_some(seat)
+fn own_lease(agent: &Agent) -> Option<SingletonLease> {
+    let seat = agent.node.state().programs.roles.get(&agent.name)?.singleton_lease.clone()?;
+    (seat.instance == agent.node.me.name && seat.incarnation == agent.node.status.incarnation.get()).then_some(seat)
 }
 
 /// Starts renewing the lease, for as long as the catalog assigns it to this process. Uses its own fiber, because the
 /// agent may be blocked in the role's code.
-pub fn keep(agent: &Rc<Agent>) {
-    if !agent.lease.is_kept.get() && own_seat(agent).is_some() {
+pub fn ensure_renewing(agent: &Rc<Agent>) {
+    if !agent.lease.is_renewing.get() && own_lease(agent).is_some() {
         let renewing = Rc::clone(agent);
-        agent.lease.is_kept.set(fiber::spawn("pico_seat", move || renew(&renewing)).is_ok());
+        agent.lease.is_renewing.set(fiber::spawn("pico_seat", move || renew(&renewing)).is_ok());
     }
 }
 
@@ -59,9 +59,9 @@ fn renew(agent: &Agent) {
         }
         is_held
     };
-    while (enforce() || own_seat(agent).is_some()) && !fiber::is_cancelled() {
-        let (began_ms, next) = (now_ms(), lease.next_look());
-        if let (Ok(()), Some(seat)) = (agent.node.catch_up(next), own_seat(agent)) {
+    while (enforce() || own_lease(agent).is_some()) && !fiber::is_cancelled() {
+        let (began_ms, next) = (now_ms(), lease.next_check());
+        if let (Ok(()), Some(seat)) = (agent.node.catch_up(next), own_lease(agent)) {
             let mut tenancy = lease.tenancy.get();
             tenancy.confirm(&seat, began_ms, now_ms());
             lease.tenancy.set(tenancy);
@@ -69,5 +69,5 @@ fn renew(agent: &Agent) {
         enforce();
         fiber::sleep(next.left_s());
     }
-    lease.is_kept.set(false);
+    lease.is_renewing.set(false);
 }

@@ -23,21 +23,23 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let _ = node.catch_up(Deadline::after_ms(CATCH_UP_MS));
     let state = node.state();
     if let Some(name) = name {
-        return call.reply(&of(&state, &name)?);
+        return call.reply(&role_status(&state, &name)?);
     }
     let mut out = Vec::new();
     write_array_len(&mut out, state.programs.roles.len());
-    state.programs.roles.keys().try_for_each(|name| of(&state, name).map(|role| out.extend(role)))?;
+    state.programs.roles.keys().try_for_each(|name| role_status(&state, name).map(|role| out.extend(role)))?;
     call.reply(&out)
 }
 
 /// Errors: `NoSuchRole`.
-pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
+pub(super) fn role_status(state: &State, name: &str) -> Result<Vec<u8>> {
     let role = state.programs.role(name)?;
     let manifest = role.current.as_ref().map(|release| &release.manifest);
     let may_see = access::is_monitor()? || access::is_operator()?;
-    let config =
-        manifest.filter(|_| may_see).map(|manifest| crud::json::shown(&manifest.config.shown())).transpose()?;
+    let config = manifest
+        .filter(|_| may_see)
+        .map(|manifest| crud::json::display_text(&manifest.config.pack_masked()))
+        .transpose()?;
     let config = config.map(|text| text.parse::<Value>()).transpose().map_err(|e| Error::internal(e.to_string()))?;
     let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let migrated = state.programs.migrated.get(name).into_iter().flatten();
@@ -61,23 +63,23 @@ pub(super) fn of(state: &State, name: &str) -> Result<Vec<u8>> {
         "failure": role.failure.as_ref().map(|failure| without_nulls(json!({
             "version": failure.version,
             "instance": failure.instance,
-            "step": failure.trouble.step,
-            "error": may_see.then_some(&failure.trouble.error),
+            "step": failure.cause.step,
+            "error": may_see.then_some(&failure.cause.error),
         }))),
-        "instances": instances.map(|instance| on_instance(state, role, instance, may_see)).collect::<Vec<_>>(),
+        "instances": instances.map(|instance| instance_status(state, role, instance, may_see)).collect::<Vec<_>>(),
     })))
 }
 
-fn on_instance(state: &State, role: &Role, instance: &Instance, may_see: bool) -> Value {
+fn instance_status(state: &State, role: &Role, instance: &Instance, may_see: bool) -> Value {
     let name = &instance.name;
-    let (release, trouble) = (role.release_on(name), role.troubles.get(name));
+    let (release, trouble) = (role.release_on(name), role.errors.get(name));
     let condition = match release {
         _ if !instance.is_online() => "offline",
         _ if role.switching().and_then(|rollout| rollout.turn.as_ref()).is_some_and(|(of, _)| of == name) => {
             "upgrading"
         }
         _ if trouble.is_some() => "unhealthy",
-        Some(release) if role.is_held_by(state, release, name) => "running",
+        Some(release) if role.runs_on(state, release, name) => "running",
         Some(_) => "loaded",
         None => "absent",
     };

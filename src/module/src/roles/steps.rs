@@ -23,7 +23,7 @@ pub enum Effect {
 
 /// A statement with its position in its file. Lines count from 1, and `column` is the number of characters before it.
 #[derive(Clone, Deserialize)]
-pub struct Located {
+pub struct LocatedStatement {
     pub text: String,
     line: usize,
     column: usize,
@@ -69,7 +69,7 @@ fn locate(starts: &[Start], error: Error) -> Error {
 
 /// An object as a statement names it. Columns and constraints are qualified by their table.
 #[derive(Clone, PartialEq)]
-pub enum Name {
+pub enum ObjectName {
     Table(String),
     Column(String, String),
     Constraint(String, String),
@@ -81,15 +81,15 @@ pub enum Name {
 }
 
 pub enum Action {
-    Creates(Name),
+    Creates(ObjectName),
     Drops {
-        name: Name,
+        name: ObjectName,
         cascade: bool,
     },
     /// Deletes rows of a table, or converts the values of a column.
-    Erases(Name),
+    Erases(ObjectName),
     /// Sets a column to NULL, its default or a constant, from which its values cannot be computed again.
-    Overwrites(Name),
+    Overwrites(ObjectName),
     /// Renames some object to this name.
     RenamesTo(String),
     /// Inserts or updates rows of a table.
@@ -99,17 +99,17 @@ pub enum Action {
     Unknown,
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Name::Table(name) => write!(f, "table \"{name}\""),
-            Name::Column(table, name) => write!(f, "column \"{name}\" of \"{table}\""),
-            Name::Constraint(table, name) => write!(f, "constraint \"{name}\" of \"{table}\""),
-            Name::Index(name) => write!(f, "index \"{name}\""),
-            Name::View(name) => write!(f, "view \"{name}\""),
-            Name::Sequence(name) => write!(f, "sequence \"{name}\""),
-            Name::Routine(name) => write!(f, "routine \"{name}\""),
-            Name::Role(name) => write!(f, "user or role \"{name}\""),
+            ObjectName::Table(name) => write!(f, "table \"{name}\""),
+            ObjectName::Column(table, name) => write!(f, "column \"{name}\" of \"{table}\""),
+            ObjectName::Constraint(table, name) => write!(f, "constraint \"{name}\" of \"{table}\""),
+            ObjectName::Index(name) => write!(f, "index \"{name}\""),
+            ObjectName::View(name) => write!(f, "view \"{name}\""),
+            ObjectName::Sequence(name) => write!(f, "sequence \"{name}\""),
+            ObjectName::Routine(name) => write!(f, "routine \"{name}\""),
+            ObjectName::Role(name) => write!(f, "user or role \"{name}\""),
         }
     }
 }
@@ -117,16 +117,16 @@ impl fmt::Display for Name {
 /// Parses statements into steps. With `joins`, consecutive schema changes form one atomic step.
 ///
 /// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
-pub fn of(statements: Vec<Located>, joins: bool) -> Result<Vec<Step>> {
+pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec<Step>> {
     // The parser needs the larger stack of a worker thread.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
         let mut steps = Vec::<Step>::new();
         // The line in the last step's text at which the next joined statement would begin.
         let mut next_line = 1;
-        for (number, Located { text, line, column }) in (1..).zip(statements) {
+        for (number, LocatedStatement { text, line, column }) in (1..).zip(statements) {
             let start = |line_in_step| Start { line_in_step, line, column };
-            let (effect, actions) =
-                analyze(&text).map_err(|error| locate(&[start(1)], error).about(format_args!("statement {number}")))?;
+            let (effect, actions) = analyze(&text)
+                .map_err(|error| locate(&[start(1)], error).with_subject(format_args!("statement {number}")))?;
             let lines = text.matches('\n').count() + 2;
             match steps.last_mut() {
                 Some(last) if joins && effect == Effect::Schema && last.effect == effect => {
@@ -155,7 +155,7 @@ fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
             (Effect::Rows, vec![Action::Writes(insert.table.text)])
         }
         Statement::Update(update) => (Effect::Rows, update_actions(&update)),
-        Statement::Delete(delete) => (Effect::Rows, vec![Action::Erases(Name::Table(delete.table.text))]),
+        Statement::Delete(delete) => (Effect::Rows, vec![Action::Erases(ObjectName::Table(delete.table.text))]),
         Statement::Access(access) if access.drops_owned.is_some() => (Effect::Rights, vec![Action::Unknown]),
         Statement::Access(access) => (Effect::Rights, access_actions(&access.change)),
         Statement::Query(_) => (Effect::Nothing, vec![Action::Reads]),
@@ -167,20 +167,20 @@ fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
     })
 }
 
-fn drops(name: Name) -> Action {
+fn drops(name: ObjectName) -> Action {
     Action::Drops { name, cascade: false }
 }
 
 fn update_actions(update: &Update) -> Vec<Action> {
     let table = &update.table.text;
     let lost = update.assignments.iter().filter(|(_, value)| value.as_ref().is_none_or(|it| constant(it).is_some()));
-    let overwrites = lost.map(|(column, _)| Action::Overwrites(Name::Column(table.clone(), column.text.clone())));
+    let overwrites = lost.map(|(column, _)| Action::Overwrites(ObjectName::Column(table.clone(), column.text.clone())));
     overwrites.chain([Action::Writes(table.clone())]).collect()
 }
 
 fn access_actions(change: &AccessChange) -> Vec<Action> {
     match change {
-        AccessChange::DropRoles { names, .. } => names.iter().cloned().map(Name::Role).map(drops).collect(),
+        AccessChange::DropRoles { names, .. } => names.iter().cloned().map(ObjectName::Role).map(drops).collect(),
         AccessChange::RenameRole { to, .. } => vec![Action::RenamesTo(to.clone())],
         _ => Vec::new(),
     }
@@ -189,31 +189,35 @@ fn access_actions(change: &AccessChange) -> Vec<Action> {
 fn schema_action(action: &SchemaAction) -> Option<Action> {
     use SchemaAction::*;
     Some(match action {
-        CreateTable { table, .. } => Action::Creates(Name::Table(table.name.clone())),
-        CreateIndex { name, .. } => Action::Creates(Name::Index(name.text.clone())),
-        CreateView { name, .. } => Action::Creates(Name::View(name.text.clone())),
-        CreateSequence { name, .. } => Action::Creates(Name::Sequence(name.text.clone())),
-        CreateRoutine { routine, .. } => Action::Creates(Name::Routine(routine.name.clone())),
-        DropTable { table, cascade, .. } => Action::Drops { name: Name::Table(table.text.clone()), cascade: *cascade },
-        DropView { name, cascade, .. } => Action::Drops { name: Name::View(name.text.clone()), cascade: *cascade },
-        DropIndex { name, .. } => drops(Name::Index(name.text.clone())),
-        DropSequence { name, .. } => drops(Name::Sequence(name.text.clone())),
+        CreateTable { table, .. } => Action::Creates(ObjectName::Table(table.name.clone())),
+        CreateIndex { name, .. } => Action::Creates(ObjectName::Index(name.text.clone())),
+        CreateView { name, .. } => Action::Creates(ObjectName::View(name.text.clone())),
+        CreateSequence { name, .. } => Action::Creates(ObjectName::Sequence(name.text.clone())),
+        CreateRoutine { routine, .. } => Action::Creates(ObjectName::Routine(routine.name.clone())),
+        DropTable { table, cascade, .. } => {
+            Action::Drops { name: ObjectName::Table(table.text.clone()), cascade: *cascade }
+        }
+        DropView { name, cascade, .. } => {
+            Action::Drops { name: ObjectName::View(name.text.clone()), cascade: *cascade }
+        }
+        DropIndex { name, .. } => drops(ObjectName::Index(name.text.clone())),
+        DropSequence { name, .. } => drops(ObjectName::Sequence(name.text.clone())),
         // Dependent views are checked whether or not the statement says CASCADE.
-        DropRoutine { name, .. } => Action::Drops { name: Name::Routine(name.text.clone()), cascade: true },
-        Truncate { table, .. } => Action::Erases(Name::Table(table.text.clone())),
+        DropRoutine { name, .. } => Action::Drops { name: ObjectName::Routine(name.text.clone()), cascade: true },
+        Truncate { table, .. } => Action::Erases(ObjectName::Table(table.text.clone())),
         RenameIndex { to, .. } | RenameRoutine { to, .. } => Action::RenamesTo(to.text.clone()),
         AlterTable { table, alteration, .. } => return alteration_action(table.text.clone(), alteration),
-        CreateTableAs { name, .. } => Action::Creates(Name::Table(name.text.clone())),
+        CreateTableAs { name, .. } => Action::Creates(ObjectName::Table(name.text.clone())),
     })
 }
 
 fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
     use AlterDraft::*;
     match alteration {
-        AddColumn { column, .. } => Some(Action::Creates(Name::Column(table, column.name.clone()))),
-        DropColumn { column, .. } => Some(drops(Name::Column(table, column.text.clone()))),
-        DropConstraint { name, .. } => Some(drops(Name::Constraint(table, name.text.clone()))),
-        SetType { column, .. } => Some(Action::Erases(Name::Column(table, column.text.clone()))),
+        AddColumn { column, .. } => Some(Action::Creates(ObjectName::Column(table, column.name.clone()))),
+        DropColumn { column, .. } => Some(drops(ObjectName::Column(table, column.text.clone()))),
+        DropConstraint { name, .. } => Some(drops(ObjectName::Constraint(table, name.text.clone()))),
+        SetType { column, .. } => Some(Action::Erases(ObjectName::Column(table, column.text.clone()))),
         RenameColumn { to, .. } | RenameTable { to, .. } => Some(Action::RenamesTo(to.text.clone())),
         SetDefault { .. } | DropDefault { .. } | SetNotNull { .. } | DropNotNull { .. } => None,
         AddCheck { .. } | AddUnique { .. } | AddPrimaryKey { .. } | SetDurability { .. } | SetComment { .. } => None,
@@ -222,14 +226,14 @@ fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
 
 /// Returns an object that these steps create and drop again without using it for anything lasting. That suggests a file
 /// whose down migration was mistaken for part of its up migration.
-pub fn created_in_vain(steps: &[Step]) -> Option<&Name> {
+pub fn created_then_dropped(steps: &[Step]) -> Option<&ObjectName> {
     let actions: Vec<&Action> = steps.iter().flat_map(|step| &step.actions).collect();
-    let dropped: Vec<&Name> = actions
+    let dropped: Vec<&ObjectName> = actions
         .iter()
         .filter_map(|action| if let Action::Drops { name, .. } = action { Some(name) } else { None })
         .collect();
     // Objects created since the last statement that may have used them, and those of them that are dropped.
-    let (mut unused, mut in_vain) = (Vec::<&Name>::new(), Vec::<&Name>::new());
+    let (mut unused, mut in_vain) = (Vec::<&ObjectName>::new(), Vec::<&ObjectName>::new());
     for action in actions {
         match action {
             Action::Creates(name) => {
@@ -237,8 +241,8 @@ pub fn created_in_vain(steps: &[Step]) -> Option<&Name> {
                 unused.push(name);
             }
             Action::Drops { name, .. } if unused.contains(&name) => in_vain.push(name),
-            Action::Writes(table) | Action::Erases(Name::Table(table))
-                if dropped.iter().any(|name| matches!(name, Name::Table(other) if other == table)) => {}
+            Action::Writes(table) | Action::Erases(ObjectName::Table(table))
+                if dropped.iter().any(|name| matches!(name, ObjectName::Table(other) if other == table)) => {}
             Action::Drops { .. } | Action::Overwrites(_) | Action::Unknown => {}
             Action::Writes(_) | Action::Erases(_) | Action::RenamesTo(_) | Action::Reads => unused.clear(),
         }

@@ -4,7 +4,7 @@
 //! it created the table. The record is in the leader's memory: a new leader does not know the objects created before
 //! its term, and drops none of them.
 
-use super::steps::{Action, Effect, Name, Step};
+use super::steps::{Action, Effect, ObjectName, Step};
 use catalog::State;
 use model::{RoleId, RoutineId, SequenceId, Table, TableId};
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ enum Object {
 
 /// The objects that one roll-out has created in one Raft term.
 #[derive(Default)]
-pub struct Created {
+pub struct CreatedObjects {
     rollout_and_term: (u64, u64),
     objects: BTreeSet<Object>,
     /// Whether it has removed pre-existing rows or columns. Its own tables and columns may then hold the only copy of
@@ -32,16 +32,16 @@ pub struct Created {
     has_removed_data: bool,
 }
 
-impl Created {
+impl CreatedObjects {
     /// Forgets everything if it was recorded for another roll-out, or another leader may have run steps since.
     pub fn continue_in(&mut self, rollout: u64, term: u64) {
         if self.rollout_and_term != (rollout, term) {
-            *self = Created { rollout_and_term: (rollout, term), ..Created::default() };
+            *self = CreatedObjects { rollout_and_term: (rollout, term), ..CreatedObjects::default() };
         }
     }
 
     /// Records an up step, given the catalog before and after it. A step on rows may have failed halfway.
-    pub fn note(&mut self, step: &Step, before: &State, after: &State, has_succeeded: bool) {
+    pub fn record_step(&mut self, step: &Step, before: &State, after: &State, has_succeeded: bool) {
         if has_succeeded || step.effect == Effect::Rows {
             let mut renamed = Vec::new();
             for action in &step.actions {
@@ -65,12 +65,12 @@ impl Created {
 
     /// Returns the reason why these down steps must not run automatically, as the end of a sentence that begins with
     /// "it".
-    pub fn objection(&self, state: &State, steps: &[Step]) -> Option<String> {
+    pub fn reason_not_to_undo(&self, state: &State, steps: &[Step]) -> Option<String> {
         let mut renamed = Vec::new();
         for action in steps.iter().flat_map(|step| &step.actions) {
             let (verb, name, cascade) = match action {
                 Action::Drops { name, cascade } => ("drop", name, *cascade),
-                Action::Erases(name @ Name::Table(_)) => ("delete rows of", name, false),
+                Action::Erases(name @ ObjectName::Table(_)) => ("delete rows of", name, false),
                 Action::Erases(name) => ("convert", name, false),
                 Action::Overwrites(name) => ("overwrite", name, false),
                 Action::Unknown => return Some("may drop objects that this deploy did not create".into()),
@@ -93,18 +93,18 @@ impl Created {
 
     /// Whether a name refers to no object, or to one that this deploy created. The target of a rename since `state` may
     /// refer to anything.
-    fn may_remove(&self, state: &State, name: &Name, renamed: &[&str]) -> bool {
+    fn may_remove(&self, state: &State, name: &ObjectName, renamed: &[&str]) -> bool {
         !renamed.iter().any(|new| mentions(name, new))
             && find(state, name).is_none_or(|object| self.objects.contains(&object))
     }
 }
 
-fn holds_data(name: &Name) -> bool {
-    matches!(name, Name::Table(_) | Name::Column(..))
+fn holds_data(name: &ObjectName) -> bool {
+    matches!(name, ObjectName::Table(_) | ObjectName::Column(..))
 }
 
-fn mentions(name: &Name, word: &str) -> bool {
-    use Name::*;
+fn mentions(name: &ObjectName, word: &str) -> bool {
+    use ObjectName::*;
     match name {
         Column(table, name) | Constraint(table, name) => table == word || name == word,
         Table(name) | Index(name) | View(name) | Sequence(name) | Routine(name) | Role(name) => name == word,
@@ -112,11 +112,11 @@ fn mentions(name: &Name, word: &str) -> bool {
 }
 
 /// The views that CASCADE drops with an object.
-fn dependent_views(state: &State, name: &Name) -> Vec<Name> {
+fn dependent_views(state: &State, name: &ObjectName) -> Vec<ObjectName> {
     let (mut found, mut next) = (vec![name.clone()], 0);
     while let Some(used) = found.get(next).cloned() {
         for view in state.schema.views.values() {
-            let dependent = Name::View(view.name.clone());
+            let dependent = ObjectName::View(view.name.clone());
             if view.uses.iter().chain(&view.calls).any(|word| mentions(&used, word)) && !found.contains(&dependent) {
                 found.push(dependent);
             }
@@ -126,30 +126,30 @@ fn dependent_views(state: &State, name: &Name) -> Vec<Name> {
     found.split_off(1)
 }
 
-fn find(state: &State, name: &Name) -> Option<Object> {
+fn find(state: &State, name: &ObjectName) -> Option<Object> {
     let schema = &state.schema;
     let index = |table: &Table, name: &str| {
         table.indexes.iter().find(|index| index.name == name).map(|index| Object::Index(table.id, index.id))
     };
     match name {
-        Name::Table(name) => schema.tables.get(name).map(|table| Object::Table(table.id)),
-        Name::Column(table, name) => {
+        ObjectName::Table(name) => schema.tables.get(name).map(|table| Object::Table(table.id)),
+        ObjectName::Column(table, name) => {
             let table = schema.tables.get(table)?;
             table.column_position(name).map(|position| Object::Column(table.id, position))
         }
-        Name::Constraint(table, name) => {
+        ObjectName::Constraint(table, name) => {
             let table = schema.tables.get(table)?;
             let is_check = table.checks.iter().any(|check| check.name == *name);
             is_check.then(|| Object::Check(table.id, name.clone())).or_else(|| index(table, name))
         }
-        Name::Index(name) => {
+        ObjectName::Index(name) => {
             // Of several tables with an index of this name, the oldest is the least likely to be the deploy's.
             schema.tables.values().filter_map(|table| index(table, name)).min()
         }
-        Name::View(name) => schema.views.contains_key(name).then(|| Object::View(name.clone())),
-        Name::Sequence(name) => state.sequences.named.get(name).copied().map(Object::Sequence),
-        Name::Routine(name) => schema.routines.get(name).map(|routine| Object::Routine(routine.id)),
-        Name::Role(name) => {
+        ObjectName::View(name) => schema.views.contains_key(name).then(|| Object::View(name.clone())),
+        ObjectName::Sequence(name) => state.sequences.named.get(name).copied().map(Object::Sequence),
+        ObjectName::Routine(name) => schema.routines.get(name).map(|routine| Object::Routine(routine.id)),
+        ObjectName::Role(name) => {
             state.access.roles.values().find(|role| role.name == *name).map(|role| Object::Role(role.id))
         }
     }

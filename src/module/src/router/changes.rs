@@ -1,37 +1,37 @@
 //! Sends the row changes of an SQL statement to the storages. Each replicaset gets one operation, which applies all of
 //! its changes or none.
 
-use super::execute::operate_at;
-use super::{Router, TableRoute, Target, global};
+use super::execute::run_on_master;
+use super::{ReplicasetRoute, Router, TableRoute, global};
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Deadline, fiber};
 use crud::Layout;
-use crud::report::Report;
-use crud::retry::{self, Failure, Next};
+use crud::report::WriteReport;
+use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::update::INDEX_BASE;
-use crud::wire::{self, Answer, Verb};
+use crud::wire::{self, OpResponse, Verb};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Engine, Error, Result, Table, Value};
 use sql::cluster::RowChange;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use tasks::Id;
+use tasks::TaskId;
 use tasks::request::Request;
 
 /// Maximum number of replicasets that one statement writes to concurrently.
 const TARGETS_MAX: usize = 64;
 /// Bytes of changes to encode between two yields.
-const TURN_BYTES: usize = 4 << 20;
+const BYTES_PER_YIELD: usize = 4 << 20;
 
 /// A change in its wire form.
-type Encoded = (BucketId, Vec<u8>);
+type EncodedChange = (BucketId, Vec<u8>);
 
 /// The changes sent to one replicaset, and their result.
-struct Outcome {
-    target: Rc<Target>,
-    changes: Vec<Encoded>,
-    result: Result<u64, Failure>,
+struct ReplicasetOutcome {
+    target: Rc<ReplicasetRoute>,
+    changes: Vec<EncodedChange>,
+    result: Result<u64, AttemptFailure>,
 }
 
 impl Router {
@@ -56,13 +56,13 @@ impl Router {
         }
         self.check_sizes(table.id, encoded.iter().map(|(bucket, bytes)| (*bucket, bytes.len())), deadline)?;
         let mut remaining = encoded;
-        let mut report = Report::default();
-        let result = self.patiently(deadline, true, || {
-            let present = self.snapshot().table_by_id(table.id).cloned().map_err(Failure::NotSent)?;
-            present.layout.for_request(table.version, || are_whole).map_err(Failure::NotSent)?;
+        let mut report = WriteReport::default();
+        let result = self.with_retries(deadline, true, || {
+            let present = self.snapshot().table_by_id(table.id).cloned().map_err(AttemptFailure::NotSent)?;
+            present.layout.for_request(table.version, || are_whole).map_err(AttemptFailure::NotSent)?;
             if present.has_switched_since(&route.layout.table) {
                 let rebucketed = remaining.iter().map(|(_, change)| present.writer().rebucket_change(change));
-                remaining = rebucketed.collect::<Result<_>>().map_err(Failure::NotSent)?;
+                remaining = rebucketed.collect::<Result<_>>().map_err(AttemptFailure::NotSent)?;
                 route = present;
             }
             let mut last = None;
@@ -70,12 +70,12 @@ impl Router {
                 match outcome.result {
                     Ok(changed) => report.done(&outcome.target.replicaset, changed),
                     Err(failure) => match retry::next(failure.clone(), true) {
-                        Next::Wait { .. } => {
+                        RetryDecision::Wait { .. } => {
                             remaining.extend(outcome.changes);
                             last = Some(failure);
                         }
-                        Next::Fail(error) => {
-                            report.failed(&outcome.target.replicaset, explained(&route, &outcome.changes, error))
+                        RetryDecision::Fail(error) => {
+                            report.failed(&outcome.target.replicaset, explain_error(&route, &outcome.changes, error))
                         }
                     },
                 }
@@ -88,7 +88,7 @@ impl Router {
         });
         // The remaining changes were not applied.
         report.not_tried(remaining.len());
-        report.into_result(result.err().map(|error| explained(&route, &remaining, error)))
+        report.into_result(result.err().map(|error| explain_error(&route, &remaining, error)))
     }
 
     /// Applies changes to a sharded table bucket by bucket. Each bucket stores `receipt`, and buckets that already have
@@ -113,74 +113,85 @@ impl Router {
                 format!("rows of table \"{}\" are moving to another tier", table.name),
             ));
         }
-        self.make_task_table(deadline)?;
-        let mut by_bucket: HashMap<BucketId, Vec<Encoded>> = HashMap::new();
+        self.ensure_task_table(deadline)?;
+        let mut by_bucket: HashMap<BucketId, Vec<EncodedChange>> = HashMap::new();
         for change in encode_all(&*self.route_of(table)?, changes)? {
             by_bucket.entry(change.0).or_default().push(change);
         }
-        let request = |(bucket, changes): (BucketId, Vec<Encoded>)| Request::Once {
-            receipt: Id::in_bucket(bucket, receipt),
+        let request = |(bucket, changes): (BucketId, Vec<EncodedChange>)| Request::Once {
+            receipt: TaskId::in_bucket(bucket, receipt),
             operation: operation(table, &changes).into(),
         };
-        let answers = self.ask_all(by_bucket.into_iter().map(request).collect(), deadline)?;
+        let answers = self.task_requests(by_bucket.into_iter().map(request).collect(), deadline)?;
         answers.into_iter().find_map(Result::err).map_or(Ok(changes.len() as u64), Err)
     }
 
     fn send_changes(
         &'static self,
         layout: &Arc<Layout>,
-        changes: Vec<Encoded>,
+        changes: Vec<EncodedChange>,
         deadline: Deadline,
-    ) -> Result<Vec<Outcome>, Failure> {
-        let mut parts: HashMap<*const Target, (Rc<Target>, Vec<Encoded>)> = HashMap::new();
+    ) -> Result<Vec<ReplicasetOutcome>, AttemptFailure> {
+        let mut parts: HashMap<*const ReplicasetRoute, (Rc<ReplicasetRoute>, Vec<EncodedChange>)> = HashMap::new();
         for change in changes {
-            let target = self.target(layout.table.id, change.0).map_err(Failure::NotSent)?;
+            let target = self.target(layout.table.id, change.0).map_err(AttemptFailure::NotSent)?;
             parts.entry(Rc::as_ptr(&target)).or_insert_with(|| (target, Vec::new())).1.push(change);
         }
-        let task = |(target, changes): (Rc<Target>, Vec<Encoded>)| -> Task<Outcome> {
+        let task = |(target, changes): (Rc<ReplicasetRoute>, Vec<EncodedChange>)| -> Task<ReplicasetOutcome> {
             let layout = Arc::clone(layout);
-            Box::new(move || Outcome { result: send(&layout.table, &target, &changes, deadline), target, changes })
+            Box::new(move || ReplicasetOutcome {
+                result: send(&layout.table, &target, &changes, deadline),
+                target,
+                changes,
+            })
         };
-        side_by_side::run("pico_write", TARGETS_MAX, parts.into_values().map(task).collect()).map_err(Failure::NoAnswer)
+        side_by_side::run("pico_write", TARGETS_MAX, parts.into_values().map(task).collect())
+            .map_err(AttemptFailure::NoAnswer)
     }
 }
 
-fn explained(route: &TableRoute, changes: &[Encoded], error: Error) -> Error {
-    route.layout.table.explain(changes.first().map_or(0, |(bucket, _)| *bucket), error)
+fn explain_error(route: &TableRoute, changes: &[EncodedChange], error: Error) -> Error {
+    route.layout.table.add_tier_context(changes.first().map_or(0, |(bucket, _)| *bucket), error)
 }
 
 /// Sends one replicaset its changes; returns how many rows changed.
-fn send(table: &Table, target: &Target, changes: &[Encoded], deadline: Deadline) -> Result<u64, Failure> {
-    let answer = operate_at(target, &operation(table, changes), table.durability, deadline)?;
-    match wire::read_answer(&mut Reader::new(&answer)).map_err(Failure::NoAnswer)? {
-        Answer::Refused(error, version) => Err(Failure::Refused(error, version)),
-        Answer::Done(done) => {
-            let count = done.first.map(|count| Reader::new(count).uint()).transpose().map_err(Failure::NoAnswer)?;
+fn send(
+    table: &Table,
+    target: &ReplicasetRoute,
+    changes: &[EncodedChange],
+    deadline: Deadline,
+) -> Result<u64, AttemptFailure> {
+    let answer = run_on_master(target, &operation(table, changes), table.durability, deadline)?;
+    match wire::read_response(&mut Reader::new(&answer)).map_err(AttemptFailure::NoAnswer)? {
+        OpResponse::Refused(error, version) => Err(AttemptFailure::Refused(error, version)),
+        OpResponse::Done(done) => {
+            let count =
+                done.first.map(|count| Reader::new(count).uint()).transpose().map_err(AttemptFailure::NoAnswer)?;
             Ok(count.unwrap_or(0))
         }
     }
 }
 
-fn operation(table: &Table, changes: &[Encoded]) -> Vec<u8> {
+fn operation(table: &Table, changes: &[EncodedChange]) -> Vec<u8> {
     let mut operation = Vec::with_capacity(changes.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() + 32);
     wire::write_op_head(&mut operation, Verb::Changes, 0, table, 1);
     write_list(changes, &mut operation);
     operation
 }
 
-fn write_list(changes: &[Encoded], out: &mut Vec<u8>) {
+fn write_list(changes: &[EncodedChange], out: &mut Vec<u8>) {
     msgpack::write_array_len(out, changes.len());
     changes.iter().for_each(|(_, bytes)| out.extend_from_slice(bytes));
 }
 
 /// Encodes all changes, yielding after every few megabytes.
-fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<Encoded>> {
+fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<EncodedChange>> {
     let mut encoded = Vec::with_capacity(changes.len());
     let mut bytes = 0;
     for change in changes {
         encoded.push(encode(route, change)?);
         bytes += encoded.last().map_or(0, |(_, change)| change.len());
-        if bytes > TURN_BYTES {
+        if bytes > BYTES_PER_YIELD {
             bytes = 0;
             fiber::sleep_zero();
         }
@@ -188,7 +199,7 @@ fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<Encoded>>
     Ok(encoded)
 }
 
-fn encode(route: &TableRoute, change: &RowChange) -> Result<Encoded> {
+fn encode(route: &TableRoute, change: &RowChange) -> Result<EncodedChange> {
     let mut out = Vec::new();
     let bucket = match change {
         RowChange::Insert { row } => encode_row(route, Verb::Insert, row, &mut out)?,

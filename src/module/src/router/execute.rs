@@ -1,11 +1,11 @@
 //! Sends one operation to the master of its bucket, and retries until it gets a response or the deadline passes.
 
-use super::{Master, Router, TableRoute, Target, outage, peer};
+use super::{Master, ReplicasetRoute, Router, TableRoute, outage, peer};
 use crate::host::Deadline;
 use crate::node;
 use crate::storage;
-use crud::retry::{self, Failure, Next};
-use crud::wire::{self, Answer, Done};
+use crud::retry::{self, AttemptFailure, RetryDecision};
+use crud::wire::{self, OpResponse, OpResult};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Error, Result, TableId};
 use std::rc::Rc;
@@ -37,10 +37,10 @@ impl Reply {
         Self { bytes }
     }
 
-    pub fn done(&self) -> Result<Done<'_>> {
-        match wire::read_answer(&mut Reader::new(&self.bytes))? {
-            Answer::Done(done) => Ok(done),
-            Answer::Refused(error, _) => Err(error),
+    pub fn decode(&self) -> Result<OpResult<'_>> {
+        match wire::read_response(&mut Reader::new(&self.bytes))? {
+            OpResponse::Done(done) => Ok(done),
+            OpResponse::Refused(error, _) => Err(error),
         }
     }
 }
@@ -52,15 +52,15 @@ impl Router {
     /// a write was sent and got no response.
     pub fn execute(&self, request: &Request<'_>) -> Result<Reply> {
         let mut known = request.route.target(request.bucket);
-        let reply = self.patiently(request.deadline, request.is_write, || match known.take() {
+        let reply = self.with_retries(request.deadline, request.is_write, || match known.take() {
             Some(target) => self.attempt(request, target),
-            None => self.attempt_anew(request).map_err(Failure::NotSent)?,
+            None => self.attempt_with_current_catalog(request).map_err(AttemptFailure::NotSent)?,
         });
-        reply.map_err(|error| request.route.layout.table.explain(request.bucket, error))
+        reply.map_err(|error| request.route.layout.table.add_tier_context(request.bucket, error))
     }
 
     /// Makes an attempt using the current catalog. The outer error means that the request could not be sent.
-    fn attempt_anew(&self, request: &Request<'_>) -> Result<Result<Reply, Failure>> {
+    fn attempt_with_current_catalog(&self, request: &Request<'_>) -> Result<Result<Reply, AttemptFailure>> {
         let (snapshot, original) = (self.snapshot(), &request.route.layout.table);
         snapshot.check_request(original)?;
         let route = snapshot.table_by_id(original.id)?;
@@ -72,11 +72,11 @@ impl Router {
     }
 
     /// Repeats `attempt` while it fails with transient errors, until the deadline.
-    pub fn patiently<T>(
+    pub fn with_retries<T>(
         &self,
         deadline: Deadline,
         is_write: bool,
-        mut attempt: impl FnMut() -> Result<T, Failure>,
+        mut attempt: impl FnMut() -> Result<T, AttemptFailure>,
     ) -> Result<T> {
         let mut pause_ms = PAUSE_FIRST_MS;
         loop {
@@ -84,14 +84,15 @@ impl Router {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
-            let (Failure::Refused(last, _) | Failure::NotSent(last) | Failure::NoAnswer(last)) = failure.clone();
+            let (AttemptFailure::Refused(last, _) | AttemptFailure::NotSent(last) | AttemptFailure::NoAnswer(last)) =
+                failure.clone();
             match retry::next(failure, is_write) {
-                Next::Fail(error) => return Err(error),
+                RetryDecision::Fail(error) => return Err(error),
                 // Without a Raft quorum the catalog cannot change, so waiting is useless.
-                Next::Wait { .. } if has_no_leader() => return Err(last),
-                Next::Wait { version } => {
+                RetryDecision::Wait { .. } if has_no_leader() => return Err(last),
+                RetryDecision::Wait { version } => {
                     if !self.wait_for_change(version, pause_ms, deadline) {
-                        return Err(retry::out_of_time(&last));
+                        return Err(retry::timeout_error(&last));
                     }
                     // A locked bucket reopens within milliseconds, and routers are not notified of it.
                     pause_ms =
@@ -101,20 +102,20 @@ impl Router {
         }
     }
 
-    fn attempt(&self, request: &Request<'_>, target: &Target) -> Result<Reply, Failure> {
+    fn attempt(&self, request: &Request<'_>, target: &ReplicasetRoute) -> Result<Reply, AttemptFailure> {
         let durability = request.route.layout.table.durability;
-        let bytes = operate_at(target, request.operation, durability, request.deadline)?;
-        match wire::read_answer(&mut Reader::new(&bytes)) {
-            Ok(Answer::Done(_)) => Ok(Reply { bytes }),
-            Ok(Answer::Refused(error, version)) => Err(Failure::Refused(error, version)),
-            Err(error) => Err(Failure::NoAnswer(error)),
+        let bytes = run_on_master(target, request.operation, durability, request.deadline)?;
+        match wire::read_response(&mut Reader::new(&bytes)) {
+            Ok(OpResponse::Done(_)) => Ok(Reply { bytes }),
+            Ok(OpResponse::Refused(error, version)) => Err(AttemptFailure::Refused(error, version)),
+            Err(error) => Err(AttemptFailure::NoAnswer(error)),
         }
     }
 
     /// The replicaset that owns a bucket of a table now.
     ///
     /// Errors: `SchemaChanged` when the table was dropped.
-    pub fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<Target>> {
+    pub fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
         let snapshot = self.snapshot();
         snapshot.table_by_id(table).and_then(|_| snapshot.target(bucket))
     }
@@ -123,37 +124,37 @@ impl Router {
 /// Runs an encoded operation on the master of a replicaset. The response may contain an error of the storage.
 ///
 /// Errors: `NoMaster`; network errors.
-pub(super) fn operate_at(
-    target: &Target,
+pub(super) fn run_on_master(
+    target: &ReplicasetRoute,
     operation: &[u8],
     durability: Durability,
     deadline: Deadline,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, AttemptFailure> {
     match master_of(target)? {
-        Master::Here => Ok(storage::get().map_err(Failure::NotSent)?.run_one(operation)),
-        Master::At(peer) => peer::operate(peer, operation, durability, deadline),
+        Master::Local => Ok(storage::get().map_err(AttemptFailure::NotSent)?.run_one(operation)),
+        Master::Remote(peer) => peer::send_operation(peer, operation, durability, deadline),
     }
 }
 
 /// Whether the cluster has lost its majority, as far as this instance can tell.
 pub fn has_no_leader() -> bool {
-    node::get().is_ok_and(|node| node.raft.leader_by().has_passed())
+    node::get().is_ok_and(|node| node.raft.leader_deadline().has_passed())
 }
 
 /// Returns the replicaset's master. Errors: `NoMaster`; `Timeout` after a long outage.
 #[inline]
-pub(super) fn master_of(target: &Target) -> Result<&Master, Failure> {
+pub(super) fn master_of(target: &ReplicasetRoute) -> Result<&Master, AttemptFailure> {
     let missing = || Error::new(Code::NoMaster, format!("replicaset {} has no master just now", target.replicaset));
     let master = outage::check(&target.replicaset).and_then(|()| target.master.as_ref().ok_or_else(missing));
-    master.map_err(|error| Failure::Refused(error, 0))
+    master.map_err(|error| AttemptFailure::Refused(error, 0))
 }
 
 /// A function that runs on the master of some bucket.
-pub struct Remote {
+pub struct RemoteFunction {
     /// The name of the RPC endpoint.
-    pub door: &'static str,
+    pub endpoint: &'static str,
     /// The implementation to call when this instance is the master: encoded arguments in, encoded result out.
-    pub here: fn(&[u8]) -> Result<Vec<u8>>,
+    pub local: fn(&[u8]) -> Result<Vec<u8>>,
     pub is_write: bool,
 }
 
@@ -164,12 +165,12 @@ impl Router {
     pub fn run_at_owner(
         &self,
         (table, bucket): (TableId, BucketId),
-        function: &Remote,
+        function: &RemoteFunction,
         args: &[u8],
         deadline: Deadline,
     ) -> Result<Vec<u8>> {
-        self.patiently(deadline, function.is_write, || {
-            function.run(&*self.target(table, bucket).map_err(Failure::NotSent)?, args, deadline)
+        self.with_retries(deadline, function.is_write, || {
+            function.run(&*self.target(table, bucket).map_err(AttemptFailure::NotSent)?, args, deadline)
         })
     }
 
@@ -178,7 +179,7 @@ impl Router {
     pub fn run_at_key(
         &self,
         (table, key): (TableId, &[u8]),
-        function: &Remote,
+        function: &RemoteFunction,
         args: impl Fn(&[u8], u64) -> Result<Vec<u8>>,
         deadline: Deadline,
     ) -> Result<Vec<u8>> {
@@ -188,17 +189,17 @@ impl Router {
                 snapshot.table_by_id(table)?.writer().rebucket(wire::Verb::Get, Reader::new(key), &mut present)?;
             Ok((snapshot.target(bucket)?, args(&present, snapshot.switched)?))
         };
-        self.patiently(deadline, function.is_write, || {
-            address().map_err(Failure::NotSent).and_then(|(target, args)| function.run(&target, &args, deadline))
+        self.with_retries(deadline, function.is_write, || {
+            address().map_err(AttemptFailure::NotSent).and_then(|(target, args)| function.run(&target, &args, deadline))
         })
     }
 }
 
-impl Remote {
-    fn run(&self, target: &Target, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
+impl RemoteFunction {
+    fn run(&self, target: &ReplicasetRoute, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, AttemptFailure> {
         match master_of(target)? {
-            Master::Here => (self.here)(args).map_err(|error| Failure::Refused(error, 0)),
-            Master::At(peer) => peer::call(peer, self.door, args, deadline),
+            Master::Local => (self.local)(args).map_err(|error| AttemptFailure::Refused(error, 0)),
+            Master::Remote(peer) => peer::call(peer, self.endpoint, args, deadline),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::node;
 use crate::storage::{self, global};
 use catalog::Op;
 use crud::Layout;
-use crud::retry::Failure;
+use crud::retry::AttemptFailure;
 use crud::wire::Verb;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Table};
@@ -19,9 +19,9 @@ const ATTEMPTS_MAX: usize = 20;
 /// Errors: `Timeout`; any Tarantool error.
 pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
     let router = super::get()?;
-    router.patiently(deadline, false, || {
-        router.snapshot().check_request(&layout.table).map_err(Failure::NotSent)?;
-        global::get(layout, key, out).map_err(|error| Failure::Refused(error, 0))
+    router.with_retries(deadline, false, || {
+        router.snapshot().check_request(&layout.table).map_err(AttemptFailure::NotSent)?;
+        global::get(layout, key, out).map_err(|error| AttemptFailure::Refused(error, 0))
     })
 }
 
@@ -70,7 +70,7 @@ pub fn write_rows<'a>(
 /// Applies an empty update to the rows with these keys, which fills in their missing columns.
 ///
 /// Errors: as `write`; `Conflict` when one of the rows was deleted.
-pub fn touch(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
+pub fn pad_rows(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, keys.len());
     for key in keys {
@@ -93,15 +93,15 @@ pub fn update(
     check: bool,
     deadline: Deadline,
 ) -> Result<Option<Vec<u8>>> {
-    again_on_conflict(|| {
+    retry_on_conflict(|| {
         let mut old = Vec::new();
-        if !look_for(layout, key, &mut old, deadline)? {
+        if !read_for_update(layout, key, &mut old, deadline)? {
             return Ok(None);
         }
         let Some((new, operations)) = global::preview_update(layout, key, operations, check)? else {
             return Ok(None);
         };
-        write(&layout.table, change(layout, Verb::Update, key, &old, &operations)?, deadline)?;
+        write(&layout.table, encode_change(layout, Verb::Update, key, &old, &operations)?, deadline)?;
         Ok(Some(new))
     })
 }
@@ -110,12 +110,12 @@ pub fn update(
 ///
 /// Errors: as `update`.
 pub fn delete(layout: &Layout, key: &[u8], deadline: Deadline) -> Result<Option<Vec<u8>>> {
-    again_on_conflict(|| {
+    retry_on_conflict(|| {
         let mut old = Vec::new();
-        if !look_for(layout, key, &mut old, deadline)? {
+        if !read_for_update(layout, key, &mut old, deadline)? {
             return Ok(None);
         }
-        write(&layout.table, change(layout, Verb::Delete, key, &old, &[0xc0])?, deadline)?;
+        write(&layout.table, encode_change(layout, Verb::Delete, key, &old, &[0xc0])?, deadline)?;
         Ok(Some(old))
     })
 }
@@ -131,7 +131,7 @@ pub fn upsert(
     check: bool,
     deadline: Deadline,
 ) -> Result<()> {
-    again_on_conflict(|| {
+    retry_on_conflict(|| {
         if update(layout, key, operations, check, deadline)?.is_some() {
             return Ok(());
         }
@@ -145,7 +145,7 @@ pub fn upsert(
 }
 
 /// Encodes a change of one row, conditional on the row still being `old`.
-fn change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+fn encode_change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, 1);
     msgpack::write_array_len(&mut changes, 4);
@@ -165,7 +165,7 @@ fn change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]
 
 /// Reads a row that is about to be changed. A missing row may have just been written through another instance, so this
 /// catches up with the Raft log and reads again.
-fn look_for(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
+fn read_for_update(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
     if read(layout, key, out, deadline)? {
         return Ok(true);
     }
@@ -173,7 +173,7 @@ fn look_for(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) 
     read(layout, key, out, deadline)
 }
 
-fn again_on_conflict<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+fn retry_on_conflict<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut attempts = 1;
     loop {
         match attempt() {

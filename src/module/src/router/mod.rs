@@ -32,7 +32,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// A replicaset as a router sees it.
-pub struct Target {
+pub struct ReplicasetRoute {
     pub replicaset: ReplicasetName,
     /// The tier's buckets that the replicaset owns, in order.
     pub ranges: Vec<BucketRange>,
@@ -41,8 +41,8 @@ pub struct Target {
 
 pub enum Master {
     /// This instance.
-    Here,
-    At(InstancePeer),
+    Local,
+    Remote(InstancePeer),
 }
 
 /// The buckets of a tier and who owns them.
@@ -50,13 +50,13 @@ pub struct TierRoute {
     pub buckets: TierBuckets,
     /// The owner of each bucket, counted from 0, by its position in `targets`.
     owners: Rc<[u16]>,
-    pub targets: Vec<Rc<Target>>,
+    pub targets: Vec<Rc<ReplicasetRoute>>,
 }
 
 impl TierRoute {
     /// The owner of a bucket.
     #[inline]
-    pub fn target(&self, bucket: BucketId) -> Option<&Rc<Target>> {
+    pub fn target(&self, bucket: BucketId) -> Option<&Rc<ReplicasetRoute>> {
         let owner = self.owners.get(bucket.checked_sub(self.buckets.offset + 1)? as usize)?;
         self.targets.get(usize::from(*owner))
     }
@@ -78,7 +78,7 @@ impl TableRoute {
 
     /// The owner of one of the table's buckets.
     #[inline]
-    pub fn target(&self, bucket: BucketId) -> Option<&Rc<Target>> {
+    pub fn target(&self, bucket: BucketId) -> Option<&Rc<ReplicasetRoute>> {
         self.tiers.iter().find_map(|tier| tier.target(bucket))
     }
 
@@ -96,7 +96,7 @@ pub struct Snapshot {
     /// same.
     pub schema_version: u64,
     /// Whether a schema change is pending.
-    pub is_changing: bool,
+    pub has_pending_schema_change: bool,
     /// `Placement::switched`.
     pub switched: u64,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
@@ -133,7 +133,7 @@ impl Snapshot {
     }
 
     /// The owner of a bucket of any tier. Errors: `SchemaChanged` when its tier was dropped.
-    pub fn target(&self, bucket: BucketId) -> Result<Rc<Target>> {
+    pub fn target(&self, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
         let target = self.tiers.values().find_map(|tier| tier.target(bucket)).cloned();
         target.ok_or_else(|| Error::new(Code::SchemaChanged, format!("bucket {bucket} does not belong to any tier")))
     }
@@ -143,7 +143,7 @@ impl Snapshot {
         self.table_by_id(original.id)?.layout.table.check_request(original.version)
     }
 
-    fn new(state: &State, resolver: &Ways<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
+    fn new(state: &State, resolver: &MasterResolver<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
         let mut tiers = HashMap::new();
         for tier in state.placement.maps.keys() {
             let route = tier_route(state, resolver, tier, before.tiers.get(tier))?;
@@ -152,7 +152,7 @@ impl Snapshot {
         let mut snapshot = Snapshot {
             version: state.version,
             schema_version: state.schema.version,
-            is_changing: state.schema.pending.is_some(),
+            has_pending_schema_change: state.schema.pending.is_some(),
             switched: state.placement.switched,
             tiers,
             ..Snapshot::default()
@@ -181,39 +181,39 @@ impl Snapshot {
 }
 
 /// Finds the master of a replicaset and the connection to it.
-struct Ways<'a> {
+struct MasterResolver<'a> {
     me: &'a InstanceName,
     pool: &'a Pool,
 }
 
-impl Ways<'_> {
-    fn to_master(&self, state: &State, replicaset: &ReplicasetName) -> Result<Option<Master>> {
+impl MasterResolver<'_> {
+    fn master_of(&self, state: &State, replicaset: &ReplicasetName) -> Result<Option<Master>> {
         let master = state.topology.replicasets.get(replicaset).and_then(|replicaset| replicaset.master.as_ref());
         let Some(name) = master else { return Ok(None) };
         if name == self.me {
-            return Ok(Some(Master::Here));
+            return Ok(Some(Master::Local));
         }
         let Some(instance) = state.topology.instances.get(name) else { return Ok(None) };
-        Ok(Some(Master::At(self.pool.peer(&instance.address)?.expecting(&instance.uuid))))
+        Ok(Some(Master::Remote(self.pool.peer(&instance.address)?.expecting(&instance.uuid))))
     }
 }
 
 fn tier_route(
     state: &State,
-    resolver: &Ways<'_>,
+    resolver: &MasterResolver<'_>,
     tier: &TierName,
     before: Option<&Rc<TierRoute>>,
 ) -> Result<Option<TierRoute>> {
     let Some(map) = state.placement.map(tier) else { return Ok(None) };
-    let mut targets: Vec<Target> = Vec::new();
+    let mut targets: Vec<ReplicasetRoute> = Vec::new();
     let mut owners: Vec<u16> = Vec::with_capacity(map.bucket_count() as usize);
     for range in map.ranges() {
         let at = match targets.iter().position(|target| target.replicaset == range.replicaset) {
             Some(at) => at,
             None => {
                 let replicaset = range.replicaset.clone();
-                targets.push(Target {
-                    master: resolver.to_master(state, &replicaset)?,
+                targets.push(ReplicasetRoute {
+                    master: resolver.master_of(state, &replicaset)?,
                     replicaset,
                     ranges: Vec::new(),
                 });
@@ -273,18 +273,18 @@ pub fn install(state: &State, me: &InstanceName, is_writable: bool, pool: &Pool)
     let storage = storage::get()?;
     storage.install(state, me, is_writable);
     if let Ok(node) = crate::node::get() {
-        node.facts.missing_buckets.set(storage.missing_count());
+        node.status.missing_buckets.set(storage.missing_count());
     }
     outage::on_change(state);
     let router = get()?;
-    let snapshot = Snapshot::new(state, &Ways { me, pool }, &storage.tables(), &router.snapshot())?;
+    let snapshot = Snapshot::new(state, &MasterResolver { me, pool }, &storage.tables(), &router.snapshot())?;
     *router.snapshot.borrow_mut() = Rc::new(snapshot);
     router.changed.notify_all();
     Ok(())
 }
 
 /// Wakes requests that wait to retry: a connection was established, or this master can serve again.
-pub fn retry() {
+pub fn wake_waiters() {
     ROUTER.with(|cell| {
         if let Some(router) = cell.get() {
             router.changed.notify_all();
@@ -304,7 +304,7 @@ impl Router {
         let pause = deadline.min(Deadline::after_ms(pause_ms));
         loop {
             let parked = self.changed.wait(pause);
-            if self.snapshot.borrow().version >= version || parked != crate::host::Parked::Woken {
+            if self.snapshot.borrow().version >= version || parked != crate::host::WaitOutcome::Woken {
                 return !deadline.has_passed() && !crate::host::fiber::is_cancelled();
             }
         }

@@ -2,35 +2,35 @@
 
 use super::stopping;
 use crate::host::Deadline;
-use crate::net::{CallError, Fate, InstancePeer, Priority};
-use crud::retry::Failure;
+use crate::net::{CallError, InstancePeer, Priority, RequestStatus};
+use crud::retry::AttemptFailure;
 use model::Durability;
 
 /// Adds an operation to this event loop turn's batch for its durability level, and waits for the response.
 ///
 /// Errors: network errors. An error of the storage is part of the response.
-pub fn operate(
+pub fn send_operation(
     peer: &InstancePeer,
     operation: &[u8],
     durability: Durability,
     deadline: Deadline,
-) -> Result<Vec<u8>, Failure> {
-    stopping::check(peer).map_err(Failure::NotSent)?;
-    peer.operate(operation, durability, deadline).map_err(failure)
+) -> Result<Vec<u8>, AttemptFailure> {
+    stopping::check(peer).map_err(AttemptFailure::NotSent)?;
+    peer.call_batched(operation, durability, deadline).map_err(to_failure)
 }
 
 /// Calls a function of another instance.
 ///
 /// Errors: the function's own error, as `Refused`; network errors.
-pub fn call(peer: &InstancePeer, endpoint: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
-    stopping::check(peer).map_err(Failure::NotSent)?;
-    peer.call(endpoint, args, Priority::Normal, deadline).map_err(failure)
+pub fn call(peer: &InstancePeer, endpoint: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, AttemptFailure> {
+    stopping::check(peer).map_err(AttemptFailure::NotSent)?;
+    peer.call(endpoint, args, Priority::Normal, deadline).map_err(to_failure)
 }
 
-fn failure(CallError { error, fate }: CallError) -> Failure {
+fn to_failure(CallError { error, status: fate }: CallError) -> AttemptFailure {
     match fate {
-        Fate::NotSent => Failure::NotSent(error),
-        Fate::Sent => Failure::NoAnswer(error),
-        Fate::Answered => Failure::Refused(error, 0),
+        RequestStatus::NotSent => AttemptFailure::NotSent(error),
+        RequestStatus::Sent => AttemptFailure::NoAnswer(error),
+        RequestStatus::Answered => AttemptFailure::Refused(error, 0),
     }
 }

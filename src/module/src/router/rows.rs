@@ -15,7 +15,7 @@ impl Router {
     /// The rows with these primary keys, None where there is none, in the order of the keys.
     ///
     /// Errors: `SchemaChanged` when the table's definition has changed; read errors.
-    pub fn rows(
+    pub fn get_rows(
         &'static self,
         table: &Table,
         keys: Vec<Vec<Value>>,
@@ -24,12 +24,12 @@ impl Router {
         let route = self.route_of(table)?;
         let task = |key: Vec<Value>| -> Task<Result<Option<Vec<Value>>>> {
             let route = Rc::clone(&route);
-            Box::new(move || self.row(&route, &key, deadline))
+            Box::new(move || self.get_row(&route, &key, deadline))
         };
         side_by_side::run("pico_rows", KEYS_MAX, keys.into_iter().map(task).collect())?.into_iter().collect()
     }
 
-    fn row(&self, route: &TableRoute, key: &[Value], deadline: Deadline) -> Result<Option<Vec<Value>>> {
+    fn get_row(&self, route: &TableRoute, key: &[Value], deadline: Deadline) -> Result<Option<Vec<Value>>> {
         let (mut stored_key, mut tuple) = (Vec::new(), Vec::new());
         let bucket = route.writer().key_of_values(key, &mut stored_key)?;
         if route.tier.is_none() {
@@ -41,7 +41,7 @@ impl Router {
         operation.append(&mut stored_key);
         let request = Request { route, bucket, is_write: false, operation: &operation, deadline };
         let reply = self.execute(&request)?;
-        reply.done()?.first.map(|tuple| route.layout.values_of_stored(tuple)).transpose()
+        reply.decode()?.first.map(|tuple| route.layout.values_of_stored(tuple)).transpose()
     }
 
     /// Returns the route of the table that a statement was planned on.

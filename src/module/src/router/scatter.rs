@@ -1,16 +1,16 @@
 //! Scatter-gather for requests that touch many buckets: splits a request by replicaset, runs the parts concurrently and
 //! merges the results.
 
-use super::execute::{master_of, operate_at};
-use super::{Master, Router, TableRoute, Target, peer};
+use super::execute::{master_of, run_on_master};
+use super::{Master, ReplicasetRoute, Router, TableRoute, peer};
 use crate::host::Deadline;
 use crate::host::side_by_side::{self, Task};
 use crate::node;
 use crate::storage::{self, select};
 use catalog::op::BATCHES;
-use crud::retry::Failure;
-use crud::scan::{Found, merge};
-use crud::wire::{self, Answer, Mode, Verb};
+use crud::retry::AttemptFailure;
+use crud::scan::{FoundRows, merge};
+use crud::wire::{self, OnRowError, OpResponse, Verb};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result};
@@ -24,57 +24,57 @@ use std::sync::Arc;
 const TARGETS_MAX: usize = 64;
 
 /// Encoded rows of one table, to be written to the storages.
-pub struct Rows {
+pub struct EncodedRows {
     layout: Arc<Layout>,
     /// The concatenated elements of a multi-row operation: tuples, or the arguments of upserts.
     pub bytes: Vec<u8>,
     /// The byte range of each row in `bytes`, and its bucket.
-    pub places: Vec<(Range<usize>, BucketId)>,
+    pub spans: Vec<(Range<usize>, BucketId)>,
     pub verb: Verb,
-    pub mode: Mode,
+    pub mode: OnRowError,
 }
 
-impl Rows {
-    pub fn new(layout: &Arc<Layout>, verb: Verb, mode: Mode) -> Rows {
-        Rows { layout: Arc::clone(layout), bytes: Vec::new(), places: Vec::new(), verb, mode }
+impl EncodedRows {
+    pub fn new(layout: &Arc<Layout>, verb: Verb, mode: OnRowError) -> EncodedRows {
+        EncodedRows { layout: Arc::clone(layout), bytes: Vec::new(), spans: Vec::new(), verb, mode }
     }
 
     /// Returns the same rows with their current buckets.
-    fn rebucketed(&self, route: &TableRoute) -> Result<Rows> {
-        let mut rows = Rows::new(&route.layout, self.verb, self.mode);
-        for (span, _) in &self.places {
+    fn rebucketed(&self, route: &TableRoute) -> Result<EncodedRows> {
+        let mut rows = EncodedRows::new(&route.layout, self.verb, self.mode);
+        for (span, _) in &self.spans {
             let (start, mut row) = (rows.bytes.len(), Reader::new(&self.bytes[span.clone()]));
             if self.verb == Verb::Upsert {
                 msgpack::write_array_len(&mut rows.bytes, row.array_len()?);
             }
             let bucket = route.writer().rebucket(self.verb, row, &mut rows.bytes)?;
-            rows.places.push((start..rows.bytes.len(), bucket));
+            rows.spans.push((start..rows.bytes.len(), bucket));
         }
         Ok(rows)
     }
 }
 
 /// A row that was not written, by its position in the request.
-pub type RowFailure = wire::Failure;
+pub type RowFailure = wire::FailedRow;
 
-type Part = (Rc<Target>, Vec<usize>);
+type ReplicasetRows = (Rc<ReplicasetRoute>, Vec<usize>);
 /// The positions of the rows sent to one replicaset, and the result.
-type PartOutcome = (Vec<usize>, Result<Vec<wire::Failure>, Failure>);
+type ReplicasetOutcome = (Vec<usize>, Result<Vec<wire::FailedRow>, AttemptFailure>);
 
 impl Router {
     /// Writes rows to the owners of their buckets, and resends those whose bucket is moving. Returns the failed rows in
     /// the order of the request.
-    pub fn write_rows(&'static self, rows: impl Into<Rc<Rows>>, deadline: Deadline) -> Vec<RowFailure> {
-        let mut rows: Rc<Rows> = rows.into();
-        let mut remaining: Vec<usize> = (0..rows.places.len()).collect();
+    pub fn write_rows(&'static self, rows: impl Into<Rc<EncodedRows>>, deadline: Deadline) -> Vec<RowFailure> {
+        let mut rows: Rc<EncodedRows> = rows.into();
+        let mut remaining: Vec<usize> = (0..rows.spans.len()).collect();
         let mut failures = Vec::new();
-        let written = self.patiently(deadline, true, || {
-            let parts = self.parts(&mut rows, &remaining).map_err(Failure::NotSent)?;
+        let written = self.with_retries(deadline, true, || {
+            let parts = self.group_by_replicaset(&mut rows, &remaining).map_err(AttemptFailure::NotSent)?;
             // Rows that were sent may be written, even if this fiber was cancelled while it waited.
             let outcomes = self
                 .send_parts(&rows, parts, deadline)
-                .map_err(|error| Failure::NoAnswer(Error { code: Code::Unknown, ..error }))?;
-            let (again, last) = sort_out(outcomes, &mut failures);
+                .map_err(|error| AttemptFailure::NoAnswer(Error { code: Code::Unknown, ..error }))?;
+            let (again, last) = split_retryable(outcomes, &mut failures);
             remaining = again;
             last.map_or(Ok(()), Err)
         });
@@ -83,17 +83,17 @@ impl Router {
             failures.extend(remaining.into_iter().map(|position| RowFailure { position, error: error.clone() }));
         }
         if let Ok(route) = self.snapshot().table_by_id(rows.layout.table.id) {
-            failures
-                .iter_mut()
-                .for_each(|one| one.error = route.layout.table.explain(rows.places[one.position].1, one.error.clone()));
+            failures.iter_mut().for_each(|one| {
+                one.error = route.layout.table.add_tier_context(rows.spans[one.position].1, one.error.clone())
+            });
         }
         failures.sort_by_key(|failure| failure.position);
         failures
     }
 
     /// Groups the remaining rows by the replicaset that owns them now.
-    fn parts(&self, rows: &mut Rc<Rows>, remaining: &[usize]) -> Result<Vec<Part>> {
-        let mut parts: HashMap<*const Target, Part> = HashMap::new();
+    fn group_by_replicaset(&self, rows: &mut Rc<EncodedRows>, remaining: &[usize]) -> Result<Vec<ReplicasetRows>> {
+        let mut parts: HashMap<*const ReplicasetRoute, ReplicasetRows> = HashMap::new();
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(rows.layout.table.id)?;
         route.layout.for_request(rows.layout.table.version, || rows.verb != Verb::Upsert)?;
@@ -101,7 +101,7 @@ impl Router {
             *rows = rows.rebucketed(route)?.into();
         }
         for &position in remaining {
-            let bucket = rows.places[position].1;
+            let bucket = rows.spans[position].1;
             let target = route.target(bucket);
             let target = target
                 .ok_or_else(|| Error::internal(format!("bucket {bucket} does not belong to the table's tier")))?;
@@ -110,8 +110,13 @@ impl Router {
         Ok(parts.into_values().collect())
     }
 
-    fn send_parts(&'static self, rows: &Rc<Rows>, parts: Vec<Part>, deadline: Deadline) -> Result<Vec<PartOutcome>> {
-        let task = |(target, positions): Part| -> Task<_> {
+    fn send_parts(
+        &'static self,
+        rows: &Rc<EncodedRows>,
+        parts: Vec<ReplicasetRows>,
+        deadline: Deadline,
+    ) -> Result<Vec<ReplicasetOutcome>> {
+        let task = |(target, positions): ReplicasetRows| -> Task<_> {
             let rows = Rc::clone(rows);
             Box::new(move || {
                 let outcome = send_part(&rows, &target, &positions, deadline);
@@ -130,42 +135,43 @@ impl Router {
         selection: Selection,
         count_only: bool,
         deadline: Deadline,
-    ) -> Result<Found> {
+    ) -> Result<FoundRows> {
         let table = route.layout.table.id;
         if route.tier.is_none() {
-            return self.patiently(deadline, false, || {
-                self.snapshot().check_request(&route.layout.table).map_err(Failure::NotSent)?;
+            return self.with_retries(deadline, false, || {
+                self.snapshot().check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
                 let found = storage::get().and_then(|here| here.select(&route.layout, &selection, &[], count_only));
-                found.map_err(|error| Failure::Refused(error, 0))
+                found.map_err(|error| AttemptFailure::Refused(error, 0))
             });
         }
         let order = selection.order(&route.layout)?;
         let selection = Rc::new(selection);
-        let answers: Vec<Found> = self.patiently(deadline, false, || {
-            self.snapshot().check_request(&route.layout.table).map_err(Failure::NotSent)?;
-            let present = self.snapshot().table_by_id(table).cloned().map_err(Failure::NotSent)?;
-            let targets = targets(&present, &selection).map_err(Failure::NotSent)?;
+        let answers: Vec<FoundRows> = self.with_retries(deadline, false, || {
+            self.snapshot().check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
+            let present = self.snapshot().table_by_id(table).cloned().map_err(AttemptFailure::NotSent)?;
+            let targets = targets(&present, &selection).map_err(AttemptFailure::NotSent)?;
             let (route, selection) = match present.has_switched_since(&route.layout.table) {
-                true => (&*present, selection.rebucketed(&present.writer()).map_err(Failure::NotSent)?.into()),
+                true => (&*present, selection.rebucketed(&present.writer()).map_err(AttemptFailure::NotSent)?.into()),
                 false => (route, Rc::clone(&selection)),
             };
-            let task = |(target, ranges): (Rc<Target>, Vec<BucketRange>)| -> Task<Result<Found, Failure>> {
-                let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
-                Box::new(move || select_at(&target, &layout, &selection, &ranges, count_only, deadline))
-            };
+            let task =
+                |(target, ranges): (Rc<ReplicasetRoute>, Vec<BucketRange>)| -> Task<Result<FoundRows, AttemptFailure>> {
+                    let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
+                    Box::new(move || select_at(&target, &layout, &selection, &ranges, count_only, deadline))
+                };
             let tasks = targets.into_iter().map(task).collect();
-            let answers = side_by_side::run("pico_scatter", TARGETS_MAX, tasks).map_err(Failure::NoAnswer)?;
+            let answers = side_by_side::run("pico_scatter", TARGETS_MAX, tasks).map_err(AttemptFailure::NoAnswer)?;
             answers.into_iter().collect()
         })?;
         let count = answers.iter().map(|found| found.count).sum();
         let tuples = merge(&order, answers.into_iter().map(|found| found.tuples).collect(), selection.rows_max);
-        Ok(Found { tuples, count })
+        Ok(FoundRows { tuples, count })
     }
 }
 
 /// Returns the replicasets to query, each with its buckets: the owner of one bucket, the replicasets of one tier, or
 /// all.
-fn targets(route: &TableRoute, selection: &Selection) -> Result<Vec<(Rc<Target>, Vec<BucketRange>)>> {
+fn targets(route: &TableRoute, selection: &Selection) -> Result<Vec<(Rc<ReplicasetRoute>, Vec<BucketRange>)>> {
     if let Some(bucket) = selection.single_bucket(&route.writer())?
         && let Some(target) = route.target(bucket)
     {
@@ -178,12 +184,12 @@ fn targets(route: &TableRoute, selection: &Selection) -> Result<Vec<(Rc<Target>,
 
 /// Sends one replicaset its rows; returns those that it refused, with their positions in the request.
 fn send_part(
-    rows: &Rows,
-    target: &Target,
+    rows: &EncodedRows,
+    target: &ReplicasetRoute,
     positions: &[usize],
     deadline: Deadline,
-) -> Result<Vec<wire::Failure>, Failure> {
-    let bytes: usize = positions.iter().map(|position| rows.places[*position].0.len()).sum();
+) -> Result<Vec<wire::FailedRow>, AttemptFailure> {
+    let bytes: usize = positions.iter().map(|position| rows.spans[*position].0.len()).sum();
     let mut operation = Vec::with_capacity(bytes + 32);
     let table = &rows.layout.table;
     if rows.verb == Verb::Upsert {
@@ -195,47 +201,52 @@ fn send_part(
     operation.push(rows.mode as u8);
     msgpack::write_array_len(&mut operation, positions.len());
     for &position in positions {
-        operation.extend_from_slice(&rows.bytes[rows.places[position].0.clone()]);
+        operation.extend_from_slice(&rows.bytes[rows.spans[position].0.clone()]);
     }
-    let answer = operate_at(target, &operation, table.durability, deadline)?;
-    let done = match wire::read_answer(&mut Reader::new(&answer)).map_err(Failure::NoAnswer)? {
-        Answer::Done(done) => done,
-        Answer::Refused(error, version) => return Err(Failure::Refused(error, version)),
+    let answer = run_on_master(target, &operation, table.durability, deadline)?;
+    let done = match wire::read_response(&mut Reader::new(&answer)).map_err(AttemptFailure::NoAnswer)? {
+        OpResponse::Done(done) => done,
+        OpResponse::Refused(error, version) => return Err(AttemptFailure::Refused(error, version)),
     };
-    let (_, failures) = wire::read_done_rows(done).map_err(Failure::NoAnswer)?;
-    Ok(in_request(failures, rows.mode, positions))
+    let (_, failures) = wire::read_rows_result(done).map_err(AttemptFailure::NoAnswer)?;
+    Ok(to_request_failures(failures, rows.mode, positions))
 }
 
 /// Maps one replicaset's failures to positions in the request, and adds the rows that were skipped or rolled back
 /// because of them.
-fn in_request(failures: Vec<wire::Failure>, mode: Mode, positions: &[usize]) -> Vec<wire::Failure> {
+fn to_request_failures(failures: Vec<wire::FailedRow>, mode: OnRowError, positions: &[usize]) -> Vec<wire::FailedRow> {
     let skipped = match (mode, failures.first()) {
-        (Mode::Each, _) | (_, None) => 0..0,
-        (Mode::Stop, Some(first)) => first.position + 1..positions.len(),
-        (Mode::Atomic, Some(_)) => 0..positions.len(),
+        (OnRowError::Continue, _) | (_, None) => 0..0,
+        (OnRowError::Stop, Some(first)) => first.position + 1..positions.len(),
+        (OnRowError::Atomic, Some(_)) => 0..positions.len(),
     };
     let cause = failures.first().map(|first| first.error.clone()).unwrap_or_else(|| Error::internal("no failure"));
-    let is_transient =
-        matches!(crud::retry::next(Failure::Refused(cause.clone(), 0), true), crud::retry::Next::Wait { .. });
+    let is_transient = matches!(
+        crud::retry::next(AttemptFailure::Refused(cause.clone(), 0), true),
+        crud::retry::RetryDecision::Wait { .. }
+    );
     let skip_error =
         if is_transient { cause } else { Error::new(Code::Cancelled, "not written, because another row failed") };
     let first = failures.first().map(|first| first.position);
     let skipped =
-        skipped.filter(|at| Some(*at) != first).map(|position| wire::Failure { position, error: skip_error.clone() });
+        skipped.filter(|at| Some(*at) != first).map(|position| wire::FailedRow { position, error: skip_error.clone() });
     let all = failures.into_iter().chain(skipped);
-    all.filter_map(|failure| positions.get(failure.position).map(|&position| wire::Failure { position, ..failure }))
+    all.filter_map(|failure| positions.get(failure.position).map(|&position| wire::FailedRow { position, ..failure }))
         .collect()
 }
 
 /// Adds permanently failed rows to `failures`. Returns the rows to retry and their last failure.
-fn sort_out(outcomes: Vec<PartOutcome>, failures: &mut Vec<RowFailure>) -> (Vec<usize>, Option<Failure>) {
+fn split_retryable(
+    outcomes: Vec<ReplicasetOutcome>,
+    failures: &mut Vec<RowFailure>,
+) -> (Vec<usize>, Option<AttemptFailure>) {
     let (mut again, mut last) = (Vec::new(), None);
-    let mut fail = |positions: Vec<usize>, failure: Failure| match crud::retry::next(failure.clone(), true) {
-        crud::retry::Next::Wait { .. } => {
+    let mut fail = |positions: Vec<usize>, failure: AttemptFailure| match crud::retry::next(failure.clone(), true) {
+        crud::retry::RetryDecision::Wait { .. } => {
             again.extend(positions);
             last = Some(failure);
         }
-        crud::retry::Next::Fail(error) => {
+        crud::retry::RetryDecision::Fail(error) => {
             failures.extend(positions.into_iter().map(|position| RowFailure { position, error: error.clone() }));
         }
     };
@@ -243,8 +254,8 @@ fn sort_out(outcomes: Vec<PartOutcome>, failures: &mut Vec<RowFailure>) -> (Vec<
         match outcome {
             Err(failure) => fail(positions, failure),
             Ok(refused) => {
-                for wire::Failure { position, error } in refused {
-                    fail(vec![position], Failure::Refused(error, 0));
+                for wire::FailedRow { position, error } in refused {
+                    fail(vec![position], AttemptFailure::Refused(error, 0));
                 }
             }
         }
@@ -254,19 +265,19 @@ fn sort_out(outcomes: Vec<PartOutcome>, failures: &mut Vec<RowFailure>) -> (Vec<
 }
 
 fn select_at(
-    target: &Target,
+    target: &ReplicasetRoute,
     layout: &Layout,
     selection: &Selection,
     ranges: &[BucketRange],
     count_only: bool,
     deadline: Deadline,
-) -> Result<Found, Failure> {
+) -> Result<FoundRows, AttemptFailure> {
     let peer = match master_of(target)? {
-        Master::Here => {
+        Master::Local => {
             let found = storage::get().and_then(|storage| storage.select(layout, selection, ranges, count_only));
-            return found.map_err(|error| Failure::Refused(error, 0));
+            return found.map_err(|error| AttemptFailure::Refused(error, 0));
         }
-        Master::At(peer) => peer,
+        Master::Remote(peer) => peer,
     };
     let mut args = Vec::new();
     let names_version = node::get().is_ok_and(|node| node.state().format >= BATCHES);
@@ -278,20 +289,20 @@ fn select_at(
     if names_version {
         msgpack::write_uint(&mut args, layout.table.version);
     }
-    let answer = peer::call(peer, select::DOOR, &args, deadline)?;
-    read_found(&answer, count_only).map_err(Failure::NoAnswer)
+    let answer = peer::call(peer, select::SELECT_RPC, &args, deadline)?;
+    read_found(&answer, count_only).map_err(AttemptFailure::NoAnswer)
 }
 
-fn read_found(answer: &[u8], count_only: bool) -> Result<Found> {
+fn read_found(answer: &[u8], count_only: bool) -> Result<FoundRows> {
     let broken = |_| Error::new(Code::Internal, "another instance sent rows that cannot be read");
     let mut reader = Reader::new(answer);
     if count_only {
-        return Ok(Found { count: reader.uint().map_err(broken)?, ..Found::default() });
+        return Ok(FoundRows { count: reader.uint().map_err(broken)?, ..FoundRows::default() });
     }
     let len = reader.array_len().map_err(broken)?;
     let mut tuples = Vec::with_capacity(len);
     for _ in 0..len {
         tuples.push(reader.raw().map_err(broken)?.to_vec());
     }
-    Ok(Found { count: len as u64, tuples })
+    Ok(FoundRows { count: len as u64, tuples })
 }

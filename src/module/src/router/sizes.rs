@@ -1,7 +1,7 @@
 //! Rejects a write that is too large for one of its masters before any replicaset receives its part.
 
-use super::scatter::Rows;
-use super::{Master, Router, TableRoute, Target};
+use super::scatter::EncodedRows;
+use super::{Master, ReplicasetRoute, Router, TableRoute};
 use crate::host::Deadline;
 use crate::net::ARGS_BYTES_MAX;
 use model::{BucketId, Code, Result, TableId};
@@ -12,8 +12,8 @@ impl Router {
     /// Checks that these rows fit the size limit of each master.
     ///
     /// Errors: as `check_sizes`.
-    pub fn check_rows(&self, route: &TableRoute, rows: &Rows, deadline: Deadline) -> Result<()> {
-        let sizes = rows.places.iter().map(|(place, bucket)| (*bucket, place.len()));
+    pub fn check_rows(&self, route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<()> {
+        let sizes = rows.spans.iter().map(|(place, bucket)| (*bucket, place.len()));
         self.check_sizes(route.layout.table.id, sizes, deadline)
     }
 
@@ -30,13 +30,13 @@ impl Router {
         if changes.clone().map(|(_, bytes)| bytes).sum::<usize>() <= ARGS_BYTES_MAX {
             return Ok(());
         }
-        let mut parts: HashMap<*const Target, (Rc<Target>, usize)> = HashMap::new();
+        let mut parts: HashMap<*const ReplicasetRoute, (Rc<ReplicasetRoute>, usize)> = HashMap::new();
         for (bucket, bytes) in changes {
             let target = self.target(table, bucket)?;
             parts.entry(Rc::as_ptr(&target)).or_insert((target, 0)).1 += bytes;
         }
         for (target, bytes) in parts.into_values() {
-            let Some(Master::At(peer)) = &target.master else { continue };
+            let Some(Master::Remote(peer)) = &target.master else { continue };
             match peer.check_size(bytes, deadline) {
                 Err(failure) if failure.error.code == Code::LimitExceeded => return Err(failure.error),
                 // The write itself waits for an unreachable master.

@@ -15,26 +15,26 @@ use model::{Code, Error, InstanceName, Result};
 use std::cell::RefCell;
 use wire::message::{decode, encode};
 
-pub const DOOR: &str = "picodata.peer.stopping";
+pub const STOPPING_RPC: &str = "picodata.peer.stopping";
 
 const FIBERS_MAX: usize = 64;
 const ECHO_MS: u64 = 1_000;
 
-struct Stopping {
+struct StoppingPeer {
     uuid: String,
     name: InstanceName,
     incarnation: u64,
 }
 
 thread_local! {
-    static STOPPING: RefCell<Vec<Stopping>> = const { RefCell::new(Vec::new()) };
+    static STOPPING: RefCell<Vec<StoppingPeer>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Errors: `NotReady` when the peer has announced that it is stopping.
 pub fn check(peer: &InstancePeer) -> Result<()> {
     STOPPING.with_borrow_mut(|all| {
         let Some(at) = all.iter().position(|one| one.uuid == peer.uuid()) else { return Ok(()) };
-        let Stopping { name, incarnation, .. } = &all[at];
+        let StoppingPeer { name, incarnation, .. } = &all[at];
         // Once the peer is offline or has restarted, the catalog has its state and this entry is obsolete.
         if node::get()?.state().topology.is_alive(name, *incarnation) {
             return Err(Error::new(Code::NotReady, format!("instance {name} is stopping")));
@@ -48,20 +48,20 @@ pub fn check(peer: &InstancePeer) -> Result<()> {
 pub fn announce(node: &'static Node, deadline: Deadline) -> Vec<InstanceName> {
     let state = node.state();
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != node.me.name);
-    tell(node, others.map(|other| other.name.clone()).collect(), deadline)
+    notify(node, others.map(|other| other.name.clone()).collect(), deadline)
 }
 
 /// Waits until these instances have received all responses sent so far, by repeating the exchange after them.
 pub fn flush(node: &'static Node, notified: Vec<InstanceName>, deadline: Deadline) {
-    tell(node, notified, deadline);
+    notify(node, notified, deadline);
 }
 
-fn tell(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> Vec<InstanceName> {
+fn notify(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> Vec<InstanceName> {
     let notify_one = |name: InstanceName| -> Task<Option<InstanceName>> {
         Box::new(move || {
-            let args = encode(&(&node.me.name, node.facts.incarnation.get())).ok()?;
+            let args = encode(&(&node.me.name, node.status.incarnation.get())).ok()?;
             // An older build lacks this endpoint; its requests are simply rejected.
-            node.ask(&name, DOOR, &args, deadline).ok().map(|()| name)
+            node.invoke(&name, STOPPING_RPC, &args, deadline).ok().map(|()| name)
         })
     };
     let notified = side_by_side::run("pico_stopping", FIBERS_MAX, names.into_iter().map(notify_one).collect());
@@ -70,7 +70,7 @@ fn tell(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> Ve
 
 /// `picodata.peer.stopping(name, incarnation)`
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let (node, args) = (node::get()?, call.copy());
+    let (node, args) = (node::get()?, call.copy_args());
     let (name, incarnation): (InstanceName, u64) = decode(&args)?;
     if name == node.me.name {
         return Ok(());
@@ -78,9 +78,9 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let uuid = node.state().topology.instance(&name)?.uuid.clone();
     STOPPING.with_borrow_mut(|all| {
         all.retain(|one| one.name != name);
-        all.push(Stopping { uuid, name: name.clone(), incarnation });
+        all.push(StoppingPeer { uuid, name: name.clone(), incarnation });
     });
     // Yield, so that the operations batched in this event loop turn are sent first.
     fiber::sleep_zero();
-    node.ask(&name, DOOR, &args, Deadline::after_ms(ECHO_MS))
+    node.invoke(&name, STOPPING_RPC, &args, Deadline::after_ms(ECHO_MS))
 }

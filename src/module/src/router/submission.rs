@@ -5,30 +5,30 @@ use crate::host::{Deadline, clock, context, random};
 use crate::node;
 use catalog::State;
 use crud::wire;
-use model::error::missing;
+use model::error::unknown_name_error;
 use model::msgpack::Reader;
 use model::routine::RoutineKind;
 use model::{Code, Error, Result, RoleId};
 use sql::cluster::Operation;
 use tasks::request::Request;
-use tasks::{Home, Id, Policy, Schedule, Submission, Task};
+use tasks::{KeyLocation, Schedule, Submission, Task, TaskId, TaskPolicy};
 
-static PROCEDURES: Policy =
-    Policy { queue: None, at_most_once: None, attempts: None, timeout_ms: None, priority: None };
+static PROCEDURE_POLICY: TaskPolicy =
+    TaskPolicy { queue: None, at_most_once: None, attempts: None, timeout_ms: None, priority: None };
 
 pub fn is_procedure(state: &State, name: &str) -> bool {
     state.schema.routines.get(name).is_some_and(|routine| routine.kind == RoutineKind::Procedure)
 }
 
 /// The policy of a handler. Errors: `NoSuchFunction` with the nearest name.
-pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s Policy> {
+pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s TaskPolicy> {
     match state.programs.handler(name) {
         Some(handler) => Ok(&handler.policy),
-        None if is_procedure(state, name) => Ok(&PROCEDURES),
+        None if is_procedure(state, name) => Ok(&PROCEDURE_POLICY),
         None => {
             let names = state.programs.manifests().flat_map(|manifest| manifest.tasks.keys());
             let names = names.chain(state.schema.routines.keys()).map(String::as_str).filter(|known| *known != name);
-            let mut error = missing(Code::NoSuchFunction, "handler for the task", name, names);
+            let mut error = unknown_name_error(Code::NoSuchFunction, "handler for the task", name, names);
             error.hint.get_or_insert_with(|| "name one of the `tasks` of a role as ROLE.TASK, or a procedure".into());
             Err(error)
         }
@@ -37,7 +37,7 @@ pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s Policy> {
 
 impl Router {
     /// Locates the key of a submission, if it has one. Errors: `NoSuchTable`, `Argument`, errors for an invalid key.
-    pub fn home_of(&self, submission: &Submission) -> Result<Option<Home>> {
+    pub fn home_of(&self, submission: &Submission) -> Result<Option<KeyLocation>> {
         let Some((table, key)) = &submission.place else { return Ok(None) };
         let snapshot = self.snapshot();
         let route = snapshot.table(table)?;
@@ -50,21 +50,21 @@ impl Router {
         }
         let (hash, whole) = route.writer().hashes_of_key(key)?;
         let table = route.layout.table.id;
-        Ok(Some(Home { table, hash, scope: whole ^ u64::from(table) }))
+        Ok(Some(KeyLocation { table, hash, scope: whole ^ u64::from(table) }))
     }
 
     /// The id of a schedule's cursor. Errors: as `home_of`.
-    pub fn cursor_of(&self, name: &str, schedule: &Schedule) -> Result<Id> {
+    pub fn cursor_of(&self, name: &str, schedule: &Schedule) -> Result<TaskId> {
         self.home_of(&schedule.submission).map(|home| schedule.cursor(name, home))
     }
 
     /// Builds the task row from the MessagePack options of `submit`. Does not yield.
     ///
     /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`.
-    pub fn task_of(&self, options: &[u8], caller: RoleId) -> Result<Task> {
+    pub fn build_task(&self, options: &[u8], caller: RoleId) -> Result<Task> {
         let (submission, state) = (Submission::read(options)?, node::get()?.state());
         let (policy, home) = (policy_of(&state, &submission.task)?, self.home_of(&submission)?);
-        state.judge_execute(caller, &submission.task)?;
+        state.check_execute(caller, &submission.task)?;
         // The task of a role's function belongs to its caller. A procedure does not: it runs with its owner's rights.
         let owner = context::caller().filter(|_| !is_procedure(&state, &submission.task)).unwrap_or(caller);
         Ok(submission.into_task(policy, home, owner, clock::wall_us(), [random::number(), random::number()]))
@@ -72,7 +72,7 @@ impl Router {
 
     /// Runs an SQL transaction that submits tasks. Returns the array of its operations' results, and the task ids.
     ///
-    /// Errors: as `task_of` and `transaction`.
+    /// Errors: as `build_task` and `transaction`.
     pub fn submit(
         &self,
         operations: &[Operation],
@@ -80,22 +80,25 @@ impl Router {
         caller: RoleId,
         deadline: Deadline,
     ) -> Result<(Vec<u8>, Vec<String>)> {
-        let follow_ups: Vec<Task> = tasks.iter().map(|options| self.task_of(options, caller)).collect::<Result<_>>()?;
+        let follow_ups: Vec<Task> =
+            tasks.iter().map(|options| self.build_task(options, caller)).collect::<Result<_>>()?;
         let ids = follow_ups.iter().map(|task| task.id().to_string()).collect();
-        self.make_task_table(deadline)?;
+        self.ensure_task_table(deadline)?;
         let at = match (operations.iter().find(|operation| !operation.table.is_global()), &follow_ups[..]) {
             // A single submission is not a follow-up: a full queue or a duplicate key is an error.
             (None, [task]) if operations.is_empty() => {
-                return self.ask(caller, &Request::Submit(Box::new(task.clone())), deadline).map(|_| (vec![0x90], ids));
+                return self
+                    .task_request(caller, &Request::Submit(Box::new(task.clone())), deadline)
+                    .map(|_| (vec![0x90], ids));
             }
-            (None, tasks) => tasks.first().map_or(Id::MIN, Task::id),
-            (Some(first), _) => self.only_target(operations).map(|_| Id::in_bucket(first.bucket, 0))?,
+            (None, tasks) => tasks.first().map_or(TaskId::MIN, Task::id),
+            (Some(first), _) => self.single_target(operations).map(|_| TaskId::in_bucket(first.bucket, 0))?,
         };
-        let operation = super::transaction::joined(operations).into();
-        let answer = self.ask(caller, &Request::Transact { at, operation, follow_ups }, deadline)?;
-        match wire::read_answer(&mut Reader::new(&answer))? {
-            wire::Answer::Done(done) => Ok((done.first.unwrap_or(&[0x90]).to_vec(), ids)),
-            wire::Answer::Refused(error, _) => Err(error),
+        let operation = super::transaction::encode_transaction(operations).into();
+        let answer = self.task_request(caller, &Request::Transact { at, operation, follow_ups }, deadline)?;
+        match wire::read_response(&mut Reader::new(&answer))? {
+            wire::OpResponse::Done(done) => Ok((done.first.unwrap_or(&[0x90]).to_vec(), ids)),
+            wire::OpResponse::Refused(error, _) => Err(error),
         }
     }
 }

@@ -2,19 +2,19 @@
 //! tier, so a request by id searches the tiers.
 
 use super::tasks::send_to;
-use super::{Master, Router, Snapshot, Target};
+use super::{Master, ReplicasetRoute, Router, Snapshot};
 use crate::host::Deadline;
 use crate::node;
-use crud::retry::Failure;
+use crud::retry::AttemptFailure;
 use crud::wire::Op;
 use model::msgpack::Reader;
 use model::{BucketId, Code, Error, Result, RoleId, TableId, TierBuckets};
 use std::rc::Rc;
 use tasks::request::Request;
-use tasks::{Id, Task};
+use tasks::{Task, TaskId};
 use wire::message::encode;
 
-fn no_such_task(id: Id) -> Error {
+fn no_such_task(id: TaskId) -> Error {
     Error::new(Code::NoSuchTask, format!("there is no task {id}"))
 }
 
@@ -34,12 +34,12 @@ impl Snapshot {
     }
 
     pub fn tier_of_task(&self, task: &Task) -> Option<&TierBuckets> {
-        self.tier_of_tasks(task.place())
+        self.tier_of_tasks(task.table_and_key())
     }
 
-    fn master_in(&self, tier: Option<&TierBuckets>, id: Id) -> Result<Rc<Target>, Failure> {
+    fn master_in(&self, tier: Option<&TierBuckets>, id: TaskId) -> Result<Rc<ReplicasetRoute>, AttemptFailure> {
         let tier = tier.ok_or_else(|| no_such_task(id));
-        tier.and_then(|tier| self.target(sharding::bucket_in(tier, id.home as u64))).map_err(Failure::NotSent)
+        tier.and_then(|tier| self.target(sharding::bucket_in(tier, id.home as u64))).map_err(AttemptFailure::NotSent)
     }
 
     /// Whether a transaction touches sharded rows. Errors: `SchemaChanged` when they have changed tier since it was
@@ -63,9 +63,9 @@ impl Router {
         caller: RoleId,
         request: &Request,
         deadline: Deadline,
-    ) -> Result<Vec<u8>, Failure> {
+    ) -> Result<Vec<u8>, AttemptFailure> {
         let (snapshot, id) = (self.snapshot(), request.id());
-        let send = |target: &Rc<Target>| send_to(target, caller, request, deadline);
+        let send = |target: &Rc<ReplicasetRoute>| send_to(target, caller, request, deadline);
         let target = match request {
             Request::Submit(task) | Request::Deliver { outgoing: task, .. } => match snapshot.tier_of_task(task) {
                 None => self
@@ -74,25 +74,27 @@ impl Router {
                 tier => snapshot.master_in(tier, id)?,
             },
             Request::Transact { operation, follow_ups, .. }
-                if !snapshot.has_rows(operation).map_err(Failure::NotSent)? =>
+                if !snapshot.has_rows(operation).map_err(AttemptFailure::NotSent)? =>
             {
                 let tier = follow_ups.first().and_then(|task| snapshot.tier_of_task(task));
                 snapshot.master_in(tier.or(snapshot.tier_of_tasks(None)), id)?
             }
-            // The ids of these requests come from `Id::in_bucket`.
+            // The ids of these requests come from `TaskId::in_bucket`.
             Request::Transact { .. } | Request::Once { .. } | Request::Unclaim { .. } => {
-                snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(Failure::NotSent)?
+                snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(AttemptFailure::NotSent)?
             }
-            Request::Exists(_) => return encode(&self.holder_of(id, deadline)?.is_some()).map_err(Failure::NotSent),
+            Request::Exists(_) => {
+                return encode(&self.holder_of(id, deadline)?.is_some()).map_err(AttemptFailure::NotSent);
+            }
             _ => return self.search(id, deadline, send),
         };
         send(&target)
     }
 
     /// The replicaset that has a row with this id.
-    pub fn holder_of(&self, id: Id, deadline: Deadline) -> Result<Option<Rc<Target>>, Failure> {
+    pub fn holder_of(&self, id: TaskId, deadline: Deadline) -> Result<Option<Rc<ReplicasetRoute>>, AttemptFailure> {
         match self.search(id, deadline, |target| find_at(target, id, deadline).map(|()| Rc::clone(target))) {
-            Err(Failure::Refused(error, _)) if error.code == Code::NoSuchTask => Ok(None),
+            Err(AttemptFailure::Refused(error, _)) if error.code == Code::NoSuchTask => Ok(None),
             found => found.map(Some),
         }
     }
@@ -100,29 +102,29 @@ impl Router {
     /// Queries the owner of the task's bucket in each tier in turn, until one has the task.
     pub fn search<T>(
         &self,
-        id: Id,
+        id: TaskId,
         deadline: Deadline,
-        ask: impl Fn(&Rc<Target>) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let (snapshot, node) = (self.snapshot(), node::get().map_err(Failure::NotSent)?);
+        ask: impl Fn(&Rc<ReplicasetRoute>) -> Result<T, AttemptFailure>,
+    ) -> Result<T, AttemptFailure> {
+        let (snapshot, node) = (self.snapshot(), node::get().map_err(AttemptFailure::NotSent)?);
         let tiers = snapshot.tasks.as_ref().map(|tasks| tasks.tiers.as_slice()).unwrap_or_default();
-        let (mut not_found, mut inconclusive) = (Failure::Refused(no_such_task(id), 0), None);
+        let (mut not_found, mut inconclusive) = (AttemptFailure::Refused(no_such_task(id), 0), None);
         let mut targets =
             tiers.iter().map(|tier| snapshot.master_in(Some(&tier.buckets), id)).collect::<Result<Vec<_>, _>>()?;
         // Try the local master first, so that a local task does not wait for another tier.
-        targets.sort_by_key(|target| !matches!(target.master, Some(Master::Here)));
+        targets.sort_by_key(|target| !matches!(target.master, Some(Master::Local)));
         for target in &targets {
             match ask(target) {
                 // A master that does not have the task also reports a stale token.
-                Err(stale @ Failure::Refused(Error { code: Code::StaleToken, .. }, _))
+                Err(stale @ AttemptFailure::Refused(Error { code: Code::StaleToken, .. }, _))
                     if tiers.len() == 1 || find_at(target, id, deadline).is_ok() =>
                 {
                     return Err(stale);
                 }
-                Err(failure @ Failure::Refused(Error { code: Code::NoSuchTask | Code::StaleToken, .. }, _)) => {
+                Err(failure @ AttemptFailure::Refused(Error { code: Code::NoSuchTask | Code::StaleToken, .. }, _)) => {
                     not_found = failure
                 }
-                Err(failure @ (Failure::Refused(..) | Failure::NotSent(_))) => {
+                Err(failure @ (AttemptFailure::Refused(..) | AttemptFailure::NotSent(_))) => {
                     inconclusive = inconclusive.filter(is_final).or(Some(failure))
                 }
                 answer => return answer,
@@ -130,21 +132,21 @@ impl Router {
         }
         if inconclusive.is_none() && tiers.len() > 1 {
             // The task may have moved from a tier that was queried later to one that was queried earlier.
-            node.catch_up(deadline).map_err(Failure::NotSent)?;
+            node.catch_up(deadline).map_err(AttemptFailure::NotSent)?;
             let has_moved = self.snapshot().switched != snapshot.switched;
-            inconclusive =
-                has_moved.then(|| Failure::Refused(Error::new(Code::WrongBucket, "tasks have changed their tier"), 0));
+            inconclusive = has_moved
+                .then(|| AttemptFailure::Refused(Error::new(Code::WrongBucket, "tasks have changed their tier"), 0));
         }
         Err(inconclusive.unwrap_or(not_found))
     }
 }
 
 /// Errors: `NoSuchTask` when the replicaset has no row with this id.
-fn find_at(target: &Rc<Target>, id: Id, deadline: Deadline) -> Result<(), Failure> {
+fn find_at(target: &Rc<ReplicasetRoute>, id: TaskId, deadline: Deadline) -> Result<(), AttemptFailure> {
     let answer = send_to(target, model::access::ADMIN, &Request::Exists(id), deadline)?;
-    if Reader::new(&answer).bool() == Ok(false) { Err(Failure::Refused(no_such_task(id), 0)) } else { Ok(()) }
+    if Reader::new(&answer).bool() == Ok(false) { Err(AttemptFailure::Refused(no_such_task(id), 0)) } else { Ok(()) }
 }
 
-fn is_final(failure: &Failure) -> bool {
-    matches!(crud::retry::next(failure.clone(), false), crud::retry::Next::Fail(_))
+fn is_final(failure: &AttemptFailure) -> bool {
+    matches!(crud::retry::next(failure.clone(), false), crud::retry::RetryDecision::Fail(_))
 }

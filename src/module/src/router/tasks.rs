@@ -2,11 +2,11 @@
 //! into batches; each batch is one RPC and one transaction.
 
 use super::execute::master_of;
-use super::{Master, Router, TableRoute, Target, peer};
+use super::{Master, ReplicasetRoute, Router, TableRoute, peer};
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Deadline, Event, door, fiber};
 use crate::node::{self, schema_change};
-use crud::retry::Failure;
+use crud::retry::AttemptFailure;
 use model::msgpack::write_array_len;
 use model::table::TASK_ROWS;
 use model::{Code, Error, Result, RoleId};
@@ -17,100 +17,114 @@ use tasks::request::Request;
 use wire::message::decode;
 
 /// Takes pairs of a caller and a `Request`; returns `Responses`.
-pub const DOOR: &str = "picodata.peer.tasks";
-pub type Answers = Vec<Result<ByteBuf>>;
+pub const TASKS_RPC: &str = "picodata.peer.tasks";
+pub type Responses = Vec<Result<ByteBuf>>;
 
 /// Small enough that the WAL and the replicas process one batch while the master runs the next.
-const PARCEL_REQUESTS_MAX: usize = 64;
+const BATCH_REQUESTS_MAX: usize = 64;
 const FIBERS_MAX: usize = 256;
-const PARCEL_BYTES_MAX: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Requests that are sent in one RPC.
-struct Parcel {
-    target: Rc<Target>,
+struct RequestBatch {
+    target: Rc<ReplicasetRoute>,
     requests: RefCell<Vec<u8>>,
     count: Cell<usize>,
     deadline: Cell<Deadline>,
-    answers: RefCell<Option<Result<Answers, Failure>>>,
-    answered: Event,
+    responses: RefCell<Option<Result<Responses, AttemptFailure>>>,
+    completed: Event,
 }
 
 thread_local! {
     /// Batches that have not been sent yet.
-    static OPEN: RefCell<Vec<Rc<Parcel>>> = const { RefCell::new(Vec::new()) };
+    static OPEN: RefCell<Vec<Rc<RequestBatch>>> = const { RefCell::new(Vec::new()) };
 }
 
-impl Parcel {
-    fn open(target: &Rc<Target>, deadline: Deadline) -> Result<Rc<Parcel>> {
-        let has_room = |batch: &&Rc<Parcel>| {
+impl RequestBatch {
+    fn open(target: &Rc<ReplicasetRoute>, deadline: Deadline) -> Result<Rc<RequestBatch>> {
+        let has_room = |batch: &&Rc<RequestBatch>| {
             Rc::ptr_eq(&batch.target, target)
-                && batch.count.get() < PARCEL_REQUESTS_MAX
-                && batch.requests.borrow().len() < PARCEL_BYTES_MAX
+                && batch.count.get() < BATCH_REQUESTS_MAX
+                && batch.requests.borrow().len() < BATCH_BYTES_MAX
         };
         if let Some(batch) = OPEN.with_borrow(|open| open.iter().find(has_room).cloned()) {
             return Ok(batch);
         }
-        let batch = Rc::new(Parcel {
+        let batch = Rc::new(RequestBatch {
             target: Rc::clone(target),
             requests: RefCell::default(),
             count: Cell::new(0),
             deadline: Cell::new(deadline),
-            answers: RefCell::default(),
-            answered: Event::new()?,
+            responses: RefCell::default(),
+            completed: Event::new()?,
         });
         let to_send = Rc::clone(&batch);
         let ahead = OPEN.with_borrow(|open| open.iter().filter(|other| Rc::ptr_eq(&other.target, target)).count());
         // The fiber runs after those that are ready now, and one loop turn after the previous batch.
         fiber::spawn("pico_parcel", move || {
             (0..ahead).for_each(|_| fiber::sleep_zero());
-            to_send.leave();
+            to_send.send();
         })?;
         OPEN.with_borrow_mut(|open| open.push(Rc::clone(&batch)));
         Ok(batch)
     }
 
-    fn leave(self: Rc<Self>) {
+    fn send(self: Rc<Self>) {
         OPEN.with_borrow_mut(|open| open.retain(|other| !Rc::ptr_eq(other, &self)));
         let mut args = Vec::new();
         write_array_len(&mut args, self.count.get());
         args.append(&mut self.requests.take());
-        let reply = call_master(&self.target, DOOR, &args, self.deadline.get());
-        self.answers.replace(Some(reply.and_then(|reply| decode(&reply).map_err(Failure::NoAnswer))));
-        self.answered.notify_all();
+        let reply = call_master(&self.target, TASKS_RPC, &args, self.deadline.get());
+        self.responses.replace(Some(reply.and_then(|reply| decode(&reply).map_err(AttemptFailure::NoAnswer))));
+        self.completed.notify_all();
     }
 
-    fn take_answer(&self, at: usize) -> Option<Result<Vec<u8>, Failure>> {
-        Some(match self.answers.borrow_mut().as_mut()?.as_mut().map(|answers| answers.get_mut(at)) {
+    fn take_response(&self, at: usize) -> Option<Result<Vec<u8>, AttemptFailure>> {
+        Some(match self.responses.borrow_mut().as_mut()?.as_mut().map(|answers| answers.get_mut(at)) {
             Ok(Some(Ok(answer))) => Ok(std::mem::take(answer).into_vec()),
-            Ok(Some(Err(error))) if error.code == Code::Unknown => Err(Failure::NoAnswer(error.clone())),
-            Ok(Some(Err(error))) => Err(Failure::Refused(error.clone(), 0)),
-            Ok(None) => Err(Failure::NoAnswer(Error::internal("a task request got no response"))),
+            Ok(Some(Err(error))) if error.code == Code::Unknown => Err(AttemptFailure::NoAnswer(error.clone())),
+            Ok(Some(Err(error))) => Err(AttemptFailure::Refused(error.clone(), 0)),
+            Ok(None) => Err(AttemptFailure::NoAnswer(Error::internal("a task request got no response"))),
             Err(failure) => Err(failure.clone()),
         })
     }
 }
 
 /// Calls an RPC of a replicaset's master, which may be this instance.
-pub fn call_master(target: &Target, name: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, Failure> {
+pub fn call_master(
+    target: &ReplicasetRoute,
+    name: &str,
+    args: &[u8],
+    deadline: Deadline,
+) -> Result<Vec<u8>, AttemptFailure> {
     match master_of(target)? {
-        Master::Here => {
-            let door = door::find(name).ok_or_else(|| Failure::NotSent(door::not_open(name)))?;
-            door.run(args).map_err(|error| Failure::Refused(error, 0))
+        Master::Local => {
+            let door = door::find(name).ok_or_else(|| AttemptFailure::NotSent(door::not_registered_error(name)))?;
+            door.run(args).map_err(|error| AttemptFailure::Refused(error, 0))
         }
-        Master::At(peer) => peer::call(peer, name, args, deadline),
+        Master::Remote(peer) => peer::call(peer, name, args, deadline),
     }
 }
 
 /// Sends a request to one replicaset, once.
-pub fn send_to(target: &Rc<Target>, caller: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>, Failure> {
-    let batch = Parcel::open(target, deadline).map_err(Failure::NotSent)?;
+pub fn send_to(
+    target: &Rc<ReplicasetRoute>,
+    caller: RoleId,
+    request: &Request,
+    deadline: Deadline,
+) -> Result<Vec<u8>, AttemptFailure> {
+    let batch = RequestBatch::open(target, deadline).map_err(AttemptFailure::NotSent)?;
     let written = rmp_serde::encode::write(&mut *batch.requests.borrow_mut(), &(caller, request));
-    written.map_err(|error| Failure::NotSent(Error::internal(format!("cannot encode a task request: {error}"))))?;
+    written
+        .map_err(|error| AttemptFailure::NotSent(Error::internal(format!("cannot encode a task request: {error}"))))?;
     let at = batch.count.replace(batch.count.get() + 1);
     if deadline > batch.deadline.get() {
         batch.deadline.set(deadline);
     }
-    batch.answered.wait_until(deadline, "the task's master", || batch.take_answer(at)).map_err(Failure::NoAnswer)?
+    batch
+        .completed
+        .wait_until(deadline, "the task's master", || batch.take_response(at))
+        .map_err(AttemptFailure::NoAnswer)?
 }
 
 impl Router {
@@ -120,15 +134,15 @@ impl Router {
     }
 
     /// Creates the task table if it does not exist. Errors: those of a schema change.
-    pub fn make_task_table(&self, deadline: Deadline) -> Result<()> {
+    pub fn ensure_task_table(&self, deadline: Deadline) -> Result<()> {
         if self.task_table().is_some() {
             return Ok(());
         }
         let node = node::get()?;
         let founding =
-            node.state().topology.tiers.values().find(|tier| tier.is_founding()).map(|tier| tier.name.clone());
+            node.state().topology.tiers.values().find(|tier| tier.is_initial()).map(|tier| tier.name.clone());
         let table = tasks::table::definition(founding.unwrap_or_else(|| node.config.tier.as_str().into()));
-        match schema_change::create_own(table, deadline) {
+        match schema_change::create_system_table(table, deadline) {
             Err(error) if error.code != Code::AlreadyExists => Err(error),
             _ => self.changed.wait_until(deadline, TASK_ROWS, || self.task_table().map(drop)),
         }
@@ -137,11 +151,11 @@ impl Router {
     /// Runs a task request on the master that owns its bucket.
     ///
     /// Errors: those of the request; `Timeout` when nothing was done; `Unknown` when the outcome is unknown.
-    pub fn ask(&self, caller: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>> {
+    pub fn task_request(&self, caller: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>> {
         let mut may_have_written = false;
-        let result = self.patiently(deadline, !request.is_repeatable(), || {
+        let result = self.with_retries(deadline, !request.is_repeatable(), || {
             let answer = self.send_to_home(caller, request, deadline);
-            may_have_written |= matches!(answer, Err(Failure::NoAnswer(_)))
+            may_have_written |= matches!(answer, Err(AttemptFailure::NoAnswer(_)))
                 && !matches!(request, Request::Get(_) | Request::ScheduleStatus(_));
             answer
         });
@@ -156,9 +170,10 @@ impl Router {
     }
 
     /// Runs many task requests concurrently, as `admin`.
-    pub fn ask_all(&'static self, requests: Vec<Request>, deadline: Deadline) -> Result<Vec<Result<Vec<u8>>>> {
-        let ask =
-            |request: Request| -> Task<_> { Box::new(move || self.ask(model::access::ADMIN, &request, deadline)) };
+    pub fn task_requests(&'static self, requests: Vec<Request>, deadline: Deadline) -> Result<Vec<Result<Vec<u8>>>> {
+        let ask = |request: Request| -> Task<_> {
+            Box::new(move || self.task_request(model::access::ADMIN, &request, deadline))
+        };
         side_by_side::run("pico_requests", FIBERS_MAX, requests.into_iter().map(ask).collect())
     }
 }

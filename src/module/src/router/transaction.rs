@@ -1,17 +1,17 @@
 //! SQL transactions: sends operations on keys of one replicaset to its master as a single operation.
 
-use super::execute::operate_at;
-use super::{Router, TableRoute, Target};
+use super::execute::run_on_master;
+use super::{ReplicasetRoute, Router, TableRoute};
 use crate::host::Deadline;
-use crud::retry::Failure;
-use crud::wire::{self, Answer};
+use crud::retry::AttemptFailure;
+use crud::wire::{self, OpResponse};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Engine, Error, Result};
 use sql::cluster::Operation;
 use std::rc::Rc;
 
 /// Encodes the operations as one transaction operation.
-pub(super) fn joined(operations: &[Operation]) -> Vec<u8> {
+pub(super) fn encode_transaction(operations: &[Operation]) -> Vec<u8> {
     let mut operation = Vec::with_capacity(operations.iter().map(|op| op.bytes.len()).sum::<usize>() + 32);
     wire::write_transaction_head(&mut operation, operations.len());
     operations.iter().for_each(|op| operation.extend_from_slice(&op.bytes));
@@ -20,12 +20,8 @@ pub(super) fn joined(operations: &[Operation]) -> Vec<u8> {
 
 /// Runs `Get` operations on a memtx table, those for one replicaset as one transaction. Returns their tuples in the order
 /// of the operations. Makes one attempt: None when a replicaset refuses or does not answer.
-pub fn read_together(
-    route: &TableRoute,
-    gets: &[(BucketId, Vec<u8>)],
-    deadline: Deadline,
-) -> Option<Vec<Option<Vec<u8>>>> {
-    let mut groups: Vec<(&Target, Vec<usize>)> = Vec::new();
+pub fn get_batch(route: &TableRoute, gets: &[(BucketId, Vec<u8>)], deadline: Deadline) -> Option<Vec<Option<Vec<u8>>>> {
+    let mut groups: Vec<(&ReplicasetRoute, Vec<usize>)> = Vec::new();
     for (position, (bucket, _)) in gets.iter().enumerate() {
         let target = &**route.target(*bucket)?;
         match groups.iter_mut().find(|(known, _)| known.replicaset == target.replicaset) {
@@ -38,7 +34,7 @@ pub fn read_together(
         let mut operation = Vec::new();
         wire::write_transaction_head(&mut operation, positions.len());
         positions.iter().for_each(|position| operation.extend_from_slice(&gets[*position].1));
-        let answer = operate_at(target, &operation, route.layout.table.durability, deadline).ok()?;
+        let answer = run_on_master(target, &operation, route.layout.table.durability, deadline).ok()?;
         let mut results = Reader::new(first_of(&mut Reader::new(&answer))??);
         results.array_len().ok()?;
         for position in positions {
@@ -50,9 +46,9 @@ pub fn read_together(
 
 /// Reads the next response and returns its first object, if it has one; None for an error response.
 fn first_of<'a>(answers: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
-    match wire::read_answer(answers).ok()? {
-        Answer::Done(done) => Some(done.first),
-        Answer::Refused(..) => None,
+    match wire::read_response(answers).ok()? {
+        OpResponse::Done(done) => Some(done.first),
+        OpResponse::Refused(..) => None,
     }
 }
 
@@ -63,25 +59,25 @@ impl Router {
     /// Errors: `InvalidStatement` when the buckets are of several replicasets, `Unsupported` for vinyl,
     /// `SchemaChanged`; the error of an operation; `Unknown` when no response came.
     pub fn transaction(&'static self, operations: Vec<Operation>, deadline: Deadline) -> Result<Vec<u8>> {
-        let operation = joined(&operations);
+        let operation = encode_transaction(&operations);
         let durability = operations.iter().map(|op| op.table.durability).max().unwrap_or_default();
-        let answer = self.patiently(deadline, true, || {
-            let target = self.only_target(&operations).map_err(Failure::NotSent)?;
-            let answer = operate_at(&target, &operation, durability, deadline)?;
-            match wire::read_answer(&mut Reader::new(&answer)).map_err(Failure::NoAnswer)? {
-                Answer::Done(done) => Ok(done.first.unwrap_or(&[0x90]).to_vec()),
-                Answer::Refused(error, version) => Err(Failure::Refused(error, version)),
+        let answer = self.with_retries(deadline, true, || {
+            let target = self.single_target(&operations).map_err(AttemptFailure::NotSent)?;
+            let answer = run_on_master(&target, &operation, durability, deadline)?;
+            match wire::read_response(&mut Reader::new(&answer)).map_err(AttemptFailure::NoAnswer)? {
+                OpResponse::Done(done) => Ok(done.first.unwrap_or(&[0x90]).to_vec()),
+                OpResponse::Refused(error, version) => Err(AttemptFailure::Refused(error, version)),
             }
         });
         match operations.iter().find(|op| !op.table.is_global()) {
-            Some(op) => answer.map_err(|error| op.table.explain(op.bucket, error)),
+            Some(op) => answer.map_err(|error| op.table.add_tier_context(op.bucket, error)),
             None => answer,
         }
     }
 
     /// The replicaset that owns the buckets of all operations.
-    pub(super) fn only_target(&self, operations: &[Operation]) -> Result<Rc<Target>> {
-        let mut only: Option<(Rc<Target>, &str)> = None;
+    pub(super) fn single_target(&self, operations: &[Operation]) -> Result<Rc<ReplicasetRoute>> {
+        let mut only: Option<(Rc<ReplicasetRoute>, &str)> = None;
         for op in operations {
             let route = self.route_of(&op.table)?;
             if route.has_switched_since(&op.table) {

@@ -25,13 +25,13 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         });
     }
     node.storage_changed.wait_until(deadline, "this master to take over", || (!space::is_read_only()).then_some(()))?;
-    reconciler::follow(node)?;
+    reconciler::reconcile(node)?;
     if all.iter().any(|work| work.adds_unique && work.table.is_global()) {
         reconciler::await_members(node, pending.index, deadline)?;
     }
     node.schema_work.run(deadline, || {
         // The leader repeats its request during long work.
-        if node.facts.schema.borrow().as_ref() == Some(&(pending.id, None)) {
+        if node.status.schema.borrow().as_ref() == Some(&(pending.id, None)) {
             return Ok(());
         }
         all.iter().try_for_each(|work| build_table(node, pending, work))?;
@@ -48,14 +48,14 @@ fn build_table(node: &Node, pending: &PendingChange, work: &TableWork) -> Result
     rows::check_pending(node, pending.id)?;
     let (state, table) = (node.state(), &work.table);
     if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
-        return Err(storage::lost(&table.name));
+        return Err(storage::lost_table_error(&table.name));
     }
     rows::prepare(node, pending.id, work)?;
     if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
-        spaces::align(table)?;
+        spaces::update_format(table)?;
     }
     failpoint::reach("schema.rows_prepared");
-    spaces::make(table)
+    spaces::create_or_update(table)
 }
 
 fn makes_durable(change: &SchemaChange) -> bool {

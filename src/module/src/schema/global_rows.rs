@@ -2,7 +2,7 @@
 //! identically on every instance.
 
 use crate::host::Tuple;
-use crate::node::raft::Rows;
+use crate::node::raft::GlobalRowStore;
 use crate::storage::{self, global, spaces};
 use catalog::State;
 use crud::Layout;
@@ -13,15 +13,15 @@ use std::sync::Arc;
 
 pub struct GlobalRows;
 
-impl Rows for GlobalRows {
-    fn is_in_place(&self, state: &State, table: TableId) -> Result<bool> {
-        match state.schema.table_by_id(table).filter(|_| !state.schema.gets_unique_index(table)) {
-            Some(table) => Ok(spaces::is_unique_as_defined(table)? && spaces::takes_nulls_of(table)?),
+impl GlobalRowStore for GlobalRows {
+    fn is_ready(&self, state: &State, table: TableId) -> Result<bool> {
+        match state.schema.table_by_id(table).filter(|_| !state.schema.is_building_unique_index(table)) {
+            Some(table) => Ok(spaces::is_unique_as_defined(table)? && spaces::allows_nulls_of(table)?),
             None => Ok(false),
         }
     }
 
-    fn is_here(&self, table: TableId) -> bool {
+    fn has_space(&self, table: TableId) -> bool {
         spaces::has_index(table, 0).unwrap_or(false)
     }
 
@@ -47,7 +47,7 @@ impl Rows for GlobalRows {
     fn all(&self, state: &State) -> Result<Vec<(TableId, Vec<Tuple>)>> {
         let tables = state.schema.tables.values();
         let filled = tables.filter(|table| table.is_global() && table.state == TableState::Operable);
-        filled.map(|table| Ok((table.id, global::all(table.id)?))).collect()
+        filled.map(|table| Ok((table.id, global::all_rows(table.id)?))).collect()
     }
 
     fn load(&self, _: &State, table: TableId, rows: &[u8]) -> Result<()> {

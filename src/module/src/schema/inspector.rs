@@ -3,8 +3,8 @@
 
 use super::reconciler::{self, SLICE_TABLES};
 use crate::access::logins;
-use crate::host::{Due, fiber, space};
-use crate::node::{self, Inspection, Node};
+use crate::host::{WorkSignal, fiber, space};
+use crate::node::{self, Node, SchemaInspection};
 use crate::router;
 use crate::storage::{self, spaces};
 use catalog::State;
@@ -17,32 +17,33 @@ use xxhash_rust::xxh3::Xxh3;
 /// The delay that lets one inspection cover a burst of changes.
 const GATHER_S: f64 = 0.1;
 /// The first and the maximum pause before differences are checked again.
-const AGAIN_FIRST_MS: u64 = 300;
-const AGAIN_MAX_MS: u64 = 30_000;
+const RECHECK_FIRST_MS: u64 = 300;
+const RECHECK_MAX_MS: u64 = 30_000;
 /// Maximum number of reported differences: they are sent with every report.
-const TOLD_MAX: usize = 10;
+const REPORTED_MAX: usize = 10;
 
 thread_local! {
-    static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
+    static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
     /// The catalog version for which an inspection was last requested.
-    static ASKED: Cell<u64> = const { Cell::new(0) };
+    static REQUESTED_VERSION: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Starts the fiber that inspects.
 pub fn start(node: &'static Node) -> Result<()> {
-    let due: &'static Due = Box::leak(Box::new(Due::new()?));
+    let due: &'static WorkSignal = Box::leak(Box::new(WorkSignal::new()?));
     DUE.set(Some(due));
     fiber::spawn("pico_inspector", move || {
-        let (mut last, mut pause_ms) = (None, AGAIN_FIRST_MS);
+        let (mut last, mut pause_ms) = (None, RECHECK_FIRST_MS);
         while !fiber::is_cancelled() {
             due.wait();
             fiber::sleep(GATHER_S);
-            let outcome = round(node, &mut last).inspect_err(|error| log::warn!("schema: not repaired: {error}"));
+            let outcome =
+                inspect_once(node, &mut last).inspect_err(|error| log::warn!("schema: not repaired: {error}"));
             if outcome == Ok(true) {
-                pause_ms = AGAIN_FIRST_MS;
+                pause_ms = RECHECK_FIRST_MS;
             } else {
                 due.retry_after_ms(pause_ms);
-                pause_ms = (pause_ms * 2).min(AGAIN_MAX_MS);
+                pause_ms = (pause_ms * 2).min(RECHECK_MAX_MS);
             }
         }
     })
@@ -51,7 +52,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 
 /// Schedules an inspection if the schema or the logins changed in the catalog.
 pub fn on_change(state: &State) {
-    if ASKED.replace(version(state)) != version(state) {
+    if REQUESTED_VERSION.replace(version(state)) != version(state) {
         wake();
     }
 }
@@ -78,31 +79,31 @@ fn version(state: &State) -> u64 {
 }
 
 /// Inspects, reports and repairs. Returns whether there is nothing to do until the next change.
-fn round(node: &Node, last: &mut Option<Inspection>) -> Result<bool> {
+fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool> {
     let state = node.state();
-    let mut findings = Findings::of(node, &state)?;
+    let mut findings = Findings::collect(node, &state)?;
     if state.schema.pending.is_some() || version(&node.state()) != version(&state) {
         return Ok(true);
     }
     let can_repair = findings.differs.len() > findings.lost;
-    findings.differs.truncate(TOLD_MAX);
-    let found = Inspection {
+    findings.differs.truncate(REPORTED_MAX);
+    let found = SchemaInspection {
         version: version(&state),
         digest: findings.digest.digest(),
         differs: findings.differs,
-        users_by_hand: logins::made_by_hand()?,
+        users_by_hand: logins::manually_created()?,
     };
     // A difference seen only once may be a change that is still being replicated.
     let is_certain = last.replace(found.clone()).as_ref() == Some(&found) || !can_repair;
     if !is_certain {
         return Ok(false);
     }
-    if node.facts.inspection.replace(Some(found.clone())).as_ref() != Some(&found) {
+    if node.status.inspection.replace(Some(found.clone())).as_ref() != Some(&found) {
         found.differs.iter().for_each(|what| log::warn!("schema: {what}"));
     }
     if can_repair && node.master_term().is_some() && !space::is_read_only() {
         log::info!("schema: repairing differences from the catalog");
-        reconciler::mend(node).and(logins::mend(node))?;
+        reconciler::repair(node).and(logins::repair(node))?;
     }
     Ok(!can_repair)
 }
@@ -116,14 +117,14 @@ struct Findings {
 }
 
 impl Findings {
-    fn of(node: &Node, state: &State) -> Result<Self> {
+    fn collect(node: &Node, state: &State) -> Result<Self> {
         let mut findings = Self::default();
         let tables = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         for (done, table) in (1..).zip(tables) {
             if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
                 findings.lost += 1;
                 findings.differs.push(format!("table {} has lost its space, with its rows", table.name));
-                if storage::get()?.note_lost(table.id) {
+                if storage::get()?.mark_lost(table.id) {
                     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
                 }
             } else {

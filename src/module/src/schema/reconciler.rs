@@ -4,7 +4,7 @@
 //! A master changes Tarantool's schema, and replicas receive the changes by replication. The work is always derived by
 //! comparison and never stored, so after a crash or a full disk the next attempt simply continues it.
 
-use crate::host::{Deadline, Due, failpoint, fiber, space};
+use crate::host::{Deadline, WorkSignal, failpoint, fiber, space};
 use crate::local::box_cfg;
 use crate::node::Node;
 use crate::node::raft::disk;
@@ -27,17 +27,17 @@ const MEMBERS_TIMEOUT_MS: u64 = 1_000;
 pub(super) const SLICE_TABLES: usize = 100;
 
 thread_local! {
-    static DUE: Cell<Option<&'static Due>> = const { Cell::new(None) };
+    static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
 }
 
 /// Starts the fiber that reconciles the schema after catalog changes.
 pub fn start(node: &'static Node) -> Result<()> {
-    let due: &'static Due = Box::leak(Box::new(Due::new()?));
+    let due: &'static WorkSignal = Box::leak(Box::new(WorkSignal::new()?));
     DUE.set(Some(due));
     fiber::spawn("pico_schema", move || {
         while !fiber::is_cancelled() {
             due.wait();
-            if let Err(error) = follow(node) {
+            if let Err(error) = reconcile(node) {
                 log::error!("schema: this instance's spaces do not match the catalog yet: {error}");
                 due.retry_after_ms(RETRY_MS);
             }
@@ -54,12 +54,12 @@ pub fn on_change() {
 /// On a master, brings Tarantool's schema in line with the catalog, unless it is known to match.
 ///
 /// Errors: any Tarantool error.
-pub fn follow(node: &Node) -> Result<()> {
+pub fn reconcile(node: &Node) -> Result<()> {
     let wanted = || {
         let term = node.master_term().filter(|_| !space::is_read_only());
         term.map(|term| (term, node.state().schema.finished_last()))
     };
-    let conformed = &node.facts.conformed;
+    let conformed = &node.status.reconciled;
     if wanted().is_none_or(|wanted| wanted == conformed.get()) {
         return Ok(());
     }
@@ -69,7 +69,7 @@ pub fn follow(node: &Node) -> Result<()> {
             create_services(node)?;
         }
         failpoint::reach("schema.conforming");
-        conform(node)?;
+        apply_catalog(node)?;
         failpoint::reach("schema.conformed");
         conformed.set((term, last));
         Ok(())
@@ -82,8 +82,8 @@ pub fn follow(node: &Node) -> Result<()> {
 /// Reconciles unconditionally, after Tarantool's schema was changed by hand.
 ///
 /// Errors: any Tarantool error.
-pub(super) fn mend(node: &Node) -> Result<()> {
-    node.schema_work.run(Deadline::NEVER, || create_services(node).and_then(|()| conform(node)))
+pub(super) fn repair(node: &Node) -> Result<()> {
+    node.schema_work.run(Deadline::NEVER, || create_services(node).and_then(|()| apply_catalog(node)))
 }
 
 /// Creates picodata's own users, functions and spaces if they are missing.
@@ -96,7 +96,7 @@ fn create_services(node: &Node) -> Result<()> {
 
 /// Creates missing tables, drops spaces and indexes that are not in the catalog, and empties truncated tables. The
 /// instance must be writable.
-fn conform(node: &Node) -> Result<()> {
+fn apply_catalog(node: &Node) -> Result<()> {
     let state = &*node.state();
     let work = state.schema.work();
     let tables =
@@ -105,21 +105,21 @@ fn conform(node: &Node) -> Result<()> {
     let needed = tables().chain(work.iter().map(|work| &work.table));
     drop_others(node, state, &needed.map(|table| (table.id, table)).collect())?;
     let mut failures = Failures::default();
-    failures.note("renamed tables", spaces::rename_spaces(tables()));
+    failures.record("renamed tables", spaces::rename_spaces(tables()));
     let storage = storage::get()?;
     for (done, table) in (1..).zip(tables()) {
         let is_ahead = work.iter().any(|work| work.table.id == table.id) && spaces::has_index(table.id, 0)?;
         if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
-            storage.note_lost(table.id);
+            storage.mark_lost(table.id);
         } else if !is_ahead {
-            let made = spaces::align(table).and_then(|()| spaces::make(table));
-            failures.note(format_args!("table \"{}\"", table.name), made);
+            let made = spaces::update_format(table).and_then(|()| spaces::create_or_update(table));
+            failures.record(format_args!("table \"{}\"", table.name), made);
         }
         if done % SLICE_TABLES == 0 {
             fiber::sleep_zero();
         }
     }
-    storage.truncations.due(state).into_iter().try_for_each(|(table, change)| {
+    storage.truncations.pending(state).into_iter().try_for_each(|(table, change)| {
         match state.schema.table_by_id(table).is_some_and(|table| table.is_global()) {
             // Each instance has emptied its own copy.
             true => truncation::set_mark(table, change),
@@ -139,7 +139,7 @@ struct Failures {
 impl Failures {
     /// Trying again does not help when Tarantool refuses a name, or rows do not fit their definition. The inspector shows
     /// such a table in `status`, and later schema changes do not wait for it.
-    fn note(&mut self, subject: impl Display, result: Result<()>) {
+    fn record(&mut self, subject: impl Display, result: Result<()>) {
         let Err(error) = result else { return };
         if error.code.is_retryable() || matches!(error.code, Code::Storage | Code::Cancelled) {
             self.first_transient.get_or_insert(error);
@@ -151,9 +151,9 @@ impl Failures {
 
 /// Drops all table spaces and indexes that are not in `needed`.
 fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) -> Result<()> {
-    for (table, index) in spaces::made_indexes(TABLE_ID_FIRST)? {
+    for (table, index) in spaces::existing_indexes(TABLE_ID_FIRST)? {
         match needed.get(&table) {
-            None if spaces::is_of_table(table)? => {
+            None if spaces::is_table_space(table)? => {
                 failpoint::reach("schema.dropping");
                 spaces::drop_space(table)?;
             }
@@ -184,5 +184,7 @@ pub(super) fn await_members(node: &Node, index: u64, deadline: Deadline) -> Resu
     let state = node.state();
     let replicaset = &state.topology.instance(&node.me.name)?.replicaset;
     let others = state.topology.members(replicaset).filter(|member| member.is_online() && member.name != node.me.name);
-    others.map(|member| &member.name).try_for_each(|member| schema_change::ask(node, member, index, deadline))
+    others
+        .map(|member| &member.name)
+        .try_for_each(|member| schema_change::wait_applied_on(node, member, index, deadline))
 }

@@ -28,9 +28,10 @@ pub fn prepare(node: &Node, change: SchemaId, work: &TableWork) -> Result<()> {
     }
     storage::get()?.await_operations()?;
     // Leftover rows of moves are not updated, and could fail validation for no reason.
-    let are_gone = |state: &State| (!state.holds_moves_back() || state.placement.moves.is_empty()).then_some(());
+    let are_gone =
+        |state: &State| (!state.schema_change_blocks_moves() || state.placement.moves.is_empty()).then_some(());
     node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)?;
-    if work.table.is_global() && !work.adds_unique && node.raft.holds_rows_of(work.table.id) {
+    if work.table.is_global() && !work.adds_unique && node.raft.has_deferred_writes(work.table.id) {
         return Err(Error::new(Code::NotReady, "this instance is still receiving the table's rows"));
     }
     let layout = Layout::new(Arc::new(work.table.clone()));
@@ -73,22 +74,23 @@ fn backfill(node: &Node, change: SchemaId, (work, layout): (&TableWork, &Layout)
     failpoint::reach("schema.backfilling");
     loop {
         check_pending(node, change)?;
-        match if layout.is_sharded() { in_place(layout, keys) } else { through_log(node, work, keys) } {
+        match if layout.is_sharded() { backfill_locally(layout, keys) } else { backfill_through_raft(node, work, keys) }
+        {
             Err(error) if error.code == Code::Conflict => {}
             result => return result,
         }
     }
 }
 
-fn in_place(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
+fn backfill_locally(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
     let space = Space(layout.table.id);
     let transaction = Transaction::begin()?;
     for key in keys {
         // A row may have changed since it was read.
         let Some(row) = space.get(0, key)?.map(|row| row.to_vec()) else { continue };
-        let completed = layout.completed(&row)?;
+        let completed = layout.prepare_tuple(&row)?;
         if *completed != row {
-            memory::admit(completed.len(), || layout.table.engine == Engine::Vinyl)?;
+            memory::check_row_fits(completed.len(), || layout.table.engine == Engine::Vinyl)?;
             space.replace(&completed)?;
         }
     }
@@ -97,7 +99,7 @@ fn in_place(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
 
 /// Backfills a global table. The master of the first replicaset proposes the update through Raft, and the others wait
 /// for it.
-fn through_log(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Result<()> {
+fn backfill_through_raft(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Result<()> {
     if work.adds_unique {
         let message = "a global table cannot get a unique index while its rows are rewritten";
         return Err(Error::new(Code::Unsupported, message)
@@ -115,7 +117,7 @@ fn through_log(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Result<()> {
     }
     let is_there = |key: &&Vec<u8>| !matches!(Space(work.table.id).get(0, key), Ok(None));
     let keys: Vec<&[u8]> = keys.iter().filter(is_there).map(Vec::as_slice).collect();
-    router::global::touch(&work.table, &keys, Deadline::after_ms(LOG_TIMEOUT_MS)).map_err(|error| match error.code {
+    router::global::pad_rows(&work.table, &keys, Deadline::after_ms(LOG_TIMEOUT_MS)).map_err(|error| match error.code {
         Code::Unknown => Error { code: Code::NotReady, ..error },
         _ => error,
     })

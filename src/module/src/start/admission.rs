@@ -4,11 +4,11 @@ use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
 use crate::node::{self, Node, identity};
 use crate::replication::history;
-use crate::start::join::{JoinAnswer, JoinRequest};
-use crate::start::{JOIN_DOOR, second_cluster};
+use crate::start::join::{JoinRequest, JoinResponse};
+use crate::start::{JOIN_RPC, second_cluster};
 use boot::discovery::check_cluster;
-use boot::{Address, Answer, Hello};
-use catalog::{Newcomer, Op, Setting, State};
+use boot::{Address, Hello, HelloResponse};
+use catalog::{JoiningInstance, Op, Setting, State};
 use model::msgpack::{Reader, write_array_len, write_bin};
 use model::{Code, Error, InstanceName, Result};
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
     if let Some(introduction) = hello.introduction.as_ref().filter(|_| identity::is_exchanged()) {
         let answer = identity::accept(&hello, &introduction.caller).inspect_err(|error| {
             if error.code == Code::ForeignCluster {
-                second_cluster::give_up_if_unused(&hello);
+                second_cluster::abandon_if_unused(&hello);
             }
         })?;
         identity::mark_accepted();
@@ -42,10 +42,12 @@ pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
         .collect();
     // An instance that has not received the catalog yet is still joining itself.
     let answer = match state.cluster {
-        Some(_) if !members.is_empty() => {
-            Answer::Member { cluster_id: node.me.cluster_id.clone(), members, name: Some(node.config.name.clone()) }
-        }
-        _ => Answer::Bootstrapping,
+        Some(_) if !members.is_empty() => HelloResponse::Member {
+            cluster_id: node.me.cluster_id.clone(),
+            members,
+            name: Some(node.config.name.clone()),
+        },
+        _ => HelloResponse::Bootstrapping,
     };
     reply(call, &encode(&answer)?)
 }
@@ -70,43 +72,43 @@ fn forward(node: &Node, leader: &Address, request: &[u8], deadline: Deadline) ->
     let mut args = Vec::with_capacity(request.len() + 8);
     write_array_len(&mut args, 1);
     write_bin(&mut args, request);
-    let answer = node.call_any(leader, JOIN_DOOR, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node.call_any(leader, JOIN_RPC, &args, deadline).map_err(CallError::for_read)?;
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 
 /// Assigns a joining instance to a replicaset and, unless it is the first member, waits for a master to copy from.
-fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Result<JoinAnswer> {
+fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Result<JoinResponse> {
     let name = InstanceName(request.name.clone());
-    let instance = Newcomer {
+    let instance = JoiningInstance {
         name: name.clone(),
         uuid: request.instance_uuid,
         address: request.address.to_string(),
         failure_domain: request.failure_domain,
         lost_power: false,
         labels: request.labels,
-        succeeds: request.succeeds.map(Into::into),
-        reads: request.reads,
+        predecessor: request.succeeds.map(Into::into),
+        max_format: request.reads,
     };
-    await_verdict(node, &instance, deadline);
+    await_replaced_offline(node, &instance, deadline);
     let tier = request.tier.into();
     if let Some(forgets) = request.forgets {
-        node.propose(Op::Renumber { instance, tier, forgets }, deadline)?;
-        return standing(&node.state(), &name);
+        node.propose(Op::Renumber { instance, tier, old_raft_id: forgets }, deadline)?;
+        return response_without_copy(&node.state(), &name);
     }
     let joined = node.propose(Op::Join { instance, tier, replaces: request.replaces }, deadline)?;
     failpoint::reach("join.admitted");
     let (answer, master) =
-        node.wait_for(deadline, "the replicaset to have a master to copy", |state| place(state, &name))?;
+        node.wait_for(deadline, "the replicaset to have a master to copy", |state| join_response(state, &name))?;
     if let Some(master) = master {
-        history::make_room(node, &master, joined.index, deadline)?;
+        history::free_replica_ids(node, &master, joined.index, deadline)?;
     }
     failpoint::reach("join.placed");
     Ok(answer)
 }
 
 /// Waits for the instance being replaced to go offline: one that has just died is online until the governor notices.
-fn await_verdict(node: &Node, joining: &Newcomer, deadline: Deadline) {
-    let Some(old) = &joining.succeeds else { return };
+fn await_replaced_offline(node: &Node, joining: &JoiningInstance, deadline: Deadline) {
+    let Some(old) = &joining.predecessor else { return };
     let timeout = Deadline::after_ms(2 * node.state().settings.count(Setting::OfflineAfterMs) as u64);
     let is_offline = |state: &State| state.topology.instances.get(old).is_none_or(|old| !old.is_online()).then_some(());
     // If it stays online, the catalog refuses with the reason.
@@ -114,19 +116,19 @@ fn await_verdict(node: &Node, joining: &Newcomer, deadline: Deadline) {
 }
 
 /// Returns the response for a member that keeps its data and has nothing to copy.
-fn standing(state: &State, name: &InstanceName) -> Result<JoinAnswer> {
+fn response_without_copy(state: &State, name: &InstanceName) -> Result<JoinResponse> {
     let instance = state.topology.instance(name)?;
     let replicaset = state.topology.replicaset(&instance.replicaset)?;
     let (replicaset_uuid, term) = (replicaset.uuid.clone(), replicaset.master_term);
-    Ok(JoinAnswer { raft_id: instance.raft_id, replicaset_uuid, donors: Vec::new(), term })
+    Ok(JoinResponse { raft_id: instance.raft_id, replicaset_uuid, donors: Vec::new(), term })
 }
 
 /// Returns the response for a joining instance and the master to copy from; None while it must wait for a master.
-fn place(state: &State, name: &InstanceName) -> Option<(JoinAnswer, Option<InstanceName>)> {
-    let place = state.topology.place(name)?;
+fn join_response(state: &State, name: &InstanceName) -> Option<(JoinResponse, Option<InstanceName>)> {
+    let place = state.topology.join_target(name)?;
     let donors: Vec<Address> = place.donor.iter().filter_map(|donor| donor.address.parse().ok()).collect();
     let (replicaset_uuid, term) = (place.replicaset.uuid.clone(), place.replicaset.master_term);
-    let answer = JoinAnswer { raft_id: place.instance.raft_id, replicaset_uuid, donors, term };
+    let answer = JoinResponse { raft_id: place.instance.raft_id, replicaset_uuid, donors, term };
     Some((answer, place.donor.map(|donor| donor.name.clone())))
 }
 

@@ -7,16 +7,16 @@ use crate::bridge;
 use crate::governor;
 use crate::governor::report;
 use crate::host::setup;
-use crate::host::{Due, Event, Exclusive, clock, guard, inbox};
+use crate::host::{Event, FiberMutex, WorkSignal, clock, guard, inbox};
 use crate::local::format;
 use crate::mastership;
 use crate::moving;
 use crate::net::LinkEvent;
 use crate::node::raft::messages;
-use crate::node::raft::snapshot::RowsAt;
-use crate::node::raft::{Machine, Published, Runtime, disk, machine, watch};
-use crate::node::silence::{self, Silence};
-use crate::node::{self, Facts, Me, Node, identity};
+use crate::node::raft::snapshot::SnapshotRows;
+use crate::node::raft::{PublishedCatalog, RaftRuntime, StateMachine, disk, machine, watch};
+use crate::node::silence::{self, OnlineInstances};
+use crate::node::{self, LocalIdentity, LocalStatus, Node, identity};
 use crate::query;
 use crate::replication::acks;
 use crate::replication::history;
@@ -36,16 +36,16 @@ use std::sync::Arc;
 
 /// Starts Raft from the state on disk, and all background fibers. The storage must be open. `joined_in` is the term of
 /// the master from which the storage was originally copied.
-pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Result<&'static Node> {
+pub fn assemble(config: Config, me: LocalIdentity, bootstrap: bool, joined_in: u64) -> Result<&'static Node> {
     inbox::start()?;
     let pool = identity::pool(&config, me.member())?;
     let log = restore_log(&me, bootstrap)?;
     let (state, snapshot_index) = machine::restore(&log)?;
     standing::check(&config, &me, &state)?;
     let applied = log.applied();
-    let catalog = Published::new(state.clone())?;
+    let catalog = PublishedCatalog::new(state.clone())?;
     let raft_node = consensus::Node::new(consensus::Config::new(me.raft_id, seed(&me)), log)?;
-    let machine = Machine::new(
+    let machine = StateMachine::new(
         state,
         applied,
         snapshot_index,
@@ -53,7 +53,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
         Rc::clone(&catalog),
         Box::new(on_change),
     )?;
-    let raft = Runtime::start(raft_node, machine, Rc::new(PeerTransport))?;
+    let raft = RaftRuntime::start(raft_node, machine, Rc::new(PeerTransport))?;
     history::open(joined_in)?;
     let node = node::set(Node {
         config,
@@ -62,16 +62,16 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
         raft,
         catalog,
         senders: RefCell::default(),
-        silence: Silence::default(),
-        facts: Facts::new()?,
-        mastership: Due::new()?,
-        schema_work: Exclusive::new("other work on the schema")?,
+        online_instances: OnlineInstances::default(),
+        status: LocalStatus::new()?,
+        mastership: WorkSignal::new()?,
+        schema_work: FiberMutex::new("other work on the schema")?,
         storage_changed: Rc::new(Event::new()?),
     })?;
     setup::call("watch_schema", &[0x90])?;
     node.pool.subscribe(|_, event| {
         if event == LinkEvent::Up {
-            router::retry();
+            router::wake_waiters();
         }
     });
     bridge::configure(node.config.sql_threads.into())?;
@@ -91,7 +91,7 @@ pub fn assemble(config: Config, me: Me, bootstrap: bool, joined_in: u64) -> Resu
 }
 
 /// Reads the log from disk; on the first instance of a cluster, creates it.
-fn restore_log(me: &Me, bootstrap: bool) -> Result<Log> {
+fn restore_log(me: &LocalIdentity, bootstrap: bool) -> Result<Log> {
     let state = disk::read_state()?;
     if !state.is_empty() {
         return Log::restore(disk::read_log()?, state);
@@ -108,7 +108,7 @@ fn restore_log(me: &Me, bootstrap: bool) -> Result<Log> {
 }
 
 /// Returns a random seed that differs on every instance and at every start.
-fn seed(me: &Me) -> u64 {
+fn seed(me: &LocalIdentity) -> u64 {
     clock::precise_ns().rotate_left(32) ^ me.raft_id
 }
 
@@ -143,7 +143,7 @@ fn on_change(state: &Arc<State>) {
 struct PeerTransport;
 
 impl crate::node::raft::Transport for PeerTransport {
-    fn send(&self, to: RaftId, message: Vec<u8>, snapshot: Option<Rc<RowsAt>>) {
+    fn send(&self, to: RaftId, message: Vec<u8>, snapshot: Option<Rc<SnapshotRows>>) {
         let Ok(node) = node::get() else { return };
         let is_snapshot = snapshot.is_some();
         if let Err(error) = messages::send(node, to, message, snapshot) {

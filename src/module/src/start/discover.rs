@@ -3,17 +3,17 @@
 //! It runs before `box.cfg`, so a `DiscoveryServer` listens on the instance's address meanwhile. The reason for any
 //! wait is logged, and returned to an administrator who connects.
 
-use super::join::{JoinAnswer, JoinRequest};
+use super::join::{JoinRequest, JoinResponse};
 use super::passwords;
-use super::waiting::Waiting;
+use super::waiting::WaitLog;
 use crate::host::{Deadline, Event, fiber};
 use crate::local::format;
-use crate::net::{CallError, MiniServer, Pool, SERVICE_USER};
+use crate::net::{CallError, DiscoveryServer, Pool, SERVICE_USER};
 use crate::node;
-use crate::node::identity::DISCOVER_DOOR;
+use crate::node::identity::DISCOVER_RPC;
 use boot::discovery::address_in_use;
-use boot::identity::Stage;
-use boot::{Address, Answer, Config, Decision, Discovery, Hello, Identity};
+use boot::identity::JoinStage;
+use boot::{Address, Config, Discovery, DiscoveryDecision, Hello, HelloResponse, Identity};
 use model::msgpack::{Reader, write_array_len, write_bin};
 use model::{Code, Error, Result};
 use std::cell::RefCell;
@@ -22,10 +22,10 @@ use std::rc::Rc;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
-pub const JOIN_DOOR: &str = "picodata.peer.join";
+pub const JOIN_RPC: &str = "picodata.peer.join";
 
 /// The timeout of one discovery request.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a join request, during which the cluster may wait for the replicaset's first member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The retry interval for unreachable peers; there is no notification when they come up.
@@ -39,12 +39,12 @@ const ADVERTISE_TIMEOUT: Duration = Duration::from_millis(500);
 const NAMED_MAX: usize = 5;
 
 /// The result of discovery.
-pub enum Found {
+pub enum DiscoveryOutcome {
     /// This instance is to found the cluster.
-    Nobody,
+    NoCluster,
     Cluster {
         cluster_id: String,
-        answer: JoinAnswer,
+        answer: JoinResponse,
     },
 }
 
@@ -58,10 +58,10 @@ pub fn check_advertise(config: &Config) -> Result<()> {
     }
     let hello = encode(&Discovery::new(&config.cluster, &config.name, config.advertise.clone(), []).hello())?;
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
-    let answer = ask(&pool, &config.advertise, DISCOVER_DOOR, &hello, Deadline::after(ADVERTISE_TIMEOUT));
+    let answer = call_peer(&pool, &config.advertise, DISCOVER_RPC, &hello, Deadline::after(ADVERTISE_TIMEOUT));
     pool.close();
-    match answer.and_then(|bytes| decode::<Answer>(&bytes)) {
-        Ok(Answer::Member { name, .. }) => Err(address_in_use(&config.advertise, name.as_deref())),
+    match answer.and_then(|bytes| decode::<HelloResponse>(&bytes)) {
+        Ok(HelloResponse::Member { name, .. }) => Err(address_in_use(&config.advertise, name.as_deref())),
         Ok(_) => Err(address_in_use(&config.advertise, None)),
         Err(error) if error.code == Code::ForeignCluster => Err(address_in_use(&config.advertise, None)),
         Err(error) if error.code == Code::Config => Err(error),
@@ -72,7 +72,7 @@ pub fn check_advertise(config: &Config) -> Result<()> {
 /// Searches until the cluster is found or `join_timeout` passes.
 ///
 /// Errors: `ForeignCluster`, `NameTaken` and other permanent errors; `Timeout`.
-pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
+pub fn find(config: &Config, identity: &Identity) -> Result<DiscoveryOutcome> {
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
     let peers = config.peers.iter().chain(&identity.called_by).cloned();
     let discovery = Discovery::new(&config.cluster, &config.name, config.advertise.clone(), peers);
@@ -80,16 +80,16 @@ pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
         discovery: RefCell::new(discovery),
         silent: RefCell::default(),
         refusal: RefCell::default(),
-        heard: Event::new()?,
+        progressed: Event::new()?,
         replaces: config.replaces.clone(),
     });
     let server = {
         let (search, asked) = (Rc::clone(&search), Rc::clone(&search));
         let answer = move |name: &str, args: &[u8]| search.serve(name, args);
-        MiniServer::start(&config.listen.to_string(), passwords(config), answer, move || asked.obstacle())?
+        DiscoveryServer::start(&config.listen.to_string(), passwords(config), answer, move || asked.describe_wait())?
     };
     let deadline = join_deadline(config);
-    let waiting = Waiting::new();
+    let waiting = WaitLog::new();
     let alone_until = Deadline::after(LISTEN_ALONE).min(deadline);
     let decide = || {
         let mut discovery = search.discovery.borrow_mut();
@@ -98,32 +98,33 @@ pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
     };
     let found = loop {
         match decide() {
-            Decision::Bootstrap => break Ok(Found::Nobody),
-            Decision::Join { cluster_id, members } => match ask_to_join(config, identity, &pool, &cluster_id, &members)
-            {
-                Ok(answer) => break Ok(Found::Cluster { cluster_id, answer }),
-                Err(error) if !may_pass(&error) => break Err(error),
-                Err(error) => *search.refusal.borrow_mut() = Some(error),
-            },
-            Decision::Ask(addresses) => {
+            DiscoveryDecision::Bootstrap => break Ok(DiscoveryOutcome::NoCluster),
+            DiscoveryDecision::Join { cluster_id, members } => {
+                match request_join(config, identity, &pool, &cluster_id, &members) {
+                    Ok(answer) => break Ok(DiscoveryOutcome::Cluster { cluster_id, answer }),
+                    Err(error) if !is_transient(&error) => break Err(error),
+                    Err(error) => *search.refusal.borrow_mut() = Some(error),
+                }
+            }
+            DiscoveryDecision::Contact(addresses) => {
                 search.refusal.take();
-                if let Err(error) = search.ask_all(&pool, addresses) {
+                if let Err(error) = search.query_all(&pool, addresses) {
                     break Err(error);
                 }
-                if !matches!(decide(), Decision::Ask(_)) {
+                if !matches!(decide(), DiscoveryDecision::Contact(_)) {
                     continue;
                 }
             }
         }
         if deadline.has_passed() || fiber::is_cancelled() {
-            break Err(Error::new(Code::Timeout, format!("no cluster was found: {}", search.obstacle()))
+            break Err(Error::new(Code::Timeout, format!("no cluster was found: {}", search.describe_wait()))
                 .with_hint("all peers have to run before a new cluster can be founded"));
         }
-        waiting.note(|| search.obstacle());
-        search.heard.wait(Deadline::after(PAUSE).min(deadline));
+        waiting.log(|| search.describe_wait());
+        search.progressed.wait(Deadline::after(PAUSE).min(deadline));
     };
     pool.close();
-    server.stop(Deadline::after(ASK_TIMEOUT))?;
+    server.stop(Deadline::after(REQUEST_TIMEOUT))?;
     found
 }
 
@@ -131,21 +132,21 @@ pub fn find(config: &Config, identity: &Identity) -> Result<Found> {
 /// Never founds a cluster, even if none of them responds.
 ///
 /// Errors: as `find`.
-pub fn ask_again(
+pub fn request_rejoin(
     config: &Config,
     identity: &Identity,
     cluster_id: &str,
     members: &BTreeSet<Address>,
-) -> Result<JoinAnswer> {
+) -> Result<JoinResponse> {
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
     let members: BTreeSet<Address> = members.iter().chain(&config.peers).cloned().collect();
     let members = members.into_iter().filter(|member| *member != config.advertise).collect();
     let deadline = join_deadline(config);
-    let waiting = Waiting::new();
+    let waiting = WaitLog::new();
     let answer = loop {
-        match ask_to_join(config, identity, &pool, cluster_id, &members) {
-            Err(error) if may_pass(&error) && !deadline.has_passed() && !fiber::is_cancelled() => {
-                waiting.note(|| format!("joining again has to wait: {error}"));
+        match request_join(config, identity, &pool, cluster_id, &members) {
+            Err(error) if is_transient(&error) && !deadline.has_passed() && !fiber::is_cancelled() => {
+                waiting.log(|| format!("joining again has to wait: {error}"));
                 fiber::sleep(PAUSE.as_secs_f64());
             }
             answer => break answer,
@@ -163,7 +164,7 @@ pub fn join_deadline(config: &Config) -> Deadline {
 }
 
 /// Whether retrying may succeed.
-pub fn may_pass(error: &Error) -> bool {
+pub fn is_transient(error: &Error) -> bool {
     !matches!(
         error.code,
         Code::ForeignCluster
@@ -182,14 +183,14 @@ struct Search {
     /// The error with which the cluster last refused the join request.
     refusal: RefCell<Option<Error>>,
     /// Fires when a peer's request or response arrives.
-    heard: Event,
+    progressed: Event,
     /// The `replaces` option: an instance that replaces another never founds a cluster.
     replaces: Option<String>,
 }
 
 impl Search {
     /// Describes what discovery is waiting for.
-    fn obstacle(&self) -> String {
+    fn describe_wait(&self) -> String {
         if let Some(error) = &*self.refusal.borrow() {
             return format!("joining has to wait: {error}");
         }
@@ -216,7 +217,7 @@ impl Search {
     }
 
     /// Queries all addresses concurrently and waits for all responses.
-    fn ask_all(self: &Rc<Self>, pool: &Rc<Pool>, addresses: BTreeSet<Address>) -> Result<()> {
+    fn query_all(self: &Rc<Self>, pool: &Rc<Pool>, addresses: BTreeSet<Address>) -> Result<()> {
         let hello = encode(&self.discovery.borrow().hello())?;
         let refusal: Rc<RefCell<Option<Error>>> = Rc::default();
         let pending = Rc::new(std::cell::Cell::new(addresses.len()));
@@ -224,25 +225,25 @@ impl Search {
             let (search, pool, hello) = (Rc::clone(self), Rc::clone(pool), hello.clone());
             let (refusal, pending) = (Rc::clone(&refusal), Rc::clone(&pending));
             fiber::spawn("pico_discover", move || {
-                let answer = ask(&pool, &address, DISCOVER_DOOR, &hello, Deadline::after(ASK_TIMEOUT));
-                match answer.and_then(|bytes| decode::<Answer>(&bytes)) {
+                let answer = call_peer(&pool, &address, DISCOVER_RPC, &hello, Deadline::after(REQUEST_TIMEOUT));
+                match answer.and_then(|bytes| decode::<HelloResponse>(&bytes)) {
                     Ok(answer) => {
                         search.silent.borrow_mut().remove(&address);
-                        search.discovery.borrow_mut().answered(address, answer);
+                        search.discovery.borrow_mut().on_response(address, answer);
                     }
                     Err(error) => {
-                        search.discovery.borrow_mut().failed(&address);
-                        if !may_pass(&error) {
+                        search.discovery.borrow_mut().on_failure(&address);
+                        if !is_transient(&error) {
                             *refusal.borrow_mut() = Some(error.clone());
                         }
                         search.silent.borrow_mut().insert(address, error);
                     }
                 }
                 pending.set(pending.get() - 1);
-                search.heard.notify_all();
+                search.progressed.notify_all();
             })?;
         }
-        self.heard.wait_until(Deadline::NEVER, "peers", || (pending.get() == 0).then_some(()))?;
+        self.progressed.wait_until(Deadline::NEVER, "peers", || (pending.get() == 0).then_some(()))?;
         match refusal.take() {
             Some(error) => Err(error),
             None => Ok(()),
@@ -251,21 +252,21 @@ impl Search {
 
     /// Responds to a peer that is also in discovery.
     fn serve(&self, name: &str, args: &[u8]) -> Result<Vec<u8>> {
-        if name != DISCOVER_DOOR {
+        if name != DISCOVER_RPC {
             return Err(Error::new(Code::NotReady, "this instance is starting"));
         }
         let mut reader = Reader::new(args);
         reader.array_len()?;
         let hello: Hello = decode(reader.bin()?)?;
-        let answer = self.discovery.borrow_mut().asked(&hello)?;
-        self.heard.notify_all();
+        let answer = self.discovery.borrow_mut().on_request(&hello)?;
+        self.progressed.notify_all();
         let mut reply = Vec::new();
         write_bin(&mut reply, &encode(&answer)?);
         Ok(reply)
     }
 }
 
-fn ask(pool: &Rc<Pool>, address: &Address, rpc: &str, message: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
+fn call_peer(pool: &Rc<Pool>, address: &Address, rpc: &str, message: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
     let mut args = Vec::with_capacity(message.len() + 8);
     write_array_len(&mut args, 1);
     write_bin(&mut args, message);
@@ -273,17 +274,17 @@ fn ask(pool: &Rc<Pool>, address: &Address, rpc: &str, message: &[u8], deadline: 
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 
-fn ask_to_join(
+fn request_join(
     config: &Config,
     identity: &Identity,
     pool: &Rc<Pool>,
     cluster_id: &str,
     members: &BTreeSet<Address>,
-) -> Result<JoinAnswer> {
+) -> Result<JoinResponse> {
     let (replaces, forgets) = match &identity.stage {
-        Stage::Rejoining { replaces, .. } => (Some(replaces.clone()), None),
-        Stage::WithoutLog { raft_id, .. } => (None, Some(*raft_id)),
-        Stage::Joining | Stage::Member { .. } => (None, None),
+        JoinStage::Rejoining { replaces, .. } => (Some(replaces.clone()), None),
+        JoinStage::WithoutLog { raft_id, .. } => (None, Some(*raft_id)),
+        JoinStage::Joining | JoinStage::Member { .. } => (None, None),
     };
     let request = encode(&JoinRequest {
         cluster: config.cluster.clone(),
@@ -296,18 +297,18 @@ fn ask_to_join(
         replaces,
         forgets,
         labels: config.labels.clone(),
-        succeeds: config.replaces.clone().filter(|_| identity.stage == Stage::Joining),
-        reads: format::reads(),
+        succeeds: config.replaces.clone().filter(|_| identity.stage == JoinStage::Joining),
+        reads: format::newest_readable(),
     })?;
     let mut last = Error::new(Code::Unreachable, "the cluster named no members");
     for member in members {
-        match ask(pool, member, JOIN_DOOR, &request, Deadline::after(JOIN_TIMEOUT)) {
+        match call_peer(pool, member, JOIN_RPC, &request, Deadline::after(JOIN_TIMEOUT)) {
             Ok(answer) => return decode(&answer),
             // Another cluster may have taken the address of one member.
             Err(error) if error.code == Code::ForeignCluster && members.len() > 1 => {
                 last = Error::new(Code::Unreachable, format!("{member}: {}", error.message));
             }
-            Err(error) if !may_pass(&error) => return Err(error),
+            Err(error) if !is_transient(&error) => return Err(error),
             Err(error) => last = error,
         }
     }

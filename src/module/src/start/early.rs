@@ -14,17 +14,17 @@
 use super::passwords;
 use crate::governor::report::{self, PING_MS, Report};
 use crate::host::{Deadline, Event, clock, failpoint, fiber, process};
-use crate::local::folder::Folder;
+use crate::local::folder::DataFolder;
 use crate::local::{restart, uuid};
-use crate::net::{CallError, MiniServer, Pool, SERVICE_USER};
+use crate::net::{CallError, DiscoveryServer, Pool, SERVICE_USER};
 use crate::node;
-use crate::node::identity::{self, DISCOVER_DOOR};
-use crate::replication::history::{HISTORY_DOOR, HistoryAnswer, HistoryRequest};
-use boot::identity::Stage;
+use crate::node::identity::{self, DISCOVER_RPC};
+use crate::replication::history::{HISTORY_RPC, HistoryRequest, HistoryResponse};
+use boot::identity::JoinStage;
 use boot::{Address, Config, Hello, Identity, log_file};
 use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, Result};
-use replication::{Stray, Vclock};
+use replication::{Divergence, Vclock};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -34,31 +34,32 @@ use std::time::Duration;
 use wire::message::{decode, encode};
 
 /// The timeout for fetching the history of masters: unresponsive members must not delay the start.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for the governor to stop depending on a diverged instance.
-const SPARE_TIMEOUT: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for an instance with unreadable storage, which has no alternative to waiting.
 const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest that a member delays its response while waiting for that.
 const WAIT_MS: u64 = 1_000;
 const SERVER_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most members that are queried at once.
-const ASKED_MAX: usize = 8;
+const QUERIED_MAX: usize = 8;
 const READ_BYTES: usize = 1 << 20;
 
 /// Returns a new identity under which this member rejoins without its data, if the data has diverged or is unreadable
 /// and no other member needs it. None otherwise, or if that is not known.
-pub fn anew_if_spare(config: &Config, folder: &Folder, identity: &Identity) -> Option<Identity> {
-    let found = Early::new(config, folder, identity, process::unreadable()).and_then(|early| match early {
-        Some(early) => {
-            let new_identity = early.anew(folder, identity);
-            early.pool.close();
-            new_identity
-        }
-        None => Ok(None),
-    });
+pub fn new_identity_if_diverged(config: &Config, folder: &DataFolder, identity: &Identity) -> Option<Identity> {
+    let found =
+        DivergenceCheck::new(config, folder, identity, process::unreadable_reason()).and_then(|early| match early {
+            Some(early) => {
+                let new_identity = early.new_identity(folder, identity);
+                early.pool.close();
+                new_identity
+            }
+            None => Ok(None),
+        });
     found.unwrap_or_else(|error| {
-        match process::unreadable() {
+        match process::unreadable_reason() {
             Some(_) => log::error!("this instance cannot rejoin: {error}"),
             None => log::info!("the divergence check is postponed until the storage is open: {error}"),
         }
@@ -66,7 +67,7 @@ pub fn anew_if_spare(config: &Config, folder: &Folder, identity: &Identity) -> O
     })
 }
 
-struct Early<'a> {
+struct DivergenceCheck<'a> {
     config: &'a Config,
     pool: Rc<Pool>,
     request: HistoryRequest,
@@ -77,17 +78,17 @@ struct Early<'a> {
     unreadable: Option<&'static str>,
 }
 
-impl<'a> Early<'a> {
+impl<'a> DivergenceCheck<'a> {
     /// Returns None when there is no member to query, or no usable record of the last master.
     fn new(
         config: &'a Config,
-        folder: &Folder,
+        folder: &DataFolder,
         identity: &Identity,
         unreadable: Option<&'static str>,
     ) -> Result<Option<Self>> {
-        let Stage::Member { cluster_id, raft_id, joined_in, .. } = &identity.stage else { return Ok(None) };
-        let followed = folder.followed();
-        let machine = restart::machine()?;
+        let JoinStage::Member { cluster_id, raft_id, joined_in, .. } = &identity.stage else { return Ok(None) };
+        let followed = folder.last_followed();
+        let machine = restart::boot_id()?;
         if unreadable.is_none() && followed.as_ref().is_none_or(|followed| followed.machine != machine) {
             return Ok(None);
         }
@@ -108,8 +109,8 @@ impl<'a> Early<'a> {
         Ok(Some(Self { config, pool, request, members, seen: term.max(*joined_in), unreadable }))
     }
 
-    fn anew(&self, folder: &Folder, identity: &Identity) -> Result<Option<Identity>> {
-        let answer = self.ask(0, Deadline::after(ASK_TIMEOUT))?;
+    fn new_identity(&self, folder: &DataFolder, identity: &Identity) -> Result<Option<Identity>> {
+        let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
         let answer = match self.unreadable {
             Some(reason) => {
                 log::error!(
@@ -119,10 +120,10 @@ impl<'a> Early<'a> {
                 answer
             }
             None => {
-                let Some(stray) = self.stray(folder, &answer)? else { return Ok(None) };
+                let Some(stray) = self.find_divergence(folder, &answer)? else { return Ok(None) };
                 failpoint::reach("early.stray");
                 // Reading the log has taken a while.
-                let answer = self.ask(0, Deadline::after(ASK_TIMEOUT))?;
+                let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
                 if answer.is_needed {
                     return Ok(None);
                 }
@@ -133,12 +134,12 @@ impl<'a> Early<'a> {
                 answer
             }
         };
-        if !answer.can_be_spared() {
-            self.wait_until_spared(answer)?;
+        if !answer.is_dispensable() {
+            self.wait_until_released(answer)?;
         }
         failpoint::reach("early.spared");
         log::warn!("instance {} discards its data and rejoins", self.config.name);
-        let new_identity = identity.anew(uuid::random()?, &self.request.cluster_id, self.members.clone());
+        let new_identity = identity.for_rejoin(uuid::random()?, &self.request.cluster_id, self.members.clone());
         if let Err(error) = folder.set_identity(&new_identity) {
             // The new identity may have been written despite the error, so restore the old one.
             folder.set_identity(identity)?;
@@ -148,21 +149,21 @@ impl<'a> Early<'a> {
     }
 
     /// Returns how the rows in the folder have diverged from the replicaset's history, if they have.
-    fn stray(&self, folder: &Folder, answer: &HistoryAnswer) -> Result<Option<Stray>> {
-        if !answer.history.is_past(self.seen) {
+    fn find_divergence(&self, folder: &DataFolder, answer: &HistoryResponse) -> Result<Option<Divergence>> {
+        if !answer.history.has_switch_after(self.seen) {
             return Ok(None);
         }
-        let Some(path) = folder.last_log()? else { return Ok(None) };
+        let Some(path) = folder.last_wal()? else { return Ok(None) };
         let failed = |e: std::io::Error| Error::new(Code::Storage, format!("{}: {e}", path.display()));
         let file = File::open(&path).map_err(failed)?;
-        let rows = log_file::rows(BufReader::with_capacity(READ_BYTES, file))?;
-        Ok(answer.history.stray(self.seen, &Vclock::from_iter(rows)))
+        let rows = log_file::final_vclock(BufReader::with_capacity(READ_BYTES, file))?;
+        Ok(answer.history.divergence(self.seen, &Vclock::from_iter(rows)))
     }
 
     /// Reports this instance as diverged until the cluster no longer depends on it.
     ///
     /// Errors: `Timeout`, and errors from querying the members.
-    fn wait_until_spared(&self, answer: HistoryAnswer) -> Result<()> {
+    fn wait_until_released(&self, answer: HistoryResponse) -> Result<()> {
         if answer.address != self.config.advertise.to_string() {
             let message = format!("the cluster expects this instance at {}", answer.address);
             return Err(Error::new(Code::Unreachable, message));
@@ -172,18 +173,18 @@ impl<'a> Early<'a> {
         let server = {
             let (is_over, incarnation) = (Rc::clone(&is_over), Rc::clone(&incarnation));
             let answer = move |rpc: &str, args: &[u8]| match rpc {
-                DISCOVER_DOOR => serve_introduction(args),
-                report::DOOR => serve_report(args, incarnation.get(), &is_over),
+                DISCOVER_RPC => serve_introduction(args),
+                report::REPORT_RPC => serve_report(args, incarnation.get(), &is_over),
                 _ => Err(starting()),
             };
             let waits = || "it waits until the cluster no longer depends on it, to rejoin".to_owned();
-            MiniServer::start(&self.config.listen.to_string(), passwords(self.config), answer, waits)?
+            DiscoveryServer::start(&self.config.listen.to_string(), passwords(self.config), answer, waits)?
         };
         let is_readable = self.unreadable.is_none();
-        let deadline = Deadline::after(if is_readable { SPARE_TIMEOUT } else { UNREADABLE_TIMEOUT });
+        let deadline = Deadline::after(if is_readable { RELEASE_TIMEOUT } else { UNREADABLE_TIMEOUT });
         let spared = loop {
-            match self.ask(WAIT_MS, deadline) {
-                Ok(answer) if answer.can_be_spared() => break Ok(()),
+            match self.fetch_history(WAIT_MS, deadline) {
+                Ok(answer) if answer.is_dispensable() => break Ok(()),
                 Ok(answer) if (answer.is_needed && is_readable) || deadline.has_passed() || fiber::is_cancelled() => {
                     break Err(Error::new(Code::Timeout, "timed out waiting for the cluster to stop depending on it"));
                 }
@@ -197,21 +198,21 @@ impl<'a> Early<'a> {
     }
 
     /// Queries the members concurrently and returns the first successful response.
-    fn ask(&self, wait_ms: u64, deadline: Deadline) -> Result<HistoryAnswer> {
+    fn fetch_history(&self, wait_ms: u64, deadline: Deadline) -> Result<HistoryResponse> {
         let request = encode(&HistoryRequest { wait_ms, ..self.request.clone() })?;
         let mut args = Vec::with_capacity(request.len() + 8);
         write_array_len(&mut args, 1);
         write_bin(&mut args, &request);
         let (answered, heard) = (Rc::new(RefCell::new(None)), Rc::new(Event::new()?));
         let pending = Rc::new(Cell::new(0));
-        for member in self.config.advertise.others(&self.members).take(ASKED_MAX) {
+        for member in self.config.advertise.others(&self.members).take(QUERIED_MAX) {
             let member = member.clone();
             let (pool, args, heard) = (Rc::clone(&self.pool), args.clone(), Rc::clone(&heard));
             let (answered, pending) = (Rc::clone(&answered), Rc::clone(&pending));
             pending.set(pending.get() + 1);
             fiber::spawn("pico_early", move || {
-                let answer = node::call(&pool, &member, HISTORY_DOOR, &args, deadline).map_err(CallError::for_read);
-                let answer = answer.and_then(|bytes| decode::<HistoryAnswer>(Reader::new(&bytes).bin()?));
+                let answer = node::call(&pool, &member, HISTORY_RPC, &args, deadline).map_err(CallError::for_read);
+                let answer = answer.and_then(|bytes| decode::<HistoryResponse>(Reader::new(&bytes).bin()?));
                 let mut answered = answered.borrow_mut();
                 if !matches!(&*answered, Some(Ok(_))) {
                     *answered = Some(answer);
@@ -243,7 +244,7 @@ fn serve_introduction(args: &[u8]) -> Result<Vec<u8>> {
 
 /// Handles report requests while the storage is closed. As in `report::serve`, an unchanged response is delayed.
 fn serve_report(args: &[u8], incarnation: u64, is_over: &Event) -> Result<Vec<u8>> {
-    let report = encode(&Report { incarnation, stray: true, ..Report::default() })?;
+    let report = encode(&Report { incarnation, diverged: true, ..Report::default() })?;
     let mut reader = Reader::new(args);
     reader.array_len()?;
     if reader.bin()? == report {

@@ -2,7 +2,7 @@
 //! reader of the command line's YAML configuration files.
 
 use crate::host::Call;
-use crate::host::lua::{answer_bytes, bytes_arg};
+use crate::host::lua::{bytes_arg, return_bytes};
 use crate::host::setup;
 use boot::config::KEYS;
 use boot::yaml::{self, Variables};
@@ -13,7 +13,7 @@ use tlua::ffi::lua_State;
 use wire::message::decode;
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy();
+    let args = call.copy_args();
     let mut reader = Reader::new(&args);
     if reader.array_len()? != 1 {
         return Err(Error::new(Code::Config, "picodata.start takes one table of options"));
@@ -36,7 +36,7 @@ pub fn serve_options(call: &mut Call<'_>) -> Result<()> {
 
 /// Returns the help text, which the Lua facade builds.
 pub fn serve_help(call: &mut Call<'_>) -> Result<()> {
-    let text = setup::call("help", &call.copy())?;
+    let text = setup::call("help", &call.copy_args())?;
     call.reply(&text)
 }
 
@@ -57,5 +57,5 @@ pub unsafe extern "C-unwind" fn read_yaml(l: *mut lua_State) -> c_int {
         Ok(yaml::parse(text, has_variables.then_some(environment))?.pack(&is_string))
     };
     // SAFETY: the strings are arguments 1 and 2 and stay on the stack until this function returns.
-    unsafe { answer_bytes(l, || read(bytes_arg(l, 1), bytes_arg(l, 2))) }
+    unsafe { return_bytes(l, || read(bytes_arg(l, 1), bytes_arg(l, 2))) }
 }

@@ -33,7 +33,7 @@ pub struct JoinRequest {
 
 /// The joining instance's Raft id and replicaset.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct JoinAnswer {
+pub struct JoinResponse {
     pub raft_id: u64,
     pub replicaset_uuid: String,
     /// The address of the replicaset's master, whose storage is to be copied; empty for its first member.

@@ -15,21 +15,21 @@ mod waiting;
 
 use crate::access::password;
 use crate::host::{Deadline, audit, clock, failpoint, fiber};
-use crate::local::folder::Folder;
+use crate::local::folder::DataFolder;
 use crate::local::{box_cfg, format, notes, restart, uuid};
 use crate::net::{Listener, Passwords};
 use crate::node::raft::disk;
-use crate::node::{Me, Node, awake};
+use crate::node::{LocalIdentity, Node, awake};
 use crate::replication::copying;
 use crate::replication::history;
 use boot::config::WalMode;
-use boot::identity::Stage;
+use boot::identity::JoinStage;
 use boot::{Config, Identity};
-use catalog::{Entry, InstanceState, Newcomer, Op, State, TierSpec};
-use discover::Found;
-pub use discover::JOIN_DOOR;
+use catalog::{Entry, InstanceState, JoiningInstance, Op, State, TierSpec};
+use discover::DiscoveryOutcome;
+pub use discover::JOIN_RPC;
 use model::{Code, Error, Result};
-use standing::was_expelled;
+use standing::expelled_error;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -63,9 +63,9 @@ pub fn start(options: &[u8]) -> Result<()> {
         return Err(error.with_hint("call picodata.start in a new process; it calls box.cfg itself"));
     }
     let config = Config::read(options, processors())?;
-    let folder = Rc::new(Folder::open(&config.data_dir)?);
+    let folder = Rc::new(DataFolder::open(&config.data_dir)?);
     box_cfg::open_log(&config, folder.path())?;
-    folder.warn_if_open();
+    folder.warn_if_world_readable();
     crate::host::process::raise_open_files_limit();
     crate::local::tzdata::load();
     if let Some(path) = &config.audit {
@@ -75,13 +75,13 @@ pub fn start(options: &[u8]) -> Result<()> {
     // Deadlines count from the event loop's last turn, which was before the script started: update the clock.
     fiber::sleep_zero();
     discover::check_advertise(&config)?;
-    crate::host::error::set_place(&config.name, &folder.path().display().to_string());
+    crate::host::error::set_location(&config.name, &folder.path().display().to_string());
     STARTED.set(true);
     restart::set_folder(Some(Rc::clone(&folder)));
     let result = run(config, &folder, identity);
     match &result {
-        Ok(()) => audit::note("start", &[]),
-        Err(error) => audit::note("start failed", &[("message", error.message.as_str().into())]),
+        Ok(()) => audit::record("start", &[]),
+        Err(error) => audit::record("start failed", &[("message", error.message.as_str().into())]),
     }
     if result.is_err() {
         STARTED.set(false);
@@ -95,48 +95,49 @@ fn passwords(config: &Config) -> Passwords {
     Passwords { service: config.cluster_secret.clone(), admin: config.admin_password.clone() }
 }
 
-fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
+fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     let began_s = clock::now_s();
-    let is_rejoining = matches!(identity.stage, Stage::Rejoining { .. });
-    let has_lost_log = matches!(identity.stage, Stage::WithoutLog { .. });
+    let is_rejoining = matches!(identity.stage, JoinStage::Rejoining { .. });
+    let has_lost_log = matches!(identity.stage, JoinStage::WithoutLog { .. });
     let mut is_copied = false;
     crate::node::identity::set_own(identity.member());
     let others = match &identity.stage {
-        Stage::Rejoining { members, .. } | Stage::WithoutLog { members, .. } => members.clone(),
-        Stage::Joining | Stage::Member { .. } => BTreeSet::new(),
+        JoinStage::Rejoining { members, .. } | JoinStage::WithoutLog { members, .. } => members.clone(),
+        JoinStage::Joining | JoinStage::Member { .. } => BTreeSet::new(),
     };
     let identity = match identity.stage {
-        Stage::Member { .. } if folder.has_storage()? && !identity.is_making_storage => {
+        JoinStage::Member { .. } if folder.has_storage()? && !identity.is_making_storage => {
             // Check the address now: Tarantool would report a conflict only after loading all data.
             drop(Listener::bind(&config.listen.to_string(), Deadline::after(BIND_TIMEOUT))?);
-            if let Some(new_identity) = early::anew_if_spare(&config, folder, &identity) {
+            if let Some(new_identity) = early::new_identity_if_diverged(&config, folder, &identity) {
                 return run(config, folder, new_identity);
             }
             identity
         }
-        Stage::WithoutLog { .. } if !folder.has_storage()? => {
+        JoinStage::WithoutLog { .. } if !folder.has_storage()? => {
             let message = format!("data_dir {} has an identity file but no data", folder.path().display());
             return Err(Error::new(Code::Corrupted, message).with_hint(
                 "restore the folder from a copy, or expel the instance and start it with an empty data_dir",
             ));
         }
-        Stage::WithoutLog { .. } => another_number(&config, identity)?,
+        JoinStage::WithoutLog { .. } => request_new_raft_id(&config, identity)?,
         _ => {
-            let (identity, donor) = admission(&config, folder, &identity)?;
+            let (identity, donor) = join_and_copy(&config, folder, &identity)?;
             is_copied = donor.is_some();
             identity
         }
     };
     let origin = match is_copied {
-        _ if has_lost_log => Origin::WithoutLog,
-        true => Origin::Copied,
-        false if folder.has_storage()? => Origin::Own,
-        false => Origin::Nothing,
+        _ if has_lost_log => StorageOrigin::WithoutLog,
+        true => StorageOrigin::Copied,
+        false if folder.has_storage()? => StorageOrigin::Own,
+        false => StorageOrigin::Empty,
     };
-    let Stage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap, joined_in } = identity.stage.clone() else {
+    let JoinStage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap, joined_in } = identity.stage.clone()
+    else {
         return Err(Error::internal("the starting instance is not a member of a cluster"));
     };
-    let me = Me {
+    let me = LocalIdentity {
         name: config.name.as_str().into(),
         raft_id,
         uuid: identity.instance_uuid.clone(),
@@ -146,17 +147,17 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
     crate::node::identity::set_own(identity.member());
     failpoint::reach("start.placed");
     // A member that has discarded its data retries until it has a readable copy.
-    crate::host::process::set_tireless(is_rejoining);
-    crate::host::process::set_opening(origin == Origin::Own);
+    crate::host::process::set_restart_on_failure(is_rejoining);
+    crate::host::process::set_opening(origin == StorageOrigin::Own);
     match open(&config, folder, &me, &identity, origin) {
         Err(error) if is_rejoining => {
             log::error!("the copied storage is unusable, copying again: {error}");
             fiber::sleep(REOPEN_PAUSE_S);
-            return Err(crate::host::process::begin_again());
+            return Err(crate::host::process::restart());
         }
         opened => opened?,
     }
-    crate::host::process::set_tireless(false);
+    crate::host::process::set_restart_on_failure(false);
     crate::host::process::set_opening(false);
     failpoint::reach("start.storage_open");
     if !crate::host::readahead::enable() {
@@ -166,30 +167,30 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
         log::warn!("this build of Tarantool has an unknown relay layout; acknowledgements are polled through Lua");
     }
     let node = assembly::assemble(config, me, bootstrap, joined_in)?;
-    let _notes = waiting::Notes::start(node)?;
+    let _notes = waiting::BackgroundWaitLog::start(node)?;
     let is_founder = bootstrap && node.state().cluster.is_none();
     if is_founder {
         node.raft.campaign();
-        let entry = founding(&node.config, &node.me.uuid, &node.me.cluster_id);
+        let entry = bootstrap_entry(&node.config, &node.me.uuid, &node.me.cluster_id);
         let deadline = Deadline::after(ADMISSION_TIMEOUT);
         crate::node::propose::propose(node, &entry, deadline, deadline)?;
     }
     failpoint::reach("start.assembled");
     let state = node.state();
     let known = state.topology.instances.values().filter_map(|instance| instance.address.parse().ok());
-    awake::tell(node, &known.chain(others).collect());
-    announce(node, is_founder, matches!(origin, Origin::Nothing | Origin::Copied)).map_err(|error| {
+    awake::announce_start(node, &known.chain(others).collect());
+    go_online(node, is_founder, matches!(origin, StorageOrigin::Empty | StorageOrigin::Copied)).map_err(|error| {
         match error.code {
             Code::NoLeader => Error::new(
                 Code::NoLeader,
-                format!("this instance could not reach a majority of the voters: {}", waiting::missing(node)),
+                format!("this instance could not reach a majority of the voters: {}", waiting::describe_wait(node)),
             )
             .with_hint("start the others, then this one again"),
             _ => error,
         }
     })?;
     failpoint::reach("start.announced");
-    if let Err(error) = password::follow(node) {
+    if let Err(error) = password::apply_configured(node) {
         log::error!("users: the password of admin in the configuration was not set: {error}");
     }
     crate::roles::await_start(node);
@@ -199,9 +200,9 @@ fn run(config: Config, folder: &Folder, identity: Identity) -> Result<()> {
 
 /// The source of the storage that an instance starts with.
 #[derive(Clone, Copy, PartialEq)]
-enum Origin {
+enum StorageOrigin {
     /// No storage yet: the instance is the first member of its replicaset.
-    Nothing,
+    Empty,
     Own,
     /// Its own storage, except for the Raft log, which has lost its tail.
     WithoutLog,
@@ -210,27 +211,33 @@ enum Origin {
 }
 
 /// Opens the storage, starts listening, and deletes the data that does not belong to this identity.
-fn open(config: &Config, folder: &Folder, me: &Me, identity: &Identity, origin: Origin) -> Result<()> {
+fn open(
+    config: &Config,
+    folder: &DataFolder,
+    me: &LocalIdentity,
+    identity: &Identity,
+    origin: StorageOrigin,
+) -> Result<()> {
     let keep_identity = || {
         // Sync the WAL first: after a crash the new identity must not meet the old Raft log, or miss a new one.
-        folder.sync_logs()?;
+        folder.sync_wal()?;
         folder.set_identity(identity)
     };
-    box_cfg::open(config, folder.path(), (&me.uuid, &me.replicaset_uuid), origin == Origin::Nothing)?;
-    if origin == Origin::Nothing {
+    box_cfg::open(config, folder.path(), (&me.uuid, &me.replicaset_uuid), origin == StorageOrigin::Empty)?;
+    if origin == StorageOrigin::Empty {
         failpoint::reach("start.storage_empty");
         box_cfg::create(config, config.admin_password.as_deref(), disk::SPACES)?;
         keep_identity()?;
     }
     box_cfg::listen(config)?;
     match origin {
-        Origin::Nothing | Origin::Own => Ok(()),
-        Origin::WithoutLog => {
+        StorageOrigin::Empty | StorageOrigin::Own => Ok(()),
+        StorageOrigin::WithoutLog => {
             disk::clear()?;
             failpoint::reach("start.log_cleared");
             keep_identity()
         }
-        Origin::Copied => {
+        StorageOrigin::Copied => {
             disk::clear_all()?;
             failpoint::reach("start.copy_cleared");
             keep_identity()
@@ -239,7 +246,7 @@ fn open(config: &Config, folder: &Folder, me: &Me, identity: &Identity, origin: 
 }
 
 /// Reads the folder's identity, or creates one and saves it before any other instance learns of it.
-fn identity_of(folder: &Folder, config: &Config) -> Result<Identity> {
+fn identity_of(folder: &DataFolder, config: &Config) -> Result<Identity> {
     if let Some(identity) = folder.identity()? {
         identity.check(config)?;
         return Ok(identity);
@@ -255,30 +262,34 @@ fn identity_of(folder: &Folder, config: &Config) -> Result<Identity> {
 
 /// Finds or founds the cluster for an instance without data. Returns its identity and the master whose storage it has
 /// copied. The first member of a replicaset copies nothing, and its identity is saved here.
-fn admission(config: &Config, folder: &Folder, identity: &Identity) -> Result<(Identity, Option<boot::Address>)> {
+fn join_and_copy(
+    config: &Config,
+    folder: &DataFolder,
+    identity: &Identity,
+) -> Result<(Identity, Option<boot::Address>)> {
     let deadline = discover::join_deadline(config);
-    let is_rejoining = matches!(identity.stage, Stage::Rejoining { .. });
+    let is_rejoining = matches!(identity.stage, JoinStage::Rejoining { .. });
     let mut pause_s = COPY_PAUSE_S;
     loop {
         folder.clear_storage()?;
         failpoint::reach("start.cleared");
-        let (placed, donor) = place(config, identity)?;
+        let (placed, donor) = obtain_membership(config, identity)?;
         let Some(donor) = donor else {
             folder.set_identity(&Identity { is_making_storage: true, ..placed.clone() })?;
             return Ok((placed, None));
         };
-        if let Stage::Member { cluster_id, .. } = &identity.stage {
+        if let JoinStage::Member { cluster_id, .. } = &identity.stage {
             // It has lost its data, including the Raft log and votes that others rely on, so it needs a new identity.
             log::warn!("instance {} has lost its data, and rejoins without any", config.name);
-            let new_identity = identity.anew(uuid::random()?, cluster_id, BTreeSet::new());
+            let new_identity = identity.for_rejoin(uuid::random()?, cluster_id, BTreeSet::new());
             folder.set_identity(&new_identity)?;
-            return admission(config, folder, &new_identity);
+            return join_and_copy(config, folder, &new_identity);
         }
         let Err(error) = copying::copy(config, folder, &placed, &donor) else {
             return Ok((placed, Some(donor)));
         };
         let is_final = !is_rejoining && matches!(error.code, Code::Corrupted | Code::LimitExceeded);
-        if is_final || !discover::may_pass(&error) || deadline.has_passed() || fiber::is_cancelled() {
+        if is_final || !discover::is_transient(&error) || deadline.has_passed() || fiber::is_cancelled() {
             return Err(error);
         }
         // The master may be down or no longer the master, so the join request is repeated.
@@ -289,66 +300,66 @@ fn admission(config: &Config, folder: &Folder, identity: &Identity) -> Result<(I
 }
 
 /// Returns the identity that the cluster assigns to an instance without data, and the master to copy from.
-fn place(config: &Config, identity: &Identity) -> Result<(Identity, Option<boot::Address>)> {
+fn obtain_membership(config: &Config, identity: &Identity) -> Result<(Identity, Option<boot::Address>)> {
     let found = match &identity.stage {
         // Resume an attempt to found the cluster that was interrupted after the decision.
-        Stage::Member { bootstrap: true, .. } if identity.is_making_storage => {
+        JoinStage::Member { bootstrap: true, .. } if identity.is_making_storage => {
             return Ok((Identity { is_making_storage: false, ..identity.clone() }, None));
         }
         // It has no data but belongs to an existing cluster, so it must not found another.
-        Stage::Member { .. } => match discover::find(config, identity)? {
-            Found::Nobody => return Err(alone(config)),
+        JoinStage::Member { .. } => match discover::find(config, identity)? {
+            DiscoveryOutcome::NoCluster => return Err(no_members_error(config)),
             found => found,
         },
-        Stage::Rejoining { cluster_id, members, .. } => {
-            let answer = discover::ask_again(config, identity, cluster_id, members)?;
-            Found::Cluster { cluster_id: cluster_id.clone(), answer }
+        JoinStage::Rejoining { cluster_id, members, .. } => {
+            let answer = discover::request_rejoin(config, identity, cluster_id, members)?;
+            DiscoveryOutcome::Cluster { cluster_id: cluster_id.clone(), answer }
         }
-        Stage::Joining => discover::find(config, identity)?,
-        Stage::WithoutLog { .. } => return Err(Error::internal("an instance that has data must not copy storage")),
+        JoinStage::Joining => discover::find(config, identity)?,
+        JoinStage::WithoutLog { .. } => return Err(Error::internal("an instance that has data must not copy storage")),
     };
     let (stage, donor) = match found {
-        Found::Nobody => {
+        DiscoveryOutcome::NoCluster => {
             let cluster_id = uuid::random()?;
-            let (raft_id, replicaset_uuid) = founder_place(config, identity, &cluster_id)?;
-            (Stage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap: true, joined_in: 0 }, None)
+            let (raft_id, replicaset_uuid) = founder_ids(config, identity, &cluster_id)?;
+            (JoinStage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap: true, joined_in: 0 }, None)
         }
-        Found::Cluster { cluster_id, answer } => {
-            let join::JoinAnswer { raft_id, replicaset_uuid, donors, term } = answer;
-            let stage = Stage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap: false, joined_in: term };
+        DiscoveryOutcome::Cluster { cluster_id, answer } => {
+            let join::JoinResponse { raft_id, replicaset_uuid, donors, term } = answer;
+            let stage = JoinStage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap: false, joined_in: term };
             (stage, donors.into_iter().next())
         }
     };
     Ok((Identity { stage, is_making_storage: false, called_by: None, ..identity.clone() }, donor))
 }
 
-fn alone(config: &Config) -> Error {
+fn no_members_error(config: &Config) -> Error {
     let message = format!("instance \"{}\" has no data, and finds no other member of its cluster", config.name);
     Error::new(Code::Config, message)
         .with_hint("name some in `peers`, or give the instance an empty data_dir when the cluster is gone")
 }
 
 /// Requests a new Raft id for a member that has lost its Raft log.
-fn another_number(config: &Config, identity: Identity) -> Result<Identity> {
-    let Stage::WithoutLog { cluster_id, replicaset_uuid, joined_in, members, .. } = identity.stage.clone() else {
+fn request_new_raft_id(config: &Config, identity: Identity) -> Result<Identity> {
+    let JoinStage::WithoutLog { cluster_id, replicaset_uuid, joined_in, members, .. } = identity.stage.clone() else {
         return Err(Error::internal("an instance that has its Raft log must not change its Raft id"));
     };
-    let answer = discover::ask_again(config, &identity, &cluster_id, &members)?;
+    let answer = discover::request_rejoin(config, &identity, &cluster_id, &members)?;
     if answer.replicaset_uuid != replicaset_uuid {
         let message = format!("instance \"{}\" belongs to another replicaset than its data", config.name);
         return Err(Error::new(Code::NameTaken, message).with_hint("to join again, start it with an empty data_dir"));
     }
     let raft_id = answer.raft_id;
-    let stage = Stage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap: false, joined_in };
+    let stage = JoinStage::Member { cluster_id, raft_id, replicaset_uuid, bootstrap: false, joined_in };
     Ok(Identity { stage, ..identity })
 }
 
 /// Returns the first entry of a new cluster's log.
-fn founding(config: &Config, instance_uuid: &str, cluster_id: &str) -> Entry {
+fn bootstrap_entry(config: &Config, instance_uuid: &str, cluster_id: &str) -> Entry {
     Entry::new(Op::Bootstrap {
         cluster: config.cluster.clone(),
         id: cluster_id.to_owned(),
-        instance: newcomer(config, instance_uuid),
+        instance: joining_instance(config, instance_uuid),
         tier: TierSpec {
             name: config.tier.as_str().into(),
             replication_factor: config.replication_factor.into(),
@@ -360,41 +371,41 @@ fn founding(config: &Config, instance_uuid: &str, cluster_id: &str) -> Entry {
 }
 
 /// Returns the founder's Raft id and replicaset UUID, computed by applying the first entry to an empty catalog.
-fn founder_place(config: &Config, identity: &Identity, cluster_id: &str) -> Result<(u64, String)> {
+fn founder_ids(config: &Config, identity: &Identity, cluster_id: &str) -> Result<(u64, String)> {
     let mut state = State::default();
-    state.apply(1, &founding(config, &identity.instance_uuid, cluster_id)).into_result()?;
+    state.apply(1, &bootstrap_entry(config, &identity.instance_uuid, cluster_id)).into_result()?;
     let topology = &state.topology;
     let record = topology.instance(&config.name.as_str().into())?;
     Ok((record.raft_id, topology.replicaset(&record.replicaset)?.uuid.clone()))
 }
 
-fn newcomer(config: &Config, instance_uuid: &str) -> Newcomer {
-    Newcomer {
+fn joining_instance(config: &Config, instance_uuid: &str) -> JoiningInstance {
+    JoiningInstance {
         name: config.name.as_str().into(),
         uuid: instance_uuid.to_owned(),
         address: config.advertise.to_string(),
         failure_domain: config.failure_domain.clone(),
         lost_power: false,
         labels: config.labels.clone(),
-        succeeds: None,
-        reads: format::reads(),
+        predecessor: None,
+        max_format: format::newest_readable(),
     }
 }
 
 /// Registers this process with the cluster, under a new incarnation if the instance has run before, and waits until it
 /// is online.
-fn announce(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
+fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
     let deadline = Deadline::after(ADMISSION_TIMEOUT);
     let known = node.wait_for(deadline, "the cluster to send its state", |state| {
         state.topology.instances.get(&node.me.name).map(|record| record.state)
     })?;
     if known == InstanceState::Expelled {
-        return Err(was_expelled(&node.me.name));
+        return Err(expelled_error(&node.me.name));
     }
     let is_synced = node.config.wal_mode == WalMode::Fsync;
-    let was_synced = notes::read_number(notes::FORCED_KEY)? == 1;
+    let was_synced = notes::read_number(notes::SYNCED_KEY)? == 1;
     if was_synced && !is_synced {
-        note_forced(false)?;
+        record_synced(false)?;
     }
     // Joining has registered the first incarnation. Every later one is registered here, even if the local catalog is so
     // old that it still shows this instance as joining.
@@ -402,8 +413,9 @@ fn announce(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
     let is_backup = restart::identity()?.is_backup;
     if !is_counted {
         // The writes that may be lost are those of earlier incarnations, so their WAL mode is what matters.
-        let lost_power = !was_synced && notes::read_number(notes::MACHINE_KEY)? != restart::machine()?;
-        let instance = Newcomer { lost_power: lost_power || is_backup, ..newcomer(&node.config, &node.me.uuid) };
+        let lost_power = !was_synced && notes::read_number(notes::BOOT_ID_KEY)? != restart::boot_id()?;
+        let instance =
+            JoiningInstance { lost_power: lost_power || is_backup, ..joining_instance(&node.config, &node.me.uuid) };
         let tier = node.config.tier.as_str().into();
         let entry = Entry::new(Op::Join { instance, tier, replaces: None });
         let is_moved = node.record().is_some_and(|record| record.address != node.config.advertise.to_string());
@@ -413,8 +425,8 @@ fn announce(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
         }
     }
     let incarnation = node.record().map_or(0, |record| record.incarnation);
-    node.facts.incarnation.set(incarnation);
-    node.facts.changed.notify_all();
+    node.status.incarnation.set(incarnation);
+    node.status.changed.notify_all();
     node.mastership.wake();
     history::wake(node);
     let state = node.wait_for(deadline, "the cluster to see this instance online", |state| {
@@ -422,24 +434,24 @@ fn announce(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
         matches!(state, InstanceState::Online | InstanceState::Expelled).then_some(state)
     })?;
     if state == InstanceState::Expelled {
-        return Err(was_expelled(&node.me.name));
+        return Err(expelled_error(&node.me.name));
     }
-    notes::write_number(notes::MACHINE_KEY, restart::machine()?)?;
+    notes::write_number(notes::BOOT_ID_KEY, restart::boot_id()?)?;
     if is_backup {
-        restart::forget_backup()?;
+        restart::clear_backup_flag()?;
     }
     if is_synced && !was_synced {
-        note_forced(true)?;
+        record_synced(true)?;
     }
     Ok(())
 }
 
 /// Records whether all of this instance's writes are synced to disk. Syncs before and after: earlier writes must be
 /// durable first, and a power loss must not lose the note together with the first unsynced rows.
-fn note_forced(is_synced: bool) -> Result<()> {
-    restart::sync_logs()?;
-    notes::write_number(notes::FORCED_KEY, is_synced.into())?;
-    restart::sync_logs()
+fn record_synced(is_synced: bool) -> Result<()> {
+    restart::sync_wal()?;
+    notes::write_number(notes::SYNCED_KEY, is_synced.into())?;
+    restart::sync_wal()
 }
 
 fn processors() -> usize {

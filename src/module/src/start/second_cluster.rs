@@ -9,9 +9,9 @@ use catalog::State;
 use model::access::ROLE_ID_FIRST;
 
 /// Drops this cluster if it is unused and the caller's cluster expects this instance. Does not return in that case.
-pub fn give_up_if_unused(hello: &Hello) {
+pub fn abandon_if_unused(hello: &Hello) {
     let Ok(node) = node::get() else { return };
-    if !hello.looks_for(&node.config.cluster, &node.config.name) || !is_unused(&node.state()) {
+    if !hello.expects_instance(&node.config.cluster, &node.config.name) || !is_unused(&node.state()) {
         return;
     }
     log::warn!(
@@ -19,7 +19,7 @@ pub fn give_up_if_unused(hello: &Hello) {
         node.me.name,
         hello.address
     );
-    if let Err(error) = restart::start_as_newcomer(&node.config, hello.address.clone()) {
+    if let Err(error) = restart::restart_as_new_instance(&node.config, hello.address.clone()) {
         log::error!("this instance cannot restart: {error}");
     }
 }

@@ -5,7 +5,7 @@ use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline};
 use crate::local::restart;
 use crate::net::{Pool, SERVICE_USER};
-use crate::node::{self, Me};
+use crate::node::{self, LocalIdentity};
 use boot::{Address, Config};
 use catalog::{Instance, InstanceState, State};
 use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// `picodata.peer.standing(name, uuid, true, cluster_id)`: returns whether the caller was expelled, whether the callee
 /// has the same identity, and the Raft id and UUID that the callee's catalog has for the name. Older builds send and
 /// return fewer values; the oldest returns only a boolean.
-pub const DOOR: &str = "picodata.peer.standing";
+pub const MEMBERSHIP_RPC: &str = "picodata.peer.standing";
 const TIMEOUT_MS: u64 = 500;
 
 /// Runs before Raft starts on existing data. Fails if any member knows that this instance was expelled, declared lost
@@ -23,7 +23,7 @@ const TIMEOUT_MS: u64 = 500;
 /// running instance's, because it would receive that instance's messages.
 ///
 /// Restarts the process without its Raft log if the log belongs to a Raft id that the instance has since given up.
-pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
+pub fn check(config: &Config, me: &LocalIdentity, state: &State) -> Result<()> {
     if state.topology.instances.is_empty() {
         return Ok(());
     }
@@ -41,23 +41,23 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
     write_bool(&mut args, true);
     write_str(&mut args, &me.cluster_id);
     let deadline = Deadline::after_ms(TIMEOUT_MS);
-    let tasks: Vec<Task<Standing>> = addresses
+    let tasks: Vec<Task<MembershipStatus>> = addresses
         .iter()
         .cloned()
         .map(|address| {
             let (pool, args) = (pool.clone(), args.clone());
             let task = move || {
-                let answer = node::call(&pool, &address, DOOR, &args, deadline).ok();
-                answer.and_then(|bytes| Standing::read(&bytes, address).ok()).unwrap_or_default()
+                let answer = node::call(&pool, &address, MEMBERSHIP_RPC, &args, deadline).ok();
+                answer.and_then(|bytes| MembershipStatus::read(&bytes, address).ok()).unwrap_or_default()
             };
-            Box::new(task) as Task<Standing>
+            Box::new(task) as Task<MembershipStatus>
         })
         .collect();
     let fibers_max = tasks.len().max(1);
     let answers = side_by_side::run("pico_standing", fibers_max, tasks)?;
     pool.close();
     if answers.iter().any(|answer| answer.is_expelled) {
-        return Err(was_expelled(&me.name));
+        return Err(expelled_error(&me.name));
     }
     if let Some(address) = answers.iter().find_map(|answer| answer.runs_at.as_ref()) {
         let message = format!("instance \"{}\" runs at {address}, and this data is a copy of its data", me.name);
@@ -68,7 +68,7 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
         None => Ok(()),
         Some((raft_id, uuid)) if uuid == me.uuid => {
             log::warn!("instance {} runs on an old copy of its data; it restarts without that Raft log", me.name);
-            restart::start_without_log(raft_id, addresses)
+            restart::restart_without_log(raft_id, addresses)
         }
         Some(_) => {
             let message = format!("data_dir holds data of instance \"{}\" that the cluster has replaced", me.name);
@@ -80,7 +80,7 @@ pub fn check(config: &Config, me: &Me, state: &State) -> Result<()> {
 
 /// One member's response about this instance.
 #[derive(Debug, Default)]
-struct Standing {
+struct MembershipStatus {
     is_expelled: bool,
     /// The address at which an instance with the same identity is already running.
     runs_at: Option<Address>,
@@ -88,7 +88,7 @@ struct Standing {
     record: Option<(RaftId, String)>,
 }
 
-impl Standing {
+impl MembershipStatus {
     fn read(answer: &[u8], address: Address) -> Result<Self> {
         let mut reader = Reader::new(answer);
         let Ok(count) = reader.array_len() else {
@@ -101,7 +101,7 @@ impl Standing {
 }
 
 /// Returns the error for an expelled instance that tries to start.
-pub fn was_expelled(name: &InstanceName) -> Error {
+pub fn expelled_error(name: &InstanceName) -> Error {
     let message = format!("instance \"{name}\" was expelled from the cluster");
     Error::new(Code::NameTaken, message).with_hint("to join again, start it with an empty data_dir")
 }

@@ -13,21 +13,21 @@ const FIRST_AFTER: Duration = Duration::from_secs(1);
 const CHANGED_AFTER: Duration = Duration::from_secs(1);
 const REPEATED_AFTER: Duration = Duration::from_secs(60);
 
-pub struct Waiting {
+pub struct WaitLog {
     last: RefCell<String>,
     /// The earliest time of the next line.
     quiet_until: Cell<Deadline>,
     repeat_at: Cell<Deadline>,
 }
 
-impl Waiting {
+impl WaitLog {
     pub fn new() -> Self {
         let first = Deadline::after(FIRST_AFTER);
         Self { last: RefCell::default(), quiet_until: Cell::new(first), repeat_at: Cell::new(first) }
     }
 
     /// Logs the reason for the wait, unless it was logged recently. Call it repeatedly while waiting.
-    pub fn note(&self, what: impl FnOnce() -> String) {
+    pub fn log(&self, what: impl FnOnce() -> String) {
         if !self.quiet_until.get().has_passed() {
             return;
         }
@@ -42,21 +42,21 @@ impl Waiting {
 }
 
 /// Logs in the background what a member with data is waiting for, until dropped.
-pub struct Notes {
+pub struct BackgroundWaitLog {
     is_over: Rc<Cell<bool>>,
     over: Rc<Event>,
 }
 
-impl Notes {
+impl BackgroundWaitLog {
     pub fn start(node: &'static Node) -> Result<Self> {
         let (is_over, over) = (Rc::new(Cell::new(false)), Rc::new(Event::new()?));
         let notes = Self { is_over: Rc::clone(&is_over), over: Rc::clone(&over) };
         fiber::spawn("pico_waiting", move || {
-            let waiting = Waiting::new();
+            let waiting = WaitLog::new();
             while !is_over.get() && !fiber::is_cancelled() {
                 over.wait(Deadline::after(CHANGED_AFTER));
                 if !is_over.get() {
-                    waiting.note(|| missing(node));
+                    waiting.log(|| describe_wait(node));
                 }
             }
         })?;
@@ -64,7 +64,7 @@ impl Notes {
     }
 }
 
-impl Drop for Notes {
+impl Drop for BackgroundWaitLog {
     fn drop(&mut self) {
         self.is_over.set(true);
         self.over.notify_all();
@@ -72,7 +72,7 @@ impl Drop for Notes {
 }
 
 /// Describes what this member is waiting for; without a leader, lists the voters that do not respond.
-pub fn missing(node: &Node) -> String {
+pub fn describe_wait(node: &Node) -> String {
     let raft = node.raft.status();
     if raft.leader.is_some() {
         return "it waits until the cluster sees it online".into();

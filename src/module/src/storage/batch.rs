@@ -3,18 +3,18 @@
 use super::{BoxStore, Storage};
 use crate::host::Call;
 use crate::host::side_by_side::{self, Task};
-use crud::batch::{ANSWERS_BYTES_MAX, Answers, Batch, Steps, no_room};
+use crud::batch::{Batch, BatchResponses, RESPONSES_BYTES_MAX, StepRunner, response_full_error};
 use crud::wire;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 use std::rc::Rc;
 
-pub const DOOR: &str = "picodata.peer.batch";
+pub const BATCH_RPC: &str = "picodata.peer.batch";
 /// Maximum number of operations in one call.
 pub const OPERATIONS_MAX: usize = 16_384;
 /// Maximum number of yielding (vinyl) operations that one call runs concurrently.
-const SIDE_BY_SIDE_MAX: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 
 /// Takes one argument, an array of operations, and returns an array of their results in the same order.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
@@ -37,19 +37,19 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let answers = storage.run(&operations);
     let mut reply = Vec::with_capacity(answers.bytes.len() + 5);
     msgpack::write_array_len(&mut reply, answers.ends.len());
-    write_answers(storage, answers, &mut reply)?;
+    write_results(storage, answers, &mut reply)?;
     call.reply(&reply)
 }
 
 /// Runs the deferred operations and appends all results in order.
-fn write_answers(storage: &'static Storage, mut answers: Answers, out: &mut Vec<u8>) -> Result<()> {
+fn write_results(storage: &'static Storage, mut answers: BatchResponses, out: &mut Vec<u8>) -> Result<()> {
     if answers.deferred.is_empty() {
         out.append(&mut answers.bytes);
         return Ok(());
     }
     let deferred = std::mem::take(&mut answers.deferred);
     let (positions, operations): (Vec<usize>, Vec<Vec<u8>>) = deferred.into_iter().unzip();
-    let alone = storage.run_side_by_side(operations)?;
+    let alone = storage.run_concurrently(operations)?;
     let mut alone = positions.into_iter().zip(alone).peekable();
     for at in 0..answers.ends.len() {
         match alone.next_if(|(position, _)| *position == at) {
@@ -62,35 +62,35 @@ fn write_answers(storage: &'static Storage, mut answers: Answers, out: &mut Vec<
 
 impl Storage {
     /// Runs operations as one transaction. Those that may yield are returned as deferred.
-    pub fn run(&'static self, operations: &[&[u8]]) -> Answers {
-        self.look_at_lease();
+    pub fn run(&'static self, operations: &[&[u8]]) -> BatchResponses {
+        self.check_lease();
         let tables = self.served();
-        let _begun = self.underway.transaction();
+        let _begun = self.in_flight.begin_transaction();
         let answers = Batch::new(BoxStore::default(), &*tables, &self.guard).run(operations);
-        self.quiet.notify_all();
+        self.operation_ended.notify_all();
         answers
     }
 
     /// Runs operations that depend on each other's results as one transaction.
     ///
     /// Errors: as `Batch::run_steps`.
-    pub fn run_steps(&'static self, run: impl FnOnce(&mut Steps<'_>) -> Result<()>) -> Result<()> {
-        self.look_at_lease();
+    pub fn run_steps(&'static self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<()>) -> Result<()> {
+        self.check_lease();
         let tables = self.served();
-        let _begun = self.underway.transaction();
+        let _begun = self.in_flight.begin_transaction();
         let result = Batch::new(BoxStore::default(), &*tables, &self.guard).run_steps(run);
-        self.quiet.notify_all();
+        self.operation_ended.notify_all();
         result
     }
 
     /// Runs one operation in a transaction of its own and returns its encoded result.
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
-        self.look_at_lease();
+        self.check_lease();
         let tables = self.served();
-        let _begun = self.underway.transaction();
+        let _begun = self.in_flight.begin_transaction();
         let mut answer = Vec::new();
         Batch::new(BoxStore::default(), &*tables, &self.guard).run_alone(operation, &mut answer);
-        self.quiet.notify_all();
+        self.operation_ended.notify_all();
         answer
     }
 
@@ -98,20 +98,20 @@ impl Storage {
     /// remaining operations are rejected.
     ///
     /// Errors: `Cancelled`, with some operations done.
-    fn run_side_by_side(&'static self, operations: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
+    fn run_concurrently(&'static self, operations: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
         let result_bytes = Rc::new(Cell::new(0));
         let task = |operation: Vec<u8>| -> Task<Vec<u8>> {
             let result_bytes = Rc::clone(&result_bytes);
             Box::new(move || {
                 let mut answer = Vec::new();
                 match result_bytes.get() {
-                    0..ANSWERS_BYTES_MAX => answer = self.run_one(&operation),
-                    _ => wire::write_refused(&mut answer, &no_room(), self.guard.borrow().version()),
+                    0..RESPONSES_BYTES_MAX => answer = self.run_one(&operation),
+                    _ => wire::write_refused(&mut answer, &response_full_error(), self.guard.borrow().version()),
                 }
                 result_bytes.set(result_bytes.get() + answer.len());
                 answer
             })
         };
-        side_by_side::run("pico_batch", SIDE_BY_SIDE_MAX, operations.into_iter().map(task).collect())
+        side_by_side::run("pico_batch", CONCURRENCY_MAX, operations.into_iter().map(task).collect())
     }
 }

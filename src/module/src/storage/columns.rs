@@ -10,27 +10,27 @@ use crate::bridge;
 use crate::host::{Space, inbox};
 use catalog::{Setting, State};
 use crud::Layout;
-use crud::chunks::{Chunks, Content, Kept, Place};
-use crud::moment::{Course, MomentScan};
-use crud::scan::Walk;
+use crud::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkPosition};
+use crud::moment::{CachedScan, ReadViewScan};
+use crud::scan::IndexCursor;
 use crud::slice::SLICE_ROWS_MAX;
 use model::{Result, TableId};
 use sharding::BucketRange;
-use sql::cluster::{Columnar, TupleBatch};
-use sql::columns::{Budget, Columns};
+use sql::cluster::{CachedColumns, TupleBatch};
+use sql::columns::{ColumnCacheBudget, ColumnCacheEntry};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 /// Writes that a copy survives between two scans: a base number, plus a number per chunk.
 const WRITES_MAX: usize = 1_024;
-const WRITES_A_CHUNK_MAX: usize = 512;
+const WRITES_PER_CHUNK_MAX: usize = 512;
 /// When memory is short, a copy is evicted if it was not read during this many scans of any table.
 const SCANS_UNUSED_MAX: u64 = 256;
 /// A copy of a different set of buckets than the one now scanned is kept for this many scans.
-const SCANS_ELSEWHERE_MAX: u64 = 16;
+const SCANS_OF_OTHER_BUCKETS_MAX: u64 = 16;
 
-static BUDGET: LazyLock<Arc<Budget>> = LazyLock::new(Arc::default);
+static BUDGET: LazyLock<Arc<ColumnCacheBudget>> = LazyLock::new(Arc::default);
 
 thread_local! {
     static COPIES: RefCell<Copies> = RefCell::default();
@@ -38,33 +38,33 @@ thread_local! {
 
 #[derive(Default)]
 struct Copies {
-    by_table: HashMap<TableId, Copy>,
+    by_table: HashMap<TableId, ColumnarCopy>,
     /// The versions of tables that were scanned in full at least once.
-    were_read: HashMap<TableId, u64>,
+    scanned_versions: HashMap<TableId, u64>,
     /// Counts the full scans.
     scans: u64,
 }
 
-struct Copy {
-    chunks: Chunks<Columned>,
+struct ColumnarCopy {
+    chunks: ChunkCache<ChunkColumns>,
     /// The last scan that read it.
-    used: u64,
+    last_scan: u64,
     /// Writes since then.
     writes: usize,
     /// Whether the copy is about to be dropped.
-    is_going: bool,
+    is_being_dropped: bool,
 }
 
 /// The cached columns of a chunk.
 #[derive(Clone)]
-struct Columned(Arc<Columns>);
+struct ChunkColumns(Arc<ColumnCacheEntry>);
 
-impl Content for Columned {
-    fn of_rows(rows: usize) -> Self {
-        Self(Arc::new(Columns::new(rows, Arc::clone(&BUDGET))))
+impl ChunkContent for ChunkColumns {
+    fn with_rows(rows: usize) -> Self {
+        Self(Arc::new(ColumnCacheEntry::new(rows, Arc::clone(&BUDGET))))
     }
 
-    fn has(&self, columns: &[usize]) -> bool {
+    fn has_columns(&self, columns: &[usize]) -> bool {
         self.0.has(columns)
     }
 }
@@ -79,16 +79,16 @@ pub fn bytes() -> usize {
 pub fn install(state: &State, version: impl Fn(TableId) -> Option<u64>) {
     BUDGET.set_max(state.settings.count(Setting::SqlColumnarMaxMb) << 20);
     let evicted = COPIES.with_borrow_mut(|copies| {
-        copies.were_read.retain(|table, read| version(*table) == Some(*read));
+        copies.scanned_versions.retain(|table, read| version(*table) == Some(*read));
         let is_too_much = BUDGET.used() > BUDGET.max();
         copies.take(|table, copy| is_too_much || version(table) != Some(copy.chunks.version()))
     });
-    let_go(evicted);
+    drop_copies(evicted);
 }
 
 /// Drops copies that were removed from the cache. Must not be called inside the trigger.
-fn let_go(copies: Vec<(TableId, Copy)>) {
-    copies.iter().for_each(|(table, _)| watching::release(*table));
+fn drop_copies(copies: Vec<(TableId, ColumnarCopy)>) {
+    copies.iter().for_each(|(table, _)| watching::unsubscribe(*table));
     discard(copies);
 }
 
@@ -103,24 +103,24 @@ fn discard<T: Send + 'static>(memory: Vec<T>) {
 /// Returns the start position of a full scan in the table's copy; None when the table has no copy.
 ///
 /// Errors: any Tarantool error.
-pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<Place>> {
+pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<ChunkPosition>> {
     let table = layout.table.id;
     if BUDGET.max() == 0 || Space(table).len(0)? <= SLICE_ROWS_MAX {
         return Ok(None);
     }
     let (position, evicted) = COPIES.with_borrow_mut(|copies| copies.begin(layout, buckets));
-    let_go(evicted);
-    if position.is_some() || !COPIES.with_borrow_mut(|copies| copies.wants(layout)) {
+    drop_copies(evicted);
+    if position.is_some() || !COPIES.with_borrow_mut(|copies| copies.should_create(layout)) {
         return Ok(position);
     }
-    let chunks = Chunks::new(Arc::clone(layout), buckets.to_vec())?;
-    if let Err(error) = watching::hold(table) {
+    let chunks = ChunkCache::new(Arc::clone(layout), buckets.to_vec())?;
+    if let Err(error) = watching::subscribe(table) {
         log::warn!("table {table} gets no columnar copy: {error}");
         return Ok(None);
     }
     // Writes from before the trigger was set may still be waiting for the WAL.
-    watching::unsettle();
-    let copy = Copy { chunks, used: 0, writes: 0, is_going: false };
+    watching::mark_unsettled();
+    let copy = ColumnarCopy { chunks, last_scan: 0, writes: 0, is_being_dropped: false };
     Ok(COPIES.with_borrow_mut(|copies| {
         copies.by_table.insert(table, copy);
         copies.begin(layout, buckets).0
@@ -129,46 +129,50 @@ pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<Pla
 
 impl Copies {
     /// Removes and returns the matching copies.
-    fn take(&mut self, is_wanted: impl Fn(TableId, &Copy) -> bool) -> Vec<(TableId, Copy)> {
+    fn take(&mut self, is_wanted: impl Fn(TableId, &ColumnarCopy) -> bool) -> Vec<(TableId, ColumnarCopy)> {
         self.by_table.extract_if(|table, copy| is_wanted(*table, copy)).collect()
     }
 
     /// Returns the start position in the copy of these buckets, if there is one, and the evicted copies.
-    fn begin(&mut self, layout: &Layout, buckets: &[BucketRange]) -> (Option<Place>, Vec<(TableId, Copy)>) {
+    fn begin(
+        &mut self,
+        layout: &Layout,
+        buckets: &[BucketRange],
+    ) -> (Option<ChunkPosition>, Vec<(TableId, ColumnarCopy)>) {
         self.scans += 1;
         let (now, table) = (self.scans, layout.table.id);
         match self.by_table.get_mut(&table) {
-            Some(copy) if copy.chunks.are_of(layout, buckets) => {
+            Some(copy) if copy.chunks.matches(layout, buckets) => {
                 watching::settle_soon();
-                (copy.used, copy.writes) = (now, 0);
+                (copy.last_scan, copy.writes) = (now, 0);
                 return (Some(copy.chunks.start()), Vec::new());
             }
             _ => {}
         }
         let is_full = BUDGET.used() > BUDGET.max() / 10 * 9;
         let evicted = self.take(|of, copy| {
-            let unused = now - copy.used;
-            unused > SCANS_UNUSED_MAX && is_full || of == table && unused > SCANS_ELSEWHERE_MAX
+            let unused = now - copy.last_scan;
+            unused > SCANS_UNUSED_MAX && is_full || of == table && unused > SCANS_OF_OTHER_BUCKETS_MAX
         });
         (None, evicted)
     }
 
     /// Records a full scan, and returns whether a copy of the table should be created now.
-    fn wants(&mut self, layout: &Layout) -> bool {
+    fn should_create(&mut self, layout: &Layout) -> bool {
         let (table, version) = (layout.table.id, layout.table.version);
-        !self.by_table.contains_key(&table) && self.were_read.insert(table, version) == Some(version)
+        !self.by_table.contains_key(&table) && self.scanned_versions.insert(table, version) == Some(version)
     }
 }
 
 /// Reads the next slice of a full scan through the table's copy. Sets `position` to None once the copy cannot be used.
 ///
-/// Errors: as `MomentScan::next`.
+/// Errors: as `ReadViewScan::next`.
 pub fn next_slice(
     table: TableId,
-    position: &mut Option<Place>,
+    position: &mut Option<ChunkPosition>,
     columns: &[usize],
-    scan: &mut MomentScan,
-    walk: &mut impl Walk,
+    scan: &mut ReadViewScan,
+    walk: &mut impl IndexCursor,
     batch: &mut TupleBatch,
 ) -> Result<bool> {
     COPIES.with_borrow_mut(|copies| {
@@ -177,46 +181,46 @@ pub fn next_slice(
             return scan.next(walk, &mut batch.bytes, &mut batch.ends);
         };
         let (now, keeps) = (watching::now(), watching::is_settled());
-        let course = Course { chunks: &mut copy.chunks, place: position, columns, now, keeps };
+        let course = CachedScan { chunks: &mut copy.chunks, position, columns, now, may_cache: keeps };
         let (has_more, kept) = scan.next_by_chunks(walk, course, &mut batch.bytes, &mut batch.ends)?;
-        discard(copy.chunks.take_given_up());
-        batch.columnar = kept.map(|Kept { content: Columned(columns), is_complete }| match is_complete {
-            true => Columnar::Whole(columns),
-            false => Columnar::ToFill(columns),
+        discard(copy.chunks.take_discarded());
+        batch.columnar = kept.map(|CachedChunk { content: ChunkColumns(columns), is_complete }| match is_complete {
+            true => CachedColumns::Complete(columns),
+            false => CachedColumns::ToFill(columns),
         });
         Ok(has_more)
     })
 }
 
 /// Invalidates the chunk of a row that changed at time `now`.
-pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now: u64) {
+pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now: u64) {
     let is_too_much = COPIES.with_borrow_mut(|copies| {
         let Some(copy) = copies.by_table.get_mut(&table) else { return false };
         // Both have the same primary key.
-        old.or(new).into_iter().for_each(|tuple| copy.chunks.change(tuple, now));
+        old.or(new).into_iter().for_each(|tuple| copy.chunks.invalidate(tuple, now));
         copy.writes += 1;
-        !copy.is_going && copy.writes >= WRITES_MAX + copy.chunks.count() * WRITES_A_CHUNK_MAX
+        !copy.is_being_dropped && copy.writes >= WRITES_MAX + copy.chunks.count() * WRITES_PER_CHUNK_MAX
     });
     if is_too_much {
         // The trigger cannot be removed while it runs.
         let is_going = inbox::post(move || {
-            let_go(COPIES.with_borrow_mut(|copies| {
-                copies.were_read.remove(&table);
+            drop_copies(COPIES.with_borrow_mut(|copies| {
+                copies.scanned_versions.remove(&table);
                 copies.take(|of, _| of == table)
             }));
         });
         COPIES.with_borrow_mut(|copies| {
             if let Some(copy) = copies.by_table.get_mut(&table) {
-                copy.is_going = is_going;
+                copy.is_being_dropped = is_going;
             }
         });
     }
 }
 
 /// Clears the copies of a table, or of all tables, whose rows changed without firing the trigger.
-pub fn lose(table: Option<TableId>) {
+pub fn invalidate(table: Option<TableId>) {
     COPIES.with_borrow_mut(|copies| {
         let lost = copies.by_table.iter_mut().filter(|(of, _)| table.is_none_or(|table| table == **of));
-        discard(lost.map(|(_, copy)| copy.chunks.renew()).collect());
+        discard(lost.map(|(_, copy)| copy.chunks.reset()).collect());
     });
 }

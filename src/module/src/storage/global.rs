@@ -23,7 +23,7 @@ pub fn write(storage: &'static Storage, layout: &Layout, changes: &[u8]) -> Resu
 /// Errors: `SchemaChanged` while this instance is still receiving the table's rows.
 pub fn get(layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
     super::get()?.check_readable(layout.table.id)?;
-    match Space(layout.table.id).get(0, key).map_err(super::spaces::out_of_step)? {
+    match Space(layout.table.id).get(0, key).map_err(super::spaces::missing_as_schema_changed)? {
         Some(tuple) => {
             tuple.copy_to(out);
             Ok(true)
@@ -56,7 +56,7 @@ pub fn preview_update(
     match if check { check_tuple(layout, &row)? } else { None } {
         None => Ok(Some((row, operations.to_vec()))),
         Some(kept) => {
-            let operations = update::replaced(operations, &kept)?;
+            let operations = update::merge_corrections(operations, &kept)?;
             Ok(preview(&operations)?.map(|row| (row, operations)))
         }
     }
@@ -65,7 +65,7 @@ pub fn preview_update(
 /// All rows of a table.
 ///
 /// Errors: any Tarantool error.
-pub fn all(table: TableId) -> Result<Vec<Tuple>> {
+pub fn all_rows(table: TableId) -> Result<Vec<Tuple>> {
     let mut iterator = Space(table).iterate(0, IteratorKind::All, &[0x90])?;
     std::iter::from_fn(|| iterator.next_tuple().transpose()).collect()
 }
@@ -85,7 +85,7 @@ pub fn load(table: TableId, rows: &[u8]) -> Result<()> {
 ///
 /// Errors: any Tarantool error.
 pub fn clear(layout: &Layout) -> Result<()> {
-    super::get()?.truncations.count(layout.table.id);
+    super::get()?.truncations.count_emptying(layout.table.id);
     let space = Space(layout.table.id);
     let mut iterator = space.iterate(0, IteratorKind::All, &[0x90])?;
     let mut row = Vec::new();

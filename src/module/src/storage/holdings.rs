@@ -22,14 +22,14 @@ use std::cell::Cell;
 /// truncations, whose other keys are ids of tables.
 const KEY_BASE: u64 = 1 << 32;
 /// Index look-ups between two yields.
-const LOOKUPS_A_TURN: usize = 500;
+const LOOKUPS_PER_YIELD: usize = 500;
 
 #[derive(Default)]
-pub struct Holdings {
+pub struct BucketAudit {
     /// The version of the bucket maps that the receipts were compared with; None when a comparison is due.
-    compared: Cell<Option<u64>>,
+    compared_version: Cell<Option<u64>>,
     /// Whether this master has looked for rows of buckets that it does not own, and found none.
-    pub(super) has_only_own: Cell<bool>,
+    pub(super) has_only_own_rows: Cell<bool>,
 }
 
 fn key(number: u64) -> Vec<u8> {
@@ -38,7 +38,7 @@ fn key(number: u64) -> Vec<u8> {
     key
 }
 
-fn read() -> Result<RangeMap<Receipt>> {
+fn read_receipts() -> Result<RangeMap<Receipt>> {
     let mut rows = TRUNCATIONS.iterate(0, IteratorKind::Ge, &key(KEY_BASE))?;
     let (mut receipts, mut row) = (RangeMap::default(), Vec::new());
     while rows.copy_next(&mut row)? {
@@ -66,8 +66,8 @@ fn row(buckets: BucketRange, receipt: Receipt) -> Vec<u8> {
 /// Writes receipts, and waits until all members in sync have them.
 ///
 /// Errors: any Tarantool error; `Timeout`.
-pub fn record(new: impl IntoIterator<Item = (BucketRange, Receipt)>) -> Result<()> {
-    let before = read()?;
+pub fn record_receipts(new: impl IntoIterator<Item = (BucketRange, Receipt)>) -> Result<()> {
+    let before = read_receipts()?;
     let mut after = before.clone();
     new.into_iter().for_each(|(buckets, receipt)| after.set(buckets, Some(receipt)));
     if after != before {
@@ -91,8 +91,8 @@ pub fn accept_missing(state: &State, me: &Instance) -> Result<()> {
     let Some(map) = state.placement.map(&me.tier) else { return Ok(()) };
     let missing = storage.guard.borrow().missing().to_vec();
     let owned = map.owned_by(&me.replicaset).filter(|range| missing.iter().any(|some| some.overlaps(range.buckets)));
-    record(owned.map(|range| (range.buckets, Receipt::Stored(range.epoch))))?;
-    storage.holdings.compared.set(None);
+    record_receipts(owned.map(|range| (range.buckets, Receipt::Stored(range.epoch))))?;
+    storage.bucket_audit.compared_version.set(None);
     Ok(())
 }
 
@@ -105,7 +105,7 @@ impl Storage {
     /// Returns the owned buckets whose data is missing; None if unchanged since the last call. Empty on a replica,
     /// which may still receive them.
     pub(super) fn find_missing(&self, state: &State, me: &Instance, is_master: bool) -> Option<Vec<BucketRange>> {
-        let compared = &self.holdings.compared;
+        let compared = &self.bucket_audit.compared_version;
         let Some(map) = state.placement.map(&me.tier).filter(|_| is_master) else {
             compared.set(None);
             return Some(Vec::new());
@@ -114,8 +114,8 @@ impl Storage {
             return None;
         }
         let owned = map.owned_by(&me.replicaset);
-        let missing = match read() {
-            Ok(receipts) => receipts::missing(owned, &state.placement.received, &receipts),
+        let missing = match read_receipts() {
+            Ok(receipts) => receipts::missing_buckets(owned, &state.placement.received, &receipts),
             Err(error) => {
                 log::error!("storage: the receipts of moves cannot be read: {error}");
                 compared.set(None);
@@ -131,7 +131,7 @@ impl Storage {
 
     /// Starts a background search for rows in buckets of other replicasets. Called when this instance becomes master.
     pub(super) fn look_for_foreign_rows(&self, tenure: u64, foreign: Vec<BucketRange>) {
-        self.holdings.has_only_own.set(false);
+        self.bucket_audit.has_only_own_rows.set(false);
         let look = move || -> Result<()> {
             let storage = get()?;
             // Rows of other tables are always counted one by one.
@@ -147,12 +147,12 @@ impl Storage {
                     );
                     return Ok(());
                 }
-                if done % LOOKUPS_A_TURN == 0 {
+                if done % LOOKUPS_PER_YIELD == 0 {
                     fiber::sleep_zero();
                 }
             }
             if storage.guard.borrow().tenure() == tenure {
-                storage.holdings.has_only_own.set(true);
+                storage.bucket_audit.has_only_own_rows.set(true);
             }
             Ok(())
         };

@@ -43,7 +43,7 @@ pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
     }
     let name = spaces::name_of(row)?;
     for attempt in 1..=ATTEMPTS_MAX {
-        let watch = Watch::new(table.id)?;
+        let watch = RollbackWatch::new(table.id)?;
         // Writes that the trigger has not seen must finish first, so that they cannot be rolled back later.
         flush_log()?;
         LOCKED.set((attempt == ATTEMPTS_MAX).then_some(table.id));
@@ -98,7 +98,7 @@ pub fn on_failed_commit() {
 
 fn restart(reason: &str) {
     log::error!("schema: {reason}; the instance restarts to rebuild its indexes");
-    log::error!("schema: {}", process::begin_again());
+    log::error!("schema: {}", process::restart());
 }
 
 /// Returns when all earlier transactions are committed or rolled back.
@@ -107,9 +107,9 @@ fn flush_log() -> Result<()> {
 }
 
 /// The trigger on a table's space, for one attempt.
-struct Watch(TableId);
+struct RollbackWatch(TableId);
 
-impl Watch {
+impl RollbackWatch {
     fn new(table: TableId) -> Result<Self> {
         let watch = Self(table);
         watch.call(c"watch")?;
@@ -136,7 +136,7 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for RollbackWatch {
     fn drop(&mut self) {
         LOCKED.set(None);
         if let Err(error) = self.call(c"unwatch") {

@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 pub use store::{BoxStore, BoxWalk};
 use truncation::Truncations;
-use underway::{Barrier, Underway};
+use underway::{Barrier, InFlightWrites};
 
 /// The tables of one catalog version, ready for use.
 #[derive(Debug, Default)]
@@ -60,16 +60,16 @@ impl TableSet {
     }
 
     /// Builds the set of operable tables, reusing the layouts of unchanged definitions from `before`.
-    fn of(state: &State, before: &TableSet) -> TableSet {
+    fn from_state(state: &State, before: &TableSet) -> TableSet {
         let operable = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         let layouts = operable.map(|table| match before.get(table.id) {
             Some(layout) if layout.table.version == table.version => Arc::clone(layout),
             _ if table.is_internal() && table.is_relocating() => {
                 let mut layout = Layout::new(table.arc());
-                layout.hides = Some(relocating::hides_task);
+                layout.hidden_filter = Some(relocating::hides_task);
                 Arc::new(layout)
             }
-            Some(layout) => Arc::new(Layout::after(layout, table.arc())),
+            Some(layout) => Arc::new(Layout::succeeding(layout, table.arc())),
             None => Arc::new(Layout::new(table.arc())),
         });
         TableSet { by_id: layouts.map(|layout| (layout.table.id, layout)).collect(), ..TableSet::default() }
@@ -97,21 +97,21 @@ impl TableSet {
 
 impl Tables for TableSet {
     fn layout(&self, id: TableId) -> Option<&Layout> {
-        self.get(id).map(Arc::as_ref).filter(|layout| relocating::check_open(layout).is_ok())
+        self.get(id).map(Arc::as_ref).filter(|layout| relocating::check_not_sealed(layout).is_ok())
     }
 
     fn check_present(&self, original: &Layout) -> Result<()> {
         get()?.tables().get(original.table.id).map_or(Ok(()), |now| now.table.check_request(original.table.version))
     }
 
-    fn why_not(&self, id: TableId) -> Error {
-        let sealed = self.get(id).and_then(|layout| relocating::check_open(layout).err());
-        sealed.or_else(|| self.lost.get(&id).map(|name| lost(name))).unwrap_or_else(|| no_such_table(id))
+    fn missing_table_error(&self, id: TableId) -> Error {
+        let sealed = self.get(id).and_then(|layout| relocating::check_not_sealed(layout).err());
+        sealed.or_else(|| self.lost.get(&id).map(|name| lost_table_error(name))).unwrap_or_else(|| no_such_table(id))
     }
 }
 
 /// The error for requests to a table whose space was dropped outside picodata.
-pub fn lost(table: &str) -> Error {
+pub fn lost_table_error(table: &str) -> Error {
     Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space, and its rows with it, on a replicaset"))
         .with_hint("picodata.status() says where; restore a backup, or accept the loss of all rows with TRUNCATE")
 }
@@ -128,16 +128,16 @@ pub struct Storage {
     unreadable: RefCell<BTreeSet<TableId>>,
     /// Tables whose spaces were found to be missing.
     lost: RefCell<BTreeSet<TableId>>,
-    pub underway: Underway,
+    pub in_flight: InFlightWrites,
     /// Outgoing moves whose buckets are closed for writes.
     closed: RefCell<HashSet<MoveId>>,
     /// Finished incoming moves whose source has confirmed that it no longer serves the buckets.
     released: RefCell<HashSet<MoveId>>,
     /// Whether an incoming or outgoing move may have put or left rows of unserved buckets in the spaces.
-    has_strays: Cell<bool>,
-    holdings: holdings::Holdings,
+    has_unserved_rows: Cell<bool>,
+    bucket_audit: holdings::BucketAudit,
     /// Fires when a write or a scan ends.
-    pub quiet: Event,
+    pub operation_ended: Event,
     /// Fires when the catalog, or the buckets that take writes here, may have changed.
     pub reassigned: Event,
 }
@@ -155,8 +155,8 @@ pub fn get() -> Result<&'static Storage> {
         None => {
             // After a failed commit Tarantool rolls changes back without firing triggers.
             txn::on_failed_commit(|| {
-                watching::lose(None);
-                full::refused();
+                watching::invalidate(None);
+                full::on_write_failed();
                 index_build::on_failed_commit();
             });
             let storage: &'static Storage = Box::leak(Box::new(Storage {
@@ -166,12 +166,12 @@ pub fn get() -> Result<&'static Storage> {
                 truncations: Truncations::default(),
                 unreadable: RefCell::default(),
                 lost: RefCell::default(),
-                underway: Underway::default(),
+                in_flight: InFlightWrites::default(),
                 closed: RefCell::default(),
                 released: RefCell::default(),
-                has_strays: Cell::new(false),
-                holdings: holdings::Holdings::default(),
-                quiet: Event::new()?,
+                has_unserved_rows: Cell::new(false),
+                bucket_audit: holdings::BucketAudit::default(),
+                operation_ended: Event::new()?,
                 reassigned: Event::new()?,
             }));
             Ok(*cell.get_or_init(|| storage))
@@ -184,7 +184,7 @@ pub fn get() -> Result<&'static Storage> {
 fn settle_inherited(tenure: u64) {
     let wait = move || -> Result<()> {
         acks::settle()?;
-        get()?.guard.borrow_mut().inherited(tenure);
+        get()?.guard.borrow_mut().confirm_inherited(tenure);
         Ok(())
     };
     let spawned = fiber::spawn("pico_inherited", move || {
@@ -215,7 +215,7 @@ impl Storage {
 
     /// Records that a table's space is missing, which takes effect at the next `install`. Returns false if already
     /// recorded.
-    pub fn note_lost(&self, table: TableId) -> bool {
+    pub fn mark_lost(&self, table: TableId) -> bool {
         self.lost.borrow_mut().insert(table)
     }
 
@@ -223,11 +223,12 @@ impl Storage {
     ///
     /// Errors: `Cancelled`.
     pub fn await_operations(&self) -> Result<()> {
-        self.pass(&self.underway.barrier(|_| false), Deadline::NEVER)
+        self.await_barrier(&self.in_flight.barrier(|_| false), Deadline::NEVER)
     }
 
-    fn pass(&self, barrier: &Barrier, deadline: Deadline) -> Result<()> {
-        self.quiet.wait_until(deadline, "writes and functions under way", || barrier.is_passed().then_some(()))
+    fn await_barrier(&self, barrier: &Barrier, deadline: Deadline) -> Result<()> {
+        self.operation_ended
+            .wait_until(deadline, "writes and functions under way", || barrier.is_passed().then_some(()))
     }
 
     /// Waits for the end of all scans that have begun. Errors: `Cancelled`.
@@ -235,21 +236,21 @@ impl Storage {
         let begun: Vec<_> = self.guard.borrow().scans().collect();
         let are_over =
             || self.guard.borrow().scans().next().is_none_or(|oldest| !begun.contains(&oldest)).then_some(());
-        self.quiet.wait_until(Deadline::NEVER, "earlier scans", are_over)
+        self.operation_ended.wait_until(Deadline::NEVER, "earlier scans", are_over)
     }
 
     /// Returns a table's version and the number of times it was emptied; None when it is not served. If either changes
     /// during a read, the reader may have missed rows.
     fn generation(&self, table: TableId) -> Option<(u64, u64)> {
         let served = self.served();
-        served.get(table).map(|layout| (layout.table.version, self.truncations.emptied(table)))
+        served.get(table).map(|layout| (layout.table.version, self.truncations.times_emptied(table)))
     }
 
     /// Errors: `SchemaChanged` while the rows of a global table are still being received; `Corrupted` when they are
     /// lost.
     pub fn check_readable(&self, table: TableId) -> Result<()> {
         if self.lost.borrow().contains(&table) {
-            return Err(self.served().why_not(table));
+            return Err(self.served().missing_table_error(table));
         }
         match self.unreadable.borrow().contains(&table) {
             false => Ok(()),
@@ -264,12 +265,14 @@ impl Storage {
     }
 
     /// Whether the spaces may contain rows that this instance does not serve.
-    pub fn has_strays(&self) -> bool {
-        self.has_strays.get() || !self.holdings.has_only_own.get() || !self.guard.borrow().missing().is_empty()
+    pub fn has_unserved_rows(&self) -> bool {
+        self.has_unserved_rows.get()
+            || !self.bucket_audit.has_only_own_rows.get()
+            || !self.guard.borrow().missing().is_empty()
     }
 
     /// Checks whether the lease is still valid. Must precede anything that only a master may do.
-    pub fn look_at_lease(&self) {
+    pub fn check_lease(&self) {
         self.guard.borrow_mut().set_lease(lease::holds());
     }
 
@@ -280,15 +283,15 @@ impl Storage {
     pub fn settle(&self, buckets: &[BucketRange]) -> Result<()> {
         let (unsettled, tenure) = {
             let guard = self.guard.borrow();
-            (guard.unsettled_among(buckets), guard.tenure())
+            (guard.unconfirmed_among(buckets), guard.tenure())
         };
         if unsettled.is_empty() {
             return Ok(());
         }
         acks::settle()?;
         let mut guard = self.guard.borrow_mut();
-        guard.settle(&unsettled);
-        guard.inherited(tenure);
+        guard.confirm(&unsettled);
+        guard.confirm_inherited(tenure);
         Ok(())
     }
 
@@ -302,9 +305,9 @@ impl Storage {
 
     /// Applies a catalog state. `is_writable`: whether box accepts writes.
     pub fn install(&self, state: &State, me: &InstanceName, is_writable: bool) {
-        let tables = Rc::new(TableSet::of(state, &self.tables.borrow()));
+        let tables = Rc::new(TableSet::from_state(state, &self.tables.borrow()));
         relocating::install(state);
-        let due = self.truncations.due(state);
+        let due = self.truncations.pending(state);
         let unreadable = self.unreadable.borrow();
         let stays_lost = |id: &TableId| {
             tables.get(*id).is_some() && spaces::is_lost(*id, state.schema.truncated.get(id).copied()).unwrap_or(true)
@@ -350,13 +353,13 @@ impl Storage {
                 guard.set_state(m.buckets, in_move);
             }
         }
-        self.has_strays.set(has_moves);
+        self.has_unserved_rows.set(has_moves);
         drop(guard);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
             self.look_for_foreign_rows(tenure, holdings::foreign(map, &instance.replicaset, &moving));
         }
-        self.quiet.notify_all();
+        self.operation_ended.notify_all();
         self.reassigned.notify_all();
     }
 
@@ -386,7 +389,7 @@ impl Storage {
         self.guard.borrow_mut().set_state(buckets, BucketState::ReadOnly);
         self.reassigned.notify_all();
         let is_quiet = || (self.guard.borrow().writes_in_flight(buckets) == 0).then_some(());
-        self.quiet.wait_until(deadline, "the last writes to buckets that move", is_quiet)
+        self.operation_ended.wait_until(deadline, "the last writes to buckets that move", is_quiet)
     }
 
     /// Accepts writes again after a `close` that did not lead to a change of owner.
@@ -407,8 +410,8 @@ impl Storage {
     /// Waits until no scan reads these buckets, so that their rows can be deleted.
     ///
     /// Errors: `Timeout`.
-    pub fn wait_unread(&self, buckets: BucketRange, deadline: Deadline) -> Result<()> {
+    pub fn await_bucket_scans(&self, buckets: BucketRange, deadline: Deadline) -> Result<()> {
         let is_unread = || (!self.guard.borrow().is_scanned(buckets)).then_some(());
-        self.quiet.wait_until(deadline, "scans of buckets that moved", is_unread)
+        self.operation_ended.wait_until(deadline, "scans of buckets that moved", is_unread)
     }
 }

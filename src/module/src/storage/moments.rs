@@ -5,7 +5,7 @@
 
 use super::{Storage, watching};
 use crud::Layout;
-use crud::moment::Moment;
+use crud::moment::ReadView;
 use crud::row::bucket_of_stored;
 use model::{Code, Error, Result, TableId};
 use std::cell::RefCell;
@@ -13,34 +13,34 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-type Shared = Rc<RefCell<Moment>>;
+type SharedReadView = Rc<RefCell<ReadView>>;
 
 #[derive(Default)]
-struct Moments {
+struct ReadViews {
     /// The registered read views by number, each with its tables.
-    by_number: HashMap<u64, (Shared, Vec<TableId>)>,
+    by_number: HashMap<u64, (SharedReadView, Vec<TableId>)>,
     /// The read views to notify when a table changes.
-    by_table: HashMap<TableId, Vec<Shared>>,
+    by_table: HashMap<TableId, Vec<SharedReadView>>,
 }
 
 thread_local! {
-    static MOMENTS: RefCell<Moments> = RefCell::default();
+    static READ_VIEWS: RefCell<ReadViews> = RefCell::default();
 }
 
 /// Creates a read view of the current state.
-pub fn fresh() -> Shared {
-    Rc::new(RefCell::new(Moment::at(watching::now())))
+pub fn create() -> SharedReadView {
+    Rc::new(RefCell::new(ReadView::starting_at(watching::now())))
 }
 
 /// Returns the registered read view with this number.
-pub fn watched(number: u64) -> Option<Shared> {
-    MOMENTS.with_borrow(|views| views.by_number.get(&number).map(|(view, _)| Rc::clone(view)))
+pub fn find(number: u64) -> Option<SharedReadView> {
+    READ_VIEWS.with_borrow(|views| views.by_number.get(&number).map(|(view, _)| Rc::clone(view)))
 }
 
 /// Registers a read view: it is notified of all changes to these tables until `end`.
 ///
 /// Errors: `SchemaChanged` when a table is unknown on this instance; any Tarantool error.
-pub fn watch(storage: &Storage, number: u64, view: &Shared, tables: &[TableId]) -> Result<()> {
+pub fn watch(storage: &Storage, number: u64, view: &SharedReadView, tables: &[TableId]) -> Result<()> {
     let known = storage.tables();
     let layouts: Vec<Arc<Layout>> = tables
         .iter()
@@ -53,13 +53,13 @@ pub fn watch(storage: &Storage, number: u64, view: &Shared, tables: &[TableId]) 
         .collect::<Result<_>>()?;
     let mut held: Vec<TableId> = Vec::new();
     for table in tables {
-        if let Err(error) = watching::hold(*table) {
-            held.into_iter().for_each(watching::release);
+        if let Err(error) = watching::subscribe(*table) {
+            held.into_iter().for_each(watching::unsubscribe);
             return Err(error);
         }
         held.push(*table);
     }
-    MOMENTS.with_borrow_mut(|views| {
+    READ_VIEWS.with_borrow_mut(|views| {
         views.by_number.insert(number, (Rc::clone(view), held));
         for layout in layouts {
             views.by_table.entry(layout.table.id).or_default().push(Rc::clone(view));
@@ -71,7 +71,7 @@ pub fn watch(storage: &Storage, number: u64, view: &Shared, tables: &[TableId]) 
 
 /// Unregisters a read view.
 pub fn end(number: u64) {
-    let tables: Vec<TableId> = MOMENTS.with_borrow_mut(|views| {
+    let tables: Vec<TableId> = READ_VIEWS.with_borrow_mut(|views| {
         let Some((view, tables)) = views.by_number.remove(&number) else { return Vec::new() };
         for table in &tables {
             if let Some(watching) = views.by_table.get_mut(table) {
@@ -83,17 +83,17 @@ pub fn end(number: u64) {
         }
         tables
     });
-    tables.into_iter().for_each(watching::release);
+    tables.into_iter().for_each(watching::unsubscribe);
 }
 
 /// Invalidates the read views of a table, or of all tables, after a truncation or a rollback that did not fire the
 /// trigger. Their queries restart.
-pub fn lose(table: Option<TableId>) {
-    MOMENTS.with_borrow(|views| {
+pub fn invalidate(table: Option<TableId>) {
+    READ_VIEWS.with_borrow(|views| {
         for (watched, watching) in &views.by_table {
             if table.is_none_or(|table| table == *watched) {
                 let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
-                watching.iter().for_each(|view| view.borrow_mut().lose(cause.clone()));
+                watching.iter().for_each(|view| view.borrow_mut().invalidate(cause.clone()));
             }
         }
     });
@@ -101,9 +101,9 @@ pub fn lose(table: Option<TableId>) {
 
 /// Reports a row change to the table's read views. Rows of buckets that are not served here belong to a move, and are
 /// in no read view.
-pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
+pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
     let storage = super::get()?;
-    MOMENTS.with_borrow(|views| {
+    READ_VIEWS.with_borrow(|views| {
         let Some(watching) = views.by_table.get(&table) else { return Ok(()) };
         let is_sharded = storage.tables().get(table).is_some_and(|layout| layout.is_sharded());
         if let (true, Some(tuple)) = (is_sharded, old.or(new)) {
@@ -112,7 +112,7 @@ pub fn change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<
                 return Ok(());
             }
         }
-        watching.iter().for_each(|view| view.borrow_mut().change(table, old, new));
+        watching.iter().for_each(|view| view.borrow_mut().record_change(table, old, new));
         Ok(())
     })
 }

@@ -9,32 +9,32 @@ use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
 
-pub const DOOR: &str = "picodata.peer.procedure";
+pub const PROCEDURE_RPC: &str = "picodata.peer.procedure";
 
 /// Arguments: the stored key, whether the function writes, its name, its arguments, and `Placement::switched` unless
 /// that is 0. Returns the function's first result.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy();
-    let reply = answer(&args)?;
+    let args = call.copy_args();
+    let reply = execute(&args)?;
     call.reply(&reply)
 }
 
 /// The implementation of `serve`, also called directly when the caller is in this process.
-pub fn answer(args: &[u8]) -> Result<Vec<u8>> {
+pub fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     let count = reader.array_len()?;
     if !(4..=5).contains(&count) {
         return Err(Error::new(Code::Argument, "picodata.peer.procedure takes four or five arguments"));
     }
     let (key, is_write, name, arguments) = (reader.raw()?, reader.bool()?, reader.str()?, reader.raw()?);
-    let run = || if is_write { run(name, arguments).map_err(begun) } else { run(name, arguments) };
+    let run = || if is_write { run(name, arguments).map_err(mark_not_retryable) } else { run(name, arguments) };
     let switched = if count > 4 { reader.uint()? } else { 0 };
     super::get()?.run_function((bucket_of_stored(key)?, switched), is_write, run)
 }
 
 /// Converts a retryable error of a user's writing function to `Unknown`. The function may already have written, so it
 /// must not be retried automatically.
-pub fn begun(error: Error) -> Error {
+pub fn mark_not_retryable(error: Error) -> Error {
     if !error.code.is_retryable() {
         return error;
     }
@@ -53,7 +53,7 @@ impl Storage {
         run: impl FnOnce() -> Result<Vec<u8>>,
     ) -> Result<Vec<u8>> {
         let _tracked = drain::track(Work::Program);
-        self.look_at_lease();
+        self.check_lease();
         super::relocating::check_call(switched)?;
         // The tables that a function uses are unknown, so all must be available.
         if !self.serves_all() {
@@ -67,7 +67,7 @@ impl Storage {
         }
         acks::check_in_sync()?;
         self.guard.borrow_mut().begin_write(bucket)?;
-        let _begun = self.underway.function(bucket);
+        let _begun = self.in_flight.begin_function(bucket);
         let function = acks::begin_function();
         let result = run();
         drop(function);
@@ -77,7 +77,7 @@ impl Storage {
             Err(error) if error.code == Code::Unknown => self.guard.borrow_mut().end_in_doubt(bucket),
             _ => self.guard.borrow_mut().end_write(bucket),
         }
-        self.quiet.notify_all();
+        self.operation_ended.notify_all();
         let result = result?;
         acknowledged?;
         Ok(result)
@@ -91,7 +91,7 @@ pub fn run(name: &str, args: &[u8]) -> Result<Vec<u8>> {
     if Reader::new(args).array_len().is_err() {
         return Err(Error::new(Code::Argument, format!("the arguments of {name} are an array")));
     }
-    programs::global(name, args)
+    programs::call_global(name, args)
 }
 
 /// Writes the arguments of `serve`.

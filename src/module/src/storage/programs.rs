@@ -3,8 +3,8 @@
 //! A procedure gets a sandbox at its first call on an instance. The sandbox keeps its globals and fibers until the procedure
 //! is replaced or dropped and its last call has ended.
 
-use crate::host::script::{Arg, COMMON, OWN, Raised, Script};
-use crate::host::supervisor::{self, Group};
+use crate::host::script::{Arg, COMMON, INTERNAL, LuaError, Script};
+use crate::host::supervisor::{self, ProgramGroup};
 use crate::host::{Deadline, audit, lua_memory, sandbox, session};
 use catalog::State;
 use model::msgpack::{write_array_len, write_str};
@@ -15,19 +15,22 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-static LUA: Script =
-    Script { name: c"=picodata.programs", source: include_str!("programs.lua"), uses: &[&OWN, &COMMON, &sandbox::LUA] };
+static LUA: Script = Script {
+    name: c"=picodata.programs",
+    source: include_str!("programs.lua"),
+    uses: &[&INTERNAL, &COMMON, &sandbox::LUA],
+};
 
 const KIND: &str = "procedure";
 
 /// One version of a procedure in its sandbox.
-struct Body {
+struct CompiledProcedure {
     name: String,
     version: u64,
-    group: Group,
+    group: ProgramGroup,
 }
 
-impl Drop for Body {
+impl Drop for CompiledProcedure {
     fn drop(&mut self) {
         sandbox::close(self.group);
         sandbox::release_ports(KIND, &self.name);
@@ -37,10 +40,10 @@ impl Drop for Body {
 thread_local! {
     /// The newest version of each procedure that was called. Never dropped: Lua is already closed when the thread
     /// exits.
-    static BODIES: &'static RefCell<BTreeMap<String, Rc<Body>>> = Box::leak(Box::default());
+    static BODIES: &'static RefCell<BTreeMap<String, Rc<CompiledProcedure>>> = Box::leak(Box::default());
 }
 
-fn bodies() -> &'static RefCell<BTreeMap<String, Rc<Body>>> {
+fn bodies() -> &'static RefCell<BTreeMap<String, Rc<CompiledProcedure>>> {
     BODIES.with(|bodies| *bodies)
 }
 
@@ -48,20 +51,20 @@ fn bodies() -> &'static RefCell<BTreeMap<String, Rc<Body>>> {
 ///
 /// Errors: `NoSuchFunction`; `LimitExceeded` for arguments that nest too deep; `Procedure` with the error that it
 /// raised. A picodata error that it rethrows keeps its code.
-pub fn global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
+pub fn call_global(name: &str, args: &[u8]) -> Result<Vec<u8>> {
     nested::check_depth(args)?;
     match LUA.call(c"global", &[name.into(), Arg::Bytes(args)]) {
         Ok(result) if result.is_empty() => {
             Err(Error::new(Code::NoSuchFunction, format!("there is no Lua function {name} on this instance"))
                 .with_hint("deploy it in a role, or define it as a global function on every instance"))
         }
-        Ok(result) => Ok(for_clients(result)),
-        Err(raised) => Err(named(raised, format_args!("function {name}")).error),
+        Ok(result) => Ok(sanitize_result(result)),
+        Err(raised) => Err(with_program_name(raised, format_args!("function {name}")).error),
     }
 }
 
 /// Converts strings with invalid UTF-8 in a Lua result to binary, so that all connectors can read it.
-pub fn for_clients(result: Vec<u8>) -> Vec<u8> {
+pub fn sanitize_result(result: Vec<u8>) -> Vec<u8> {
     match nested::invalid_text_as_binary(&result) {
         Cow::Owned(converted) => converted,
         Cow::Borrowed(_) => result,
@@ -79,16 +82,20 @@ fn compile_in(sandbox: Arg<'_>, routine: &Routine) -> Result<()> {
     routine.parameters.iter().for_each(|parameter| write_str(&mut parameters, &parameter.name));
     let (name, body) = (routine.name.as_str(), routine.body.as_str());
     let compiled = LUA.call(c"compile", &[sandbox, name.into(), Arg::Bytes(&parameters), body.into()]);
-    compiled.map(drop).map_err(|raised| raised.error.about(format_args!("procedure \"{name}\"")))
+    compiled.map(drop).map_err(|raised| raised.error.with_subject(format_args!("procedure \"{name}\"")))
 }
 
 /// Does not yield. Errors: `Syntax`.
-fn body_of(routine: &Routine) -> Result<Rc<Body>> {
+fn body_of(routine: &Routine) -> Result<Rc<CompiledProcedure>> {
     let known = bodies().borrow().get(&routine.name).cloned();
     if let Some(known) = known.as_ref().filter(|known| known.version == routine.version) {
         return Ok(Rc::clone(known));
     }
-    let body = Rc::new(Body { name: routine.name.clone(), version: routine.version, group: Group::open() });
+    let body = Rc::new(CompiledProcedure {
+        name: routine.name.clone(),
+        version: routine.version,
+        group: ProgramGroup::open(),
+    });
     sandbox::open(body.group, KIND, &routine.name)?;
     compile_in(Arg::Number(body.group.0), routine)?;
     if known.as_ref().is_none_or(|known| known.version < routine.version) {
@@ -99,15 +106,16 @@ fn body_of(routine: &Routine) -> Result<Rc<Body>> {
 
 /// Releases the sandboxes of procedures that were replaced or dropped. Does not yield.
 pub fn on_change(state: &State) {
-    let is_current =
-        |name: &String, body: &Body| state.schema.routines.get(name).is_some_and(|now| now.version == body.version);
+    let is_current = |name: &String, body: &CompiledProcedure| {
+        state.schema.routines.get(name).is_some_and(|now| now.version == body.version)
+    };
     let outdated: Vec<_> = bodies().borrow_mut().extract_if(.., |name, body| !is_current(name, body)).collect();
     drop(outdated);
 }
 
 /// Interrupts the calls and fibers of a procedure that holds too much memory; its next call gets a new sandbox. Returns
 /// its name, unless it has been replaced.
-pub fn reset(group: Group) -> Option<String> {
+pub fn reset(group: ProgramGroup) -> Option<String> {
     group.close_for_memory();
     sandbox::close(group);
     let removed = bodies().borrow_mut().extract_if(.., |_, body| body.group == group).next();
@@ -123,35 +131,39 @@ fn width_of(routine: &Routine) -> Arg<'static> {
 ///
 /// Errors: as `global`; `Syntax`; `LimitExceeded` when it ran too long without yielding, used too much memory or
 /// returned too much.
-pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, Raised> {
+pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, LuaError> {
     let body = body_of(routine)?;
     let args = [Arg::Number(body.group.0), Arg::Bytes(args), width_of(routine), Arg::Nil];
     let rows = supervisor::run(Some(body.group), || LUA.call(c"run", &args));
-    rows.map_err(|raised| named(raised, format_args!("procedure \"{}\"", routine.name)))
+    rows.map_err(|raised| with_program_name(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 
 /// Like `run`, but on a new fiber and with the privileges of a role.
 ///
 /// Errors: as `run`; `Unknown` when it was interrupted at the deadline or because this fiber was cancelled; `NotReady`
 /// when Lua had too little free memory to start it.
-pub fn run_apart(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    lua_memory::await_room(deadline)?;
+pub fn run_on_new_fiber(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    lua_memory::await_free_memory(deadline)?;
     let body = body_of(routine)?;
     let (key, args, width, client) = (Arg::Number(body.group.0), args.to_vec(), width_of(routine), audit::client());
     let may_yield = Arg::Number(1);
     let call = move || LUA.call(c"run", &[key, Arg::Bytes(&args), width, may_yield]);
     let program = move || audit::for_client(client, || session::acting_as(role, call));
-    let rows = supervisor::run_apart(body.group, deadline, program);
-    rows.map_err(|raised| super::procedure::begun(named(raised, format_args!("procedure \"{}\"", routine.name)).error))
+    let rows = supervisor::run_on_new_fiber(body.group, deadline, program);
+    rows.map_err(|raised| {
+        super::procedure::mark_not_retryable(
+            with_program_name(raised, format_args!("procedure \"{}\"", routine.name)).error,
+        )
+    })
 }
 
 /// Prefixes the program's name to an error that it raised or was interrupted with. An error with an application-defined
 /// code is left unchanged.
-pub fn named(raised: Raised, program: impl std::fmt::Display) -> Raised {
+pub fn with_program_name(raised: LuaError, program: impl std::fmt::Display) -> LuaError {
     match raised.error.code {
         _ if raised.error.own_number.is_some() => raised,
         Code::Procedure | Code::LimitExceeded | Code::Cancelled | Code::Unknown => {
-            Raised { error: raised.error.about(program), ..raised }
+            LuaError { error: raised.error.with_subject(program), ..raised }
         }
         _ => raised,
     }

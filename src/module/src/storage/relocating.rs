@@ -5,7 +5,7 @@ use super::Storage;
 use crate::host::Deadline;
 use crate::node;
 use catalog::State;
-use catalog::relocation::Stage;
+use catalog::relocation::RelocationStage;
 use crud::row::bucket_of_stored;
 use crud::{Layout, RowWriter};
 use model::{BucketId, Code, Error, Result, Tiering};
@@ -20,7 +20,7 @@ enum Seal {
 }
 
 thread_local! {
-    static SEAL: Cell<Option<(Stage, Seal)>> = const { Cell::new(None) };
+    static SEAL: Cell<Option<(RelocationStage, Seal)>> = const { Cell::new(None) };
 }
 
 /// Returns a stored tuple's buckets under the present and the shadow tiering, if they differ.
@@ -35,9 +35,9 @@ pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     let (task, state, tables) = (Task::from_tuple(tuple).ok()?, node::get().ok()?.state(), super::get().ok()?.tables());
     let (table, key) = match task.state {
         // An outgoing task has the key of its destination, and is delivered from its current bucket.
-        tasks::State::Outgoing => return None,
-        tasks::State::Cursor => state.place_of(state.programs.schedules.get(&task.name)?)?,
-        _ => task.place()?,
+        tasks::TaskState::Outgoing => return None,
+        tasks::TaskState::Cursor => state.schedule_key(state.programs.schedules.get(&task.name)?)?,
+        _ => task.table_and_key()?,
     };
     let of = tables.get(table)?;
     both(of, &|tiering| Ok(sharding::bucket_in(RowWriter::new(of, 0).tier_of_key(tiering, key)?, task.home as u64)))
@@ -61,7 +61,7 @@ pub(super) fn install(state: &State) {
 
 /// Errors: `BucketLocked` while the table is sealed.
 #[inline]
-pub fn check_open(layout: &Layout) -> Result<()> {
+pub fn check_not_sealed(layout: &Layout) -> Result<()> {
     if layout.table.is_relocating() && SEAL.get().is_some_and(|(_, seal)| seal == Seal::Tables) {
         return Err(Error::new(
             Code::BucketLocked,
@@ -85,10 +85,10 @@ impl Storage {
     /// Stops serving the relocating tables for this stage of the relocation, and waits for the writes in flight.
     ///
     /// Errors: `Timeout`.
-    pub fn seal(&self, stage: Stage, deadline: Deadline) -> Result<()> {
+    pub fn seal(&self, stage: RelocationStage, deadline: Deadline) -> Result<()> {
         SEAL.set(Some((stage, Seal::Functions)));
-        self.pass(&self.underway.barrier(|_| true), deadline)?;
+        self.await_barrier(&self.in_flight.barrier(|_| true), deadline)?;
         SEAL.set(SEAL.get().map(|(stage, _)| (stage, Seal::Tables)));
-        self.pass(&self.underway.barrier(|_| true), deadline)
+        self.await_barrier(&self.in_flight.barrier(|_| true), deadline)
     }
 }

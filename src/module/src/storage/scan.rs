@@ -1,13 +1,13 @@
 //! Scans of this instance's rows for the crate `sql`: slices of raw tuples, copied on the tx thread.
 
-use super::select::Reading;
+use super::select::ScanRegistration;
 use super::{BoxWalk, Storage, columns};
 use crate::host::Space;
 use crate::replication::lease;
 use crud::Layout;
 use crud::batch::Tables;
-use crud::chunks::Place;
-use crud::moment::{Moment, MomentScan};
+use crud::chunks::ChunkPosition;
+use crud::moment::{ReadView, ReadViewScan};
 use crud::selection::{Condition, Operator, index_columns};
 use crud::slice::{SLICE_ROWS_MAX, SliceRange, SliceRequest};
 use model::{Code, Engine, Error, Result, Table};
@@ -22,16 +22,16 @@ pub struct ScanCursor {
     storage: &'static Storage,
     /// The table definition used to read the rows.
     table: Arc<Table>,
-    scan: MomentScan,
+    scan: ReadViewScan,
     walk: BoxWalk,
     /// The position in the table's columnar copy, while the scan uses the copy.
-    place: Option<Place>,
+    copy_position: Option<ChunkPosition>,
     /// Positions of the requested columns.
     columns: Vec<usize>,
-    reading: Option<Reading>,
+    registration: Option<ScanRegistration>,
     /// The row count, when only that is requested and Tarantool knows it.
-    counted: Option<usize>,
-    bytes_last: usize,
+    known_count: Option<usize>,
+    last_slice_bytes: usize,
 }
 
 impl ScanCursor {
@@ -42,7 +42,7 @@ impl ScanCursor {
     /// `SchemaChanged` when the table was dropped, or altered so that this scan would misread its rows; any Tarantool
     /// error.
     pub fn next_slice(&mut self) -> Result<(TupleBatch, bool)> {
-        if self.reading.is_some() && !lease::holds() {
+        if self.registration.is_some() && !lease::holds() {
             return Err(Error::new(Code::NoMaster, "this master has lost contact with the Raft leader"));
         }
         if let Err(error) = self.storage.check_definition(&self.table) {
@@ -53,17 +53,17 @@ impl ScanCursor {
                 .get(self.table.id)
                 .filter(|now| now.table.is_same_as(self.table.version) && !now.table.is_internal())
                 .ok_or(error)?;
-            self.place = None;
+            self.copy_position = None;
         }
-        if let Some(counted) = self.counted.take() {
+        if let Some(counted) = self.known_count.take() {
             return Ok((TupleBatch { counted, ..TupleBatch::default() }, false));
         }
         let mut batch = TupleBatch {
-            bytes: Vec::with_capacity(self.bytes_last),
-            ends: Vec::with_capacity(if self.bytes_last == 0 { 0 } else { SLICE_ROWS_MAX }),
+            bytes: Vec::with_capacity(self.last_slice_bytes),
+            ends: Vec::with_capacity(if self.last_slice_bytes == 0 { 0 } else { SLICE_ROWS_MAX }),
             ..TupleBatch::default()
         };
-        let Self { table, scan, walk, place, columns, .. } = self;
+        let Self { table, scan, walk, copy_position: place, columns, .. } = self;
         let has_more = match place {
             Some(_) => columns::next_slice(table.id, place, columns, scan, walk, &mut batch)?,
             None => scan.next(walk, &mut batch.bytes, &mut batch.ends)?,
@@ -71,7 +71,7 @@ impl ScanCursor {
         if !has_more {
             self.walk.check_index()?;
         }
-        self.bytes_last = batch.bytes.len();
+        self.last_slice_bytes = batch.bytes.len();
         Ok((batch, has_more))
     }
 }
@@ -81,15 +81,15 @@ impl Storage {
     /// move.
     ///
     /// Errors: `WrongBucket`, `NoMaster`, `NoSuchIndex`, `SchemaChanged` when the table is not served here.
-    pub fn open_scan(&'static self, request: &ScanRequest, view: Rc<RefCell<Moment>>) -> Result<ScanCursor> {
+    pub fn open_scan(&'static self, request: &ScanRequest, view: Rc<RefCell<ReadView>>) -> Result<ScanCursor> {
         let id = request.table.id;
         let layout = self.check_definition(&request.table)?;
-        super::relocating::check_open(&layout)?;
+        super::relocating::check_not_sealed(&layout)?;
         let mut buckets: Vec<BucketRange> =
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
         buckets.sort_unstable();
         let reading = if layout.is_sharded() { Some(self.begin_scan(&buckets)?) } else { None };
-        let counted = self.count_at_once(request, &layout, &buckets, &view.borrow())?;
+        let counted = self.count_without_scan(request, &layout, &buckets, &view.borrow())?;
         let yields = request.table.engine == Engine::Vinyl;
         let slices = SliceRequest {
             index: request.index,
@@ -99,7 +99,7 @@ impl Storage {
             rows_max: request.rows_max,
             layout: Arc::clone(&layout),
         };
-        let scan = MomentScan::new(view, slices, yields)?;
+        let scan = ReadViewScan::new(view, slices, yields)?;
         let goes_by_copy = scan.is_full() && counted.is_none() && !layout.table.is_relocating();
         let place = if goes_by_copy { columns::begin(&layout, &buckets)? } else { None };
         Ok(ScanCursor {
@@ -107,21 +107,21 @@ impl Storage {
             table: Arc::clone(&request.table),
             scan,
             walk: BoxWalk::new(id, request.index),
-            place,
+            copy_position: place,
             columns: request.columns.clone(),
-            reading,
-            counted,
-            bytes_last: 0,
+            registration: reading,
+            known_count: counted,
+            last_slice_bytes: 0,
         })
     }
 
     /// Returns the size of the space, if the scan only counts rows and covers all rows of the space.
-    fn count_at_once(
+    fn count_without_scan(
         &self,
         request: &ScanRequest,
         layout: &Layout,
         buckets: &[BucketRange],
-        view: &Moment,
+        view: &ReadView,
     ) -> Result<Option<usize>> {
         let is_open = request.index == 0 && matches!(&request.ranges[..], [range] if *range == KeyRange::default());
         let id = layout.table.id;
@@ -139,7 +139,7 @@ impl Storage {
                 let message = format!("table \"{}\" was changed while the statement ran", table.name);
                 Err(Error::new(Code::SchemaChanged, message))
             }
-            None => Err(self.served().why_not(table.id)),
+            None => Err(self.served().missing_table_error(table.id)),
         }
     }
 

@@ -3,19 +3,19 @@
 use super::{BoxWalk, Storage, spaces};
 use crate::host::{Call, Space};
 use crud::batch::{Tables, check_location, check_version};
-use crud::scan::{Found, find};
+use crud::scan::{FoundRows, find};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
 use model::{Code, Engine, Error, Result, TableId};
 use sharding::BucketRange;
 
-pub const DOOR: &str = "picodata.peer.select";
+pub const SELECT_RPC: &str = "picodata.peer.select";
 
 /// Arguments: table id, selection, bucket ranges as `[first, last, first, last, ...]`, whether only the number is
 /// wanted, and from format 4 on the version of the router's definition.
 /// Returns an array of stored tuples in the selection's order, or the number.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy();
+    let args = call.copy_args();
     let mut reader = Reader::new(&args);
     let count = reader.array_len()?;
     if !(4..=5).contains(&count) {
@@ -24,7 +24,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let storage = super::get()?;
     let tables = storage.tables();
     let id = TableId::try_from(reader.uint()?).unwrap_or(0);
-    let layout = tables.get(id).ok_or_else(|| tables.why_not(id))?;
+    let layout = tables.get(id).ok_or_else(|| tables.missing_table_error(id))?;
     let selection = reader.raw()?;
     let buckets = read_ranges(&mut reader)?;
     let count_only = reader.bool()?;
@@ -54,18 +54,18 @@ impl Storage {
         selection: &Selection,
         buckets: &[BucketRange],
         count_only: bool,
-    ) -> Result<Found> {
+    ) -> Result<FoundRows> {
         let id = layout.table.id;
-        let before = self.generation(id).ok_or_else(|| self.served().why_not(id))?;
+        let before = self.generation(id).ok_or_else(|| self.served().missing_table_error(id))?;
         let served = self.served();
         served.check_present(layout)?;
         // The current layout decides which rows are hidden.
-        let present = served.layout(id).ok_or_else(|| served.why_not(id))?;
+        let present = served.layout(id).ok_or_else(|| served.missing_table_error(id))?;
         check_location(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
         let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
-        let found = if count_only && self.is_whole(layout, selection, buckets) {
-            Found { count: Space(id).len(0)? as u64, ..Found::default() }
+        let found = if count_only && self.covers_whole_space(layout, selection, buckets) {
+            FoundRows { count: Space(id).len(0)? as u64, ..FoundRows::default() }
         } else {
             let walk = &mut BoxWalk::new(id, selection.index);
             find(walk, layout, selection, buckets, count_only)?
@@ -83,7 +83,7 @@ impl Storage {
     }
 
     /// Whether the selection covers all rows of the space, so that Tarantool knows their number.
-    fn is_whole(&self, layout: &Layout, selection: &Selection, buckets: &[BucketRange]) -> bool {
+    fn covers_whole_space(&self, layout: &Layout, selection: &Selection, buckets: &[BucketRange]) -> bool {
         let all = Selection::default();
         let is_open = *selection == all || *selection == Selection { descending: true, ..all };
         is_open && self.holds_only(layout, buckets)
@@ -92,27 +92,28 @@ impl Storage {
     /// Whether the space holds the rows of these buckets and no others, and knows how many they are.
     pub(super) fn holds_only(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
         let is_exact = layout.table.engine == Engine::Memtx && !layout.table.is_relocating();
-        is_exact && (!layout.is_sharded() || (!self.has_strays() && self.guard.borrow().are_all_readable(buckets)))
+        is_exact
+            && (!layout.is_sharded() || (!self.has_unserved_rows() && self.guard.borrow().are_all_readable(buckets)))
     }
 
     /// Registers a scan of these buckets until the result is dropped.
-    pub(super) fn begin_scan(&'static self, buckets: &[BucketRange]) -> Result<Reading> {
-        self.look_at_lease();
+    pub(super) fn begin_scan(&'static self, buckets: &[BucketRange]) -> Result<ScanRegistration> {
+        self.check_lease();
         let id = self.guard.borrow_mut().begin_scan(buckets, false)?;
-        Ok(Reading { storage: self, id })
+        Ok(ScanRegistration { storage: self, id })
     }
 }
 
 /// A scan's registration in the bucket guard, removed on drop.
-pub(super) struct Reading {
+pub(super) struct ScanRegistration {
     storage: &'static Storage,
     id: crud::guard::ScanId,
 }
 
-impl Drop for Reading {
+impl Drop for ScanRegistration {
     fn drop(&mut self) {
         self.storage.guard.borrow_mut().end_scan(self.id);
-        self.storage.quiet.notify_all();
+        self.storage.operation_ended.notify_all();
     }
 }
 

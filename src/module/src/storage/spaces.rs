@@ -32,7 +32,7 @@ const SPACE_FORMAT: usize = 6;
 /// Whether the table's space and all its indexes exist.
 ///
 /// Errors: any Tarantool error.
-pub fn is_made(table: &Table) -> Result<bool> {
+pub fn exists(table: &Table) -> Result<bool> {
     if find_space(table.id)?.is_none() || !has_index(table.id, 0)? {
         return Ok(false);
     }
@@ -70,7 +70,7 @@ pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
 /// Whether the space and its indexes allow NULL wherever the definition does.
 ///
 /// Errors: any Tarantool error.
-pub fn takes_nulls_of(table: &Table) -> Result<bool> {
+pub fn allows_nulls_of(table: &Table) -> Result<bool> {
     let takes_nulls = |row: &[u8], at: usize| {
         let fields = field_of(row, at).and_then(|list| rmp_serde::from_slice::<Vec<Field>>(list).ok());
         fields.unwrap_or_default().iter().enumerate().all(|(place, Field { field, is_nullable })| {
@@ -121,13 +121,13 @@ fn uniqueness(row: &[u8]) -> Result<(u32, bool)> {
 ///
 /// Errors: any Tarantool error.
 pub fn is_as_defined(table: &Table) -> Result<bool> {
-    Ok(is_made(table)? && find_space(table.id)?.is_some_and(|space| space == space_row(table)))
+    Ok(exists(table)? && find_space(table.id)?.is_some_and(|space| space == space_row(table)))
 }
 
 /// Updates the name and format of the table's space from its definition, if the space exists.
 ///
 /// Errors: any Tarantool error. Tarantool checks the rows if the new format is stricter.
-pub fn align(table: &Table) -> Result<()> {
+pub fn update_format(table: &Table) -> Result<()> {
     let wanted = space_row(table);
     match find_space(table.id)? {
         Some(space) if space != wanted => SPACE.replace(&wanted).map(drop),
@@ -140,14 +140,14 @@ pub fn align(table: &Table) -> Result<()> {
 ///
 /// Errors: `AlreadyExists` when another table's space has the id or the name, `DuplicateKey` when a unique index finds
 /// equal rows, and any Tarantool error.
-pub fn make(table: &Table) -> Result<()> {
+pub fn create_or_update(table: &Table) -> Result<()> {
     match find_space(table.id)? {
         Some(space) if name_of(&space)? == table.name => {}
         Some(space) => {
             let message = format!("space {} is \"{}\" already, not \"{}\"", table.id, name_of(&space)?, table.name);
             return Err(Error::new(Code::AlreadyExists, message));
         }
-        None => return make_all(table),
+        None => return create_all(table),
     }
     let names = table.indexes.iter().map(|index| (vec![table.id.into(), index.id.into()], index.name.as_str()));
     rename(INDEX, names)?;
@@ -161,7 +161,7 @@ pub fn make(table: &Table) -> Result<()> {
             }
         }
     }
-    truncation::remember(table.id)
+    truncation::ensure_mark(table.id)
 }
 
 /// Writes a row to `_index`, which builds the index if necessary. May yield.
@@ -203,20 +203,20 @@ fn rename<'n>(system_space: Space, names: impl Iterator<Item = (Vec<u64>, &'n st
     results.into_iter().collect()
 }
 
-fn make_all(table: &Table) -> Result<()> {
+fn create_all(table: &Table) -> Result<()> {
     let transaction = Transaction::begin()?;
     SPACE.insert(&space_row(table))?;
     for row in defined_index_rows(table).values() {
         INDEX.insert(row)?;
     }
-    truncation::remember(table.id)?;
+    truncation::ensure_mark(table.id)?;
     transaction.commit()
 }
 
 /// Whether a space was created for a table rather than by hand. Older builds wrote no truncation marks.
 ///
 /// Errors: any Tarantool error.
-pub fn is_of_table(space: TableId) -> Result<bool> {
+pub fn is_table_space(space: TableId) -> Result<bool> {
     let mut bucket = Vec::new();
     write_field(&mut bucket, BUCKET_FIELD, "unsigned", false);
     let has_buckets =
@@ -234,7 +234,7 @@ pub fn is_lost(table: TableId, truncated: Option<SchemaId>) -> Result<bool> {
 /// All indexes, as (space, index), of the spaces from this id on.
 ///
 /// Errors: any Tarantool error.
-pub fn made_indexes(first: TableId) -> Result<Vec<(TableId, u32)>> {
+pub fn existing_indexes(first: TableId) -> Result<Vec<(TableId, u32)>> {
     let mut iterator = INDEX.iterate(0, IteratorKind::Ge, &key(&[first.into()]))?;
     let (mut made, mut row) = (Vec::new(), Vec::new());
     while iterator.copy_next(&mut row)? {
@@ -266,7 +266,7 @@ pub fn drop_space(table: TableId) -> Result<()> {
         INDEX.delete(0, &key(&[table.into(), index.into()]))?;
     }
     TRUNCATE.delete(0, &key(&[table.into()]))?;
-    truncation::forget(table)?;
+    truncation::delete_mark(table)?;
     SPACE.delete(0, &key(&[table.into()]))?;
     transaction.commit()
 }
@@ -278,7 +278,7 @@ pub fn find_space(table: TableId) -> Result<Option<Vec<u8>>> {
 
 /// Converts a missing space or index to the retryable `SchemaChanged`: a replica's spaces and its catalog apply a
 /// change at different times.
-pub fn out_of_step(error: Error) -> Error {
+pub fn missing_as_schema_changed(error: Error) -> Error {
     match error.code {
         Code::NoSuchTable | Code::NoSuchIndex => Error { code: Code::SchemaChanged, ..error },
         _ => error,
@@ -342,7 +342,7 @@ pub fn space_row(table: &Table) -> Vec<u8> {
         write_field(&mut out, BUCKET_FIELD, "unsigned", false);
     }
     for column in &table.columns {
-        write_field(&mut out, &column.name, column.ty.host_type(), column.is_nullable_in_box());
+        write_field(&mut out, &column.name, column.ty.tarantool_type(), column.is_nullable_in_box());
     }
     out
 }
@@ -397,7 +397,7 @@ fn index_row_of(table: TableId, id: u32, name: &str, unique: bool, parts: &[u8])
 fn write_column_part(out: &mut Vec<u8>, table: &Table, column: usize) {
     let definition = &table.columns[column];
     let is_nullable = definition.is_nullable_in_box() && !table.primary_key.contains(&column);
-    write_part(out, column + table.stored_offset(), definition.ty.host_type(), is_nullable);
+    write_part(out, column + table.stored_offset(), definition.ty.tarantool_type(), is_nullable);
 }
 
 fn write_part(out: &mut Vec<u8>, field: usize, host_type: &str, is_nullable: bool) {

@@ -1,13 +1,13 @@
-//! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `Walk` for an index.
+//! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `IndexCursor` for an index.
 
 use super::index_build;
-use super::undo::{self, Before};
-use crate::host::txn::Bookmark;
+use super::undo::{self, UndoRecord};
+use crate::host::txn::Savepoint;
 use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber};
 use crate::local::memory;
 use crate::replication::acks;
 use crud::batch::Store;
-use crud::scan::{Direction, ROWS_A_TURN, Walk};
+use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::INDEX_BASE;
 use crud::{Layout, RowWriter};
@@ -20,12 +20,12 @@ pub struct BoxStore {
     transaction: Option<Transaction>,
     has_written: bool,
     /// The old versions of written rows, kept while a native rollback is unsafe: see `undo`.
-    undo: Option<Vec<Before>>,
+    undo: Option<Vec<UndoRecord>>,
 }
 
 impl Store for BoxStore {
     /// Tarantool's savepoint, and the length of `undo` if that is kept.
-    type Savepoint = (Bookmark, Option<usize>);
+    type Savepoint = (Savepoint, Option<usize>);
 
     fn begin(&mut self) -> Result<()> {
         self.undo = undo::is_needed().then(Vec::new);
@@ -42,7 +42,7 @@ impl Store for BoxStore {
             return Err(Error::internal("a commit without a transaction"));
         };
         let commit = acks::begin_commit()?;
-        transaction.commit().map_err(in_our_words)?;
+        transaction.commit().map_err(translate_error)?;
         drop(commit);
         match durability {
             Durability::Replicated if self.has_written => acks::await_in_sync(),
@@ -50,7 +50,7 @@ impl Store for BoxStore {
         }
     }
 
-    fn settle(&mut self) -> Result<()> {
+    fn wait_confirmed(&mut self) -> Result<()> {
         acks::settle()
     }
 
@@ -63,40 +63,40 @@ impl Store for BoxStore {
         if self.transaction.is_none() && self.undo.is_none() && undo::is_needed() {
             self.undo = Some(Vec::new());
         }
-        Ok((Bookmark::new()?, self.undo.as_ref().map(Vec::len)))
+        Ok((Savepoint::new()?, self.undo.as_ref().map(Vec::len)))
     }
 
     fn rollback_to(&mut self, (bookmark, len): Self::Savepoint) -> Result<()> {
         let written =
             self.undo.as_mut().zip(len).and_then(|(undo, len)| (len < undo.len()).then(|| undo.split_off(len)));
-        match written.map(|written| written.into_iter().rev().try_for_each(Before::restore)) {
+        match written.map(|written| written.into_iter().rev().try_for_each(UndoRecord::restore)) {
             Some(Ok(())) => Ok(()),
             _ => bookmark.rollback(),
         }
     }
 
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
-        append(Space(space).get(0, key).map_err(in_our_words)?, out)
+        append(Space(space).get(0, key).map_err(translate_error)?, out)
     }
 
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         self.has_written = true;
-        self.admit(space, tuple)?;
-        self.remember(space, Row::Tuple(tuple))?;
-        Space(space).insert(tuple).map(drop).map_err(in_our_words)
+        self.check_memory(space, tuple)?;
+        self.save_for_undo(space, Row::Tuple(tuple))?;
+        Space(space).insert(tuple).map(drop).map_err(translate_error)
     }
 
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         self.has_written = true;
-        self.admit(space, tuple)?;
-        self.remember(space, Row::Tuple(tuple))?;
-        Space(space).replace(tuple).map(drop).map_err(in_our_words)
+        self.check_memory(space, tuple)?;
+        self.save_for_undo(space, Row::Tuple(tuple))?;
+        Space(space).replace(tuple).map(drop).map_err(translate_error)
     }
 
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool> {
         self.has_written = true;
-        self.remember(space, Row::Key(key))?;
-        let old = Space(space).delete(0, key).map_err(in_our_words)?;
+        self.save_for_undo(space, Row::Key(key))?;
+        let old = Space(space).delete(0, key).map_err(translate_error)?;
         match out {
             Some(out) => append(old, out),
             None => Ok(old.is_some()),
@@ -105,8 +105,8 @@ impl Store for BoxStore {
 
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.has_written = true;
-        self.remember(space, Row::Key(key))?;
-        append(Space(space).update(0, key, operations, INDEX_BASE).map_err(in_our_words)?, out)
+        self.save_for_undo(space, Row::Key(key))?;
+        append(Space(space).update(0, key, operations, INDEX_BASE).map_err(translate_error)?, out)
     }
 }
 
@@ -118,7 +118,7 @@ enum Row<'a> {
 
 impl BoxStore {
     /// Saves the old version of a memtx row that is about to be written, if `undo` is kept.
-    fn remember(&mut self, space: TableId, row: Row<'_>) -> Result<()> {
+    fn save_for_undo(&mut self, space: TableId, row: Row<'_>) -> Result<()> {
         // Rows of global tables are applied from the Raft log, which cannot wait for an index build.
         if self.transaction.is_some() {
             index_build::check_unlocked(space)?;
@@ -133,23 +133,25 @@ impl BoxStore {
             Row::Key(given) => key.extend_from_slice(given),
             Row::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,
         }
-        undo.push(Before::read(Space(space), key)?);
+        undo.push(UndoRecord::read(Space(space), key)?);
         Ok(())
     }
 
     /// Checks that there is enough free memory for a row. Writes applied from the Raft log, in the caller's
     /// transaction, have their own reserve.
-    fn admit(&self, space: TableId, tuple: &[u8]) -> Result<()> {
+    fn check_memory(&self, space: TableId, tuple: &[u8]) -> Result<()> {
         if self.transaction.is_none() {
             return Ok(());
         }
         let is_vinyl = |layout: &Arc<Layout>| layout.table.engine == Engine::Vinyl;
-        memory::admit(tuple.len(), || super::get().is_ok_and(|all| all.tables().get(space).is_some_and(is_vinyl)))
+        memory::check_row_fits(tuple.len(), || {
+            super::get().is_ok_and(|all| all.tables().get(space).is_some_and(is_vinyl))
+        })
     }
 }
 
 /// Rewrites a Tarantool error in terms of tables instead of spaces and the internal name of the primary index.
-fn in_our_words(error: Error) -> Error {
+fn translate_error(error: Error) -> Error {
     // Tarantool 2.6 puts these names in single quotes; later versions use double quotes and append the row.
     let mut quoted = error.message.split(['\'', '"']).skip(1).step_by(2);
     match (error.code, quoted.next(), quoted.next()) {
@@ -178,17 +180,17 @@ pub struct BoxWalk {
     space: Space,
     index: u32,
     iterator: Option<TupleIterator>,
-    may_pause: bool,
+    may_yield: bool,
 }
 
 impl BoxWalk {
     pub fn new(space: TableId, index: u32) -> Self {
-        Self { space: Space(space), index, iterator: None, may_pause: true }
+        Self { space: Space(space), index, iterator: None, may_yield: true }
     }
 
     /// Creates a cursor for use inside a transaction: it fails instead of yielding.
-    pub fn without_pause(space: TableId, index: u32) -> Self {
-        Self { may_pause: false, ..Self::new(space, index) }
+    pub fn non_yielding(space: TableId, index: u32) -> Self {
+        Self { may_yield: false, ..Self::new(space, index) }
     }
 
     /// Errors: `SchemaChanged` when the index was dropped, which ends an iterator without an error.
@@ -198,7 +200,7 @@ impl BoxWalk {
     }
 }
 
-impl Walk for BoxWalk {
+impl IndexCursor for BoxWalk {
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
         let kind = match direction {
             Direction::Less => IteratorKind::Lt,
@@ -209,7 +211,8 @@ impl Walk for BoxWalk {
         let mut bytes = Vec::with_capacity(key.len() + 5);
         msgpack::write_array_len(&mut bytes, parts);
         bytes.extend_from_slice(key);
-        self.iterator = Some(self.space.iterate(self.index, kind, &bytes).map_err(super::spaces::out_of_step)?);
+        self.iterator =
+            Some(self.space.iterate(self.index, kind, &bytes).map_err(super::spaces::missing_as_schema_changed)?);
         Ok(())
     }
 
@@ -221,8 +224,8 @@ impl Walk for BoxWalk {
     }
 
     fn pause(&mut self) -> Result<()> {
-        if !self.may_pause {
-            let message = format!("a selection in a transaction must examine fewer than {ROWS_A_TURN} rows");
+        if !self.may_yield {
+            let message = format!("a selection in a transaction must examine fewer than {ROWS_PER_YIELD} rows");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("narrow it down, or use `first`"));
         }
         fiber::sleep_zero();

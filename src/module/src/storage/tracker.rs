@@ -28,25 +28,33 @@ pub struct RowKey {
 /// Returns the bucket of a tuple's copy; None if the tuple is not copied.
 pub type Destination = fn(&Layout, &[u8]) -> Option<BucketId>;
 
-pub struct Tracker {
+pub struct ChangeTracker {
     storage: &'static Storage,
     buckets: BucketRange,
     destination: Destination,
     tables: RefCell<BTreeSet<TableId>>,
     fresh: RefCell<BTreeSet<RowKey>>,
-    ripening: RefCell<(BTreeSet<RowKey>, Barrier)>,
-    has_missed: Cell<bool>,
+    pending: RefCell<(BTreeSet<RowKey>, Barrier)>,
+    has_missed_changes: Cell<bool>,
 }
 
 thread_local! {
-    static TRACKERS: RefCell<Vec<Weak<Tracker>>> = const { RefCell::new(Vec::new()) };
+    static TRACKERS: RefCell<Vec<Weak<ChangeTracker>>> = const { RefCell::new(Vec::new()) };
 }
 
-impl Tracker {
+impl ChangeTracker {
     /// Creates a tracker for rows in these buckets. It covers the tables passed to `watch`, until it is dropped.
     pub fn new(storage: &'static Storage, buckets: BucketRange, destination: Destination) -> Rc<Self> {
         let (tables, fresh, ripening, has_missed) = Default::default();
-        let tracker = Rc::new(Self { storage, buckets, destination, tables, fresh, ripening, has_missed });
+        let tracker = Rc::new(Self {
+            storage,
+            buckets,
+            destination,
+            tables,
+            fresh,
+            pending: ripening,
+            has_missed_changes: has_missed,
+        });
         TRACKERS.with_borrow_mut(|all| all.push(Rc::downgrade(&tracker)));
         tracker
     }
@@ -54,29 +62,30 @@ impl Tracker {
     pub fn watch(&self, table: TableId) {
         let mut tables = self.tables.borrow_mut();
         if !tables.contains(&table) {
-            tables.extend(watching::hold(table).map(|()| table).inspect_err(|_| self.has_missed.set(true)));
+            tables
+                .extend(watching::subscribe(table).map(|()| table).inspect_err(|_| self.has_missed_changes.set(true)));
         }
     }
 
     fn barrier(&self) -> Barrier {
-        self.storage.underway.barrier(|bucket| self.buckets.contains(bucket))
+        self.storage.in_flight.barrier(|bucket| self.buckets.contains(bucket))
     }
 
     /// Waits for the writes in flight: those that began before `watch` were not reported.
     ///
     /// Errors: `Timeout`.
     pub fn await_writes(&self, deadline: Deadline) -> Result<()> {
-        self.storage.pass(&self.barrier(), deadline)
+        self.storage.await_barrier(&self.barrier(), deadline)
     }
 
     /// Takes the ready keys, or all keys if the caller knows that writes are closed.
     ///
     /// Errors: `Conflict` when changes were missed.
     pub fn take(&self, is_closed: bool) -> Result<BTreeSet<RowKey>> {
-        if self.has_missed.get() {
+        if self.has_missed_changes.get() {
             return Err(Error::new(Code::Conflict, "some changes were not tracked: the copy restarts"));
         }
-        let (mut ripening, mut ready) = (self.ripening.borrow_mut(), BTreeSet::new());
+        let (mut ripening, mut ready) = (self.pending.borrow_mut(), BTreeSet::new());
         for _ in 0..2 {
             if is_closed || ripening.1.is_passed() {
                 ready.append(&mut std::mem::replace(&mut *ripening, (self.fresh.take(), self.barrier())).0);
@@ -85,7 +94,7 @@ impl Tracker {
         Ok(ready)
     }
 
-    fn note(&self, table: TableId, tuple: &[u8]) -> Result<()> {
+    fn record(&self, table: TableId, tuple: &[u8]) -> Result<()> {
         if !self.tables.borrow().contains(&table) || !self.buckets.contains(crud::row::bucket_of_stored(tuple)?) {
             return Ok(());
         }
@@ -100,18 +109,20 @@ impl Tracker {
     }
 }
 
-impl Drop for Tracker {
+impl Drop for ChangeTracker {
     fn drop(&mut self) {
         TRACKERS.with_borrow_mut(|all| all.retain(|tracker| tracker.strong_count() > 0));
-        self.tables.take().into_iter().for_each(watching::release);
+        self.tables.take().into_iter().for_each(watching::unsubscribe);
     }
 }
 
 /// Reports a written or deleted row to all trackers.
-pub(super) fn change(table: TableId, tuple: &[u8]) {
+pub(super) fn on_row_change(table: TableId, tuple: &[u8]) {
     TRACKERS.with_borrow(|all| {
-        for tracker in all.iter().filter_map(Weak::upgrade).filter(|tracker| !tracker.has_missed.get()) {
-            tracker.has_missed.set(tracker.note(table, tuple).is_err() || tracker.fresh.borrow().len() > KEYS_MAX);
+        for tracker in all.iter().filter_map(Weak::upgrade).filter(|tracker| !tracker.has_missed_changes.get()) {
+            tracker
+                .has_missed_changes
+                .set(tracker.record(table, tuple).is_err() || tracker.fresh.borrow().len() > KEYS_MAX);
         }
     });
 }

@@ -17,47 +17,47 @@ use std::collections::{HashMap, HashSet};
 /// A cache of the truncation marks.
 #[derive(Default)]
 pub struct Truncations {
-    seen: RefCell<HashMap<TableId, SchemaId>>,
+    applied: RefCell<HashMap<TableId, SchemaId>>,
     /// Tables whose truncation is being committed: their marks are already visible, but may still be rolled back.
     emptying: RefCell<HashSet<TableId>>,
     /// How often each table was emptied since the process started, including truncations that were rolled back.
-    emptied: RefCell<HashMap<TableId, u64>>,
+    times_emptied: RefCell<HashMap<TableId, u64>>,
 }
 
 impl Truncations {
     /// Whether the truncation by `change`, or a later one, was applied to the table's rows.
-    pub fn has_seen(&self, table: TableId, change: SchemaId) -> bool {
-        let known = self.seen.borrow().get(&table).copied();
+    pub fn has_applied(&self, table: TableId, change: SchemaId) -> bool {
+        let known = self.applied.borrow().get(&table).copied();
         if known.is_some_and(|known| known >= change) {
             return true;
         }
         if self.emptying.borrow().contains(&table) {
             return false;
         }
-        let seen = seen(table);
-        self.seen.borrow_mut().insert(table, seen);
+        let seen = last_applied(table);
+        self.applied.borrow_mut().insert(table, seen);
         seen >= change
     }
 
     /// The tables that must still be emptied, each with its pending truncation.
-    pub fn due(&self, state: &State) -> Vec<(TableId, SchemaId)> {
-        let due = state.schema.truncated.iter().filter(|(table, change)| !self.has_seen(**table, **change));
+    pub fn pending(&self, state: &State) -> Vec<(TableId, SchemaId)> {
+        let due = state.schema.truncated.iter().filter(|(table, change)| !self.has_applied(**table, **change));
         due.map(|(table, change)| (*table, *change)).collect()
     }
 
     /// The last truncation applied to a table's rows, including one that is being committed.
     pub fn latest(&self, table: TableId) -> SchemaId {
-        let known = self.seen.borrow().get(&table).copied().filter(|_| self.emptying.borrow().is_empty());
-        known.unwrap_or_else(|| seen(table))
+        let known = self.applied.borrow().get(&table).copied().filter(|_| self.emptying.borrow().is_empty());
+        known.unwrap_or_else(|| last_applied(table))
     }
 
-    pub fn emptied(&self, table: TableId) -> u64 {
-        self.emptied.borrow().get(&table).copied().unwrap_or(0)
+    pub fn times_emptied(&self, table: TableId) -> u64 {
+        self.times_emptied.borrow().get(&table).copied().unwrap_or(0)
     }
 
     /// Records that all rows of a table are about to be deleted.
-    pub fn count(&self, table: TableId) {
-        *self.emptied.borrow_mut().entry(table).or_default() += 1;
+    pub fn count_emptying(&self, table: TableId) {
+        *self.times_emptied.borrow_mut().entry(table).or_default() += 1;
     }
 
     /// Deletes all rows of a table and writes its truncation mark. Yields.
@@ -65,19 +65,19 @@ impl Truncations {
     /// Errors: any Tarantool error.
     pub fn empty(&self, table: TableId, change: SchemaId) -> Result<()> {
         self.emptying.borrow_mut().insert(table);
-        self.count(table);
-        super::watching::lose(Some(table));
+        self.count_emptying(table);
+        super::watching::invalidate(Some(table));
         let result = empty(table, change);
         self.emptying.borrow_mut().remove(&table);
         if result.is_ok() {
-            self.seen.borrow_mut().insert(table, change);
+            self.applied.borrow_mut().insert(table, change);
         }
         result
     }
 }
 
 /// The last truncation applied to a table's local rows; 0 if none.
-pub fn seen(table: TableId) -> SchemaId {
+pub fn last_applied(table: TableId) -> SchemaId {
     mark(table).unwrap_or(0)
 }
 
@@ -91,7 +91,7 @@ pub fn mark(table: TableId) -> Option<SchemaId> {
 /// Writes an initial mark, which records that the replicaset has the table.
 ///
 /// Errors: any Tarantool error.
-pub fn remember(table: TableId) -> Result<()> {
+pub fn ensure_mark(table: TableId) -> Result<()> {
     if mark(table).is_some() { Ok(()) } else { set_mark(table, 0) }
 }
 
@@ -117,7 +117,7 @@ fn empty(table: TableId, change: SchemaId) -> Result<()> {
 /// Deletes the mark of a dropped table, inside the caller's transaction.
 ///
 /// Errors: any Tarantool error.
-pub fn forget(table: TableId) -> Result<()> {
+pub fn delete_mark(table: TableId) -> Result<()> {
     TRUNCATIONS.delete(0, &key(table)).map(drop)
 }
 

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
 #[derive(Default)]
-pub struct Underway {
+pub struct InFlightWrites {
     /// Each transaction holds a clone of this; barriers replace it.
     cohort: RefCell<Rc<()>>,
     earlier: RefCell<Vec<Weak<()>>>,
@@ -23,14 +23,14 @@ impl Barrier {
     }
 }
 
-impl Underway {
+impl InFlightWrites {
     /// Registers a transaction until the result is dropped.
-    pub fn transaction(&self) -> Rc<()> {
+    pub fn begin_transaction(&self) -> Rc<()> {
         Rc::clone(&self.cohort.borrow())
     }
 
     /// Registers a writing function until the result is dropped.
-    pub fn function(&self, bucket: BucketId) -> Rc<()> {
+    pub fn begin_function(&self, bucket: BucketId) -> Rc<()> {
         let (running, mut functions) = (Rc::default(), self.functions.borrow_mut());
         if functions.len() == functions.capacity() {
             functions.retain(|(_, function)| function.strong_count() > 0);

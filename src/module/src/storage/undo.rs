@@ -14,7 +14,7 @@ use tlua::ffi::lua_State;
 
 thread_local! {
     /// Indexes that have a row in `_index` and are not yet known to be built.
-    static BEGUN: RefCell<BTreeSet<(TableId, u32)>> = const { RefCell::new(BTreeSet::new()) };
+    static BUILDING: RefCell<BTreeSet<(TableId, u32)>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// `core.index_begins(space, index)`, called by Tarantool's trigger before a memtx index is built.
@@ -28,7 +28,7 @@ pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
     // SAFETY: the state is the one that Tarantool passed in.
     let [space, index] = [1, 2].map(|at| unsafe { lua::uint_arg(l, at) }.and_then(|id| u32::try_from(id).ok()));
     let _ = guard::contain(|| {
-        BEGUN.with_borrow_mut(|begun| begun.extend(space.zip(index)));
+        BUILDING.with_borrow_mut(|begun| begun.extend(space.zip(index)));
         Ok(())
     });
     0
@@ -38,7 +38,7 @@ pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
 pub fn is_needed() -> bool {
     let is_unfinished =
         |&(of, index): &(TableId, u32)| spaces::has_index(of, index) == Ok(true) && Space(of).len(index).is_err();
-    BEGUN.with_borrow_mut(|begun| {
+    BUILDING.with_borrow_mut(|begun| {
         begun.retain(is_unfinished);
         !begun.is_empty()
     })
@@ -46,17 +46,17 @@ pub fn is_needed() -> bool {
 
 /// The tables with an index that is being built.
 pub fn tables_in_build() -> Vec<TableId> {
-    if is_needed() { BEGUN.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect()) } else { Vec::new() }
+    if is_needed() { BUILDING.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect()) } else { Vec::new() }
 }
 
 /// A row as it was before a write.
-pub struct Before {
+pub struct UndoRecord {
     space: Space,
     key: Vec<u8>,
     row: Option<Tuple>,
 }
 
-impl Before {
+impl UndoRecord {
     /// Errors: any Tarantool error.
     pub fn read(space: Space, key: Vec<u8>) -> Result<Self> {
         Ok(Self { row: space.get(0, &key)?, space, key })

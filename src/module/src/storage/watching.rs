@@ -21,7 +21,7 @@ const MARK: &str = "settled";
 
 thread_local! {
     /// The number of subscribers of each table.
-    static HOLDERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
+    static SUBSCRIBERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     /// A logical clock: counts the reported row changes.
     static CLOCK: Cell<u64> = const { Cell::new(1) };
     /// The clock of the last change whose rollback would not be reported, and the clock up to which such changes have
@@ -39,17 +39,17 @@ pub fn now() -> u64 {
 /// Subscribes to the changes of a table, until `unsubscribe`.
 ///
 /// Errors: any Tarantool error.
-pub fn hold(table: TableId) -> Result<()> {
-    if HOLDERS.with_borrow(|subscribers| !subscribers.contains_key(&table)) {
+pub fn subscribe(table: TableId) -> Result<()> {
+    if SUBSCRIBERS.with_borrow(|subscribers| !subscribers.contains_key(&table)) {
         set_trigger("watch_rows", table)?;
     }
-    HOLDERS.with_borrow_mut(|subscribers| *subscribers.entry(table).or_default() += 1);
+    SUBSCRIBERS.with_borrow_mut(|subscribers| *subscribers.entry(table).or_default() += 1);
     Ok(())
 }
 
 /// Cancels one `subscribe`. Must not be called inside the trigger.
-pub fn release(table: TableId) {
-    let is_last = HOLDERS.with_borrow_mut(|subscribers| {
+pub fn unsubscribe(table: TableId) {
+    let is_last = SUBSCRIBERS.with_borrow_mut(|subscribers| {
         let Some(count) = subscribers.get_mut(&table) else { return false };
         *count -= 1;
         let is_last = *count == 0;
@@ -77,7 +77,7 @@ pub fn is_settled() -> bool {
 }
 
 /// Records that transactions begun outside picodata may be in flight.
-pub fn unsettle() {
+pub fn mark_unsettled() {
     UNSETTLED.set(CLOCK.get());
     settle_soon();
 }
@@ -119,22 +119,22 @@ fn settle() -> Result<()> {
 
 /// Invalidates read views and columnar copies after a truncation, or a rollback that did not fire the trigger. `table`
 /// is None when the table is unknown.
-pub fn lose(table: Option<TableId>) {
+pub fn invalidate(table: Option<TableId>) {
     CLOCK.set(CLOCK.get() + 1);
-    moments::lose(table);
-    columns::lose(table);
+    moments::invalidate(table);
+    columns::invalidate(table);
 }
 
-fn changed(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<()> {
+fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<()> {
     let now = CLOCK.get() + 1;
     CLOCK.set(now);
     let (old, new) = (old.map(Tuple::to_vec), new.map(Tuple::to_vec));
     if txn::is_foreign() {
-        unsettle();
+        mark_unsettled();
     }
-    new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::change(table, tuple));
-    columns::change(table, old.as_deref(), new.as_deref(), now);
-    moments::change(table, old.as_deref(), new.as_deref())
+    new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::on_row_change(table, tuple));
+    columns::on_row_change(table, old.as_deref(), new.as_deref(), now);
+    moments::on_row_change(table, old.as_deref(), new.as_deref())
 }
 
 /// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Never raises, so that it cannot fail the write.
@@ -146,11 +146,11 @@ pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     let (table, old, new) = unsafe { (host_lua::uint_arg(l, 1), host_lua::tuple_arg(l, 2), host_lua::tuple_arg(l, 3)) };
     let notified = guard::contain(|| {
         let table = table.and_then(|table| TableId::try_from(table).ok());
-        table.map_or(Ok(()), |table| changed(table, old.as_ref(), new.as_ref()))
+        table.map_or(Ok(()), |table| report_change(table, old.as_ref(), new.as_ref()))
     });
     if let Err(error) = notified {
         log::error!("a running query was not notified of a change: {error}");
-        lose(None);
+        invalidate(None);
     }
     0
 }
@@ -166,13 +166,13 @@ pub unsafe extern "C-unwind" fn space_truncated(l: *mut lua_State) -> c_int {
         let Some(bytes) = tuple.as_ref().map(Tuple::to_vec) else { return Ok(()) };
         let mut reader = Reader::new(&bytes);
         reader.array_len()?;
-        lose(TableId::try_from(reader.uint()?).ok());
-        unsettle();
+        invalidate(TableId::try_from(reader.uint()?).ok());
+        mark_unsettled();
         Ok(())
     });
     if let Err(error) = notified {
         log::error!("running queries were not notified of a truncation: {error}");
-        lose(None);
+        invalidate(None);
     }
     0
 }

@@ -12,7 +12,7 @@ use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
 use std::sync::Arc;
 use tasks::request::Request;
-use tasks::schedule::Plan;
+use tasks::schedule::ScheduleRunner;
 use tasks::{QueueChange, Schedule};
 use wire::message::encode;
 
@@ -40,7 +40,7 @@ pub fn resume(call: &mut Call<'_>) -> Result<()> {
 
 /// `schedule.set(name, schedule)`: returns `{next_at=}`.
 pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
-    let (node, router, bytes) = (node::get()?, router::get()?, call.copy());
+    let (node, router, bytes) = (node::get()?, router::get()?, call.copy_args());
     let (mut args, deadline) = (Args::new(call.name(), &bytes)?, Deadline::after(TIMEOUT_DEFAULT));
     let name = args.text("the name of a schedule")?;
     let schedule = Schedule::read(args.required("the schedule")?, access::role()?, clock::wall_us())?;
@@ -48,10 +48,10 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     node.catch_up(deadline)?;
     let state = node.state();
     policy_of(&state, &schedule.submission.task)?;
-    state.judge_execute(schedule.owner, &schedule.submission.task)?;
+    state.check_execute(schedule.owner, &schedule.submission.task)?;
     let in_force = schedule.replacing(state.programs.schedules.get(name).map(|earlier| &**earlier));
-    let plan = Plan::new(name, Arc::new(in_force), router.home_of(&schedule.submission)?)?;
-    router.make_task_table(deadline)?;
+    let plan = ScheduleRunner::new(name, Arc::new(in_force), router.home_of(&schedule.submission)?)?;
+    router.ensure_task_table(deadline)?;
     roles::change(ProgramChange::SetSchedule { name: name.into(), schedule: Some(Box::new(schedule)) }, deadline)?;
     // A cron expression may match only times that its time zone skips.
     let next_us = Some(plan.period_after(clock::wall_us())).filter(|at_us| *at_us < i64::MAX);
@@ -94,10 +94,10 @@ fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
     }
     // A schedule whose table or time zone is missing has no master to notify.
     let Ok(cursor) = router.cursor_of(name, state.programs.schedule(name)?) else { return Ok(()) };
-    match router.ask(access::role()?, &Request::SkipPausedPeriods(cursor), deadline) {
+    match router.task_request(access::role()?, &Request::SkipPausedPeriods(cursor), deadline) {
         // The schedule has no cursor yet, or its master has an older build that cannot decode this request.
         Err(error) if matches!(error.code, Code::NoSuchTask | Code::Argument) => Ok(()),
-        answer => answer.map(drop).map_err(|error| error.about(format!("schedule \"{name}\" stays paused"))),
+        answer => answer.map(drop).map_err(|error| error.with_subject(format!("schedule \"{name}\" stays paused"))),
     }
 }
 
@@ -108,7 +108,7 @@ pub fn run_schedule(call: &mut Call<'_>) -> Result<()> {
     node.catch_up(deadline)?;
     require_format_7("schedule.run")?;
     let cursor = router.cursor_of(&name, node.state().programs.schedule(&name)?)?;
-    call.reply(&router.ask(access::role()?, &Request::RunSchedule(cursor), deadline)?)
+    call.reply(&router.task_request(access::role()?, &Request::RunSchedule(cursor), deadline)?)
 }
 
 /// Errors: `NotReady` while a master may be of a build that lacks this feature.

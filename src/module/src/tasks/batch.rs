@@ -10,23 +10,23 @@
 //!
 //! If a handler yields, Tarantool rolls back the whole transaction. Its task is marked to fail, and all jobs run again.
 
-use super::master::{self, Master};
+use super::master::{self, TaskMaster};
 use super::{compute, journal};
 use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, supervisor, txn};
 use crate::replication::acks;
 use crate::router::{self, TableRoute};
-use crate::storage::{BoxStore, TableSet, procedure::begun};
+use crate::storage::{BoxStore, TableSet, procedure::mark_not_retryable};
 use catalog::op::FORMAT_7;
-use crud::batch::Steps;
+use crud::batch::StepRunner;
 use crud::wire::{FLAG_NO_RETURN, Verb, write_op_head};
 use model::{BucketId, Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
-use tasks::agenda::{Lane, Obstacle};
-use tasks::rules::{self, Store};
-use tasks::{Id, MS, State, Task};
+use tasks::agenda::{Lane, StartObstacle};
+use tasks::rules::{self, TaskStore};
+use tasks::{MS, Task, TaskId, TaskState};
 
 const SLICE_NS: u64 = 4_000_000;
 /// Bytes of task rows after which a transaction takes no more jobs.
@@ -34,13 +34,13 @@ const SLICE_BYTES: usize = 4 << 20;
 /// The pause before a task is checked again after its job could not write.
 pub const RETRY_US: i64 = 100 * MS;
 const STALE_OFFERS_MAX: usize = 256;
-const WARY_MS: u64 = 1_000;
+const ISOLATION_MS: u64 = 1_000;
 /// A row may always grow by this much, so that its error message fits.
 const GROWTH_BYTES_FREE: usize = 2 << 10;
 
 /// The effects of a transaction that must be applied to the task index.
-pub struct Ledger {
-    pub master: &'static Master,
+pub struct BatchEffects {
+    pub master: &'static TaskMaster,
     pub state: Arc<catalog::State>,
     table: Rc<TableRoute>,
     now_us: i64,
@@ -53,44 +53,44 @@ pub struct Ledger {
     /// Tasks that have become due.
     pub due: Vec<Task>,
     /// Tasks whose offers were taken from the task index.
-    picked: Vec<Id>,
+    picked: Vec<TaskId>,
     /// Tasks whose handlers have run, and whether the last one must never run again, or has yielded.
-    pub handled: Vec<Id>,
+    pub handled: Vec<TaskId>,
     pub is_irrevocable: bool,
-    pub has_waited: bool,
+    pub has_yielded: bool,
     has_read: bool,
 }
 
 /// A transaction, as its jobs see it.
 pub struct Batch<'a> {
     rows: crud::batch::Batch<'a, BoxStore, TableSet>,
-    pub ledger: Ledger,
+    pub effects: BatchEffects,
 }
 
 /// A part of a transaction between savepoints, which is kept or rolled back as a whole.
-pub struct Part<'a, 'b> {
-    pub steps: &'a mut Steps<'b>,
-    pub ledger: &'a mut Ledger,
+pub struct Subtransaction<'a, 'b> {
+    pub steps: &'a mut StepRunner<'b>,
+    pub effects: &'a mut BatchEffects,
 }
 
 impl Batch<'_> {
-    pub fn attempt<T>(&mut self, work: impl FnOnce(&mut Part<'_, '_>) -> Result<T>) -> Result<T> {
-        let (kept, ledger) = (self.ledger.changes.len(), &mut self.ledger);
-        let result = self.rows.attempt(|steps| guard::contain(|| work(&mut Part { steps, ledger })));
-        result.inspect_err(|_| self.ledger.changes.truncate(kept))
+    pub fn attempt<T>(&mut self, work: impl FnOnce(&mut Subtransaction<'_, '_>) -> Result<T>) -> Result<T> {
+        let (kept, ledger) = (self.effects.changes.len(), &mut self.effects);
+        let result = self.rows.attempt(|steps| guard::contain(|| work(&mut Subtransaction { steps, effects: ledger })));
+        result.inspect_err(|_| self.effects.changes.truncate(kept))
     }
 
     /// Returns the next task that can start in the lanes selected by `takes`. None when there is none, or too many
     /// offers were stale.
     pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool) -> Result<Option<Task>> {
-        let index = &self.ledger.master.agenda;
-        let is_first = |task: &Task| !matches!(index.borrow().obstacle(task), Some(Obstacle::Earlier(_)));
+        let index = &self.effects.master.index;
+        let is_first = |task: &Task| !matches!(index.borrow().obstacle(task), Some(StartObstacle::Earlier(_)));
         for _ in 0..STALE_OFFERS_MAX {
-            let Some(offer) = index.borrow_mut().pick(&takes, |queue| self.ledger.counts_of(queue).1) else { break };
-            self.ledger.picked.push(offer.id);
-            match self.ledger.read(offer.id)?.filter(|task| offer.holds_for(task) && is_first(task)) {
-                Some(task) if task.expiry_us().is_some_and(|at_us| at_us <= self.ledger.now_us) => {
-                    self.attempt(|part| rules::age(part, task))?;
+            let Some(offer) = index.borrow_mut().pick(&takes, |queue| self.effects.counts_of(queue).1) else { break };
+            self.effects.picked.push(offer.id);
+            match self.effects.read(offer.id)?.filter(|task| offer.matches(task) && is_first(task)) {
+                Some(task) if task.expiry_us().is_some_and(|at_us| at_us <= self.effects.now_us) => {
+                    self.attempt(|part| rules::apply_timers(part, task))?;
                 }
                 Some(task) => return Ok(Some(task)),
                 None => {}
@@ -100,10 +100,10 @@ impl Batch<'_> {
     }
 }
 
-impl Ledger {
-    fn new(master: &'static Master) -> Result<Ledger> {
+impl BatchEffects {
+    fn new(master: &'static TaskMaster) -> Result<BatchEffects> {
         let state = master.node.state();
-        Ok(Ledger {
+        Ok(BatchEffects {
             master,
             table: master::table()?,
             now_us: clock::wall_us(),
@@ -116,16 +116,16 @@ impl Ledger {
             picked: Vec::new(),
             handled: Vec::new(),
             is_irrevocable: false,
-            has_waited: false,
+            has_yielded: false,
             has_read: false,
         })
     }
 
-    pub fn bucket(&self, id: Id) -> BucketId {
+    pub fn bucket(&self, id: TaskId) -> BucketId {
         self.master.bucket(id)
     }
 
-    fn read(&mut self, id: Id) -> Result<Option<Task>> {
+    fn read(&mut self, id: TaskId) -> Result<Option<Task>> {
         self.master.read(&self.table, id).inspect(|_| self.has_read = true)
     }
 
@@ -142,13 +142,13 @@ impl Ledger {
 
     /// Whether the transaction should take no more work.
     pub fn is_full(&self) -> bool {
-        let is_alone = self.is_irrevocable || self.has_waited || !self.master.wary_until.get().has_passed();
+        let is_alone = self.is_irrevocable || self.has_yielded || !self.master.isolate_until.get().has_passed();
         self.bytes.0 >= SLICE_BYTES || is_alone && !self.handled.is_empty()
     }
 
     /// Errors: `QueueFull` when task rows would exceed their memory limit plus `excess`.
     fn check_memory(&self, more: usize, excess: usize) -> Result<()> {
-        if self.master.agenda.borrow().bytes() + self.bytes.1 + more <= self.bytes_max + excess {
+        if self.master.index.borrow().bytes() + self.bytes.1 + more <= self.bytes_max + excess {
             return Ok(());
         }
         let message = format!("tasks have reached their limit of {} KiB on a replicaset", self.bytes_max >> 10);
@@ -158,9 +158,9 @@ impl Ledger {
 
     /// Schedules the picked tasks from index `from` on to be offered again.
     fn put_back(&mut self, from: usize, after_us: i64) {
-        let mut index = self.master.agenda.borrow_mut();
+        let mut index = self.master.index.borrow_mut();
         self.picked.drain(from..).for_each(|id| index.timers.set(self.now_us + after_us, id));
-        self.master.announce();
+        self.master.notify_workers();
     }
 
     pub fn put_last_back(&mut self) {
@@ -170,53 +170,53 @@ impl Ledger {
     /// Handles a handler that yielded. Marks its task if it is known; otherwise runs each handler in its own
     /// transaction for a while.
     fn blame(&self) {
-        match self.handled.last().filter(|_| self.has_waited || self.handled.len() == 1) {
-            Some(id) => _ = self.master.blamed.borrow_mut().insert(*id),
-            None => self.master.wary_until.set(Deadline::after_ms(WARY_MS)),
+        match self.handled.last().filter(|_| self.has_yielded || self.handled.len() == 1) {
+            Some(id) => _ = self.master.yielded_tasks.borrow_mut().insert(*id),
+            None => self.master.isolate_until.set(Deadline::after_ms(ISOLATION_MS)),
         }
     }
 
     fn publish(&self) {
-        let (mut index, awaited) = (self.master.agenda.borrow_mut(), self.master.awaited.borrow());
+        let (mut index, awaited) = (self.master.index.borrow_mut(), self.master.awaited.borrow());
         self.due.iter().for_each(|task| index.offer(task));
         for (old, task) in self.changes.iter().filter_map(|(old, new)| Some((old, new.as_ref()?))) {
-            journal::note(old.as_ref(), task);
+            journal::log_change(old.as_ref(), task);
             if task.is_cancelling() {
                 compute::request_stop(self.master.node, task);
             }
-            if task.state != State::Running {
-                self.master.blamed.borrow_mut().remove(&task.id());
+            if task.state != TaskState::Running {
+                self.master.yielded_tasks.borrow_mut().remove(&task.id());
             }
-            if task.state == State::Waiting && task.at_us == 0 {
+            if task.state == TaskState::Waiting && task.at_us == 0 {
                 index.offer(task);
-            } else if task.state.is_over() {
+            } else if task.state.is_finished() {
                 awaited.get(&task.id()).inspect(|awaited| awaited.notify_all());
-                self.master.timetable.borrow_mut().ended(task.id());
+                self.master.timetable.borrow_mut().on_task_end(task.id());
             }
         }
-        self.master.announce();
+        self.master.notify_workers();
     }
 }
 
-impl Store for Part<'_, '_> {
+impl TaskStore for Subtransaction<'_, '_> {
     fn now_us(&self) -> i64 {
-        self.ledger.now_us
+        self.effects.now_us
     }
 
     fn random(&mut self) -> i64 {
         random::number()
     }
 
-    fn get(&mut self, id: Id) -> Result<Option<Task>> {
-        self.ledger.read(id)
+    fn get(&mut self, id: TaskId) -> Result<Option<Task>> {
+        self.effects.read(id)
     }
 
     fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()> {
         let Some(id) = old.or(new).map(Task::id) else { return Ok(()) };
-        let (ledger, bytes) = (&mut *self.ledger, new.map_or(0, Task::bytes));
+        let (ledger, bytes) = (&mut *self.effects, new.map_or(0, Task::bytes));
         let growth = bytes.saturating_sub(old.map_or(0, Task::bytes));
         // Existing tasks may use more memory than new ones, which `admit` has checked.
-        let is_outgoing = new.is_some_and(|new| new.state == State::Outgoing);
+        let is_outgoing = new.is_some_and(|new| new.state == TaskState::Outgoing);
         if is_outgoing || old.is_some() && growth > GROWTH_BYTES_FREE {
             ledger.check_memory(growth, ledger.bytes_max / 2)?;
         }
@@ -226,8 +226,8 @@ impl Store for Part<'_, '_> {
             new.details = None;
         }
         // Shrink history when memory is short. A follow-up must be kept for a while, but its arguments need not be.
-        if let Some(done) = new.as_mut().filter(|new| new.state == State::Done && new.link().is_some()) {
-            done.args.take_if(|_| ledger.master.agenda.borrow().bytes() > ledger.bytes_max / 2);
+        if let Some(done) = new.as_mut().filter(|new| new.state == TaskState::Done && new.link().is_some()) {
+            done.args.take_if(|_| ledger.master.index.borrow().bytes() > ledger.bytes_max / 2);
         }
         let verb = if new.is_some() { Verb::Replace } else { Verb::Delete };
         write_op_head(&mut operation, verb, FLAG_NO_RETURN, &ledger.table.layout.table, 1);
@@ -238,27 +238,31 @@ impl Store for Part<'_, '_> {
         (self.steps)(&operation, &mut Vec::new())?;
         ledger.bytes = (ledger.bytes.0 + bytes, ledger.bytes.1 + growth);
         if let Some(new) = new.as_ref().filter(|new| old.is_none_or(|old| old.state != new.state)) {
-            ledger.count(new.queue(), (new.state == State::Waiting).into(), (new.state == State::Running).into());
+            ledger.count(
+                new.queue(),
+                (new.state == TaskState::Waiting).into(),
+                (new.state == TaskState::Running).into(),
+            );
         }
         ledger.changes.push((old.cloned(), new));
         Ok(())
     }
 
     fn admit(&mut self, task: &Task) -> Result<i64> {
-        let ledger = &self.ledger;
+        let ledger = &self.effects;
         if router::get()?.snapshot().tier_of_task(task).is_some_and(|tier| !tier.contains(ledger.bucket(task.id()))) {
-            return Err(master::in_other_tier(task.id()));
+            return Err(master::wrong_tier_error(task.id()));
         }
         // Outgoing follow-ups must not block incoming ones: they may be the same tasks.
-        let excess = task.link().map_or(0, |_| ledger.master.agenda.borrow().outgoing_bytes());
+        let excess = task.link().map_or(0, |_| ledger.master.index.borrow().outgoing_bytes());
         ledger.check_memory(task.bytes(), excess)?;
-        ledger.master.agenda.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
+        ledger.master.index.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
     }
 }
 
 /// The jobs of one `run`, and their results so far.
-struct Work<T, F> {
-    master: &'static Master,
+struct JobQueue<T, F> {
+    master: &'static TaskMaster,
     job: F,
     left: RefCell<VecDeque<usize>>,
     results: RefCell<Vec<Option<Result<T>>>>,
@@ -272,12 +276,12 @@ struct Work<T, F> {
 ///
 /// Errors: `Cancelled`, `Storage`.
 pub fn run<T: 'static>(
-    master: &'static Master,
+    master: &'static TaskMaster,
     count: usize,
     job: impl Fn(&mut Batch<'_>, usize) -> Result<T> + 'static,
 ) -> Result<Vec<Result<T>>> {
     let (left, results) = (RefCell::new((0..count).collect()), RefCell::new((0..count).map(|_| None).collect()));
-    let work = Rc::new(Work { master, job, left, results, is_open: Cell::new(false), changed: Event::new()? });
+    let work = Rc::new(JobQueue { master, job, left, results, is_open: Cell::new(false), changed: Event::new()? });
     let mut is_first = true;
     while work.results.borrow().iter().any(Option::is_none) {
         if work.is_open.get() || work.left.borrow().is_empty() {
@@ -297,23 +301,25 @@ pub fn run<T: 'static>(
 
 /// Like `run`, for a single job that is kept or rolled back as a whole.
 pub fn run_one<T: 'static>(
-    master: &'static Master,
-    job: impl Fn(&mut Part<'_, '_>) -> Result<T> + 'static,
+    master: &'static TaskMaster,
+    job: impl Fn(&mut Subtransaction<'_, '_>) -> Result<T> + 'static,
 ) -> Result<T> {
     let results = run(master, 1, move |batch, _| batch.attempt(&job))?;
     results.into_iter().next().unwrap_or_else(|| Err(Error::internal("a job has no result")))
 }
 
-impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
+impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {
     fn transact(&self) {
-        supervisor::rest();
+        supervisor::throttle();
         let (storage, mut done) = (self.master.storage, Vec::new());
-        storage.look_at_lease();
-        let (tables, _begun) = (storage.served(), storage.underway.transaction());
-        let kept = match Ledger::new(self.master) {
+        storage.check_lease();
+        let (tables, _begun) = (storage.served(), storage.in_flight.begin_transaction());
+        let kept = match BatchEffects::new(self.master) {
             Ok(ledger) => {
-                let mut batch =
-                    Batch { rows: crud::batch::Batch::new(BoxStore::default(), &tables, &storage.guard), ledger };
+                let mut batch = Batch {
+                    rows: crud::batch::Batch::new(BoxStore::default(), &tables, &storage.guard),
+                    effects: ledger,
+                };
                 done = self.take_jobs(&mut batch);
                 self.is_open.set(false);
                 self.changed.notify_all();
@@ -325,7 +331,7 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
                 Err(error)
             }
         };
-        storage.quiet.notify_all();
+        storage.operation_ended.notify_all();
         for (at, result) in done.into_iter().rev() {
             match &kept {
                 Ok(true) => self.results.borrow_mut()[at] = Some(result),
@@ -340,13 +346,13 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
         let (mut done, until_ns) = (Vec::new(), clock::precise_ns() + SLICE_NS);
         let next = || self.left.borrow_mut().pop_front();
         while let Some(at) = next() {
-            let picked = batch.ledger.picked.len();
+            let picked = batch.effects.picked.len();
             let result = guard::contain(|| (self.job)(batch, at));
-            if result.is_err() && !batch.ledger.has_waited {
-                batch.ledger.put_back(picked, RETRY_US);
+            if result.is_err() && !batch.effects.has_yielded {
+                batch.effects.put_back(picked, RETRY_US);
             }
             done.push((at, result));
-            if batch.ledger.is_full() || clock::precise_ns() >= until_ns {
+            if batch.effects.is_full() || clock::precise_ns() >= until_ns {
                 break;
             }
         }
@@ -355,20 +361,20 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> Work<T, F> {
 }
 
 /// Commits and publishes a transaction. Returns false when it was rolled back and its jobs must run again.
-fn commit(Batch { rows, mut ledger }: Batch<'_>) -> Result<bool> {
+fn commit(Batch { rows, effects: mut ledger }: Batch<'_>) -> Result<bool> {
     let master = ledger.master;
-    if ledger.has_waited {
-        rows.abandon();
+    if ledger.has_yielded {
+        rows.rollback();
         ledger.blame();
         ledger.put_back(0, 0);
         return Ok(false);
     }
-    ledger.changes.iter().for_each(|(old, new)| master.agenda.borrow_mut().change(old.as_ref(), new.as_ref()));
+    ledger.changes.iter().for_each(|(old, new)| master.index.borrow_mut().change(old.as_ref(), new.as_ref()));
     failpoint::reach("task.committing");
     // Acknowledgement of the written rows also covers all rows that were read.
     let has_written = rows.has_written();
     let settle = || match ledger.changes.is_empty() && ledger.has_read {
-        true => acks::settle().map_err(|error| if has_written { begun(error) } else { error }),
+        true => acks::settle().map_err(|error| if has_written { mark_not_retryable(error) } else { error }),
         false => Ok(()),
     };
     let Err(error) = rows.commit().and_then(|()| settle()) else {
@@ -376,10 +382,10 @@ fn commit(Batch { rows, mut ledger }: Batch<'_>) -> Result<bool> {
         ledger.publish();
         return Ok(true);
     };
-    master.doubt();
+    master.reload_index();
     if txn::has_yielded(&error) && !ledger.handled.is_empty() && !ledger.is_irrevocable {
         ledger.blame();
         return Ok(false);
     }
-    Err(if ledger.is_irrevocable { begun(error) } else { error })
+    Err(if ledger.is_irrevocable { mark_not_retryable(error) } else { error })
 }

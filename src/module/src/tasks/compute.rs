@@ -1,7 +1,7 @@
 //! This instance as a worker: claims tasks for the `compute` handlers of the roles placed here, and reports their
 //! results to the masters like an external worker. So a bucket can move, or a master fail, while they run.
 
-use super::exchange::{self, Exchange};
+use super::exchange::{self, TaskPoller};
 use super::handler::failure;
 use super::report;
 use crate::host::fiber::{self, FiberHandle};
@@ -17,12 +17,12 @@ use model::options::EMPTY_ARRAY;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
-use tasks::request::{Claim, Request, Want};
+use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::LEASE_MS_DEFAULT;
-use tasks::{Task, Token, payload};
+use tasks::{Task, TaskToken, payload};
 use wire::message::{decode, encode};
 
-pub const STOP_DOOR: &str = "picodata.peer.task_stop";
+pub const STOP_RPC: &str = "picodata.peer.task_stop";
 
 /// Maximum number of tasks in one claim: small enough to leave some for other instances.
 const CLAIM_MAX: usize = 16;
@@ -30,13 +30,13 @@ const DRAIN_MS: u64 = 2_000;
 const STOPPED_EARLY_MAX: usize = 256;
 const PAUSE_S: f64 = 0.2;
 
-pub struct Pool {
+pub struct ComputePool {
     node: &'static Node,
     /// The attempts whose results are not reported yet, each with the fiber that computes it.
-    running: RefCell<BTreeMap<Token, FiberHandle>>,
+    running: RefCell<BTreeMap<TaskToken, FiberHandle>>,
     /// Recent attempts that were cancelled before they were known here: the response to their claim may still be in
     /// flight.
-    stopped_early: RefCell<VecDeque<Token>>,
+    stopped_early: RefCell<VecDeque<TaskToken>>,
     is_claiming: Cell<bool>,
     /// Whether a task that is suspected of crashing processes must run alone.
     has_suspect: Cell<bool>,
@@ -45,20 +45,26 @@ pub struct Pool {
 }
 
 thread_local! {
-    static POOL: Cell<Option<&'static Pool>> = const { Cell::new(None) };
+    static POOL: Cell<Option<&'static ComputePool>> = const { Cell::new(None) };
 }
 
 /// None before this instance is a member.
-pub fn pool() -> Option<&'static Pool> {
+pub fn pool() -> Option<&'static ComputePool> {
     POOL.get()
 }
 
-pub fn start(node: &'static Node) -> Result<&'static Pool> {
+pub fn start(node: &'static Node) -> Result<&'static ComputePool> {
     let (running, stopped_early, is_claiming, has_suspect) = Default::default();
-    let pool: &'static Pool =
-        Box::leak(Box::new(Pool { node, running, stopped_early, is_claiming, has_suspect, changed: Event::new()? }));
+    let pool: &'static ComputePool = Box::leak(Box::new(ComputePool {
+        node,
+        running,
+        stopped_early,
+        is_claiming,
+        has_suspect,
+        changed: Event::new()?,
+    }));
     POOL.set(Some(pool));
-    for round in [Pool::claim_some, Pool::claim_suspect] {
+    for round in [ComputePool::claim_some, ComputePool::claim_suspect] {
         fiber::spawn("pico_compute_pool", move || {
             while !fiber::is_cancelled() {
                 if let Err(error) = round(pool) {
@@ -74,8 +80,9 @@ pub fn start(node: &'static Node) -> Result<&'static Pool> {
 /// Asks the instance that computes a cancelled task to stop it. Does not wait: that instance's report ends the task.
 pub fn request_stop(node: &'static Node, task: &Task) {
     let Some((worker, token)) = task.holder().zip(task.token()) else { return };
-    let ask =
-        move || node.ask(&worker.name.as_str().into(), STOP_DOOR, &encode(&[token])?, Deadline::after(TIMEOUT_DEFAULT));
+    let ask = move || {
+        node.invoke(&worker.name.as_str().into(), STOP_RPC, &encode(&[token])?, Deadline::after(TIMEOUT_DEFAULT))
+    };
     _ = fiber::spawn("pico_task_stop", move || {
         if let Err(error) = ask() {
             log::warn!("task {} is cancelled, but its compute could not be stopped: {error}", token.id);
@@ -85,7 +92,7 @@ pub fn request_stop(node: &'static Node, task: &Task) {
 
 /// `picodata.peer.task_stop(token)`: interrupts an attempt.
 pub fn serve_stop(call: &mut Call<'_>) -> Result<()> {
-    let (token,): (Token,) = decode(call.args())?;
+    let (token,): (TaskToken,) = decode(call.args())?;
     let Some(pool) = pool() else { return Ok(()) };
     match pool.running.borrow().get(&token) {
         Some(computing) => computing.cancel(),
@@ -100,32 +107,33 @@ pub fn serve_stop(call: &mut Call<'_>) -> Result<()> {
 
 /// The `compute` handlers that this instance can run now.
 fn handlers() -> BTreeSet<String> {
-    let started = if roles::memory::is_short() || drain::is_stopping() { Vec::new() } else { roles::started() };
+    let started = if roles::memory::is_over_limit() || drain::is_stopping() { Vec::new() } else { roles::started() };
     let all = started.iter().flat_map(|loaded| &loaded.manifest().tasks);
     all.filter(|(_, handler)| handler.kind == HandlerKind::Compute).map(|(name, _)| name.clone()).collect()
 }
 
-impl Pool {
-    fn room(&self) -> usize {
+impl ComputePool {
+    fn free_capacity(&self) -> usize {
         let running_max = self.node.state().settings.count(Setting::TaskComputeMax);
         if self.has_suspect.get() { 0 } else { running_max.saturating_sub(self.running.borrow().len()) }
     }
 
     /// Waits until there are handlers and free capacity, and returns the claim to send.
     fn await_claim(&self, suspects: bool) -> Result<(Claim, BTreeSet<String>)> {
-        let ready = || (self.room() > 0 || suspects).then(handlers).filter(|handlers| !handlers.is_empty());
+        let ready = || (self.free_capacity() > 0 || suspects).then(handlers).filter(|handlers| !handlers.is_empty());
         let handlers = self.changed.wait_until(Deadline::NEVER, "roles", ready)?;
-        let want = Want::Compute { handlers: handlers.clone(), suspects };
-        let count_max = if suspects { 1 } else { self.room().min(CLAIM_MAX) };
+        let want = ClaimFilter::Compute { handlers: handlers.clone(), suspects };
+        let count_max = if suspects { 1 } else { self.free_capacity().min(CLAIM_MAX) };
         Ok((Claim { want, worker: super::as_worker(self.node), count_max, lease_ms: None }, handlers))
     }
 
     fn claim_some(&'static self) -> Result<()> {
         let (claim, wanted) = self.await_claim(false)?;
-        let exchange = Exchange::of(&claim.want, ADMIN)?;
+        let exchange = TaskPoller::of(&claim.want, ADMIN)?;
         let is_the_same = || handlers() == wanted && claim.worker == super::as_worker(self.node);
         self.is_claiming.set(true);
-        let claimed = exchange.claim(&claim, Deadline::NEVER, || self.room() >= claim.count_max && is_the_same());
+        let claimed =
+            exchange.claim(&claim, Deadline::NEVER, || self.free_capacity() >= claim.count_max && is_the_same());
         self.is_claiming.set(false);
         self.changed.notify_all();
         claimed?.into_iter().try_for_each(|task| self.begin(task))
@@ -159,19 +167,19 @@ impl Pool {
 
     fn claim_suspect(&'static self) -> Result<()> {
         let (claim, wanted) = self.await_claim(true)?;
-        let exchange = Exchange::of(&claim.want, ADMIN)?;
+        let exchange = TaskPoller::of(&claim.want, ADMIN)?;
         if !exchange.await_offer(|| handlers() == wanted) {
             return Ok(());
         }
         self.has_suspect.set(true);
-        exchange::stir();
+        exchange::wake_one_per_kind();
         let result = self.run_alone(&exchange, &claim);
         self.has_suspect.set(false);
         self.changed.notify_all();
         result
     }
 
-    fn run_alone(&'static self, exchange: &Rc<Exchange>, claim: &Claim) -> Result<()> {
+    fn run_alone(&'static self, exchange: &Rc<TaskPoller>, claim: &Claim) -> Result<()> {
         while !self.await_idle(Deadline::after_ms(DRAIN_MS)) {
             // Poll: masters do not report that another instance has claimed the task.
             if fiber::is_cancelled() || !exchange.is_offered() {
@@ -190,7 +198,7 @@ impl Pool {
             self.await_idle(Deadline::NEVER);
             Ok(())
         });
-        master.announce();
+        master.notify_workers();
         claimed
     }
 
@@ -217,8 +225,8 @@ impl Pool {
 }
 
 /// Runs the handler; returns the request that reports its outcome to the master.
-fn compute(node: &Node, task: &Task, token: Token) -> Request {
-    let kind = |loaded: &roles::Loaded| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
+fn compute(node: &Node, task: &Task, token: TaskToken) -> Request {
+    let kind = |loaded: &roles::LoadedRole| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
     let Some(loaded) =
         roles::serving(&task.name).filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_compute())
     else {

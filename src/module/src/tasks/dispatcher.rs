@@ -1,7 +1,7 @@
 //! The fiber that starts a master's background work on tasks when it is due. Each piece of work runs on its own fiber,
 //! so that the next one can write while the previous one waits for the replicas.
 
-use super::master::Master;
+use super::master::TaskMaster;
 use super::{courier, runner, timers, timetable};
 use crate::host::drain::{self, Work};
 use crate::host::{Deadline, clock, fiber, guard};
@@ -10,7 +10,7 @@ use model::{Code, Result};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
-use tasks::{Id, SECOND};
+use tasks::{SECOND, TaskId};
 
 const RUN_TASKS_MAX: usize = 128;
 /// The pause after work that could not be written.
@@ -19,15 +19,15 @@ const PAUSE_S: f64 = 0.05;
 const WAIT_US_MAX: i64 = SECOND;
 
 /// A bounded pool of fibers for one kind of work.
-struct Crew {
-    master: &'static Master,
+struct FiberPool {
+    master: &'static TaskMaster,
     name: &'static str,
     size: usize,
     busy: Rc<Cell<usize>>,
 }
 
-impl Crew {
-    fn has_room(&self) -> bool {
+impl FiberPool {
+    fn has_free_slot(&self) -> bool {
         self.busy.get() < self.size
     }
 
@@ -48,19 +48,23 @@ impl Crew {
         match spawned {
             Ok(_) => self.busy.set(self.busy.get() + slots),
             // The entries taken from the task index are lost, so reload it.
-            Err(_) => self.master.doubt(),
+            Err(_) => self.master.reload_index(),
         }
     }
 
     /// Starts work on the rows that are due, if there are any and a slot is free. Returns whether it did.
-    fn offer(&self, due: impl FnOnce() -> Vec<Id>, work: fn(&'static Master, Vec<Id>) -> Result<()>) -> bool {
-        let (master, ids) = (self.master, if self.has_room() { due() } else { Vec::new() });
+    fn offer(
+        &self,
+        due: impl FnOnce() -> Vec<TaskId>,
+        work: fn(&'static TaskMaster, Vec<TaskId>) -> Result<()>,
+    ) -> bool {
+        let (master, ids) = (self.master, if self.has_free_slot() { due() } else { Vec::new() });
         (!ids.is_empty()).then(|| self.start(1, move || work(master, ids))).is_some()
     }
 }
 
-pub fn run(master: &'static Master) {
-    let pool = |name, size| Crew { master, name, size, busy: Rc::default() };
+pub fn run(master: &'static TaskMaster) {
+    let pool = |name, size| FiberPool { master, name, size, busy: Rc::default() };
     let (runners, outbox) = (pool("pico_task_runner", 4), pool("pico_task_courier", 16));
     let (timing, history, schedules) =
         (pool("pico_task_timer", 2), pool("pico_task_history", 2), pool("pico_schedule", 2));
@@ -71,12 +75,13 @@ pub fn run(master: &'static Master) {
         }
         let now_us = clock::wall_us();
         let has_started = [
-            schedules
-                .offer(|| master.timetable.borrow_mut().take_due(&master.agenda.borrow(), now_us), timetable::fire),
+            schedules.offer(|| master.timetable.borrow_mut().take_due(&master.index.borrow(), now_us), timetable::fire),
             timing.offer(|| timers::due(master, now_us), |master, ids| timers::for_each(master, ids, timers::review)),
-            history
-                .offer(|| timers::surplus(master, now_us), |master, ids| timers::for_each(master, ids, timers::forget)),
-            outbox.offer(|| master.agenda.borrow_mut().errands.take(now_us, courier::ERRANDS_MAX), courier::run),
+            history.offer(
+                || timers::expired_history(master, now_us),
+                |master, ids| timers::for_each(master, ids, timers::delete_finished),
+            ),
+            outbox.offer(|| master.index.borrow_mut().deliveries.take(now_us, courier::DELIVERIES_MAX), courier::run),
             start_runner(&runners),
         ];
         if has_started.contains(&true) {
@@ -84,14 +89,14 @@ pub fn run(master: &'static Master) {
             continue;
         }
         let next_us = {
-            let index = master.agenda.borrow();
+            let index = master.index.borrow();
             let times = [
                 (&schedules, master.timetable.borrow().next_us()),
                 (&timing, index.timers.next_us()),
                 (&history, index.history.next_us().map(|_| i64::MAX)),
-                (&outbox, index.errands.next_us()),
+                (&outbox, index.deliveries.next_us()),
             ];
-            times.into_iter().filter_map(|(pool, at_us)| at_us.filter(|_| pool.has_room())).min()
+            times.into_iter().filter_map(|(pool, at_us)| at_us.filter(|_| pool.has_free_slot())).min()
         };
         let after = |at_us: i64| Deadline::after(Duration::from_micros((at_us - now_us).clamp(1, WAIT_US_MAX) as u64));
         master.due.wait_until(next_us.map_or(Deadline::NEVER, after));
@@ -99,9 +104,9 @@ pub fn run(master: &'static Master) {
 }
 
 /// Starts a runner if tasks are ready. A task suspected of crashing processes runs alone, so that no other is blamed.
-fn start_runner(runners: &Crew) -> bool {
+fn start_runner(runners: &FiberPool) -> bool {
     let (master, state) = (runners.master, runners.master.node.state());
-    let offered = |suspects| master.agenda.borrow().offered(runner::takes(&state, suspects));
+    let offered = |suspects| master.index.borrow().offered(runner::lane_filter(&state, suspects));
     let (count, suspects, slots) = match offered(true) > 0 && !master.suspect.is_busy() {
         false => (offered(false).min(RUN_TASKS_MAX), false, 1),
         true => (1, true, runners.size),

@@ -2,20 +2,20 @@
 //! call at each master that had none. Its response wakes one worker, and each worker that stops waiting wakes the next.
 
 use super::report;
-use super::waiting::OFFER_DOOR;
-use crate::host::{Deadline, Event, Parked, fiber, random};
+use super::waiting::OFFER_RPC;
+use crate::host::{Deadline, Event, WaitOutcome, fiber, random};
 use crate::node::TIMEOUT_DEFAULT;
-use crate::router::{self, Target, tasks::call_master, tasks::send_to};
-use crud::retry::{self, Failure, Next};
+use crate::router::{self, ReplicasetRoute, tasks::call_master, tasks::send_to};
+use crud::retry::{self, AttemptFailure, RetryDecision};
 use model::{Code, Error, ReplicasetName, Result, RoleId};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
-use tasks::request::{Claim, Request, Want};
-use tasks::{Id, Task};
+use tasks::request::{Claim, ClaimFilter, Request};
+use tasks::{Task, TaskId};
 use wire::message::{decode, encode};
 
-const EXCHANGES_MAX: usize = 512;
+const POLLERS_MAX: usize = 512;
 /// The timeout of a long-polling call, which outlives the last worker by at most this much.
 const WATCH_MS: u64 = 300_000;
 /// Maximum pause before a failed master is polled again.
@@ -23,9 +23,9 @@ const PAUSE_MS: u64 = 200;
 /// The timeout for each further master once tasks are claimed, because their leases are already running.
 const FILL_MS: u64 = 500;
 
-pub struct Exchange {
-    want: Want,
-    by: RoleId,
+pub struct TaskPoller {
+    want: ClaimFilter,
+    user: RoleId,
     /// The replicasets that had no tasks and are being long-polled.
     watched: RefCell<BTreeSet<ReplicasetName>>,
     /// Whether one of them has reported available tasks.
@@ -34,39 +34,40 @@ pub struct Exchange {
 }
 
 thread_local! {
-    static EXCHANGES: RefCell<BTreeMap<(Want, RoleId), Weak<Exchange>>> = const { RefCell::new(BTreeMap::new()) };
+    static POLLERS: RefCell<BTreeMap<(ClaimFilter, RoleId), Weak<TaskPoller>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Wakes one worker of each kind, because replicasets or roles may have changed.
-pub fn stir() {
-    EXCHANGES
+pub fn wake_one_per_kind() {
+    POLLERS
         .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_one()));
 }
 
 /// Wakes all waiting workers.
-pub fn stir_all() {
-    EXCHANGES
+pub fn wake_all() {
+    POLLERS
         .with_borrow(|all| all.values().filter_map(Weak::upgrade).for_each(|exchange| exchange.changed.notify_all()));
 }
 
-fn targets() -> Vec<Rc<Target>> {
+fn targets() -> Vec<Rc<ReplicasetRoute>> {
     super::master::table().iter().flat_map(|table| &table.tiers).flat_map(|tier| tier.targets.clone()).collect()
 }
 
-impl Exchange {
+impl TaskPoller {
     /// Errors: `LimitExceeded`.
-    pub fn of(want: &Want, by: RoleId) -> Result<Rc<Exchange>> {
-        EXCHANGES.with_borrow_mut(|all| {
+    pub fn of(want: &ClaimFilter, by: RoleId) -> Result<Rc<TaskPoller>> {
+        POLLERS.with_borrow_mut(|all| {
             let key = (want.clone(), by);
             if let Some(known) = all.get(&key).and_then(Weak::upgrade) {
                 return Ok(known);
             }
             all.retain(|_, exchange| exchange.strong_count() > 0);
-            if all.len() >= EXCHANGES_MAX && matches!(want, Want::Outside { .. }) {
-                return Err(Error::new(Code::LimitExceeded, format!("workers wait for {EXCHANGES_MAX} queues here")));
+            if all.len() >= POLLERS_MAX && matches!(want, ClaimFilter::Outside { .. }) {
+                return Err(Error::new(Code::LimitExceeded, format!("workers wait for {POLLERS_MAX} queues here")));
             }
             let (watched, has_offer) = Default::default();
-            let exchange = Rc::new(Exchange { want: want.clone(), by, watched, has_offer, changed: Event::new()? });
+            let exchange =
+                Rc::new(TaskPoller { want: want.clone(), user: by, watched, has_offer, changed: Event::new()? });
             all.insert(key, Rc::downgrade(&exchange));
             Ok(exchange)
         })
@@ -74,7 +75,7 @@ impl Exchange {
 
     /// Claims the tasks available now from all masters. Errors: that of a master, when no other had any task.
     pub fn claim_now(self: &Rc<Self>, claim: &Claim) -> Result<Vec<Task>> {
-        router::get()?.patiently(Deadline::after(TIMEOUT_DEFAULT), false, || self.gather(claim, false))
+        router::get()?.with_retries(Deadline::after(TIMEOUT_DEFAULT), false, || self.gather(claim, false))
     }
 
     /// Waits for tasks until the deadline, as long as the worker is still present.
@@ -88,13 +89,13 @@ impl Exchange {
         while is_present() {
             claimed = self.gather(claim, true).or_else(|failure| match retry::next(failure, false) {
                 // A replicaset that has been down for long fails with `Timeout`. The others may still get tasks.
-                Next::Fail(error) if error.code != Code::Timeout => Err(error),
-                Next::Fail(_) | Next::Wait { .. } => Ok(Vec::new()),
+                RetryDecision::Fail(error) if error.code != Code::Timeout => Err(error),
+                RetryDecision::Fail(_) | RetryDecision::Wait { .. } => Ok(Vec::new()),
             });
-            let is_open = |target: &Rc<Target>| !self.watched.borrow().contains(&target.replicaset);
+            let is_open = |target: &Rc<ReplicasetRoute>| !self.watched.borrow().contains(&target.replicaset);
             // A master may have responded while this worker was calling another.
             let is_woken =
-                || targets().iter().any(is_open) || !is_present() || self.changed.wait(deadline) == Parked::Woken;
+                || targets().iter().any(is_open) || !is_present() || self.changed.wait(deadline) == WaitOutcome::Woken;
             if !claimed.as_ref().is_ok_and(Vec::is_empty)
                 || deadline.has_passed()
                 || fiber::is_cancelled()
@@ -120,7 +121,7 @@ impl Exchange {
     }
 
     /// Claims from the masters in turn until the claim is full. With `watches`, skips those known to have no tasks.
-    fn gather(self: &Rc<Self>, claim: &Claim, watches: bool) -> Result<Vec<Task>, Failure> {
+    fn gather(self: &Rc<Self>, claim: &Claim, watches: bool) -> Result<Vec<Task>, AttemptFailure> {
         let (mut targets, mut claimed, mut failure) = (targets(), Vec::new(), None);
         let first = (random::number() as usize).checked_rem(targets.len());
         targets.rotate_left(first.unwrap_or(0));
@@ -133,10 +134,10 @@ impl Exchange {
             let request = Request::Claim { claim: Claim { count_max, ..claim.clone() }, nonce };
             let deadline =
                 if claimed.is_empty() { Deadline::after(TIMEOUT_DEFAULT) } else { Deadline::after_ms(FILL_MS) };
-            let answer = send_to(&target, self.by, &request, deadline);
-            let tasks = answer.and_then(|answer| decode::<Vec<Task>>(&answer).map_err(Failure::NoAnswer));
-            if let (Err(Failure::NoAnswer(_)), Some(buckets)) = (&tasks, target.ranges.first()) {
-                report::unclaim(Id::in_bucket(buckets.first, 0), nonce);
+            let answer = send_to(&target, self.user, &request, deadline);
+            let tasks = answer.and_then(|answer| decode::<Vec<Task>>(&answer).map_err(AttemptFailure::NoAnswer));
+            if let (Err(AttemptFailure::NoAnswer(_)), Some(buckets)) = (&tasks, target.ranges.first()) {
+                report::unclaim(TaskId::in_bucket(buckets.first, 0), nonce);
             }
             if watches && !tasks.as_ref().is_ok_and(|tasks| tasks.len() == count_max) {
                 self.watch(target, tasks.is_err());
@@ -146,13 +147,13 @@ impl Exchange {
         failure.filter(|_| claimed.is_empty()).map_or(Ok(claimed), Err)
     }
 
-    fn watch(self: &Rc<Self>, target: Rc<Target>, has_failed: bool) {
+    fn watch(self: &Rc<Self>, target: Rc<ReplicasetRoute>, has_failed: bool) {
         let (exchange, replicaset) = (Rc::clone(self), target.replicaset.clone());
         if self.watched.borrow().contains(&replicaset) {
             return;
         }
         let watching = fiber::spawn("pico_task_watch", move || {
-            match (!has_failed).then(|| exchange.ask_for_offer(&target, WATCH_MS)).flatten() {
+            match (!has_failed).then(|| exchange.poll_master(&target, WATCH_MS)).flatten() {
                 Some(has_offer) => exchange.has_offer.set(exchange.has_offer.get() || has_offer),
                 None => _ = router::get().map(|router| router.changed.wait(Deadline::after_ms(PAUSE_MS))),
             }
@@ -164,11 +165,11 @@ impl Exchange {
 
     /// Whether some master has a task available now.
     pub fn is_offered(&self) -> bool {
-        targets().iter().any(|target| self.ask_for_offer(target, 0) == Some(true))
+        targets().iter().any(|target| self.poll_master(target, 0) == Some(true))
     }
 
-    fn ask_for_offer(&self, target: &Target, wait_ms: u64) -> Option<bool> {
-        let args = encode(&(&self.want, self.by, wait_ms)).ok()?;
-        decode(&call_master(target, OFFER_DOOR, &args, Deadline::after_ms(wait_ms + 1_000)).ok()?).ok()
+    fn poll_master(&self, target: &ReplicasetRoute, wait_ms: u64) -> Option<bool> {
+        let args = encode(&(&self.want, self.user, wait_ms)).ok()?;
+        decode(&call_master(target, OFFER_RPC, &args, Deadline::after_ms(wait_ms + 1_000)).ok()?).ok()
     }
 }

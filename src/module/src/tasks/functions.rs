@@ -1,24 +1,24 @@
 //! `picodata.task.*`: the functions for clients that submit tasks, and for workers.
 
 use super::admin::require_format_7;
-use super::exchange::Exchange;
-use super::waiting::{self, END_DOOR, Slot};
+use super::exchange::TaskPoller;
+use super::waiting::{self, END_RPC, WaitSlot};
 use crate::access;
 use crate::crud::atomic;
 use crate::host::drain::{self, Work};
 use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, fiber, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
-use crate::router::{self, Master, Target, tasks::call_master};
+use crate::router::{self, Master, ReplicasetRoute, tasks::call_master};
 use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
-use ::crud::retry::Failure;
+use ::crud::retry::AttemptFailure;
 use catalog::programs::HandlerKind;
 use model::msgpack::{Reader, write_array_len};
 use model::options::{Options, entries, items};
 use model::{Code, Error, Result, RoleId};
-use tasks::request::{Claim, Request, Want};
+use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::{self, LEASE_MS_DEFAULT};
-use tasks::{DAY_S, DEFAULT_QUEUE, Id, Token, Worker, payload, shown};
+use tasks::{DAY_S, DEFAULT_QUEUE, TaskId, TaskToken, Worker, payload, shown};
 use wire::message::encode;
 
 const WAIT_MS_DEFAULT: u64 = 60_000;
@@ -38,40 +38,40 @@ fn options<'a>(mut args: Args<'a>, known: &[&str], default_ms: u64) -> Result<(O
 }
 
 /// Submits a task; returns its id and its master's response.
-fn submitted(map: &[u8], by: RoleId, deadline: Deadline) -> Result<(Id, Vec<u8>)> {
+fn submit_task(map: &[u8], by: RoleId, deadline: Deadline) -> Result<(TaskId, Vec<u8>)> {
     let router = router::get()?;
-    let task = router.task_of(map, by).or_else(|error| match error.code {
+    let task = router.build_task(map, by).or_else(|error| match error.code {
         // The object or privilege may have just been created.
         Code::NoSuchFunction | Code::NoSuchTable | Code::AccessDenied if node::get()?.catch_up(deadline).is_ok() => {
-            router.task_of(map, by)
+            router.build_task(map, by)
         }
         _ => Err(error),
     })?;
-    router.make_task_table(deadline)?;
-    Ok((task.id(), router.ask(by, &Request::Submit(Box::new(task)), deadline)?))
+    router.ensure_task_table(deadline)?;
+    Ok((task.id(), router.task_request(by, &Request::Submit(Box::new(task)), deadline)?))
 }
 
 /// `submit(task[, {timeout=}])`; within a handler the task is a follow-up.
 pub fn submit(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;
     let (_, deadline) = options(args, &[], TIMEOUT_DEFAULT_MS)?;
     if atomic::is_in_task() {
-        let task = router::get()?.task_of(map, session::user())?;
-        call.reply(&shown::brief(&task, true))?;
-        return atomic::follow_up(task);
+        let task = router::get()?.build_task(map, session::user())?;
+        call.reply(&shown::encode_summary(&task, true))?;
+        return atomic::add_follow_up(task);
     }
-    call.reply(&submitted(map, access::role()?, deadline)?.1)
+    call.reply(&submit_task(map, access::role()?, deadline)?.1)
 }
 
 /// `run(task[, {timeout=}])`: submits and waits.
 pub fn run(call: &mut Call<'_>) -> Result<()> {
-    let bytes = call.copy();
+    let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;
-    let ((_, deadline), by, _slot) = (options(args, &[], WAIT_MS_DEFAULT)?, access::role()?, Slot::take()?);
-    let (id, _) = submitted(map, by, deadline)?;
+    let ((_, deadline), by, _slot) = (options(args, &[], WAIT_MS_DEFAULT)?, access::role()?, WaitSlot::take()?);
+    let (id, _) = submit_task(map, by, deadline)?;
     let ended = await_end(id, by, deadline).map_err(|error| {
         Error::new(Code::Unknown, error.message)
             .with_hint(format!("task {id} is submitted: wait for it, or repeat the call if it has an idempotency key"))
@@ -81,20 +81,20 @@ pub fn run(call: &mut Call<'_>) -> Result<()> {
 
 /// `wait(id[, {timeout=}])`
 pub fn wait(call: &mut Call<'_>) -> Result<()> {
-    let ((id, deadline), _slot) = (id_of(call, WAIT_MS_DEFAULT)?, Slot::take()?);
+    let ((id, deadline), _slot) = (id_of(call, WAIT_MS_DEFAULT)?, WaitSlot::take()?);
     call.reply(&await_end(id, access::role()?, deadline)?)
 }
 
 /// Returns a predicate for whether a waiting caller should still be served: its connection is open, and this instance
 /// is not stopping.
-fn presence() -> impl Fn() -> bool {
+fn caller_presence() -> impl Fn() -> bool {
     let (was_connected, is_client) = (session::is_connected(), drain::current() == Some(Work::Client));
     move || session::is_connected() == was_connected && !(is_client && drain::is_stopping())
 }
 
 /// Waits for a task to end, and returns it. The caller must hold a `WaitSlot`.
-fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    let is_present = presence();
+fn await_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+    let is_present = caller_presence();
     loop {
         let until = deadline.min(Deadline::after_ms(WAIT_ROUND_MS));
         match await_end_until(id, by, until) {
@@ -102,27 +102,34 @@ fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
             answer => return answer,
         }
         if !is_present() {
-            return Err(drain::stopping());
+            return Err(drain::stopping_error());
         }
         // A round fails without yielding when the task's replicaset has been down for long.
         router::get()?.changed.wait(until);
     }
 }
 
-fn await_end_until(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+fn await_end_until(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let router = router::get()?;
     let left_ms = || (deadline.left_s() * 1e3) as u64;
     // Allow extra time: the master responds at the deadline with the reason why the task is waiting.
     let answered_by = Deadline::after_ms(left_ms() + 1_000);
-    router.patiently(deadline, false, || {
-        let wait = |target: &std::rc::Rc<Target>| match target.master {
-            Some(Master::Here) => waiting::await_end(id, by, deadline).map_err(|error| Failure::Refused(error, 0)),
-            _ => call_master(target, END_DOOR, &encode(&(id, by, left_ms())).map_err(Failure::NotSent)?, answered_by),
+    router.with_retries(deadline, false, || {
+        let wait = |target: &std::rc::Rc<ReplicasetRoute>| match target.master {
+            Some(Master::Local) => {
+                waiting::await_end(id, by, deadline).map_err(|error| AttemptFailure::Refused(error, 0))
+            }
+            _ => call_master(
+                target,
+                END_RPC,
+                &encode(&(id, by, left_ms())).map_err(AttemptFailure::NotSent)?,
+                answered_by,
+            ),
         };
         // A master that lacks the task waits a second for it to arrive, so find its holder first.
         let has_tiers = router.task_table().is_some_and(|tasks| tasks.tiers.len() > 1);
         match has_tiers.then(|| router.holder_of(id, answered_by)).transpose()?.flatten().map(|holder| wait(&holder)) {
-            None | Some(Err(Failure::Refused(Error { code: Code::NoSuchTask, .. }, _))) => {
+            None | Some(Err(AttemptFailure::Refused(Error { code: Code::NoSuchTask, .. }, _))) => {
                 router.search(id, answered_by, wait)
             }
             Some(answer) => answer,
@@ -130,31 +137,31 @@ fn await_end_until(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     })
 }
 
-fn id_of(call: &Call<'_>, default_ms: u64) -> Result<(Id, Deadline)> {
+fn id_of(call: &Call<'_>, default_ms: u64) -> Result<(TaskId, Deadline)> {
     let mut args = Args::new(call.name(), call.args())?;
-    let id = Id::parse(args.text("the id of a task")?)?;
+    let id = TaskId::parse(args.text("the id of a task")?)?;
     Ok((id, options(args, &[], default_ms)?.1))
 }
 
-fn ask(call: &mut Call<'_>, request: &Request, deadline: Deadline) -> Result<()> {
-    call.reply(&router::get()?.ask(access::role()?, request, deadline)?)
+fn send_request(call: &mut Call<'_>, request: &Request, deadline: Deadline) -> Result<()> {
+    call.reply(&router::get()?.task_request(access::role()?, request, deadline)?)
 }
 
 /// `get(id[, {timeout=}])`
 pub fn get(call: &mut Call<'_>) -> Result<()> {
-    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| ask(call, &Request::Get(id), deadline))
+    id_of(call, TIMEOUT_DEFAULT_MS).and_then(|(id, deadline)| send_request(call, &Request::Get(id), deadline))
 }
 
 /// `cancel(id or {id, ...}[, {timeout=}])`
 pub fn cancel(call: &mut Call<'_>) -> Result<()> {
     for_each_id(call, |id, by, deadline| {
-        let answer = router::get()?.ask(by, &Request::Cancel(id), deadline)?;
+        let answer = router::get()?.task_request(by, &Request::Cancel(id), deadline)?;
         let is_running =
             |(field, value): &(&str, &[u8])| *field == "state" && Reader::new(value).str() == Ok("running");
         if !entries(&answer)?.iter().any(is_running) {
             return Ok(answer);
         }
-        let stopped = Slot::take().and_then(|_slot| await_end(id, by, deadline));
+        let stopped = WaitSlot::take().and_then(|_slot| await_end(id, by, deadline));
         stopped.map_err(|error| {
             let message = format!("the compute of the task is not known to have stopped: {}", error.message);
             Error::new(Code::Unknown, message).with_hint("the task is cancelled when it stops: wait for it")
@@ -164,12 +171,12 @@ pub fn cancel(call: &mut Call<'_>) -> Result<()> {
 
 /// `retry(id or {id, ...}[, {timeout=}])`
 pub fn retry(call: &mut Call<'_>) -> Result<()> {
-    for_each_id(call, |id, by, deadline| router::get()?.ask(by, &Request::Retry(id), deadline))
+    for_each_id(call, |id, by, deadline| router::get()?.task_request(by, &Request::Retry(id), deadline))
 }
 
 /// Acts on one task, or on each of a list. In the result for a list, a failed task is `{id=, code=, message=}`.
-fn for_each_id(call: &mut Call<'_>, act: fn(Id, RoleId, Deadline) -> Result<Vec<u8>>) -> Result<()> {
-    let bytes = call.copy();
+fn for_each_id(call: &mut Call<'_>, act: fn(TaskId, RoleId, Deadline) -> Result<Vec<u8>>) -> Result<()> {
+    let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let Ok(list) = items(args.required("the id of a task")?) else {
         let (id, deadline) = id_of(call, TIMEOUT_DEFAULT_MS)?;
@@ -178,10 +185,10 @@ fn for_each_id(call: &mut Call<'_>, act: fn(Id, RoleId, Deadline) -> Result<Vec<
     if list.len() > LIST_MAX {
         return Err(Error::new(Code::LimitExceeded, format!("a list has at most {LIST_MAX} tasks")));
     }
-    let id = |item: &&[u8]| Id::parse(Reader::new(item).str().unwrap_or_default());
-    let ids: Vec<Id> = list.iter().map(id).collect::<Result<_>>()?;
+    let id = |item: &&[u8]| TaskId::parse(Reader::new(item).str().unwrap_or_default());
+    let ids: Vec<TaskId> = list.iter().map(id).collect::<Result<_>>()?;
     let ((_, deadline), by) = (options(args, &[], TIMEOUT_DEFAULT_MS)?, access::role()?);
-    let work = |id: Id| -> Task<Result<Vec<u8>>> {
+    let work = |id: TaskId| -> Task<Result<Vec<u8>>> {
         let failed = move |error: Error| {
             encode(&serde_json::json!({"id": id.to_string(), "code": error.code.name(), "message": error.to_string()}))
         };
@@ -197,31 +204,34 @@ fn for_each_id(call: &mut Call<'_>, act: fn(Id, RoleId, Deadline) -> Result<Vec<
 
 /// `claim([{queue=, max=, wait=, lease=, worker=}])`: an array of tasks, each with its token.
 pub fn claim(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes, by) = (node::get()?, call.copy(), access::role()?);
+    let (node, bytes, by) = (node::get()?, call.copy_args(), access::role()?);
     let mut args = Args::new(call.name(), &bytes)?;
     let options = Options::read(args.optional()?, &[&["queue", "max", "wait", "lease", "worker"]])?;
     args.end()?;
     let name = options.name("worker")?.map_or_else(|| format!("a worker at {}", node.me.name), str::to_owned);
     let queue = options.name("queue")?.unwrap_or(DEFAULT_QUEUE);
     let claim = Claim {
-        want: Want::Outside { queue: queue.to_owned() },
+        want: ClaimFilter::Outside { queue: queue.to_owned() },
         worker: Worker { name, incarnation: None },
         count_max: options.integer("max", 1..=256)?.unwrap_or(1),
         lease_ms: options.duration_ms("lease", 0.001..=7.0 * DAY_S)?,
     };
     check_worker(&node.state(), queue, by)?;
-    let exchange = Exchange::of(&claim.want, by)?;
+    let exchange = TaskPoller::of(&claim.want, by)?;
     let tasks = match options.duration_ms("wait", 0.0..=3_600.0)?.unwrap_or(0) {
         0 => exchange.claim_now(&claim)?,
         wait_ms => {
-            let _slot = Slot::take()?;
-            exchange.claim(&claim, Deadline::after_ms(wait_ms), presence())?
+            let _slot = WaitSlot::take()?;
+            exchange.claim(&claim, Deadline::after_ms(wait_ms), caller_presence())?
         }
     };
     let mut out = Vec::new();
     write_array_len(&mut out, tasks.len());
     for task in &tasks {
-        out.extend(shown::order(task, task.token().map(|token| token.to_text(&node.me.cluster_id)).as_deref()));
+        out.extend(shown::encode_assignment(
+            task,
+            task.token().map(|token| token.to_text(&node.me.cluster_id)).as_deref(),
+        ));
     }
     call.reply(&out)
 }
@@ -230,14 +240,14 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
 fn check_worker(state: &catalog::State, queue: &str, by: RoleId) -> Result<()> {
     let handlers = state.programs.manifests().flat_map(|manifest| &manifest.tasks);
     let outside = handlers.filter(|(_, handler)| handler.kind == HandlerKind::Outside);
-    let verdicts = outside.map(|(name, handler)| (state.judge_execute(by, name), handler.policy.queue.as_deref()));
+    let verdicts = outside.map(|(name, handler)| (state.check_execute(by, name), handler.policy.queue.as_deref()));
     // The error names a task of this queue, if there is one.
     let best = verdicts.min_by_key(|(verdict, of)| (verdict.is_err(), of.unwrap_or(DEFAULT_QUEUE) != queue));
     best.map_or(Ok(()), |(verdict, _)| verdict)
 }
 
-fn token_of(args: &mut Args<'_>) -> Result<Token> {
-    Token::parse(args.text("the token")?, &node::get()?.me.cluster_id)
+fn token_of(args: &mut Args<'_>) -> Result<TaskToken> {
+    TaskToken::parse(args.text("the token")?, &node::get()?.me.cluster_id)
 }
 
 /// `extend(token[, seconds])`
@@ -250,7 +260,7 @@ pub fn extend(call: &mut Call<'_>) -> Result<()> {
         Some(_) => return Err(Error::new(Code::Argument, "a lease is a number of seconds, up to 7 days")),
     };
     args.end()?;
-    ask(call, &Request::Extend { token, lease_ms }, Deadline::after(TIMEOUT_DEFAULT))
+    send_request(call, &Request::Extend { token, lease_ms }, Deadline::after(TIMEOUT_DEFAULT))
 }
 
 /// `finish(token[, result[, {sql = {text or {text, params}, ...}, timeout=}]])`
@@ -272,7 +282,7 @@ pub fn finish(call: &mut Call<'_>) -> Result<()> {
         statements.extend_from_slice(statement);
     }
     let request = Request::Finish { token, result: result.to_vec().into(), statements: statements.into() };
-    ask(call, &request, deadline)
+    send_request(call, &request, deadline)
 }
 
 /// `fail(token, reason[, {retry_after=, use_attempt=, give_up=, timeout=}])`
@@ -280,8 +290,8 @@ pub fn fail(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let (token, reason) = (token_of(&mut args)?, args.text("the reason")?);
     let (options, deadline) = options(args, &["retry_after", "use_attempt", "give_up"], TIMEOUT_DEFAULT_MS)?;
-    let failure = rules::Failure {
-        message: rules::shortened(reason),
+    let failure = rules::TaskFailure {
+        message: rules::truncate_error(reason),
         retry_after_ms: options.duration_ms("retry_after", 0.0..=365.0 * DAY_S)?,
         is_final: options.flag("give_up")?.unwrap_or(false),
         is_postponed: options.flag("use_attempt")? == Some(false),
@@ -292,5 +302,5 @@ pub fn fail(call: &mut Call<'_>) -> Result<()> {
         }
         require_format_7("use_attempt")?;
     }
-    ask(call, &Request::Fail { token, failure }, deadline)
+    send_request(call, &Request::Fail { token, failure }, deadline)
 }

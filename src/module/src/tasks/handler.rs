@@ -1,24 +1,24 @@
 //! Runs a task's handler inside a job. Its writes, its follow-ups and the state `done` are committed together;
 //! otherwise only its failure is.
 
-use super::batch::{Batch, Part};
+use super::batch::{Batch, Subtransaction};
 use crate::crud::atomic;
-use crate::host::script::Raised;
+use crate::host::script::LuaError;
 use crate::host::supervisor;
 use crate::query::handlers;
 use crate::replication::acks;
 use model::options::items;
 use model::{Code, Result, RoleId};
 use tasks::Task;
-use tasks::rules::{self, Failure};
+use tasks::rules::{self, TaskFailure};
 
-pub fn failure(raised: Raised) -> Failure {
+pub fn failure(raised: LuaError) -> TaskFailure {
     let (retry_after_ms, is_final) = (raised.retry_after_ms, raised.gives_up);
-    Failure { retry_after_ms, is_final, is_postponed: retry_after_ms.is_some(), ..raised.error.into() }
+    TaskFailure { retry_after_ms, is_final, is_postponed: retry_after_ms.is_some(), ..raised.error.into() }
 }
 
 /// The final transaction of an attempt, which runs the handler and records the outcome.
-pub struct Ending<'a> {
+pub struct Completion<'a> {
     /// The row as it is stored, and as the handler sees it.
     pub stored: &'a Task,
     pub attempt: Task,
@@ -28,15 +28,15 @@ pub struct Ending<'a> {
     pub is_irrevocable: bool,
 }
 
-impl Ending<'_> {
+impl Completion<'_> {
     /// Runs the handler, which returns the task's result. Returns the updated task, done or failed.
     ///
     /// Errors: those of the statements, and of writing the row. Nothing is changed in that case.
-    pub fn run(self, batch: &mut Batch<'_>, handler: impl FnOnce(&Task) -> Result<Vec<u8>, Raised>) -> Result<Task> {
+    pub fn run(self, batch: &mut Batch<'_>, handler: impl FnOnce(&Task) -> Result<Vec<u8>, LuaError>) -> Result<Task> {
         acks::check_in_sync()?;
-        let (id, blamed, mut raised) = (self.attempt.id(), &batch.ledger.master.blamed, None);
+        let (id, blamed, mut raised) = (self.attempt.id(), &batch.effects.master.yielded_tasks, None);
         let ended = if blamed.borrow().contains(&id) {
-            Err(raised.insert(Raised::from(atomic::not_in_task("the handler waited"))).error.clone())
+            Err(raised.insert(LuaError::from(atomic::forbidden_in_task("the handler waited"))).error.clone())
         } else {
             batch.attempt(|part| {
                 self.run_statements(part)?;
@@ -44,39 +44,39 @@ impl Ending<'_> {
             })
         };
         // Lack of memory for its result or its follow-ups is not the task's fault.
-        let counts = |raised: &Raised| raised.error.code != Code::QueueFull || self.is_irrevocable;
-        match raised.filter(|raised| counts(raised) && !batch.ledger.has_waited) {
+        let counts = |raised: &LuaError| raised.error.code != Code::QueueFull || self.is_irrevocable;
+        match raised.filter(|raised| counts(raised) && !batch.effects.has_yielded) {
             Some(raised) => batch.attempt(|part| rules::fail(part, self.stored, self.attempt, &failure(raised))),
             None => ended,
         }
     }
 
-    fn within<T>(&self, part: &mut Part<'_, '_>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
-        let bucket = self.attempt.table.as_ref().map(|_| part.ledger.bucket(self.attempt.id()));
-        atomic::handle(part.steps, bucket, body)
+    fn run_in_task<T>(&self, part: &mut Subtransaction<'_, '_>, body: impl FnOnce() -> T) -> Result<(T, Vec<Task>)> {
+        let bucket = self.attempt.table.as_ref().map(|_| part.effects.bucket(self.attempt.id()));
+        atomic::run_task_handler(part.steps, bucket, body)
     }
 
-    fn run_statements(&self, part: &mut Part<'_, '_>) -> Result<()> {
+    fn run_statements(&self, part: &mut Subtransaction<'_, '_>) -> Result<()> {
         let Some((statements, by)) = self.statements else { return Ok(()) };
-        let run = |args| self.within(part, || handlers::statement(args, by))?.0.map(drop);
+        let run = |args| self.run_in_task(part, || handlers::statement(args, by))?.0.map(drop);
         items(statements)?.into_iter().try_for_each(run)
     }
 
     fn handle(
         &self,
-        part: &mut Part<'_, '_>,
-        handler: impl FnOnce(&Task) -> Result<Vec<u8>, Raised>,
-    ) -> Result<Task, Raised> {
+        part: &mut Subtransaction<'_, '_>,
+        handler: impl FnOnce(&Task) -> Result<Vec<u8>, LuaError>,
+    ) -> Result<Task, LuaError> {
         let id = self.attempt.id();
-        part.ledger.handled.push(id);
-        part.ledger.is_irrevocable = self.is_irrevocable;
-        let Some(handled) = supervisor::without_waiting(|| self.within(part, || handler(&self.attempt))) else {
-            part.ledger.has_waited = true;
-            return Err(atomic::not_in_task("the handler waited").into());
+        part.effects.handled.push(id);
+        part.effects.is_irrevocable = self.is_irrevocable;
+        let Some(handled) = supervisor::without_yielding(|| self.run_in_task(part, || handler(&self.attempt))) else {
+            part.effects.has_yielded = true;
+            return Err(atomic::forbidden_in_task("the handler waited").into());
         };
         let (result, follow_ups) = handled?;
         let done = rules::complete(part, self.stored, self.attempt.clone(), result?)?;
-        rules::follow_ups(part, id, &follow_ups)?;
+        rules::submit_follow_ups(part, id, &follow_ups)?;
         Ok(done)
     }
 }

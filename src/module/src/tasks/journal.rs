@@ -4,7 +4,7 @@ use crate::host::Deadline;
 use log::Level;
 use model::temporal::format_timestamp;
 use std::cell::Cell;
-use tasks::{State, Task};
+use tasks::{Task, TaskState};
 
 /// Maximum lines per level per second. An outage can fail a million tasks, and `_pico_task` lists them all.
 const LINES_MAX: usize = 100;
@@ -18,19 +18,23 @@ thread_local! {
 }
 
 /// Logs a committed change of a row, if an operator should know of it.
-pub fn note(old: Option<&Task>, new: &Task) {
+pub fn log_change(old: Option<&Task>, new: &Task) {
     let error = new.error.as_deref().unwrap_or_default();
     let task = || format!("task {} {}", new.name, new.id());
     match new.state {
-        State::Dead | State::Lost if old.is_none_or(|old| old.state != new.state) && has_room(Level::Error) => {
+        TaskState::Dead | TaskState::Lost
+            if old.is_none_or(|old| old.state != new.state) && is_within_rate_limit(Level::Error) =>
+        {
             let state = new.state.name().unwrap_or_default();
             log::error!("{} is {state} after attempt {}: {error}", task(), new.attempt);
         }
-        State::Waiting if old.is_some_and(|old| has_failed(old, new)) && has_room(Level::Warn) => {
+        TaskState::Waiting if old.is_some_and(|old| has_failed(old, new)) && is_within_rate_limit(Level::Warn) => {
             let next = format_timestamp(new.at_us.max(new.created_us), true);
             log::warn!("{}: attempt {} failed, the next is due at {next}: {error}", task(), new.attempt);
         }
-        State::Cursor if new.is_skipping() && !old.is_some_and(Task::is_skipping) && has_room(Level::Warn) => {
+        TaskState::Cursor
+            if new.is_skipping() && !old.is_some_and(Task::is_skipping) && is_within_rate_limit(Level::Warn) =>
+        {
             log::warn!("schedule {} skips periods: see _pico_schedule", new.name);
         }
         _ => {}
@@ -40,11 +44,11 @@ pub fn note(old: Option<&Task>, new: &Task) {
 /// Whether the change ends an attempt that failed or lost its instance, as opposed to one that was postponed or
 /// released.
 fn has_failed(old: &Task, new: &Task) -> bool {
-    let has_ended = new.attempt > old.attempt || new.attempt == old.attempt && old.state == State::Running;
-    has_ended && (new.attempts_max == old.attempts_max || new.strikes > old.strikes)
+    let has_ended = new.attempt > old.attempt || new.attempt == old.attempt && old.state == TaskState::Running;
+    has_ended && (new.attempts_max == old.attempts_max || new.crashes > old.crashes)
 }
 
-fn has_room(level: Level) -> bool {
+fn is_within_rate_limit(level: Level) -> bool {
     let window = if level == Level::Error { &ERRORS } else { &WARNINGS };
     let (until, count) =
         window.get().filter(|(until, _)| !until.has_passed()).unwrap_or((Deadline::after_ms(1_000), 0));

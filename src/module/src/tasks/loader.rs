@@ -1,42 +1,42 @@
 //! Loads task rows into the task index, in slices, for buckets that have become writable on this instance.
 
 use super::compute;
-use super::master::{self, Master};
+use super::master::{self, TaskMaster};
 use crate::host::{IteratorKind, Space, clock, fiber};
 use crate::replication::acks;
 use model::Result;
-use tasks::{State, Task};
+use tasks::{Task, TaskState};
 
 const SLICE_NS: u64 = 2_000_000;
 const RETRY_S: f64 = 0.1;
 
-pub fn run(master: &'static Master) {
+pub fn run(master: &'static TaskMaster) {
     while !fiber::is_cancelled() {
         master.unread.wait();
-        while master.agenda.borrow().next_unread().is_some() && !fiber::is_cancelled() {
+        while master.index.borrow().next_unread().is_some() && !fiber::is_cancelled() {
             if let Err(error) = load(master) {
                 log::debug!("tasks: loading is restarted: {error}");
                 fiber::sleep(RETRY_S);
-                master.doubt();
+                master.reload_index();
             }
             fiber::sleep_zero();
         }
     }
 }
 
-fn load(master: &Master) -> Result<()> {
+fn load(master: &TaskMaster) -> Result<()> {
     let due = read_slice(master)?;
     acks::settle()?;
-    due.iter().for_each(|task| master.agenda.borrow_mut().offer(task));
-    master.announce();
+    due.iter().for_each(|task| master.index.borrow_mut().offer(task));
+    master.notify_workers();
     Ok(())
 }
 
 /// Loads one slice of rows; returns the tasks that can start at once.
-fn read_slice(master: &Master) -> Result<Vec<Task>> {
+fn read_slice(master: &TaskMaster) -> Result<Vec<Task>> {
     let (table, (offset, _)) = (master::table()?, master.buckets.get());
     let (space, until_ns) = (Space(table.layout.table.id), clock::precise_ns() + SLICE_NS);
-    let (state, mut index, mut due) = (master.node.state(), master.agenda.borrow_mut(), Vec::new());
+    let (state, mut index, mut due) = (master.node.state(), master.index.borrow_mut(), Vec::new());
     while let Some((bucket, after)) = index.next_unread().filter(|_| clock::precise_ns() < until_ns) {
         let mut bytes = Vec::new();
         master::write_key(&mut bytes, offset + bucket, after);
@@ -45,21 +45,21 @@ fn read_slice(master: &Master) -> Result<Vec<Task>> {
             bytes.clear();
             let row = rows.copy_next(&mut bytes)?.then(|| Task::from_tuple(&bytes)).transpose()?;
             let row = row.filter(|task| task.bucket == offset + bucket);
-            if let Some(hidden) = row.as_ref().filter(|_| !table.layout.shows(&bytes)) {
+            if let Some(hidden) = row.as_ref().filter(|_| !table.layout.is_visible(&bytes)) {
                 index.skip(bucket, hidden.id());
                 continue;
             }
             index.load(bucket, row.as_ref());
             let Some(task) = row else { break };
-            let is_orphan = || task.holder().is_some_and(|worker| master::is_gone(&state, &worker));
+            let is_orphan = || task.holder().is_some_and(|worker| master::is_worker_dead(&state, &worker));
             match task.state {
-                State::Waiting if task.at_us == 0 => due.push(task),
-                State::Running if is_orphan() => index.timers.set(0, task.id()),
+                TaskState::Waiting if task.at_us == 0 => due.push(task),
+                TaskState::Running if is_orphan() => index.timers.set(0, task.id()),
                 // The previous master may not have notified the worker. If the cancellation is later lost, the attempt
                 // is only repeated.
-                State::Running if task.is_cancelling() => compute::request_stop(master.node, &task),
+                TaskState::Running if task.is_cancelling() => compute::request_stop(master.node, &task),
                 // Its schedule may have been dropped.
-                State::Cursor => index.timers.set(0, task.id()),
+                TaskState::Cursor => index.timers.set(0, task.id()),
                 _ => {}
             }
         }

@@ -1,7 +1,7 @@
 //! A master's in-memory state for the tasks in its writable buckets.
 
 use super::timetable::Timetable;
-use crate::host::{Deadline, Due, Event, Exclusive, Space};
+use crate::host::{Deadline, Event, FiberMutex, Space, WorkSignal};
 use crate::local::notes;
 use crate::node::Node;
 use crate::replication::{acks, lease};
@@ -14,12 +14,12 @@ use model::msgpack::{write_array_len, write_int, write_uint};
 use model::{BucketId, Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use tasks::{Agenda, Id, Task, Worker};
+use tasks::{Task, TaskId, TaskIndex, Worker};
 
-pub struct Master {
+pub struct TaskMaster {
     pub node: &'static Node,
     pub storage: &'static Storage,
-    pub agenda: RefCell<Agenda>,
+    pub index: RefCell<TaskIndex>,
     pub timetable: RefCell<Timetable>,
     /// The tenure that the task index belongs to; None on a replica, and before the task table exists.
     tenure: Cell<Option<u64>>,
@@ -28,55 +28,55 @@ pub struct Master {
     /// The offset and the count of this tier's buckets. The task index numbers them from 1.
     pub buckets: Cell<(u32, u32)>,
     /// The catalog version that queues, workers and schedules were last compared with.
-    surveyed: Cell<u64>,
+    synced_version: Cell<u64>,
     /// Wake the dispatcher and the loader, respectively.
-    pub due: Due,
-    pub unread: Due,
+    pub due: WorkSignal,
+    pub unread: WorkSignal,
     /// Fires when new tasks may be available.
     pub offered: Event,
     /// Events that fire when a task ends or no longer belongs to this master.
-    pub awaited: RefCell<HashMap<Id, Rc<Event>>>,
+    pub awaited: RefCell<HashMap<TaskId, Rc<Event>>>,
     /// Tasks whose handlers have just yielded inside their transactions.
-    pub blamed: RefCell<HashSet<Id>>,
+    pub yielded_tasks: RefCell<HashSet<TaskId>>,
     /// Until this time each handler runs in its own transaction, because an unidentified one has yielded.
-    pub wary_until: Cell<Deadline>,
+    pub isolate_until: Cell<Deadline>,
     /// Held while running an `apply` that may have crashed the previous master.
-    pub probation: Rc<Exclusive>,
+    pub probation: Rc<FiberMutex>,
     /// Held while this process runs a task suspected of crashing processes, as a master or as a worker.
-    pub suspect: Rc<Exclusive>,
+    pub suspect: Rc<FiberMutex>,
     /// The time of this instance's last graceful shutdown; 0 if there was none.
     pub stopped_us: i64,
 }
 
 thread_local! {
-    static MASTER: Cell<Option<&'static Master>> = const { Cell::new(None) };
+    static MASTER: Cell<Option<&'static TaskMaster>> = const { Cell::new(None) };
 }
 
-pub fn open(node: &'static Node) -> Result<&'static Master> {
-    MASTER.set(Some(Box::leak(Box::new(Master {
+pub fn open(node: &'static Node) -> Result<&'static TaskMaster> {
+    MASTER.set(Some(Box::leak(Box::new(TaskMaster {
         node,
         storage: storage::get()?,
-        agenda: RefCell::default(),
+        index: RefCell::default(),
         timetable: RefCell::default(),
         tenure: Cell::new(None),
         switched: Cell::new(0),
         buckets: Cell::new((0, 0)),
-        surveyed: Cell::new(0),
-        due: Due::new()?,
-        unread: Due::new()?,
+        synced_version: Cell::new(0),
+        due: WorkSignal::new()?,
+        unread: WorkSignal::new()?,
         offered: Event::new()?,
         awaited: RefCell::default(),
-        blamed: RefCell::default(),
-        wary_until: Cell::new(Deadline::after_ms(0)),
-        probation: Exclusive::new("other tasks of the previous master")?,
-        suspect: Exclusive::new("a task that runs alone")?,
+        yielded_tasks: RefCell::default(),
+        isolate_until: Cell::new(Deadline::after_ms(0)),
+        probation: FiberMutex::new("other tasks of the previous master")?,
+        suspect: FiberMutex::new("a task that runs alone")?,
         stopped_us: notes::read_number(notes::STOPPED_KEY)? as i64,
     }))));
     get()
 }
 
 /// Errors: `NotReady` before this instance is a member.
-pub fn get() -> Result<&'static Master> {
+pub fn get() -> Result<&'static TaskMaster> {
     MASTER.get().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
 }
 
@@ -87,12 +87,12 @@ pub fn table() -> Result<Rc<TableRoute>> {
         .ok_or_else(|| Error::new(Code::NotReady, "the task table does not exist on this instance yet"))
 }
 
-pub fn in_other_tier(id: Id) -> Error {
+pub fn wrong_tier_error(id: TaskId) -> Error {
     Error::new(Code::WrongBucket, format!("task {id} belongs to another tier"))
 }
 
 /// Appends the key of the primary index.
-pub fn write_key(out: &mut Vec<u8>, bucket: BucketId, id: Id) {
+pub fn write_key(out: &mut Vec<u8>, bucket: BucketId, id: TaskId) {
     write_array_len(out, 3);
     write_uint(out, bucket.into());
     write_int(out, id.home);
@@ -100,52 +100,52 @@ pub fn write_key(out: &mut Vec<u8>, bucket: BucketId, id: Id) {
 }
 
 /// Whether a worker is an instance process that the cluster considers dead.
-pub fn is_gone(state: &State, worker: &Worker) -> bool {
+pub fn is_worker_dead(state: &State, worker: &Worker) -> bool {
     worker.incarnation.is_some_and(|incarnation| !state.topology.is_alive(&worker.name.as_str().into(), incarnation))
 }
 
-impl Master {
+impl TaskMaster {
     /// Brings the task index in line with the catalog and the writable buckets. Does not yield.
-    pub fn survey(&self) {
+    pub fn sync_with_catalog(&self) {
         let Ok(table) = table() else { return };
-        let (state, guard, mut index) = (self.node.state(), self.storage.guard.borrow(), self.agenda.borrow_mut());
+        let (state, guard, mut index) = (self.node.state(), self.storage.guard.borrow(), self.index.borrow_mut());
         let tenure = guard.is_master().then(|| guard.tenure());
         let Ok(tier) = state.topology.tier(&self.node.config.tier.as_str().into()) else { return };
         self.buckets.set((tier.bucket_offset, tier.bucket_count));
         let switched = table.layout.table.location.switched;
         let mut has_changed = (self.tenure.replace(tenure), self.switched.replace(switched)) != (tenure, switched);
         if has_changed {
-            *index = Agenda::new(tier.bucket_count);
+            *index = TaskIndex::new(tier.bucket_count);
         }
-        let is_new_version = self.surveyed.replace(state.version) != state.version;
+        let is_new_version = self.synced_version.replace(state.version) != state.version;
         if is_new_version || has_changed {
             index.configure(&state.programs.queues);
-            index.recall(|worker| is_gone(&state, worker));
+            index.check_dead_workers(|worker| is_worker_dead(&state, worker));
         }
-        has_changed |=
-            tenure.is_some() && index.own(|bucket| guard.state(tier.bucket_offset + bucket) == BucketState::Active);
+        has_changed |= tenure.is_some()
+            && index.set_owned_buckets(|bucket| guard.state(tier.bucket_offset + bucket) == BucketState::Active);
         if has_changed {
             self.awaited.borrow().values().for_each(|awaited| awaited.notify_all());
             self.unread.wake();
         }
         if is_new_version || has_changed {
-            self.timetable.borrow_mut().follow(&state, &tier.name, &mut index);
+            self.timetable.borrow_mut().update(&state, &tier.name, &mut index);
         }
-        self.announce();
+        self.notify_workers();
     }
 
     /// Wakes the dispatcher and the waiting workers to check the task index.
-    pub fn announce(&self) {
+    pub fn notify_workers(&self) {
         self.due.wake();
         self.offered.notify_all();
     }
 
     /// Discards and reloads the task index, because the outcome of a transaction is unknown.
-    pub fn doubt(&self) {
-        self.agenda.take();
+    pub fn reload_index(&self) {
+        self.index.take();
         self.tenure.set(None);
         self.awaited.borrow().values().for_each(|awaited| awaited.notify_all());
-        self.survey();
+        self.sync_with_catalog();
     }
 
     pub fn is_master(&self) -> bool {
@@ -154,30 +154,30 @@ impl Master {
 
     /// Whether a transaction on tasks could succeed now.
     pub fn can_write(&self) -> bool {
-        let is_open = table().is_ok_and(|table| storage::relocating::check_open(&table.layout).is_ok());
+        let is_open = table().is_ok_and(|table| storage::relocating::check_not_sealed(&table.layout).is_ok());
         self.is_master() && is_open && lease::holds() && acks::check_in_sync().is_ok()
     }
 
     /// The bucket of an id in this tier.
-    pub fn bucket(&self, id: Id) -> BucketId {
+    pub fn bucket(&self, id: TaskId) -> BucketId {
         let (offset, count) = self.buckets.get();
         offset + id.bucket(count)
     }
 
     /// Reads a task row, which may not be replicated yet. Errors: those of a write to its bucket.
-    pub fn read(&self, table: &TableRoute, id: Id) -> Result<Option<Task>> {
+    pub fn read(&self, table: &TableRoute, id: TaskId) -> Result<Option<Task>> {
         let (bucket, mut bytes) = (self.bucket(id), Vec::with_capacity(256));
         self.storage.guard.borrow().check_write(bucket)?;
-        storage::relocating::check_open(&table.layout)?;
+        storage::relocating::check_not_sealed(&table.layout)?;
         if self.switched.get() != table.layout.table.location.switched || self.buckets.get().1 == 0 {
             return Err(Error::new(Code::NotReady, "the master has not loaded its tasks yet"));
         }
         write_key(&mut bytes, bucket, id);
-        let found = Space(table.layout.table.id).get(0, &bytes).map_err(storage::spaces::out_of_step)?;
+        let found = Space(table.layout.table.id).get(0, &bytes).map_err(storage::spaces::missing_as_schema_changed)?;
         let Some(tuple) = found else { return Ok(None) };
         bytes.clear();
         tuple.copy_to(&mut bytes);
-        if table.layout.shows(&bytes) { Task::from_tuple(&bytes).map(Some) } else { Err(in_other_tier(id)) }
+        if table.layout.is_visible(&bytes) { Task::from_tuple(&bytes).map(Some) } else { Err(wrong_tier_error(id)) }
     }
 
     /// The memory limit for all task rows on this instance.

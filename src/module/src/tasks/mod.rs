@@ -43,8 +43,8 @@ pub fn start(node: &'static Node) -> Result<()> {
         // None of this yields, so no event is missed.
         fiber::spawn("pico_task_news", move || {
             while !fiber::is_cancelled() {
-                master.survey();
-                exchange::stir();
+                master.sync_with_catalog();
+                exchange::wake_one_per_kind();
                 pool.changed.notify_all();
                 event.wait(Deadline::NEVER);
             }
@@ -56,11 +56,11 @@ pub fn start(node: &'static Node) -> Result<()> {
 
 /// Wakes the master and the waiting workers after the shutdown phase has changed.
 pub fn wake() {
-    _ = master::get().inspect(|master| master.announce());
-    exchange::stir_all();
+    _ = master::get().inspect(|master| master.notify_workers());
+    exchange::wake_all();
 }
 
 /// This process as a worker.
 fn as_worker(node: &Node) -> Worker {
-    Worker { name: node.me.name.to_string(), incarnation: Some(node.facts.incarnation.get()) }
+    Worker { name: node.me.name.to_string(), incarnation: Some(node.status.incarnation.get()) }
 }

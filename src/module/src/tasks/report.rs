@@ -6,7 +6,7 @@ use crate::host::{Deadline, fiber};
 use crate::router;
 use model::access::ADMIN;
 use model::{Code, Result};
-use tasks::Id;
+use tasks::TaskId;
 use tasks::request::Request;
 
 const REPORT_MS: u64 = 60_000;
@@ -15,7 +15,7 @@ const REPORT_MS: u64 = 60_000;
 pub fn send(request: &Request) -> Result<()> {
     let (router, deadline) = (router::get()?, Deadline::after_ms(REPORT_MS));
     loop {
-        match router.ask(ADMIN, request, deadline) {
+        match router.task_request(ADMIN, request, deadline) {
             Err(error) if error.code.is_retryable() || error.code == Code::Unknown => {
                 if deadline.has_passed() || fiber::is_cancelled() {
                     return Err(error);
@@ -36,6 +36,6 @@ pub fn post(request: Request) {
 }
 
 /// Undoes a claim that got no response, and may have been written at the master of `at`.
-pub fn unclaim(at: Id, nonce: i64) {
+pub fn unclaim(at: TaskId, nonce: i64) {
     post(Request::Unclaim { at, nonce });
 }

@@ -5,11 +5,11 @@
 //! crashed the previous master. In the last case the claim is the record that identifies it after another crash.
 
 use super::batch::{self, Batch};
-use super::handler::Ending;
-use super::master::Master;
+use super::handler::Completion;
+use super::master::TaskMaster;
 use super::report;
 use crate::host::{Deadline, failpoint, random};
-use crate::roles::{self, Loaded};
+use crate::roles::{self, LoadedRole};
 use crate::router::{self, submission::is_procedure};
 use catalog::State;
 use catalog::programs::HandlerKind;
@@ -18,30 +18,30 @@ use std::cell::Cell;
 use std::rc::Rc;
 use tasks::agenda::Lane;
 use tasks::request::Request;
-use tasks::{Token, rules};
+use tasks::{TaskToken, rules};
 
 const LEASE_MS: u64 = 30_000;
 const SEND_MS: u64 = 10_000;
 
 /// The version of a role that runs this handler as one transaction here.
-pub fn role_of(handler: &str) -> Option<Rc<Loaded>> {
-    let kind = |loaded: &Loaded| loaded.manifest().tasks.get(handler).map(|handler| handler.kind);
+pub fn role_of(handler: &str) -> Option<Rc<LoadedRole>> {
+    let kind = |loaded: &LoadedRole| loaded.manifest().tasks.get(handler).map(|handler| handler.kind);
     roles::serving(handler).filter(|loaded| {
-        kind(loaded) == Some(HandlerKind::Transaction) && loaded.is_ready() && !roles::memory::is_short()
+        kind(loaded) == Some(HandlerKind::Transaction) && loaded.is_ready() && !roles::memory::is_over_limit()
     })
 }
 
 /// Returns a predicate for the lanes that this master can run: those of suspected tasks, or the others.
-pub fn takes(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
+pub fn lane_filter(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
     move |_, lane| {
-        let runs_procedure = || is_procedure(state, &lane.handler) && !roles::memory::is_short();
+        let runs_procedure = || is_procedure(state, &lane.handler) && !roles::memory::is_over_limit();
         lane.has_suspects == suspects && (role_of(&lane.handler).is_some() || runs_procedure())
     }
 }
 
 /// Runs up to `count` tasks. Errors: the first error that prevented a task from being written.
-pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> {
-    let tokens: Rc<[Cell<Option<Token>>]> = vec![Cell::new(None); count].into();
+pub fn run(master: &'static TaskMaster, count: usize, suspects: bool) -> Result<()> {
+    let tokens: Rc<[Cell<Option<TaskToken>>]> = vec![Cell::new(None); count].into();
     let shared = Rc::clone(&tokens);
     let mut results =
         batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| shared[at].set(its)))?;
@@ -52,7 +52,9 @@ pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> 
     if !claimed.is_empty() {
         failpoint::reach("task.claimed");
         let requests = claimed.iter().copied().map(Request::Run).collect();
-        for (token, answer) in claimed.into_iter().zip(router::get()?.ask_all(requests, Deadline::after_ms(SEND_MS))?) {
+        for (token, answer) in
+            claimed.into_iter().zip(router::get()?.task_requests(requests, Deadline::after_ms(SEND_MS))?)
+        {
             match &answer {
                 Err(error) if error.code.is_retryable() => report::unclaim(token.id, token.nonce),
                 Err(_) => report::post(Request::Release(token)),
@@ -65,17 +67,21 @@ pub fn run(master: &'static Master, count: usize, suspects: bool) -> Result<()> 
 }
 
 /// Runs or claims the next task. Returns its token if it was claimed and has not run yet.
-fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<Token>> {
-    let (master, state) = (batch.ledger.master, batch.ledger.state.clone());
-    let Some(task) = batch.pick(takes(&state, suspects))? else { return Ok(None) };
-    let is_doubtful = task.strikes > 0 || master.agenda.borrow().is_inherited(&task);
+fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<TaskToken>> {
+    let (master, state) = (batch.effects.master, batch.effects.state.clone());
+    let Some(task) = batch.pick(lane_filter(&state, suspects))? else { return Ok(None) };
+    let is_doubtful = task.crashes > 0 || master.index.borrow().is_inherited(&task);
     if let Some(loaded) = role_of(&task.name).filter(|_| !is_doubtful && !task.at_most_once) {
-        let ending =
-            Ending { stored: &task, attempt: rules::unclaimed(&task), statements: None, is_irrevocable: false };
+        let ending = Completion {
+            stored: &task,
+            attempt: rules::as_unclaimed_attempt(&task),
+            statements: None,
+            is_irrevocable: false,
+        };
         return ending.run(batch, |task| loaded.handle(task, None)).map(|_| None);
     }
     batch.attempt(|part| {
         let started = rules::start(part, &task, &super::as_worker(master.node), random::number(), Some(LEASE_MS))?;
-        Ok(if is_doubtful { rules::inherit(part, &started)? } else { started }.token())
+        Ok(if is_doubtful { rules::count_inherited_crash(part, &started)? } else { started }.token())
     })
 }

@@ -1,27 +1,27 @@
 //! Time-based changes to task rows: tasks become due, expire, time out, and are deleted from history.
 
-use super::batch::{self, Part, RETRY_US};
-use super::master::{self, Master};
+use super::batch::{self, RETRY_US, Subtransaction};
+use super::master::{self, TaskMaster};
 use crate::host::clock;
 use catalog::Setting;
 use catalog::programs::HandlerKind;
 use model::Result;
 use std::rc::Rc;
-use tasks::rules::{self, Interruption, Store};
-use tasks::{Id, SECOND, State, Task};
+use tasks::rules::{self, Interruption, TaskStore};
+use tasks::{SECOND, Task, TaskId, TaskState};
 
 const HISTORY_US: i64 = 3_600 * SECOND;
 const ROWS_MAX: usize = 512;
 
 /// Takes the tasks whose timers have expired.
-pub fn due(master: &Master, now_us: i64) -> Vec<Id> {
-    master.agenda.borrow_mut().timers.take(now_us, ROWS_MAX)
+pub fn due(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
+    master.index.borrow_mut().timers.take(now_us, ROWS_MAX)
 }
 
 /// Takes the finished tasks that are too old, or exceed the history limits. History is deleted before new tasks are
 /// rejected.
-pub fn surplus(master: &Master, now_us: i64) -> Vec<Id> {
-    let (state, mut index) = (master.node.state(), master.agenda.borrow_mut());
+pub fn expired_history(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
+    let (state, mut index) = (master.node.state(), master.index.borrow_mut());
     let is_too_much = index.history.count() >= state.settings.count(Setting::TaskHistoryMax) + ROWS_MAX;
     let is_too_large = index.bytes() > master.bytes_max(&state) / 4 * 3;
     // Keep a finished task for at least a second, so that waiting callers can read its result.
@@ -29,11 +29,15 @@ pub fn surplus(master: &Master, now_us: i64) -> Vec<Id> {
 }
 
 /// Runs a job for each row, and schedules failed rows for a review soon. Errors: the first failure.
-pub fn for_each(master: &'static Master, ids: Vec<Id>, job: fn(&mut Part<'_, '_>, Id) -> Result<()>) -> Result<()> {
-    let ids: Rc<[Id]> = ids.into();
+pub fn for_each(
+    master: &'static TaskMaster,
+    ids: Vec<TaskId>,
+    job: fn(&mut Subtransaction<'_, '_>, TaskId) -> Result<()>,
+) -> Result<()> {
+    let ids: Rc<[TaskId]> = ids.into();
     let shared = Rc::clone(&ids);
     let results = batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| job(part, shared[at])))?;
-    let (mut index, mut outcome) = (master.agenda.borrow_mut(), Ok(()));
+    let (mut index, mut outcome) = (master.index.borrow_mut(), Ok(()));
     for (id, result) in ids.iter().zip(results) {
         if result.is_err() && index.owns(*id) {
             index.timers.set(clock::wall_us() + RETRY_US, *id);
@@ -43,35 +47,37 @@ pub fn for_each(master: &'static Master, ids: Vec<Id>, job: fn(&mut Part<'_, '_>
     outcome
 }
 
-pub fn review(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
+pub fn review(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<()> {
     let Some(task) = part.get(id)? else { return Ok(()) };
-    let (master, before) = (part.ledger.master, task.state);
-    if before == State::Running && task.holder().is_some_and(|worker| master::is_gone(&part.ledger.state, &worker)) {
-        let by = if was_stopped_with_master(part, &task) { Interruption::Released } else { Interruption::WorkerGone };
+    let (master, before) = (part.effects.master, task.state);
+    if before == TaskState::Running
+        && task.holder().is_some_and(|worker| master::is_worker_dead(&part.effects.state, &worker))
+    {
+        let by = if was_stopped_with_master(part, &task) { Interruption::Released } else { Interruption::WorkerDied };
         return rules::interrupt(part, &task, by).map(drop);
     }
-    if before == State::Cursor && !super::timetable::is_in_use(&part.ledger.state, &task) {
+    if before == TaskState::Cursor && !super::timetable::is_in_use(&part.effects.state, &task) {
         return part.write(Some(&task), None);
     }
-    if let Some(task) = rules::age(part, task)?.filter(|task| task.state == before) {
-        let is_due = task.state == State::Waiting && task.at_us <= part.now_us();
-        master.agenda.borrow_mut().remind(&task, is_due);
-        part.ledger.due.extend(is_due.then_some(task));
+    if let Some(task) = rules::apply_timers(part, task)?.filter(|task| task.state == before) {
+        let is_due = task.state == TaskState::Waiting && task.at_us <= part.now_us();
+        master.index.borrow_mut().restore_timers(&task, is_due);
+        part.effects.due.extend(is_due.then_some(task));
     }
     Ok(())
 }
 
 /// Whether a `compute` was running at this instance's last graceful shutdown. Its worker may have stopped too and found
 /// no master to report to, as when a whole cluster restarts.
-fn was_stopped_with_master(part: &Part<'_, '_>, task: &Task) -> bool {
-    let handler = part.ledger.state.programs.handler(&task.name);
+fn was_stopped_with_master(part: &Subtransaction<'_, '_>, task: &Task) -> bool {
+    let handler = part.effects.state.programs.handler(&task.name);
     handler.is_some_and(|handler| handler.kind == HandlerKind::Compute)
-        && rules::compute_began_us(task) < part.ledger.master.stopped_us
+        && rules::compute_began_us(task) < part.effects.master.stopped_us
 }
 
-pub fn forget(part: &mut Part<'_, '_>, id: Id) -> Result<()> {
+pub fn delete_finished(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<()> {
     match part.get(id)? {
-        Some(task) if task.state.is_over() && task.kept_until_us().is_none() && task.link().is_none() => {
+        Some(task) if task.state.is_finished() && task.kept_until_us().is_none() && task.link().is_none() => {
             part.write(Some(&task), None)
         }
         _ => Ok(()),

@@ -1,7 +1,7 @@
 //! Tracks the schedules whose cursors are in this master's buckets, and the time at which each is due.
 
-use super::batch::{self, Part, RETRY_US};
-use super::master::Master;
+use super::batch::{self, RETRY_US, Subtransaction};
+use super::master::TaskMaster;
 use crate::host::clock;
 use crate::router::{self, submission::policy_of};
 use catalog::State;
@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use tasks::agenda::Timers;
-use tasks::schedule::{Next, Plan};
-use tasks::{Agenda, Id, Policy, SECOND, Schedule, Task};
+use tasks::schedule::{NextCheck, ScheduleRunner};
+use tasks::{SECOND, Schedule, Task, TaskId, TaskIndex, TaskPolicy};
 
 const FIRED_MAX: usize = 128;
 
@@ -23,10 +23,10 @@ pub struct Timetable {
     /// The wall clock at the last check.
     seen_us: i64,
     /// The plans of all schedules of the tier, by cursor.
-    plans: BTreeMap<Id, Rc<Plan>>,
+    plans: BTreeMap<TaskId, Rc<ScheduleRunner>>,
     timers: Timers,
     /// Maps a task to the cursor that waits for it to end.
-    held: BTreeMap<Id, Id>,
+    waiting_cursors: BTreeMap<TaskId, TaskId>,
 }
 
 /// Whether a cursor's schedule still exists.
@@ -40,32 +40,32 @@ pub fn is_in_use(state: &State, cursor: &Task) -> bool {
 
 /// Builds a schedule's plan; None for a schedule of another tier. Errors: those of its table, its key and its time
 /// zone.
-fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) -> Result<Option<Plan>> {
+fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) -> Result<Option<ScheduleRunner>> {
     let router = router::get()?;
     let home = router.home_of(&schedule.submission)?;
-    if router.snapshot().tier_of_tasks(state.place_of(&schedule)).is_some_and(|its| its.tier != *tier) {
+    if router.snapshot().tier_of_tasks(state.schedule_key(&schedule)).is_some_and(|its| its.tier != *tier) {
         return Ok(None);
     }
-    let mut plan = Plan::new(name, schedule, home)?;
+    let mut plan = ScheduleRunner::new(name, schedule, home)?;
     (plan.is_paused, plan.may_rewind) = (state.programs.paused_schedules.contains(name), state.format >= FORMAT_7);
     Ok(Some(plan))
 }
 
 /// Errors: `NoSuchTask` when the schedule with this cursor was dropped, or is in another tier.
-pub fn plan_of(part: &Part<'_, '_>, cursor: Id) -> Result<Rc<Plan>> {
-    let plan = part.ledger.master.timetable.borrow().plans.get(&cursor).cloned();
+pub fn plan_of(part: &Subtransaction<'_, '_>, cursor: TaskId) -> Result<Rc<ScheduleRunner>> {
+    let plan = part.effects.master.timetable.borrow().plans.get(&cursor).cloned();
     plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the schedule is not known to its master: see the master's log"))
 }
 
 /// The policy of a schedule's handler, or the default if the handler is missing: the task then waits for it, and shows
 /// that.
-pub fn usual_policy(state: &State, plan: &Plan) -> Policy {
+pub fn handler_policy(state: &State, plan: &ScheduleRunner) -> TaskPolicy {
     policy_of(state, &plan.schedule.submission.task).cloned().unwrap_or_default()
 }
 
 impl Timetable {
     /// Updates the plans and timers after a change of the catalog or the buckets.
-    pub fn follow(&mut self, state: &State, tier: &TierName, index: &mut Agenda) {
+    pub fn update(&mut self, state: &State, tier: &TierName, index: &mut TaskIndex) {
         let versions = (state.programs.version, state.schema.version, state.format);
         if self.versions.replace(versions) != Some(versions) {
             self.plan(state, tier);
@@ -75,8 +75,8 @@ impl Timetable {
         self.review_all(index);
     }
 
-    fn review_all(&mut self, index: &Agenda) {
-        (self.timers, self.held) = Default::default();
+    fn review_all(&mut self, index: &TaskIndex) {
+        (self.timers, self.waiting_cursors) = Default::default();
         self.plans.keys().filter(|cursor| index.owns(**cursor)).for_each(|cursor| self.timers.set(0, *cursor));
     }
 
@@ -94,7 +94,7 @@ impl Timetable {
         self.timers.next_us()
     }
 
-    pub fn take_due(&mut self, index: &Agenda, now_us: i64) -> Vec<Id> {
+    pub fn take_due(&mut self, index: &TaskIndex, now_us: i64) -> Vec<TaskId> {
         let back_us = std::mem::replace(&mut self.seen_us, now_us) - now_us;
         if back_us > SECOND && !self.plans.is_empty() {
             log::warn!("schedules: the clock has gone back by {} s", back_us / SECOND);
@@ -104,24 +104,24 @@ impl Timetable {
     }
 
     /// Wakes the schedule that waits for this task to end.
-    pub fn ended(&mut self, task: Id) {
-        self.held.remove(&task).inspect(|cursor| self.timers.set(0, *cursor));
+    pub fn on_task_end(&mut self, task: TaskId) {
+        self.waiting_cursors.remove(&task).inspect(|cursor| self.timers.set(0, *cursor));
     }
 }
 
 /// Fires the schedules with these cursors.
-pub fn fire(master: &'static Master, cursors: Vec<Id>) -> Result<()> {
+pub fn fire(master: &'static TaskMaster, cursors: Vec<TaskId>) -> Result<()> {
     let count = cursors.len();
     let job = move |batch: &mut batch::Batch<'_>, at: usize| {
-        let (cursor, state) = (cursors[at], batch.ledger.state.clone());
+        let (cursor, state) = (cursors[at], batch.effects.state.clone());
         let Some(plan) = master.timetable.borrow().plans.get(&cursor).cloned() else { return Ok(()) };
-        let next = batch.attempt(|part| plan.fire(part, &usual_policy(&state, &plan)));
+        let next = batch.attempt(|part| plan.fire(part, &handler_policy(&state, &plan)));
         let mut timetable = master.timetable.borrow_mut();
         match next {
-            Ok(Next::At(at_us)) => timetable.timers.set(at_us, cursor),
-            Ok(Next::After(task)) => _ = timetable.held.insert(task, cursor),
+            Ok(NextCheck::At(at_us)) => timetable.timers.set(at_us, cursor),
+            Ok(NextCheck::After(task)) => _ = timetable.waiting_cursors.insert(task, cursor),
             Err(error) if error.code == Code::QueueFull => timetable.timers.set(clock::wall_us() + SECOND, cursor),
-            Err(_) if master.agenda.borrow().owns(cursor) => timetable.timers.set(clock::wall_us() + RETRY_US, cursor),
+            Err(_) if master.index.borrow().owns(cursor) => timetable.timers.set(clock::wall_us() + RETRY_US, cursor),
             Err(_) => {}
         }
         Ok(())

@@ -1,18 +1,18 @@
 //! Calls that wait on a master: for a task to end, or for tasks to become available.
 
-use super::master::{self, Master};
+use super::master::{self, TaskMaster};
 use super::requests;
-use crate::host::{Call, Deadline, Event, Parked, fiber};
+use crate::host::{Call, Deadline, Event, WaitOutcome, fiber};
 use crate::replication::acks;
 use model::{Code, Error, Result, RoleId};
 use std::cell::Cell;
 use std::rc::Rc;
-use tasks::request::Want;
-use tasks::{Id, State, rules};
+use tasks::request::ClaimFilter;
+use tasks::{TaskId, TaskState, rules};
 use wire::message::{decode, encode};
 
-pub const END_DOOR: &str = "picodata.peer.task_end";
-pub const OFFER_DOOR: &str = "picodata.peer.task_offer";
+pub const END_RPC: &str = "picodata.peer.task_end";
+pub const OFFER_RPC: &str = "picodata.peer.task_offer";
 
 /// Each waiting call occupies one of Tarantool's 16,384 request slots, which calls between instances need too.
 const WAITING_MAX: usize = 12_000;
@@ -25,30 +25,30 @@ thread_local! {
 }
 
 /// A permit for one waiting call, held until dropped.
-pub struct Slot(());
+pub struct WaitSlot(());
 
-impl Slot {
+impl WaitSlot {
     /// Errors: `LimitExceeded`.
-    pub fn take() -> Result<Slot> {
+    pub fn take() -> Result<WaitSlot> {
         if WAITING.get() >= WAITING_MAX {
             // Workers whose connections are closed leave when they are woken.
-            super::exchange::stir();
+            super::exchange::wake_one_per_kind();
             fiber::sleep_zero();
         }
-        Slot::within(WAITING_MAX)
+        WaitSlot::take_up_to(WAITING_MAX)
     }
 
-    fn within(count_max: usize) -> Result<Slot> {
+    fn take_up_to(count_max: usize) -> Result<WaitSlot> {
         if WAITING.get() >= count_max {
             let error = Error::new(Code::LimitExceeded, format!("{WAITING_MAX} calls wait for tasks on an instance"));
             return Err(error.with_hint("spread workers over instances, or claim several tasks in one call"));
         }
         WAITING.set(WAITING.get() + 1);
-        Ok(Slot(()))
+        Ok(WaitSlot(()))
     }
 }
 
-impl Drop for Slot {
+impl Drop for WaitSlot {
     fn drop(&mut self) {
         WAITING.set(WAITING.get() - 1);
     }
@@ -56,13 +56,13 @@ impl Drop for Slot {
 
 /// `picodata.peer.task_end(id, user, milliseconds)`: returns the task when it has ended. Errors: `Timeout`.
 pub fn serve_end(call: &mut Call<'_>) -> Result<()> {
-    let (id, by, wait_ms): (Id, RoleId, u64) = decode(call.args())?;
-    let _slot = Slot::take()?;
+    let (id, by, wait_ms): (TaskId, RoleId, u64) = decode(call.args())?;
+    let _slot = WaitSlot::take()?;
     call.reply(&await_end(id, by, Deadline::after_ms(wait_ms))?)
 }
 
 /// Like `serve_end`, for a local caller that already holds a `WaitSlot`.
-pub fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+pub fn await_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let master = master::get()?;
     let ended = Rc::clone(master.awaited.borrow_mut().entry(id).or_insert(Rc::new(Event::new()?)));
     let answer = watch(master, &ended, (id, by), deadline);
@@ -72,16 +72,16 @@ pub fn await_end(id: Id, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     answer
 }
 
-fn watch(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadline) -> Result<Vec<u8>> {
+fn watch(master: &TaskMaster, ended: &Event, (id, by): (TaskId, RoleId), deadline: Deadline) -> Result<Vec<u8>> {
     let arrival = deadline.min(Deadline::after_ms(ARRIVAL_MS));
     loop {
-        master.storage.look_at_lease();
+        master.storage.check_lease();
         let row = master.read(&*master::table()?, id)?;
-        if row.is_none() && !arrival.has_passed() && ended.wait(arrival) != Parked::Cancelled {
+        if row.is_none() && !arrival.has_passed() && ended.wait(arrival) != WaitOutcome::Cancelled {
             continue;
         }
-        let task = rules::found(id, row)?;
-        if task.state.is_over() {
+        let task = rules::require_task(id, row)?;
+        if task.state.is_finished() {
             acks::settle().map_err(|error| Error { code: Code::NotReady, ..error })?;
             return Ok(requests::describe(master, &task, by));
         }
@@ -90,7 +90,7 @@ fn watch(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadl
         }
         if deadline.has_passed() {
             let doing = match task.state {
-                State::Running => "still runs".into(),
+                TaskState::Running => "still runs".into(),
                 _ => format!("still waits for {}", requests::waits_for(master, &master.node.state(), &task)),
             };
             let error = task.error.as_ref().filter(|_| requests::is_trusted(&master.node.state(), by, &task));
@@ -103,12 +103,11 @@ fn watch(master: &Master, ended: &Event, (id, by): (Id, RoleId), deadline: Deadl
 
 /// `picodata.peer.task_offer(want, user, milliseconds)`: true as soon as a claim may find something, false after that time.
 pub fn serve_offer(call: &mut Call<'_>) -> Result<()> {
-    let (want, by, wait_ms): (Want, RoleId, u64) = decode(call.args())?;
-    let (master, _slot) = (master::get()?, Slot::within(WAITING_MAX + WATCHES_RESERVED)?);
+    let (want, by, wait_ms): (ClaimFilter, RoleId, u64) = decode(call.args())?;
+    let (master, _slot) = (master::get()?, WaitSlot::take_up_to(WAITING_MAX + WATCHES_RESERVED)?);
     let outcome = || match master.is_master() {
-        true => {
-            (master.agenda.borrow().offered(requests::takes(&master.node.state(), &want, by)) > 0).then_some(Ok(true))
-        }
+        true => (master.index.borrow().offered(requests::lane_filter(&master.node.state(), &want, by)) > 0)
+            .then_some(Ok(true)),
         false => Some(Err(Error::new(Code::NoMaster, "this instance is not the master of its replicaset"))),
     };
     call.reply(&encode(&master.offered.wait_until(Deadline::after_ms(wait_ms), "", outcome).unwrap_or(Ok(false))?)?)

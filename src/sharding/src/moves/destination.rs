@@ -1,7 +1,7 @@
 //! The destination's side of a move: deletes leftovers of earlier attempts, pulls the rows, finishes the move, and
 //! serves.
 
-use super::{Copying, MovePhase, MoveView, Pull, Pulled, Tenure};
+use super::{CopyId, MovePhase, MoveView, PullRequest, PullResponse, Tenure};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DestinationState {
@@ -26,7 +26,7 @@ pub enum DestinationState {
 pub enum DestinationCommand {
     /// Delete all rows of the buckets on all in-sync members, then call `on_wiped`.
     Wipe,
-    Pull(Pull),
+    Pull(PullRequest),
     /// Store the slice just received on all in-sync members, then call `on_stored`.
     Store {
         number: u64,
@@ -36,7 +36,7 @@ pub enum DestinationCommand {
         destination: Tenure,
     },
     /// Check that the source has applied the log up to this index, then call `on_released`.
-    AskRelease {
+    RequestRelease {
         finish_index: u64,
     },
     ProposeDone,
@@ -50,7 +50,7 @@ pub enum DestinationCommand {
 pub struct Destination {
     state: DestinationState,
     /// The current copy attempt of this tenure.
-    copy: Copying,
+    copy: CopyId,
     /// The source's master according to the locally applied log. Slices from other tenures are ignored: those of an
     /// older one are invalid, and with a newer one `MoveFinish` could be proposed before this side knows of that
     /// tenure.
@@ -70,9 +70,9 @@ impl Destination {
             None => DestinationState::Cleaned,
         };
         let aborted = view.phase == Some(MovePhase::Aborted);
-        let copy = Copying { destination: me, attempt: 1 };
+        let copy = CopyId { destination: me, attempt: 1 };
         let destination = Self { state, copy, master: view.source.clone(), source: None, aborted };
-        let command = destination.again();
+        let command = destination.current_command();
         (destination, command)
     }
 
@@ -80,27 +80,27 @@ impl Destination {
         &self.state
     }
 
-    pub fn reads(&self) -> bool {
+    pub fn serves_reads(&self) -> bool {
         matches!(self.state, DestinationState::ReadOnly { .. } | DestinationState::Active)
     }
 
-    pub fn writes(&self) -> bool {
+    pub fn serves_writes(&self) -> bool {
         self.state == DestinationState::Active
     }
 
     /// Returns the command for the current state, also to retry a lost request or proposal.
-    pub fn again(&self) -> Option<DestinationCommand> {
+    pub fn current_command(&self) -> Option<DestinationCommand> {
         Some(match &self.state {
             DestinationState::Wiping => DestinationCommand::Wipe,
             DestinationState::Pulling { have } => {
-                DestinationCommand::Pull(Pull { copy: self.copy.clone(), have: *have })
+                DestinationCommand::Pull(PullRequest { copy: self.copy.clone(), have: *have })
             }
             DestinationState::Finishing => DestinationCommand::ProposeFinish {
                 source: self.source.clone()?,
                 destination: self.copy.destination.clone(),
             },
             DestinationState::ReadOnly { finish_index } => {
-                DestinationCommand::AskRelease { finish_index: *finish_index }
+                DestinationCommand::RequestRelease { finish_index: *finish_index }
             }
             DestinationState::Cleaned => DestinationCommand::ProposeDone,
             // Storing is local and cannot be lost; an active destination has nothing left to do.
@@ -112,25 +112,25 @@ impl Destination {
         self.state = DestinationState::Wiping;
         self.copy.attempt += 1;
         self.source = None;
-        self.again()
+        self.current_command()
     }
 
     /// Records that the rows of the buckets are deleted.
-    pub fn wiped(&mut self) -> Option<DestinationCommand> {
+    pub fn on_wiped(&mut self) -> Option<DestinationCommand> {
         if self.state != DestinationState::Wiping {
             return None;
         }
         self.state = if self.aborted { DestinationState::Cleaned } else { DestinationState::Pulling { have: 0 } };
-        self.again()
+        self.current_command()
     }
 
     /// Handles the source's response. Late and duplicate responses are ignored.
-    pub fn answered<K>(&mut self, answer: &Pulled<K>) -> Option<DestinationCommand> {
+    pub fn on_response<K>(&mut self, answer: &PullResponse<K>) -> Option<DestinationCommand> {
         let DestinationState::Pulling { have } = self.state else { return None };
         match answer {
-            Pulled::Later => None,
-            Pulled::StartOver { copy } if *copy == self.copy => self.start_over(),
-            Pulled::Slice { copy, source, number, last, .. } if *copy == self.copy && *number > have => {
+            PullResponse::Later => None,
+            PullResponse::StartOver { copy } if *copy == self.copy => self.start_over(),
+            PullResponse::Slice { copy, source, number, last, .. } if *copy == self.copy && *number > have => {
                 if self.master.as_ref() != Some(source) {
                     return None;
                 }
@@ -138,28 +138,28 @@ impl Destination {
                 self.state = DestinationState::Storing { number: *number, last: *last };
                 Some(DestinationCommand::Store { number: *number })
             }
-            Pulled::StartOver { .. } | Pulled::Slice { .. } => None,
+            PullResponse::StartOver { .. } | PullResponse::Slice { .. } => None,
         }
     }
 
     /// Records that the slice is stored on all in-sync members.
-    pub fn stored(&mut self, number: u64) -> Option<DestinationCommand> {
+    pub fn on_stored(&mut self, number: u64) -> Option<DestinationCommand> {
         match self.state {
             DestinationState::Storing { number: storing, last } if storing == number => {
                 self.state =
                     if last { DestinationState::Finishing } else { DestinationState::Pulling { have: number } };
-                self.again()
+                self.current_command()
             }
             _ => None,
         }
     }
 
     /// Records that the slice was not received or stored completely. It is pulled again from its beginning.
-    pub fn interrupted(&mut self, number: u64) -> Option<DestinationCommand> {
+    pub fn on_interrupted(&mut self, number: u64) -> Option<DestinationCommand> {
         match self.state {
             DestinationState::Storing { number: storing, .. } if storing == number => {
                 self.state = DestinationState::Pulling { have: number - 1 };
-                self.again()
+                self.current_command()
             }
             _ => None,
         }
@@ -167,19 +167,19 @@ impl Destination {
 
     /// Records that the source has stopped serving: it confirmed that, or its lease has expired and it cannot serve
     /// again before it has applied `MoveFinish`.
-    pub fn released(&mut self) {
+    pub fn on_released(&mut self) {
         if matches!(self.state, DestinationState::ReadOnly { .. }) {
             self.state = DestinationState::Active;
         }
     }
 
     /// Updates the state after a log entry was applied.
-    pub fn applied(&mut self, view: &MoveView) -> Option<DestinationCommand> {
+    pub fn on_applied(&mut self, view: &MoveView) -> Option<DestinationCommand> {
         self.master = view.source.clone();
         match view.phase {
-            Some(MovePhase::Finished) if !self.reads() => {
+            Some(MovePhase::Finished) if !self.serves_reads() => {
                 self.state = DestinationState::ReadOnly { finish_index: view.index };
-                self.again()
+                self.current_command()
             }
             // The record is removed once the obsolete copy has been deleted.
             None => {

@@ -30,8 +30,8 @@ mod rounds;
 mod source;
 
 pub use destination::{Destination, DestinationCommand, DestinationState};
-pub use rounds::Rounds;
-pub use source::{Answer, Source, SourceCommand, SourceState};
+pub use rounds::CatchUpRounds;
+pub use source::{PullAction, Source, SourceCommand, SourceState};
 
 use model::InstanceName;
 use serde::{Deserialize, Serialize};
@@ -79,27 +79,27 @@ pub struct MoveView {
 /// Identifies one attempt to copy the buckets: the destination's tenure and an attempt number within it. Each attempt
 /// starts from scratch, after the rows of the previous one are deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Copying {
+pub struct CopyId {
     pub destination: Tenure,
     pub attempt: u64,
 }
 
 /// The destination's request for the next slice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Pull {
-    pub copy: Copying,
+pub struct PullRequest {
+    pub copy: CopyId,
     /// The number of the last stored slice of this copy; 0 for none.
     pub have: u64,
 }
 
 /// The source's response. It names its copy, because it may arrive late.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Pulled<K> {
+pub enum PullResponse<K> {
     /// A slice, numbered from 1 within its copy. The scanned rows travel with it, as does the current row, if any, of
     /// each key in `changed`.
-    Slice { copy: Copying, source: Tenure, number: u64, changed: Vec<K>, last: bool },
+    Slice { copy: CopyId, source: Tenure, number: u64, changed: Vec<K>, last: bool },
     /// The source has abandoned this copy: the destination must delete it and start another.
-    StartOver { copy: Copying },
+    StartOver { copy: CopyId },
     /// One of the two sides has not applied enough of the log: retry later.
     Later,
 }

@@ -19,7 +19,7 @@ const CLOSED_MAX_MS: u64 = 60_000;
 
 /// The catch-up rounds that follow the scan of one copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rounds {
+pub struct CatchUpRounds {
     /// The number of changed rows when the current round began; None before the first.
     began_with: Option<usize>,
     /// The number of rows that the current round has yet to send.
@@ -29,7 +29,7 @@ pub struct Rounds {
     attempts: u32,
 }
 
-impl Rounds {
+impl CatchUpRounds {
     /// Returns the longest time for which to pause writes now, or None to let them continue. Called before each slice
     /// after the scan, with the number of rows that changed since they were last sent.
     pub fn close_for_ms(&mut self, touched: usize) -> Option<u64> {
@@ -51,12 +51,12 @@ impl Rounds {
     }
 
     /// Records that a slice with this many changed rows was sent.
-    pub fn sent(&mut self, touched: usize) {
+    pub fn on_sent(&mut self, touched: usize) {
         self.left = self.left.saturating_sub(touched);
     }
 
     /// Records that writes were resumed before everything was sent.
-    pub fn opened_again(&mut self) {
+    pub fn on_reopened(&mut self) {
         *self = Self { attempts: self.attempts.saturating_add(1), ..Self::default() };
     }
 }
@@ -70,12 +70,12 @@ mod tests {
 
     /// Copies while writers change `touch(round)` rows at the start of each round. Returns the number of slices sent
     /// before writes were paused, and the number of changed rows left then.
-    fn copy(rounds: &mut Rounds, mut touched: usize, touch: impl Fn(u32) -> usize) -> (usize, usize) {
+    fn copy(rounds: &mut CatchUpRounds, mut touched: usize, touch: impl Fn(u32) -> usize) -> (usize, usize) {
         for slices in 0.. {
             if rounds.close_for_ms(touched).is_some() {
                 return (slices, touched);
             }
-            rounds.sent(A_SLICE);
+            rounds.on_sent(A_SLICE);
             touched = rounds.left + touch(rounds.count);
         }
         unreachable!()
@@ -83,29 +83,29 @@ mod tests {
 
     #[test]
     fn writes_are_paused_at_once_when_few_rows_changed() {
-        assert_eq!(copy(&mut Rounds::default(), 0, |_| 0), (0, 0));
-        assert_eq!(copy(&mut Rounds::default(), TOUCHED_FEW, |_| 100), (0, TOUCHED_FEW));
+        assert_eq!(copy(&mut CatchUpRounds::default(), 0, |_| 0), (0, 0));
+        assert_eq!(copy(&mut CatchUpRounds::default(), TOUCHED_FEW, |_| 100), (0, TOUCHED_FEW));
     }
 
     #[test]
     fn shrinking_rounds_continue_until_few_rows_are_left() {
-        let (slices, touched) = copy(&mut Rounds::default(), 4096, |round| 4096 >> round);
+        let (slices, touched) = copy(&mut CatchUpRounds::default(), 4096, |round| 4096 >> round);
         assert_eq!((slices, touched), (1024 + 512 + 256 + 128, TOUCHED_FEW));
     }
 
     #[test]
     fn writes_are_paused_after_a_round_that_does_not_shrink() {
-        assert_eq!(copy(&mut Rounds::default(), 1000, |_| 1000), (250, 1000));
+        assert_eq!(copy(&mut CatchUpRounds::default(), 1000, |_| 1000), (250, 1000));
     }
 
     #[test]
     fn the_pause_doubles_with_each_attempt_up_to_a_limit() {
-        let mut rounds = Rounds::default();
+        let mut rounds = CatchUpRounds::default();
         let mut bounds = vec![];
         for _ in 0..40 {
             bounds.push(rounds.close_for_ms(1).unwrap());
 
-            rounds.opened_again();
+            rounds.on_reopened();
         }
         assert_eq!(bounds[..6], [40, 80, 160, 320, 640, 1_280]);
         assert_eq!(bounds[39], CLOSED_MAX_MS);
@@ -116,7 +116,7 @@ mod tests {
         /// Whatever writers do, the buckets are closed after a bounded number of slices.
         #[test]
         fn writes_are_eventually_paused(touches in proptest::collection::vec(0usize..1000, 64)) {
-            let mut rounds = Rounds::default();
+            let mut rounds = CatchUpRounds::default();
             let (slices, _) = copy(&mut rounds, touches[0], |round| touches[round as usize]);
             prop_assert!(rounds.count <= ROUNDS_MAX);
             prop_assert!(slices <= ROUNDS_MAX as usize * 1000 / A_SLICE);

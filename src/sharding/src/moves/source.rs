@@ -1,6 +1,6 @@
 //! The source's side of a move: serves requests, responds to pulls, closes the buckets for writes, and releases them.
 
-use super::{Copying, MovePhase, MoveView, Pull, Pulled, Tenure};
+use super::{CopyId, MovePhase, MoveView, PullRequest, PullResponse, Tenure};
 use std::collections::BTreeSet;
 
 /// The maximum number of changed keys waiting to be sent; beyond it the copy restarts.
@@ -17,7 +17,7 @@ pub enum SourceState {
     /// Serves nothing; the local rows must be deleted.
     Moved,
     /// The local rows are deleted.
-    Gone,
+    Deleted,
 }
 
 /// An action that the driver of a `Source` must perform.
@@ -32,13 +32,13 @@ pub enum SourceCommand {
 
 /// The source's reaction to a pull.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Answer<K> {
+pub enum PullAction<K> {
     /// Send this response with the scanned rows and the rows of the changed keys. Keep a slice until the next one.
-    Send(Pulled<K>),
+    Send(PullResponse<K>),
     /// Resend the last slice, with either the old or the current rows: later changes follow in the next slice.
     SendAgain,
     /// Ignore the pull: it is outdated.
-    Nothing,
+    Ignore,
 }
 
 /// The progress of the row scan.
@@ -59,7 +59,7 @@ pub struct Source<K, C> {
     me: Tenure,
     state: SourceState,
     /// The copy in progress or, in the state `Active`, the last abandoned one.
-    copy: Option<Copying>,
+    copy: Option<CopyId>,
     /// The number of the copy's latest slice.
     latest: u64,
     cursor: Cursor<C>,
@@ -73,7 +73,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
     pub fn new(me: Tenure, view: &MoveView) -> (Self, Vec<SourceCommand>) {
         let state = SourceState::Active;
         let mut source = Self { me, state, copy: None, latest: 0, cursor: Cursor::Start, changed: BTreeSet::new() };
-        let commands = source.applied(view);
+        let commands = source.on_applied(view);
         (source, commands)
     }
 
@@ -81,21 +81,21 @@ impl<K: Ord + Clone, C> Source<K, C> {
         self.state
     }
 
-    pub fn reads(&self) -> bool {
+    pub fn serves_reads(&self) -> bool {
         matches!(self.state, SourceState::Active | SourceState::Sending | SourceState::Closed)
     }
 
-    pub fn writes(&self) -> bool {
+    pub fn serves_writes(&self) -> bool {
         matches!(self.state, SourceState::Active | SourceState::Sending)
     }
 
     /// Records that the committing transaction changed a row of the buckets.
-    pub fn wrote(&mut self, key: K) {
-        assert!(self.writes(), "a write was let through in state {:?}", self.state);
+    pub fn on_write(&mut self, key: K) {
+        assert!(self.serves_writes(), "a write was let through in state {:?}", self.state);
         if self.state == SourceState::Sending {
             self.changed.insert(key);
             if self.changed.len() > CHANGES_MAX {
-                self.give_up_copy();
+                self.abandon_copy();
             }
         }
     }
@@ -106,7 +106,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
     }
 
     /// Updates the state after a log entry or a snapshot was applied.
-    pub fn applied(&mut self, view: &MoveView) -> Vec<SourceCommand> {
+    pub fn on_applied(&mut self, view: &MoveView) -> Vec<SourceCommand> {
         let copying = view.phase == Some(MovePhase::Copying);
         let copier = self.copy.as_ref().map(|copy| &copy.destination);
         match self.state {
@@ -116,9 +116,9 @@ impl<K: Ord + Clone, C> Source<K, C> {
                     self.state = SourceState::Moved;
                     return vec![SourceCommand::Release, SourceCommand::DeleteCopy];
                 }
-                self.state = SourceState::Gone;
+                self.state = SourceState::Deleted;
             }
-            SourceState::Moved if view.phase.is_none() => self.state = SourceState::Gone,
+            SourceState::Moved if view.phase.is_none() => self.state = SourceState::Deleted,
             // A replaced destination can no longer finish the move, so it is safe to reopen.
             SourceState::Sending | SourceState::Closed if !copying || view.destination.as_ref() != copier => {
                 self.open()
@@ -130,7 +130,7 @@ impl<K: Ord + Clone, C> Source<K, C> {
 
     /// Stops tracking changes, because there are too many or the memory is needed. The destination then starts a new
     /// copy.
-    pub fn give_up_copy(&mut self) {
+    pub fn abandon_copy(&mut self) {
         if self.state == SourceState::Sending {
             self.open();
         }
@@ -148,36 +148,36 @@ impl<K: Ord + Clone, C> Source<K, C> {
     pub fn pull(
         &mut self,
         view: &MoveView,
-        pull: &Pull,
+        pull: &PullRequest,
         take: impl FnMut(&K) -> bool,
         scan: impl FnOnce(Option<&C>) -> Option<C>,
-    ) -> Answer<K> {
+    ) -> PullAction<K> {
         let current = view.phase == Some(MovePhase::Copying)
             && view.source.as_ref() == Some(&self.me)
             && view.destination.as_ref() == Some(&pull.copy.destination);
-        if !current || !self.reads() {
-            return Answer::Send(Pulled::Later);
+        if !current || !self.serves_reads() {
+            return PullAction::Send(PullResponse::Later);
         }
         let known = self.copy.as_ref().filter(|known| known.destination == pull.copy.destination);
         match known.map(|known| known.attempt) {
-            Some(known) if known > pull.copy.attempt => return Answer::Nothing,
+            Some(known) if known > pull.copy.attempt => return PullAction::Ignore,
             Some(known) if known == pull.copy.attempt => {
                 // The copy was abandoned, and its changes are no longer tracked.
                 if self.state == SourceState::Active {
-                    return Answer::Send(Pulled::StartOver { copy: pull.copy.clone() });
+                    return PullAction::Send(PullResponse::StartOver { copy: pull.copy.clone() });
                 }
                 if pull.have != self.latest {
                     let once_more = pull.have.checked_add(1) == Some(self.latest);
-                    return if once_more { Answer::SendAgain } else { Answer::Nothing };
+                    return if once_more { PullAction::SendAgain } else { PullAction::Ignore };
                 }
             }
-            _ if pull.have > 0 => return Answer::Send(Pulled::StartOver { copy: pull.copy.clone() }),
+            _ if pull.have > 0 => return PullAction::Send(PullResponse::StartOver { copy: pull.copy.clone() }),
             _ => self.begin(&pull.copy),
         }
-        Answer::Send(self.slice(pull, take, scan))
+        PullAction::Send(self.slice(pull, take, scan))
     }
 
-    fn begin(&mut self, copy: &Copying) {
+    fn begin(&mut self, copy: &CopyId) {
         self.copy = Some(copy.clone());
         self.latest = 0;
         self.cursor = Cursor::Start;
@@ -190,10 +190,10 @@ impl<K: Ord + Clone, C> Source<K, C> {
 
     fn slice(
         &mut self,
-        pull: &Pull,
+        pull: &PullRequest,
         mut take: impl FnMut(&K) -> bool,
         scan: impl FnOnce(Option<&C>) -> Option<C>,
-    ) -> Pulled<K> {
+    ) -> PullResponse<K> {
         let mut changed = vec![];
         while self.changed.first().is_some_and(&mut take) {
             changed.extend(self.changed.pop_first());
@@ -209,16 +209,16 @@ impl<K: Ord + Clone, C> Source<K, C> {
             self.state = SourceState::Closed;
         }
         self.latest += 1;
-        Pulled::Slice { copy: pull.copy.clone(), source: self.me.clone(), number: self.latest, changed, last }
+        PullResponse::Slice { copy: pull.copy.clone(), source: self.me.clone(), number: self.latest, changed, last }
     }
 
     /// Whether the destination, which has applied `MoveFinish` at `finish_index`, may accept writes.
     pub fn may_release(&self, view: &MoveView, finish_index: u64) -> bool {
-        view.index >= finish_index && !self.reads()
+        view.index >= finish_index && !self.serves_reads()
     }
 
     /// Returns the commands to run once the local rows are deleted.
-    pub fn deleted(&self) -> Vec<SourceCommand> {
+    pub fn on_deleted(&self) -> Vec<SourceCommand> {
         if self.state == SourceState::Moved { vec![SourceCommand::ProposeDone] } else { vec![] }
     }
 }

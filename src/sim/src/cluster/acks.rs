@@ -4,11 +4,11 @@
 use super::moves::Step;
 use super::store::{Key, WriteId};
 use super::world::World;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::{Instance, MoveId, Setting, State};
 use model::InstanceName;
-use replication::{Follower, Standing, Vclock};
+use replication::{Follower, ReplicasetSyncState, Vclock};
 use sharding::moves::Tenure;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,7 +17,7 @@ pub const LINK_US: u64 = 1_000_000;
 
 /// A client's read or write that waits until the data it saw is on all in-sync members.
 #[derive(Clone, Debug)]
-pub struct Waiting {
+pub struct PendingAck {
     pub target: u64,
     pub key: Key,
     /// The result for the client. `floor` is the number of writes that any client had seen when the operation began.
@@ -31,30 +31,30 @@ pub struct Waiting {
 
 /// A follower's position at its last request for rows.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct FollowerPosition {
     pub clock: Vclock,
     pub at_us: u64,
     /// The follower's pending request: its machine and call id.
-    pub waits: Option<(u64, u64)>,
+    pub pending_pull: Option<(u64, u64)>,
 }
 
 #[derive(Default)]
 pub struct Acks {
     pub rules: replication::Acks<InstanceName>,
-    pub waiting: VecDeque<Waiting>,
+    pub waiting: VecDeque<PendingAck>,
     /// By UUID.
-    pub followers: BTreeMap<String, Seen>,
+    pub followers: BTreeMap<String, FollowerPosition>,
     /// The number of this instance's own rows that are on disk.
     pub durable: u64,
 }
 
 /// Returns a function that gives, for each member, how many rows of master `number` it is known to have.
 fn positions<'a>(
-    followers: &'a BTreeMap<String, Seen>,
+    followers: &'a BTreeMap<String, FollowerPosition>,
     state: &'a State,
     (number, now_us): (u32, u64),
 ) -> impl Fn(&InstanceName, u32) -> u64 {
-    let is_connected = move |seen: &&Seen| now_us.saturating_sub(seen.at_us) < LINK_US;
+    let is_connected = move |seen: &&FollowerPosition| now_us.saturating_sub(seen.at_us) < LINK_US;
     move |name, _| {
         let seen = state.topology.instances.get(name).and_then(|instance| followers.get(&instance.uuid));
         seen.filter(is_connected).map_or(0, |seen| seen.clock.get(number))
@@ -66,7 +66,7 @@ impl Acks {
     pub fn on_change(&mut self, (me, number): (&InstanceName, u32), state: &State, now_us: u64) {
         let Some(record) = state.topology.instances.get(me) else { return };
         let Some(replicaset) = state.topology.replicasets.get(&record.replicaset) else { return };
-        let standing = Standing {
+        let standing = ReplicasetSyncState {
             me,
             master: replicaset.master.as_ref(),
             master_term: replicaset.master_term,
@@ -77,7 +77,7 @@ impl Acks {
         let holds = |name: &InstanceName, version| {
             state.topology.instances.get(name).is_some_and(|i| i.is_online() && i.version == version)
         };
-        self.rules.take_over(&standing, holds, |_| 0, (self.durable, now_us));
+        self.rules.update(&standing, holds, |_| 0, (self.durable, now_us));
         if self.rules.is_deposed() {
             self.waiting.retain(|waiting| self.rules.is_shared(waiting.target));
         }
@@ -119,7 +119,7 @@ impl Acks {
 
 impl World {
     /// Responds to the clients whose rows are acknowledged, and drops those that timed out.
-    pub fn answer_clients(&mut self, number: u64) -> Verdict {
+    pub fn respond_to_clients(&mut self, number: u64) -> CheckResult {
         let (now_us, acknowledges_alone) = (self.now_us, self.options.defect == Some(Defect::AcknowledgesAlone));
         let Some(process) = self.process(number) else { return Ok(()) };
         let timeout_us = process.state.settings.count(Setting::AckTimeoutMs) as u64 * 1_000;
@@ -129,9 +129,9 @@ impl World {
         };
         let mut answered = Vec::new();
         let rules = &process.acks.rules;
-        let is_reached = |waiting: &Waiting| match rules.is_deposed() {
+        let is_reached = |waiting: &PendingAck| match rules.is_deposed() {
             true => rules.is_shared(waiting.target),
-            false => waiting.target <= acknowledged && rules.are_enough(waiting.is_write),
+            false => waiting.target <= acknowledged && rules.has_enough_in_sync(waiting.is_write),
         };
         while let Some(first) = process.acks.waiting.front() {
             let may_wait = first.step.is_some() || now_us - first.since_us < timeout_us;
@@ -140,18 +140,18 @@ impl World {
             }
             answered.extend(process.acks.waiting.pop_front().filter(is_reached));
         }
-        for Waiting { key, list, floor, is_write, step, .. } in answered {
+        for PendingAck { key, list, floor, is_write, step, .. } in answered {
             if let Some((id, step, tenure)) = step {
-                self.step_is_safe(number, id, step, &tenure)?;
+                self.on_step_acknowledged(number, id, step, &tenure)?;
                 continue;
             }
-            self.trace.say(self.now_us, || {
+            self.trace.log(self.now_us, || {
                 format!("i{number} shows key {key} with {} writes, the last {:?}", list.len(), list.last())
             });
             self.report.writes += u64::from(is_write);
             self.report.reads += u64::from(!is_write);
-            self.promises.acknowledged.shows(key, floor, &list)?;
-            list.last().filter(|_| is_write).map_or(Ok(()), |id| self.task_is_safe(*id))?;
+            self.invariants.acknowledged.check_result(key, floor, &list)?;
+            list.last().filter(|_| is_write).map_or(Ok(()), |id| self.on_task_write_acknowledged(*id))?;
             if self.is_healed() && is_write {
                 self.written_since_heal.insert(key);
             }

@@ -1,39 +1,39 @@
 //! The workload of clients and the operator: reads, writes, schema and setting changes, and master handovers.
 
-use super::acks::Waiting;
-use super::node::{Asker, Node, Then};
-use super::raft::Input;
+use super::acks::PendingAck;
+use super::node::{Node, OnDurable, ProposalOrigin};
+use super::raft::RaftInput;
 use super::store::{Change, Key, WriteId};
 use super::terms::KEYS;
 use super::world::World;
 use crate::catalog_machine::table;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::{Entry, Op};
 use model::{SchemaChange, Value};
 
 impl World {
     /// Reads or writes a random key at an instance that serves it.
-    pub fn client(&mut self) -> Verdict {
+    pub fn run_client(&mut self) -> CheckResult {
         let key = self.rng.range(0, KEYS);
         let now_us = self.now_us;
         let Some(number) = self.pick_server(key) else {
             self.report.refused += 1;
             return Ok(());
         };
-        let (is_write, floor, id) = (self.rng.chance(2, 3), self.promises.acknowledged.floor(key), self.calls + 1);
+        let (is_write, floor, id) = (self.rng.chance(2, 3), self.invariants.acknowledged.floor(key), self.calls + 1);
         self.calls = id;
         let writes_while_closed = self.options.defect == Some(Defect::WritesWhileClosed);
         let Some(process) = self.process(number) else { return Ok(()) };
         let (reads, writes) = process.permits(key);
         let is_write = is_write && (writes || reads && writes_while_closed);
-        if !process.acks.rules.are_enough(is_write) {
+        if !process.acks.rules.has_enough_in_sync(is_write) {
             self.report.refused += 1;
             return Ok(());
         }
         if !is_write {
             let (list, target) = (process.store.list(key).to_vec(), process.store.written());
-            process.acks.waiting.push_back(Waiting {
+            process.acks.waiting.push_back(PendingAck {
                 target,
                 key,
                 list,
@@ -42,7 +42,7 @@ impl World {
                 since_us: now_us,
                 step: None,
             });
-            return self.answer_clients(number);
+            return self.respond_to_clients(number);
         }
         self.append(number, key, id);
         Ok(())
@@ -63,14 +63,14 @@ impl World {
 
     /// Appends a write to the list of a key. The client gets its response once the write is acknowledged.
     pub fn append(&mut self, number: u64, key: Key, id: WriteId) {
-        let (now_us, floor) = (self.now_us, self.promises.acknowledged.floor(key));
+        let (now_us, floor) = (self.now_us, self.invariants.acknowledged.floor(key));
         let Some(process) = self.process(number) else { return };
         let (mut list, target) = (process.store.list(key).to_vec(), process.store.written() + 1);
         list.push(id);
-        process.moves.wrote(key);
-        process.relocating.wrote(key);
-        let waiting = Waiting { target, key, list, floor, is_write: true, since_us: now_us, step: None };
-        self.write_rows(number, vec![Change::Append { key, id }], Then::Write(waiting));
+        process.moves.record_write(key);
+        process.relocating.record_write(key);
+        let waiting = PendingAck { target, key, list, floor, is_write: true, since_us: now_us, step: None };
+        self.write_rows(number, vec![Change::Append { key, id }], OnDurable::Write(waiting));
     }
 
     /// Whether an instance would read a key now.
@@ -80,7 +80,7 @@ impl World {
 
     /// Checks that no two instances are master of the same replicaset, that no bucket is active twice, and that rows
     /// lie in their tiers.
-    pub fn check_masters(&mut self) -> Verdict {
+    pub fn check_masters(&mut self) -> CheckResult {
         let (mut serving, mut writers) = (Vec::new(), Vec::new());
         for node in self.nodes.values() {
             let Some(process) = node.member() else { continue };
@@ -95,16 +95,16 @@ impl World {
                         .store
                         .lists
                         .keys()
-                        .try_for_each(|key| self.promises.in_tier.stores(&replicaset.tier, table, *key))?;
+                        .try_for_each(|key| self.invariants.in_tier.check(&replicaset.tier, table, *key))?;
                 }
             }
         }
-        self.promises.one_owner.take(&writers)?;
-        self.promises.one_master.serve(&serving)
+        self.invariants.one_owner.check(&writers)?;
+        self.invariants.one_master.check(&serving)
     }
 
     /// Proposes a random operator command.
-    pub fn operate(&mut self) -> Verdict {
+    pub fn run_operator(&mut self) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
         let choice = self.rng.range(0, 6);
         let id = self.rng.draw() % 3;
@@ -134,6 +134,6 @@ impl World {
             }
         };
         let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
-        self.put(leader, Input::Propose { entry, asker: Asker::Nobody })
+        self.push_input(leader, RaftInput::Propose { entry, origin: ProposalOrigin::Detached })
     }
 }

@@ -6,10 +6,10 @@
 
 use super::node::{Node, Process, name_of};
 use super::world::World;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use boot::Member;
-use boot::member::Record;
+use boot::member::InstanceRecord;
 use catalog::InstanceState;
 
 const FOUNDER: u64 = 1;
@@ -18,7 +18,7 @@ const NOTICED_US_MAX: u64 = 8_000_000;
 
 /// The state of the founder's data folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Folder {
+pub enum FolderState {
     #[default]
     Kept,
     /// The folder is lost, and the machine runs a second cluster until this time at the latest.
@@ -29,7 +29,7 @@ pub enum Folder {
 
 impl Node {
     pub fn is_in_second_cluster(&self) -> bool {
-        matches!(self.folder, Folder::SecondCluster { .. })
+        matches!(self.folder, FolderState::SecondCluster { .. })
     }
 
     pub fn cluster_id(&self) -> String {
@@ -49,7 +49,7 @@ impl World {
 
     /// Returns the identity that a process presents on its connections; None in runs without a lost folder, to save
     /// time.
-    pub fn introduction(&self, number: u64) -> Option<Box<Member>> {
+    pub fn presented_identity(&self, number: u64) -> Option<Box<Member>> {
         let node = self.nodes.get(&number).filter(|_| self.options.loses_folder)?;
         let Process { name, uuid, raft_id, .. } = node.process()?;
         Some(Box::new(Member {
@@ -62,10 +62,12 @@ impl World {
 
     /// Whether the process on a machine accepts a caller.
     pub fn accepts(&mut self, number: u64, caller: &Member) -> Result<bool, String> {
-        let (Some(own), Some(node)) = (self.introduction(number), self.nodes.get(&number)) else { return Ok(true) };
+        let (Some(own), Some(node)) = (self.presented_identity(number), self.nodes.get(&number)) else {
+            return Ok(true);
+        };
         let record =
             node.process().and_then(|process| process.state.topology.instances.get(&caller.name.as_str().into()));
-        let record = record.map(|record| Record {
+        let record = record.map(|record| InstanceRecord {
             uuid: &record.uuid,
             raft_id: record.raft_id,
             is_expelled: record.state == InstanceState::Expelled,
@@ -74,30 +76,30 @@ impl World {
             return Ok(true);
         }
         self.report.refused_callers += 1;
-        if matches!(node.folder, Folder::SecondCluster { is_used: false, .. }) {
+        if matches!(node.folder, FolderState::SecondCluster { is_used: false, .. }) {
             self.end_second_cluster()?;
         }
         Ok(false)
     }
 
     /// Deletes the founder's data folder, once per run, when the cluster can survive the loss.
-    pub fn lose_folder(&mut self) -> Verdict {
+    pub fn lose_folder(&mut self) -> CheckResult {
         if !self.can_lose_founder() {
             return Ok(());
         }
         let (until_us, is_used) = (self.now_us + self.rng.range(1, NOTICED_US_MAX), self.rng.chance(2, 3));
         let Some(node) = self.nodes.get_mut(&FOUNDER) else { return Ok(()) };
         node.discard_data(None);
-        node.folder = Folder::SecondCluster { until_us, is_used };
+        node.folder = FolderState::SecondCluster { until_us, is_used };
         node.prepare_founding()?;
         self.report.lost_folders += 1;
-        self.trace.say(self.now_us, || format!("i{FOUNDER} loses its folder and founds a second cluster"));
+        self.trace.log(self.now_us, || format!("i{FOUNDER} loses its folder and founds a second cluster"));
         self.start(FOUNDER)
     }
 
     /// Whether the others have all rows and a majority of the voters, and no change of either is under way.
     fn can_lose_founder(&self) -> bool {
-        let Some(founder) = self.nodes.get(&FOUNDER).filter(|node| node.identity.life == 0) else { return false };
+        let Some(founder) = self.nodes.get(&FOUNDER).filter(|node| node.identity.generation == 0) else { return false };
         let Some(founder) = founder.process() else { return false };
         let is_at_rest = |node: &Node| {
             node.process().is_some_and(|process| {
@@ -114,18 +116,18 @@ impl World {
     }
 
     /// Stops the second cluster once the operator has had time to notice it.
-    pub fn notice_second_cluster(&mut self) -> Verdict {
+    pub fn notice_second_cluster(&mut self) -> CheckResult {
         match self.nodes.get(&FOUNDER).map(|node| node.folder) {
-            Some(Folder::SecondCluster { until_us, .. }) if until_us <= self.now_us => self.end_second_cluster(),
+            Some(FolderState::SecondCluster { until_us, .. }) if until_us <= self.now_us => self.end_second_cluster(),
             _ => Ok(()),
         }
     }
 
-    fn end_second_cluster(&mut self) -> Verdict {
+    fn end_second_cluster(&mut self) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&FOUNDER) else { return Ok(()) };
         node.discard_data(None);
-        node.folder = Folder::Replacing;
-        self.trace.say(self.now_us, || format!("i{FOUNDER} drops the second cluster and replaces its former self"));
+        node.folder = FolderState::Replacing;
+        self.trace.log(self.now_us, || format!("i{FOUNDER} drops the second cluster and replaces its former self"));
         self.start(FOUNDER)
     }
 }

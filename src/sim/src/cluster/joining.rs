@@ -1,16 +1,16 @@
 //! Process startup. An instance without data asks for a replicaset, copies the master's rows, and then runs as a
 //! member.
 
-use super::letter::{CallId, Letter, Place};
-use super::node::{Asker, Joining, Process, Run};
-use super::raft::Input;
+use super::letter::{CallId, JoinAssignment, Message};
+use super::node::{Joining, Process, ProcessState, ProposalOrigin};
+use super::raft::RaftInput;
 use super::store::Store;
 use super::world::World;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::{Entry, InstanceState, Op, State};
 use consensus::{Config, Log, Node as Raft};
-use governor::Follows;
+use governor::Upstream;
 use model::{Format, InstanceName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,7 +21,7 @@ const ANNOUNCE_US: u64 = 10_000_000;
 
 impl World {
     /// Starts a process from the contents of its disk.
-    pub fn start(&mut self, number: u64) -> Verdict {
+    pub fn start(&mut self, number: u64) -> CheckResult {
         let (seed, now_us) = (self.rng.draw(), self.now_us);
         let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_up()) else { return Ok(()) };
         node.starts += 1;
@@ -30,19 +30,19 @@ impl World {
             node.reads = Format::NEWEST;
         }
         node.frozen_until_us = 0;
-        self.promises.accuracy.disturbed(number, now_us);
+        self.invariants.accuracy.record_outage(number, now_us);
         let is_member = node.identity.raft_id.is_some() && node.disk.image.store.number > 0;
         match is_member {
             true => self.start_member(number, seed)?,
-            false => node.run = Run::Joining(Joining::default()),
+            false => node.run = ProcessState::Joining(Joining::default()),
         }
         let start = self.nodes.get(&number).map_or(0, |node| node.starts);
         self.begin_ticking(number, start, now_us);
         Ok(())
     }
 
-    fn start_member(&mut self, number: u64, seed: u64) -> Verdict {
-        let terms = self.terms.clone();
+    fn start_member(&mut self, number: u64, seed: u64) -> CheckResult {
+        let terms = self.scenario.clone();
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         let Some(raft_id) = node.identity.raft_id else { return Ok(()) };
         let image = &node.disk.image;
@@ -63,42 +63,42 @@ impl World {
             commit_seen,
             proposals: BTreeMap::new(),
             incarnation: 0,
-            is_newcomer: false,
+            has_just_joined: false,
             is_founder: number == 1
-                && (node.identity.life == 0 || node.is_in_second_cluster())
+                && (node.identity.generation == 0 || node.is_in_second_cluster())
                 && state.cluster.is_none(),
             announced: None,
             is_writable: false,
             lease_end_us: 0,
-            follows: Follows::default(),
+            follows: Upstream::default(),
             fenced: None,
             schema: None,
-            is_stray: false,
+            is_diverged: false,
             is_changing: false,
             fencing: None,
             pull: None,
-            heard_master_us: None,
+            master_contact_us: None,
             acks: super::acks::Acks { durable: store.written(), ..Default::default() },
             moves: super::moves::Moves::default(),
             relocating: Default::default(),
-            tenant: Default::default(),
-            told: BTreeMap::new(),
+            singleton: Default::default(),
+            last_reports: BTreeMap::new(),
             was_ready: false,
-            held: BTreeMap::new(),
-            placing: Vec::new(),
-            office: None,
+            pending_reports: BTreeMap::new(),
+            pending_joins: Vec::new(),
+            leader_state: None,
             state,
             store,
         };
         process.acks.on_change((&process.name, process.store.number), &process.state, self.now_us);
         let (applied, digest) = (process.raft.applied(), super::raft::digest(&process.state)?);
-        node.run = Run::Member(Box::new(process));
-        self.trace.say(self.now_us, || format!("i{number} starts at {applied} with Raft id {raft_id}"));
+        node.run = ProcessState::Member(Box::new(process));
+        self.trace.log(self.now_us, || format!("i{number} starts at {applied} with Raft id {raft_id}"));
         if self.is_in_second_cluster(number) {
             return Ok(());
         }
-        self.promises.durability.restarts_with(raft_id, applied)?;
-        self.promises.agreement.starts_at(raft_id, applied, digest)
+        self.invariants.durability.check_restart(raft_id, applied)?;
+        self.invariants.agreement.check_start(raft_id, applied, digest)
     }
 
     /// Sends or repeats the join request of a process without data.
@@ -109,8 +109,11 @@ impl World {
         let Some(member) = self.rng.pick(&others).copied() else { return };
         let succeeds = self.predecessor(number);
         let Some(node) = self.nodes.get_mut(&number) else { return };
-        let (instance, replaces) = (catalog::Newcomer { succeeds, ..node.newcomer() }, node.identity.replaces.clone());
-        let Run::Joining(joining) = &mut node.run else { return };
+        let (instance, replaces) = (
+            catalog::JoiningInstance { predecessor: succeeds, ..node.joining_instance() },
+            node.identity.replaces.clone(),
+        );
+        let ProcessState::Joining(joining) = &mut node.run else { return };
         if joining.call > 0 && now_us < joining.since_us + JOIN_US {
             return;
         }
@@ -123,23 +126,23 @@ impl World {
         *joining = Joining { call, since_us: now_us, is_copying: false };
         let op = Op::Join { instance, tier: node.tier.clone(), replaces };
         let Ok(entry) = Entry::new(op).to_bytes() else { return };
-        self.send(number, member, Letter::Join { call, from: number, entry });
+        self.send(number, member, Message::Join { call, from: number, entry });
     }
 
     /// Handles a join request: proposes it on the leader, or forwards it there.
-    pub fn join(&mut self, number: u64, (call, from, entry): (CallId, u64, Vec<u8>)) -> Verdict {
+    pub fn join(&mut self, number: u64, (call, from, entry): (CallId, u64, Vec<u8>)) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         match process.raft.leader() {
             Some(leader) if leader == process.raft_id => {
-                let asker = Asker::Newcomer { to: from, call, name: super::node::name_of(from) };
-                self.put(number, Input::Propose { entry, asker })
+                let asker = ProposalOrigin::JoiningInstance { to: from, call, name: super::node::name_of(from) };
+                self.push_input(number, RaftInput::Propose { entry, origin: asker })
             }
             Some(leader) => {
                 let known = process.state.topology.instance_by_raft_id(leader);
                 let Some(leader) = known.map(|leader| super::node::number_of(leader.name.as_str())) else {
                     return Ok(());
                 };
-                self.send(number, leader, Letter::Join { call, from, entry });
+                self.send(number, leader, Message::Join { call, from, entry });
                 Ok(())
             }
             None => Ok(()),
@@ -147,13 +150,13 @@ impl World {
     }
 
     /// Responds to joining instances whose replicaset now has a master, or that are its first member.
-    pub fn place_newcomers(&mut self, number: u64) {
+    pub fn assign_joining_instances(&mut self, number: u64) {
         let Some(process) = self.process(number) else { return };
         let mut messages = Vec::new();
         let state = process.state.clone();
-        process.placing.retain(|(to, call, name, index)| {
-            let Some(place) = place(&state, name, *index) else { return true };
-            messages.push((*to, Letter::Placed { call: *call, place }));
+        process.pending_joins.retain(|(to, call, name, index)| {
+            let Some(place) = assignment_of(&state, name, *index) else { return true };
+            messages.push((*to, Message::Assigned { call: *call, place }));
             false
         });
         for (to, message) in messages {
@@ -162,12 +165,12 @@ impl World {
     }
 
     /// Handles a joining instance's replicaset assignment.
-    pub fn placed(&mut self, number: u64, call: CallId, place: Place) -> Verdict {
+    pub fn on_assigned(&mut self, number: u64, call: CallId, place: JoinAssignment) -> CheckResult {
         let next = self.calls + 1;
         let now_us = self.now_us;
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         let uuid = node.uuid();
-        let Run::Joining(joining) = &mut node.run else { return Ok(()) };
+        let ProcessState::Joining(joining) = &mut node.run else { return Ok(()) };
         if joining.call != call || joining.is_copying {
             return Ok(());
         }
@@ -177,24 +180,24 @@ impl World {
         self.calls = next;
         self.joined_in.insert(number, place.term);
         match donor {
-            Some(donor) => self.send(number, donor, Letter::Copy { call: next, uuid, index }),
-            None => return self.become_member(number, Store::first(&uuid), Follows::default()),
+            Some(donor) => self.send(number, donor, Message::Copy { call: next, uuid, index }),
+            None => return self.become_member(number, Store::first(&uuid), Upstream::default()),
         }
         Ok(())
     }
 
     /// Handles the arrival of the master's copy at a joining instance.
-    pub fn took_copy(&mut self, number: u64, from: u64, call: CallId, store: Store) -> Verdict {
+    pub fn on_copy_received(&mut self, number: u64, from: u64, call: CallId, store: Store) -> CheckResult {
         let Some(node) = self.nodes.get(&number) else { return Ok(()) };
-        if !matches!(&node.run, Run::Joining(joining) if joining.is_copying && joining.call == call) {
+        if !matches!(&node.run, ProcessState::Joining(joining) if joining.is_copying && joining.call == call) {
             return Ok(());
         }
         let term = self.joined_in.get(&number).copied().unwrap_or(0);
-        let follows = Follows { term, peers: BTreeSet::from([super::node::address_of(from)]) };
-        self.become_member(number, Store { seen: term, ..store }, follows)
+        let follows = Upstream { term, peers: BTreeSet::from([super::node::address_of(from)]) };
+        self.become_member(number, Store { last_term: term, ..store }, follows)
     }
 
-    fn become_member(&mut self, number: u64, store: Store, follows: Follows) -> Verdict {
+    fn become_member(&mut self, number: u64, store: Store, follows: Upstream) -> CheckResult {
         let seed = self.rng.draw();
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         node.identity.replaces = None;
@@ -202,26 +205,26 @@ impl World {
         self.start_member(number, seed)?;
         if let Some(process) = self.process(number) {
             process.follows = follows;
-            process.is_newcomer = true;
+            process.has_just_joined = true;
         }
         self.pull(number);
         Ok(())
     }
 
     /// Announces this process to the cluster, with a new incarnation if the instance has run before.
-    pub fn announce(&mut self, number: u64) -> Verdict {
+    pub fn announce(&mut self, number: u64) -> CheckResult {
         let (now_us, next) = (self.now_us, self.calls + 1);
-        let forgets = self.options.defect == Some(Defect::ForgetsEarlierLives);
+        let forgets = self.options.defect == Some(Defect::ForgetsEarlierIncarnations);
         let adopts = self.options.defect != Some(Defect::KeepsIncarnation);
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
-        let (newcomer, tier) = (node.newcomer(), node.tier.clone());
+        let (newcomer, tier) = (node.joining_instance(), node.tier.clone());
         let Some(process) = node.process_mut() else { return Ok(()) };
         if process.is_founder && process.state.cluster.is_none() {
-            return self.found(number, newcomer);
+            return self.propose_bootstrap(number, newcomer);
         }
         let Some(record) = process.record().filter(|record| record.uuid == process.uuid) else { return Ok(()) };
         // After a restart the local catalog may be stale, and still list the instance as joining.
-        let is_newcomer = (process.is_newcomer || forgets) && record.state == InstanceState::Joining;
+        let is_newcomer = (process.has_just_joined || forgets) && record.state == InstanceState::Joining;
         let (is_first, incarnation) = (is_newcomer || process.is_founder, record.incarnation);
         if process.incarnation > 0 {
             // A delayed request from an earlier attempt may have incremented the incarnation again.
@@ -248,9 +251,9 @@ impl World {
                 process.announced = Some((now_us, next, None));
                 self.calls = next;
                 match is_me {
-                    true => self.put(number, Input::Propose { entry, asker: Asker::Announcement }),
+                    true => self.push_input(number, RaftInput::Propose { entry, origin: ProposalOrigin::Announcement }),
                     false => {
-                        self.send(number, leader, Letter::Propose { call: next, entry });
+                        self.send(number, leader, Message::Propose { call: next, entry });
                         Ok(())
                     }
                 }
@@ -259,28 +262,28 @@ impl World {
                 process.incarnation = incarnation;
                 self.on_change(number)
             }
-            Some((at_us, _, _)) if now_us > at_us + ANNOUNCE_US => self.end(number),
+            Some((at_us, _, _)) if now_us > at_us + ANNOUNCE_US => self.crash(number),
             Some(_) => Ok(()),
         }
     }
 
     /// Proposes the bootstrap entry, after campaigning if there is no leader.
-    fn found(&mut self, number: u64, instance: catalog::Newcomer) -> Verdict {
-        let (tier, settings) = (self.terms.tier.clone(), self.terms.settings.clone());
+    fn propose_bootstrap(&mut self, number: u64, instance: catalog::JoiningInstance) -> CheckResult {
+        let (tier, settings) = (self.scenario.tier.clone(), self.scenario.settings.clone());
         let Some(process) = self.process(number).filter(|process| process.proposals.is_empty()) else { return Ok(()) };
         if process.raft.leader().is_none() {
-            return self.put(number, Input::Campaign);
+            return self.push_input(number, RaftInput::Campaign);
         }
         let id = self.nodes.get(&number).map(super::node::Node::cluster_id).unwrap_or_default();
         let op = Op::Bootstrap { cluster: "simulated".into(), id, instance, tier, settings };
         let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
-        self.put(number, Input::Propose { entry, asker: Asker::Nobody })
+        self.push_input(number, RaftInput::Propose { entry, origin: ProposalOrigin::Detached })
     }
 }
 
 /// Returns the assignment for a joining instance; None while its replicaset has no master to copy from.
-fn place(state: &State, name: &InstanceName, index: u64) -> Option<Place> {
-    let place = state.topology.place(name)?;
+fn assignment_of(state: &State, name: &InstanceName, index: u64) -> Option<JoinAssignment> {
+    let place = state.topology.join_target(name)?;
     let donor = place.donor.map(|donor| super::node::number_of(donor.name.as_str()));
-    Some(Place { raft_id: place.instance.raft_id, donor, term: place.replicaset.master_term, index })
+    Some(JoinAssignment { raft_id: place.instance.raft_id, donor, term: place.replicaset.master_term, index })
 }

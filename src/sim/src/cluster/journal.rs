@@ -3,8 +3,8 @@
 
 use super::store::{Row, Store};
 use crate::catalog_machine::Catalog;
-use crate::disk::{Image as RaftImage, Transaction as RaftTransaction};
-use crate::invariants::Verdict;
+use crate::disk::{DiskImage as RaftImage, Transaction as RaftTransaction};
+use crate::invariants::CheckResult;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -17,8 +17,8 @@ pub struct Transaction<T> {
     pub raft: Option<RaftTransaction>,
     pub rows: Vec<Row>,
     /// The master term to record as followed.
-    pub seen: Option<u64>,
-    pub then: T,
+    pub followed_term: Option<u64>,
+    pub on_durable: T,
 }
 
 /// The durable contents of a disk, which survive a crash.
@@ -29,12 +29,12 @@ pub struct Image {
 }
 
 impl Image {
-    fn write<T>(&mut self, transaction: &Transaction<T>) -> Verdict {
+    fn write<T>(&mut self, transaction: &Transaction<T>) -> CheckResult {
         if let Some(raft) = &transaction.raft {
             self.raft.write(raft)?;
         }
         transaction.rows.iter().for_each(|row| self.store.apply(row));
-        self.store.seen = self.store.seen.max(transaction.seen.unwrap_or(0));
+        self.store.last_term = self.store.last_term.max(transaction.followed_term.unwrap_or(0));
         Ok(())
     }
 }
@@ -79,7 +79,7 @@ impl<T> Journal<T> {
             return Err("the disk synced with no write pending".into());
         };
         self.image.write(&transaction)?;
-        Ok(transaction.then)
+        Ok(transaction.on_durable)
     }
 
     pub fn unsynced(&self) -> u64 {
@@ -87,7 +87,7 @@ impl<T> Journal<T> {
     }
 
     /// Simulates a crash: the first `survivors` unsynced writes become durable, and the rest are lost.
-    pub fn crash(&mut self, survivors: u64, now_us: u64) -> Verdict {
+    pub fn crash(&mut self, survivors: u64, now_us: u64) -> CheckResult {
         for _ in 0..survivors.min(self.unsynced()) {
             self.sync()?;
         }

@@ -4,32 +4,32 @@
 use super::moves::Rows;
 use super::store::{Key, Row, Store};
 use catalog::MoveId;
-use catalog::relocation::Envelope;
-use governor::Observed;
+use catalog::relocation::RelocationHeader;
+use governor::InstanceReport;
 use model::{RaftId, ReplicasetName};
 use replication::Vclock;
-use sharding::moves::{Pull, Pulled};
+use sharding::moves::{PullRequest, PullResponse};
 use std::collections::BTreeSet;
 
 /// The id of a request, unique in the run. A response with an unexpected id is ignored.
 pub type CallId = u64;
 
 #[derive(Clone, Debug)]
-pub enum Letter {
+pub enum Message {
     Raft {
         to: RaftId,
         bytes: Vec<u8>,
         is_snapshot: bool,
     },
     /// The leader requests a report, and echoes the instance's timestamp to grant it a lease.
-    Ask {
+    RequestReport {
         call: CallId,
         stamp_us: u64,
         lease_us: u64,
     },
     Report {
         call: CallId,
-        report: Box<Observed>,
+        report: Box<InstanceReport>,
         stamp_us: u64,
     },
     /// Nothing listens at the address.
@@ -65,9 +65,9 @@ pub enum Letter {
         from: u64,
         entry: Vec<u8>,
     },
-    Placed {
+    Assigned {
         call: CallId,
-        place: Place,
+        place: JoinAssignment,
     },
     /// Requests a full copy of a master's data.
     Copy {
@@ -93,14 +93,14 @@ pub enum Letter {
     /// The destination of a move requests the next slice.
     MovePull {
         id: MoveId,
-        pull: Pull,
+        pull: PullRequest,
     },
     MovePulled {
         id: MoveId,
-        pulled: Pulled<Key>,
+        pulled: PullResponse<Key>,
         rows: Rows,
     },
-    AskRelease {
+    RequestRelease {
         id: MoveId,
         finish_index: u64,
     },
@@ -108,59 +108,59 @@ pub enum Letter {
         id: MoveId,
     },
     /// A batch of rows for another tier. The reply confirms that they are on all in-sync members there.
-    Parcel {
-        envelope: Box<Envelope>,
+    RelocationBatch {
+        envelope: Box<RelocationHeader>,
         rows: Rows,
     },
-    Receipt {
-        parcel: u64,
+    RelocationAck {
+        batch: u64,
     },
 }
 
-impl Letter {
+impl Message {
     /// Whether the message may arrive twice.
-    pub fn may_be_doubled(&self) -> bool {
+    pub fn may_be_duplicated(&self) -> bool {
         matches!(
             self,
-            Letter::Raft { .. }
-                | Letter::Ask { .. }
-                | Letter::Fence { .. }
-                | Letter::Follow { .. }
-                | Letter::Schema { .. }
+            Message::Raft { .. }
+                | Message::RequestReport { .. }
+                | Message::Fence { .. }
+                | Message::Follow { .. }
+                | Message::Schema { .. }
         )
     }
 
     /// The tag of the message in the digest of a run.
     pub fn kind(&self) -> u8 {
         match self {
-            Letter::Raft { .. } => 0,
-            Letter::Ask { .. } => 1,
-            Letter::Report { .. } => 2,
-            Letter::Refused { .. } => 3,
-            Letter::Fence { .. } => 4,
-            Letter::Follow { .. } => 5,
-            Letter::Schema { .. } => 6,
-            Letter::Propose { .. } => 7,
-            Letter::Proposed { .. } => 8,
-            Letter::Join { .. } => 9,
-            Letter::Placed { .. } => 10,
-            Letter::Copy { .. } => 11,
-            Letter::Copied { .. } => 12,
-            Letter::Pull { .. } => 13,
-            Letter::Rows { .. } => 14,
-            Letter::MovePull { .. } => 15,
-            Letter::MovePulled { .. } => 16,
-            Letter::AskRelease { .. } => 17,
-            Letter::Released { .. } => 18,
-            Letter::Parcel { .. } => 19,
-            Letter::Receipt { .. } => 20,
+            Message::Raft { .. } => 0,
+            Message::RequestReport { .. } => 1,
+            Message::Report { .. } => 2,
+            Message::Refused { .. } => 3,
+            Message::Fence { .. } => 4,
+            Message::Follow { .. } => 5,
+            Message::Schema { .. } => 6,
+            Message::Propose { .. } => 7,
+            Message::Proposed { .. } => 8,
+            Message::Join { .. } => 9,
+            Message::Assigned { .. } => 10,
+            Message::Copy { .. } => 11,
+            Message::Copied { .. } => 12,
+            Message::Pull { .. } => 13,
+            Message::Rows { .. } => 14,
+            Message::MovePull { .. } => 15,
+            Message::MovePulled { .. } => 16,
+            Message::RequestRelease { .. } => 17,
+            Message::Released { .. } => 18,
+            Message::RelocationBatch { .. } => 19,
+            Message::RelocationAck { .. } => 20,
         }
     }
 }
 
 /// The assignment of a joining instance: its Raft id and the master to copy from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct JoinAssignment {
     pub raft_id: RaftId,
     /// The master to copy from; None for a replicaset's first member.
     pub donor: Option<u64>,

@@ -42,4 +42,4 @@ mod terms;
 mod tiers;
 mod world;
 
-pub use world::{Report, run};
+pub use world::{ClusterReport, run};

@@ -1,27 +1,28 @@
 //! Bucket moves: drives the two state machines of the `sharding` crate on the masters of both sides, as the module
 //! does. The rows that they store or delete wait for the in-sync members like any others.
 
-use super::acks::Waiting;
+use super::acks::PendingAck;
 use super::journal::Transaction;
-use super::letter::Letter;
-use super::node::{Asker, Process, Then, number_of};
-use super::raft::Input;
+use super::letter::Message;
+use super::node::{OnDurable, Process, ProposalOrigin, number_of};
+use super::raft::RaftInput;
 use super::store::{Change, Key, WriteId};
 use super::terms::KEYS;
 use super::tiers::bucket_of;
 use super::world::World;
-use crate::invariants::Verdict;
-use catalog::relocation::Stage;
+use crate::invariants::CheckResult;
+use catalog::relocation::RelocationStage;
 use catalog::{Entry, Move, MoveId, Op, State};
 use sharding::moves::{
-    Answer, Destination, DestinationCommand, MoveView, Pull, Pulled, Source, SourceCommand, SourceState, Tenure,
+    Destination, DestinationCommand, MoveView, PullAction, PullRequest, PullResponse, Source, SourceCommand,
+    SourceState, Tenure,
 };
 use std::collections::BTreeMap;
 
 /// Maximum number of changed keys in one slice.
 const CHANGED_MAX: usize = 2;
 /// One in this many slices is truncated on its first delivery.
-const CUT_EVERY: u64 = 5;
+const TRUNCATE_EVERY: u64 = 5;
 
 /// Keys with their lists, or None where there is nothing.
 pub type Rows = Vec<(Key, Option<Vec<WriteId>>)>;
@@ -32,37 +33,37 @@ pub enum Step {
     Wiped,
     Stored(u64),
     /// The first part of a truncated slice.
-    Cut(u64),
+    Truncated(u64),
     Deleted,
     /// A batch of relocated rows: the sending machine and the batch number.
-    Parcel(u64, u64),
+    RelocationBatch(u64, u64),
     /// A master's part of a relocation's phase.
-    Part(Stage),
+    RelocationStage(RelocationStage),
 }
 
 /// A move from this instance.
-pub struct Leaving {
+pub struct OutgoingMove {
     tenure: Tenure,
     record: Move,
     keys: Vec<Key>,
     machine: Source<Key, Key>,
-    latest: Option<(Pulled<Key>, Rows)>,
+    latest: Option<(PullResponse<Key>, Rows)>,
 }
 
 /// A move to this instance.
-pub struct Arriving {
+pub struct IncomingMove {
     tenure: Tenure,
     record: Move,
     machine: Destination,
     is_busy: bool,
     /// The last slice that was truncated.
-    cut: u64,
+    truncated_slice: u64,
 }
 
 #[derive(Default)]
 pub struct Moves {
-    pub leaving: BTreeMap<MoveId, Leaving>,
-    pub arriving: BTreeMap<MoveId, Arriving>,
+    pub leaving: BTreeMap<MoveId, OutgoingMove>,
+    pub arriving: BTreeMap<MoveId, IncomingMove>,
 }
 
 impl Moves {
@@ -71,17 +72,17 @@ impl Moves {
         let home = process.record().map(|record| &record.replicaset);
         if home == Some(&record.from) {
             let leaving = self.leaving.get(&record.id);
-            return leaving.map_or((false, false), |one| (one.machine.reads(), one.machine.writes()));
+            return leaving.map_or((false, false), |one| (one.machine.serves_reads(), one.machine.serves_writes()));
         }
         let arriving = self.arriving.get(&record.id).filter(|_| home == Some(&record.to));
-        arriving.map_or((false, false), |one| (one.machine.reads(), one.machine.writes()))
+        arriving.map_or((false, false), |one| (one.machine.serves_reads(), one.machine.serves_writes()))
     }
 
     /// Records a client's write to a key.
-    pub fn wrote(&mut self, key: Key) {
+    pub fn record_write(&mut self, key: Key) {
         for one in self.leaving.values_mut().filter(|one| one.keys.contains(&key)) {
-            if one.machine.writes() {
-                one.machine.wrote(key);
+            if one.machine.serves_writes() {
+                one.machine.on_write(key);
             }
         }
     }
@@ -127,7 +128,7 @@ fn keys_of(state: &State, record: &Move) -> Vec<Key> {
 
 impl World {
     /// Updates the state machines of the moves after a catalog change.
-    pub fn follow_moves(&mut self, number: u64) -> Verdict {
+    pub fn follow_moves(&mut self, number: u64) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(me) = process.tenure() else {
             process.moves = Moves::default();
@@ -147,36 +148,37 @@ impl World {
                 let (tenure, record) = (me.clone(), record.clone());
                 leaving.insert(
                     record.id,
-                    Leaving { tenure, keys: keys_of(&state, &record), record, machine, latest: None },
+                    OutgoingMove { tenure, keys: keys_of(&state, &record), record, machine, latest: None },
                 );
             }
             if home.as_ref() == Some(&record.to) && !arriving.contains_key(&record.id) {
                 let (machine, command) = Destination::new(me.clone(), &seen);
                 let (tenure, record) = (me.clone(), record.clone());
                 commands.push((record.id, command));
-                arriving.insert(record.id, Arriving { tenure, record, machine, is_busy: false, cut: 0 });
+                arriving
+                    .insert(record.id, IncomingMove { tenure, record, machine, is_busy: false, truncated_slice: 0 });
             }
         }
         for one in leaving.values_mut() {
-            let orders = one.machine.applied(&view(&state, &one.record));
+            let orders = one.machine.on_applied(&view(&state, &one.record));
             deletes.extend(orders.contains(&SourceCommand::DeleteCopy).then_some(one.record.id));
         }
         leaving.retain(|id, _| state.placement.moves.contains_key(id));
         for one in arriving.values_mut() {
-            commands.push((one.record.id, one.machine.applied(&view(&state, &one.record))));
+            commands.push((one.record.id, one.machine.on_applied(&view(&state, &one.record))));
         }
         deletes.into_iter().for_each(|id| self.delete_copy(number, id));
-        commands.into_iter().try_for_each(|(id, command)| self.carry_move_out(number, id, command))
+        commands.into_iter().try_for_each(|(id, command)| self.run_move_command(number, id, command))
     }
 
     /// Repeats the requests of moves, which may have been lost.
-    pub fn move_on(&mut self, number: u64) -> Verdict {
+    pub fn retry_moves(&mut self, number: u64) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         let idle = process.moves.arriving.values().filter(|one| !one.is_busy);
-        let again: Vec<_> = idle.map(|one| (one.record.id, one.machine.again())).collect();
+        let again: Vec<_> = idle.map(|one| (one.record.id, one.machine.current_command())).collect();
         let done = process.moves.leaving.values().filter(|one| one.machine.state() == SourceState::Moved);
         let done: Vec<MoveId> = done.map(|one| one.record.id).collect();
-        again.into_iter().try_for_each(|(id, command)| self.carry_move_out(number, id, command))?;
+        again.into_iter().try_for_each(|(id, command)| self.run_move_command(number, id, command))?;
         done.into_iter().for_each(|id| self.delete_copy(number, id));
         Ok(())
     }
@@ -199,44 +201,47 @@ impl World {
         });
         let changes: Vec<Change> = changes.collect();
         let step = Some((id, step, tenure));
-        let waiting = Waiting { target, key: 0, list: vec![], floor: 0, is_write: false, since_us: now_us, step };
+        let waiting = PendingAck { target, key: 0, list: vec![], floor: 0, is_write: false, since_us: now_us, step };
         if changes.is_empty() {
-            self.write(number, Transaction { raft: None, rows: vec![], seen: None, then: Then::Write(waiting) });
+            self.write(
+                number,
+                Transaction { raft: None, rows: vec![], followed_term: None, on_durable: OnDurable::Write(waiting) },
+            );
         } else {
-            self.write_rows(number, changes, Then::Write(waiting));
+            self.write_rows(number, changes, OnDurable::Write(waiting));
         }
     }
 
     /// Continues a step whose rows are now on all in-sync members.
-    pub fn step_is_safe(&mut self, number: u64, id: MoveId, step: Step, tenure: &Tenure) -> Verdict {
+    pub fn on_step_acknowledged(&mut self, number: u64, id: MoveId, step: Step, tenure: &Tenure) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         if process.tenure().as_ref() != Some(tenure) {
             return Ok(());
         }
-        if let Step::Parcel(from, parcel) = step {
-            self.send(number, from, Letter::Receipt { parcel });
+        if let Step::RelocationBatch(from, parcel) = step {
+            self.send(number, from, Message::RelocationAck { batch: parcel });
             return Ok(());
         }
-        if let Step::Part(stage) = step {
-            return self.say_done(number, stage);
+        if let Step::RelocationStage(stage) = step {
+            return self.report_stage_done(number, stage);
         }
         if let Step::Deleted = step {
-            let orders = process.moves.leaving.get(&id).map_or(vec![], |one| one.machine.deleted());
+            let orders = process.moves.leaving.get(&id).map_or(vec![], |one| one.machine.on_deleted());
             let is_due = orders.contains(&SourceCommand::ProposeDone);
             return if is_due { self.propose(number, Op::MoveDone { id }) } else { Ok(()) };
         }
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
         one.is_busy = false;
         let command = match step {
-            Step::Wiped => one.machine.wiped(),
-            Step::Stored(slice) => one.machine.stored(slice),
-            Step::Cut(slice) => one.machine.interrupted(slice),
-            Step::Deleted | Step::Parcel(..) | Step::Part(_) => None,
+            Step::Wiped => one.machine.on_wiped(),
+            Step::Stored(slice) => one.machine.on_stored(slice),
+            Step::Truncated(slice) => one.machine.on_interrupted(slice),
+            Step::Deleted | Step::RelocationBatch(..) | Step::RelocationStage(_) => None,
         };
-        self.carry_move_out(number, id, command)
+        self.run_move_command(number, id, command)
     }
 
-    fn carry_move_out(&mut self, number: u64, id: MoveId, command: Option<DestinationCommand>) -> Verdict {
+    fn run_move_command(&mut self, number: u64, id: MoveId, command: Option<DestinationCommand>) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         let state = &process.state;
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
@@ -248,10 +253,10 @@ impl World {
                 self.change_rows(number, id, Step::Wiped, rows);
             }
             Some(DestinationCommand::Pull(pull)) => {
-                source.into_iter().for_each(|to| self.send(number, to, Letter::MovePull { id, pull: pull.clone() }));
+                source.into_iter().for_each(|to| self.send(number, to, Message::MovePull { id, pull: pull.clone() }));
             }
-            Some(DestinationCommand::AskRelease { finish_index }) => {
-                source.into_iter().for_each(|to| self.send(number, to, Letter::AskRelease { id, finish_index }));
+            Some(DestinationCommand::RequestRelease { finish_index }) => {
+                source.into_iter().for_each(|to| self.send(number, to, Message::RequestRelease { id, finish_index }));
             }
             Some(DestinationCommand::ProposeFinish { source, destination }) => {
                 return self.propose(number, Op::MoveFinish { id, source, destination });
@@ -263,20 +268,20 @@ impl World {
     }
 
     /// Sends a change to the leader that the instance knows; it may get lost.
-    pub fn propose(&mut self, number: u64, op: Op) -> Verdict {
+    pub fn propose(&mut self, number: u64, op: Op) -> CheckResult {
         let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(leader) = process.raft.leader() else { return Ok(()) };
         if leader == process.raft_id {
-            return self.put(number, Input::Propose { entry, asker: Asker::Nobody });
+            return self.push_input(number, RaftInput::Propose { entry, origin: ProposalOrigin::Detached });
         }
         let known = process.state.topology.instance_by_raft_id(leader).map(|leader| number_of(leader.name.as_str()));
-        known.into_iter().for_each(|to| self.send(number, to, Letter::Propose { call: 0, entry: entry.clone() }));
+        known.into_iter().for_each(|to| self.send(number, to, Message::Propose { call: 0, entry: entry.clone() }));
         Ok(())
     }
 
     /// Handles the destination's request for the next slice.
-    pub fn move_pulled(&mut self, number: u64, from: u64, id: MoveId, pull: &Pull) {
+    pub fn on_move_pull(&mut self, number: u64, from: u64, id: MoveId, pull: &PullRequest) {
         let Some(process) = self.process(number) else { return };
         let super::node::Process { moves, state, store, .. } = process;
         let Some(one) = moves.leaving.get_mut(&id) else { return };
@@ -296,59 +301,66 @@ impl World {
             },
         );
         let (pulled, rows) = match answer {
-            Answer::Send(pulled) => {
-                if let Pulled::Slice { changed, .. } = &pulled {
+            PullAction::Send(pulled) => {
+                if let PullResponse::Slice { changed, .. } = &pulled {
                     rows.extend(changed.iter().copied().map(row));
                     one.latest = Some((pulled.clone(), rows.clone()));
                 }
                 (pulled, rows)
             }
             // Resend with the current values of the rows.
-            Answer::SendAgain => match &one.latest {
+            PullAction::SendAgain => match &one.latest {
                 Some((pulled, rows)) => (pulled.clone(), rows.iter().map(|(key, _)| row(*key)).collect()),
                 None => return,
             },
-            Answer::Nothing => return,
+            PullAction::Ignore => return,
         };
-        self.send(number, from, Letter::MovePulled { id, pulled, rows });
+        self.send(number, from, Message::MovePulled { id, pulled, rows });
     }
 
     /// Handles a slice at the destination.
-    pub fn move_answered(&mut self, number: u64, id: MoveId, pulled: &Pulled<Key>, mut rows: Rows) -> Verdict {
+    pub fn on_move_slice(
+        &mut self,
+        number: u64,
+        id: MoveId,
+        pulled: &PullResponse<Key>,
+        mut rows: Rows,
+    ) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
-        match one.machine.answered(pulled) {
+        match one.machine.on_response(pulled) {
             Some(DestinationCommand::Store { number: slice }) => {
                 one.is_busy = true;
-                let is_cut = rows.len() > 1 && (id + slice).is_multiple_of(CUT_EVERY) && one.cut != slice;
+                let is_cut =
+                    rows.len() > 1 && (id + slice).is_multiple_of(TRUNCATE_EVERY) && one.truncated_slice != slice;
                 if is_cut {
-                    one.cut = slice;
+                    one.truncated_slice = slice;
                     rows.truncate(1);
                 }
-                let step = if is_cut { Step::Cut(slice) } else { Step::Stored(slice) };
+                let step = if is_cut { Step::Truncated(slice) } else { Step::Stored(slice) };
                 self.change_rows(number, id, step, rows);
                 Ok(())
             }
-            command => self.carry_move_out(number, id, command),
+            command => self.run_move_command(number, id, command),
         }
     }
 
     /// Handles the destination's request to confirm that the source has stopped serving the buckets.
-    pub fn release_asked(&mut self, number: u64, from: u64, id: MoveId, finish_index: u64) {
+    pub fn on_release_request(&mut self, number: u64, from: u64, id: MoveId, finish_index: u64) {
         let Some(process) = self.process(number) else { return };
         let is_released = match process.moves.leaving.get(&id) {
             Some(one) => one.machine.may_release(&view(&process.state, &one.record), finish_index),
             None => process.state.index >= finish_index,
         };
         if is_released {
-            self.send(number, from, Letter::Released { id });
+            self.send(number, from, Message::Released { id });
         }
     }
 
-    pub fn released(&mut self, number: u64, id: MoveId) {
+    pub fn on_released(&mut self, number: u64, id: MoveId) {
         let Some(one) = self.process(number).and_then(|process| process.moves.arriving.get_mut(&id)) else { return };
-        if !one.machine.writes() && one.machine.reads() {
-            one.machine.released();
+        if !one.machine.serves_writes() && one.machine.serves_reads() {
+            one.machine.on_released();
             self.report.moves += 1;
         }
     }

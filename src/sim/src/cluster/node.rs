@@ -4,11 +4,11 @@ use super::acks::Acks;
 use super::journal::Journal;
 use super::letter::CallId;
 use super::moves::Moves;
-use super::office::Office;
+use super::office::LeaderState;
 use super::store::Store;
-use catalog::{Instance, Newcomer, Replicaset, State};
-use consensus::{Node as Raft, Outgoing};
-use governor::{Fenced, Follows, Observed, SchemaReport};
+use catalog::{Instance, JoiningInstance, Replicaset, State};
+use consensus::{Node as Raft, OutgoingMessage};
+use governor::{FenceReport, InstanceReport, SchemaReport, Upstream};
 use model::{Format, InstanceName, RaftId, TierName};
 use replication::Vclock;
 use std::collections::{BTreeMap, VecDeque};
@@ -31,7 +31,7 @@ impl Clock {
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// Counts how often the instance discarded its data.
-    pub life: u64,
+    pub generation: u64,
     /// The UUID of the data that it discarded, until it has joined again.
     pub replaces: Option<String>,
     pub raft_id: Option<RaftId>,
@@ -42,9 +42,9 @@ pub struct Node {
     pub tier: TierName,
     pub failure_domain: BTreeMap<String, String>,
     pub identity: Identity,
-    pub folder: super::identity::Folder,
-    pub disk: Journal<Then>,
-    pub run: Run,
+    pub folder: super::identity::FolderState,
+    pub disk: Journal<OnDurable>,
+    pub run: ProcessState,
     /// The number of process starts. Events for an earlier process are ignored.
     pub starts: u64,
     /// The newest format that the build on this machine reads.
@@ -55,7 +55,7 @@ pub struct Node {
     pub clock: Clock,
 }
 
-pub enum Run {
+pub enum ProcessState {
     Down,
     /// A process without data asks for its replicaset, then for a copy.
     Joining(Joining),
@@ -71,10 +71,10 @@ pub struct Joining {
 
 /// The action that a process takes once one of its writes is durable.
 #[derive(Clone, Debug)]
-pub enum Then {
-    Raft(Box<Written>),
+pub enum OnDurable {
+    Raft(Box<PersistedReady>),
     /// A client's write, or rows that were pulled.
-    Write(super::acks::Waiting),
+    Write(super::acks::PendingAck),
     Pulled,
     Written,
     Copied {
@@ -86,36 +86,36 @@ pub enum Then {
         term: u64,
     },
     Followed {
-        follows: Follows,
+        follows: Upstream,
     },
-    Noted {
-        follows: Follows,
+    TermRecorded {
+        follows: Upstream,
         term: u64,
     },
-    Led {
+    TookOver {
         term: u64,
     },
 }
 
 /// The remaining work of a `Ready`, to do once it is on disk.
 #[derive(Clone, Debug)]
-pub struct Written {
+pub struct PersistedReady {
     pub number: u64,
-    pub messages: Vec<Outgoing>,
+    pub messages: Vec<OutgoingMessage>,
     pub is_snapshot_wanted: bool,
     pub leads: Option<u64>,
     pub reads: Vec<u64>,
     pub snapshot: Option<(u64, Vec<u8>)>,
-    pub committed: Vec<consensus::Committed>,
+    pub committed: Vec<consensus::CommittedEntry>,
 }
 
 /// The origin of a proposal, which receives its outcome.
 #[derive(Clone, Debug)]
-pub enum Asker {
-    Nobody,
+pub enum ProposalOrigin {
+    Detached,
     Governor { key: String },
     Other { to: u64, call: CallId },
-    Newcomer { to: u64, call: CallId, name: InstanceName },
+    JoiningInstance { to: u64, call: CallId, name: InstanceName },
     Announcement,
 }
 
@@ -136,45 +136,45 @@ pub struct Process {
     /// The catalog as it is published.
     pub state: State,
     /// Inputs that are queued while the Raft node waits for the disk.
-    pub inbox: VecDeque<super::raft::Input>,
+    pub inbox: VecDeque<super::raft::RaftInput>,
     pub is_writing: bool,
     pub commit_seen: u64,
-    pub proposals: BTreeMap<u64, (u64, Asker)>,
+    pub proposals: BTreeMap<u64, (u64, ProposalOrigin)>,
     pub store: Store,
     /// The incarnation that the cluster assigned to this process; 0 until then.
     pub incarnation: u64,
     /// Whether it joined and copied its rows in this incarnation.
-    pub is_newcomer: bool,
+    pub has_just_joined: bool,
     /// Whether the instance founded the cluster.
     pub is_founder: bool,
     /// The pending announcement to the cluster: its time, its call id and, once applied, its log index.
     pub announced: Option<(u64, CallId, Option<u64>)>,
     pub is_writable: bool,
     pub lease_end_us: u64,
-    pub follows: Follows,
-    pub fenced: Option<Fenced>,
+    pub follows: Upstream,
+    pub fenced: Option<FenceReport>,
     pub schema: Option<SchemaReport>,
-    pub is_stray: bool,
+    pub is_diverged: bool,
     /// Whether a change of the master that it follows is under way.
     pub is_changing: bool,
     pub fencing: Option<Fencing>,
     /// The pending request for rows: its call id and start time.
     pub pull: Option<(CallId, u64)>,
     /// The time of the master's last response.
-    pub heard_master_us: Option<u64>,
+    pub master_contact_us: Option<u64>,
     pub acks: Acks,
     pub moves: Moves,
-    pub relocating: super::relocation::Relocating,
-    pub tenant: super::roles::Tenant,
+    pub relocating: super::relocation::RelocationState,
+    pub singleton: super::roles::SingletonState,
     /// The last report sent to each instance that acts as leader. `pending_reports` has their waiting requests, with
     /// arrival times.
-    pub told: BTreeMap<u64, Observed>,
-    pub held: BTreeMap<u64, (CallId, u64)>,
+    pub last_reports: BTreeMap<u64, InstanceReport>,
+    pub pending_reports: BTreeMap<u64, (CallId, u64)>,
     /// Whether a report of this incarnation said that it is ready.
     pub was_ready: bool,
     /// Admitted instances that wait for a master to copy from.
-    pub placing: Vec<(u64, CallId, InstanceName, u64)>,
-    pub office: Option<Office>,
+    pub pending_joins: Vec<(u64, CallId, InstanceName, u64)>,
+    pub leader_state: Option<LeaderState>,
 }
 
 impl Process {
@@ -201,25 +201,25 @@ impl Process {
 
 impl Node {
     pub fn uuid(&self) -> String {
-        uuid(self.number, self.identity.life)
+        uuid(self.number, self.identity.generation)
     }
 
     pub fn process(&self) -> Option<&Process> {
         match &self.run {
-            Run::Member(process) => Some(process),
-            Run::Down | Run::Joining(_) => None,
+            ProcessState::Member(process) => Some(process),
+            ProcessState::Down | ProcessState::Joining(_) => None,
         }
     }
 
     pub fn process_mut(&mut self) -> Option<&mut Process> {
         match &mut self.run {
-            Run::Member(process) => Some(process),
-            Run::Down | Run::Joining(_) => None,
+            ProcessState::Member(process) => Some(process),
+            ProcessState::Down | ProcessState::Joining(_) => None,
         }
     }
 
     pub fn is_up(&self) -> bool {
-        !matches!(self.run, Run::Down)
+        !matches!(self.run, ProcessState::Down)
     }
 
     /// Writes the initial data of a cluster's first instance.
@@ -232,21 +232,21 @@ impl Node {
 
     /// Stops the process and empties the disk. `replaces` is the old UUID that the next process presents when it joins.
     pub fn discard_data(&mut self, replaces: Option<String>) {
-        self.identity = Identity { life: self.identity.life + 1, replaces, raft_id: None };
-        (self.disk, self.run) = (Journal::default(), Run::Down);
+        self.identity = Identity { generation: self.identity.generation + 1, replaces, raft_id: None };
+        (self.disk, self.run) = (Journal::default(), ProcessState::Down);
     }
 
     /// Returns the description with which the instance joins.
-    pub fn newcomer(&self) -> Newcomer {
-        Newcomer {
+    pub fn joining_instance(&self) -> JoiningInstance {
+        JoiningInstance {
             name: name_of(self.number),
             uuid: self.uuid(),
             address: address_of(self.number),
             failure_domain: self.failure_domain.clone(),
             lost_power: false,
             labels: Default::default(),
-            succeeds: None,
-            reads: self.reads,
+            predecessor: None,
+            max_format: self.reads,
         }
     }
 }

@@ -2,57 +2,57 @@
 //! node is paused, and the catalog is published once it is on disk.
 
 use super::journal::Transaction;
-use super::letter::Letter;
-use super::node::{Asker, Then, Written};
+use super::letter::Message;
+use super::node::{OnDurable, PersistedReady, ProposalOrigin};
 use super::world::{Event, World, text};
 use crate::disk::Transaction as RaftTransaction;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use catalog::{Entry, Outcome, State};
-use consensus::{Committed, Outgoing, Payload, Ready, Role, describe};
+use consensus::{CommittedEntry, EntryPayload, OutgoingMessage, Ready, Role, describe};
 use model::{Code, Error, Format, RaftId};
 
 /// An input for the Raft node.
 #[derive(Clone, Debug)]
-pub enum Input {
+pub enum RaftInput {
     Message(Vec<u8>),
     Tick,
-    Propose { entry: Vec<u8>, asker: Asker },
+    Propose { entry: Vec<u8>, origin: ProposalOrigin },
     Members { voters: Vec<RaftId>, learners: Vec<RaftId> },
     Read(u64),
     Transfer(RaftId),
     Unreachable(RaftId),
-    SnapshotFate { to: RaftId, is_sent: bool },
+    SnapshotOutcome { to: RaftId, is_sent: bool },
     Campaign,
 }
 
 impl World {
-    pub fn put(&mut self, number: u64, input: Input) -> Verdict {
+    pub fn push_input(&mut self, number: u64, input: RaftInput) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         process.inbox.push_back(input);
         self.drive(number)
     }
 
     /// Processes the node's inputs and `Ready`s, up to the next disk write.
-    pub fn drive(&mut self, number: u64) -> Verdict {
+    pub fn drive(&mut self, number: u64) -> CheckResult {
         loop {
             let Some(process) = self.process(number).filter(|process| !process.is_writing) else { return Ok(()) };
             if let Some(input) = process.inbox.pop_front() {
-                self.take(number, input)?;
+                self.handle_input(number, input)?;
                 continue;
             }
             if !process.raft.has_ready() {
                 return Ok(());
             }
             let ready = process.raft.ready().map_err(text)?;
-            self.carry_out(number, ready)?;
+            self.process_ready(number, ready)?;
         }
     }
 
-    fn take(&mut self, number: u64, input: Input) -> Verdict {
+    fn handle_input(&mut self, number: u64, input: RaftInput) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft = &mut process.raft;
         match input {
-            Input::Message(bytes) => match raft.step(&bytes) {
+            RaftInput::Message(bytes) => match raft.step(&bytes) {
                 Err(error) if error.code == Code::Corrupted => return Err(format!("durability: i{number}: {error}")),
                 // A read that reaches a former leader is retried.
                 Err(error) if !error.message.ends_with("it is a read for the leader") => {
@@ -60,36 +60,36 @@ impl World {
                 }
                 _ => {}
             },
-            Input::Tick => raft.tick().map_err(text)?,
-            Input::Propose { entry, asker } => match raft.propose(entry, Vec::new()) {
+            RaftInput::Tick => raft.tick().map_err(text)?,
+            RaftInput::Propose { entry, origin: asker } => match raft.propose(entry, Vec::new()) {
                 Ok(position) => {
                     let lost = process.proposals.insert(position.index, (position.term, asker));
-                    return lost.map_or(Ok(()), |(_, asker)| self.answer_proposal(number, asker, None));
+                    return lost.map_or(Ok(()), |(_, asker)| self.finish_proposal(number, asker, None));
                 }
-                Err(_) => return self.answer_proposal(number, asker, None),
+                Err(_) => return self.finish_proposal(number, asker, None),
             },
             // Another change may be under way, or another leader: the governor plans again.
-            Input::Members { voters, learners } => _ = raft.propose_members(&voters, &learners, Vec::new()),
-            Input::Read(context) => _ = raft.read_index(context),
-            Input::Transfer(to) => _ = raft.transfer_leader(to),
-            Input::Unreachable(to) => raft.unreachable(to).map_err(text)?,
-            Input::SnapshotFate { to, is_sent: true } => raft.snapshot_finished(to).map_err(text)?,
-            Input::SnapshotFate { to, is_sent: false } => raft.snapshot_failed(to).map_err(text)?,
-            Input::Campaign => _ = raft.campaign(),
+            RaftInput::Members { voters, learners } => _ = raft.propose_members(&voters, &learners, Vec::new()),
+            RaftInput::Read(context) => _ = raft.read_index(context),
+            RaftInput::Transfer(to) => _ = raft.transfer_leader(to),
+            RaftInput::Unreachable(to) => raft.unreachable(to).map_err(text)?,
+            RaftInput::SnapshotOutcome { to, is_sent: true } => raft.snapshot_finished(to).map_err(text)?,
+            RaftInput::SnapshotOutcome { to, is_sent: false } => raft.snapshot_failed(to).map_err(text)?,
+            RaftInput::Campaign => _ = raft.campaign(),
         }
         Ok(())
     }
 
-    fn carry_out(&mut self, number: u64, mut ready: Ready) -> Verdict {
+    fn process_ready(&mut self, number: u64, mut ready: Ready) -> CheckResult {
         self.observe(number, &ready)?;
-        self.post(number, std::mem::take(&mut ready.messages));
+        self.send_raft_messages(number, std::mem::take(&mut ready.messages));
         let has_writes = ready.has_writes();
         let mut transaction = RaftTransaction::default();
         let snapshot = ready.snapshot.take().map(|snapshot| (snapshot.position.index, snapshot.data));
         transaction.snapshot = snapshot.as_ref().map(|(_, bytes)| (bytes.clone(), 0));
         transaction.commands = ready.committed.iter().filter_map(command).collect();
         transaction.persist = std::mem::take(&mut ready.persist);
-        let written = Written {
+        let written = PersistedReady {
             number: ready.number,
             messages: ready.messages_after,
             is_snapshot_wanted: ready.snapshot_wanted,
@@ -99,30 +99,33 @@ impl World {
             committed: ready.committed,
         };
         if !has_writes {
-            return self.raft_written(number, written);
+            return self.on_ready_durable(number, written);
         }
         if let Some(process) = self.process(number) {
             process.is_writing = true;
         }
-        let then = Then::Raft(Box::new(written));
-        self.write(number, Transaction { raft: Some(transaction), rows: vec![], seen: None, then });
+        let then = OnDurable::Raft(Box::new(written));
+        self.write(
+            number,
+            Transaction { raft: Some(transaction), rows: vec![], followed_term: None, on_durable: then },
+        );
         Ok(())
     }
 
     /// Reports the node's leadership and commit index to the invariants.
-    fn observe(&mut self, number: u64, ready: &Ready) -> Verdict {
+    fn observe(&mut self, number: u64, ready: &Ready) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_in_second_cluster()) else { return Ok(()) };
         let start = node.starts;
         let Some(process) = node.process_mut() else { return Ok(()) };
         let (raft_id, term) = (process.raft_id, process.raft.term());
         // Only a leader sends messages before their contents are durable.
         if !ready.messages.is_empty() {
-            self.promises.one_leader.leads(raft_id, start, term)?;
+            self.invariants.one_leader.check_leader(raft_id, start, term)?;
         }
         let Some(process) = self.nodes.get_mut(&number).and_then(super::node::Node::process_mut) else { return Ok(()) };
         for index in process.commit_seen + 1..=process.raft.commit() {
             if let Some(position) = process.raft.position(index) {
-                self.promises.commit.committed(raft_id, position)?;
+                self.invariants.commit.check_commit(raft_id, position)?;
             }
         }
         process.commit_seen = process.raft.commit();
@@ -130,7 +133,7 @@ impl World {
     }
 
     /// Finishes a `Ready` whose writes are now on disk.
-    pub fn raft_written(&mut self, number: u64, written: Written) -> Verdict {
+    pub fn on_ready_durable(&mut self, number: u64, written: PersistedReady) -> CheckResult {
         let start = self.nodes.get(&number).map_or(0, |node| node.starts);
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
@@ -143,7 +146,7 @@ impl World {
         for entry in written.committed {
             self.apply(number, entry)?;
         }
-        let log_entries_max = self.terms.log_entries_max;
+        let log_entries_max = self.scenario.log_entries_max;
         let rows = self.nodes.get(&number).map_or(0, |node| node.disk.image.raft.rows.len() as u64);
         let Some(process) = self.process(number) else { return Ok(()) };
         let applied = process.raft.applied();
@@ -155,13 +158,13 @@ impl World {
             process.raft.compact(applied.saturating_sub(log_entries_max / 2)).map_err(text)?;
         }
         if !self.is_in_second_cluster(number) {
-            self.promises.durability.made_durable(raft_id, applied);
-            written.leads.map_or(Ok(()), |term| self.promises.one_leader.leads(raft_id, start, term))?;
+            self.invariants.durability.record_durable(raft_id, applied);
+            written.leads.map_or(Ok(()), |term| self.invariants.one_leader.check_leader(raft_id, start, term))?;
         }
-        self.post(number, written.messages);
+        self.send_raft_messages(number, written.messages);
         for context in written.reads {
             self.round_confirmed(number, context);
-            self.seat_confirmed(number, context);
+            self.on_lease_confirmed(number, context);
         }
         if has_changes {
             self.on_change(number)?;
@@ -169,7 +172,7 @@ impl World {
         Ok(())
     }
 
-    fn load(&mut self, number: u64, index: u64, bytes: &[u8]) -> Verdict {
+    fn load(&mut self, number: u64, index: u64, bytes: &[u8]) -> CheckResult {
         let state = State::from_bytes(bytes, self.reads(number)).map_err(unreadable)?;
         let digest = digest(&state)?;
         let Some(process) = self.process(number) else { return Ok(()) };
@@ -178,7 +181,7 @@ impl World {
         let lost = process.proposals.split_off(&(index + 1));
         let passed = std::mem::replace(&mut process.proposals, lost);
         self.report.snapshots += 1;
-        self.promises.agreement.starts_at(raft_id, index, digest)?;
+        self.invariants.agreement.check_start(raft_id, index, digest)?;
         // The outcome of these proposals is unknown; their callers find out from the catalog.
         drop(passed);
         Ok(())
@@ -188,12 +191,12 @@ impl World {
         self.nodes.get(&number).map_or(Format::FIRST, |node| node.reads)
     }
 
-    fn apply(&mut self, number: u64, entry: Committed) -> Verdict {
+    fn apply(&mut self, number: u64, entry: CommittedEntry) -> CheckResult {
         let (position, reads) = (entry.position, self.reads(number));
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
         let mut applied = None;
-        if let Payload::Data { data, .. } = &entry.payload {
+        if let EntryPayload::Data { data, .. } = &entry.payload {
             let decoded = Entry::from_bytes(data, reads).map_err(unreadable)?;
             applied =
                 matches!(process.state.apply(position.index, &decoded), Outcome::Applied { .. }).then_some(decoded.op);
@@ -201,30 +204,32 @@ impl World {
         let digest = digest(&process.state)?;
         let asker = process.proposals.remove(&position.index);
         if !self.is_in_second_cluster(number) {
-            self.promises.agreement.applies(raft_id, position, digest)?;
+            self.invariants.agreement.check_apply(raft_id, position, digest)?;
         }
         if let Some((op, state)) =
             applied.as_ref().zip(self.nodes.get(&number).and_then(|node| Some(&node.member()?.state)))
         {
-            self.promises.in_sync.stands(&state.topology, |name| state.has_tiers() && !state.needs(name))?;
-            self.promises.copies.after(op, state)?;
+            self.invariants
+                .in_sync
+                .check(&state.topology, |name| state.has_tiers() && !state.needs_replicaset(name))?;
+            self.invariants.copies.check_after_op(op, state)?;
         }
         let Some((term, asker)) = asker else { return Ok(()) };
         let index = Some(position.index).filter(|_| term == position.term && applied.is_some());
-        self.answer_proposal(number, asker, index)
+        self.finish_proposal(number, asker, index)
     }
 
     /// Reports the outcome of a proposal to its origin.
-    fn answer_proposal(&mut self, number: u64, asker: Asker, index: Option<u64>) -> Verdict {
+    fn finish_proposal(&mut self, number: u64, asker: ProposalOrigin, index: Option<u64>) -> CheckResult {
         match asker {
-            Asker::Nobody => {}
-            Asker::Governor { key } => self.step_ended(number, &key, index.is_some()),
-            Asker::Other { to, call } => self.send(number, to, Letter::Proposed { call, index }),
-            Asker::Newcomer { to, call, name } => {
+            ProposalOrigin::Detached => {}
+            ProposalOrigin::Governor { key } => self.step_ended(number, &key, index.is_some()),
+            ProposalOrigin::Other { to, call } => self.send(number, to, Message::Proposed { call, index }),
+            ProposalOrigin::JoiningInstance { to, call, name } => {
                 let Some((process, index)) = self.process(number).zip(index) else { return Ok(()) };
-                process.placing.push((to, call, name, index));
+                process.pending_joins.push((to, call, name, index));
             }
-            Asker::Announcement => {
+            ProposalOrigin::Announcement => {
                 let Some(process) = self.process(number) else { return Ok(()) };
                 process.announced =
                     process.announced.take().zip(index).map(|((at, call, _), index)| (at, call, Some(index)));
@@ -234,15 +239,15 @@ impl World {
     }
 
     /// Sends Raft messages to the instances that currently have the target Raft ids.
-    fn post(&mut self, number: u64, messages: Vec<Outgoing>) {
-        for Outgoing { to, bytes, is_snapshot, .. } in messages {
+    fn send_raft_messages(&mut self, number: u64, messages: Vec<OutgoingMessage>) {
+        for OutgoingMessage { to, bytes, is_snapshot, .. } in messages {
             let target = self.nodes.values().find(|node| node.identity.raft_id == Some(to)).map(|node| node.number);
             let Some(target) = target else { continue };
-            let is_lost = !self.send_out(number, target, Letter::Raft { to, bytes, is_snapshot });
+            let is_lost = !self.try_send(number, target, Message::Raft { to, bytes, is_snapshot });
             if is_lost && self.rng.chance(1, 2) {
                 let input = match is_snapshot {
-                    true => Input::SnapshotFate { to, is_sent: false },
-                    false => Input::Unreachable(to),
+                    true => RaftInput::SnapshotOutcome { to, is_sent: false },
+                    false => RaftInput::Unreachable(to),
                 };
                 let start = self.nodes.get(&number).map_or(0, |node| node.starts);
                 self.queue.schedule(self.now_us + 1_000, Event::Input { number, start, input });
@@ -251,9 +256,9 @@ impl World {
     }
 }
 
-fn command(entry: &Committed) -> Option<(u64, Vec<u8>)> {
+fn command(entry: &CommittedEntry) -> Option<(u64, Vec<u8>)> {
     match &entry.payload {
-        Payload::Data { data, .. } => Some((entry.position.index, data.clone())),
+        EntryPayload::Data { data, .. } => Some((entry.position.index, data.clone())),
         _ => None,
     }
 }

@@ -3,8 +3,8 @@
 use super::node::Node;
 use super::terms::KEYS;
 use super::world::World;
-use crate::invariants::Verdict;
-use crate::invariants::rest::UNREST_MAX_US;
+use crate::invariants::CheckResult;
+use crate::invariants::rest::CONVERGENCE_MAX_US;
 use catalog::InstanceState;
 use std::collections::BTreeMap;
 
@@ -15,40 +15,40 @@ const RECOVERY_MAX_US: u64 = 60_000_000;
 impl World {
     /// Returns the time limit for recovery, which is longer when tiers may need rebalancing.
     pub fn recovery_max_us(&self) -> u64 {
-        RECOVERY_MAX_US + if self.options.has_tiers { UNREST_MAX_US } else { 0 }
+        RECOVERY_MAX_US + if self.options.has_tiers { CONVERGENCE_MAX_US } else { 0 }
     }
 
     /// Returns whether the cluster has recovered, and if so runs the final checks.
     pub fn probe(&mut self) -> Result<bool, String> {
-        let missing = self.missing();
+        let missing = self.unmet_condition();
         if let Some(healed) = &self.healed {
-            healed.recovers(self.now_us, missing.as_deref())?;
+            healed.check(self.now_us, missing.as_deref())?;
         }
         let leader = self.leader().and_then(|leader| self.nodes.get(&leader)?.process());
         if let Some(leader) = leader.filter(|_| self.options.has_tiers) {
-            let healed_us = self.now_us - self.terms.faulty_us;
-            self.promises.rest.stands_at(leader.state.version, healed_us)?;
-            if missing.is_some() || !self.promises.rest.is_reached(healed_us) {
+            let healed_us = self.now_us - self.scenario.faulty_us;
+            self.invariants.quiescence.check_version(leader.state.version, healed_us)?;
+            if missing.is_some() || !self.invariants.quiescence.is_reached(healed_us) {
                 return Ok(false);
             }
-            self.promises.copies.at_rest(&leader.state)?;
+            self.invariants.copies.check_when_idle(&leader.state)?;
         }
         if missing.is_some() {
             return Ok(false);
         }
-        self.report.recovery_us = self.now_us - self.terms.faulty_us;
+        self.report.recovery_us = self.now_us - self.scenario.faulty_us;
         self.check_lists()?;
         self.check_tasks()?;
         Ok(true)
     }
 
     /// Whether every key has been written since the faults stopped. Clients then pause, so that the replicas converge.
-    pub fn is_resting(&self) -> bool {
+    pub fn are_clients_paused(&self) -> bool {
         self.written_since_heal.len() as u64 == KEYS
     }
 
     /// Describes the first recovery condition that does not hold yet.
-    fn missing(&self) -> Option<String> {
+    fn unmet_condition(&self) -> Option<String> {
         let Some(leader) = self.leader().and_then(|leader| self.nodes.get(&leader)?.process()) else {
             return Some("there is no leader".into());
         };
@@ -63,7 +63,7 @@ impl World {
                 Some(record) if record.is_online() => {}
                 record => {
                     let state = record.map(|record| record.state).unwrap_or(InstanceState::Joining);
-                    return Some(format!("i{number} is {}: {}", state.name(), why(process)));
+                    return Some(format!("i{number} is {}: {}", state.name(), describe_process(process)));
                 }
             }
         }
@@ -74,7 +74,7 @@ impl World {
                 return Some(format!("{} has {:?} in sync of {members}", replicaset.name, replicaset.in_sync));
             }
         }
-        if !self.is_resting() {
+        if !self.are_clients_paused() {
             return Some(format!("only the keys {:?} of {KEYS} could be written", self.written_since_heal));
         }
         if !leader.state.placement.moves.is_empty() {
@@ -98,11 +98,11 @@ impl World {
         if !self.is_role_at_rest(&leader.state) {
             return Some("the role is being deployed, or is not running".into());
         }
-        self.unequal()
+        self.replica_mismatch()
     }
 
     /// Describes two members of a replicaset whose rows differ, if there are any.
-    fn unequal(&self) -> Option<String> {
+    fn replica_mismatch(&self) -> Option<String> {
         let mut first: BTreeMap<_, &Node> = BTreeMap::new();
         for node in self.nodes.values() {
             let Some(record) = node.process().and_then(|process| process.record()) else { continue };
@@ -119,7 +119,7 @@ impl World {
     }
 
     /// Checks that the masters have all data that any client has seen.
-    fn check_lists(&mut self) -> Verdict {
+    fn check_lists(&mut self) -> CheckResult {
         for key in 0..KEYS {
             let owners: Vec<Vec<u64>> = self
                 .nodes
@@ -128,19 +128,19 @@ impl World {
                 .map(|node| node.disk.image.store.list(key).to_vec())
                 .collect();
             for list in owners {
-                self.promises.acknowledged.shows(key, self.promises.acknowledged.floor(key), &list)?;
+                self.invariants.acknowledged.check_result(key, self.invariants.acknowledged.floor(key), &list)?;
             }
         }
         Ok(())
     }
 }
 
-fn why(process: &super::node::Process) -> String {
+fn describe_process(process: &super::node::Process) -> String {
     format!(
         "incarnation {}, record {:?}, diverged {}, follows {}@{}",
         process.incarnation,
         process.record().map(|record| record.incarnation),
-        process.is_stray,
+        process.is_diverged,
         process.follows.peers.first().map_or("nobody", String::as_str),
         process.follows.term,
     )

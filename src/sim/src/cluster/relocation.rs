@@ -1,33 +1,33 @@
-//! Relocation of keys to another tier: drives the catalog's phases and its `Gate` as the module does.
+//! Relocation of keys to another tier: drives the catalog's phases and its `StaleBatchFilter` as the module does.
 
-use super::letter::Letter;
+use super::letter::Message;
 use super::moves::{Rows, Step};
 use super::node::{Process, number_of};
 use super::store::Key;
 use super::terms::KEYS;
 use super::tiers::{TABLE, bucket_by, bucket_of};
 use super::world::World;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
-use catalog::relocation::{Envelope, Gate, Phase, Stage};
-use catalog::{Op, State, Upkeep};
+use catalog::relocation::{RelocationHeader, RelocationPhase, RelocationStage, StaleBatchFilter};
+use catalog::{Op, PlacementOp, State};
 use model::ReplicasetName;
 use sharding::Tenure;
 use std::collections::{BTreeMap, BTreeSet};
 
-const PARCEL_KEYS: usize = 2;
+const BATCH_KEYS_MAX: usize = 2;
 /// A request is repeated after this long without a response.
-const AGAIN_US: u64 = 200_000;
+const RETRY_US: u64 = 200_000;
 const SEALED_US: u64 = 600_000;
 
 #[derive(Default)]
-pub struct Relocating {
-    gate: Gate,
+pub struct RelocationState {
+    gate: StaleBatchFilter,
     sender: Option<Sender>,
     /// The stage in which this process sealed its keys, and when.
-    seal: Option<(Stage, u64)>,
+    seal: Option<(RelocationStage, u64)>,
     /// The stage that this process last reported to the catalog, and when.
-    told: Option<(Stage, u64)>,
+    last_reported: Option<(RelocationStage, u64)>,
 }
 
 struct Sender {
@@ -41,22 +41,22 @@ struct Sender {
     flight: Option<(u64, Vec<Key>, u64)>,
 }
 
-impl Relocating {
+impl RelocationState {
     pub fn is_sealed(&self, state: &State) -> bool {
         self.seal.zip(state.placement.relocation.as_ref()).is_some_and(|((stage, _), now)| stage == now.stage())
     }
 
     /// Records a client's write to a key.
-    pub fn wrote(&mut self, key: Key) {
+    pub fn record_write(&mut self, key: Key) {
         if let Some(sender) = self.sender.as_mut().filter(|sender| sender.leavers.contains_key(&key)) {
             sender.changed.insert(key);
         }
     }
 
     /// Whether a stage should be reported to the catalog now.
-    fn is_due(&mut self, stage: Stage, now_us: u64) -> bool {
-        let is_due = self.told.is_none_or(|(told, at_us)| told != stage || now_us >= at_us + AGAIN_US);
-        self.told = if is_due { Some((stage, now_us)) } else { self.told };
+    fn is_due(&mut self, stage: RelocationStage, now_us: u64) -> bool {
+        let is_due = self.last_reported.is_none_or(|(told, at_us)| told != stage || now_us >= at_us + RETRY_US);
+        self.last_reported = if is_due { Some((stage, now_us)) } else { self.last_reported };
         is_due
     }
 }
@@ -76,7 +76,7 @@ impl Sender {
 
 impl World {
     /// Performs a master's next action in the relocation.
-    pub fn relocate(&mut self, number: u64) -> Verdict {
+    pub fn relocate(&mut self, number: u64) -> CheckResult {
         let (now_us, seals) = (self.now_us, self.options.defect != Some(Defect::SwitchesUnsealed));
         let Some(process) = self.process(number).filter(|process| process.is_writable) else { return Ok(()) };
         let Some(relocation) = process.state.placement.relocation.clone() else { return Ok(()) };
@@ -84,13 +84,13 @@ impl World {
             return Ok(());
         };
         let Process { state, relocating, store, .. } = process;
-        let (stage, is_awaited) = (relocation.stage(), state.awaited(&relocation).contains(&home));
+        let (stage, is_awaited) = (relocation.stage(), state.pending_replicasets(&relocation).contains(&home));
         if !relocation.is_undecided() {
             if is_awaited && relocating.is_due(stage, now_us) {
                 let tier = state.topology.replicasets.get(&home).and_then(|home| state.placement.map(&home.tier));
                 let is_copy = |key: &&Key| bucket_of(state, **key).and_then(|bucket| tier?.owner(bucket)).is_none();
                 let copies = store.lists.keys().filter(is_copy).map(|key| (*key, None)).collect();
-                self.change_rows(number, relocation.id, Step::Part(stage), copies);
+                self.change_rows(number, relocation.id, Step::RelocationStage(stage), copies);
             }
             return Ok(());
         }
@@ -105,57 +105,66 @@ impl World {
         let sealed_us = relocating.seal.filter(|_| relocating.is_sealed(state)).map(|(_, at_us)| now_us - at_us);
         match relocation.phase {
             _ if !is_copied => {}
-            Phase::Sealing if sealed_us.is_none() && seals => {
+            RelocationPhase::Sealing if sealed_us.is_none() && seals => {
                 relocating.seal = Some((stage, now_us));
                 self.report.seals += 1;
             }
-            Phase::Sealing if sealed_us > Some(SEALED_US) && relocating.is_due(stage, now_us) => {
-                self.propose(number, Op::Upkeep(Upkeep::Reopen { id: relocation.id, round: relocation.round }))?;
+            RelocationPhase::Sealing if sealed_us > Some(SEALED_US) && relocating.is_due(stage, now_us) => {
+                self.propose(
+                    number,
+                    Op::Placement(PlacementOp::Reopen { id: relocation.id, round: relocation.round }),
+                )?;
             }
-            phase if is_awaited && (is_even || phase == Phase::Copying) && relocating.is_due(stage, now_us) => {
-                self.change_rows(number, relocation.id, Step::Part(stage), vec![]);
+            phase
+                if is_awaited && (is_even || phase == RelocationPhase::Copying) && relocating.is_due(stage, now_us) =>
+            {
+                self.change_rows(number, relocation.id, Step::RelocationStage(stage), vec![]);
             }
             _ => {}
         }
-        self.send_parcel(number, home);
+        self.send_batch(number, home);
         Ok(())
     }
 
     /// Sends the current values of some keys, unless a batch is in flight.
-    fn send_parcel(&mut self, number: u64, home: ReplicasetName) -> Option<()> {
+    fn send_batch(&mut self, number: u64, home: ReplicasetName) -> Option<()> {
         self.calls += 1;
         let (now_us, batch) = (self.now_us, self.calls);
         let Process { state, relocating, store, .. } = self.process(number)?;
         let Sender { of, leavers, uncopied, changed, flight } = relocating.sender.as_mut()?;
         changed.extend(
-            flight.take_if(|(.., at_us)| now_us >= *at_us + AGAIN_US).into_iter().flat_map(|(_, keys, _)| keys),
+            flight.take_if(|(.., at_us)| now_us >= *at_us + RETRY_US).into_iter().flat_map(|(_, keys, _)| keys),
         );
         let due = || uncopied.iter().chain(changed.iter()).copied();
         let to = leavers.get(&due().next().filter(|_| flight.is_none())?)?;
         let receiver = state.topology.tenure(to)?;
-        let keys: Vec<Key> = due().filter(|key| leavers.get(key) == Some(to)).take(PARCEL_KEYS).collect();
+        let keys: Vec<Key> = due().filter(|key| leavers.get(key) == Some(to)).take(BATCH_KEYS_MAX).collect();
         let rows = keys.iter().map(|key| (*key, store.lists.get(key).cloned())).collect();
         changed.retain(|key| !keys.contains(key));
         *flight = Some((batch, keys, now_us));
         let machine = number_of(receiver.instance.as_str());
-        let envelope =
-            Envelope { relocation: of.0, from: (home, of.1.clone()), to: (to.clone(), receiver), number: batch };
-        self.send(number, machine, Letter::Parcel { envelope: envelope.into(), rows });
+        let envelope = RelocationHeader {
+            relocation: of.0,
+            from: (home, of.1.clone()),
+            to: (to.clone(), receiver),
+            number: batch,
+        };
+        self.send(number, machine, Message::RelocationBatch { envelope: envelope.into(), rows });
         Some(())
     }
 
-    pub fn take_parcel(&mut self, number: u64, from: u64, envelope: &Envelope, rows: Rows) {
+    pub fn on_relocation_batch(&mut self, number: u64, from: u64, envelope: &RelocationHeader, rows: Rows) {
         let stores_late_rows = self.options.defect == Some(Defect::StoresLateRows);
         let is_addressed =
             |process: &&mut Process| process.is_writable && process.tenure().as_ref() == Some(&envelope.to.1);
         let Some(process) = self.process(number).filter(is_addressed) else { return };
         let is_late = process.state.version >= envelope.relocation;
         if process.relocating.gate.admit(&process.state, envelope).is_ok() || stores_late_rows && is_late {
-            self.change_rows(number, envelope.relocation, Step::Parcel(from, envelope.number), rows);
+            self.change_rows(number, envelope.relocation, Step::RelocationBatch(from, envelope.number), rows);
         }
     }
 
-    pub fn take_receipt(&mut self, number: u64, parcel: u64) -> Verdict {
+    pub fn on_relocation_ack(&mut self, number: u64, parcel: u64) -> CheckResult {
         if let Some(sender) = self.process(number).and_then(|process| process.relocating.sender.as_mut())
             && let Some((_, keys, _)) = sender.flight.take_if(|(sent, ..)| *sent == parcel)
         {
@@ -165,10 +174,10 @@ impl World {
     }
 
     /// Reports that a master's part of a stage is done and on all in-sync members.
-    pub fn say_done(&mut self, number: u64, stage: Stage) -> Verdict {
+    pub fn report_stage_done(&mut self, number: u64, stage: RelocationStage) -> CheckResult {
         let done = |me: &mut Process| {
-            Some(Upkeep::PhaseDone { stage, replicaset: me.record()?.replicaset.clone(), tenure: me.tenure()? })
+            Some(PlacementOp::PhaseDone { stage, replicaset: me.record()?.replicaset.clone(), tenure: me.tenure()? })
         };
-        self.process(number).and_then(done).map_or(Ok(()), |done| self.propose(number, Op::Upkeep(done)))
+        self.process(number).and_then(done).map_or(Ok(()), |done| self.propose(number, Op::Placement(done)))
     }
 }

@@ -1,41 +1,43 @@
 //! A role with `place: one` that is deployed repeatedly, to exercise the catalog's roll-outs and the singleton lease.
 
 use super::node::{Node, Process};
-use super::raft::Input;
+use super::raft::RaftInput;
 use super::world::{World, text};
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::Op;
 use catalog::op::PROGRAMS;
-use catalog::programs::{Archive, Manifest, ProgramChange, Release, RoleChange, Seat, Tenancy, Trouble};
+use catalog::programs::{
+    Archive, LeaseWindow, Manifest, ProgramChange, Release, RoleChange, RoleError, SingletonLease,
+};
 use model::msgpack::{write_map_len, write_str};
 
 const ROLE: &str = "only";
-const RENEW_MS: u64 = Tenancy::LEASE_MS / 8;
+const RENEW_MS: u64 = LeaseWindow::LEASE_MS / 8;
 
 /// A process's state of the singleton lease.
 #[derive(Default)]
-pub struct Tenant {
-    tenancy: Tenancy,
+pub struct SingletonState {
+    tenancy: LeaseWindow,
     /// The last read through Raft, and when it began.
     read: (u64, u64),
 }
 
 impl Process {
-    fn seat(&self) -> Option<Seat> {
-        let seat = self.state.programs.roles.get(ROLE)?.seat.clone();
+    fn singleton_lease(&self) -> Option<SingletonLease> {
+        let seat = self.state.programs.roles.get(ROLE)?.singleton_lease.clone();
         seat.filter(|seat| seat.instance == self.name && seat.incarnation == self.incarnation)
     }
 
     /// Returns the instance's next step in the roll-out, if it has one.
-    fn turn(&self, fails: bool) -> Option<RoleChange> {
+    fn rollout_step(&self, fails: bool) -> Option<RoleChange> {
         let role = self.state.programs.roles.get(ROLE)?;
         let (rollout, instance) = (role.switching()?, self.name.clone());
         match &rollout.turn {
             Some((of, _)) if *of != instance => None,
             Some(_) if fails => {
-                let trouble = Some(Trouble { step: "start".into(), error: "by chance".into() });
-                Some(RoleChange::Report { release: rollout.to.number, instance, trouble })
+                let trouble = Some(RoleError { step: "start".into(), error: "by chance".into() });
+                Some(RoleChange::Report { release: rollout.to.number, instance, error: trouble })
             }
             Some(_) => Some(RoleChange::Switched { rollout: rollout.id, instance }),
             None if role.next_turn(&self.state)?.name != instance => None,
@@ -50,7 +52,7 @@ fn change(change: RoleChange) -> Op {
 
 impl World {
     /// Deploys a new version or rolls one back, as an operator would.
-    pub fn deploy(&mut self) -> Verdict {
+    pub fn deploy(&mut self) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
         let Some(process) = self.process(leader).filter(|process| process.state.format >= PROGRAMS) else {
             return Ok(());
@@ -71,16 +73,16 @@ impl World {
     }
 
     /// Runs an instance's step of the roll-out, and renews its lease.
-    pub fn tend_role(&mut self, number: u64) -> Verdict {
+    pub fn run_role(&mut self, number: u64) -> CheckResult {
         let (now_ms, fails, context) = (self.clock_of(number) / 1_000, self.rng.chance(1, 30), self.calls + 1);
         self.calls = context;
         let Some(process) = self.process(number) else { return Ok(()) };
-        let turn = process.turn(fails);
-        if process.seat().is_some() && now_ms >= process.tenant.read.1 + RENEW_MS {
-            process.tenant.read = (context, now_ms);
-            self.put(number, Input::Read(context))?;
+        let turn = process.rollout_step(fails);
+        if process.singleton_lease().is_some() && now_ms >= process.singleton.read.1 + RENEW_MS {
+            process.singleton.read = (context, now_ms);
+            self.push_input(number, RaftInput::Read(context))?;
         }
-        self.report.turns += u64::from(turn.is_some());
+        self.report.rollout_steps += u64::from(turn.is_some());
         turn.map_or(Ok(()), |turn| self.propose(number, change(turn)))?;
         match self.holders()[..] {
             [first, second, ..] => {
@@ -91,10 +93,12 @@ impl World {
     }
 
     /// Renews the singleton lease after a read through Raft has completed.
-    pub fn seat_confirmed(&mut self, number: u64, context: u64) {
-        let (now_ms, skips_wait) = (self.clock_of(number) / 1_000, self.options.defect == Some(Defect::SitsAtOnce));
-        let Some(process) = self.process(number).filter(|process| process.tenant.read.0 == context) else { return };
-        let (Some(seat), Tenant { tenancy, read }) = (process.seat(), &mut process.tenant) else { return };
+    pub fn on_lease_confirmed(&mut self, number: u64, context: u64) {
+        let (now_ms, skips_wait) = (self.clock_of(number) / 1_000, self.options.defect == Some(Defect::SkipsLeaseWait));
+        let Some(process) = self.process(number).filter(|process| process.singleton.read.0 == context) else { return };
+        let (Some(seat), SingletonState { tenancy, read }) = (process.singleton_lease(), &mut process.singleton) else {
+            return;
+        };
         tenancy.confirm(&seat, read.1, now_ms);
         if skips_wait {
             tenancy.from_ms = 0;
@@ -102,8 +106,9 @@ impl World {
     }
 
     fn holders(&self) -> Vec<u64> {
-        let holds =
-            |node: &&Node| node.process().is_some_and(|it| it.tenant.tenancy.holds(self.clock_of(node.number) / 1_000));
+        let holds = |node: &&Node| {
+            node.process().is_some_and(|it| it.singleton.tenancy.holds(self.clock_of(node.number) / 1_000))
+        };
         self.nodes.values().filter(holds).map(|node| node.number).collect()
     }
 

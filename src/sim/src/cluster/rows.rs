@@ -1,13 +1,13 @@
 //! Row replication. A follower requests the rows that it lacks, which acknowledges those that it has, and the master
 //! responds once it has new rows on disk.
 
-use super::acks::Seen;
+use super::acks::FollowerPosition;
 use super::journal::Transaction;
-use super::letter::{CallId, Letter};
-use super::node::Then;
+use super::letter::{CallId, Message};
+use super::node::OnDurable;
 use super::store::{Change, Row};
 use super::world::World;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use replication::Vclock;
 
 /// Maximum number of rows in one response.
@@ -22,44 +22,47 @@ impl World {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let (uuid, clock) = (node.uuid(), node.disk.image.store.clock.clone());
         let Some(process) = node.process_mut() else { return };
-        let Some(master) = process.followed() else { return };
+        let Some(master) = process.followed_machine() else { return };
         process.pull = Some((call, now_us));
         self.calls = call;
-        self.send(number, master, Letter::Pull { call, uuid, clock });
+        self.send(number, master, Message::Pull { call, uuid, clock });
     }
 
     /// Repeats a request for rows whose response was lost.
     pub fn pull_again(&mut self, number: u64) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
-        if process.followed().is_some() && process.pull.is_none_or(|(_, at_us)| now_us > at_us + PULL_US) {
+        if process.followed_machine().is_some() && process.pull.is_none_or(|(_, at_us)| now_us > at_us + PULL_US) {
             self.pull(number);
         }
     }
 
     /// Handles a follower's request for rows. Requests from non-members are ignored.
-    pub fn pulled(&mut self, number: u64, from: u64, (call, uuid, clock): (CallId, String, Vclock)) -> Verdict {
+    pub fn on_pull(&mut self, number: u64, from: u64, (call, uuid, clock): (CallId, String, Vclock)) -> CheckResult {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return Ok(()) };
         if !process.store.members.values().any(|member| *member == uuid) {
             return Ok(());
         }
-        process.acks.followers.insert(uuid, Seen { clock, at_us: now_us, waits: Some((from, call)) });
-        self.feed(number, false);
-        self.answer_clients(number)
+        process
+            .acks
+            .followers
+            .insert(uuid, FollowerPosition { clock, at_us: now_us, pending_pull: Some((from, call)) });
+        self.send_rows(number, false);
+        self.respond_to_clients(number)
     }
 
     /// Sends waiting followers the rows that they lack. With `is_beat`, responds even if there are none.
-    pub fn feed(&mut self, number: u64, is_beat: bool) {
+    pub fn send_rows(&mut self, number: u64, is_beat: bool) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
-        let super::node::Run::Member(process) = &mut node.run else { return };
+        let super::node::ProcessState::Member(process) = &mut node.run else { return };
         let mut answers = Vec::new();
         for seen in process.acks.followers.values_mut() {
-            let Some((to, call)) = seen.waits else { continue };
-            let rows = node.disk.image.store.beyond(&seen.clock, ROWS_MAX);
+            let Some((to, call)) = seen.pending_pull else { continue };
+            let rows = node.disk.image.store.rows_after(&seen.clock, ROWS_MAX);
             if !rows.is_empty() || is_beat {
-                seen.waits = None;
-                answers.push((to, Letter::Rows { call, rows }));
+                seen.pending_pull = None;
+                answers.push((to, Message::Rows { call, rows }));
             }
         }
         for (to, message) in answers {
@@ -68,37 +71,37 @@ impl World {
     }
 
     /// Applies rows received from the master.
-    pub fn received(&mut self, number: u64, call: CallId, rows: Vec<Row>) {
+    pub fn on_rows(&mut self, number: u64, call: CallId, rows: Vec<Row>) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
         if process.pull.is_none_or(|(pull, _)| pull != call) {
             return;
         }
-        process.heard_master_us = Some(now_us);
+        process.master_contact_us = Some(now_us);
         process.pull = Some((0, now_us));
         let clock = process.store.clock.clone();
         let rows: Vec<Row> = rows.into_iter().filter(|row| row.lsn > clock.get(row.number)).collect();
         rows.iter().for_each(|row| process.store.apply(row));
-        self.write(number, Transaction { raft: None, rows, seen: None, then: Then::Pulled });
-        self.go_on_fencing(number);
+        self.write(number, Transaction { raft: None, rows, followed_term: None, on_durable: OnDurable::Pulled });
+        self.continue_fencing(number);
     }
 
     /// Writes this instance's own rows: to memory at once, and to disk asynchronously.
-    pub fn write_rows(&mut self, number: u64, changes: Vec<Change>, then: Then) -> Option<u64> {
+    pub fn write_rows(&mut self, number: u64, changes: Vec<Change>, then: OnDurable) -> Option<u64> {
         let process = self.process(number)?;
         let mut rows = Vec::new();
         for change in changes {
-            let row = process.store.make(change);
+            let row = process.store.next_row(change);
             process.store.apply(&row);
             rows.push(row);
         }
         let target = process.store.written();
-        self.write(number, Transaction { raft: None, rows, seen: None, then });
+        self.write(number, Transaction { raft: None, rows, followed_term: None, on_durable: then });
         Some(target)
     }
 
     /// Handles a request for a full copy. Only a master that knows the joining instance may assign it a replica number.
-    pub fn copy(&mut self, number: u64, to: u64, (call, uuid, index): (CallId, String, u64)) {
+    pub fn on_copy_request(&mut self, number: u64, to: u64, (call, uuid, index): (CallId, String, u64)) {
         let Some(process) = self.process(number).filter(|process| process.is_writable) else { return };
         if process.raft.applied() < index || process.master_term().is_none() {
             return;
@@ -115,16 +118,16 @@ impl World {
         let mut changes: Vec<Change> = removed.map(|(number, _)| Change::Member { number, uuid: None }).collect();
         let free = (1..).find(|number| !members.contains_key(number)).unwrap_or(u32::MAX);
         changes.push(Change::Member { number: free, uuid: Some(uuid.clone()) });
-        self.write_rows(number, changes, Then::Copied { to, call, uuid });
+        self.write_rows(number, changes, OnDurable::Copied { to, call, uuid });
     }
 
     /// Sends the copy, once the joining instance's replica number is on disk.
-    pub fn copied(&mut self, number: u64, to: u64, call: CallId, uuid: &str) {
+    pub fn send_copy(&mut self, number: u64, to: u64, call: CallId, uuid: &str) {
         let Some(node) = self.nodes.get(&number) else { return };
         let mut store = node.disk.image.store.clone();
         let found = store.members.iter().find(|(_, member)| *member == uuid).map(|(number, _)| *number);
         let Some(own) = found else { return };
         store.number = own;
-        self.send(number, to, Letter::Copied { call, store: Box::new(store) });
+        self.send(number, to, Message::Copied { call, store: Box::new(store) });
     }
 }

@@ -51,20 +51,20 @@ pub struct Store {
     pub lists: BTreeMap<Key, Vec<WriteId>>,
     pub members: BTreeMap<u32, String>,
     /// The last term whose master this instance has followed or been.
-    pub seen: u64,
+    pub last_term: u64,
 }
 
 impl Store {
     /// The data of a replicaset's first member.
     pub fn first(uuid: &str) -> Self {
         let mut store = Self { number: 1, ..Self::default() };
-        let row = store.make(Change::Member { number: 1, uuid: Some(uuid.to_owned()) });
+        let row = store.next_row(Change::Member { number: 1, uuid: Some(uuid.to_owned()) });
         store.apply(&row);
         store
     }
 
     /// Builds the next row of this instance, without applying it.
-    pub fn make(&self, change: Change) -> Row {
+    pub fn next_row(&self, change: Change) -> Row {
         Row { number: self.number, lsn: self.written() + 1, change }
     }
 
@@ -91,7 +91,7 @@ impl Store {
     }
 
     /// Returns the next rows for a member at this vector clock, in log order, whichever member wrote them.
-    pub fn beyond(&self, clock: &Vclock, rows_max: usize) -> Vec<Row> {
+    pub fn rows_after(&self, clock: &Vclock, rows_max: usize) -> Vec<Row> {
         let is_new = |row: &&Row| row.lsn > clock.get(row.number);
         // Usually only a few rows at the end of the log are missing.
         let known = self.log.iter().rev().take_while(is_new).count();

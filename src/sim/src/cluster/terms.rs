@@ -1,6 +1,6 @@
 //! The parameters that are drawn from a seed: the cluster's size, its settings and the fault rates.
 
-use crate::network::Quality;
+use crate::network::LinkQuality;
 use catalog::TierSpec;
 use consensus::Rng;
 use model::Value;
@@ -11,11 +11,11 @@ pub const KEYS: u64 = 12;
 
 /// The settings of a run. Times are in microseconds of the simulated clock.
 #[derive(Clone, Debug)]
-pub struct Terms {
+pub struct ClusterScenario {
     pub nodes: u64,
     pub tier: TierSpec,
     pub settings: BTreeMap<String, Value>,
-    pub quality: Quality,
+    pub quality: LinkQuality,
     pub disk_latency_max_us: u64,
     pub disk_stall_permille: u64,
     pub faults_every_us: u64,
@@ -26,9 +26,9 @@ pub struct Terms {
     pub message_bytes_max: u64,
 }
 
-impl Terms {
+impl ClusterScenario {
     pub fn draw(rng: &mut Rng) -> Self {
-        let quality = Quality {
+        let quality = LinkQuality {
             loss_permille: *rng.pick(&[0, 5, 20]).unwrap_or(&0),
             duplicate_permille: *rng.pick(&[0, 10, 50]).unwrap_or(&0),
             delay_min_us: 100,

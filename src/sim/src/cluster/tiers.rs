@@ -5,16 +5,16 @@ use super::store::Key;
 use super::terms::KEYS;
 use super::world::World;
 use crate::catalog_machine::table;
-use crate::invariants::Verdict;
+use crate::invariants::CheckResult;
 use crate::scenario::Defect;
-use catalog::{InstanceState, Op, Setting, State, Upkeep};
-use governor::survey::Census;
+use catalog::{InstanceState, Op, PlacementOp, Setting, State};
+use governor::survey::SizeReport;
 use model::access::ADMIN;
 use model::{
     BucketId, InstanceName, PlacementChange, ReplicasetName, SchemaChange, TierName, Tiering, TieringChange, Value,
     ValueSet,
 };
-use sharding::sizes::{Grid, Size};
+use sharding::sizes::{CellGrid, Size};
 use std::collections::BTreeMap;
 
 /// The table whose rules place all keys.
@@ -31,7 +31,7 @@ pub fn bucket_of(state: &State, key: Key) -> Option<BucketId> {
     match state.schema.tables.get(TABLE).and_then(|table| table.location.present.as_ref()) {
         Some(tiering) => Some(bucket_by(tiering, key)),
         None => {
-            Some(sharding::bucket_of(key, state.topology.tiers.values().find(|tier| tier.is_founding())?.bucket_count))
+            Some(sharding::bucket_of(key, state.topology.tiers.values().find(|tier| tier.is_initial())?.bucket_count))
         }
     }
 }
@@ -42,7 +42,7 @@ fn placement(change: PlacementChange) -> Op {
 
 impl World {
     /// The tier and the failure domain of a machine.
-    pub fn place_of(&mut self, number: u64) -> (TierName, BTreeMap<String, String>) {
+    pub fn location_of(&mut self, number: u64) -> (TierName, BTreeMap<String, String>) {
         match self.options.has_tiers {
             true => (
                 TIERS[usize::from(matches!(number, 3 | 5 | 8))].into(),
@@ -53,25 +53,25 @@ impl World {
     }
 
     /// Returns the bucket sizes that the serving masters report. A key's size grows with its number.
-    pub fn censuses(&self) -> Vec<(ReplicasetName, Census)> {
+    pub fn size_reports(&self) -> Vec<(ReplicasetName, SizeReport)> {
         let size_report = |node: &Node| {
             let process = node.member().filter(|it| it.state.has_tiers() && it.serves(self.clock_of(node.number)))?;
             let (state, home) = (&process.state, &process.replicaset()?.name);
             let map = state.placement.map(&node.tier)?;
             let is_latest = map.ranges().iter().max_by_key(|range| range.epoch)?.replicaset == *home;
-            let unit = if is_latest && self.options.defect == Some(Defect::Overweighs) { 10_000 } else { 1_000 };
+            let unit = if is_latest && self.options.defect == Some(Defect::InflatesSizes) { 10_000 } else { 1_000 };
             let reading = |(cell, part): (usize, sharding::BucketRange)| {
                 let keys = process.store.lists.keys().filter(|key| bucket_of(state, **key) == Some(part.first));
                 (cell, Size { memory: keys.map(|key| (key + 1) * unit).sum(), disk: 0 }, None)
             };
-            let cells = map.owned_by(home).flat_map(|range| Grid::new(map.buckets()).split(range.buckets));
-            Some((home.clone(), Census { readings: cells.map(reading).collect(), ..Census::default() }))
+            let cells = map.owned_by(home).flat_map(|range| CellGrid::new(map.buckets()).split(range.buckets));
+            Some((home.clone(), SizeReport { readings: cells.map(reading).collect(), ..SizeReport::default() }))
         };
         self.nodes.values().filter_map(size_report).collect()
     }
 
     /// Creates the second tier and the table, and restarts expelled machines without data, as an operator would.
-    pub fn keep_house(&mut self, leader: u64) -> Verdict {
+    pub fn maintain_tiers(&mut self, leader: u64) -> CheckResult {
         let Some(state) = self.process(leader).map(|process| process.state.clone()).filter(State::has_tiers) else {
             return Ok(());
         };
@@ -103,18 +103,19 @@ impl World {
     /// Returns the instance that a machine without data replaces: its old identity if it lost its folder, or one that
     /// is down.
     pub fn predecessor(&self, number: u64) -> Option<InstanceName> {
-        let new = self.nodes.get(&number).filter(|node| node.identity.life > 0 && node.identity.replaces.is_none())?;
-        if new.folder == super::identity::Folder::Replacing {
+        let new =
+            self.nodes.get(&number).filter(|node| node.identity.generation > 0 && node.identity.replaces.is_none())?;
+        if new.folder == super::identity::FolderState::Replacing {
             return Some(name_of(number));
         }
         self.nodes.values().find(|old| !old.is_up() && old.tier == new.tier).map(|old| name_of(old.number))
     }
 
     /// Proposes a random placement change. The catalog rejects many of them.
-    pub fn change_placement(&mut self) -> Verdict {
+    pub fn change_placement(&mut self) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
         let (tier, rule) = (TIERS[self.rng.range(0, 2) as usize].into(), self.rng.range(0, 2));
-        let (name, machine) = (format!("r{rule}"), name_of(self.rng.range(1, self.terms.nodes + 1)));
+        let (name, machine) = (format!("r{rule}"), name_of(self.rng.range(1, self.scenario.nodes + 1)));
         let relocate = |change| placement(PlacementChange::Relocate { tables: vec![TABLE.into()], change });
         let op = match self.rng.range(0, 16) {
             0..=3 => relocate(TieringChange::SetTier(tier)),
@@ -128,10 +129,10 @@ impl World {
                 let options = vec![("replication_factor".into(), Value::Integer(self.rng.range(1, 4) as i64))];
                 placement(PlacementChange::AlterTier { name: tier, options })
             }
-            14 => Op::Upkeep(Upkeep::Expel([machine].into())),
-            _ => Op::Upkeep(Upkeep::Retain([machine].into())),
+            14 => Op::Placement(PlacementOp::Expel([machine].into())),
+            _ => Op::Placement(PlacementOp::CancelExpel([machine].into())),
         };
-        self.trace.say(self.now_us, || format!("the operator asks: {op}"));
+        self.trace.log(self.now_us, || format!("the operator asks: {op}"));
         self.propose(leader, op)
     }
 }

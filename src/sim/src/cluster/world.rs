@@ -1,22 +1,22 @@
 //! The event loop of the cluster simulation: processes events in the order of simulated time, and delivers messages.
 
 use super::journal::Transaction;
-use super::letter::Letter;
-use super::node::{Clock, Identity, Node, Process, Run, Then};
-use super::raft::Input;
+use super::letter::Message;
+use super::node::{Clock, Identity, Node, OnDurable, Process, ProcessState};
+use super::raft::RaftInput;
 use super::store::Key;
-use super::terms::Terms;
+use super::terms::ClusterScenario;
 use crate::invariants::{
-    Accuracy, Acknowledged, Agreement, Commit, Copies, Durability, InSync, InTier, Liveness, Once, OneLeader,
-    OneMaster, OneOwner, Rest, Verdict,
+    Accuracy, Acknowledged, Agreement, CheckResult, Commit, Copies, Durability, ExactlyOnce, InSync, InTier, Liveness,
+    OneLeader, OneMaster, OneOwner, Quiescence,
 };
 use crate::network::Network;
-use crate::queue::Queue;
+use crate::queue::EventQueue;
 use crate::scenario::{Defect, Options};
 use crate::trace::Trace;
-use crate::world::Failure;
+use crate::world::RunFailure;
 use consensus::Rng;
-use governor::Follows;
+use governor::Upstream;
 use model::Format;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ const TASK_US: u64 = 10_000;
 
 /// The statistics of a successful run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub struct ClusterReport {
     /// A digest of the run: equal for equal runs.
     pub digest: u64,
     pub virtual_us: u64,
@@ -54,7 +54,7 @@ pub struct Report {
     /// Tasks that are done in the end.
     pub tasks: u64,
     /// Steps that instances proposed in roll-outs.
-    pub turns: u64,
+    pub rollout_steps: u64,
     /// The number of times that a source sealed its rows for a relocation.
     pub seals: u64,
     /// Instances that were sent to another replicaset, and that left the cluster.
@@ -82,7 +82,7 @@ pub enum Event {
     Input {
         number: u64,
         start: u64,
-        input: Input,
+        input: RaftInput,
     },
     /// A message arrives. `start` is the process start that its connection belongs to; None for Raft messages, which
     /// any process accepts.
@@ -92,7 +92,7 @@ pub enum Event {
         start: Option<u64>,
         /// The identity of the process that sent it.
         caller: Option<Box<boot::Member>>,
-        letter: Letter,
+        message: Message,
     },
     Start {
         number: u64,
@@ -121,7 +121,7 @@ impl Event {
 
 /// All invariants of a run that are checked step by step.
 #[derive(Default)]
-pub struct Promises {
+pub struct ClusterInvariants {
     pub one_leader: OneLeader,
     pub commit: Commit,
     pub agreement: Agreement,
@@ -131,23 +131,23 @@ pub struct Promises {
     pub in_sync: InSync,
     pub acknowledged: Acknowledged,
     pub accuracy: Accuracy,
-    pub once: Once,
+    pub once: ExactlyOnce,
     pub in_tier: InTier,
     pub copies: Copies,
-    pub rest: Rest,
+    pub quiescence: Quiescence,
 }
 
 pub struct World {
     pub options: Options,
-    pub terms: Terms,
+    pub scenario: ClusterScenario,
     pub rng: Rng,
     pub now_us: u64,
     pub network: Network,
     pub nodes: BTreeMap<u64, Node>,
-    pub promises: Promises,
+    pub invariants: ClusterInvariants,
     pub trace: Trace,
-    pub report: Report,
-    pub queue: Queue<Event>,
+    pub report: ClusterReport,
+    pub queue: EventQueue<Event>,
     /// The last id assigned to a request, write or round.
     pub calls: u64,
     pub changes_of_master: u64,
@@ -163,16 +163,16 @@ pub struct World {
 }
 
 /// Runs a seed to its end. Errors: the first invariant violation.
-pub fn run(options: Options) -> Result<Report, Box<Failure>> {
+pub fn run(options: Options) -> Result<ClusterReport, Box<RunFailure>> {
     let mut world = World::new(options);
-    world.live().map_err(|what| {
-        Box::new(Failure { seed: options.seed, now_us: world.now_us, what, trace: world.trace.lines() })
+    world.run_events().map_err(|what| {
+        Box::new(RunFailure { seed: options.seed, now_us: world.now_us, message: what, trace: world.trace.lines() })
     })?;
     let mut report = world.report;
     report.digest = world.trace.digest();
     report.virtual_us = world.now_us;
-    report.entries = world.promises.commit.last();
-    report.elections = world.promises.one_leader.elections();
+    report.entries = world.invariants.commit.last();
+    report.elections = world.invariants.one_leader.elections();
     report.masters = world.changes_of_master;
     report.wipes = world.wipes;
     Ok(report)
@@ -181,19 +181,19 @@ pub fn run(options: Options) -> Result<Report, Box<Failure>> {
 impl World {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
-        let terms = Terms::draw(&mut rng);
+        let terms = ClusterScenario::draw(&mut rng);
         let terms = if options.has_tiers { terms.with_tiers(&mut rng) } else { terms };
         Self {
             network: Network::new(terms.quality.clone()),
             trace: Trace::new(options.is_traced),
             options,
-            terms,
+            scenario: terms,
             rng,
             now_us: 0,
             nodes: BTreeMap::new(),
-            promises: Promises::default(),
-            report: Report::default(),
-            queue: Queue::default(),
+            invariants: ClusterInvariants::default(),
+            report: ClusterReport::default(),
+            queue: EventQueue::default(),
             calls: 0,
             changes_of_master: 0,
             wipes: 0,
@@ -205,7 +205,7 @@ impl World {
         }
     }
 
-    fn live(&mut self) -> Verdict {
+    fn run_events(&mut self) -> CheckResult {
         self.found_cluster()?;
         while let Some((at_us, event)) = self.queue.next() {
             self.now_us = at_us;
@@ -214,7 +214,7 @@ impl World {
                 continue;
             }
             self.report.events += 1;
-            if self.happen(event)? {
+            if self.handle_event(event)? {
                 return Ok(());
             }
         }
@@ -222,19 +222,19 @@ impl World {
     }
 
     /// Creates and starts all machines. The first bootstraps the cluster, and the others ask to join.
-    fn found_cluster(&mut self) -> Verdict {
-        for number in 1..=self.terms.nodes {
+    fn found_cluster(&mut self) -> CheckResult {
+        for number in 1..=self.scenario.nodes {
             let clock =
                 Clock { ahead_us: self.rng.range(1, 1_000_000_000), rate_ppm: self.rng.range(985_000, 1_015_000) };
-            let (tier, failure_domain) = self.place_of(number);
+            let (tier, failure_domain) = self.location_of(number);
             let node = Node {
                 number,
                 tier,
                 failure_domain,
-                identity: Identity { life: 0, replaces: None, raft_id: None },
+                identity: Identity { generation: 0, replaces: None, raft_id: None },
                 folder: Default::default(),
                 disk: super::journal::Journal::default(),
-                run: Run::Down,
+                run: ProcessState::Down,
                 starts: 0,
                 reads: if self.options.has_programs || self.options.has_tiers || self.options.loses_folder {
                     Format::NEWEST
@@ -250,10 +250,10 @@ impl World {
         if let Some(first) = self.nodes.get_mut(&1) {
             first.prepare_founding()?;
         }
-        for number in 1..=self.terms.nodes {
+        for number in 1..=self.scenario.nodes {
             self.start(number)?;
         }
-        self.queue.schedule(self.terms.faulty_us, Event::Heal);
+        self.queue.schedule(self.scenario.faulty_us, Event::Heal);
         [Event::Fault, Event::Client, Event::Operator].into_iter().for_each(|e| self.queue.schedule(2_000_000, e));
         if self.options.has_programs {
             self.queue.schedule(2_000_000, Event::Task);
@@ -282,25 +282,27 @@ impl World {
     }
 
     /// Handles an event. Returns true when the run is over.
-    fn happen(&mut self, event: Event) -> Result<bool, String> {
+    fn handle_event(&mut self, event: Event) -> Result<bool, String> {
         match event {
             Event::Tick { number, start } if self.is_current(number, start) => {
                 let tick_us = self.nodes.get(&number).map_or(0, |node| node.tick_us);
                 self.queue.schedule(self.now_us + tick_us, Event::Tick { number, start });
-                self.put(number, Input::Tick)?;
+                self.push_input(number, RaftInput::Tick)?;
             }
             Event::Beat { number, start } if self.is_current(number, start) => self.beat(number, start)?,
-            Event::Synced { number, start } if self.is_current(number, start) => self.synced(number)?,
-            Event::Input { number, start, input } if self.is_current(number, start) => self.put(number, input)?,
+            Event::Synced { number, start } if self.is_current(number, start) => self.on_synced(number)?,
+            Event::Input { number, start, input } if self.is_current(number, start) => {
+                self.push_input(number, input)?
+            }
             Event::Tick { .. } | Event::Beat { .. } | Event::Synced { .. } | Event::Input { .. } => {}
-            Event::Deliver { from, to, start, caller, letter } => {
+            Event::Deliver { from, to, start, caller, message: letter } => {
                 if caller.map_or(Ok(true), |caller| self.accepts(to, &caller))? {
                     self.deliver(from, to, start, letter)?;
                 }
             }
             Event::Start { number } => self.start(number)?,
             Event::Heal => {
-                self.healed = Some(Liveness::within(self.now_us, self.recovery_max_us()));
+                self.healed = Some(Liveness::with_limit(self.now_us, self.recovery_max_us()));
                 self.heal()?;
                 self.queue.schedule(self.now_us + PROBE_US, Event::Probe);
             }
@@ -315,185 +317,185 @@ impl World {
                 self.queue.schedule(self.now_us + self.rng.range(1, 2 * TASK_US), Event::Task);
                 self.work_on_tasks()?;
             }
-            Event::Fault | Event::Client | Event::Operator => self.again(event)?,
+            Event::Fault | Event::Client | Event::Operator => self.run_recurring(event)?,
         }
         Ok(false)
     }
 
     /// Runs and reschedules a recurring event. Only clients continue after the faults have stopped.
-    fn again(&mut self, event: Event) -> Verdict {
+    fn run_recurring(&mut self, event: Event) -> CheckResult {
         let every_us = match event {
-            Event::Fault => self.terms.faults_every_us,
-            Event::Client => self.terms.clients_every_us,
-            _ => self.terms.operator_every_us,
+            Event::Fault => self.scenario.faults_every_us,
+            Event::Client => self.scenario.clients_every_us,
+            _ => self.scenario.operator_every_us,
         };
         let is_client = matches!(event, Event::Client);
-        if self.is_healed() && (!is_client || self.is_resting()) {
+        if self.is_healed() && (!is_client || self.are_clients_paused()) {
             return Ok(());
         }
         self.queue.schedule(self.now_us + self.rng.range(1, 2 * every_us), event.clone());
         match event {
-            Event::Fault if self.options.loses_folder => self.lose_folder().and_then(|()| self.fault()),
-            Event::Fault => self.fault(),
-            Event::Client => self.client(),
+            Event::Fault if self.options.loses_folder => self.lose_folder().and_then(|()| self.inject_fault()),
+            Event::Fault => self.inject_fault(),
+            Event::Client => self.run_client(),
             _ if self.options.has_tiers && self.rng.chance(3, 4) => self.change_placement(),
-            _ if self.options.has_programs => self.operate().and_then(|()| self.deploy()),
-            _ => self.operate(),
+            _ if self.options.has_programs => self.run_operator().and_then(|()| self.deploy()),
+            _ => self.run_operator(),
         }
     }
 
     /// Runs an instance's periodic work.
-    fn beat(&mut self, number: u64, start: u64) -> Verdict {
+    fn beat(&mut self, number: u64, start: u64) -> CheckResult {
         self.queue.schedule(self.now_us + BEAT_US, Event::Beat { number, start });
         self.notice_second_cluster()?;
-        if matches!(self.nodes.get(&number).map(|node| &node.run), Some(Run::Joining(_))) {
+        if matches!(self.nodes.get(&number).map(|node| &node.run), Some(ProcessState::Joining(_))) {
             self.ask_to_join(number);
             return Ok(());
         }
         self.announce(number)?;
-        self.go_on_fencing(number);
+        self.continue_fencing(number);
         self.pull_again(number);
-        self.feed(number, true);
-        self.tell(number);
-        self.place_newcomers(number);
-        self.answer_clients(number)?;
+        self.send_rows(number, true);
+        self.send_reports(number);
+        self.assign_joining_instances(number);
+        self.respond_to_clients(number)?;
         self.govern(number)?;
-        self.move_on(number)?;
+        self.retry_moves(number)?;
         self.relocate(number)?;
         self.check_masters()?;
         if self.options.has_programs {
-            self.tend_role(number)?;
+            self.run_role(number)?;
         }
-        self.begin_anew_if_possible(number)
+        self.wipe_if_diverged(number)
     }
 
     /// Handles the completion of the instance's oldest disk write.
-    fn synced(&mut self, number: u64) -> Verdict {
+    fn on_synced(&mut self, number: u64) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         let then = node.disk.sync()?;
         let durable = node.disk.image.store.written();
         let Some(process) = node.process_mut() else { return Ok(()) };
         process.acks.durable = durable;
         match then {
-            Then::Raft(written) => {
-                self.raft_written(number, *written)?;
+            OnDurable::Raft(written) => {
+                self.on_ready_durable(number, *written)?;
                 self.drive(number)?;
             }
-            Then::Write(mut waiting) => {
+            OnDurable::Write(mut waiting) => {
                 waiting.target = waiting.target.max(1);
                 if !process.acks.rules.is_deposed() {
                     process.acks.waiting.push_back(waiting);
                 }
             }
-            Then::Pulled => self.pull(number),
-            Then::Written => {}
-            Then::Copied { to, call, uuid } => self.copied(number, to, call, &uuid),
-            Then::Fenced { term } => self.fenced(number, term)?,
-            Then::Followed { follows } => self.followed(number, follows)?,
-            Then::Noted { follows, term } => self.noted(number, follows, term)?,
-            Then::Led { term } => self.led(number, term)?,
+            OnDurable::Pulled => self.pull(number),
+            OnDurable::Written => {}
+            OnDurable::Copied { to, call, uuid } => self.send_copy(number, to, call, &uuid),
+            OnDurable::Fenced { term } => self.on_fence_durable(number, term)?,
+            OnDurable::Followed { follows } => self.on_old_rows_durable(number, follows)?,
+            OnDurable::TermRecorded { follows, term } => self.on_term_recorded(number, follows, term)?,
+            OnDurable::TookOver { term } => self.on_takeover_durable(number, term)?,
         }
-        self.feed(number, false);
-        self.answer_clients(number)
+        self.send_rows(number, false);
+        self.respond_to_clients(number)
     }
 
     /// Starts a write to the disk of a machine.
-    pub fn write(&mut self, number: u64, transaction: Transaction<Then>) {
-        let factor = if self.rng.chance(self.terms.disk_stall_permille, 1000) { 20 } else { 1 };
-        let latency_us = self.rng.range(10, self.terms.disk_latency_max_us.max(11)) * factor;
+    pub fn write(&mut self, number: u64, transaction: Transaction<OnDurable>) {
+        let factor = if self.rng.chance(self.scenario.disk_stall_permille, 1000) { 20 } else { 1 };
+        let latency_us = self.rng.range(10, self.scenario.disk_latency_max_us.max(11)) * factor;
         let now_us = self.now_us;
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let (durable_us, start) = (node.disk.write(transaction, now_us, latency_us), node.starts);
         if latency_us > STALL_US {
-            self.promises.accuracy.disk_blocked(durable_us);
+            self.invariants.accuracy.record_disk_stall(durable_us);
         }
         self.queue.schedule(durable_us, Event::Synced { number, start });
     }
 
-    pub fn send(&mut self, from: u64, to: u64, message: Letter) {
-        self.send_out(from, to, message);
+    pub fn send(&mut self, from: u64, to: u64, message: Message) {
+        self.try_send(from, to, message);
     }
 
     /// Sends a message; returns whether it will arrive.
-    pub fn send_out(&mut self, from: u64, to: u64, message: Letter) -> bool {
-        let is_raft = matches!(message, Letter::Raft { .. });
+    pub fn try_send(&mut self, from: u64, to: u64, message: Message) -> bool {
+        let is_raft = matches!(message, Message::Raft { .. });
         let start = self.nodes.get(&to).map(|node| node.starts).filter(|_| !is_raft);
         let mut arrivals = match from == to {
             true => vec![self.now_us + 1],
             false => self.network.arrivals(&mut self.rng, from, to, self.now_us),
         };
-        if !message.may_be_doubled() {
+        if !message.may_be_duplicated() {
             arrivals.truncate(1);
         }
         let is_sent = !arrivals.is_empty();
         for at_us in arrivals {
-            let caller = self.introduction(from);
-            self.queue.schedule(at_us, Event::Deliver { from, to, start, caller, letter: message.clone() });
+            let caller = self.presented_identity(from);
+            self.queue.schedule(at_us, Event::Deliver { from, to, start, caller, message: message.clone() });
         }
         is_sent
     }
 
-    fn deliver(&mut self, from: u64, to: u64, start: Option<u64>, message: Letter) -> Verdict {
-        self.trace.note(self.now_us, to, &[message.kind(), from as u8]);
+    fn deliver(&mut self, from: u64, to: u64, start: Option<u64>, message: Message) -> CheckResult {
+        self.trace.record(self.now_us, to, &[message.kind(), from as u8]);
         let Some(node) = self.nodes.get_mut(&to) else { return Ok(()) };
-        if let Letter::Placed { call, place } = message {
-            return self.placed(to, call, place);
+        if let Message::Assigned { call, place } = message {
+            return self.on_assigned(to, call, place);
         }
-        if let Letter::Copied { call, store } = message {
-            return self.took_copy(to, from, call, *store);
+        if let Message::Copied { call, store } = message {
+            return self.on_copy_received(to, from, call, *store);
         }
         let is_current = start.is_none_or(|start| start == node.starts);
         if node.process().is_none() || !is_current {
             // The connection's process has exited. If none is running, a report request gets "connection refused".
-            if let Letter::Ask { call, .. } = message
+            if let Message::RequestReport { call, .. } = message
                 && !node.is_up()
             {
-                self.send(to, from, Letter::Refused { call });
+                self.send(to, from, Message::Refused { call });
             }
             return Ok(());
         }
-        self.open(from, to, message)
+        self.dispatch(from, to, message)
     }
 
     /// Dispatches a message to its handler on a member.
-    fn open(&mut self, from: u64, to: u64, message: Letter) -> Verdict {
+    fn dispatch(&mut self, from: u64, to: u64, message: Message) -> CheckResult {
         match message {
             // The instance may have discarded its data and rejoined under another Raft id.
-            Letter::Raft { to: raft_id, .. } if self.process(to).is_none_or(|process| process.raft_id != raft_id) => {
+            Message::Raft { to: raft_id, .. } if self.process(to).is_none_or(|process| process.raft_id != raft_id) => {
                 Ok(())
             }
-            Letter::Raft { bytes, is_snapshot, .. } => {
+            Message::Raft { bytes, is_snapshot, .. } => {
                 if is_snapshot && self.rng.chance(1, 2) {
                     let raft_id = self.nodes.get(&to).and_then(|node| node.identity.raft_id).unwrap_or(0);
                     let start = self.nodes.get(&from).map_or(0, |node| node.starts);
-                    let input = Input::SnapshotFate { to: raft_id, is_sent: true };
+                    let input = RaftInput::SnapshotOutcome { to: raft_id, is_sent: true };
                     self.queue.schedule(self.now_us + 1_000, Event::Input { number: from, start, input });
                 }
-                self.put(to, Input::Message(bytes))
+                self.push_input(to, RaftInput::Message(bytes))
             }
-            Letter::Ask { call, stamp_us, lease_us } => {
-                self.asked(to, from, (call, stamp_us, lease_us));
+            Message::RequestReport { call, stamp_us, lease_us } => {
+                self.on_report_request(to, from, (call, stamp_us, lease_us));
                 Ok(())
             }
-            Letter::Report { call, report, stamp_us } => {
-                self.reported(to, from, call, (*report, stamp_us))?;
+            Message::Report { call, report, stamp_us } => {
+                self.on_report(to, from, call, (*report, stamp_us))?;
                 self.plan(to)
             }
-            Letter::Refused { call } => {
-                self.refused(to, from, call);
+            Message::Refused { call } => {
+                self.on_connection_refused(to, from, call);
                 self.plan(to)
             }
-            Letter::Fence { replicaset, term, reach } => self.fence(to, &replicaset, term, reach),
-            Letter::Follow { replicaset, term, peers } => self.follow(to, &replicaset, Follows { term, peers }),
-            Letter::Schema { id } => {
+            Message::Fence { replicaset, term, reach } => self.fence(to, &replicaset, term, reach),
+            Message::Follow { replicaset, term, peers } => self.follow(to, &replicaset, Upstream { term, peers }),
+            Message::Schema { id } => {
                 self.change_schema(to, id);
                 Ok(())
             }
-            Letter::Propose { call, entry } => {
-                let asker = super::node::Asker::Other { to: from, call };
-                self.put(to, Input::Propose { entry, asker })
+            Message::Propose { call, entry } => {
+                let asker = super::node::ProposalOrigin::Other { to: from, call };
+                self.push_input(to, RaftInput::Propose { entry, origin: asker })
             }
-            Letter::Proposed { call, index } => {
+            Message::Proposed { call, index } => {
                 let Some(process) = self.process(to) else { return Ok(()) };
                 if let Some((at_us, asked, None)) = process.announced
                     && asked == call
@@ -503,35 +505,35 @@ impl World {
                 }
                 Ok(())
             }
-            Letter::Join { call, from, entry } => self.join(to, (call, from, entry)),
-            Letter::Copy { call, uuid, index } => {
-                self.copy(to, from, (call, uuid, index));
+            Message::Join { call, from, entry } => self.join(to, (call, from, entry)),
+            Message::Copy { call, uuid, index } => {
+                self.on_copy_request(to, from, (call, uuid, index));
                 Ok(())
             }
-            Letter::Pull { call, uuid, clock } => self.pulled(to, from, (call, uuid, clock)),
-            Letter::Rows { call, rows } => {
-                self.received(to, call, rows);
+            Message::Pull { call, uuid, clock } => self.on_pull(to, from, (call, uuid, clock)),
+            Message::Rows { call, rows } => {
+                self.on_rows(to, call, rows);
                 Ok(())
             }
-            Letter::MovePull { id, pull } => {
-                self.move_pulled(to, from, id, &pull);
+            Message::MovePull { id, pull } => {
+                self.on_move_pull(to, from, id, &pull);
                 Ok(())
             }
-            Letter::MovePulled { id, pulled, rows } => self.move_answered(to, id, &pulled, rows),
-            Letter::AskRelease { id, finish_index } => {
-                self.release_asked(to, from, id, finish_index);
+            Message::MovePulled { id, pulled, rows } => self.on_move_slice(to, id, &pulled, rows),
+            Message::RequestRelease { id, finish_index } => {
+                self.on_release_request(to, from, id, finish_index);
                 Ok(())
             }
-            Letter::Released { id } => {
-                self.released(to, id);
+            Message::Released { id } => {
+                self.on_released(to, id);
                 Ok(())
             }
-            Letter::Parcel { envelope, rows } => {
-                self.take_parcel(to, from, &envelope, rows);
+            Message::RelocationBatch { envelope, rows } => {
+                self.on_relocation_batch(to, from, &envelope, rows);
                 Ok(())
             }
-            Letter::Receipt { parcel } => self.take_receipt(to, parcel),
-            Letter::Placed { .. } | Letter::Copied { .. } => Ok(()),
+            Message::RelocationAck { batch: parcel } => self.on_relocation_ack(to, parcel),
+            Message::Assigned { .. } | Message::Copied { .. } => Ok(()),
         }
     }
 
@@ -540,7 +542,7 @@ impl World {
     }
 
     pub fn clock_of(&self, number: u64) -> u64 {
-        let leaps = self.options.defect == Some(Defect::ClockLeaps) && number.is_multiple_of(2);
+        let leaps = self.options.defect == Some(Defect::ClockJumps) && number.is_multiple_of(2);
         // Once a second the clock is two seconds ahead for a moment.
         let leap_us = if leaps && (self.now_us / 500_000).is_multiple_of(2) { 2_000_000 } else { 0 };
         self.nodes.get(&number).map_or(0, |node| node.clock.at(self.now_us)) + leap_us

@@ -2,38 +2,38 @@
 //! should be consulted (Chandra and Toueg, "Unreliable failure detectors for reliable distributed systems", 1996:
 //! accuracy).
 
-use super::Verdict;
+use super::CheckResult;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Accuracy {
     /// The time since which all links are up, lossless and fast; None while they are not.
-    links_fine_us: Option<u64>,
+    links_healthy_since_us: Option<u64>,
     /// For each machine, the time until which it was down or frozen.
-    disturbed_us: BTreeMap<u64, u64>,
+    outage_until_us: BTreeMap<u64, u64>,
     /// The time until which some disk was full or stalled. That makes no instance offline, but it delays writes.
     disk_until_us: u64,
 }
 
 impl Accuracy {
-    pub fn links(&mut self, are_fine: bool, now_us: u64) {
-        self.links_fine_us = are_fine.then(|| self.links_fine_us.unwrap_or(now_us));
+    pub fn record_links(&mut self, are_fine: bool, now_us: u64) {
+        self.links_healthy_since_us = are_fine.then(|| self.links_healthy_since_us.unwrap_or(now_us));
     }
 
-    pub fn disturbed(&mut self, number: u64, until_us: u64) {
-        let known_us = self.disturbed_us.entry(number).or_default();
+    pub fn record_outage(&mut self, number: u64, until_us: u64) {
+        let known_us = self.outage_until_us.entry(number).or_default();
         *known_us = until_us.max(*known_us);
     }
 
-    pub fn disk_blocked(&mut self, until_us: u64) {
+    pub fn record_disk_stall(&mut self, until_us: u64) {
         self.disk_until_us = self.disk_until_us.max(until_us);
     }
 
     /// Checks a leader's decision to mark a machine offline that did not ask for it. The leader, the machine or the
     /// links must have had a fault within `timeout_us`.
-    pub fn offline(&self, leader: u64, number: u64, now_us: u64, timeout_us: u64) -> Verdict {
-        let disturbed_us = |number: u64| self.disturbed_us.get(&number).copied().unwrap_or(0);
-        match self.fine_ms(disturbed_us(leader).max(disturbed_us(number)), now_us, timeout_us) {
+    pub fn check_offline(&self, leader: u64, number: u64, now_us: u64, timeout_us: u64) -> CheckResult {
+        let disturbed_us = |number: u64| self.outage_until_us.get(&number).copied().unwrap_or(0);
+        match self.healthy_ms(disturbed_us(leader).max(disturbed_us(number)), now_us, timeout_us) {
             Some(ms) => Err(format!("accuracy: i{leader} marks i{number} offline, but both were healthy for {ms} ms")),
             None => Ok(()),
         }
@@ -41,9 +41,9 @@ impl Accuracy {
 
     /// Checks the removal of a lagging member from the in-sync set. The leader tells a member which master to follow,
     /// so a recent fault on any machine justifies it.
-    pub fn removed(&self, member: u64, now_us: u64, timeout_us: u64) -> Verdict {
-        let disturbed_us = self.disturbed_us.values().copied().max().unwrap_or(0);
-        match self.fine_ms(disturbed_us.max(self.disk_until_us), now_us, timeout_us) {
+    pub fn check_removed(&self, member: u64, now_us: u64, timeout_us: u64) -> CheckResult {
+        let disturbed_us = self.outage_until_us.values().copied().max().unwrap_or(0);
+        match self.healthy_ms(disturbed_us.max(self.disk_until_us), now_us, timeout_us) {
             Some(ms) => {
                 Err(format!("accuracy: i{member} is removed from the in-sync set, but all were healthy for {ms} ms"))
             }
@@ -52,8 +52,8 @@ impl Accuracy {
     }
 
     /// Returns the time since the last link fault and since `disturbed_us`; None if it does not exceed `timeout_us`.
-    fn fine_ms(&self, disturbed_us: u64, now_us: u64, timeout_us: u64) -> Option<u64> {
-        let fine_us = self.links_fine_us?.max(disturbed_us);
+    fn healthy_ms(&self, disturbed_us: u64, now_us: u64, timeout_us: u64) -> Option<u64> {
+        let fine_us = self.links_healthy_since_us?.max(disturbed_us);
         (now_us > fine_us + timeout_us).then(|| (now_us - fine_us) / 1000)
     }
 }
@@ -65,18 +65,18 @@ mod tests {
     #[test]
     fn marking_a_healthy_instance_offline_is_detected() {
         let mut invariant = Accuracy::default();
-        invariant.offline(1, 2, 5000, 1000).unwrap();
-        invariant.links(true, 5000);
-        invariant.links(true, 5500);
-        invariant.offline(1, 2, 6000, 1000).unwrap();
-        assert!(invariant.offline(1, 2, 6001, 1000).is_err());
-        invariant.disturbed(2, 6000);
-        invariant.disturbed(2, 5000);
-        invariant.offline(1, 2, 7000, 1000).unwrap();
-        invariant.offline(2, 1, 7000, 1000).unwrap();
-        assert!(invariant.offline(1, 3, 7000, 1000).is_err());
-        assert!(invariant.offline(1, 2, 7001, 1000).is_err());
-        invariant.links(false, 7000);
-        invariant.offline(1, 2, 9000, 1000).unwrap();
+        invariant.check_offline(1, 2, 5000, 1000).unwrap();
+        invariant.record_links(true, 5000);
+        invariant.record_links(true, 5500);
+        invariant.check_offline(1, 2, 6000, 1000).unwrap();
+        assert!(invariant.check_offline(1, 2, 6001, 1000).is_err());
+        invariant.record_outage(2, 6000);
+        invariant.record_outage(2, 5000);
+        invariant.check_offline(1, 2, 7000, 1000).unwrap();
+        invariant.check_offline(2, 1, 7000, 1000).unwrap();
+        assert!(invariant.check_offline(1, 3, 7000, 1000).is_err());
+        assert!(invariant.check_offline(1, 2, 7001, 1000).is_err());
+        invariant.record_links(false, 7000);
+        invariant.check_offline(1, 2, 9000, 1000).unwrap();
     }
 }

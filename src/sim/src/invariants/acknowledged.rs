@@ -5,7 +5,7 @@
 //! history. Every result must be a prefix of the longest one, and at least as long as any result returned before the
 //! operation began.
 
-use super::Verdict;
+use super::CheckResult;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ impl Acknowledged {
     }
 
     /// Checks the result of an operation that began at `floor`. A write is the last element of its own result.
-    pub fn shows(&mut self, key: u64, floor: usize, list: &[u64]) -> Verdict {
+    pub fn check_result(&mut self, key: u64, floor: usize, list: &[u64]) -> CheckResult {
         if list.len() < floor {
             return Err(format!(
                 "acknowledged: key {key} shows {} writes, {floor} were shown before the operation began",
@@ -50,11 +50,11 @@ mod tests {
     fn lost_and_stale_and_swapped_writes_are_detected() {
         let mut invariant = Acknowledged::default();
         let early = invariant.floor(7);
-        invariant.shows(7, 0, &[1, 2, 3]).unwrap();
-        invariant.shows(7, early, &[1, 2]).unwrap();
-        assert!(invariant.shows(7, invariant.floor(7), &[1, 2]).is_err(), "stale");
-        assert!(invariant.shows(7, 0, &[1, 4]).is_err(), "another history");
-        invariant.shows(7, 3, &[1, 2, 3, 9]).unwrap();
+        invariant.check_result(7, 0, &[1, 2, 3]).unwrap();
+        invariant.check_result(7, early, &[1, 2]).unwrap();
+        assert!(invariant.check_result(7, invariant.floor(7), &[1, 2]).is_err(), "stale");
+        assert!(invariant.check_result(7, 0, &[1, 4]).is_err(), "another history");
+        invariant.check_result(7, 3, &[1, 2, 3, 9]).unwrap();
         assert_eq!(invariant.floor(7), 4);
     }
 }

@@ -1,8 +1,8 @@
 //! State machine safety: all instances apply the same entry at each index, exactly once and in order, and reach equal
 //! states (Ongaro, figure 3.2).
 
-use super::Verdict;
-use consensus::Position;
+use super::CheckResult;
+use consensus::LogPosition;
 use model::RaftId;
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub struct Agreement {
 
 impl Agreement {
     /// Checks the state as of `index` with which an instance starts, from its disk or from a snapshot.
-    pub fn starts_at(&mut self, raft_id: RaftId, index: u64, digest: u64) -> Verdict {
+    pub fn check_start(&mut self, raft_id: RaftId, index: u64, digest: u64) -> CheckResult {
         self.last.insert(raft_id, index);
         match self.applied.get(&index) {
             Some((_, known)) if *known != digest => {
@@ -26,7 +26,7 @@ impl Agreement {
         }
     }
 
-    pub fn applies(&mut self, raft_id: RaftId, position: Position, digest: u64) -> Verdict {
+    pub fn check_apply(&mut self, raft_id: RaftId, position: LogPosition, digest: u64) -> CheckResult {
         let last = self.last.entry(raft_id).or_default();
         if position.index != *last + 1 {
             return Err(format!("agreement: {raft_id} applies {} after {last}", position.index));
@@ -50,26 +50,26 @@ impl Agreement {
 mod tests {
     use super::*;
 
-    fn at(index: u64, term: u64) -> Position {
-        Position { index, term }
+    fn at(index: u64, term: u64) -> LogPosition {
+        LogPosition { index, term }
     }
 
     #[test]
     fn gaps_repeats_and_differing_entries_or_states_are_detected() {
         let mut invariant = Agreement::default();
-        invariant.starts_at(1, 4, 40).unwrap();
-        invariant.applies(1, at(5, 1), 50).unwrap();
-        invariant.applies(1, at(6, 1), 60).unwrap();
+        invariant.check_start(1, 4, 40).unwrap();
+        invariant.check_apply(1, at(5, 1), 50).unwrap();
+        invariant.check_apply(1, at(6, 1), 60).unwrap();
         let mut other = |start, position, digest| {
-            invariant.starts_at(2, start, 0).ok();
-            invariant.applies(2, position, digest)
+            invariant.check_start(2, start, 0).ok();
+            invariant.check_apply(2, position, digest)
         };
         other(4, at(5, 1), 50).unwrap();
         assert!(other(4, at(6, 1), 60).is_err(), "a gap");
         assert!(other(5, at(5, 1), 50).is_err(), "again");
         assert!(other(4, at(5, 2), 50).is_err(), "another entry");
         assert!(other(4, at(5, 1), 51).is_err(), "a different state");
-        assert!(invariant.starts_at(2, 5, 51).is_err());
-        invariant.starts_at(2, 5, 50).unwrap();
+        assert!(invariant.check_start(2, 5, 51).is_err());
+        invariant.check_start(2, 5, 50).unwrap();
     }
 }

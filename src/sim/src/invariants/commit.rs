@@ -1,8 +1,8 @@
 //! Log matching up to the commit index: all nodes that consider an index committed have an entry of the same term there
 //! (Ongaro, figure 3.2, "log matching" and "leader completeness").
 
-use super::Verdict;
-use consensus::Position;
+use super::CheckResult;
+use consensus::LogPosition;
 use model::RaftId;
 
 #[derive(Debug, Default)]
@@ -12,7 +12,7 @@ pub struct Commit {
 }
 
 impl Commit {
-    pub fn committed(&mut self, raft_id: RaftId, position: Position) -> Verdict {
+    pub fn check_commit(&mut self, raft_id: RaftId, position: LogPosition) -> CheckResult {
         let index = position.index as usize;
         if self.terms.len() <= index {
             self.terms.resize(index + 1, 0);
@@ -43,10 +43,10 @@ mod tests {
     #[test]
     fn two_entries_at_one_index_are_detected() {
         let mut invariant = Commit::default();
-        invariant.committed(1, Position { index: 7, term: 2 }).unwrap();
-        invariant.committed(2, Position { index: 7, term: 2 }).unwrap();
-        invariant.committed(2, Position { index: 6, term: 1 }).unwrap();
-        assert!(invariant.committed(3, Position { index: 7, term: 3 }).is_err());
+        invariant.check_commit(1, LogPosition { index: 7, term: 2 }).unwrap();
+        invariant.check_commit(2, LogPosition { index: 7, term: 2 }).unwrap();
+        invariant.check_commit(2, LogPosition { index: 6, term: 1 }).unwrap();
+        assert!(invariant.check_commit(3, LogPosition { index: 7, term: 3 }).is_err());
         assert_eq!(invariant.last(), 7);
     }
 }

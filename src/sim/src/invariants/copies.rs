@@ -1,8 +1,8 @@
 //! Rows have as many copies as possible: no needed replica is transferred away, and no spare idles while a copy is
 //! missing.
 
-use super::Verdict;
-use catalog::{Instance, Op, Replicaset, State, Upkeep};
+use super::CheckResult;
+use catalog::{Instance, Op, PlacementOp, Replicaset, State};
 
 #[derive(Debug, Default)]
 pub struct Copies;
@@ -14,8 +14,8 @@ fn lacks_copies(state: &State, replicaset: &Replicaset) -> bool {
 
 impl Copies {
     /// Checks the catalog state after an operation was applied.
-    pub fn after(&self, op: &Op, state: &State) -> Verdict {
-        let Op::Upkeep(Upkeep::Transfer { instance, .. }) = op else { return Ok(()) };
+    pub fn check_after_op(&self, op: &Op, state: &State) -> CheckResult {
+        let Op::Placement(PlacementOp::Transfer { instance, .. }) = op else { return Ok(()) };
         let home =
             state.topology.instances.get(instance).and_then(|one| state.topology.replicasets.get(&one.replicaset));
         match home.filter(|home| lacks_copies(state, home)) {
@@ -25,7 +25,7 @@ impl Copies {
     }
 
     /// Checks the catalog state once the governor has nothing left to do.
-    pub fn at_rest(&self, state: &State) -> Verdict {
+    pub fn check_when_idle(&self, state: &State) -> CheckResult {
         let topology = &state.topology;
         let is_spare = |one: &&Instance| one.is_online() && one.stays() && !state.placement.holds_rows(&one.replicaset);
         for short in

@@ -1,7 +1,7 @@
 //! Nothing applied is lost: an instance restarts with at least the data that its disk reported durable, and in the end
 //! every member has every acknowledged write.
 
-use super::Verdict;
+use super::CheckResult;
 use model::RaftId;
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ pub struct Durability {
 }
 
 impl Durability {
-    pub fn made_durable(&mut self, raft_id: RaftId, applied: u64) {
+    pub fn record_durable(&mut self, raft_id: RaftId, applied: u64) {
         self.durable.insert(raft_id, applied);
     }
 
-    pub fn restarts_with(&mut self, raft_id: RaftId, applied: u64) -> Verdict {
+    pub fn check_restart(&mut self, raft_id: RaftId, applied: u64) -> CheckResult {
         match self.durable.get(&raft_id) {
             Some(durable) if applied < *durable => {
                 Err(format!("durability: {raft_id} had applied {durable} durably and is back at {applied}"))
@@ -28,12 +28,12 @@ impl Durability {
     }
 
     /// Records an acknowledged write; `ordinal` is its position among all commands, from 0.
-    pub fn acknowledges(&mut self, ordinal: u64) {
+    pub fn record_acknowledged(&mut self, ordinal: u64) {
         self.acknowledged = self.acknowledged.max(ordinal + 1);
     }
 
     /// Checks that a caught-up member, which has applied `version` commands, has all acknowledged writes.
-    pub fn ends_with(&self, raft_id: RaftId, version: u64) -> Verdict {
+    pub fn check_final(&self, raft_id: RaftId, version: u64) -> CheckResult {
         match version < self.acknowledged {
             true => Err(format!("durability: {raft_id} has {version} of {} acknowledged writes", self.acknowledged)),
             false => Ok(()),
@@ -48,12 +48,12 @@ mod tests {
     #[test]
     fn lost_writes_are_detected() {
         let mut invariant = Durability::default();
-        invariant.made_durable(1, 10);
-        invariant.restarts_with(1, 10).unwrap();
-        invariant.restarts_with(2, 0).unwrap();
-        assert!(invariant.restarts_with(1, 9).is_err());
-        invariant.acknowledges(4);
-        invariant.ends_with(1, 5).unwrap();
-        assert!(invariant.ends_with(1, 4).is_err());
+        invariant.record_durable(1, 10);
+        invariant.check_restart(1, 10).unwrap();
+        invariant.check_restart(2, 0).unwrap();
+        assert!(invariant.check_restart(1, 9).is_err());
+        invariant.record_acknowledged(4);
+        invariant.check_final(1, 5).unwrap();
+        assert!(invariant.check_final(1, 4).is_err());
     }
 }

@@ -4,7 +4,7 @@
 //! called after another has returned must not see a shorter list. Comparing with the greatest length returned so far
 //! therefore checks the whole history.
 
-use super::Verdict;
+use super::CheckResult;
 
 #[derive(Debug, Default)]
 pub struct Linearizable {
@@ -14,12 +14,12 @@ pub struct Linearizable {
 
 impl Linearizable {
     /// Returns the minimum length that an operation starting now must see.
-    pub fn calls(&self) -> u64 {
+    pub fn floor(&self) -> u64 {
         self.shown
     }
 
     /// Checks a read that began at `floor` and saw the first `version` commands.
-    pub fn reads(&mut self, floor: u64, version: u64) -> Verdict {
+    pub fn check_read(&mut self, floor: u64, version: u64) -> CheckResult {
         if version < floor {
             return Err(format!("linearizable: a read shows {version} commands, {floor} were seen before it began"));
         }
@@ -28,7 +28,7 @@ impl Linearizable {
     }
 
     /// Checks a write that began at `floor` and was acknowledged as command number `ordinal`, from 0.
-    pub fn writes(&mut self, floor: u64, ordinal: u64) -> Verdict {
+    pub fn check_write(&mut self, floor: u64, ordinal: u64) -> CheckResult {
         if ordinal < floor {
             return Err(format!("linearizable: a write comes as number {ordinal}, after {floor} were seen"));
         }
@@ -44,12 +44,12 @@ mod tests {
     #[test]
     fn stale_reads_and_reordered_writes_are_detected() {
         let mut invariant = Linearizable::default();
-        let (early, floor) = (invariant.calls(), invariant.calls());
-        invariant.writes(floor, 3).unwrap();
-        invariant.reads(early, 0).unwrap();
-        let late = invariant.calls();
-        assert!(invariant.reads(late, 3).is_err(), "misses the acknowledged write");
-        assert!(invariant.writes(late, 3).is_err());
-        invariant.reads(late, 4).unwrap();
+        let (early, floor) = (invariant.floor(), invariant.floor());
+        invariant.check_write(floor, 3).unwrap();
+        invariant.check_read(early, 0).unwrap();
+        let late = invariant.floor();
+        assert!(invariant.check_read(late, 3).is_err(), "misses the acknowledged write");
+        assert!(invariant.check_write(late, 3).is_err());
+        invariant.check_read(late, 4).unwrap();
     }
 }

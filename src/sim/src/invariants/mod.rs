@@ -26,14 +26,14 @@ pub use in_sync::InSync;
 pub use in_tier::InTier;
 pub use linearizable::Linearizable;
 pub use liveness::Liveness;
-pub use once::Once;
+pub use once::ExactlyOnce;
 pub use one_leader::OneLeader;
 pub use one_master::OneMaster;
 pub use one_owner::OneOwner;
-pub use rest::Rest;
+pub use rest::Quiescence;
 
 /// Ok, or a description of the violation.
-pub type Verdict = Result<(), String>;
+pub type CheckResult = Result<(), String>;
 
 /// All invariants of a run that are checked step by step.
 #[derive(Debug, Default)]

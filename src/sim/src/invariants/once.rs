@@ -1,28 +1,28 @@
 //! Exactly-once guarantees of tasks and schedules: each effect is applied once, an at-most-once task never starts
 //! twice, and each period of a schedule has one task.
 
-use super::Verdict;
+use super::CheckResult;
 use std::collections::{BTreeMap, BTreeSet};
-use tasks::{Id, State, Task};
+use tasks::{Task, TaskId, TaskState};
 
 /// The effect of a handler: the id of the task that a client submitted, and whether the effect is that of its
 /// follow-up.
-pub type Effect = (Id, bool);
+pub type Effect = (TaskId, bool);
 
 #[derive(Debug, Default)]
-pub struct Once {
-    accepted: BTreeSet<Id>,
-    begun: BTreeSet<Id>,
+pub struct ExactlyOnce {
+    accepted: BTreeSet<TaskId>,
+    begun: BTreeSet<TaskId>,
 }
 
-impl Once {
+impl ExactlyOnce {
     /// Records that a task was acknowledged to its client.
-    pub fn accept(&mut self, id: Id) {
+    pub fn accept(&mut self, id: TaskId) {
         self.accepted.insert(id);
     }
 
     /// Checks a worker's start of a task.
-    pub fn begin(&mut self, task: &Task) -> Verdict {
+    pub fn begin(&mut self, task: &Task) -> CheckResult {
         match task.at_most_once && !self.begun.insert(task.id()) {
             true => Err(format!("once: task {} runs at most once, and has begun twice", task.id())),
             false => Ok(()),
@@ -30,7 +30,7 @@ impl Once {
     }
 
     /// Checks that the attempt which a worker completes is still the current one in the task's row.
-    pub fn finish(&self, claimed: &Task, row: &Task) -> Verdict {
+    pub fn finish(&self, claimed: &Task, row: &Task) -> CheckResult {
         match claimed.attempt == row.attempt {
             true => Ok(()),
             false => {
@@ -40,22 +40,22 @@ impl Once {
     }
 
     /// Checks all rows and effects once every task has finished. `follows_up` tells which tasks submit a follow-up.
-    pub fn settle(&self, rows: &[&Task], effects: &[Effect], follows_up: impl Fn(&Task) -> bool) -> Verdict {
+    pub fn check_final(&self, rows: &[&Task], effects: &[Effect], follows_up: impl Fn(&Task) -> bool) -> CheckResult {
         let mut counts = BTreeMap::<Effect, i32>::new();
         effects.iter().for_each(|effect| *counts.entry(*effect).or_default() += 1);
-        for task in rows.iter().filter(|task| task.state == State::Done && task.digest.is_some()) {
+        for task in rows.iter().filter(|task| task.state == TaskState::Done && task.digest.is_some()) {
             *counts.entry((task.id(), false)).or_default() -= 1;
             *counts.entry((task.id(), true)).or_default() -= i32::from(follows_up(task));
         }
         if let Some((effect, surplus)) = counts.iter().find(|(_, surplus)| **surplus != 0) {
             return Err(format!("once: effect {effect:?} was applied {surplus} times too often"));
         }
-        let known: BTreeSet<Id> = rows.iter().map(|task| task.id()).collect();
+        let known: BTreeSet<TaskId> = rows.iter().map(|task| task.id()).collect();
         self.accepted.difference(&known).next().map_or(Ok(()), |id| Err(format!("once: task {id} is lost")))
     }
 
     /// Checks that a schedule has one task for each of the `passed` periods that its cursor has covered.
-    pub fn fired(&self, periods: &[&str], passed: usize) -> Verdict {
+    pub fn check_periods(&self, periods: &[&str], passed: usize) -> CheckResult {
         match periods.len() == passed && periods.iter().collect::<BTreeSet<_>>().len() == passed {
             true => Ok(()),
             false => Err(format!("once: {passed} periods have the tasks {periods:?}")),
@@ -69,8 +69,9 @@ mod tests {
 
     #[test]
     fn missing_and_duplicate_effects_are_detected() {
-        let done = Task { state: State::Done, digest: Some(1), ..Task::default() };
-        let settles = |count| Once::default().settle(&[&done], &vec![(done.id(), false); count], |_| false).is_ok();
+        let done = Task { state: TaskState::Done, digest: Some(1), ..Task::default() };
+        let settles =
+            |count| ExactlyOnce::default().check_final(&[&done], &vec![(done.id(), false); count], |_| false).is_ok();
         assert_eq!([0, 1, 2].map(settles), [false, true, false]);
     }
 }

@@ -2,7 +2,7 @@
 //! restarted node counts as a different leader: it must have persisted the term in which it led, and continue in a
 //! later one.
 
-use super::Verdict;
+use super::CheckResult;
 use model::RaftId;
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub struct OneLeader {
 }
 
 impl OneLeader {
-    pub fn leads(&mut self, raft_id: RaftId, start: u64, term: u64) -> Verdict {
+    pub fn check_leader(&mut self, raft_id: RaftId, start: u64, term: u64) -> CheckResult {
         match *self.by_term.entry(term).or_insert((raft_id, start)) {
             leader if leader == (raft_id, start) => Ok(()),
             (leader, _) if leader == raft_id => {
@@ -36,10 +36,10 @@ mod tests {
     #[test]
     fn a_second_leader_of_a_term_is_detected() {
         let mut invariant = OneLeader::default();
-        invariant.leads(1, 1, 5).unwrap();
-        invariant.leads(1, 1, 5).unwrap();
-        invariant.leads(2, 1, 6).unwrap();
-        assert!(invariant.leads(2, 1, 5).is_err());
-        assert!(invariant.leads(1, 2, 5).is_err(), "the same node after a restart");
+        invariant.check_leader(1, 1, 5).unwrap();
+        invariant.check_leader(1, 1, 5).unwrap();
+        invariant.check_leader(2, 1, 6).unwrap();
+        assert!(invariant.check_leader(2, 1, 5).is_err());
+        assert!(invariant.check_leader(1, 2, 5).is_err(), "the same node after a restart");
     }
 }

@@ -2,7 +2,7 @@
 //! and Cheriton, "Leases: an efficient fault-tolerant mechanism for distributed file cache consistency", 1989;
 //! `replication::lease`).
 
-use super::Verdict;
+use super::CheckResult;
 use model::ReplicasetName;
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub struct OneMaster {
 
 impl OneMaster {
     /// Checks all instances that would serve now, each given as (replicaset, machine, master term).
-    pub fn serve(&mut self, serving: &[(ReplicasetName, u64, u64)]) -> Verdict {
+    pub fn check(&mut self, serving: &[(ReplicasetName, u64, u64)]) -> CheckResult {
         for (at, (replicaset, number, term)) in serving.iter().enumerate() {
             if let Some((_, other, _)) = serving[..at].iter().find(|(name, ..)| name == replicaset) {
                 return Err(format!("one_master: i{other} and i{number} both serve {replicaset}"));
@@ -42,10 +42,10 @@ mod tests {
     fn simultaneous_and_stale_masters_are_detected() {
         let serve = |number, term| (ReplicasetName("r".into()), number, term);
         let mut invariant = OneMaster::default();
-        invariant.serve(&[serve(1, 1)]).unwrap();
-        invariant.serve(&[serve(2, 3), (ReplicasetName("other".into()), 1, 1)]).unwrap();
-        assert!(invariant.serve(&[serve(2, 3), serve(1, 1)]).is_err());
-        assert!(invariant.serve(&[serve(1, 1)]).is_err(), "the old one again");
-        assert!(invariant.serve(&[serve(1, 3)]).is_err(), "another one of the same term");
+        invariant.check(&[serve(1, 1)]).unwrap();
+        invariant.check(&[serve(2, 3), (ReplicasetName("other".into()), 1, 1)]).unwrap();
+        assert!(invariant.check(&[serve(2, 3), serve(1, 1)]).is_err());
+        assert!(invariant.check(&[serve(1, 1)]).is_err(), "the old one again");
+        assert!(invariant.check(&[serve(1, 3)]).is_err(), "another one of the same term");
     }
 }

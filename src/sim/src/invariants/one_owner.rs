@@ -1,7 +1,7 @@
 //! No bucket is active twice: at any time at most one instance accepts writes for it (the invariant of vshard's model
 //! of a bucket transfer).
 
-use super::Verdict;
+use super::CheckResult;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -9,7 +9,7 @@ pub struct OneOwner;
 
 impl OneOwner {
     /// Checks all instances that would accept writes now, each given as (key, machine).
-    pub fn take(&self, writers: &[(u64, u64)]) -> Verdict {
+    pub fn check(&self, writers: &[(u64, u64)]) -> CheckResult {
         let mut owners = BTreeMap::new();
         for (key, number) in writers {
             if let Some(other) = owners.insert(*key, *number).filter(|other| other != number) {
@@ -27,7 +27,7 @@ mod tests {
     #[test]
     fn a_second_owner_is_detected() {
         let invariant = OneOwner;
-        invariant.take(&[(1, 1), (1, 1), (2, 2)]).unwrap();
-        assert!(invariant.take(&[(1, 1), (2, 2), (1, 2)]).is_err());
+        invariant.check(&[(1, 1), (1, 1), (2, 2)]).unwrap();
+        assert!(invariant.check(&[(1, 1), (2, 2), (1, 2)]).is_err());
     }
 }

@@ -1,25 +1,25 @@
 //! Quiescence: once faults and changes stop, the governor stops moving buckets, masters and instances.
 
-use super::Verdict;
+use super::CheckResult;
 
 /// Longer than any rule of the governor waits before it acts.
 const QUIET_US: u64 = 7_000_000;
 /// The time after the last fault during which the catalog may still change.
-pub const UNREST_MAX_US: u64 = 90_000_000;
+pub const CONVERGENCE_MAX_US: u64 = 90_000_000;
 
 #[derive(Debug, Default)]
-pub struct Rest {
+pub struct Quiescence {
     version: u64,
     since_us: u64,
 }
 
-impl Rest {
+impl Quiescence {
     /// Records the catalog version at `healed_us` after the last fault, and fails if it changed too late.
-    pub fn stands_at(&mut self, version: u64, healed_us: u64) -> Verdict {
+    pub fn check_version(&mut self, version: u64, healed_us: u64) -> CheckResult {
         if version > self.version {
             *self = Self { version, since_us: healed_us };
         }
-        match self.since_us > UNREST_MAX_US {
+        match self.since_us > CONVERGENCE_MAX_US {
             true => Err(format!("rest: the catalog still changes {} ms after the last fault", healed_us / 1000)),
             false => Ok(()),
         }

@@ -1,6 +1,6 @@
 //! Runs seeds in parallel on all processors, and reports the seed of each failure.
 
-use sim::Failure;
+use sim::RunFailure;
 use std::panic::{RefUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -27,7 +27,7 @@ pub fn setting(name: &str, default: u64) -> u64 {
 pub fn run_seeds<T: Total>(
     first: u64,
     count: u64,
-    run: impl Fn(u64, bool) -> Result<T, Box<Failure>> + Sync + RefUnwindSafe,
+    run: impl Fn(u64, bool) -> Result<T, Box<RunFailure>> + Sync + RefUnwindSafe,
 ) -> T {
     let (began, next) = (Instant::now(), AtomicU64::new(first));
     let worker = || {
@@ -62,7 +62,10 @@ pub fn run_seeds<T: Total>(
 }
 
 /// Runs one seed and names it in any failure, including a panic. A failing seed is rerun with a trace.
-fn run_seed<T>(seed: u64, run: &(impl Fn(u64, bool) -> Result<T, Box<Failure>> + RefUnwindSafe)) -> Result<T, String> {
+fn run_seed<T>(
+    seed: u64,
+    run: &(impl Fn(u64, bool) -> Result<T, Box<RunFailure>> + RefUnwindSafe),
+) -> Result<T, String> {
     let attempt = |is_traced| catch_unwind(|| run(seed, is_traced));
     match attempt(false) {
         Ok(Ok(one)) => Ok(one),

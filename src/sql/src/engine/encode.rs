@@ -5,7 +5,7 @@
 use crate::engine::QueryOutput;
 use crate::engine::errors::translate;
 use crate::engine::functions::{convert::to_text, interval_text};
-use crate::engine::types::mark_of;
+use crate::engine::types::type_mark_of;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, PrimitiveArray, RecordBatch,
     StringViewArray,
@@ -39,7 +39,7 @@ pub fn rows_to_msgpack(output: &QueryOutput) -> Result<Vec<u8>> {
 /// Appends each row of a batch as an array.
 pub fn write_batch(batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
     let schema = batch.schema();
-    let columns: Vec<ArrayRef> = batch.columns().iter().map(shown_form).collect::<Result<_>>()?;
+    let columns: Vec<ArrayRef> = batch.columns().iter().map(to_output_type).collect::<Result<_>>()?;
     let writers = columns.iter().zip(schema.fields()).map(|(array, field)| writer(array, field));
     let writers = writers.collect::<Result<Vec<_>>>()?;
     for row in 0..batch.num_rows() {
@@ -52,7 +52,7 @@ pub fn write_batch(batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
 }
 
 /// Casts a column to the one Arrow type that is used to output its kind: strings, binaries, times and so on.
-fn shown_form(array: &ArrayRef) -> Result<ArrayRef> {
+fn to_output_type(array: &ArrayRef) -> Result<ArrayRef> {
     let to = match array.data_type() {
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Dictionary(..) => DataType::Utf8View,
         DataType::Binary | DataType::LargeBinary | DataType::FixedSizeBinary(_) => DataType::BinaryView,
@@ -82,38 +82,40 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
             let array: &BooleanArray = array.as_boolean();
             Box::new(move |row, out| write_bool(out, array.value(row)))
         }
-        DataType::Int8 => integers::<Int8Type>(array),
-        DataType::Int16 => integers::<Int16Type>(array),
-        DataType::Int32 => integers::<Int32Type>(array),
-        DataType::Int64 => integers::<Int64Type>(array),
-        DataType::UInt8 => integers::<UInt8Type>(array),
-        DataType::UInt16 => integers::<UInt16Type>(array),
-        DataType::UInt32 => integers::<UInt32Type>(array),
-        DataType::UInt64 => primitive::<UInt64Type>(array, |value, out| write_uint(out, value)),
-        DataType::Float32 => primitive::<Float32Type>(array, |value, out| write_double(out, value.into())),
-        DataType::Float64 => primitive::<Float64Type>(array, |value, out| write_double(out, value)),
-        DataType::Decimal128(_, scale) => decimals(array, *scale)?,
-        DataType::Utf8View => texts(array, field),
+        DataType::Int8 => integer_writer::<Int8Type>(array),
+        DataType::Int16 => integer_writer::<Int16Type>(array),
+        DataType::Int32 => integer_writer::<Int32Type>(array),
+        DataType::Int64 => integer_writer::<Int64Type>(array),
+        DataType::UInt8 => integer_writer::<UInt8Type>(array),
+        DataType::UInt16 => integer_writer::<UInt16Type>(array),
+        DataType::UInt32 => integer_writer::<UInt32Type>(array),
+        DataType::UInt64 => primitive_writer::<UInt64Type>(array, |value, out| write_uint(out, value)),
+        DataType::Float32 => primitive_writer::<Float32Type>(array, |value, out| write_double(out, value.into())),
+        DataType::Float64 => primitive_writer::<Float64Type>(array, |value, out| write_double(out, value)),
+        DataType::Decimal128(_, scale) => decimal_writer(array, *scale)?,
+        DataType::Utf8View => string_writer(array, field),
         DataType::BinaryView => {
             let array: &BinaryViewArray = array.as_binary_view();
             Box::new(move |row, out| write_bin(out, array.value(row)))
         }
-        DataType::Date32 => primitive::<Date32Type>(array, |day, out| Value::Date(day.into()).write_shown(out)),
+        DataType::Date32 => {
+            primitive_writer::<Date32Type>(array, |day, out| Value::Date(day.into()).write_external(out))
+        }
         DataType::Time64(_) => {
-            primitive::<Time64MicrosecondType>(array, |time, out| Value::Time(time).write_shown(out))
+            primitive_writer::<Time64MicrosecondType>(array, |time, out| Value::Time(time).write_external(out))
         }
         DataType::Timestamp(_, None) => {
-            primitive::<TimestampMicrosecondType>(array, |time, out| Value::Timestamp(time).write_shown(out))
+            primitive_writer::<TimestampMicrosecondType>(array, |time, out| Value::Timestamp(time).write_external(out))
         }
-        DataType::Timestamp(_, Some(_)) => {
-            primitive::<TimestampMicrosecondType>(array, |time, out| Value::TimestampTz(time).write_shown(out))
-        }
+        DataType::Timestamp(_, Some(_)) => primitive_writer::<TimestampMicrosecondType>(array, |time, out| {
+            Value::TimestampTz(time).write_external(out)
+        }),
         DataType::List(item) => {
             let array = array.as_list::<i32>();
             let item = item.clone();
             Box::new(move |row, out| write_list(&array.value(row), &item, out))
         }
-        DataType::Interval(_) => primitive::<IntervalMonthDayNanoType>(array, |by, out| {
+        DataType::Interval(_) => primitive_writer::<IntervalMonthDayNanoType>(array, |by, out| {
             write_str(out, &interval_text(by));
         }),
         // A struct with named fields is printed with the names, by the arm below.
@@ -121,7 +123,7 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
             let rows = to_text(array).map_err(translate)?.as_string_view().clone();
             Box::new(move |row, out| write_str(out, rows.value(row)))
         }
-        _ => printed(array)?,
+        _ => formatted_writer(array)?,
     })
 }
 
@@ -130,7 +132,7 @@ fn is_numbered(name: &str) -> bool {
     name.strip_prefix('c').unwrap_or(name).parse::<u32>().is_ok()
 }
 
-fn primitive<'a, T: ArrowPrimitiveType>(
+fn primitive_writer<'a, T: ArrowPrimitiveType>(
     array: &'a ArrayRef,
     write: impl Fn(T::Native, &mut Vec<u8>) + 'a,
 ) -> Writer<'a> {
@@ -138,24 +140,24 @@ fn primitive<'a, T: ArrowPrimitiveType>(
     Box::new(move |row, out| write(array.value(row), out))
 }
 
-fn integers<'a, T: ArrowPrimitiveType>(array: &'a ArrayRef) -> Writer<'a>
+fn integer_writer<'a, T: ArrowPrimitiveType>(array: &'a ArrayRef) -> Writer<'a>
 where
     T::Native: Into<i64>,
 {
-    primitive::<T>(array, |value, out| write_int(out, value.into()))
+    primitive_writer::<T>(array, |value, out| write_int(out, value.into()))
 }
 
-fn decimals(array: &ArrayRef, scale: i8) -> Result<Writer<'_>> {
+fn decimal_writer(array: &ArrayRef, scale: i8) -> Result<Writer<'_>> {
     let array: &Decimal128Array = array.as_primitive();
     let scale = u8::try_from(scale).map_err(|_| Error::internal("a decimal with a negative scale"))?;
     Ok(Box::new(move |row, out| Decimal { unscaled: array.value(row), scale }.write_result(out)))
 }
 
-fn texts<'a>(array: &'a ArrayRef, field: &Field) -> Writer<'a> {
+fn string_writer<'a>(array: &'a ArrayRef, field: &Field) -> Writer<'a> {
     let array: &StringViewArray = array.as_string_view();
-    if mark_of(field) == Some(ColumnType::Uuid) {
+    if type_mark_of(field) == Some(ColumnType::Uuid) {
         return Box::new(move |row, out| match parse_uuid(array.value(row)) {
-            Ok(uuid) => Value::Uuid(uuid).write_shown(out),
+            Ok(uuid) => Value::Uuid(uuid).write_external(out),
             Err(_) => write_str(out, array.value(row)),
         });
     }
@@ -165,7 +167,7 @@ fn texts<'a>(array: &'a ArrayRef, field: &Field) -> Writer<'a> {
 /// Writes a list as an array, or as NULL if its items have no output format.
 fn write_list(items: &ArrayRef, field: &Field, out: &mut Vec<u8>) {
     let mut inner = Vec::new();
-    let written = shown_form(items).and_then(|items| {
+    let written = to_output_type(items).and_then(|items| {
         let write = writer(&items, field)?;
         write_array_len(&mut inner, items.len());
         for row in 0..items.len() {
@@ -180,7 +182,7 @@ fn write_list(items: &ArrayRef, field: &Field, out: &mut Vec<u8>) {
 }
 
 /// Returns a writer that uses Arrow's text format, for maps and other types without an output format.
-fn printed(array: &ArrayRef) -> Result<Writer<'_>> {
+fn formatted_writer(array: &ArrayRef) -> Result<Writer<'_>> {
     const OPTIONS: &FormatOptions<'static> = &FormatOptions::new();
     let formatter = ArrayFormatter::try_new(array.as_ref(), OPTIONS)
         .map_err(|error| Error::new(Code::Unsupported, format!("cannot format a result value: {error}")))?;

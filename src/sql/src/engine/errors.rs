@@ -13,7 +13,7 @@ pub fn wrap(error: Error) -> DataFusionError {
 
 /// Converts a DataFusion error into a picodata error. An error made by `wrap` is returned unchanged.
 pub fn translate(error: DataFusionError) -> Error {
-    if let Some(ours) = find_ours(&error) {
+    if let Some(ours) = find_wrapped(&error) {
         return ours.clone();
     }
     match error.find_root() {
@@ -25,8 +25,8 @@ pub fn translate(error: DataFusionError) -> Error {
                 Error::new(Code::Syntax, message.clone())
             }
         },
-        DataFusionError::ArrowError(error, _) => arrow(error),
-        DataFusionError::SchemaError(error, _) => schema(error),
+        DataFusionError::ArrowError(error, _) => from_arrow_error(error),
+        DataFusionError::SchemaError(error, _) => from_schema_error(error),
         DataFusionError::ResourcesExhausted(message) => {
             Error::new(Code::LimitExceeded, format!("the query exceeds its memory limit: {}", first_line(message)))
                 .with_hint("select fewer rows or columns, or raise the limit on a query's memory")
@@ -37,7 +37,7 @@ pub fn translate(error: DataFusionError) -> Error {
         DataFusionError::NotImplemented(message)
             if message.contains("undecorrelated") || message.contains("OuterReferenceColumn") =>
         {
-            out_of_reach("a correlated subquery is not supported in this part of the query")
+            unavailable_column("a correlated subquery is not supported in this part of the query")
         }
         DataFusionError::NotImplemented(message)
             if message.starts_with("Unsupported LIMIT") || message.starts_with("Unsupported OFFSET") =>
@@ -45,9 +45,9 @@ pub fn translate(error: DataFusionError) -> Error {
             Error::new(Code::Unsupported, "LIMIT or OFFSET of a value that is not constant is not supported")
         }
         DataFusionError::NotImplemented(message) => Error::new(Code::Unsupported, first_line(message)),
-        DataFusionError::Plan(message) => plan(message),
-        DataFusionError::Execution(message) => execution(message),
-        DataFusionError::Internal(message) if message.starts_with("Failed to coerce") => plan(message),
+        DataFusionError::Plan(message) => from_plan_error(message),
+        DataFusionError::Execution(message) => from_execution_error(message),
+        DataFusionError::Internal(message) if message.starts_with("Failed to coerce") => from_plan_error(message),
         DataFusionError::Internal(message) if message.starts_with("Cannot run range queries") => Error::new(
             Code::Unsupported,
             "a window with a RANGE frame cannot be ordered by a value of this type, such as an INTERVAL or a TIME",
@@ -68,7 +68,7 @@ pub fn translate(error: DataFusionError) -> Error {
 }
 
 /// Finds a picodata error at any depth of wrapping.
-fn find_ours(error: &DataFusionError) -> Option<&Error> {
+fn find_wrapped(error: &DataFusionError) -> Option<&Error> {
     let mut source: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = source {
         if let Some(ours) = error.downcast_ref::<Error>() {
@@ -89,7 +89,7 @@ fn find_ours(error: &DataFusionError) -> Option<&Error> {
     None
 }
 
-fn arrow(error: &ArrowError) -> Error {
+fn from_arrow_error(error: &ArrowError) -> Error {
     match error {
         ArrowError::DivideByZero => Error::new(Code::DivisionByZero, "division by zero"),
         ArrowError::ArithmeticOverflow(_) => {
@@ -113,7 +113,7 @@ fn arrow(error: &ArrowError) -> Error {
     }
 }
 
-fn schema(error: &SchemaError) -> Error {
+fn from_schema_error(error: &SchemaError) -> Error {
     match error {
         // A copy of an outer column, with a generated name that would mean nothing to the user.
         SchemaError::FieldNotFound { field, .. } if field.name.starts_with("__key_") => {
@@ -121,7 +121,7 @@ fn schema(error: &SchemaError) -> Error {
         }
         // All names were resolved before planning, so the column exists.
         SchemaError::FieldNotFound { field, .. } => {
-            out_of_reach(format!("column \"{}\" cannot be referenced in this part of the query", field.name))
+            unavailable_column(format!("column \"{}\" cannot be referenced in this part of the query", field.name))
         }
         SchemaError::AmbiguousReference { field } => {
             Error::new(Code::InvalidStatement, format!("column \"{}\" is ambiguous", field.name))
@@ -132,12 +132,12 @@ fn schema(error: &SchemaError) -> Error {
 }
 
 /// Returns the error for a subquery that references an outer column which is not available at its plan node.
-fn out_of_reach(message: impl Into<String>) -> Error {
+fn unavailable_column(message: impl Into<String>) -> Error {
     Error::new(Code::Unsupported, message)
         .with_hint("in a grouped query a subquery reads only the columns of GROUP BY; otherwise write it as a join")
 }
 
-fn plan(message: &str) -> Error {
+fn from_plan_error(message: &str) -> Error {
     if let Some(unknown) = message.strip_prefix("Invalid function ") {
         let (name, hint) = unknown.split_once(".\n").unwrap_or((unknown, ""));
         let error =
@@ -164,13 +164,13 @@ fn plan(message: &str) -> Error {
         return error.with_hint("in the first term of WITH RECURSIVE, write CAST(NULL AS type)");
     }
     if message.contains("No value found for placeholder") {
-        return no_value();
+        return missing_parameter();
     }
     let is_type = ["type", "coerce", "coercion", "Cannot cast"].iter().any(|word| message.contains(word));
     Error::new(if is_type { Code::WrongType } else { Code::InvalidStatement }, message)
 }
 
-fn execution(message: &str) -> Error {
+fn from_execution_error(message: &str) -> Error {
     let message = first_line(message);
     if message.contains("ivide by zero") {
         return Error::new(Code::DivisionByZero, "division by zero");
@@ -181,7 +181,7 @@ fn execution(message: &str) -> Error {
     Error::new(Code::InvalidStatement, message)
 }
 
-pub fn no_value() -> Error {
+pub fn missing_parameter() -> Error {
     Error::new(Code::Argument, "no value was given for a parameter of the query")
 }
 

@@ -1,9 +1,9 @@
 //! Formats plans for EXPLAIN: the nodes that run on the router, and below each gather those that run on the storages.
 
-use crate::engine::plan::hiding::HidingExec;
-use crate::engine::run::gather::{GatherExec, Run};
-use crate::engine::run::lookups::TapExec;
-use crate::engine::run::portions::PortionsExec;
+use crate::engine::plan::hiding::HidePropertiesExec;
+use crate::engine::run::gather::{FragmentRun, GatherExec};
+use crate::engine::run::lookups::CollectKeysExec;
+use crate::engine::run::portions::SplitBatchesExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
@@ -33,7 +33,7 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
 
 /// Formats a plan that may contain values which the user may not read. Shows only the node names, without expressions
 /// and without the buckets and replicasets that the expressions selected.
-pub fn outline(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
+pub fn redacted_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     let (mut text, mut left) = (String::new(), vec![(0, plan)]);
     while let Some((depth, node)) = left.pop() {
         let line = DisplayableExecutionPlan::new(&**node).one_line().to_string();
@@ -51,7 +51,7 @@ pub fn total_line(rows: usize, elapsed: Duration) -> String {
     format!("Query: rows={rows}, time={}", show_time(elapsed.as_micros() as u64))
 }
 
-fn run_lines(gather: usize, run: &Run) -> Vec<String> {
+fn run_lines(gather: usize, run: &FragmentRun) -> Vec<String> {
     let summary = &run.summary;
     let head = match run.is_local {
         true => format!("Gather {gather}, {} (here): rows={}", run.replicaset, summary.rows),
@@ -68,7 +68,8 @@ fn show_time(micros: u64) -> String {
 
 /// Splits a formatted plan into lines, leaving out the nodes that only pass rows through.
 fn lines(text: &str) -> Vec<String> {
-    const HIDDEN: [&str; 4] = ["CooperativeExec", HidingExec::NAME, PortionsExec::NAME, TapExec::NAME];
+    const HIDDEN: [&str; 4] =
+        ["CooperativeExec", HidePropertiesExec::NAME, SplitBatchesExec::NAME, CollectKeysExec::NAME];
     let mut hidden: Vec<usize> = Vec::new();
     let mut out = Vec::new();
     for line in text.lines().filter(|line| !line.trim().is_empty()) {

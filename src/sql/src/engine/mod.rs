@@ -44,14 +44,14 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use limits::bounds::size_of_scalar;
 use limits::{counted, depth};
-use model::{Code, Error, Need, Result, Rights, TableId, Target, Value};
-use place::PlaceOptions;
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, TableId, Value};
+use place::DistributionOptions;
 use plan::{once, subquery, unnest};
 pub use resolve::Output;
 pub use run::fragment::FrameStream;
 use run::frames::Request;
-use run::moments::SharedMoments;
-use run::site::Site;
+use run::moments::SharedReadViews;
+use run::site::ExecutionSite;
 use run::{fragment, lookups, moments, portions, provider, watch};
 use session::Session;
 use sqlparser::ast::Query;
@@ -65,7 +65,9 @@ use std::time::Instant;
 #[cfg(feature = "testing")]
 pub mod decoders {
     pub use crate::engine::run::decode::Decoder;
-    pub use crate::engine::run::frames::{Encoder, Frame, FrameDecoder, Request, error_frame, ship, unship};
+    pub use crate::engine::run::frames::{
+        Encoder, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, error_frame,
+    };
 }
 
 /// The stack size of a query thread. Planning needs more than a megabyte.
@@ -107,7 +109,7 @@ pub struct QueryOutput {
     pub schema: SchemaRef,
     pub batches: Vec<RecordBatch>,
     /// The memory reservation of the batches; None if the engine did not produce them.
-    _held: Option<Arc<MemoryReservation>>,
+    _reservation: Option<Arc<MemoryReservation>>,
 }
 
 impl QueryOutput {
@@ -130,26 +132,26 @@ pub fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
 }
 
 /// Collected rows and their memory reservation.
-struct Rows {
+struct CollectedRows {
     batches: Vec<RecordBatch>,
-    held: MemoryReservation,
+    reservation: MemoryReservation,
 }
 
 /// The state of a running query, shared by all its steps.
-struct Running {
-    site: Arc<Site>,
+struct RunningQuery {
+    site: Arc<ExecutionSite>,
     limits: Limits,
     /// All tables of the query, including those of subqueries.
     tables: Vec<TableId>,
     /// The read views that the query's parts share; created once the query turns out to have several parts.
-    shared: OnceLock<Arc<SharedMoments>>,
+    read_views: OnceLock<Arc<SharedReadViews>>,
     /// The memory reservations of materialized rows that are embedded in the plan.
-    held: Vec<MemoryReservation>,
+    reservations: Vec<MemoryReservation>,
     /// Whether the values of scalar subqueries have become literals of the plan.
     has_subquery_values: AtomicBool,
 }
 
-impl Running {
+impl RunningQuery {
     /// Whether the plan may contain a value from a table that the user can read only through a view or a function.
     fn has_hidden_values(&self) -> bool {
         if !self.has_subquery_values.load(Ordering::Relaxed) || self.site.cluster.is_admin() {
@@ -158,26 +160,27 @@ impl Running {
         let schema = &self.site.schema;
         let is_read = |name: &String| schema.table(name).is_some_and(|table| self.tables.contains(&table.id));
         let names = schema.table_names().into_iter().filter(is_read);
-        let needs: Vec<Need> = names.map(|name| Need { on: Target::Table(name), rights: Rights::SELECT }).collect();
-        needs.len() < self.tables.len() || schema.judge(&needs).is_err()
+        let needs: Vec<RequiredRights> =
+            names.map(|name| RequiredRights { on: PrivilegeTarget::Table(name), rights: Rights::SELECT }).collect();
+        needs.len() < self.tables.len() || schema.authorize(&needs).is_err()
     }
 
     /// Makes all later parts of the query use one read view on each replicaset.
-    fn share_moments(&self) {
-        self.shared.get_or_init(|| Arc::new(SharedMoments::new(self.site.cluster.clone(), self.tables.clone())));
+    fn share_read_views(&self) {
+        self.read_views.get_or_init(|| Arc::new(SharedReadViews::new(self.site.cluster.clone(), self.tables.clone())));
     }
 
     /// Returns the context in which a plan of this query runs on this instance, with its read view.
-    fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Arc<Site> {
-        if moments::parts(plan) > 1 {
-            self.share_moments();
+    fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Arc<ExecutionSite> {
+        if moments::count_parts(plan) > 1 {
+            self.share_read_views();
         }
         let site = self.site.for_fragment(BTreeMap::new(), BTreeMap::new());
-        Arc::new(Site { shared: self.shared.get().cloned(), ..site }.at_moment(plan))
+        Arc::new(ExecutionSite { shared_read_views: self.read_views.get().cloned(), ..site }.with_read_view(plan))
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningQuery {
     fn drop(&mut self) {
         self.site.stop.set();
     }
@@ -186,7 +189,7 @@ impl Drop for Running {
 impl Engine {
     /// `memory_bytes_max` limits the memory of all queries of this instance together.
     pub fn new(memory_bytes_max: usize) -> Self {
-        counted::follow_tasks();
+        counted::propagate_to_spawned_tasks();
         Self { session: Session::new(), pool: Arc::new(GreedyMemoryPool::new(memory_bytes_max)) }
     }
 
@@ -202,7 +205,7 @@ impl Engine {
             let mut running = self.start(cluster, &input, false);
             Ok(self.run(&mut running, &input).await?.0)
         };
-        guarded(limits.deadline, query).await
+        with_deadline(limits.deadline, query).await
     }
 
     /// Resolves the names of a query in place, and returns the columns of its result.
@@ -222,12 +225,12 @@ impl Engine {
         let limits = input.limits;
         let explain = async {
             let mut running = self.start(cluster, &input, false);
-            let (logical, _) = self.logical(&mut running, &input).await?;
-            let plan = self.physical(&running, &logical, PlaceOptions { ship: true }).await?;
-            let plan = lookups::shown(plan, &running.site).map_err(translate)?;
-            Ok(if running.has_hidden_values() { explain::outline(&plan) } else { explain::plan_lines(&plan) })
+            let (logical, _) = self.logical_plan(&mut running, &input).await?;
+            let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
+            let plan = lookups::for_explain(plan, &running.site).map_err(translate)?;
+            Ok(if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) })
         };
-        guarded(limits.deadline, explain).await
+        with_deadline(limits.deadline, explain).await
     }
 
     /// Runs a query and returns its plan with row counts and times, by stage and replicaset.
@@ -238,92 +241,107 @@ impl Engine {
             let (output, plan) = self.run(&mut running, &input).await?;
             let mut lines = vec![explain::total_line(output.row_count(), began.elapsed())];
             lines.extend(match running.has_hidden_values() {
-                true => explain::outline(&plan),
+                true => explain::redacted_lines(&plan),
                 false => explain::analyzed_lines(&plan),
             });
             Ok(lines)
         };
-        guarded(limits.deadline, analyze).await
+        with_deadline(limits.deadline, analyze).await
     }
 
     /// Starts a fragment on its storage. Errors during execution are returned as frames of the stream.
     pub async fn run_fragment(&self, cluster: Arc<dyn Cluster>, request: Vec<u8>, stop: Stop) -> Result<FrameStream> {
         let request = Request::decode(&request)?;
         let site = Arc::new(fragment::site_of(cluster, &request, stop).await?);
-        let context = self.session.context(site.clone(), &self.pool);
+        let context = self.session.task_context(site.clone(), &self.pool);
         FrameStream::start(&request.plan, context, &site)
     }
 
-    fn start(&self, cluster: Arc<dyn Cluster>, input: &QueryInput, analyze: bool) -> Running {
+    fn start(&self, cluster: Arc<dyn Cluster>, input: &QueryInput, analyze: bool) -> RunningQuery {
         let limits = input.limits;
-        let site = Site {
+        let site = ExecutionSite {
             schema: cluster.schema(),
             cluster,
             deadline: limits.deadline,
             memory_bytes_max: limits.memory_bytes_max,
             buckets: Default::default(),
-            shipped: Default::default(),
+            broadcasts: Default::default(),
             analyze,
-            moment: None,
-            shared: None,
-            shipping_failed: Arc::default(),
-            stop: input.stop.of_part(),
+            read_view: None,
+            shared_read_views: None,
+            broadcast_failed: Arc::default(),
+            stop: input.stop.child(),
         };
-        Running {
+        RunningQuery {
             site: Arc::new(site),
             limits,
             tables: Vec::new(),
-            shared: OnceLock::new(),
-            held: Vec::new(),
+            read_views: OnceLock::new(),
+            reservations: Vec::new(),
             has_subquery_values: AtomicBool::new(false),
         }
     }
 
     /// Runs a query once. If buckets or tables changed meanwhile, the caller may retry: no row has been returned yet.
-    async fn run(&self, running: &mut Running, input: &QueryInput) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
-        let (logical, outputs) = self.logical(running, input).await?;
+    async fn run(
+        &self,
+        running: &mut RunningQuery,
+        input: &QueryInput,
+    ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
+        let (logical, outputs) = self.logical_plan(running, input).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = plan.schema();
         let columns = outputs.into_iter().zip(schema.fields());
-        let columns = columns.map(|(output, field)| (output.name, types::shown_type(field))).collect();
-        Ok((QueryOutput { columns, schema, batches: rows.batches, _held: Some(Arc::new(rows.held)) }, plan))
+        let columns = columns.map(|(output, field)| (output.name, types::result_type_name(field))).collect();
+        Ok((
+            QueryOutput { columns, schema, batches: rows.batches, _reservation: Some(Arc::new(rows.reservation)) },
+            plan,
+        ))
     }
 
     /// Builds the logical plan, with parameters and uncorrelated scalar subqueries replaced by literals.
-    async fn logical(&self, running: &mut Running, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
+    async fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check(&input.query)?;
-        let (plan, outputs) = self.session.logical(&running.site.schema, &input.query, &input.params)?;
+        let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params)?;
         running.tables = provider::tables_of(&plan).map_err(translate)?;
         running.site.cluster.check_scans(&running.tables)?;
-        let plan = self.computed_once(running, plan).await?;
-        Ok((self.without_subqueries(running, plan).await?, outputs))
+        let plan = self.materialize_shared_subplans(running, plan).await?;
+        Ok((self.inline_scalar_subqueries(running, plan).await?, outputs))
     }
 
     /// Runs the nondeterministic subplans that are read several times, and replaces them with their rows.
-    async fn computed_once(&self, running: &mut Running, mut plan: LogicalPlan) -> Result<LogicalPlan> {
-        while let Some(part) = once::next(&plan).map_err(translate)? {
-            running.share_moments();
-            let inner = self.without_subqueries(running, part.plan.clone()).await?;
-            let (Rows { batches, held }, _) = self.execute(running, &inner, usize::MAX).await?;
-            running.held.push(held);
+    async fn materialize_shared_subplans(
+        &self,
+        running: &mut RunningQuery,
+        mut plan: LogicalPlan,
+    ) -> Result<LogicalPlan> {
+        while let Some(part) = once::next_subplan(&plan).map_err(translate)? {
+            running.share_read_views();
+            let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
+            let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
+            running.reservations.push(held);
             plan = once::replace(plan, &part, &batches).map_err(translate)?;
         }
         Ok(plan)
     }
 
-    fn without_subqueries<'a>(&'a self, running: &'a Running, plan: LogicalPlan) -> BoxFuture<'a, Result<LogicalPlan>> {
+    fn inline_scalar_subqueries<'a>(
+        &'a self,
+        running: &'a RunningQuery,
+        plan: LogicalPlan,
+    ) -> BoxFuture<'a, Result<LogicalPlan>> {
         async move {
             let subqueries = subquery::find(&plan).map_err(translate)?;
             if subqueries.is_empty() {
                 return Ok(plan);
             }
-            running.share_moments();
+            running.share_read_views();
             running.has_subquery_values.store(true, Ordering::Relaxed);
             let mut values = Vec::with_capacity(subqueries.len());
             let mut bytes = 0_usize;
             for subquery in subqueries {
-                let inner = self.without_subqueries(running, subquery.subquery.as_ref().clone()).await?;
-                let value = self.scalar(running, &inner).await?;
+                let inner = self.inline_scalar_subqueries(running, subquery.subquery.as_ref().clone()).await?;
+                let value = self.run_scalar_subquery(running, &inner).await?;
                 bytes = bytes.saturating_add(size_of_scalar(&value).map_err(translate)?.total());
                 if bytes > SUBQUERY_BYTES_MAX {
                     let max_mib = SUBQUERY_BYTES_MAX >> 20;
@@ -340,12 +358,12 @@ impl Engine {
     }
 
     /// Runs a scalar subquery and returns its value, or NULL if it has no row.
-    async fn scalar(&self, running: &Running, plan: &LogicalPlan) -> Result<ScalarValue> {
-        let (Rows { batches, .. }, _) = self.execute(running, plan, running.limits.rows_max).await?;
+    async fn run_scalar_subquery(&self, running: &RunningQuery, plan: &LogicalPlan) -> Result<ScalarValue> {
+        let (CollectedRows { batches, .. }, _) = self.execute(running, plan, running.limits.rows_max).await?;
         let mut rows = batches.iter().filter(|batch| batch.num_rows() > 0);
         let (first, second) = (rows.next(), rows.next());
         if second.is_some() || first.is_some_and(|batch| batch.num_rows() > 1) {
-            return Err(functions::several_rows());
+            return Err(functions::too_many_rows());
         }
         match first {
             Some(batch) => ScalarValue::try_from_array(batch.column(0), 0).map_err(translate),
@@ -353,49 +371,55 @@ impl Engine {
         }
     }
 
-    async fn physical(
+    async fn physical_plan(
         &self,
-        running: &Running,
+        running: &RunningQuery,
         logical: &LogicalPlan,
-        options: PlaceOptions,
+        options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let logical = unnest::unnest(logical.clone()).map_err(translate)?;
-        let plan = self.session.physical(&logical).await?;
-        self.session.checked(place::place(plan, &*running.site.schema, options).map_err(translate)?)
+        let plan = self.session.physical_plan(&logical).await?;
+        self.session.check_plan(place::distribute(plan, &*running.site.schema, options).map_err(translate)?)
     }
 
     /// Builds the plan to execute: its joins can be cancelled, and nodes that copy values get small batches.
-    async fn runnable(
+    async fn executable_plan(
         &self,
-        running: &Running,
+        running: &RunningQuery,
         logical: &LogicalPlan,
-        options: PlaceOptions,
+        options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = portions::fed(self.physical(running, logical, options).await?).map_err(translate)?;
-        watch::joins(plan, &running.site).map_err(translate)
+        let plan =
+            portions::split_before_copying(self.physical_plan(running, logical, options).await?).map_err(translate)?;
+        watch::make_joins_cancellable(plan, &running.site).map_err(translate)
     }
 
     /// Runs a plan. If the rows to broadcast exceed their limit, plans and runs it again without broadcasting.
     async fn execute(
         &self,
-        running: &Running,
+        running: &RunningQuery,
         logical: &LogicalPlan,
         rows_max: usize,
-    ) -> Result<(Rows, Arc<dyn ExecutionPlan>)> {
-        let plan = self.runnable(running, logical, PlaceOptions { ship: true }).await?;
+    ) -> Result<(CollectedRows, Arc<dyn ExecutionPlan>)> {
+        let plan = self.executable_plan(running, logical, DistributionOptions { allow_broadcast: true }).await?;
         match self.collect(running, plan.clone(), rows_max).await {
-            Err(_) if running.site.shipping_failed.swap(false, Ordering::Relaxed) => {}
+            Err(_) if running.site.broadcast_failed.swap(false, Ordering::Relaxed) => {}
             result => return result.map(|rows| (rows, plan)),
         }
-        let plan = self.runnable(running, logical, PlaceOptions { ship: false }).await?;
+        let plan = self.executable_plan(running, logical, DistributionOptions { allow_broadcast: false }).await?;
         self.collect(running, plan.clone(), rows_max).await.map(|rows| (rows, plan))
     }
 
-    async fn collect(&self, running: &Running, plan: Arc<dyn ExecutionPlan>, rows_max: usize) -> Result<Rows> {
-        let context = self.session.context(running.site_for(&plan), &self.pool);
+    async fn collect(
+        &self,
+        running: &RunningQuery,
+        plan: Arc<dyn ExecutionPlan>,
+        rows_max: usize,
+    ) -> Result<CollectedRows> {
+        let context = self.session.task_context(running.site_for(&plan), &self.pool);
         let held = MemoryConsumer::new("result").register(context.memory_pool());
         let mut bytes = RecordBatchMemoryCounter::new();
-        let mut stream = counted::rows_of(plan, context).map_err(translate)?;
+        let mut stream = counted::execute_tracked(plan, context).map_err(translate)?;
         let (mut batches, mut rows) = (Vec::new(), 0);
         while let Some(batch) = stream.next().await {
             let batch = batch.map_err(translate)?;
@@ -407,12 +431,12 @@ impl Engine {
             held.try_grow(bytes.count_batch(&batch)).map_err(translate)?;
             batches.push(batch);
         }
-        Ok(Rows { batches, held })
+        Ok(CollectedRows { batches, reservation: held })
     }
 }
 
 /// Stops `work` at the deadline, and turns a panic into an error.
-async fn guarded<T>(deadline: Instant, work: impl Future<Output = Result<T>>) -> Result<T> {
+async fn with_deadline<T>(deadline: Instant, work: impl Future<Output = Result<T>>) -> Result<T> {
     match tokio::time::timeout_at(deadline.into(), AssertUnwindSafe(work).catch_unwind()).await {
         Err(_) => Err(Error::new(Code::Timeout, "the query timed out")),
         Ok(Err(_)) => Err(Error::internal("the query engine panicked")),

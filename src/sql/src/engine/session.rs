@@ -2,36 +2,38 @@
 
 use crate::cluster::Schema;
 use crate::engine::errors::translate;
-use crate::engine::functions::arithmetic::Operators;
-use crate::engine::functions::ranks::counting;
+use crate::engine::functions::arithmetic::OperatorPlanner;
+use crate::engine::functions::ranks::with_signed_result;
 use crate::engine::functions::{aggregates, scalars};
-use crate::engine::limits::bounds::{bounded, check_columns, check_constants, while_folding, while_planning};
-use crate::engine::limits::counted::Made;
+use crate::engine::limits::bounds::{
+    check_columns, check_constants, with_folding_budget, with_planning_budget, with_size_limit,
+};
+use crate::engine::limits::counted::FunctionMemory;
 use crate::engine::limits::memory::QueryPool;
-use crate::engine::plan::branches::BranchesStay;
+use crate::engine::plan::branches::GuardedProjectionPushdown;
 use crate::engine::plan::calls;
 use crate::engine::plan::correlation;
 use crate::engine::plan::dates;
-use crate::engine::plan::dependencies::{self, PutApart};
-use crate::engine::plan::filters::PushedInOrder;
+use crate::engine::plan::dependencies::{self, HideFalseDependencies};
+use crate::engine::plan::filters::GuardedFilterPushdown;
 use crate::engine::plan::grouping;
 use crate::engine::plan::guards;
 use crate::engine::plan::join_keys;
-use crate::engine::plan::join_order::KeepsConditions;
+use crate::engine::plan::join_order::GuardedJoinReorder;
 use crate::engine::plan::limits::StopAtLimits;
 use crate::engine::plan::meaning;
 use crate::engine::plan::ordered;
-use crate::engine::plan::partitions::OnePartition;
-use crate::engine::plan::recursive::Widened;
-use crate::engine::plan::simplify::SimplifiedRightly;
-use crate::engine::plan::sort_keys::KeepsSortKeys;
-use crate::engine::plan::sorts::PlanSorts;
-use crate::engine::plan::volatile_joins::UnlessVolatile;
+use crate::engine::plan::partitions::CoalesceToOnePartition;
+use crate::engine::plan::recursive::WidenedColumns;
+use crate::engine::plan::simplify::GuardedSimplify;
+use crate::engine::plan::sort_keys::KeepSortKeys;
+use crate::engine::plan::sorts::PlaceSorts;
+use crate::engine::plan::volatile_joins::GuardedJoinElimination;
 use crate::engine::resolve::{Output, resolve};
-use crate::engine::rewrite::{is_aggregate_by_spelling, respell, volatile};
-use crate::engine::run::provider::Names;
-use crate::engine::run::site::Site;
-use crate::engine::run::yields::YieldsApart;
+use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, volatile};
+use crate::engine::run::provider::CatalogContext;
+use crate::engine::run::site::ExecutionSite;
+use crate::engine::run::yields::LimitYieldNesting;
 use crate::engine::types::scalar_of;
 use datafusion::common::ParamValues;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -81,7 +83,7 @@ fn config() -> SessionConfig {
 
 /// DataFusion functions that are removed. They build arrays of any requested length in untracked memory, or constants
 /// of types that are copied for each row. PostgreSQL lacks them, or has them only as table functions.
-const UNBOUNDED: [&str; 8] = [
+const REMOVED_FUNCTIONS: [&str; 8] = [
     "array_repeat",
     "array_resize",
     "arrow_cast",
@@ -97,14 +99,14 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
     for rule in Optimizer::new().rules {
         if ["replace_distinct_aggregate", "eliminate_join", "optimize_projections"].contains(&rule.name()) {
-            rules.push(Arc::new(PutApart));
+            rules.push(Arc::new(HideFalseDependencies));
         }
         rules.push(match rule.name() {
-            "push_down_filter" => Arc::new(PushedInOrder(rule)),
-            "simplify_expressions" => Arc::new(SimplifiedRightly(rule)),
-            "eliminate_join" => Arc::new(UnlessVolatile(rule)),
-            "eliminate_cross_join" => Arc::new(KeepsConditions(rule)),
-            "eliminate_duplicated_expr" => Arc::new(KeepsSortKeys(rule)),
+            "push_down_filter" => Arc::new(GuardedFilterPushdown(rule)),
+            "simplify_expressions" => Arc::new(GuardedSimplify(rule)),
+            "eliminate_join" => Arc::new(GuardedJoinElimination(rule)),
+            "eliminate_cross_join" => Arc::new(GuardedJoinReorder(rule)),
+            "eliminate_duplicated_expr" => Arc::new(KeepSortKeys(rule)),
             _ => rule,
         });
     }
@@ -118,12 +120,12 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     vec![
         Arc::new(JoinSelection::new()),
         Arc::new(CombinePartialFinalAggregate::new()),
-        Arc::new(PlanSorts),
-        Arc::new(BranchesStay(Arc::new(ProjectionPushdown::new()))),
-        Arc::new(OnePartition),
+        Arc::new(PlaceSorts),
+        Arc::new(GuardedProjectionPushdown(Arc::new(ProjectionPushdown::new()))),
+        Arc::new(CoalesceToOnePartition),
         Arc::new(StopAtLimits),
         Arc::new(EnsureCooperative::new()),
-        Arc::new(YieldsApart),
+        Arc::new(LimitYieldNesting),
     ]
 }
 
@@ -147,14 +149,14 @@ impl Session {
         let mut builder = SessionStateBuilder::new().with_config(config()).with_default_features();
         builder = builder.with_optimizer_rules(logical_rules()).with_physical_optimizer_rules(physical_rules());
         let functions = builder.scalar_functions().get_or_insert_default();
-        functions.retain(|function| !UNBOUNDED.contains(&function.name()));
-        functions.iter_mut().for_each(|function| *function = bounded(function));
+        functions.retain(|function| !REMOVED_FUNCTIONS.contains(&function.name()));
+        functions.iter_mut().for_each(|function| *function = with_size_limit(function));
         functions.extend(scalars());
         let windows = builder.window_functions().get_or_insert_default();
-        windows.iter_mut().for_each(|function| *function = counting(function));
+        windows.iter_mut().for_each(|function| *function = with_signed_result(function));
         builder.aggregate_functions().get_or_insert_default().extend(aggregates());
         // Ours goes first, so that DataFusion's planners get only the expressions that it declines.
-        builder.expr_planners().get_or_insert_default().insert(0, Arc::new(Operators));
+        builder.expr_planners().get_or_insert_default().insert(0, Arc::new(OperatorPlanner));
         Self { state: builder.build(), runtime }
     }
 
@@ -175,24 +177,24 @@ impl Session {
     }
 
     pub fn is_aggregate(&self, name: &str) -> bool {
-        self.state.aggregate_functions().contains_key(name) || is_aggregate_by_spelling(name)
+        self.state.aggregate_functions().contains_key(name) || is_rewritten_aggregate(name)
     }
 
     /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result.
-    pub fn logical(
+    pub fn logical_plan(
         &self,
         schema: &Arc<dyn Schema>,
         query: &Query,
         params: &[Value],
     ) -> Result<(LogicalPlan, Vec<Output>)> {
-        let mut widened = Widened::default();
+        let mut widened = WidenedColumns::default();
         let (plan, outputs) = loop {
             let scans = Arc::new(AtomicU32::new(0));
-            let names = Names { state: &self.state, schema: schema.clone(), scans, params };
+            let names = CatalogContext { state: &self.state, schema: schema.clone(), scans, params };
             let mut query = Box::new(query.clone());
             let outputs = self.resolve(&**schema, &mut query)?;
-            volatile::computed_once(&mut query, &|name| self.is_aggregate(name))?;
-            respell(&mut query)?;
+            volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
+            rewrite_query(&mut query)?;
             widened.apply(&mut query)?;
             let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query)).map_err(translate)?;
             if !widened.add_from(&plan)? {
@@ -201,31 +203,33 @@ impl Session {
         };
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
         let plan = plan.with_param_values(ParamValues::List(params)).map_err(translate)?;
-        let plan =
-            correlation::complete(plan).and_then(grouping::of_columns).and_then(calls::bind).map_err(translate)?;
+        let plan = correlation::expose_outer_columns(plan)
+            .and_then(grouping::arguments_to_columns)
+            .and_then(calls::bind)
+            .map_err(translate)?;
         check_columns(&plan).map_err(translate)?;
         Ok((meaning::apply(plan).map_err(translate)?, outputs))
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
-    pub async fn physical(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised = while_folding(|| self.state.optimize(plan)).and_then(dependencies::together);
-        let optimised = optimised.and_then(ordered::without_input_order).and_then(dates::compared_as_dates);
-        let optimised = optimised.and_then(join_keys::as_columns);
-        let plan = optimised.and_then(guards::computed_last).map_err(translate)?;
+    pub async fn physical_plan(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+        let optimised = with_folding_budget(|| self.state.optimize(plan)).and_then(dependencies::remove_opaque);
+        let optimised = optimised.and_then(ordered::without_input_order).and_then(dates::compare_as_dates);
+        let optimised = optimised.and_then(join_keys::keys_to_columns);
+        let plan = optimised.and_then(guards::evaluate_fallible_last).map_err(translate)?;
         check_constants(&plan, BATCH_ROWS).map_err(translate)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
-        while_planning(planned).await.map_err(translate)
+        with_planning_budget(planned).await.map_err(translate)
     }
 
     /// Checks that every node gets its input in the order and partitioning that it requires, and returns the plan.
-    pub fn checked(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    pub fn check_plan(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
         SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(translate)
     }
 
     /// Creates the task context for running a plan at a site, with the query's share of the instance's memory.
-    pub fn context(&self, site: Arc<Site>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
-        let account = Made::new(pool.clone(), site.memory_bytes_max);
+    pub fn task_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
+        let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
         let runtime = RuntimeEnv { memory_pool: pool, ..self.runtime.clone() };
         let context = TaskContext::from(&self.state).with_runtime(Arc::new(runtime));

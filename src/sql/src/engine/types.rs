@@ -49,12 +49,12 @@ pub fn table_schema(table: &Table) -> SchemaRef {
     let fields = table
         .columns
         .iter()
-        .map(|column| marked(Field::new(&column.name, arrow_type(column.ty), column.nullable), column.ty));
+        .map(|column| with_type_mark(Field::new(&column.name, arrow_type(column.ty), column.nullable), column.ty));
     Arc::new(Schema::new(fields.collect::<Fields>()))
 }
 
 /// Adds the type mark to a field of type UUID, JSON or CHAR(n), which Arrow sees as plain strings.
-pub fn marked(field: Field, ty: ColumnType) -> Field {
+pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
     match ty {
         ColumnType::Uuid | ColumnType::Json | ColumnType::Char { .. } => {
             field.with_metadata([(TYPE_MARK.to_owned(), ty.to_string())].into())
@@ -64,7 +64,7 @@ pub fn marked(field: Field, ty: ColumnType) -> Field {
 }
 
 /// Returns the column type in a field's type mark; None for an unmarked field.
-pub fn mark_of(field: &Field) -> Option<ColumnType> {
+pub fn type_mark_of(field: &Field) -> Option<ColumnType> {
     field.metadata().get(TYPE_MARK).and_then(|mark| crate::engine::functions::convert::parse_type(mark))
 }
 
@@ -91,8 +91,8 @@ pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
 }
 
 /// Returns the type name that results show for a field.
-pub fn shown_type(field: &Field) -> String {
-    if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = mark_of(field) {
+pub fn result_type_name(field: &Field) -> String {
+    if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = type_mark_of(field) {
         return ty.to_string();
     }
     let name = match field.data_type() {
@@ -120,7 +120,7 @@ pub fn shown_type(field: &Field) -> String {
 
 /// Turns -0.0 into 0.0. DataFusion distinguishes them in sorts, ranks and distinct counts, and SQL does not. So this is
 /// applied to all input floats, and to results of computations that may give -0.0.
-pub fn one_zero(value: f64) -> f64 {
+pub fn normalize_zero(value: f64) -> f64 {
     value + 0.0
 }
 
@@ -132,7 +132,7 @@ pub fn scalar_of(value: &Value) -> Result<ScalarValue> {
         Value::Null => ScalarValue::Null,
         Value::Boolean(b) => ScalarValue::Boolean(Some(*b)),
         Value::Integer(i) => ScalarValue::Int64(Some(*i)),
-        Value::Double(d) => ScalarValue::Float64(Some(one_zero(*d))),
+        Value::Double(d) => ScalarValue::Float64(Some(normalize_zero(*d))),
         Value::Decimal(d) => {
             let digits = d.unscaled.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1);
             ScalarValue::Decimal128(Some(d.unscaled), digits.max(d.scale).max(1), d.scale as i8)

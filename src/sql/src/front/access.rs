@@ -1,14 +1,14 @@
 //! Parses statements about users, roles and privileges: CREATE, ALTER and DROP of users and roles, GRANT, REVOKE, OWNER
 //! TO, REASSIGN OWNED and DROP OWNED.
 
-use crate::front::asker::ASKER;
+use crate::front::asker::CURRENT_USER;
 use crate::front::ddl_routine::ROUTINES;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::signature::RoutineName;
 use crate::front::statement::{AccessStatement, Password};
 use crate::syntax::position::Position;
 use crate::syntax::{Name, PUBLIC};
-use model::{AccessChange, Audited, Code, Error, Result, Rights, Target, Verifier};
+use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Rights};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 
@@ -16,10 +16,10 @@ use sqlparser::tokenizer::Token;
 const KINDS: [&str; 3] = ["USER", "ROLE", "GROUP"];
 
 /// Parses a statement about users and privileges; None for any other statement.
-pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessStatement>> {
+pub(super) fn access_statement(source: &mut StatementParser) -> Result<Option<AccessStatement>> {
     let word = |at: usize, spelled: &str| source.is_word_at(at, spelled);
     let is_role = KINDS.iter().any(|kind| word(1, kind));
-    let gives_owner = || word(behind_name(source), "OWNER") && word(behind_name(source) + 1, "TO");
+    let gives_owner = || word(index_after_name(source), "OWNER") && word(index_after_name(source) + 1, "TO");
     let mut routines = Vec::new();
     let statement = if word(0, "GRANT") {
         grant(source, &mut routines)?.into()
@@ -48,7 +48,7 @@ pub(super) fn access_statement(source: &mut Source) -> Result<Option<AccessState
 }
 
 /// Returns the index of the first token after the name in `ALTER kind [IF EXISTS] [schema.]name[(types)] ...`.
-fn behind_name(source: &Source) -> usize {
+fn index_after_name(source: &StatementParser) -> usize {
     let name = if source.is_word_at(2, "IF") && source.is_word_at(3, "EXISTS") { 4 } else { 2 };
     let token = |at: usize| &source.parser.peek_nth_token_ref(at).token;
     let mut at = if *token(name + 1) == Token::Period { name + 3 } else { name + 1 };
@@ -65,11 +65,11 @@ fn behind_name(source: &Source) -> usize {
     }
 }
 
-fn take_any(source: &mut Source, words: &[&'static str]) -> Option<&'static str> {
+fn take_any(source: &mut StatementParser, words: &[&'static str]) -> Option<&'static str> {
     words.iter().copied().find(|word| source.take_word(word))
 }
 
-fn list<T>(source: &mut Source, mut item: impl FnMut(&mut Source) -> Result<T>) -> Result<Vec<T>> {
+fn list<T>(source: &mut StatementParser, mut item: impl FnMut(&mut StatementParser) -> Result<T>) -> Result<Vec<T>> {
     let mut items = vec![item(source)?];
     while source.parser.consume_token(&Token::Comma) {
         items.push(item(source)?);
@@ -78,35 +78,35 @@ fn list<T>(source: &mut Source, mut item: impl FnMut(&mut Source) -> Result<T>) 
 }
 
 /// Parses a role name, or CURRENT_USER or one of its synonyms.
-fn role(source: &mut Source) -> Result<String> {
+fn role(source: &mut StatementParser) -> Result<String> {
     if take_any(source, &["CURRENT_USER", "SESSION_USER", "CURRENT_ROLE"]).is_some() {
-        return Ok(ASKER.into());
+        return Ok(CURRENT_USER.into());
     }
     source.name().map(|name| name.text)
 }
 
-fn grantee(source: &mut Source) -> Result<String> {
+fn grantee(source: &mut StatementParser) -> Result<String> {
     source.take_word("GROUP");
     role(source)
 }
 
-fn roles(source: &mut Source) -> Result<Vec<String>> {
+fn roles(source: &mut StatementParser) -> Result<Vec<String>> {
     list(source, grantee)
 }
 
 /// Parses the name of a table, a view or a sequence, optionally schema-qualified.
-fn object(source: &mut Source) -> Result<String> {
+fn object(source: &mut StatementParser) -> Result<String> {
     source.object_name().map(|name| name.text)
 }
 
 /// The privileges or roles that a GRANT or REVOKE lists.
 enum Granted {
-    Rights(Rights, Vec<Target>),
+    Rights(Rights, Vec<PrivilegeTarget>),
     Roles(Vec<String>),
 }
 
-fn granted(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Granted> {
-    let at = source.here();
+fn granted(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<Granted> {
+    let at = source.position();
     let names = list(source, |source| {
         let name = source.name()?;
         if name.text == "all" {
@@ -124,7 +124,7 @@ fn granted(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Grant
     let right = |name: &Name| {
         match name.text.as_str() {
         "all" => Ok(Rights::ALL),
-        text => Rights::named(text).ok_or_else(|| {
+        text => Rights::from_name(text).ok_or_else(|| {
             source.unsupported(&format!("the privilege {}", text.to_uppercase()), name.at.or(at)).with_hint(
                 "the privileges are SELECT, INSERT, UPDATE, DELETE, TRUNCATE; USAGE on sequences; EXECUTE on procedures; \
                  CREATE on the schema public",
@@ -136,20 +136,20 @@ fn granted(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Grant
     Ok(Granted::Rights(rights, targets(source, routines)?))
 }
 
-fn targets(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Vec<Target>> {
-    let at = source.here();
+fn targets(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<Vec<PrivilegeTarget>> {
+    let at = source.position();
     if source.take_word("ALL") {
         let target = match take_any(source, &["TABLES", "SEQUENCES", "PROCEDURES", "FUNCTIONS", "ROUTINES"]) {
-            Some("TABLES") => Target::AllTables,
-            Some("SEQUENCES") => Target::AllSequences,
-            Some("PROCEDURES") => Target::AllProcedures,
-            Some("FUNCTIONS") => Target::AllFunctions,
-            Some(_) => Target::AllRoutines,
+            Some("TABLES") => PrivilegeTarget::AllTables,
+            Some("SEQUENCES") => PrivilegeTarget::AllSequences,
+            Some("PROCEDURES") => PrivilegeTarget::AllProcedures,
+            Some("FUNCTIONS") => PrivilegeTarget::AllFunctions,
+            Some(_) => PrivilegeTarget::AllRoutines,
             None => return source.expected("TABLES, SEQUENCES, FUNCTIONS, PROCEDURES or ROUTINES"),
         };
         source.expect_word("IN")?;
-        if matches!(target, Target::AllFunctions | Target::AllRoutines) && source.take_word("ROLE") {
-            return list(source, |source| source.name().map(|role| Target::AllOfRole(role.text)));
+        if matches!(target, PrivilegeTarget::AllFunctions | PrivilegeTarget::AllRoutines) && source.take_word("ROLE") {
+            return list(source, |source| source.name().map(|role| PrivilegeTarget::AllOfRole(role.text)));
         }
         source.expect_word("SCHEMA")?;
         schema(source)?;
@@ -157,37 +157,37 @@ fn targets(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Vec<T
     }
     if source.take_word("SCHEMA") {
         schema(source)?;
-        return Ok(vec![Target::Schema]);
+        return Ok(vec![PrivilegeTarget::Schema]);
     }
     if source.take_word("DATABASE") {
         // A cluster is one database, whatever a tool calls it.
         list(source, |source| source.name())?;
-        return Ok(vec![Target::Database]);
+        return Ok(vec![PrivilegeTarget::Database]);
     }
     if is_kind(source, &ROUTINES) {
         source.parser.next_token();
         // FUNCTION may name a procedure here, as it does for one that handles tasks.
-        return list(source, |source| routine(source, "ROUTINE", routines).map(Target::Routine));
+        return list(source, |source| routine(source, "ROUTINE", routines).map(PrivilegeTarget::Routine));
     }
     const OTHERS: [&str; 6] = ["LANGUAGE", "TYPE", "DOMAIN", "TABLESPACE", "FOREIGN", "PARAMETER"];
     if let Some(kind) = OTHERS.iter().find(|kind| is_kind(source, &[kind])) {
         return Err(source.unsupported(&format!("a privilege on a {}", kind.to_lowercase()), at));
     }
     if source.take_word("SEQUENCE") {
-        return list(source, |source| object(source).map(Target::Sequence));
+        return list(source, |source| object(source).map(PrivilegeTarget::Sequence));
     }
     source.take_word("TABLE");
-    list(source, |source| object(source).map(Target::Table))
+    list(source, |source| object(source).map(PrivilegeTarget::Table))
 }
 
 /// Whether one of these words comes next and is followed by an object name.
-fn is_kind(source: &Source, kinds: &[&str]) -> bool {
+fn is_kind(source: &StatementParser, kinds: &[&str]) -> bool {
     let is_next = kinds.iter().any(|kind| source.is_word(kind));
     is_next && matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_))
 }
 
 /// Parses the name of a procedure or function, optionally with a role prefix and parameter types.
-fn routine(source: &mut Source, kind: &str, routines: &mut Vec<RoutineName>) -> Result<String> {
+fn routine(source: &mut StatementParser, kind: &str, routines: &mut Vec<RoutineName>) -> Result<String> {
     let first = source.name()?.text;
     let name = match source.parser.consume_token(&Token::Period) {
         false => first,
@@ -199,7 +199,7 @@ fn routine(source: &mut Source, kind: &str, routines: &mut Vec<RoutineName>) -> 
 }
 
 /// Parses a schema name, which must be `public`.
-fn schema(source: &mut Source) -> Result<()> {
+fn schema(source: &mut StatementParser) -> Result<()> {
     let name = source.name()?;
     if name.text == PUBLIC {
         return Ok(());
@@ -208,7 +208,7 @@ fn schema(source: &mut Source) -> Result<()> {
     Err(error.with_hint("there is one schema, public"))
 }
 
-fn with_option(source: &mut Source, kind: &str) -> Result<bool> {
+fn with_option(source: &mut StatementParser, kind: &str) -> Result<bool> {
     let is_written = source.take_word("WITH");
     if is_written {
         source.expect_word(kind)?;
@@ -218,11 +218,11 @@ fn with_option(source: &mut Source, kind: &str) -> Result<bool> {
     Ok(is_written)
 }
 
-fn refuse_granted_by(source: &Source) -> Result<()> {
+fn refuse_granted_by(source: &StatementParser) -> Result<()> {
     source.refuse(source.is_word("GRANTED"), "GRANTED BY")
 }
 
-fn grant(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
+fn grant(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("GRANT")?;
     let granted = granted(source, routines)?;
     source.expect_word("TO")?;
@@ -233,12 +233,12 @@ fn grant(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessC
     })
 }
 
-fn cascade(source: &mut Source) -> Result<bool> {
+fn cascade(source: &mut StatementParser) -> Result<bool> {
     refuse_granted_by(source)?;
     Ok(take_any(source, &["CASCADE", "RESTRICT"]) == Some("CASCADE"))
 }
 
-fn revoke(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
+fn revoke(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("REVOKE")?;
     let option_only = (source.is_word("GRANT") || source.is_word("ADMIN")) && source.is_word_at(1, "OPTION");
     if option_only {
@@ -255,29 +255,29 @@ fn revoke(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Access
     })
 }
 
-fn reassign(source: &mut Source) -> Result<AccessChange> {
+fn reassign(source: &mut StatementParser) -> Result<AccessChange> {
     ["REASSIGN", "OWNED", "BY"].iter().try_for_each(|word| source.expect_word(word))?;
     let from = roles(source)?;
     source.expect_word("TO")?;
     Ok(AccessChange::ReassignOwned { from, to: role(source)? })
 }
 
-fn drop_owned(source: &mut Source) -> Result<AccessStatement> {
+fn drop_owned(source: &mut StatementParser) -> Result<AccessStatement> {
     ["DROP", "OWNED", "BY"].iter().try_for_each(|word| source.expect_word(word))?;
     let change = AccessChange::RevokeAll { from: roles(source)? };
     Ok(AccessStatement { drops_owned: Some(cascade(source)?), ..change.into() })
 }
 
-fn drop(source: &mut Source) -> Result<AccessChange> {
+fn drop(source: &mut StatementParser) -> Result<AccessChange> {
     source.expect_word("DROP")?;
     take_any(source, &KINDS);
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     Ok(AccessChange::DropRoles { names: roles(source)?, if_exists })
 }
 
-fn set_owner(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
+fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
     source.expect_word("ALTER")?;
-    let at = source.here();
+    let at = source.position();
     let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
     let kind = kind.ok_or_else(|| source.unsupported("OWNER TO for this kind of object", at))?;
     source.refuse(source.is_word("IF") && source.is_word_at(1, "EXISTS"), "IF EXISTS before OWNER TO")?;
@@ -285,9 +285,9 @@ fn set_owner(source: &mut Source, routines: &mut Vec<RoutineName>) -> Result<Acc
     source.expect_word("OWNER")?;
     source.expect_word("TO")?;
     let of = match kind {
-        "SEQUENCE" => Target::Sequence(name),
-        kind if ROUTINES.contains(&kind) => Target::Routine(name),
-        _ => Target::Table(name),
+        "SEQUENCE" => PrivilegeTarget::Sequence(name),
+        kind if ROUTINES.contains(&kind) => PrivilegeTarget::Routine(name),
+        _ => PrivilegeTarget::Table(name),
     };
     Ok(AccessChange::SetOwner { of, to: role(source)? })
 }
@@ -300,7 +300,7 @@ struct Options {
     password: Option<Option<Password>>,
 }
 
-fn options(source: &mut Source) -> Result<Options> {
+fn options(source: &mut StatementParser) -> Result<Options> {
     /// Options that hold for every role, so they are accepted and ignored.
     const TRUE: [&str; 6] = ["INHERIT", "NOSUPERUSER", "NOCREATEDB", "NOCREATEROLE", "NOREPLICATION", "NOBYPASSRLS"];
     const OTHERS: [(&str, &str); 11] = [
@@ -319,7 +319,7 @@ fn options(source: &mut Source) -> Result<Options> {
     let mut options = Options::default();
     source.take_word("WITH");
     loop {
-        let at = source.here();
+        let at = source.position();
         if take_any(source, &TRUE).is_some() {
             continue;
         }
@@ -338,7 +338,7 @@ fn options(source: &mut Source) -> Result<Options> {
 }
 
 /// Parses a password (`'...'`, a parameter or NULL) and an optional USING, which names the only verifier to store.
-fn password(source: &mut Source) -> Result<Option<Password>> {
+fn password(source: &mut StatementParser) -> Result<Option<Password>> {
     if source.take_word("NULL") {
         return Ok(None);
     }
@@ -370,7 +370,7 @@ fn password(source: &mut Source) -> Result<Option<Password>> {
     Ok(Some(password))
 }
 
-fn create(source: &mut Source) -> Result<AccessStatement> {
+fn create(source: &mut StatementParser) -> Result<AccessStatement> {
     source.expect_word("CREATE")?;
     let kind = take_any(source, &KINDS);
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
@@ -381,7 +381,7 @@ fn create(source: &mut Source) -> Result<AccessStatement> {
     Ok(AccessStatement { password: options.password.flatten(), ..change.into() })
 }
 
-fn alter(source: &mut Source) -> Result<AccessStatement> {
+fn alter(source: &mut StatementParser) -> Result<AccessStatement> {
     source.expect_word("ALTER")?;
     take_any(source, &KINDS);
     let name = role(source)?;
@@ -389,7 +389,7 @@ fn alter(source: &mut Source) -> Result<AccessStatement> {
         source.expect_word("TO")?;
         return Ok(AccessChange::RenameRole { name, to: source.name()?.text }.into());
     }
-    let at = source.here();
+    let at = source.position();
     if source.take_word("SET") || source.take_word("RESET") {
         return set_audit(source, name, at).map(Into::into);
     }
@@ -398,20 +398,20 @@ fn alter(source: &mut Source) -> Result<AccessStatement> {
         return source.expected("LOGIN, NOLOGIN, PASSWORD or RENAME TO");
     }
     let takes_away = matches!(password, Some(None));
-    let change = AccessChange::AlterRole { name, can_log_in, verifier: takes_away.then(Verifier::default) };
+    let change = AccessChange::AlterRole { name, can_log_in, verifier: takes_away.then(PasswordVerifier::default) };
     Ok(AccessStatement { password: password.flatten(), ..change.into() })
 }
 
 /// Parses `audit = 'read,write'` after SET, and `audit` after RESET.
-fn set_audit(source: &mut Source, name: String, at: Option<Position>) -> Result<AccessChange> {
+fn set_audit(source: &mut StatementParser, name: String, at: Option<Position>) -> Result<AccessChange> {
     if !source.take_word("audit") {
         return Err(source.unsupported("ALTER USER ... SET of anything but audit", at));
     }
     if !source.parser.consume_token(&Token::Eq) && !source.take_word("TO") {
-        return Ok(AccessChange::SetAudit { name, audited: Audited::default() });
+        return Ok(AccessChange::SetAudit { name, audited: AuditScope::default() });
     }
     let audited = match source.parser.next_token().token {
-        Token::SingleQuotedString(text) => Audited::named(&text),
+        Token::SingleQuotedString(text) => AuditScope::from_name(&text),
         _ => None,
     };
     match audited {

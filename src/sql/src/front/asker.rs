@@ -4,14 +4,14 @@ use crate::front::parse::word_is;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The role name that stands for the caller. No real role has this name.
-pub const ASKER: &str = "current_user";
+pub const CURRENT_USER: &str = "current_user";
 
-const WORDS: [&str; 3] = [ASKER, "session_user", "current_role"];
+const WORDS: [&str; 3] = [CURRENT_USER, "session_user", "current_role"];
 /// Statements in which the words are names of roles.
 const ABOUT_ROLES: [&str; 5] = ["grant", "revoke", "reassign", "alter", "drop"];
 
 /// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.
-pub(super) fn take(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
+pub(super) fn replace_with_parameter(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     if ABOUT_ROLES.iter().any(|word| word_is(tokens.first(), word)) {
         return false;
     }
@@ -20,7 +20,7 @@ pub(super) fn take(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     };
     let mut found = false;
     for at in 0..tokens.len() {
-        let is_name = is_part(tokens.get(at + 1)) || at > 0 && is_name_behind(&tokens[at - 1]);
+        let is_name = is_part(tokens.get(at + 1)) || at > 0 && precedes_name(&tokens[at - 1]);
         if !is_name && WORDS.iter().any(|word| word_is(tokens.get(at), word)) {
             tokens[at].token = Token::Placeholder(format!("${}", params_count + 1));
             found = true;
@@ -29,6 +29,6 @@ pub(super) fn take(tokens: &mut [TokenWithSpan], params_count: usize) -> bool {
     found
 }
 
-fn is_name_behind(before: &TokenWithSpan) -> bool {
+fn precedes_name(before: &TokenWithSpan) -> bool {
     before.token == Token::Period || word_is(Some(before), "as")
 }

@@ -3,9 +3,9 @@
 use crate::cluster::{Cluster, Schema};
 use crate::engine::errors::translate;
 use crate::engine::limits::bounds::rows_to_copy;
-use crate::engine::types::{column_type_of, mark_of};
+use crate::engine::types::{column_type_of, type_mark_of};
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, encode};
-use crate::front::places::Places;
+use crate::front::places::QuerySlots;
 use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;
@@ -17,36 +17,36 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Query limits that can be reconfigured at run time. A query uses the values in force when it begins.
 #[derive(Debug)]
-pub struct QueryBounds {
+pub struct QueryLimits {
     pub rows_max: AtomicUsize,
     pub memory_bytes_max: AtomicUsize,
     /// The slots of queries that run at the same time.
-    pub places: Places,
+    pub slots: QuerySlots,
 }
 
-impl QueryBounds {
+impl QueryLimits {
     /// `memory_bytes_max` applies to one query on one instance.
     pub fn new(rows_max: usize, memory_bytes_max: usize, concurrent_max: usize) -> Self {
         Self {
             rows_max: rows_max.into(),
             memory_bytes_max: memory_bytes_max.into(),
-            places: Places::new(concurrent_max),
+            slots: QuerySlots::new(concurrent_max),
         }
     }
 }
 
 /// The query engine together with the limits that it applies to each query.
 #[derive(Clone)]
-pub struct EngineQueries {
+pub struct LimitedEngine {
     pub engine: Arc<Engine>,
-    pub bounds: Arc<QueryBounds>,
+    pub limits: Arc<QueryLimits>,
 }
 
-impl EngineQueries {
+impl LimitedEngine {
     fn input(&self, request: QueryRequest) -> QueryInput {
         let limits = Limits {
-            rows_max: request.rows_max.min(self.bounds.rows_max.load(Ordering::Relaxed)),
-            memory_bytes_max: request.memory_bytes_max.min(self.bounds.memory_bytes_max.load(Ordering::Relaxed)),
+            rows_max: request.rows_max.min(self.limits.rows_max.load(Ordering::Relaxed)),
+            memory_bytes_max: request.memory_bytes_max.min(self.limits.memory_bytes_max.load(Ordering::Relaxed)),
             deadline: request.deadline,
         };
         QueryInput { query: *request.query, params: Vec::new(), limits, stop: request.stop }
@@ -54,9 +54,9 @@ impl EngineQueries {
 }
 
 #[async_trait]
-impl QueryEngine for EngineQueries {
+impl QueryEngine for LimitedEngine {
     async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest) -> Result<Box<dyn RowStream>> {
-        let _slot = self.bounds.places.take(request.deadline).await?;
+        let _slot = self.limits.slots.take(request.deadline).await?;
         let output = self.engine.query(cluster.clone(), self.input(request)).await?;
         Ok(Box::new(Batches::new(output)))
     }
@@ -71,7 +71,7 @@ impl QueryEngine for EngineQueries {
     }
 
     async fn explain(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest, analyze: bool) -> Result<Vec<String>> {
-        let _slot = self.bounds.places.take(request.deadline).await?;
+        let _slot = self.limits.slots.take(request.deadline).await?;
         let input = self.input(request);
         if analyze {
             self.engine.explain_analyze(cluster.clone(), input).await
@@ -103,7 +103,7 @@ impl RowStream for Batches {
     }
 
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
-        let stored = |field: &FieldRef| mark_of(field).or_else(|| column_type_of(field.data_type()));
+        let stored = |field: &FieldRef| type_mark_of(field).or_else(|| column_type_of(field.data_type()));
         self.output.schema.fields().iter().map(stored).collect()
     }
 

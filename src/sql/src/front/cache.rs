@@ -13,7 +13,7 @@ pub const TEXT_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub struct StatementCache<T> {
-    places: HashMap<Arc<str>, usize>,
+    indexes: HashMap<Arc<str>, usize>,
     entries: Vec<Entry<T>>,
     hand: usize,
     bytes: usize,
@@ -32,7 +32,7 @@ struct Entry<T> {
 impl<T> StatementCache<T> {
     /// A cache of at most `entries_max` statements whose texts have at most `bytes_max` bytes together.
     pub fn new(entries_max: usize, bytes_max: usize) -> Self {
-        Self { places: HashMap::new(), entries: Vec::new(), hand: 0, bytes: 0, entries_max, bytes_max }
+        Self { indexes: HashMap::new(), entries: Vec::new(), hand: 0, bytes: 0, entries_max, bytes_max }
     }
 
     pub fn len(&self) -> usize {
@@ -45,7 +45,7 @@ impl<T> StatementCache<T> {
 
     /// Returns the cached value for the SQL text at this catalog version.
     pub fn get(&mut self, text: &str, version: u64) -> Option<&Arc<T>> {
-        let index = *self.places.get(text)?;
+        let index = *self.indexes.get(text)?;
         if self.entries[index].version != version {
             self.remove(index);
             return None;
@@ -59,7 +59,7 @@ impl<T> StatementCache<T> {
         if text.len() > TEXT_BYTES_MAX.min(self.bytes_max) || self.entries_max == 0 {
             return;
         }
-        if let Some(index) = self.places.get(text) {
+        if let Some(index) = self.indexes.get(text) {
             self.remove(*index);
         }
         while self.entries.len() >= self.entries_max || self.bytes + text.len() > self.bytes_max {
@@ -67,7 +67,7 @@ impl<T> StatementCache<T> {
         }
         let text: Arc<str> = text.into();
         self.bytes += text.len();
-        self.places.insert(text.clone(), self.entries.len());
+        self.indexes.insert(text.clone(), self.entries.len());
         self.entries.push(Entry { text, version, was_used: false, value });
     }
 
@@ -82,10 +82,10 @@ impl<T> StatementCache<T> {
 
     fn remove(&mut self, index: usize) {
         let entry = self.entries.swap_remove(index);
-        self.places.remove(&entry.text);
+        self.indexes.remove(&entry.text);
         self.bytes -= entry.text.len();
         if let Some(moved) = self.entries.get(index) {
-            self.places.insert(moved.text.clone(), index);
+            self.indexes.insert(moved.text.clone(), index);
         }
     }
 }
@@ -128,7 +128,7 @@ mod tests {
                     prop_assert_eq!(&**found, &(text, version));
                 }
                 prop_assert!(cache.len() <= 10 && cache.bytes <= 60);
-                prop_assert_eq!(cache.places.len(), cache.entries.len());
+                prop_assert_eq!(cache.indexes.len(), cache.entries.len());
                 prop_assert_eq!(cache.bytes, cache.entries.iter().map(|e| e.text.len()).sum::<usize>());
             }
         }

@@ -3,7 +3,7 @@
 //! The compiled steps refer to columns by position, so renames do not affect them. The text refers to columns by name.
 //! It is shown to users and recompiled when a column changes its type, so it must follow renames.
 
-use crate::front::program::{Part, Scope, condition};
+use crate::front::program::{ExprContext, Scope, condition};
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::fold;
 use crate::syntax::parts::quoted;
@@ -17,8 +17,8 @@ use sqlparser::parser::Parser;
 ///
 /// Errors: those of `condition`.
 pub(super) fn compile(expr: &Expr, table: &str, columns: &[(String, usize, ColumnType)]) -> Result<Program> {
-    let program = condition(expr, Scope { table, columns, variables: &[], part: Part::Condition })?;
-    Ok(Program { text: printed(expr.clone())?, ..program })
+    let program = condition(expr, Scope { table, columns, variables: &[], context: ExprContext::Condition })?;
+    Ok(Program { text: to_sql(expr.clone())?, ..program })
 }
 
 /// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if
@@ -42,7 +42,7 @@ pub(super) fn after_rename(table: &Table, position: usize, name: &str) -> Vec<(S
     let mut renamed = table.clone();
     name.clone_into(&mut renamed.columns[position].name);
     let reads = |check: &&Check| check.program.columns().any(|read| read == position);
-    let texts = |check: &Check| Some((check.program.text.clone(), printed(condition_in(check, &renamed)?).ok()?));
+    let texts = |check: &Check| Some((check.program.text.clone(), to_sql(condition_in(check, &renamed)?).ok()?));
     table.checks.iter().filter(reads).filter_map(texts).collect()
 }
 
@@ -60,7 +60,7 @@ struct Renaming<'a> {
     names: Vec<&'a str>,
 }
 
-impl walk::Change for Renaming<'_> {
+impl walk::RewritingVisitor for Renaming<'_> {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(column) = column_of(expr) else { return Ok(()) };
         let written = fold(column).text;
@@ -83,9 +83,9 @@ fn identifier(name: &str) -> Ident {
 }
 
 /// Prints a condition as SQL that parses back to the same condition.
-fn printed(mut expr: Expr) -> Result<String> {
+fn to_sql(mut expr: Expr) -> Result<String> {
     struct Printing;
-    impl walk::Change for Printing {
+    impl walk::RewritingVisitor for Printing {
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
             if let Some(column) = column_of(expr) {
                 *expr = Expr::Identifier(column.clone());

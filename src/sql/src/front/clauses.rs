@@ -2,7 +2,7 @@
 //!
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
-use crate::front::names::{Relation, in_no_schema};
+use crate::front::names::{Relation, unknown_schema};
 use crate::front::syntax_errors::NO_LOCKS;
 use crate::functions;
 use crate::syntax::literal;
@@ -32,7 +32,7 @@ fn refuse(written: bool, what: &str) -> Result<()> {
     if written { Err(Error::new(Code::Unsupported, format!("{what} is not supported"))) } else { Ok(()) }
 }
 
-impl walk::Change for Clauses {
+impl walk::RewritingVisitor for Clauses {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let Query {
             with,
@@ -175,8 +175,8 @@ impl walk::Change for Clauses {
                 sample,
                 index_hints,
             } => {
-                if matches!(Relation::named(name), Ok(Relation::Whole(_))) {
-                    return Err(in_no_schema(name));
+                if matches!(Relation::named(name), Ok(Relation::WithHiddenColumns(_))) {
+                    return Err(unknown_schema(name));
                 }
                 refuse(sample.is_some(), "TABLESAMPLE")?;
                 refuse(*with_ordinality, "WITH ORDINALITY")?;

@@ -2,7 +2,7 @@
 
 use crate::front::change::quoted;
 use crate::front::check_text;
-use crate::front::program::{Part, Scope, class_of, columns_of, conversion, goes_into};
+use crate::front::program::{ExprContext, Scope, class_of, columns_of, conversion, is_assignable};
 use model::conversion::convert;
 use model::program::Step;
 use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};
@@ -22,7 +22,7 @@ pub(super) fn alterations(
 ) -> Result<Vec<Alteration>> {
     let column = &table.columns[at];
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
-    let scope = Scope { table: &table.name, columns: &columns, variables: &[], part: Part::Conversion };
+    let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion };
     let using = conversion(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
     let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
     if column.ty.widens_to(ty) && using.steps.iter().all(only_casts) {
@@ -36,9 +36,10 @@ pub(super) fn alterations(
     for check in table.checks.iter().filter(|check| check.program.columns().any(|read| read == at)) {
         // If the text compiles to different steps than the stored ones, keep the constraint: the catalog then rejects
         // the change.
-        let is_same = |expr: &Expr| compiled(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
+        let is_same =
+            |expr: &Expr| compile_check(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
         if let Some(expr) = check_text::condition_in(check, table).filter(is_same) {
-            let program = compiled(check, &expr, &after)?;
+            let program = compile_check(check, &expr, &after)?;
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
             alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });
         }
@@ -66,7 +67,7 @@ fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
     };
     let default = column.default.clone().map(|value| convert(value, Some(column.ty), ty));
     let (default, generated) = (default.transpose().map_err(|_| unfit())?, column.generated.clone());
-    if generated.is_some() && !goes_into(class_of(column.ty), ty) {
+    if generated.is_some() && !is_assignable(class_of(column.ty), ty) {
         return Err(unfit());
     }
     let has_one = default.is_some() || generated.is_some();
@@ -74,7 +75,7 @@ fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
 }
 
 /// Compiles the condition of a constraint against a table definition.
-fn compiled(check: &Check, expr: &Expr, table: &Table) -> Result<Program> {
+fn compile_check(check: &Check, expr: &Expr, table: &Table) -> Result<Program> {
     check_text::compile(expr, &table.name, &columns_of(table)).map_err(|error| {
         let message = format!("constraint \"{}\": {}", check.name, error.message);
         Error::new(error.code, message).with_hint("drop the constraint first")

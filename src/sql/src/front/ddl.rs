@@ -13,7 +13,7 @@ use crate::front::ddl_routine::{ROUTINES, alter_routine, create_routine, routine
 use crate::front::ddl_sequence::create_sequence;
 use crate::front::ddl_table_as::{create_table_as, is_table_as};
 use crate::front::ddl_view::create_view;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::signature::RoutineName;
 use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, SchemaAction, SchemaStatement, TableClauses,
@@ -32,8 +32,8 @@ use sqlparser::tokenizer::Token;
 const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
 
 /// Parses a statement that begins with CREATE, ALTER, DROP or TRUNCATE.
-pub(super) fn schema_statement(source: &mut Source) -> Result<SchemaStatement> {
-    let at = source.here();
+pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let at = source.position();
     if source.take_word("TRUNCATE") {
         return truncate(source);
     }
@@ -87,7 +87,7 @@ pub(super) fn schema_statement(source: &mut Source) -> Result<SchemaStatement> {
 }
 
 /// Accepts only `CREATE SCHEMA IF NOT EXISTS public`, which tools run to ensure that the schema exists.
-fn create_schema(source: &mut Source) -> Result<SchemaStatement> {
+fn create_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.name()?;
     if name.text != PUBLIC {
@@ -100,7 +100,7 @@ fn create_schema(source: &mut Source) -> Result<SchemaStatement> {
     finish_all(source, Vec::new())
 }
 
-fn truncate(source: &mut Source) -> Result<SchemaStatement> {
+fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
     source.take_word("TABLE");
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let mut actions = Vec::new();
@@ -116,7 +116,7 @@ fn truncate(source: &mut Source) -> Result<SchemaStatement> {
     }
     if source.is_word("RESTART") {
         return Err(source
-            .unsupported("RESTART IDENTITY", source.here())
+            .unsupported("RESTART IDENTITY", source.position())
             .with_hint("a sequence never repeats a value"));
     }
     if source.take_word("CONTINUE") {
@@ -129,8 +129,8 @@ fn truncate(source: &mut Source) -> Result<SchemaStatement> {
     finish_all(source, actions)
 }
 
-fn drop(source: &mut Source) -> Result<SchemaStatement> {
-    let at = source.here();
+fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let at = source.position();
     let kinds = ["TABLE", "INDEX", "VIEW", "SEQUENCE"];
     let Some(kind) = kinds.into_iter().chain(ROUTINES).find(|kind| source.take_word(kind)) else {
         let what = format!("DROP {}", source.parser.peek_token_ref().to_string().to_uppercase());
@@ -173,7 +173,7 @@ fn drop(source: &mut Source) -> Result<SchemaStatement> {
     Ok(SchemaStatement { is_one_drop: true, ..finish_all(source, actions)? })
 }
 
-fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
+fn create_index(source: &mut StatementParser, unique: bool) -> Result<SchemaStatement> {
     // Writers never wait for an index.
     source.take_word("CONCURRENTLY");
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
@@ -182,11 +182,11 @@ fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
     source.expect_word("ON")?;
     let table = source.object_name()?;
     if source.take_word("USING") && !source.take_word("TREE") && !source.take_word("BTREE") {
-        return Err(source.unsupported("any index but USING TREE", source.here()));
+        return Err(source.unsupported("any index but USING TREE", source.position()));
     }
-    source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
-    let columns = source.ask(|p| p.parse_comma_separated(Parser::parse_create_index_expr))?;
-    source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    let columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_create_index_expr))?;
+    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     let columns = index_columns(source, &columns)?;
     let name = name.unwrap_or_else(|| {
         let parts: Vec<&str> = [&table].into_iter().chain(&columns).map(|name| name.text.as_str()).collect();
@@ -196,18 +196,18 @@ fn create_index(source: &mut Source, unique: bool) -> Result<SchemaStatement> {
 }
 
 /// Parses the trailing clauses that any DDL statement may have, and builds the statement.
-pub(super) fn finish(source: &mut Source, action: SchemaAction) -> Result<SchemaStatement> {
+pub(super) fn finish(source: &mut StatementParser, action: SchemaAction) -> Result<SchemaStatement> {
     finish_all(source, vec![action])
 }
 
-pub(super) fn finish_all(source: &mut Source, actions: Vec<SchemaAction>) -> Result<SchemaStatement> {
+pub(super) fn finish_all(source: &mut StatementParser, actions: Vec<SchemaAction>) -> Result<SchemaStatement> {
     let mut clauses = TableClauses::default();
     while common_clause(source, &mut clauses)? {}
     Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, is_one_drop: false })
 }
 
 /// `WAIT APPLIED GLOBALLY | LOCALLY` or `OPTION (TIMEOUT = s)`; false when neither is next.
-pub(super) fn common_clause(source: &mut Source, clauses: &mut TableClauses) -> Result<bool> {
+pub(super) fn common_clause(source: &mut StatementParser, clauses: &mut TableClauses) -> Result<bool> {
     if source.take_word("WAIT") {
         source.expect_word("APPLIED")?;
         // Every schema change waits for all online instances, which satisfies both GLOBALLY and LOCALLY.
@@ -217,33 +217,33 @@ pub(super) fn common_clause(source: &mut Source, clauses: &mut TableClauses) -> 
         }
         return Ok(true);
     }
-    let at = source.here();
+    let at = source.position();
     if !source.take_word("OPTION") {
         return Ok(false);
     }
-    source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
     source.expect_word("TIMEOUT")?;
-    source.ask(|p| p.expect_token(&Token::Eq).map(|_| ()))?;
-    let number = source.ask(Parser::parse_number_value)?.to_string();
-    source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    source.parse_with(|p| p.expect_token(&Token::Eq).map(|_| ()))?;
+    let number = source.parse_with(Parser::parse_number_value)?.to_string();
+    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     let seconds = number.parse::<f64>().ok().filter(|s| *s > 0.0 && *s <= TIMEOUT_SECONDS_MAX);
     let seconds = seconds.ok_or_else(|| {
         let message =
             format!("TIMEOUT = {number}: the timeout must be above 0 and at most {TIMEOUT_SECONDS_MAX} seconds");
         error_at(Code::InvalidStatement, message, source.text, at)
     })?;
-    once(source, &mut clauses.timeout_ms, (seconds * 1000.0).ceil() as u64, "OPTION")?;
+    set_once(source, &mut clauses.timeout_ms, (seconds * 1000.0).ceil() as u64, "OPTION")?;
     Ok(true)
 }
 
-fn once<T>(source: &Source, slot: &mut Option<T>, value: T, clause: &str) -> Result<()> {
+fn set_once<T>(source: &StatementParser, slot: &mut Option<T>, value: T, clause: &str) -> Result<()> {
     match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(syntax(format!("{clause} was written twice"), source.text, source.here())),
+        Some(_) => Err(syntax(format!("{clause} was written twice"), source.text, source.position())),
     }
 }
 
-fn create_table(source: &mut Source) -> Result<SchemaStatement> {
+fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.object_name()?;
     if is_table_as(source) {
@@ -252,7 +252,7 @@ fn create_table(source: &mut Source) -> Result<SchemaStatement> {
     if source.parser.peek_token_ref().token != Token::LParen {
         return source.expected("the table's columns in parentheses, or AS and a query");
     }
-    let (definitions, constraints) = source.ask(Parser::parse_columns)?;
+    let (definitions, constraints) = source.parse_with(Parser::parse_columns)?;
     if definitions.len() > COLUMNS_MAX {
         let message = format!("a table can have at most {COLUMNS_MAX} columns, not {}", definitions.len());
         return Err(Error::new(Code::InvalidStatement, message));
@@ -263,7 +263,7 @@ fn create_table(source: &mut Source) -> Result<SchemaStatement> {
     }
     let clauses = table_clauses(source)?;
     let timeout_ms = clauses.timeout_ms;
-    let table = Assembly { source, name, columns }.table(&constraints, clauses)?;
+    let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
     Ok(SchemaStatement {
         actions: vec![SchemaAction::CreateTable { table, if_not_exists }],
         timeout_ms,
@@ -271,7 +271,7 @@ fn create_table(source: &mut Source) -> Result<SchemaStatement> {
     })
 }
 
-fn table_clauses(source: &mut Source) -> Result<TableClauses> {
+fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
     let mut clauses = TableClauses::default();
     loop {
         if source.take_word("USING") {
@@ -280,13 +280,13 @@ fn table_clauses(source: &mut Source) -> Result<TableClauses> {
                 (_, true) => Engine::Vinyl,
                 _ => return source.expected("memtx or vinyl"),
             };
-            once(source, &mut clauses.engine, engine, "USING")?;
+            set_once(source, &mut clauses.engine, engine, "USING")?;
         } else if source.take_word("DISTRIBUTED") {
             let distribution = distribution(source)?;
-            once(source, &mut clauses.distribution, distribution, "DISTRIBUTED")?;
+            set_once(source, &mut clauses.distribution, distribution, "DISTRIBUTED")?;
         } else if source.is_word("WITH") {
-            let options = source.ask(|p| p.parse_options(Keyword::WITH))?;
-            once(source, &mut clauses.durability, durability(source, &options)?, "WITH")?;
+            let options = source.parse_with(|p| p.parse_options(Keyword::WITH))?;
+            set_once(source, &mut clauses.durability, durability(source, &options)?, "WITH")?;
         } else if !common_clause(source, &mut clauses)? {
             return Ok(clauses);
         }
@@ -294,7 +294,7 @@ fn table_clauses(source: &mut Source) -> Result<TableClauses> {
 }
 
 /// Parses the only table option: `durability = 'replicated' | 'local'`.
-pub(super) fn durability(source: &Source, options: &[SqlOption]) -> Result<Durability> {
+pub(super) fn durability(source: &StatementParser, options: &[SqlOption]) -> Result<Durability> {
     let refuse = |what: String| {
         let error = Error::new(Code::InvalidStatement, what);
         error.with_hint("a table has one option: durability, which is 'replicated' or 'local'")
@@ -314,19 +314,19 @@ pub(super) fn durability(source: &Source, options: &[SqlOption]) -> Result<Durab
         Expr::Identifier(name) => Some(name.value.clone()),
         _ => None,
     };
-    name.as_deref().and_then(Durability::named).ok_or_else(|| refuse(format!("{value} is not a valid durability")))
+    name.as_deref().and_then(Durability::from_name).ok_or_else(|| refuse(format!("{value} is not a valid durability")))
 }
 
-fn distribution(source: &mut Source) -> Result<DistributionDraft> {
+fn distribution(source: &mut StatementParser) -> Result<DistributionDraft> {
     if source.take_word("GLOBALLY") {
         return Ok(DistributionDraft::Globally);
     }
     if !source.take_word("BY") {
         return source.expected("BY (columns) or GLOBALLY");
     }
-    source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
-    let key = source.ask(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
-    source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    let key = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     let tier = if source.take_word("IN") {
         source.expect_word("TIER")?;
         Some(source.name()?)
@@ -338,7 +338,7 @@ fn distribution(source: &mut Source) -> Result<DistributionDraft> {
 
 /// Returns the column names of an index or a key. ASC and DESC are ignored, because an index can be read in both
 /// directions.
-pub(super) fn index_columns(source: &Source, columns: &[IndexColumn]) -> Result<Vec<Name>> {
+pub(super) fn index_columns(source: &StatementParser, columns: &[IndexColumn]) -> Result<Vec<Name>> {
     // These operator classes request byte order for strings, which every index uses anyway.
     let is_usual = |class: &ObjectName| {
         ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"].contains(&&*class.to_string().to_lowercase())
@@ -355,13 +355,13 @@ pub(super) fn index_columns(source: &Source, columns: &[IndexColumn]) -> Result<
 }
 
 /// Builds a `Table` from the parts of a CREATE TABLE.
-struct Assembly<'s, 't> {
-    source: &'s Source<'t>,
+struct CreateTableBuilder<'s, 't> {
+    source: &'s StatementParser<'t>,
     name: Name,
     columns: Vec<ColumnDraft>,
 }
 
-impl Assembly<'_, '_> {
+impl CreateTableBuilder<'_, '_> {
     fn table(mut self, constraints: &[TableConstraint], clauses: TableClauses) -> Result<Table> {
         let (own_key, key_name) = self.primary_key(constraints)?.unzip();
         let has_own_key = own_key.is_some();

@@ -3,7 +3,7 @@
 use crate::front::ddl::{durability, finish, finish_all, index_columns, no_foreign_keys};
 use crate::front::ddl_column::column;
 use crate::front::ddl_constraint::{self, key_name};
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
 use crate::syntax::{Name, PUBLIC, fold};
@@ -17,8 +17,8 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// Parses what follows `ALTER`.
-pub(super) fn alter_table(source: &mut Source) -> Result<SchemaStatement> {
-    let at = source.here();
+pub(super) fn alter_table(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let at = source.position();
     if !source.take_word("TABLE") {
         let what = format!("ALTER {}", source.parser.peek_token_ref().to_string().to_uppercase());
         return Err(source.unsupported(&what, at));
@@ -28,7 +28,7 @@ pub(super) fn alter_table(source: &mut Source) -> Result<SchemaStatement> {
     let table = source.object_name()?;
     let mut actions = Vec::new();
     loop {
-        let operation = source.ask(Parser::parse_alter_table_operation)?;
+        let operation = source.parse_with(Parser::parse_alter_table_operation)?;
         let drafts = match operation {
             AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
                 add_column(source, &column_def, if_not_exists)?
@@ -44,10 +44,10 @@ pub(super) fn alter_table(source: &mut Source) -> Result<SchemaStatement> {
 }
 
 /// Parses what follows `ALTER INDEX`.
-pub(super) fn alter_index(source: &mut Source) -> Result<SchemaStatement> {
+pub(super) fn alter_index(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let name = source.object_name()?;
-    let at = source.here();
+    let at = source.position();
     if !source.take_word("RENAME") {
         return Err(source.unsupported("ALTER INDEX of anything but RENAME TO", at));
     }
@@ -56,16 +56,16 @@ pub(super) fn alter_index(source: &mut Source) -> Result<SchemaStatement> {
     finish(source, SchemaAction::RenameIndex { name, to, if_exists })
 }
 
-/// Parses `COMMENT ON TABLE name IS 'text'` and `COMMENT ON COLUMN table.name IS 'text'`.
-pub(super) fn comment(source: &mut Source) -> Result<SchemaStatement> {
+/// Parses `COMMENT ON TABLE name IS 'text'` and `COMMENT ON COLUMN_PREFIX table.name IS 'text'`.
+pub(super) fn comment(source: &mut StatementParser) -> Result<SchemaStatement> {
     source.expect_word("COMMENT")?;
     source.expect_word("ON")?;
-    let at = source.here();
+    let at = source.position();
     let is_column = source.take_word("COLUMN");
     if !is_column && !source.take_word("TABLE") {
         return Err(source.unsupported("COMMENT ON anything but a TABLE or a COLUMN", at));
     }
-    let name = source.ask(|parser| parser.parse_object_name(false))?;
+    let name = source.parse_with(|parser| parser.parse_object_name(false))?;
     let mut parts: Vec<Name> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(fold).collect();
     let column = if is_column { parts.pop() } else { None };
     let table = match &parts[..] {
@@ -83,7 +83,7 @@ pub(super) fn comment(source: &mut Source) -> Result<SchemaStatement> {
     finish(source, SchemaAction::AlterTable { table, if_exists: false, alteration })
 }
 
-fn draft(source: &Source, operation: AlterTableOperation, actions_before: usize) -> Result<AlterDraft> {
+fn draft(source: &StatementParser, operation: AlterTableOperation, actions_before: usize) -> Result<AlterDraft> {
     use AlterTableOperation as O;
     Ok(match operation {
         O::DropColumn { column_names, if_exists, drop_behavior: _, .. } => match &column_names[..] {
@@ -109,12 +109,12 @@ fn draft(source: &Source, operation: AlterTableOperation, actions_before: usize)
     })
 }
 
-fn one_part(source: &Source, name: &ObjectName) -> Result<Name> {
+fn one_part(source: &StatementParser, name: &ObjectName) -> Result<Name> {
     source.one_part(name)
 }
 
 /// Returns the alterations of ADD COLUMN: the column first, then its constraints.
-fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> Result<Vec<AlterDraft>> {
+fn add_column(source: &StatementParser, definition: &ColumnDef, if_not_exists: bool) -> Result<Vec<AlterDraft>> {
     let mut draft = column(source, definition)?;
     let unique = draft.unique.take().map(|name| AlterDraft::AddUnique { name, columns: vec![draft.name.clone()] });
     let key = draft.primary.take().map(key_name).transpose()?;
@@ -128,7 +128,12 @@ fn add_column(source: &Source, definition: &ColumnDef, if_not_exists: bool) -> R
     Ok([AlterDraft::AddColumn { column: draft.finish(false), if_not_exists }].into_iter().chain(constraints).collect())
 }
 
-fn alter_column(source: &Source, column: Name, op: AlterColumnOperation, actions_before: usize) -> Result<AlterDraft> {
+fn alter_column(
+    source: &StatementParser,
+    column: Name,
+    op: AlterColumnOperation,
+    actions_before: usize,
+) -> Result<AlterDraft> {
     Ok(match op {
         AlterColumnOperation::SetNotNull => AlterDraft::SetNotNull { column },
         AlterColumnOperation::DropNotNull => AlterDraft::DropNotNull { column },
@@ -144,7 +149,7 @@ fn alter_column(source: &Source, column: Name, op: AlterColumnOperation, actions
     })
 }
 
-fn add_constraint(source: &Source, constraint: TableConstraint) -> Result<AlterDraft> {
+fn add_constraint(source: &StatementParser, constraint: TableConstraint) -> Result<AlterDraft> {
     match constraint {
         TableConstraint::Check(check) => {
             Ok(AlterDraft::AddCheck { name: ddl_constraint::check(source, &check)?, condition: *check.expr })

@@ -3,14 +3,14 @@
 use crate::front::ddl::no_foreign_keys;
 use crate::front::ddl_constraint;
 use crate::front::ddl_sequence::identity_sequence;
-use crate::front::parse::Source;
-use crate::front::program::{Class, Part, Scope, compile, goes_into};
+use crate::front::parse::StatementParser;
+use crate::front::program::{ExprContext, Scope, TypeClass, compile, is_assignable};
 use crate::front::statement::{ColumnDraft, DefaultDraft};
 use crate::syntax::literal::default_value;
 use crate::syntax::position::error_at;
 use crate::syntax::types::column_type;
 use crate::syntax::{Name, PUBLIC, fold};
-use model::program::Surroundings;
+use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
@@ -19,7 +19,7 @@ use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, FunctionArguments,
 /// The number of hidden key values that an instance reserves at a time.
 const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
 
-pub(super) fn column(source: &Source, definition: &ColumnDef) -> Result<ColumnDraft> {
+pub(super) fn column(source: &StatementParser, definition: &ColumnDef) -> Result<ColumnDraft> {
     let name = fold(&definition.name);
     if name.text == ROW_ID {
         return Err(source.unsupported(&format!("a column named \"{ROW_ID}\""), name.at));
@@ -64,11 +64,11 @@ pub(super) fn column(source: &Source, definition: &ColumnDef) -> Result<ColumnDr
             }
             ColumnOption::ForeignKey(_) => return Err(no_foreign_keys()),
             ColumnOption::Default(expr) => {
-                once(source, &draft)?;
+                check_no_default(source, &draft)?;
                 draft.default = Some(default_of(expr, ty).map_err(in_column)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
-                once(source, &draft)?;
+                check_no_default(source, &draft)?;
                 draft.default = Some(identity(source, ty, *generated_as, sequence_options.as_deref())?);
                 draft.nullable = Some(false);
             }
@@ -79,7 +79,7 @@ pub(super) fn column(source: &Source, definition: &ColumnDef) -> Result<ColumnDr
     Ok(draft)
 }
 
-fn once(source: &Source, draft: &ColumnDraft) -> Result<()> {
+fn check_no_default(source: &StatementParser, draft: &ColumnDraft) -> Result<()> {
     let what = format!("column \"{}\" has more than one default", draft.name.text);
     match draft.default {
         None => Ok(()),
@@ -88,7 +88,7 @@ fn once(source: &Source, draft: &ColumnDraft) -> Result<()> {
 }
 
 fn identity(
-    source: &Source,
+    source: &StatementParser,
     ty: ColumnType,
     generated_as: GeneratedAs,
     options: Option<&[sqlparser::ast::SequenceOptions]>,
@@ -140,20 +140,21 @@ pub(super) fn default_of(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
         }
         return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
     }
-    let (program, class) = compile(expr, Scope { table: "", columns: &[], variables: &[], part: Part::Default })?;
+    let (program, class) =
+        compile(expr, Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default })?;
     if program.is_constant() {
-        return text::assigned(program.evaluate(&Nothing)?, ty).map(DefaultDraft::Constant);
+        return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
     }
-    if class != Class::Null && !goes_into(class, ty) {
+    if class != TypeClass::Null && !is_assignable(class, ty) {
         return Err(Error::new(Code::WrongType, format!("DEFAULT {expr} does not fit the type {ty}")));
     }
     Ok(DefaultDraft::Generated(Generated::Computed(program)))
 }
 
 /// The evaluation context of a constant expression, which has no row.
-struct Nothing;
+struct NoRow;
 
-impl Surroundings for Nothing {
+impl EvalContext for NoRow {
     fn column(&self, _: usize) -> Result<Value> {
         Err(Error::internal("a default reads a column"))
     }

@@ -3,7 +3,7 @@
 //!
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::syntax::{Name, fold};
 use model::Result;
 use model::table::check_name;
@@ -15,7 +15,7 @@ use sqlparser::ast::{
 /// Checks the clauses of a UNIQUE constraint and returns its name.
 ///
 /// Errors: `Unsupported`.
-pub(super) fn unique(source: &Source, constraint: &UniqueConstraint) -> Result<Option<Name>> {
+pub(super) fn unique(source: &StatementParser, constraint: &UniqueConstraint) -> Result<Option<Name>> {
     let UniqueConstraint {
         name,
         index_name,
@@ -36,7 +36,7 @@ pub(super) fn unique(source: &Source, constraint: &UniqueConstraint) -> Result<O
 /// Checks the clauses of a primary key and returns its name.
 ///
 /// Errors: `Unsupported`.
-pub(super) fn primary_key(source: &Source, constraint: &PrimaryKeyConstraint) -> Result<Option<Name>> {
+pub(super) fn primary_key(source: &StatementParser, constraint: &PrimaryKeyConstraint) -> Result<Option<Name>> {
     let PrimaryKeyConstraint { name, index_name, index_type, columns: _, index_options, characteristics } = constraint;
     key(source, index_type.as_ref(), index_options, characteristics.as_ref())?;
     Ok(name.as_ref().or(index_name.as_ref()).map(fold))
@@ -52,14 +52,14 @@ pub(super) fn key_name(name: Option<Name>) -> Result<Option<String>> {
 /// Checks the clauses of a CHECK and returns its name.
 ///
 /// Errors: `Unsupported`.
-pub(super) fn check(source: &Source, constraint: &CheckConstraint) -> Result<Option<Name>> {
+pub(super) fn check(source: &StatementParser, constraint: &CheckConstraint) -> Result<Option<Name>> {
     let CheckConstraint { name, expr: _, enforced } = constraint;
     source.refuse(*enforced == Some(false), "NOT ENFORCED")?;
     Ok(name.as_ref().map(fold))
 }
 
 fn key(
-    source: &Source,
+    source: &StatementParser,
     index_type: Option<&IndexType>,
     options: &[IndexOption],
     characteristics: Option<&ConstraintCharacteristics>,

@@ -2,12 +2,12 @@
 
 use crate::front::clauses;
 use crate::front::ddl::finish;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::signature::RoutineName;
 use crate::front::statement::{Call, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
-use model::routine::{Language, Parameter, Place, Returns, Routine, RoutineKind};
+use model::routine::{Language, OnTableClause, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, text};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
@@ -16,10 +16,10 @@ use sqlparser::tokenizer::Token;
 pub(super) const ROUTINES: [&str; 3] = ["PROCEDURE", "FUNCTION", "ROUTINE"];
 /// Function attributes that inform PostgreSQL's planner. They are ignored, because our planner sees the function's
 /// body.
-const PROMISES: [&str; 4] = ["IMMUTABLE", "STABLE", "VOLATILE", "LEAKPROOF"];
+const IGNORED_ATTRIBUTES: [&str; 4] = ["IMMUTABLE", "STABLE", "VOLATILE", "LEAKPROOF"];
 
 /// Consumes `PROCEDURE` or `FUNCTION`.
-pub(super) fn routine_kind(source: &mut Source) -> Option<RoutineKind> {
+pub(super) fn routine_kind(source: &mut StatementParser) -> Option<RoutineKind> {
     if source.take_word("PROCEDURE") {
         return Some(RoutineKind::Procedure);
     }
@@ -27,25 +27,29 @@ pub(super) fn routine_kind(source: &mut Source) -> Option<RoutineKind> {
 }
 
 /// Parses what follows `CREATE [OR REPLACE] PROCEDURE` or `FUNCTION`.
-pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bool) -> Result<SchemaStatement> {
+pub(super) fn create_routine(
+    source: &mut StatementParser,
+    kind: RoutineKind,
+    replace: bool,
+) -> Result<SchemaStatement> {
     let name = source.object_name()?.text;
     let parameters = parameters(source)?;
     let returns = returns(source, kind)?;
     let (mut language, mut body, mut as_owner, mut place) = (None, None, false, None);
     loop {
-        let at = source.here();
+        let at = source.position();
         if source.take_word("LANGUAGE") {
             let written = match source.parser.next_token().token {
                 Token::Word(word) => word.value,
                 Token::SingleQuotedString(text) => text,
                 other => other.to_string(),
             };
-            language = Some(Language::named(&written).ok_or_else(|| {
+            language = Some(Language::from_name(&written).ok_or_else(|| {
                 source
                     .unsupported(&format!("LANGUAGE {written}"), at)
                     .with_hint("the languages are sql, plpgsql and lua")
             })?);
-        } else if PROMISES.into_iter().any(|word| source.take_word(word)) {
+        } else if IGNORED_ATTRIBUTES.into_iter().any(|word| source.take_word(word)) {
             // Nothing depends on it.
         } else if source.take_word("PARALLEL") || source.take_word("COST") || source.take_word("ROWS") {
             source.parser.next_token();
@@ -65,7 +69,8 @@ pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bo
         } else if source.take_word("ON") {
             source.expect_word("TABLE")?;
             let table = source.object_name()?.text;
-            place = Some(Place { table, parameters: in_parentheses(source, |source| Ok(source.name()?.text))? });
+            place =
+                Some(OnTableClause { table, parameters: in_parentheses(source, |source| Ok(source.name()?.text))? });
         } else if source.take_word("AS") {
             body = Some(match source.parser.next_token().token {
                 Token::DollarQuotedString(quoted) => quoted.value,
@@ -100,8 +105,8 @@ pub(super) fn create_routine(source: &mut Source, kind: RoutineKind, replace: bo
     finish(source, SchemaAction::CreateRoutine { routine, replace })
 }
 
-fn returns(source: &mut Source, kind: RoutineKind) -> Result<Returns> {
-    let at = source.here();
+fn returns(source: &mut StatementParser, kind: RoutineKind) -> Result<Returns> {
+    let at = source.position();
     if !source.take_word("RETURNS") {
         return match kind {
             RoutineKind::Procedure => Ok(Returns::Nothing),
@@ -109,7 +114,7 @@ fn returns(source: &mut Source, kind: RoutineKind) -> Result<Returns> {
         };
     }
     if source.take_word("TABLE") {
-        let column = |source: &mut Source| Ok((source.name()?.text, data_type(source)?));
+        let column = |source: &mut StatementParser| Ok((source.name()?.text, data_type(source)?));
         return in_parentheses(source, column).map(Returns::Rows);
     }
     if kind == RoutineKind::Procedure {
@@ -124,8 +129,11 @@ fn returns(source: &mut Source, kind: RoutineKind) -> Result<Returns> {
     data_type(source).map(Returns::Value)
 }
 
-fn in_parentheses<T>(source: &mut Source, mut item: impl FnMut(&mut Source) -> Result<T>) -> Result<Vec<T>> {
-    source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+fn in_parentheses<T>(
+    source: &mut StatementParser,
+    mut item: impl FnMut(&mut StatementParser) -> Result<T>,
+) -> Result<Vec<T>> {
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
     let mut items = Vec::new();
     if source.parser.consume_token(&Token::RParen) {
         return Ok(items);
@@ -133,19 +141,19 @@ fn in_parentheses<T>(source: &mut Source, mut item: impl FnMut(&mut Source) -> R
     loop {
         items.push(item(source)?);
         if !source.parser.consume_token(&Token::Comma) {
-            source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+            source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
             return Ok(items);
         }
     }
 }
 
-fn data_type(source: &mut Source) -> Result<ColumnType> {
-    column_type(&source.ask(Parser::parse_data_type)?)
+fn data_type(source: &mut StatementParser) -> Result<ColumnType> {
+    column_type(&source.parse_with(Parser::parse_data_type)?)
 }
 
-fn parameters(source: &mut Source) -> Result<Vec<Parameter>> {
+fn parameters(source: &mut StatementParser) -> Result<Vec<Parameter>> {
     in_parentheses(source, |source| {
-        let at = source.here();
+        let at = source.position();
         source.take_word("IN");
         if let Some(mode) = ["OUT", "INOUT", "VARIADIC"].into_iter().find(|mode| source.is_word(mode)) {
             let error = source.unsupported(&format!("a parameter with {mode}"), at);
@@ -158,20 +166,20 @@ fn parameters(source: &mut Source) -> Result<Vec<Parameter>> {
         let (name, ty) = (source.name()?.text, data_type(source)?);
         let mut default = None;
         if source.take_word("DEFAULT") || source.parser.consume_token(&Token::Eq) {
-            let expr = source.ask(Parser::parse_expr)?;
+            let expr = source.parse_with(Parser::parse_expr)?;
             let value = literal::constant(&expr);
             let value = value.ok_or_else(|| source.unsupported("a parameter's DEFAULT that is not a literal", at))?;
-            default = Some(text::assigned(value?, ty)?);
+            default = Some(text::assignment_cast(value?, ty)?);
         }
         Ok(Parameter { name, ty, default })
     })
 }
 
 /// Parses `ALTER PROCEDURE name RENAME TO name`, of which the first two words are consumed; `kind` is the second.
-pub(super) fn alter_routine(source: &mut Source, kind: &str) -> Result<SchemaStatement> {
+pub(super) fn alter_routine(source: &mut StatementParser, kind: &str) -> Result<SchemaStatement> {
     let name = source.object_name()?.text;
     let name = RoutineName::parse(source, kind, name)?;
-    let at = source.here();
+    let at = source.position();
     if !source.take_word("RENAME") {
         return Err(source
             .unsupported("ALTER of a procedure or function other than RENAME TO and OWNER TO", at)
@@ -183,7 +191,7 @@ pub(super) fn alter_routine(source: &mut Source, kind: &str) -> Result<SchemaSta
 }
 
 /// Parses `CALL name(value, name => value, ...)`.
-pub(super) fn call(source: &mut Source) -> Result<Statement> {
+pub(super) fn call(source: &mut StatementParser) -> Result<Statement> {
     source.expect_word("CALL")?;
     let name = source.object_name()?;
     let arguments = in_parentheses(source, |source| {
@@ -193,7 +201,7 @@ pub(super) fn call(source: &mut Source) -> Result<Statement> {
             name = Some(source.name()?);
             source.parser.next_token();
         }
-        let mut value = source.ask(Parser::parse_expr)?;
+        let mut value = source.parse_with(Parser::parse_expr)?;
         clauses::check(&mut value, false)?;
         Ok((name, value))
     })?;

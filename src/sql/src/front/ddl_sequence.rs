@@ -1,7 +1,7 @@
 //! Parses CREATE SEQUENCE and the sequence options of identity columns.
 
 use crate::front::ddl::finish;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::literal;
 use model::{Code, ColumnType, Error, Result, Sequence, Value};
@@ -41,7 +41,11 @@ impl Options {
 }
 
 /// The sequence of an identity column, from the parser's options.
-pub(super) fn identity_sequence(source: &Source, ty: ColumnType, written: &[SequenceOptions]) -> Result<Sequence> {
+pub(super) fn identity_sequence(
+    source: &StatementParser,
+    ty: ColumnType,
+    written: &[SequenceOptions],
+) -> Result<Sequence> {
     let mut options = Options::default();
     for option in written {
         match option {
@@ -65,13 +69,13 @@ fn integer(expr: &Expr) -> Result<i64> {
 }
 
 /// Parses what follows `CREATE SEQUENCE`: options in any order.
-pub(super) fn create_sequence(source: &mut Source) -> Result<SchemaStatement> {
+pub(super) fn create_sequence(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.object_name()?;
     let (mut options, mut ty) = (Options::default(), ColumnType::BigInt);
     loop {
         if source.take_word("AS") {
-            ty = crate::syntax::types::column_type(&source.ask(Parser::parse_data_type)?)?;
+            ty = crate::syntax::types::column_type(&source.parse_with(Parser::parse_data_type)?)?;
             if !ty.is_integer() {
                 return Err(Error::new(Code::WrongType, format!("a sequence must have an integer type, not {ty}")));
             }
@@ -103,7 +107,7 @@ pub(super) fn create_sequence(source: &mut Source) -> Result<SchemaStatement> {
     finish(source, SchemaAction::CreateSequence { name, sequence, if_not_exists })
 }
 
-fn number(source: &mut Source) -> Result<i64> {
-    let expr = source.ask(Parser::parse_number)?;
+fn number(source: &mut StatementParser) -> Result<i64> {
+    let expr = source.parse_with(Parser::parse_number)?;
     integer(&expr)
 }

@@ -2,7 +2,7 @@
 
 use crate::front::clauses;
 use crate::front::ddl::finish;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::{Name, fold};
@@ -13,7 +13,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// Whether the table name is followed by AS, a clause or a list of bare column names, and not by column definitions.
-pub(super) fn is_table_as(source: &Source) -> bool {
+pub(super) fn is_table_as(source: &StatementParser) -> bool {
     if source.parser.peek_token_ref().token != Token::LParen {
         return !matches!(source.parser.peek_token_ref().token, Token::EOF | Token::SemiColon);
     }
@@ -21,11 +21,15 @@ pub(super) fn is_table_as(source: &Source) -> bool {
 }
 
 /// Parses what follows the table's name.
-pub(super) fn create_table_as(source: &mut Source, name: Name, if_not_exists: bool) -> Result<SchemaStatement> {
+pub(super) fn create_table_as(
+    source: &mut StatementParser,
+    name: Name,
+    if_not_exists: bool,
+) -> Result<SchemaStatement> {
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
-        columns = source.ask(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
-        source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+        columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+        source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
     let mut clauses = String::new();
     while !source.is_word("AS") {
@@ -35,7 +39,7 @@ pub(super) fn create_table_as(source: &mut Source, name: Name, if_not_exists: bo
         clauses.push_str(&format!("{} ", source.parser.next_token()));
     }
     source.expect_word("AS")?;
-    let mut query = source.ask(Parser::parse_query)?;
+    let mut query = source.parse_with(Parser::parse_query)?;
     clauses::check(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));

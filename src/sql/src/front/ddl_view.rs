@@ -2,7 +2,7 @@
 
 use crate::front::clauses;
 use crate::front::ddl::finish;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::fold;
@@ -13,21 +13,21 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 /// Parses what follows `CREATE [OR REPLACE] VIEW`.
-pub(super) fn create_view(source: &mut Source, replace: bool) -> Result<SchemaStatement> {
+pub(super) fn create_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
     if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
         return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
     }
     let name = source.object_name()?;
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
-        columns = source.ask(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
-        source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+        columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+        source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
     if source.take_word("WITH") {
         options(source)?;
     }
     source.expect_word("AS")?;
-    let mut query = source.ask(Parser::parse_query)?;
+    let mut query = source.parse_with(Parser::parse_query)?;
     clauses::check(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
@@ -41,8 +41,8 @@ pub(super) fn create_view(source: &mut Source, replace: bool) -> Result<SchemaSt
 
 /// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may
 /// not read its tables, and other users can read the hidden rows anyway.
-fn options(source: &mut Source) -> Result<()> {
-    source.ask(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+fn options(source: &mut StatementParser) -> Result<()> {
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
     loop {
         let name = source.name()?;
         let value = match source.parser.consume_token(&Token::Eq) {
@@ -55,7 +55,7 @@ fn options(source: &mut Source) -> Result<()> {
             _ => return Err(source.unsupported(&format!("{} = {value} of a view", name.text), name.at)),
         }
         if !source.parser.consume_token(&Token::Comma) {
-            return source.ask(|p| p.expect_token(&Token::RParen).map(|_| ()));
+            return source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()));
         }
     }
 }

@@ -2,49 +2,51 @@
 //! compiled and checked against the result of the earlier ones. Its tables have no rows: the masters validate the real
 //! rows while the batch is pending.
 
-use crate::cluster::{Cluster, Frames, Moment, NeedsIn, RowChange, Scan, ScanRequest, Schema, TupleBatch};
+use crate::cluster::{
+    Cluster, FragmentFrames, ReadView, RequiredPrivilegesFn, RowChange, Scan, ScanRequest, Schema, TupleBatch,
+};
 use async_trait::async_trait;
-use model::{Error, Need, ReplicasetName, Result, Routine, SchemaChange, Table, TableId};
+use model::{Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Table, TableId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-pub(super) struct Draft {
+pub(super) struct DraftCluster {
     cluster: Arc<dyn Cluster>,
     base: Arc<dyn Schema>,
-    noted: Mutex<Noted>,
+    recorded: Mutex<RecordedChanges>,
 }
 
-struct Noted {
+struct RecordedChanges {
     changes: Vec<SchemaChange>,
     /// The schema after these changes.
     schema: Arc<dyn Schema>,
 }
 
-impl Draft {
+impl DraftCluster {
     pub fn new(cluster: &Arc<dyn Cluster>) -> Self {
         let base = cluster.schema();
-        let noted = Mutex::new(Noted { changes: Vec::new(), schema: Arc::clone(&base) });
-        Self { cluster: Arc::clone(cluster), base, noted }
+        let noted = Mutex::new(RecordedChanges { changes: Vec::new(), schema: Arc::clone(&base) });
+        Self { cluster: Arc::clone(cluster), base, recorded: noted }
     }
 
     /// Returns the recorded changes as one batch; None when IF EXISTS or IF NOT EXISTS skipped all of them.
     pub fn batch(&self) -> Option<SchemaChange> {
-        let changes = self.noted().changes.clone();
+        let changes = self.recorded().changes.clone();
         let tables = changes.iter().filter_map(|change| self.base.table(change.subject()));
         let versions: BTreeMap<String, u64> = tables.map(|table| (table.name.clone(), table.version)).collect();
         (!changes.is_empty()).then(|| SchemaChange::Batch { changes, based_on: versions.into_iter().collect() })
     }
 
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn recorded(&self) -> MutexGuard<'_, RecordedChanges> {
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[async_trait]
-impl Cluster for Draft {
+impl Cluster for DraftCluster {
     fn schema(&self) -> Arc<dyn Schema> {
-        Arc::clone(&self.noted().schema)
+        Arc::clone(&self.recorded().schema)
     }
 
     fn user(&self) -> String {
@@ -55,12 +57,12 @@ impl Cluster for Draft {
         self.cluster.is_admin()
     }
 
-    fn admit(&self, needs: NeedsIn<'_>) -> Result<()> {
-        if self.is_admin() { Ok(()) } else { self.judge(&needs(&*self.schema())?) }
+    fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
+        if self.is_admin() { Ok(()) } else { self.authorize(&needs(&*self.schema())?) }
     }
 
-    fn judge(&self, needs: &[Need]) -> Result<()> {
-        self.schema().judge(needs)
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
+        self.schema().authorize(needs)
     }
 
     /// No scan of a draft returns a row.
@@ -68,7 +70,7 @@ impl Cluster for Draft {
         Ok(())
     }
 
-    fn asked_by(&self, _: &str) -> Result<Option<Arc<dyn Cluster>>> {
+    fn as_role(&self, _: &str) -> Result<Option<Arc<dyn Cluster>>> {
         Err(Error::internal("a schema draft cannot run a routine"))
     }
 
@@ -77,8 +79,9 @@ impl Cluster for Draft {
     }
 
     async fn change_schema(&self, change: SchemaChange, _: Instant) -> Result<()> {
-        let mut noted = self.noted();
-        noted.schema = change.parts().iter().try_fold(Arc::clone(&noted.schema), |schema, part| schema.after(part))?;
+        let mut noted = self.recorded();
+        noted.schema =
+            change.parts().iter().try_fold(Arc::clone(&noted.schema), |schema, part| schema.with_change(part))?;
         noted.changes.extend_from_slice(change.parts());
         Ok(())
     }
@@ -87,11 +90,11 @@ impl Cluster for Draft {
         true
     }
 
-    async fn scan(&self, _: ScanRequest, _: Arc<Moment>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, _: ScanRequest, _: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         Ok(Box::new(NoRows))
     }
 
-    async fn fragment(&self, _: &ReplicasetName, _: Vec<u8>, _: Instant) -> Result<Box<dyn Frames>> {
+    async fn fragment(&self, _: &ReplicasetName, _: Vec<u8>, _: Instant) -> Result<Box<dyn FragmentFrames>> {
         Err(Error::internal("a schema draft cannot query another instance"))
     }
 

@@ -5,7 +5,7 @@
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
-use crate::front::change::{ChangeLimits, Changed, Changer, InsertRows, RowCheck};
+use crate::front::change::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
 use crate::front::explain;
 use crate::front::numbers;
 use crate::front::params::{substitute, wrong_count};
@@ -32,7 +32,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     pub text: TextLimits,
-    pub change: ChangeLimits,
+    pub change: DmlLimits,
     /// The maximum number of rows in a result.
     pub result_rows_max: usize,
     /// The maximum size of a result, in MessagePack bytes.
@@ -46,7 +46,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             text: TextLimits::default(),
-            change: ChangeLimits::default(),
+            change: DmlLimits::default(),
             result_rows_max: 1_000_000,
             result_bytes_max: 256 << 20,
             cache_entries_max: 1_000,
@@ -57,7 +57,7 @@ impl Default for Limits {
 
 /// The deadline, limits and progress flags of one statement. The instance's limits and settings apply as well.
 #[derive(Clone, Debug)]
-pub struct Within {
+pub struct StatementContext {
     /// The time by which the result must be ready.
     pub deadline: Instant,
     /// The maximum number of rows in the result.
@@ -67,12 +67,12 @@ pub struct Within {
     /// Set when the statement begins to write. From then on, the outcome is unknown to a caller that stops waiting.
     pub began_writing: Arc<AtomicBool>,
     /// The transient error that the statement is waiting to retry. It explains a timeout.
-    pub obstacle: Arc<Mutex<Option<Error>>>,
+    pub retry_cause: Arc<Mutex<Option<Error>>>,
     /// Cancels the statement's queries.
     pub stop: Stop,
 }
 
-impl Within {
+impl StatementContext {
     /// Creates a context with a deadline and no other limits.
     pub fn until(deadline: Instant) -> Self {
         Self {
@@ -80,26 +80,26 @@ impl Within {
             rows_max: usize::MAX,
             memory_bytes_max: usize::MAX,
             began_writing: Arc::default(),
-            obstacle: Arc::default(),
+            retry_cause: Arc::default(),
             stop: Stop::default(),
         }
     }
 
-    fn meet(&self, obstacle: Option<Error>) {
-        *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
+    fn set_retry_cause(&self, obstacle: Option<Error>) {
+        *self.retry_cause.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
     }
 }
 
 /// The result of a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum StatementResult {
     Rows(RowSet),
     /// Rows changed; 0 for a schema change.
     Count(u64),
     /// The results of a transaction's statements.
-    Transaction(Vec<Answer>),
+    Transaction(Vec<StatementResult>),
     /// A result that is already encoded in the format of `write`.
-    Written(Vec<u8>),
+    Encoded(Vec<u8>),
 }
 
 /// A complete result set.
@@ -111,14 +111,14 @@ pub struct RowSet {
     pub count: usize,
 }
 
-impl Answer {
+impl StatementResult {
     /// The number of changed rows.
-    pub(super) fn changed(&self) -> u64 {
+    pub(super) fn changed_rows(&self) -> u64 {
         match self {
-            Answer::Rows(_) => 0,
-            Answer::Count(count) => *count,
-            Answer::Transaction(answers) => answers.iter().map(Answer::changed).sum(),
-            Answer::Written(bytes) => written_count(bytes).unwrap_or(0),
+            StatementResult::Rows(_) => 0,
+            StatementResult::Count(count) => *count,
+            StatementResult::Transaction(answers) => answers.iter().map(StatementResult::changed_rows).sum(),
+            StatementResult::Encoded(bytes) => written_count(bytes).unwrap_or(0),
         }
     }
 
@@ -126,21 +126,21 @@ impl Answer {
     /// `{row_count=n, results=[...]}` with one of these for each statement.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Answer::Written(bytes) => out.extend_from_slice(bytes),
-            Answer::Transaction(answers) => {
+            StatementResult::Encoded(bytes) => out.extend_from_slice(bytes),
+            StatementResult::Transaction(answers) => {
                 msgpack::write_map_len(out, 2);
                 msgpack::write_str(out, "row_count");
-                msgpack::write_uint(out, self.changed());
+                msgpack::write_uint(out, self.changed_rows());
                 msgpack::write_str(out, "results");
                 msgpack::write_array_len(out, answers.len());
                 answers.iter().for_each(|answer| answer.write(out));
             }
-            Answer::Count(count) => {
+            StatementResult::Count(count) => {
                 msgpack::write_map_len(out, 1);
                 msgpack::write_str(out, "row_count");
                 msgpack::write_uint(out, *count);
             }
-            Answer::Rows(set) => {
+            StatementResult::Rows(set) => {
                 msgpack::write_map_len(out, 2);
                 msgpack::write_str(out, "metadata");
                 msgpack::write_array_len(out, set.columns.len());
@@ -193,35 +193,35 @@ impl Executor {
         cluster: &Arc<dyn Cluster>,
         text: &str,
         params: &[Value],
-        within: &Within,
-    ) -> Result<Answer> {
+        within: &StatementContext,
+    ) -> Result<StatementResult> {
         let deadline = within.deadline;
-        let parsed = self.parsed(text)?;
+        let parsed = self.parse_cached(text)?;
         if parsed.params_count != params.len() {
             return Err(wrong_count(parsed.params_count, params.len()));
         }
         let with_user: Vec<Value>;
-        let params = match parsed.names_asker {
+        let params = match parsed.uses_current_user {
             false => params,
             true => {
                 with_user = params.iter().cloned().chain([Value::Text(cluster.user())]).collect();
                 &with_user
             }
         };
-        let run = Execution { executor: self, cluster, text, params, within, deadline };
+        let run = Execution { executor: self, cluster, text, params, context: within, deadline };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
             match run.statement(&parsed.statement).await {
-                Err(error) if may_pass(error.code) && Instant::now() < deadline => {
+                Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
-                    within.meet(Some(error.clone()));
+                    within.set_retry_cause(Some(error.clone()));
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
                     }
-                    within.meet(None);
+                    within.set_retry_cause(None);
                 }
                 Err(error)
-                    if may_be_old_news(error.code)
+                    if may_be_stale_catalog(error.code)
                         && !has_caught_up
                         && !within.began_writing.load(Ordering::Relaxed) =>
                 {
@@ -239,7 +239,7 @@ impl Executor {
     ///
     /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
     pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
-        let known = self.known_procedure(&routine.name, schema.version());
+        let known = self.cached_procedure(&routine.name, schema.version());
         if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
             return Ok(known);
         }
@@ -253,12 +253,12 @@ impl Executor {
     }
 
     /// Returns the cached procedure that was compiled at this catalog version.
-    pub fn known_procedure(&self, name: &str, version: u64) -> Option<Arc<Procedure>> {
+    pub fn cached_procedure(&self, name: &str, version: u64) -> Option<Arc<Procedure>> {
         let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
         procedures.get(name, version).cloned()
     }
 
-    fn parsed(&self, text: &str) -> Result<Arc<Parsed>> {
+    fn parse_cached(&self, text: &str) -> Result<Arc<Parsed>> {
         // The cache holds plain data, so it is consistent even if a thread panicked while holding the lock.
         if let Some(known) = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(text, 0) {
             return Ok(known.clone());
@@ -273,12 +273,12 @@ impl Executor {
 }
 
 /// Whether a statement that failed with this code had no effect and may succeed on a retry.
-fn may_pass(code: Code) -> bool {
+fn is_transient(code: Code) -> bool {
     matches!(code, Code::WrongBucket | Code::BucketLocked | Code::NoMaster | Code::Unreachable | Code::SchemaChanged)
 }
 
 /// Whether the cause may be that this instance has not yet applied a new table, column, procedure or privilege.
-pub(super) fn may_be_old_news(code: Code) -> bool {
+pub(super) fn may_be_stale_catalog(code: Code) -> bool {
     matches!(
         code,
         Code::NoSuchTable | Code::NoSuchColumn | Code::NoSuchIndex | Code::NoSuchFunction | Code::AccessDenied
@@ -291,32 +291,36 @@ pub(super) struct Execution<'a> {
     pub(super) cluster: &'a Arc<dyn Cluster>,
     pub(super) text: &'a str,
     pub(super) params: &'a [Value],
-    pub(super) within: &'a Within,
+    pub(super) context: &'a StatementContext,
     pub(super) deadline: Instant,
 }
 
 impl Execution<'_> {
-    pub(super) async fn statement(&self, statement: &Statement) -> Result<Answer> {
+    pub(super) async fn statement(&self, statement: &Statement) -> Result<StatementResult> {
         self.checked_statement(statement, &|_| Ok(())).await
     }
 
     /// Executes a statement, which changes nothing unless `check` accepts the rows of its RETURNING.
-    pub(super) async fn checked_statement(&self, statement: &Statement, check: RowCheck<'_>) -> Result<Answer> {
+    pub(super) async fn checked_statement(
+        &self,
+        statement: &Statement,
+        check: RowCheck<'_>,
+    ) -> Result<StatementResult> {
         // A procedure's statements are admitted as they run.
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
             self.cluster.admit(&|schema| rights::needs(statement, schema))?;
         }
         match statement {
-            Statement::Query(query) => self.rows(self.bound(query).await?).await,
+            Statement::Query(query) => self.rows(self.bind_query(query).await?).await,
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
             Statement::Insert(insert) if submit::submits(insert, &*self.cluster.schema()) => {
                 let mut answers = transaction::run(self, std::slice::from_ref(statement)).await?;
                 answers.pop().ok_or_else(|| Error::internal("a statement has no result"))
             }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-                let Changed { count, returned } =
-                    self.changer(statement).run(statement, &self.within.began_writing, check).await?;
-                Ok(returned.map_or(Answer::Count(count), Answer::Rows))
+                let DmlResult { count, returned } =
+                    self.dml_execution(statement).run(statement, &self.context.began_writing, check).await?;
+                Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
             }
             Statement::Schema(schema) => self.schema(schema).await,
             Statement::Access(access) => self.access(access).await,
@@ -325,7 +329,7 @@ impl Execution<'_> {
             Statement::Do(block) => self.block(block).await,
             Statement::Transaction(statements) => {
                 // Prevents the retry after an unknown name: a transaction resolves its names before it sends anything.
-                self.within.began_writing.store(true, Ordering::Relaxed);
+                self.context.began_writing.store(true, Ordering::Relaxed);
                 match transaction::run(self, statements).await {
                     // Nothing was executed. A DO block supports more than a transaction, so run it as a procedure.
                     Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
@@ -334,35 +338,35 @@ impl Execution<'_> {
                             None => Err(error),
                         }
                     }
-                    result => result.map(Answer::Transaction),
+                    result => result.map(StatementResult::Transaction),
                 }
             }
         }
     }
 
     /// Returns the query with parameters substituted, views expanded and `nextval` calls evaluated.
-    pub(super) async fn bound(&self, query: &Query) -> Result<Box<Query>> {
+    pub(super) async fn bind_query(&self, query: &Query) -> Result<Box<Query>> {
         let mut query = Box::new(query.clone());
         substitute(&mut query, self.params);
         let schema = self.cluster.schema();
         views::expand(&mut query, &*schema)?;
-        numbers::settle(&mut query, &*schema, self.cluster, self.deadline).await?;
+        numbers::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
         Ok(query)
     }
 
     pub(super) fn input(&self, query: Box<Query>) -> QueryRequest {
         QueryRequest {
             query,
-            rows_max: self.executor.limits.result_rows_max.min(self.within.rows_max),
-            memory_bytes_max: self.within.memory_bytes_max,
+            rows_max: self.executor.limits.result_rows_max.min(self.context.rows_max),
+            memory_bytes_max: self.context.memory_bytes_max,
             deadline: self.deadline,
-            stop: self.within.stop.clone(),
+            stop: self.context.stop.clone(),
         }
     }
 
-    pub(super) fn changer(&self, statement: &Statement) -> Changer<'_> {
+    pub(super) fn dml_execution(&self, statement: &Statement) -> DmlExecution<'_> {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Changer {
+        DmlExecution {
             now_us: i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX),
             overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
             engine: &*self.executor.engine,
@@ -370,21 +374,21 @@ impl Execution<'_> {
             text: self.text,
             params: self.params,
             limits: self.executor.limits.change,
-            memory_bytes_max: self.within.memory_bytes_max,
+            memory_bytes_max: self.context.memory_bytes_max,
             deadline: self.deadline,
-            stop: &self.within.stop,
+            stop: &self.context.stop,
         }
     }
 
     /// Prepares a query for EXPLAIN, without consuming sequence values.
-    fn explained(&self, query: &Query, schema: &dyn Schema) -> Result<Box<Query>> {
+    fn bind_for_explain(&self, query: &Query, schema: &dyn Schema) -> Result<Box<Query>> {
         let mut query = Box::new(query.clone());
         substitute(&mut query, self.params);
         views::expand(&mut query, schema)?;
         Ok(query)
     }
 
-    pub(super) async fn rows(&self, query: Box<Query>) -> Result<Answer> {
+    pub(super) async fn rows(&self, query: Box<Query>) -> Result<StatementResult> {
         let limits = &self.executor.limits;
         let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
         let (mut rows, mut count) = (Vec::new(), 0);
@@ -401,15 +405,15 @@ impl Execution<'_> {
                 return too_large(format!("{} bytes", limits.result_bytes_max));
             }
         }
-        Ok(Answer::Rows(RowSet { columns: stream.columns().to_vec(), rows, count }))
+        Ok(StatementResult::Rows(RowSet { columns: stream.columns().to_vec(), rows, count }))
     }
 
     /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its
     /// rows.
-    pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<Answer> {
+    pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let mut lines = Vec::new();
-        let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), names_asker: false };
+        let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
         if !analyze && recognise(&parsed, &*schema).is_some() {
             lines.push(format!(
                 "{} by key: straight to the masters of its buckets, without the plan below",
@@ -417,14 +421,14 @@ impl Execution<'_> {
             ));
         }
         let query = match statement {
-            Statement::Query(query) => Some(self.explained(query, &*schema)?),
+            Statement::Query(query) => Some(self.bind_for_explain(query, &*schema)?),
             _ if analyze => {
                 let message =
                     format!("EXPLAIN ANALYZE would run the {}: only SELECT can be analyzed", statement.kind());
                 return Err(Error::new(Code::Unsupported, message).with_hint("leave ANALYZE out"));
             }
             Statement::Insert(insert) => {
-                let inserted = self.changer(statement).inserted(insert, &*schema)?;
+                let inserted = self.dml_execution(statement).resolve_insert(insert, &*schema)?;
                 let table = &inserted.table;
                 lines.push(format!("INSERT into \"{}\": each row to the master of its bucket", table.name));
                 let owners = match &inserted.rows {
@@ -441,7 +445,7 @@ impl Execution<'_> {
                 }
             }
             other => {
-                let selected = self.changer(statement).selected(other, &*schema)?;
+                let selected = self.dml_execution(statement).target_rows_query(other, &*schema)?;
                 lines.push(format!(
                     "{} of \"{}\": by key, checked against the values read",
                     other.kind(),
@@ -462,7 +466,7 @@ impl Execution<'_> {
         };
         if let Some(mut query) = query {
             views::expand(&mut query, &*schema)?;
-            numbers::assume(&mut query, &*schema)?;
+            numbers::stub_nextval(&mut query, &*schema)?;
             lines.extend(self.executor.engine.explain(self.cluster, self.input(query), analyze).await?);
         }
         Ok(plan_rows(&lines))
@@ -470,12 +474,12 @@ impl Execution<'_> {
 }
 
 /// Builds the result of EXPLAIN from its lines.
-pub(super) fn plan_rows(lines: &[String]) -> Answer {
+pub(super) fn plan_rows(lines: &[String]) -> StatementResult {
     let mut rows = Vec::new();
     for line in lines {
         msgpack::write_array_len(&mut rows, 1);
         msgpack::write_str(&mut rows, line);
     }
     let columns = vec![ResultColumn { name: "plan".into(), ty: "text".into() }];
-    Answer::Rows(RowSet { columns, rows, count: lines.len() })
+    StatementResult::Rows(RowSet { columns, rows, count: lines.len() })
 }

@@ -1,12 +1,12 @@
 //! Executes changes of users, roles and privileges on a worker thread.
 
 use crate::cluster::Schema;
-use crate::front::asker::ASKER;
-use crate::front::execute::{Answer, Execution};
+use crate::front::asker::CURRENT_USER;
+use crate::front::execute::{Execution, StatementResult};
 use crate::front::signature::RoutineName;
 use crate::front::statement::{AccessStatement, Password, SchemaAction};
 use crate::syntax::Name;
-use model::{AccessChange, Code, Error, Result, Target, Value, Verifier};
+use model::{AccessChange, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Value};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use wire::verifier;
@@ -15,10 +15,10 @@ use wire::verifier;
 const PASSWORD_BYTES_MAX: usize = 1024;
 
 impl Execution<'_> {
-    pub(super) async fn access(&self, statement: &AccessStatement) -> Result<Answer> {
+    pub(super) async fn access(&self, statement: &AccessStatement) -> Result<StatementResult> {
         let mut change = statement.change.clone();
         let caller = self.cluster.user();
-        change.names_mut().into_iter().filter(|name| *name == ASKER).for_each(|name| name.clone_from(&caller));
+        change.names_mut().into_iter().filter(|name| *name == CURRENT_USER).for_each(|name| name.clone_from(&caller));
         if let Some(password) = &statement.password {
             let made = self.verifier(password)?;
             match &mut change {
@@ -35,20 +35,20 @@ impl Execution<'_> {
             schema.check_access_change(&change)?;
             self.drop_all(&drops_of_owned(from, cascade, &*schema)).await?;
         }
-        self.within.began_writing.store(true, Ordering::Relaxed);
+        self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_access(change, self.deadline).await?;
-        Ok(Answer::Count(0))
+        Ok(StatementResult::Count(0))
     }
 
     /// Errors: `InvalidStatement` for a password that is too short or too long, or a broken verifier.
-    fn verifier(&self, password: &Password) -> Result<Verifier> {
+    fn verifier(&self, password: &Password) -> Result<PasswordVerifier> {
         let invalid = |message: String| Err(Error::new(Code::InvalidStatement, message));
         let text = match password.parameter.map(|at| self.params.get(at)) {
             None => password.text.as_str(),
             Some(Some(Value::Text(text))) => text,
             Some(_) => return invalid("a password must be a string".into()),
         };
-        let mut made = match verifier::ready_made(text)? {
+        let mut made = match verifier::parse_verifier(text)? {
             Some(made) => made,
             None => {
                 let chars_min = self.cluster.schema().password_length_min();
@@ -62,7 +62,7 @@ impl Execution<'_> {
                 if text.len() > PASSWORD_BYTES_MAX {
                     return invalid(format!("the password is longer than {PASSWORD_BYTES_MAX} bytes"));
                 }
-                verifier::of_password(text.as_bytes(), &self.cluster.random()?)?
+                verifier::from_password(text.as_bytes(), &self.cluster.random()?)?
             }
         };
         if password.scram_only {
@@ -78,10 +78,14 @@ fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<S
     let name = |text: String| Name { text, at: None };
     for target in roles.iter().collect::<BTreeSet<_>>().into_iter().flat_map(|role| schema.owned_by(role)) {
         match target {
-            Target::Table(text) if schema.view(&text).is_some() => _ = views.insert(text),
-            Target::Table(text) => tables.push(SchemaAction::DropTable { table: name(text), if_exists: true, cascade }),
-            Target::Sequence(text) => others.push(SchemaAction::DropSequence { name: name(text), if_exists: true }),
-            Target::Routine(text) => {
+            PrivilegeTarget::Table(text) if schema.view(&text).is_some() => _ = views.insert(text),
+            PrivilegeTarget::Table(text) => {
+                tables.push(SchemaAction::DropTable { table: name(text), if_exists: true, cascade })
+            }
+            PrivilegeTarget::Sequence(text) => {
+                others.push(SchemaAction::DropSequence { name: name(text), if_exists: true })
+            }
+            PrivilegeTarget::Routine(text) => {
                 let name = RoutineName { text, kind: None, types: None };
                 others.push(SchemaAction::DropRoutine { name, if_exists: true });
             }

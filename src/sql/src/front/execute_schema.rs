@@ -2,8 +2,8 @@
 
 use crate::cluster::Cluster;
 use crate::front::change::quoted;
-use crate::front::draft::Draft;
-use crate::front::execute::{Answer, Execution, Within, may_be_old_news};
+use crate::front::draft::DraftCluster;
+use crate::front::execute::{Execution, StatementContext, StatementResult, may_be_stale_catalog};
 use crate::front::parse::parse;
 use crate::front::queries::ResultColumn;
 use crate::front::rights;
@@ -13,7 +13,7 @@ use crate::front::views;
 use crate::syntax::{self, Name};
 use model::routine::{Language, RoutineKind};
 use model::schema::BATCH_CHANGES_MAX;
-use model::{Code, Column, ColumnType, Error, Need, Result, Rights, SchemaChange, Target, View};
+use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
 use sqlparser::ast::Query;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,47 +21,47 @@ use std::time::{Duration, Instant};
 
 impl Execution<'_> {
     /// Applies all schema changes of the SQL text atomically.
-    pub(super) async fn schema(&self, schema: &SchemaStatement) -> Result<Answer> {
+    pub(super) async fn schema(&self, schema: &SchemaStatement) -> Result<StatementResult> {
         let deadline = match schema.timeout_ms {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
             None => self.deadline,
         };
         match &schema.actions[..] {
-            [action] => return self.action(action, deadline).await.map(Answer::Count),
-            drops if schema.is_one_drop && !self.cluster.schema().takes_batches() => {
-                self.singly(drops, deadline).await?
+            [action] => return self.action(action, deadline).await.map(StatementResult::Count),
+            drops if schema.is_one_drop && !self.cluster.schema().supports_ddl_batches() => {
+                self.drop_one_by_one(drops, deadline).await?
             }
-            actions => self.together(actions, deadline).await?,
+            actions => self.apply_as_batch(actions, deadline).await?,
         }
-        Ok(Answer::Count(0))
+        Ok(StatementResult::Count(0))
     }
 
     /// Drops objects in one batch if they fit, otherwise one by one after a dry run of all of them.
     pub(super) async fn drop_all(&self, drops: &[SchemaAction]) -> Result<()> {
-        match self.cluster.schema().takes_batches() && drops.len() <= BATCH_CHANGES_MAX {
-            true => self.together(drops, self.deadline).await,
-            false => self.singly(drops, self.deadline).await,
+        match self.cluster.schema().supports_ddl_batches() && drops.len() <= BATCH_CHANGES_MAX {
+            true => self.apply_as_batch(drops, self.deadline).await,
+            false => self.drop_one_by_one(drops, self.deadline).await,
         }
     }
 
     /// Applies actions as one batch.
-    async fn together(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
-        let Some(batch) = self.drafted(actions, deadline).await? else { return Ok(()) };
-        self.within.began_writing.store(true, Ordering::Relaxed);
+    async fn apply_as_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
+        let Some(batch) = self.draft_batch(actions, deadline).await? else { return Ok(()) };
+        self.context.began_writing.store(true, Ordering::Relaxed);
         self.cluster.change_schema(batch, deadline).await.map_err(|error| match error.code {
             // The dry run accepted these names, so the schema has changed since. A retry evaluates IF EXISTS again.
-            code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_old_news(code) => {
+            code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_stale_catalog(code) => {
                 Error { code: Code::SchemaChanged, ..error }
             }
             _ => error,
         })
     }
 
-    async fn drafted(&self, actions: &[SchemaAction], deadline: Instant) -> Result<Option<SchemaChange>> {
-        let draft = Arc::new(Draft::new(self.cluster));
+    async fn draft_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<Option<SchemaChange>> {
+        let draft = Arc::new(DraftCluster::new(self.cluster));
         let cluster: Arc<dyn Cluster> = draft.clone();
-        let within = Within { began_writing: Arc::default(), ..self.within.clone() };
-        let drafting = Execution { cluster: &cluster, within: &within, ..*self };
+        let within = StatementContext { began_writing: Arc::default(), ..self.context.clone() };
+        let drafting = Execution { cluster: &cluster, context: &within, ..*self };
         // The schema before each action.
         let mut schemas = Vec::with_capacity(actions.len());
         for action in actions {
@@ -83,8 +83,8 @@ impl Execution<'_> {
     }
 
     /// Drops several objects one by one, after a dry run.
-    async fn singly(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
-        self.drafted(drops, deadline).await?;
+    async fn drop_one_by_one(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
+        self.draft_batch(drops, deadline).await?;
         for (done, action) in drops.iter().enumerate() {
             match self.change(action, None, deadline).await {
                 Err(error) if done > 0 => {
@@ -128,7 +128,7 @@ impl Execution<'_> {
     }
 
     pub(super) async fn change(&self, action: &SchemaAction, view: Option<View>, deadline: Instant) -> Result<u64> {
-        self.within.began_writing.store(true, Ordering::Relaxed);
+        self.context.began_writing.store(true, Ordering::Relaxed);
         schema_change::run(action, Context { view, original: None }, self.text, self.cluster, deadline).await?;
         Ok(0)
     }
@@ -141,7 +141,7 @@ impl Execution<'_> {
         }
         let schema = self.cluster.schema();
         // Planning may compute subqueries.
-        self.cluster.judge(&rights::needs(&Statement::Query(query.clone()), &*schema)?)?;
+        self.cluster.authorize(&rights::needs(&Statement::Query(query.clone()), &*schema)?)?;
         let mut resolved = query.clone();
         let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
         let view = views::define(name, columns, &resolved, found, &*schema)?;
@@ -149,7 +149,7 @@ impl Execution<'_> {
         views::expand(&mut probe, &*schema)?;
         let columns = self.executor.engine.query(self.cluster, self.input(probe)).await?.columns().to_vec();
         if *replace {
-            self.check_types_stay(&view, &columns).await?;
+            self.check_types_unchanged(&view, &columns).await?;
         }
         Ok(Some(view))
     }
@@ -157,15 +157,18 @@ impl Execution<'_> {
     /// Checks that replacing a view that other views read keeps its column types. The catalog checks the column names.
     ///
     /// Errors: `InUse`.
-    async fn check_types_stay(&self, view: &View, columns: &[ResultColumn]) -> Result<()> {
+    async fn check_types_unchanged(&self, view: &View, columns: &[ResultColumn]) -> Result<()> {
         let schema = self.cluster.schema();
-        let dropped = schema.after(&SchemaChange::DropView { view: view.name.clone(), cascade: false });
+        let dropped = schema.with_change(&SchemaChange::DropView { view: view.name.clone(), cascade: false });
         if !dropped.is_err_and(|error| error.code == Code::InUse) {
             return Ok(());
         }
         let mut probe = query_of(&format!("SELECT * FROM {}.{} LIMIT 0", syntax::PUBLIC, quoted(&view.name)))?;
         let planned = async {
-            self.cluster.judge(&[Need { on: Target::Table(view.name.clone()), rights: Rights::SELECT }])?;
+            self.cluster.authorize(&[RequiredRights {
+                on: PrivilegeTarget::Table(view.name.clone()),
+                rights: Rights::SELECT,
+            }])?;
             views::expand(&mut probe, &*schema)?;
             self.executor.engine.query(self.cluster, self.input(probe)).await
         };
@@ -196,7 +199,7 @@ impl Execution<'_> {
         deadline: Instant,
     ) -> Result<u64> {
         // Only the owner may learn whether the table has rows.
-        self.cluster.schema().require_ownership(&Target::Table(table.text.clone()))?;
+        self.cluster.schema().require_ownership(&PrivilegeTarget::Table(table.text.clone()))?;
         let known = self.cluster.schema().table(&table.text);
         let is_new = known.is_some_and(|known| known.column_position(&column.name).is_none());
         if is_new && self.has_rows(&table.text).await? {
@@ -227,7 +230,8 @@ impl Execution<'_> {
     }
 
     async fn has_rows(&self, table: &str) -> Result<bool> {
-        self.cluster.judge(&[Need { on: Target::Table(table.to_owned()), rights: Rights::SELECT }])?;
+        self.cluster
+            .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
         let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC, quoted(table)))?;
         let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
         while let Some(rows) = stream.next_values().await? {
@@ -247,7 +251,7 @@ impl Execution<'_> {
         if *if_not_exists && self.cluster.schema().table(&name.text).is_some() {
             return Ok(0);
         }
-        let probe = views::without_rows(&*self.bound(query).await?)?;
+        let probe = views::without_rows(&*self.bind_query(query).await?)?;
         let stream = self.executor.engine.query(self.cluster, self.input(probe)).await?;
         let found = stream.columns().iter().map(|column| column.name.as_str()).zip(stream.stored_types());
         let definition = definition(name, columns, found.collect(), clauses)?;
@@ -260,7 +264,8 @@ impl Execution<'_> {
         if !with_data {
             return Ok(0);
         }
-        self.cluster.judge(&[Need { on: Target::Table(name.text.clone()), rights: Rights::INSERT }])?;
+        self.cluster
+            .authorize(&[RequiredRights { on: PrivilegeTarget::Table(name.text.clone()), rights: Rights::INSERT }])?;
         let insert = Statement::Insert(Insert {
             table: name.clone(),
             alias: None,
@@ -271,7 +276,7 @@ impl Execution<'_> {
             overriding: false,
             returning: None,
         });
-        match self.changer(&insert).run(&insert, &self.within.began_writing, &|_| Ok(())).await {
+        match self.dml_execution(&insert).run(&insert, &self.context.began_writing, &|_| Ok(())).await {
             Ok(changed) => Ok(changed.count),
             Err(error) => {
                 let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };

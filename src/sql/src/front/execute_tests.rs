@@ -1,7 +1,7 @@
 //! Tests of the executor's calls to the engine and the cluster, using a mock engine with scripted results.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::execute::{Answer, Executor, Limits, Within};
+use crate::front::execute::{Executor, Limits, StatementContext, StatementResult};
 use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};
 use crate::testing::MemoryCluster;
 use async_trait::async_trait;
@@ -16,25 +16,25 @@ type Rows = Vec<Vec<Value>>;
 
 /// A mock engine that records its queries and returns the scripted results in order.
 #[derive(Default)]
-struct Script {
+struct MockEngine {
     asked: Mutex<Vec<String>>,
     answers: Mutex<VecDeque<Result<Rows>>>,
 }
 
-struct Canned {
+struct CannedRows {
     columns: Vec<ResultColumn>,
     rows: Option<Rows>,
 }
 
 #[async_trait]
-impl RowStream for Canned {
+impl RowStream for CannedRows {
     fn columns(&self) -> &[ResultColumn] {
         &self.columns
     }
 
     async fn next_encoded(&mut self, out: &mut Vec<u8>) -> Result<Option<usize>> {
         Ok(self.rows.take().map(|rows| {
-            rows.iter().for_each(|row| Value::Array(row.clone()).write_shown(out));
+            rows.iter().for_each(|row| Value::Array(row.clone()).write_external(out));
             rows.len()
         }))
     }
@@ -45,13 +45,13 @@ impl RowStream for Canned {
 }
 
 #[async_trait]
-impl QueryEngine for Script {
+impl QueryEngine for MockEngine {
     async fn query(&self, _: &Arc<dyn Cluster>, input: QueryRequest) -> Result<Box<dyn RowStream>> {
         self.asked.lock().unwrap().push(input.query.to_string());
         let rows = self.answers.lock().unwrap().pop_front().unwrap_or(Ok(Vec::new()))?;
         let width = rows.first().map_or(1, Vec::len);
         let column = |at| ResultColumn { name: format!("c{at}"), ty: "bigint".into() };
-        Ok(Box::new(Canned { columns: (0..width).map(column).collect(), rows: Some(rows) }))
+        Ok(Box::new(CannedRows { columns: (0..width).map(column).collect(), rows: Some(rows) }))
     }
 
     fn resolve(&self, _: &dyn Schema, _: &mut Query) -> Result<Vec<(String, String)>> {
@@ -68,7 +68,7 @@ impl QueryEngine for Script {
 }
 
 struct Session {
-    script: Arc<Script>,
+    script: Arc<MockEngine>,
     cluster: Arc<dyn Cluster>,
     executor: Executor,
 }
@@ -79,7 +79,7 @@ impl Session {
     }
 
     fn with(limits: Limits) -> Session {
-        let script = Arc::new(Script::default());
+        let script = Arc::new(MockEngine::default());
         let executor = Executor::new(script.clone(), limits);
         let session = Session { script, cluster: MemoryCluster::new(2).node(0), executor };
         session.ok("CREATE TABLE t (id BIGINT PRIMARY KEY, name VARCHAR(5) NOT NULL DEFAULT 'x', n INT)");
@@ -94,16 +94,16 @@ impl Session {
         self.script.answers.lock().unwrap().push_back(Err(Error::new(code, "on purpose")));
     }
 
-    fn run(&self, text: &str, params: &[Value]) -> Result<Answer> {
+    fn run(&self, text: &str, params: &[Value]) -> Result<StatementResult> {
         block_on(self.executor.execute(
             &self.cluster,
             text,
             params,
-            &Within::until(Instant::now() + Duration::from_secs(60)),
+            &StatementContext::until(Instant::now() + Duration::from_secs(60)),
         ))
     }
 
-    fn ok(&self, text: &str) -> Answer {
+    fn ok(&self, text: &str) -> StatementResult {
         self.run(text, &[]).unwrap_or_else(|error| panic!("{text}: {error}"))
     }
 
@@ -124,11 +124,11 @@ fn integers(values: &[i64]) -> Vec<Value> {
 fn constant_rows_go_straight_to_the_cluster() {
     let session = Session::new();
     let inserted = session.run("INSERT INTO t (n, id) VALUES (?, ?), (3, 4)", &integers(&[1, 2])).unwrap();
-    assert_eq!(inserted, Answer::Count(2));
+    assert_eq!(inserted, StatementResult::Count(2));
     assert_eq!(session.asked(), Vec::<String>::new());
     assert_eq!(session.fails("INSERT INTO t VALUES (4, 'a', 1)").code, Code::DuplicateKey);
-    assert_eq!(session.ok("INSERT INTO t VALUES (4, 'a', 1) ON CONFLICT DO NOTHING"), Answer::Count(0));
-    assert_eq!(session.ok("INSERT INTO t VALUES (4, 'a', 1) ON CONFLICT (id) DO REPLACE"), Answer::Count(1));
+    assert_eq!(session.ok("INSERT INTO t VALUES (4, 'a', 1) ON CONFLICT DO NOTHING"), StatementResult::Count(0));
+    assert_eq!(session.ok("INSERT INTO t VALUES (4, 'a', 1) ON CONFLICT (id) DO REPLACE"), StatementResult::Count(1));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn rows_that_do_not_fit_are_refused_before_anything_is_written() {
     session.ok("INSERT INTO j VALUES (1, '{\"a\": 1}'), (2, NULL)");
     assert_eq!(session.fails("INSERT INTO tt VALUES (1)").hint.as_deref(), Some("did you mean \"t\"?"));
     assert_eq!(session.fails("SELECT ?").code, Code::Argument);
-    assert_eq!(session.ok("INSERT INTO t VALUES (1, 'a', 1)"), Answer::Count(1), "nothing was left behind");
+    assert_eq!(session.ok("INSERT INTO t VALUES (1, 'a', 1)"), StatementResult::Count(1), "nothing was left behind");
 }
 
 #[test]
@@ -163,13 +163,13 @@ fn update_and_delete_select_the_old_values_that_they_check() {
     session.ok("INSERT INTO t VALUES (1, 'a', 10)");
     session.answer(vec![vec![Value::Integer(1), Value::Integer(10), Value::Integer(11), Value::Text("x".into())]]);
     let updated = session.run("UPDATE t AS u SET n = u.n + ?, name = DEFAULT WHERE u.id < 5", &integers(&[1])).unwrap();
-    assert_eq!(updated, Answer::Count(1));
+    assert_eq!(updated, StatementResult::Count(1));
     assert_eq!(
         session.asked(),
         [r#"SELECT "u"."id" AS "c0", "u"."n" AS "c1", u.n + 1 AS "c2", 'x' AS "c3" FROM "t" AS "u" WHERE u.id < 5"#]
     );
     session.answer(vec![vec![Value::Integer(1), Value::Integer(11)]]);
-    assert_eq!(session.ok("DELETE FROM t WHERE n IN (SELECT 11)"), Answer::Count(1));
+    assert_eq!(session.ok("DELETE FROM t WHERE n IN (SELECT 11)"), StatementResult::Count(1));
     assert_eq!(session.asked(), [r#"SELECT "t"."id" AS "c0", "t"."n" AS "c1" FROM "t" WHERE n IN (SELECT 11)"#]);
 }
 
@@ -180,7 +180,7 @@ fn a_concurrent_row_change_causes_a_retry() {
     // The first result is outdated by the time of the write.
     session.answer(vec![integers(&[1, 9, 10])]);
     session.answer(vec![integers(&[1, 10, 11])]);
-    assert_eq!(session.ok("UPDATE t SET n = n + 1"), Answer::Count(1));
+    assert_eq!(session.ok("UPDATE t SET n = n + 1"), StatementResult::Count(1));
     assert_eq!(session.asked().len(), 2);
     for _ in 0..20 {
         session.answer(vec![integers(&[1, 9, 10])]);
@@ -197,7 +197,7 @@ fn large_changes_are_written_in_batches_and_errors_report_the_progress() {
     let session = Session::with(limits);
     let rows = |range: std::ops::Range<i64>| range.map(|i| vec![Value::Integer(i)]).collect::<Rows>();
     session.answer(rows(0..5));
-    assert_eq!(session.ok("INSERT INTO t (id) SELECT a FROM u"), Answer::Count(5));
+    assert_eq!(session.ok("INSERT INTO t (id) SELECT a FROM u"), StatementResult::Count(5));
     session.answer(rows(10..20));
     assert_eq!(session.fails("INSERT INTO t (id) SELECT a FROM u").code, Code::LimitExceeded);
     session.ok("INSERT INTO t (id) VALUES (33)");
@@ -215,7 +215,7 @@ fn results_are_limited_and_unknown_names_are_retried_once() {
     session.asked();
     session.fail(Code::NoSuchTable);
     session.answer(vec![integers(&[1])]);
-    let Answer::Rows(set) = session.ok("SELECT a FROM u") else { panic!() };
+    let StatementResult::Rows(set) = session.ok("SELECT a FROM u") else { panic!() };
     assert_eq!((set.count, set.rows), (1, vec![0x91, 1]));
     assert_eq!(session.asked().len(), 2);
 }
@@ -227,7 +227,7 @@ fn transient_errors_are_retried_until_the_deadline() {
         session.fail(code);
     }
     session.answer(vec![integers(&[1])]);
-    assert!(matches!(session.ok("SELECT a FROM u"), Answer::Rows(_)));
+    assert!(matches!(session.ok("SELECT a FROM u"), StatementResult::Rows(_)));
     assert_eq!(session.asked().len(), 6);
     for code in [Code::Unknown, Code::Timeout, Code::LimitExceeded, Code::Storage] {
         session.fail(code);
@@ -235,8 +235,12 @@ fn transient_errors_are_retried_until_the_deadline() {
         assert_eq!(session.asked().len(), 1, "{code:?}");
     }
     session.fail(Code::NoMaster);
-    let late =
-        block_on(session.executor.execute(&session.cluster, "SELECT a FROM u", &[], &Within::until(Instant::now())));
+    let late = block_on(session.executor.execute(
+        &session.cluster,
+        "SELECT a FROM u",
+        &[],
+        &StatementContext::until(Instant::now()),
+    ));
     assert_eq!(late.expect_err("no time is left").code, Code::NoMaster);
     assert_eq!(session.asked().len(), 1);
 }
@@ -266,7 +270,7 @@ fn schema_statements_honour_if_exists() {
 fn explain_shows_the_execution_path() {
     let session = Session::new();
     let lines = |text: &str| {
-        let Answer::Rows(set) = session.ok(text) else { panic!() };
+        let StatementResult::Rows(set) = session.ok(text) else { panic!() };
         String::from_utf8_lossy(&set.rows).into_owned()
     };
     assert!(lines("EXPLAIN SELECT * FROM t WHERE id = 1").contains("by key"));
@@ -285,7 +289,7 @@ fn results_are_encoded_as_messagepack() {
     session.ok("SELECT 7").write(&mut out);
     assert_eq!(out, b"\x82\xa8metadata\x91\x82\xa4name\xa2c0\xa4type\xa6bigint\xa4rows\x91\x91\x07");
     out.clear();
-    Answer::Count(3).write(&mut out);
+    StatementResult::Count(3).write(&mut out);
     assert_eq!(out, b"\x81\xa9row_count\x03");
 }
 
@@ -293,7 +297,7 @@ fn results_are_encoded_as_messagepack() {
 fn executions_may_move_between_threads() {
     fn is_send<T: Send>(_: &T) {}
     let session = Session::new();
-    is_send(&session.executor.execute(&session.cluster, "SELECT 1", &[], &Within::until(Instant::now())));
+    is_send(&session.executor.execute(&session.cluster, "SELECT 1", &[], &StatementContext::until(Instant::now())));
 }
 
 #[test]

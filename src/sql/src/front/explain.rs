@@ -16,18 +16,18 @@ pub(super) fn writes_to(table: &Table, replicasets: &BTreeSet<ReplicasetName>) -
     let names: Vec<&str> = replicasets.iter().map(ReplicasetName::as_str).collect();
     match &names[..] {
         [] => "  writes nothing".into(),
-        [only] => format!("  writes to one replicaset, {only}: all or nothing{}", waits(table.durability)),
+        [only] => format!("  writes to one replicaset, {only}: all or nothing{}", durability_note(table.durability)),
         many => format!(
             "  writes to up to {} replicasets, {}: all or nothing on each, not on all together{}",
             many.len(),
             many.join(", "),
-            waits(table.durability)
+            durability_note(table.durability)
         ),
     }
 }
 
 /// Returns a note on the table's durability; empty for the default.
-fn waits(durability: Durability) -> &'static str {
+fn durability_note(durability: Durability) -> &'static str {
     match durability {
         Durability::Replicated => "",
         Durability::Local => "; answered before the replicas have it",
@@ -58,7 +58,7 @@ pub(super) fn owners_of_rows(
         let definition = &table.columns[column];
         let given =
             columns.iter().position(|other| *other == column).and_then(|place| row.get(place).cloned().flatten());
-        given.or_else(|| definition.default.clone()).and_then(|value| text::assigned(value, definition.ty).ok())
+        given.or_else(|| definition.default.clone()).and_then(|value| text::assignment_cast(value, definition.ty).ok())
     };
     let mut owners = BTreeSet::new();
     for row in rows {
@@ -121,6 +121,6 @@ fn equality(table: &Table, qualifier: &str, name: &Expr, value: &Expr) -> Option
         _ => return None,
     };
     let at = table.column_position(&column)?;
-    let value = text::assigned(literal::constant(value)?.ok()?, table.columns[at].ty).ok()?;
+    let value = text::assignment_cast(literal::constant(value)?.ok()?, table.columns[at].ty).ok()?;
     Some((at, value))
 }

@@ -53,7 +53,7 @@ pub mod transaction;
 mod views;
 
 pub use cache::StatementCache;
-pub use execute::{Answer, Executor, Limits, RowSet, Within};
+pub use execute::{Executor, Limits, RowSet, StatementContext, StatementResult};
 pub use parse::{Parsed, parse, parse_with};
 pub use point::PointPlan;
 pub use queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};

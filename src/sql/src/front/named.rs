@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 const PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 
 /// Moves named arguments to their positions, and fills the skipped positions with 0.
-pub fn place_arguments(tokens: &mut Vec<TokenWithSpan>) {
+pub fn make_arguments_positional(tokens: &mut Vec<TokenWithSpan>) {
     let begins = |at: &usize| word_is(tokens.get(*at), "make_interval") && tokens[at + 1].token == Token::LParen;
     let calls: Vec<usize> = (0..tokens.len().saturating_sub(1)).filter(begins).collect();
     let (mut changed, mut copied) = (Vec::new(), 0);
@@ -18,7 +18,7 @@ pub fn place_arguments(tokens: &mut Vec<TokenWithSpan>) {
             continue;
         }
         let end = first + length(&tokens[first..]);
-        if let Some(placed) = placed(&tokens[first..end]) {
+        if let Some(placed) = to_positional(&tokens[first..end]) {
             changed.extend_from_slice(&tokens[copied..first]);
             changed.extend(placed);
             copied = end;
@@ -45,7 +45,7 @@ fn length(tokens: &[TokenWithSpan]) -> usize {
 }
 
 /// Returns the arguments in positional order; None when they are not named, or a name is unknown.
-fn placed(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan>> {
+fn to_positional(tokens: &[TokenWithSpan]) -> Option<Vec<TokenWithSpan>> {
     let is_named = |token: &TokenWithSpan| matches!(token.token, Token::RArrow | Token::Assignment);
     let span = tokens.get(1).filter(|token| is_named(token))?.span;
     let zero = vec![TokenWithSpan::new(Token::Number("0".into(), false), span)];

@@ -16,7 +16,7 @@ pub enum Relation {
     /// A table, a view or a system table.
     Public(Name),
     /// A table with its hidden columns. Only internal queries use it: the parser rejects it.
-    Whole(Name),
+    WithHiddenColumns(Name),
     /// A view of `information_schema`, which every user may read.
     Information,
 }
@@ -28,17 +28,17 @@ impl Relation {
             [ObjectNamePart::Identifier(table)] => Ok(Self::Unqualified(fold(table))),
             [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(table)] => match &*fold(schema).text {
                 PUBLIC => Ok(Self::Public(fold(table))),
-                WHOLE_TABLE => Ok(Self::Whole(fold(table))),
+                WHOLE_TABLE => Ok(Self::WithHiddenColumns(fold(table))),
                 INFORMATION_SCHEMA => Ok(Self::Information),
-                _ => Err(in_no_schema(name)),
+                _ => Err(unknown_schema(name)),
             },
-            _ => Err(in_no_schema(name)),
+            _ => Err(unknown_schema(name)),
         }
     }
 }
 
 /// The error of a name whose schema does not exist.
-pub(super) fn in_no_schema(name: &ObjectName) -> Error {
+pub(super) fn unknown_schema(name: &ObjectName) -> Error {
     let parts: Vec<String> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold(part).text).collect();
     Error::new(Code::NoSuchTable, format!("table \"{}\" does not exist", parts.join(".")))
         .with_hint("there are no schemas: write the name of the table alone")
@@ -46,12 +46,12 @@ pub(super) fn in_no_schema(name: &ObjectName) -> Error {
 
 /// Resolves names in a schema. `text` is the statement, for error positions.
 #[derive(Clone, Copy)]
-pub struct Names<'a> {
+pub struct NameResolver<'a> {
     pub schema: &'a dyn Schema,
     pub text: &'a str,
 }
 
-impl Names<'_> {
+impl NameResolver<'_> {
     /// Errors: `NoSuchTable`; `InvalidStatement` when it is a view.
     pub fn table(&self, name: &Name) -> Result<Arc<Table>> {
         self.schema.table(&name.text).filter(|table| !table.is_internal()).ok_or_else(|| {
@@ -88,7 +88,7 @@ impl Names<'_> {
         table.column_position(&name.text).ok_or_else(|| {
             let message = format!("table \"{}\" has no column \"{}\"", table.name, name.text);
             let error = error_at(Code::NoSuchColumn, message, self.text, name.at);
-            self.hint(error, &name.text, table.visible().map(|at| table.columns[at].name.as_str()))
+            self.hint(error, &name.text, table.visible_positions().map(|at| table.columns[at].name.as_str()))
         })
     }
 

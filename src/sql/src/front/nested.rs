@@ -11,15 +11,15 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 /// Inserts the missing parentheses.
-pub fn complete(tokens: &mut Vec<TokenWithSpan>) {
+pub fn add_parentheses(tokens: &mut Vec<TokenWithSpan>) {
     if !tokens.iter().any(|token| matches!(keyword(token), Keyword::JOIN | Keyword::VALUES)) {
         return;
     }
-    Missing::of(tokens).put_into(tokens);
+    TokenInsertions::of(tokens).insert_into(tokens);
 }
 
 /// A JOIN that still waits for its ON or USING.
-struct Open {
+struct OpenJoin {
     /// The position after the JOIN.
     at: usize,
     /// Whether another join comes before the ON or USING, and so belongs to this join's right side.
@@ -29,15 +29,15 @@ struct Open {
 /// The state at one depth of parentheses.
 #[derive(Default)]
 struct Level {
-    joins: Vec<Open>,
+    joins: Vec<OpenJoin>,
     /// Whether an extra parenthesis was inserted where this one opens.
     is_values: bool,
 }
 
 /// Tokens to insert, each with the position to insert it before, sorted by position.
-pub struct Missing(pub Vec<(usize, Token)>);
+pub struct TokenInsertions(pub Vec<(usize, Token)>);
 
-impl Missing {
+impl TokenInsertions {
     fn of(tokens: &[TokenWithSpan]) -> Self {
         let (mut found, mut levels, mut level) = (Vec::new(), Vec::new(), Level::default());
         for (at, token) in tokens.iter().enumerate() {
@@ -66,11 +66,11 @@ impl Missing {
                         outer.is_nest = true;
                     }
                     if has_condition(tokens, at) {
-                        level.joins.push(Open { at: at + 1, is_nest: false });
+                        level.joins.push(OpenJoin { at: at + 1, is_nest: false });
                     }
                 }
                 (_, Keyword::ON | Keyword::USING) => {
-                    if let Some(Open { at: opened, is_nest: true }) = level.joins.pop() {
+                    if let Some(OpenJoin { at: opened, is_nest: true }) = level.joins.pop() {
                         found.extend([(opened, Token::LParen), (at, Token::RParen)]);
                     }
                 }
@@ -81,7 +81,7 @@ impl Missing {
         Self(found)
     }
 
-    pub fn put_into(self, tokens: &mut Vec<TokenWithSpan>) {
+    pub fn insert_into(self, tokens: &mut Vec<TokenWithSpan>) {
         if self.0.is_empty() {
             return;
         }

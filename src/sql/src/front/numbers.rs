@@ -9,7 +9,7 @@ use crate::syntax::call::body_of;
 use crate::syntax::literal;
 use generics::walk;
 use model::error::nearest;
-use model::{Code, Error, Need, Result, Rights, Target, Value};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
 use sqlparser::ast::{Expr, Query, SetExpr};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use std::time::Instant;
 ///
 /// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` where it would be evaluated per row, and those of
 /// `Cluster::next_sequence_values`.
-pub(super) async fn settle(
+pub(super) async fn evaluate_nextval(
     query: &mut Query,
     schema: &dyn Schema,
     cluster: &Arc<dyn Cluster>,
@@ -38,9 +38,9 @@ pub(super) async fn settle(
         // The name may have been a parameter, which the statement's privilege check did not see. A function's
         // privileges, which may be its owner's, were checked with the statement's.
         if !in_function {
-            cluster.judge(&[Need { on: Target::Sequence(name), rights: Rights::USAGE }])?;
+            cluster.authorize(&[RequiredRights { on: PrivilegeTarget::Sequence(name), rights: Rights::USAGE }])?;
         }
-        numbers.extend(cluster.numbers(&sequence, 1, deadline).await?);
+        numbers.extend(cluster.next_sequence_values(&sequence, 1, deadline).await?);
     }
     walk::change(query, &mut Filler(numbers))
 }
@@ -48,7 +48,7 @@ pub(super) async fn settle(
 /// Replaces every `nextval` with 1, in a query that is only planned.
 ///
 /// Errors: `NoSuchTable` and `Unsupported`, as for `evaluate_nextval`.
-pub(super) fn assume(query: &mut Query, schema: &dyn Schema) -> Result<()> {
+pub(super) fn stub_nextval(query: &mut Query, schema: &dyn Schema) -> Result<()> {
     let number = |call: Call| match schema.sequence(&call.sequence) {
         Some(_) => Ok(1),
         None => Err(no_such_sequence(&call.sequence, schema)),
@@ -105,7 +105,7 @@ impl Finder {
     }
 }
 
-impl walk::Read for Finder {
+impl walk::ReadingVisitor for Finder {
     fn enter_query(&mut self, query: &Query) -> Result<()> {
         let (in_function, is_once) = self.around.last().copied().unwrap_or((false, true));
         let is_function = std::mem::take(&mut self.is_function_next);
@@ -133,7 +133,7 @@ impl walk::Read for Finder {
 /// Replaces the `nextval` calls with these values, in the order in which `Finder` found them.
 struct Filler(VecDeque<i64>);
 
-impl walk::Change for Filler {
+impl walk::RewritingVisitor for Filler {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if nextval_of(expr).is_some()
             && let Some(number) = self.0.pop_front()

@@ -43,7 +43,7 @@ impl Substitution<'_> {
     }
 }
 
-impl walk::Change for Substitution<'_> {
+impl walk::RewritingVisitor for Substitution<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         if let Some(order_by) = &mut query.order_by
             && let OrderByKind::Expressions(keys) = &mut order_by.kind

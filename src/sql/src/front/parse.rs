@@ -10,8 +10,8 @@ use crate::front::clauses;
 use crate::front::ddl;
 use crate::front::ddl_routine::call;
 use crate::front::identity::order_options;
-use crate::front::named::place_arguments;
-use crate::front::nested::Missing;
+use crate::front::named::make_arguments_positional;
+use crate::front::nested::TokenInsertions;
 use crate::front::placement;
 use crate::front::routine;
 use crate::front::scan::{Scanned, TextLimits, scan};
@@ -44,7 +44,7 @@ pub struct Parsed {
     /// The number of parameters. In the tree they are all placeholders `$1`, `$2`, ...
     pub params_count: usize,
     /// Whether the placeholder after the last parameter stands for CURRENT_USER.
-    pub names_asker: bool,
+    pub uses_current_user: bool,
 }
 
 /// Parses the SQL text of one statement.
@@ -57,7 +57,7 @@ pub fn parse(text: &str) -> Result<Parsed> {
 
 /// Like `parse`, with custom limits.
 pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
-    parse_text(text, limits).map_err(|error| secrets::hide(text, error))
+    parse_text(text, limits).map_err(|error| secrets::mask_parse_error(text, error))
 }
 
 fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
@@ -71,7 +71,7 @@ fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
                 Some(Ok(statement)) => statement,
                 _ => Statement::Do(Arc::new(routine::block(text)?)),
             };
-            Ok(Parsed { statement, params_count, names_asker: false })
+            Ok(Parsed { statement, params_count, uses_current_user: false })
         }
         None => parse_scanned(scanned),
     }
@@ -110,7 +110,7 @@ pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
 /// Like `parse`, for text that `scan` has accepted.
 pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
     let Scanned { text, mut tokens, simple, params_count } = scanned;
-    let names_asker = asker::take(&mut tokens, params_count);
+    let names_asker = asker::replace_with_parameter(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
         Some(body_start) => transaction(text, tokens, body_start, false)?,
         None => parse_tokens(text, tokens, simple, false)?,
@@ -122,7 +122,7 @@ pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
             return Err(Error::new(Code::Unsupported, message).with_hint("use CURRENT_USER in the query instead"));
         }
     }
-    Ok(Parsed { statement, params_count, names_asker })
+    Ok(Parsed { statement, params_count, uses_current_user: names_asker })
 }
 
 /// Parses tokens that hold one statement.
@@ -135,14 +135,14 @@ pub(super) fn parse_tokens(
     let replaces = take_do_replace(&mut tokens);
     let overriding = take_overriding(&mut tokens);
     complete_trims(&mut tokens);
-    seconds::move_digits(&mut tokens);
+    seconds::move_precision(&mut tokens);
     order_options(&mut tokens);
-    place_arguments(&mut tokens);
+    make_arguments_positional(&mut tokens);
     take_exclude(text, &mut tokens)?;
     check_periods(text, &tokens)?;
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
-    let mut source = Source { text, parser, replaces, overriding, is_stored };
+    let mut source = StatementParser { text, parser, replaces, overriding, is_stored };
     source.all().map_err(|error| syntax_errors::explain(error, text, source.parser, recursion_max))
 }
 
@@ -308,11 +308,11 @@ fn complete_trims(tokens: &mut Vec<TokenWithSpan>) {
         tokens.get(from).is_some_and(|token| keyword(token) == Keyword::FROM).then_some(from)
     };
     let places = (0..tokens.len().saturating_sub(2)).filter(begins_trim).filter_map(from);
-    Missing(places.map(|from| (from, Token::SingleQuotedString(" ".into()))).collect()).put_into(tokens);
+    TokenInsertions(places.map(|from| (from, Token::SingleQuotedString(" ".into()))).collect()).insert_into(tokens);
 }
 
 /// The SQL text being parsed, with its parser. The methods consume the tokens that they parse.
-pub(super) struct Source<'a> {
+pub(super) struct StatementParser<'a> {
     pub text: &'a str,
     pub parser: Parser<'a>,
     /// Whether ON CONFLICT says DO REPLACE, which the parser knows as DO NOTHING.
@@ -323,15 +323,15 @@ pub(super) struct Source<'a> {
     pub is_stored: bool,
 }
 
-impl<'a> Source<'a> {
+impl<'a> StatementParser<'a> {
     /// The position of the next token, or of the end of the text.
-    pub fn here(&self) -> Option<Position> {
+    pub fn position(&self) -> Option<Position> {
         Position::of(self.parser.peek_token_ref().span.start).or_else(|| Some(Position::end(self.text)))
     }
 
     /// Calls a parser method, and converts its error to ours, with a position.
-    pub fn ask<T>(&mut self, parse: impl FnOnce(&mut Parser<'a>) -> Result<T, ParserError>) -> Result<T> {
-        parse(&mut self.parser).map_err(|error| from_parser(error, self.text, self.here()))
+    pub fn parse_with<T>(&mut self, parse: impl FnOnce(&mut Parser<'a>) -> Result<T, ParserError>) -> Result<T> {
+        parse(&mut self.parser).map_err(|error| from_parser(error, self.text, self.position()))
     }
 
     pub fn expected<T>(&self, what: &str) -> Result<T> {
@@ -339,7 +339,7 @@ impl<'a> Source<'a> {
             Token::EOF => "the end of the text".to_owned(),
             token => format!("\"{token}\""),
         };
-        Err(syntax(format!("expected {what}, found {found}"), self.text, self.here()))
+        Err(syntax(format!("expected {what}, found {found}"), self.text, self.position()))
     }
 
     pub fn unsupported(&self, what: &str, at: Option<Position>) -> Error {
@@ -377,12 +377,12 @@ impl<'a> Source<'a> {
     }
 
     pub fn name(&mut self) -> Result<Name> {
-        self.ask(Parser::parse_identifier).map(|ident| fold(&ident))
+        self.parse_with(Parser::parse_identifier).map(|ident| fold(&ident))
     }
 
     /// The name of a table or an index: one part, as there are no schemas.
     pub fn object_name(&mut self) -> Result<Name> {
-        let name = self.ask(|p| p.parse_object_name(false))?;
+        let name = self.parse_with(|p| p.parse_object_name(false))?;
         self.one_part(&name)
     }
 
@@ -416,7 +416,7 @@ impl<'a> Source<'a> {
     /// Nothing may follow the statement but semicolons.
     fn end(&mut self) -> Result<()> {
         if self.take_semicolons() {
-            return Err(syntax("a second statement begins: send one statement per call", self.text, self.here()));
+            return Err(syntax("a second statement begins: send one statement per call", self.text, self.position()));
         }
         match self.parser.peek_token_ref().token {
             Token::EOF => Ok(()),
@@ -430,7 +430,7 @@ impl<'a> Source<'a> {
         while let Statement::Schema(schema) = &mut statement
             && self.take_semicolons()
         {
-            let at = self.here();
+            let at = self.position();
             let Statement::Schema(next) = self.statement()? else {
                 return Err(syntax(
                     "a second statement begins: only schema changes can be sent together",
@@ -456,7 +456,7 @@ impl<'a> Source<'a> {
         match keyword {
             Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::TABLE => self.query(),
             Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
-                let mut statement = self.ask(Parser::parse_statement)?;
+                let mut statement = self.parse_with(Parser::parse_statement)?;
                 clauses::check(&mut statement, self.is_stored)?;
                 self.change(statement, None)
             }
@@ -479,7 +479,7 @@ impl<'a> Source<'a> {
     }
 
     fn query(&mut self) -> Result<Statement> {
-        let mut query = self.ask(Parser::parse_query)?;
+        let mut query = self.parse_with(Parser::parse_query)?;
         clauses::check(&mut query, self.is_stored)?;
         match *query.body {
             SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change) | SetExpr::Merge(change) => {
@@ -498,13 +498,13 @@ impl<'a> Source<'a> {
         self.expect_word("EXPLAIN")?;
         let mut analyze = self.take_word("ANALYZE");
         if !analyze && self.parser.peek_token_ref().token == Token::LParen && !self.is_query_in_parentheses() {
-            let options = self.ask(Parser::parse_utility_options)?;
+            let options = self.parse_with(Parser::parse_utility_options)?;
             match &options[..] {
                 [option] if option.arg.is_none() && option.name.value.eq_ignore_ascii_case("analyze") => analyze = true,
                 _ => return Err(self.unsupported("EXPLAIN with options other than ANALYZE", None)),
             }
         }
-        let at = self.here();
+        let at = self.position();
         match self.statement_to_explain()? {
             Statement::Placement(change) if !analyze => {
                 Ok(Statement::Placement(PlacementStatement { is_dry_run: true, ..change }))
@@ -565,7 +565,7 @@ impl<'a> Source<'a> {
         if OTHERS.iter().any(|other| other.eq_ignore_ascii_case(&word)) {
             return self.unsupported(&format!("the statement {}", word.to_uppercase()), None);
         }
-        let error = syntax(format!("no statement begins with \"{word}\""), self.text, self.here());
+        let error = syntax(format!("no statement begins with \"{word}\""), self.text, self.position());
         match nearest(&word, OURS) {
             Some(near) if error.hint.is_none() => error.with_hint(format!("did you mean {near}?")),
             _ => error,

@@ -2,7 +2,7 @@
 //!
 //! Unsupported clauses are rejected. A multi-column assignment becomes one assignment per column.
 
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::syntax::balance::balance;
 use crate::syntax::{Name, fold, is_bare, parts};
@@ -14,14 +14,14 @@ use sqlparser::ast::{
 };
 
 /// The maximum total number of expressions when the query of `SET (a, b) = (SELECT ...)` is copied for each column.
-const PARTS_MAX: usize = 250_000;
+const COPIED_EXPRS_MAX: usize = 250_000;
 
 /// Counts the expressions of a query.
-struct Parts {
+struct ExprCounter {
     left: usize,
 }
 
-impl walk::Read for Parts {
+impl walk::ReadingVisitor for ExprCounter {
     fn enter_expr(&mut self, _: &Expr) -> Result<()> {
         self.left = self.left.checked_sub(1).ok_or_else(|| {
             let message = "SET (a, b, ...) = (SELECT ...) is too large for this many columns";
@@ -31,16 +31,16 @@ impl walk::Read for Parts {
     }
 }
 
-impl Source<'_> {
+impl StatementParser<'_> {
     /// Converts a DML statement and the WITH clause before it.
     pub(super) fn change(&self, statement: ast::Statement, with: Option<With>) -> Result<Statement> {
         if with.is_some() {
-            self.refuse(looks_elsewhere(&statement), "a subquery in RETURNING or DO UPDATE after WITH")?;
+            self.refuse(has_subquery_after_write(&statement), "a subquery in RETURNING or DO UPDATE after WITH")?;
         }
         match statement {
             ast::Statement::Insert(mut insert) => {
                 if let Some(source) = insert.source.take() {
-                    insert.source = Some(reading(source, with));
+                    insert.source = Some(attach_with(source, with));
                 }
                 self.insert(insert).map(Statement::Insert)
             }
@@ -204,7 +204,7 @@ impl Source<'_> {
             let message = format!("SET assigns {} values to {width} columns", select.projection.len());
             return Err(Error::new(Code::InvalidStatement, message));
         }
-        let mut parts = Parts { left: PARTS_MAX / width.max(1) };
+        let mut parts = ExprCounter { left: COPIED_EXPRS_MAX / width.max(1) };
         walk::read(query, &mut parts)?;
         let column = |at: usize| {
             let mut only = query.clone();
@@ -243,7 +243,7 @@ impl Source<'_> {
 }
 
 /// Whether RETURNING or ON CONFLICT contains a subquery.
-fn looks_elsewhere(statement: &ast::Statement) -> bool {
+fn has_subquery_after_write(statement: &ast::Statement) -> bool {
     let (returning, on) = match statement {
         ast::Statement::Insert(insert) => (&insert.returning, insert.on.as_ref()),
         ast::Statement::Update(update) => (&update.returning, None),
@@ -255,7 +255,7 @@ fn looks_elsewhere(statement: &ast::Statement) -> bool {
 
 fn has_query(tree: &impl walk::Tree) -> bool {
     struct Queries;
-    impl walk::Read for Queries {
+    impl walk::ReadingVisitor for Queries {
         fn enter_query(&mut self, _: &Query) -> Result<()> {
             Err(Error::internal("found"))
         }
@@ -264,7 +264,7 @@ fn has_query(tree: &impl walk::Tree) -> bool {
 }
 
 /// Attaches a WITH clause to a query, nesting the query if it already has one.
-fn reading(query: Box<Query>, with: Option<With>) -> Box<Query> {
+fn attach_with(query: Box<Query>, with: Option<With>) -> Box<Query> {
     match with {
         None => query,
         Some(_) if query.with.is_none() => Box::new(Query { with, ..*query }),

@@ -1,8 +1,8 @@
 //! Parses and executes CREATE, ALTER and DROP TIER, and the ALTER TABLE forms that change tiers and placement rules.
 
 use crate::front::ddl::common_clause;
-use crate::front::execute::{Answer, Execution, plan_rows};
-use crate::front::parse::Source;
+use crate::front::execute::{Execution, StatementResult, plan_rows};
+use crate::front::parse::StatementParser;
 use crate::front::statement::{PlacementStatement, TableClauses};
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Parses the statement; None, with nothing consumed, when it is of another kind.
-pub(super) fn statement(source: &mut Source) -> Result<Option<PlacementStatement>> {
+pub(super) fn statement(source: &mut StatementParser) -> Result<Option<PlacementStatement>> {
     let change = match source.is_word_at(1, "TIER") {
         true => tier(source)?,
         false if is_about_tiering(source) => tables(source)?,
@@ -31,7 +31,7 @@ pub(super) fn statement(source: &mut Source) -> Result<Option<PlacementStatement
     }))
 }
 
-fn tier(source: &mut Source) -> Result<PlacementChange> {
+fn tier(source: &mut StatementParser) -> Result<PlacementChange> {
     let Some(verb) = ["CREATE", "ALTER", "DROP"].into_iter().find(|verb| source.take_word(verb)) else {
         return source.expected("CREATE, ALTER or DROP");
     };
@@ -49,11 +49,11 @@ fn tier(source: &mut Source) -> Result<PlacementChange> {
     })
 }
 
-fn expect(source: &mut Source, token: &Token) -> Result<()> {
-    source.ask(|parser| parser.expect_token(token).map(drop))
+fn expect(source: &mut StatementParser, token: &Token) -> Result<()> {
+    source.parse_with(|parser| parser.expect_token(token).map(drop))
 }
 
-fn separated<T>(source: &mut Source, item: impl Fn(&mut Source) -> Result<T>) -> Result<Vec<T>> {
+fn separated<T>(source: &mut StatementParser, item: impl Fn(&mut StatementParser) -> Result<T>) -> Result<Vec<T>> {
     let mut items = vec![item(source)?];
     while source.parser.consume_token(&Token::Comma) {
         items.push(item(source)?);
@@ -61,13 +61,13 @@ fn separated<T>(source: &mut Source, item: impl Fn(&mut Source) -> Result<T>) ->
     Ok(items)
 }
 
-fn in_parentheses<T>(source: &mut Source, item: impl Fn(&mut Source) -> Result<T>) -> Result<Vec<T>> {
+fn in_parentheses<T>(source: &mut StatementParser, item: impl Fn(&mut StatementParser) -> Result<T>) -> Result<Vec<T>> {
     expect(source, &Token::LParen)?;
     let items = separated(source, item)?;
     expect(source, &Token::RParen).map(|()| items)
 }
 
-fn options(source: &mut Source) -> Result<Vec<(String, Value)>> {
+fn options(source: &mut StatementParser) -> Result<Vec<(String, Value)>> {
     in_parentheses(source, |source| {
         let name = source.name()?.text;
         expect(source, &Token::Eq)?;
@@ -76,9 +76,9 @@ fn options(source: &mut Source) -> Result<Vec<(String, Value)>> {
 }
 
 /// Parses a literal without consuming an `IN` that follows it.
-fn constant(source: &mut Source) -> Result<Value> {
+fn constant(source: &mut StatementParser) -> Result<Value> {
     let precedence = PicodataDialect.prec_value(Precedence::PlusMinus);
-    let expr = source.ask(|parser| parser.parse_subexpr(precedence))?;
+    let expr = source.parse_with(|parser| parser.parse_subexpr(precedence))?;
     literal::constant(&expr).unwrap_or_else(|| {
         Err(Error::new(Code::InvalidStatement, format!("{expr} is not a literal"))
             .with_hint("write a number, or a string in single quotes"))
@@ -86,7 +86,7 @@ fn constant(source: &mut Source) -> Result<Value> {
 }
 
 /// Whether an ALTER TABLE is about tiers. `ADD rule TEXT` and `DROP rule` are about a column of that name.
-fn is_about_tiering(source: &Source) -> bool {
+fn is_about_tiering(source: &StatementParser) -> bool {
     let token = |at| &source.parser.peek_nth_token_ref(at).token;
     let at = (3..).step_by(2).find(|at| !matches!(token(*at), Token::Comma | Token::Period)).unwrap_or(3);
     let are = |first, second| source.is_word_at(at, first) && source.is_word_at(at + 1, second);
@@ -100,11 +100,11 @@ fn is_about_tiering(source: &Source) -> bool {
     source.is_word("ALTER") && source.is_word_at(1, "TABLE") && is_ours
 }
 
-fn expect_words(source: &mut Source, words: [&str; 2]) -> Result<()> {
+fn expect_words(source: &mut StatementParser, words: [&str; 2]) -> Result<()> {
     words.into_iter().try_for_each(|word| source.expect_word(word))
 }
 
-fn tables(source: &mut Source) -> Result<PlacementChange> {
+fn tables(source: &mut StatementParser) -> Result<PlacementChange> {
     expect_words(source, ["ALTER", "TABLE"])?;
     let tables = separated(source, |source| Ok(source.object_name()?.text))?;
     let change = if source.is_word("CANCEL") {
@@ -128,7 +128,7 @@ fn tables(source: &mut Source) -> Result<PlacementChange> {
 }
 
 /// Parses a rule's condition: one comparison, or a lower and an upper bound on the same column.
-fn condition(source: &mut Source) -> Result<(String, ValueSet)> {
+fn condition(source: &mut StatementParser) -> Result<(String, ValueSet)> {
     let (column, values) = comparison(source)?;
     if !source.take_word("AND") {
         return Ok((column, values));
@@ -144,7 +144,7 @@ fn condition(source: &mut Source) -> Result<(String, ValueSet)> {
     }
 }
 
-fn comparison(source: &mut Source) -> Result<(String, ValueSet)> {
+fn comparison(source: &mut StatementParser) -> Result<(String, ValueSet)> {
     let column = source.name()?.text;
     if source.take_word("IN") {
         return Ok((column, ValueSet::List(in_parentheses(source, constant)?)));
@@ -167,16 +167,16 @@ fn comparison(source: &mut Source) -> Result<(String, ValueSet)> {
 }
 
 impl Execution<'_> {
-    pub(super) async fn placement(&self, statement: &PlacementStatement) -> Result<Answer> {
+    pub(super) async fn placement(&self, statement: &PlacementStatement) -> Result<StatementResult> {
         let deadline =
             statement.timeout_ms.map_or(self.deadline, |timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
-        self.within.began_writing.store(!statement.is_dry_run, Ordering::Relaxed);
+        self.context.began_writing.store(!statement.is_dry_run, Ordering::Relaxed);
         let lines = self.cluster.change_placement(statement.clone(), deadline).await?;
         if statement.is_dry_run {
             return Ok(plan_rows(&lines));
         }
         if lines.is_empty() {
-            return Ok(Answer::Count(0));
+            return Ok(StatementResult::Count(0));
         }
         let mut out = Vec::new();
         msgpack::write_map_len(&mut out, 2);
@@ -185,6 +185,6 @@ impl Execution<'_> {
         msgpack::write_str(&mut out, "warnings");
         msgpack::write_array_len(&mut out, lines.len());
         lines.iter().for_each(|line| msgpack::write_str(&mut out, line));
-        Ok(Answer::Written(out))
+        Ok(StatementResult::Encoded(out))
     }
 }

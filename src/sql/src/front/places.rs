@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 /// A semaphore for queries, which can be resized at any time.
 #[derive(Debug)]
-pub struct Places {
+pub struct QuerySlots {
     count: Mutex<Count>,
     freed: Notify,
 }
@@ -24,11 +24,11 @@ struct Count {
 
 /// A slot that is taken until this is dropped.
 #[derive(Debug)]
-pub struct Place<'a> {
-    places: &'a Places,
+pub struct QuerySlot<'a> {
+    slots: &'a QuerySlots,
 }
 
-impl Places {
+impl QuerySlots {
     pub fn new(max: usize) -> Self {
         Self { count: Mutex::new(Count { taken: 0, max }), freed: Notify::new() }
     }
@@ -44,18 +44,18 @@ impl Places {
         self.freed.notify_waiters();
     }
 
-    fn try_take(&self) -> Option<Place<'_>> {
+    fn try_take(&self) -> Option<QuerySlot<'_>> {
         let mut count = self.count();
         (count.taken < count.max).then(|| {
             count.taken += 1;
-            Place { places: self }
+            QuerySlot { slots: self }
         })
     }
 
     /// Waits for a slot.
     ///
     /// Errors: `LimitExceeded` when none is free by the deadline.
-    pub async fn take(&self, deadline: Instant) -> Result<Place<'_>> {
+    pub async fn take(&self, deadline: Instant) -> Result<QuerySlot<'_>> {
         loop {
             let mut freed = pin!(self.freed.notified());
             // Register before checking, so that a slot freed in between is not missed.
@@ -74,10 +74,10 @@ impl Places {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QuerySlot<'_> {
     fn drop(&mut self) {
-        self.places.count().taken -= 1;
-        self.places.freed.notify_one();
+        self.slots.count().taken -= 1;
+        self.slots.freed.notify_one();
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_query_waits_for_a_free_slot() {
         run(async {
-            let slots = Places::new(1);
+            let slots = QuerySlots::new(1);
             let first = slots.take(soon()).await.unwrap();
             let mut second = Box::pin(slots.take(soon()));
             assert!(second.as_mut().now_or_never().is_none());
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn a_cancelled_waiter_passes_the_slot_to_the_next() {
         run(async {
-            let slots = Places::new(1);
+            let slots = QuerySlots::new(1);
             let first = slots.take(soon()).await.unwrap();
             let mut gives_up = Box::pin(slots.take(soon()));
             let mut waits = Box::pin(slots.take(soon()));
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn waiting_past_the_deadline_fails_with_limit_exceeded() {
         run(async {
-            let slots = Places::new(1);
+            let slots = QuerySlots::new(1);
             let _first = slots.take(soon()).await.unwrap();
             let error = slots.take(Instant::now()).await.unwrap_err();
             assert_eq!(error.code, Code::LimitExceeded, "{error}");
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn adding_slots_wakes_waiting_queries() {
         run(async {
-            let slots = Places::new(1);
+            let slots = QuerySlots::new(1);
             let first = slots.take(soon()).await.unwrap();
             let mut second = Box::pin(slots.take(soon()));
             assert!(second.as_mut().now_or_never().is_none());

@@ -23,17 +23,17 @@ pub(super) struct Scope<'a> {
     pub columns: &'a [(String, usize, ColumnType)],
     /// The types of the variables that `$1`, `$2`, ... stand for; their positions are from 0.
     pub variables: &'a [ColumnType],
-    pub part: Part,
+    pub context: ExprContext,
 }
 
 /// The visible columns of a table, in the form that `Scope` needs.
 pub(super) fn columns_of(table: &Table) -> Vec<(String, usize, ColumnType)> {
-    table.visible().map(|at| (table.columns[at].name.clone(), at, table.columns[at].ty)).collect()
+    table.visible_positions().map(|at| (table.columns[at].name.clone(), at, table.columns[at].ty)).collect()
 }
 
 /// The context in which an expression is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum ExprContext {
     /// A condition on rows. It must be deterministic.
     Condition,
     /// The default of a column, which reads no other columns.
@@ -45,7 +45,7 @@ pub(super) enum Part {
 
 /// A family of types whose values can be compared with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum TypeClass {
     Null,
     Boolean,
     Number,
@@ -63,7 +63,7 @@ pub(super) enum Class {
 pub(super) fn condition(expr: &Expr, scope: Scope<'_>) -> Result<Program> {
     let (program, class) = compile(expr, scope)?;
     match class {
-        Class::Boolean | Class::Null => Ok(program),
+        TypeClass::Boolean | TypeClass::Null => Ok(program),
         _ => Err(Error::new(Code::WrongType, format!("{expr} is not a boolean condition"))),
     }
 }
@@ -71,7 +71,7 @@ pub(super) fn condition(expr: &Expr, scope: Scope<'_>) -> Result<Program> {
 /// Compiles an expression.
 ///
 /// Errors: as `condition`.
-pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Program, Class)> {
+pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Program, TypeClass)> {
     let mut compiler = Compiler { scope, steps: Vec::new() };
     let class = compiler.expr(expr, None)?;
     Ok((Program { text: expr.to_string(), steps: compiler.steps }, class))
@@ -92,37 +92,41 @@ struct Compiler<'a> {
 }
 
 /// The type class of a column type.
-pub(super) fn class_of(ty: ColumnType) -> Class {
+pub(super) fn class_of(ty: ColumnType) -> TypeClass {
     use ColumnType as T;
     match ty {
-        T::Boolean => Class::Boolean,
-        T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double | T::Decimal { .. } => Class::Number,
-        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => Class::Text,
-        T::Varbinary => Class::Bytes,
-        T::Uuid => Class::Uuid,
-        T::Date => Class::Date,
-        T::Time => Class::Time,
-        T::Timestamp | T::TimestampTz => Class::Timestamp,
+        T::Boolean => TypeClass::Boolean,
+        T::SmallInt | T::Integer | T::BigInt | T::Unsigned | T::Real | T::Double | T::Decimal { .. } => {
+            TypeClass::Number
+        }
+        T::Char { .. } | T::Varchar { .. } | T::Text | T::Json => TypeClass::Text,
+        T::Varbinary => TypeClass::Bytes,
+        T::Uuid => TypeClass::Uuid,
+        T::Date => TypeClass::Date,
+        T::Time => TypeClass::Time,
+        T::Timestamp | T::TimestampTz => TypeClass::Timestamp,
     }
 }
 
 /// Whether values of this kind can be put into a column of type `ty`.
-pub(super) fn goes_into(class: Class, ty: ColumnType) -> bool {
+pub(super) fn is_assignable(class: TypeClass, ty: ColumnType) -> bool {
     let wanted = class_of(ty);
     // A timestamp can be truncated to a date. A string can be parsed as anything but a number or a boolean.
     class == wanted
-        || (class == Class::Timestamp && wanted == Class::Date)
-        || (class == Class::Date && wanted == Class::Timestamp)
-        || (class == Class::Text && wanted != Class::Number && wanted != Class::Boolean)
+        || (class == TypeClass::Timestamp && wanted == TypeClass::Date)
+        || (class == TypeClass::Date && wanted == TypeClass::Timestamp)
+        || (class == TypeClass::Text && wanted != TypeClass::Number && wanted != TypeClass::Boolean)
 }
 
 /// Whether `model::conversion` can convert values of this class to `ty`.
-fn converts_to(class: Class, ty: ColumnType) -> bool {
+fn converts_to(class: TypeClass, ty: ColumnType) -> bool {
     match (class, class_of(ty)) {
-        (Class::Null | Class::Text, _) | (Class::Number, Class::Boolean) | (Class::Timestamp, Class::Time) => true,
-        (Class::Boolean, Class::Number) => ty.is_integer(),
-        (_, Class::Text) => class != Class::Bytes && ty != ColumnType::Json,
-        _ => goes_into(class, ty),
+        (TypeClass::Null | TypeClass::Text, _)
+        | (TypeClass::Number, TypeClass::Boolean)
+        | (TypeClass::Timestamp, TypeClass::Time) => true,
+        (TypeClass::Boolean, TypeClass::Number) => ty.is_integer(),
+        (_, TypeClass::Text) => class != TypeClass::Bytes && ty != ColumnType::Json,
+        _ => is_assignable(class, ty),
     }
 }
 
@@ -138,8 +142,9 @@ pub(super) fn check_casts(program: &Program) -> Result<()> {
 }
 
 /// Compiles an expression over a procedure's variables; None when it needs the query engine.
-pub(super) fn of_variables(expr: &Expr, variables: &[ColumnType]) -> Option<Program> {
-    let (program, _) = compile(expr, Scope { table: "", columns: &[], variables, part: Part::Procedure }).ok()?;
+pub(super) fn compile_over_variables(expr: &Expr, variables: &[ColumnType]) -> Option<Program> {
+    let (program, _) =
+        compile(expr, Scope { table: "", columns: &[], variables, context: ExprContext::Procedure }).ok()?;
     check_casts(&program).is_ok().then_some(program)
 }
 
@@ -151,17 +156,17 @@ fn check_cast(from: ColumnType, to: ColumnType) -> Result<()> {
 }
 
 /// A representative type of this class.
-fn example_of(class: Class) -> Option<ColumnType> {
+fn example_of(class: TypeClass) -> Option<ColumnType> {
     Some(match class {
-        Class::Null => return None,
-        Class::Boolean => ColumnType::Boolean,
-        Class::Number => ColumnType::Double,
-        Class::Text => ColumnType::Text,
-        Class::Bytes => ColumnType::Varbinary,
-        Class::Uuid => ColumnType::Uuid,
-        Class::Date => ColumnType::Date,
-        Class::Time => ColumnType::Time,
-        Class::Timestamp => ColumnType::Timestamp,
+        TypeClass::Null => return None,
+        TypeClass::Boolean => ColumnType::Boolean,
+        TypeClass::Number => ColumnType::Double,
+        TypeClass::Text => ColumnType::Text,
+        TypeClass::Bytes => ColumnType::Varbinary,
+        TypeClass::Uuid => ColumnType::Uuid,
+        TypeClass::Date => ColumnType::Date,
+        TypeClass::Time => ColumnType::Time,
+        TypeClass::Timestamp => ColumnType::Timestamp,
     })
 }
 
@@ -173,22 +178,22 @@ enum Numeric {
     Float,
 }
 
-fn class_of_value(value: &Value) -> Class {
+fn class_of_value(value: &Value) -> TypeClass {
     match value {
-        Value::Null | Value::Array(_) => Class::Null,
-        Value::Boolean(_) => Class::Boolean,
-        Value::Integer(_) | Value::Double(_) | Value::Decimal(_) => Class::Number,
-        Value::Text(_) => Class::Text,
-        Value::Bytes(_) => Class::Bytes,
-        Value::Uuid(_) => Class::Uuid,
-        Value::Date(_) => Class::Date,
-        Value::Time(_) => Class::Time,
-        Value::Timestamp(_) | Value::TimestampTz(_) => Class::Timestamp,
+        Value::Null | Value::Array(_) => TypeClass::Null,
+        Value::Boolean(_) => TypeClass::Boolean,
+        Value::Integer(_) | Value::Double(_) | Value::Decimal(_) => TypeClass::Number,
+        Value::Text(_) => TypeClass::Text,
+        Value::Bytes(_) => TypeClass::Bytes,
+        Value::Uuid(_) => TypeClass::Uuid,
+        Value::Date(_) => TypeClass::Date,
+        Value::Time(_) => TypeClass::Time,
+        Value::Timestamp(_) | Value::TimestampTz(_) => TypeClass::Timestamp,
     }
 }
 
 impl Compiler<'_> {
-    fn push(&mut self, step: Step, class: Class) -> Result<Class> {
+    fn push(&mut self, step: Step, class: TypeClass) -> Result<TypeClass> {
         if self.steps.len() >= STEPS_MAX {
             let message = format!("an expression of a table's definition has at most {STEPS_MAX} parts");
             return Err(Error::new(Code::LimitExceeded, message));
@@ -199,7 +204,7 @@ impl Compiler<'_> {
 
     /// Appends the steps of an expression. A literal is converted to the type `like`, if given. The recursion depth is
     /// bounded by the parser's limit.
-    fn expr(&mut self, expr: &Expr, like: Option<ColumnType>) -> Result<Class> {
+    fn expr(&mut self, expr: &Expr, like: Option<ColumnType>) -> Result<TypeClass> {
         if let Some(value) = literal::constant(expr) {
             return self.literal(value?, like);
         }
@@ -227,34 +232,34 @@ impl Compiler<'_> {
             Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
             Expr::IsNull(inner) => self.test(inner, None, Step::IsNull, false),
             Expr::IsNotNull(inner) => self.test(inner, None, Step::IsNull, true),
-            Expr::IsTrue(inner) => self.test(inner, Some(Class::Boolean), Step::IsTruth(true), false),
-            Expr::IsNotTrue(inner) => self.test(inner, Some(Class::Boolean), Step::IsTruth(true), true),
-            Expr::IsFalse(inner) => self.test(inner, Some(Class::Boolean), Step::IsTruth(false), false),
-            Expr::IsNotFalse(inner) => self.test(inner, Some(Class::Boolean), Step::IsTruth(false), true),
+            Expr::IsTrue(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(true), false),
+            Expr::IsNotTrue(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(true), true),
+            Expr::IsFalse(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(false), false),
+            Expr::IsNotFalse(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(false), true),
             Expr::IsDistinctFrom(left, right) => self.compare(left, right, Step::IsDistinct),
             Expr::IsNotDistinctFrom(left, right) => {
                 self.compare(left, right, Step::IsDistinct)?;
-                self.push(Step::Not, Class::Boolean)
+                self.push(Step::Not, TypeClass::Boolean)
             }
             Expr::Between { expr, negated, low, high } => {
                 self.compare(expr, low, Step::Compare(Comparison::GreaterOrEqual))?;
                 self.compare(expr, high, Step::Compare(Comparison::LessOrEqual))?;
-                self.push(Step::And, Class::Boolean)?;
+                self.push(Step::And, TypeClass::Boolean)?;
                 self.negated(*negated)
             }
             Expr::InList { expr, list, negated } => {
                 for (at, item) in list.iter().enumerate() {
                     self.compare(expr, item, Step::Compare(Comparison::Equal))?;
                     if at > 0 {
-                        self.push(Step::Or, Class::Boolean)?;
+                        self.push(Step::Or, TypeClass::Boolean)?;
                     }
                 }
                 self.negated(*negated)
             }
             Expr::Like { negated, any: false, expr, pattern, escape_char: None } => {
-                self.of_class(expr, Class::Text)?;
-                self.of_class(pattern, Class::Text)?;
-                self.push(Step::Like, Class::Boolean)?;
+                self.expect_class(expr, TypeClass::Text)?;
+                self.expect_class(pattern, TypeClass::Text)?;
+                self.push(Step::Like, TypeClass::Boolean)?;
                 self.negated(*negated)
             }
             Expr::Cast {
@@ -265,18 +270,18 @@ impl Compiler<'_> {
                 array: false,
             } => self.cast(inner, column_type(data_type)?),
             Expr::Trim { expr, trim_where: None, trim_what: None, trim_characters: None } => {
-                self.of_class(expr, Class::Text)?;
-                self.push(Step::Trim, Class::Text)
+                self.expect_class(expr, TypeClass::Text)?;
+                self.push(Step::Trim, TypeClass::Text)
             }
             Expr::Function(function) => self.function(expr, function),
             other => Err(self.unsupported(other)),
         }
     }
 
-    fn cast(&mut self, expr: &Expr, to: ColumnType) -> Result<Class> {
+    fn cast(&mut self, expr: &Expr, to: ColumnType) -> Result<TypeClass> {
         let class = self.expr(expr, Some(to))?;
         let from = self.type_of(expr);
-        if self.scope.part == Part::Conversion {
+        if self.scope.context == ExprContext::Conversion {
             if !converts_to(class, to) {
                 let message = format!("{expr} is {}, which cannot be converted to {to}", name_of(class));
                 return Err(Error::new(Code::WrongType, message).with_hint("specify the conversion with USING"));
@@ -284,34 +289,34 @@ impl Compiler<'_> {
             return self.push(Step::Convert { from, to }, class_of(to));
         }
         let Some(from) = from.or(example_of(class)) else { return self.push(Step::Cast(to), class_of(to)) };
-        if self.scope.part != Part::Procedure {
+        if self.scope.context != ExprContext::Procedure {
             check_cast(from, to)?;
             // Use the plain step where it is enough, because older builds know no other.
-            let is_plain = goes_into(class, to) && !matches!(from, ColumnType::Char { .. } | ColumnType::Real);
+            let is_plain = is_assignable(class, to) && !matches!(from, ColumnType::Char { .. } | ColumnType::Real);
             return self
                 .push(if is_plain { Step::Cast(to) } else { Step::Convert { from: Some(from), to } }, class_of(to));
         }
         match to {
             ColumnType::Char { length } | ColumnType::Varchar { length } => {
-                self.push(Step::Convert { from: Some(from), to: ColumnType::Text }, Class::Text)?;
-                self.push(Step::Cut(length), Class::Text)?;
+                self.push(Step::Convert { from: Some(from), to: ColumnType::Text }, TypeClass::Text)?;
+                self.push(Step::Cut(length), TypeClass::Text)?;
                 // A procedure stores CHAR values without padding.
-                self.push(Step::Convert { from: Some(to), to: ColumnType::Text }, Class::Text)
+                self.push(Step::Convert { from: Some(to), to: ColumnType::Text }, TypeClass::Text)
             }
             _ => self.push(Step::Convert { from: Some(from), to }, class_of(to)),
         }
     }
 
-    fn literal(&mut self, value: Value, like: Option<ColumnType>) -> Result<Class> {
+    fn literal(&mut self, value: Value, like: Option<ColumnType>) -> Result<TypeClass> {
         let value = match (value, like) {
             // A procedure reads CHAR values without their padding.
-            (Value::Text(text), Some(ColumnType::Char { .. })) if self.scope.part == Part::Procedure => {
+            (Value::Text(text), Some(ColumnType::Char { .. })) if self.scope.context == ExprContext::Procedure => {
                 Value::Text(text.trim_end_matches(' ').to_owned())
             }
-            (value @ Value::Text(_), Some(ty)) if class_of(ty) != Class::Number => {
-                text::assigned(value.clone(), ty).or_else(|error| {
+            (value @ Value::Text(_), Some(ty)) if class_of(ty) != TypeClass::Number => {
+                text::assignment_cast(value.clone(), ty).or_else(|error| {
                     // A string that is too long for its column is not an error: it just equals no value.
-                    if class_of(ty) == Class::Text { Ok(value) } else { Err(error) }
+                    if class_of(ty) == TypeClass::Text { Ok(value) } else { Err(error) }
                 })?
             }
             (value, _) => value,
@@ -320,11 +325,13 @@ impl Compiler<'_> {
         self.push(Step::Constant(value), class)
     }
 
-    fn column(&mut self, name: &str) -> Result<Class> {
+    fn column(&mut self, name: &str) -> Result<TypeClass> {
         let Some((_, position, ty)) = self.scope.columns.iter().find(|(column, ..)| column == name) else {
-            return Err(match self.scope.part {
-                Part::Default => Error::new(Code::Unsupported, format!("a default cannot read column \"{name}\"")),
-                Part::Procedure if self.scope.columns.is_empty() => {
+            return Err(match self.scope.context {
+                ExprContext::Default => {
+                    Error::new(Code::Unsupported, format!("a default cannot read column \"{name}\""))
+                }
+                ExprContext::Procedure if self.scope.columns.is_empty() => {
                     Error::new(Code::NoSuchColumn, format!("there is no variable \"{name}\""))
                 }
                 _ => Error::new(Code::NoSuchColumn, format!("table \"{}\" has no column \"{name}\"", self.scope.table)),
@@ -346,49 +353,49 @@ impl Compiler<'_> {
         self.scope.columns.iter().find(|(column, ..)| *column == name).map(|(_, _, ty)| *ty)
     }
 
-    fn of_class(&mut self, expr: &Expr, wanted: Class) -> Result<()> {
+    fn expect_class(&mut self, expr: &Expr, wanted: TypeClass) -> Result<()> {
         let found = self.expr(expr, None)?;
-        if found == wanted || found == Class::Null {
+        if found == wanted || found == TypeClass::Null {
             return Ok(());
         }
         let message = format!("{expr} is {}, not {}", name_of(found), name_of(wanted));
         Err(Error::new(Code::WrongType, message))
     }
 
-    fn test(&mut self, inner: &Expr, class: Option<Class>, step: Step, negated: bool) -> Result<Class> {
+    fn test(&mut self, inner: &Expr, class: Option<TypeClass>, step: Step, negated: bool) -> Result<TypeClass> {
         match class {
-            Some(class) => self.of_class(inner, class)?,
+            Some(class) => self.expect_class(inner, class)?,
             None => {
                 self.expr(inner, None)?;
             }
         }
-        self.push(step, Class::Boolean)?;
+        self.push(step, TypeClass::Boolean)?;
         self.negated(negated)
     }
 
-    fn negated(&mut self, negated: bool) -> Result<Class> {
-        if negated { self.push(Step::Not, Class::Boolean) } else { Ok(Class::Boolean) }
+    fn negated(&mut self, negated: bool) -> Result<TypeClass> {
+        if negated { self.push(Step::Not, TypeClass::Boolean) } else { Ok(TypeClass::Boolean) }
     }
 
-    fn unary(&mut self, op: &UnaryOperator, operand: &Expr) -> Result<Class> {
+    fn unary(&mut self, op: &UnaryOperator, operand: &Expr) -> Result<TypeClass> {
         match op {
             UnaryOperator::Not => {
-                self.of_class(operand, Class::Boolean)?;
-                self.push(Step::Not, Class::Boolean)
+                self.expect_class(operand, TypeClass::Boolean)?;
+                self.push(Step::Not, TypeClass::Boolean)
             }
             UnaryOperator::Minus => {
-                self.of_class(operand, Class::Number)?;
-                self.push(Step::Negate, Class::Number)
+                self.expect_class(operand, TypeClass::Number)?;
+                self.push(Step::Negate, TypeClass::Number)
             }
             UnaryOperator::Plus => {
-                self.of_class(operand, Class::Number)?;
-                Ok(Class::Number)
+                self.expect_class(operand, TypeClass::Number)?;
+                Ok(TypeClass::Number)
             }
             other => Err(Error::new(Code::Unsupported, format!("the operator {other} is not supported here"))),
         }
     }
 
-    fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Class> {
+    fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<TypeClass> {
         use BinaryOperator as B;
         let comparison = match op {
             B::Eq => Comparison::Equal,
@@ -398,9 +405,9 @@ impl Compiler<'_> {
             B::Gt => Comparison::Greater,
             B::GtEq => Comparison::GreaterOrEqual,
             B::And | B::Or => {
-                self.of_class(left, Class::Boolean)?;
-                self.of_class(right, Class::Boolean)?;
-                return self.push(if *op == B::And { Step::And } else { Step::Or }, Class::Boolean);
+                self.expect_class(left, TypeClass::Boolean)?;
+                self.expect_class(right, TypeClass::Boolean)?;
+                return self.push(if *op == B::And { Step::And } else { Step::Or }, TypeClass::Boolean);
             }
             B::StringConcat => return self.concatenate(left, right),
             other => return self.arithmetic(left, other, right),
@@ -409,22 +416,24 @@ impl Compiler<'_> {
     }
 
     /// `||` concatenates a string with the string form of any value except bytes.
-    fn concatenate(&mut self, left: &Expr, right: &Expr) -> Result<Class> {
-        let mut classes = [Class::Null; 2];
+    fn concatenate(&mut self, left: &Expr, right: &Expr) -> Result<TypeClass> {
+        let mut classes = [TypeClass::Null; 2];
         for (side, class) in [left, right].into_iter().zip(&mut classes) {
             *class = self.expr(side, None)?;
-            if !matches!(*class, Class::Text | Class::Null) {
-                self.push(Step::Convert { from: self.type_of(side), to: ColumnType::Text }, Class::Text)?;
+            if !matches!(*class, TypeClass::Text | TypeClass::Null) {
+                self.push(Step::Convert { from: self.type_of(side), to: ColumnType::Text }, TypeClass::Text)?;
             }
         }
-        if classes.contains(&Class::Bytes) || !classes.iter().any(|class| matches!(class, Class::Text | Class::Null)) {
+        if classes.contains(&TypeClass::Bytes)
+            || !classes.iter().any(|class| matches!(class, TypeClass::Text | TypeClass::Null))
+        {
             let [a, b] = classes.map(name_of);
             return Err(Error::new(Code::WrongType, format!("{left} || {right}: {a} and {b} are incompatible")));
         }
-        self.push(Step::Concatenate, Class::Text)
+        self.push(Step::Concatenate, TypeClass::Text)
     }
 
-    fn arithmetic(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Class> {
+    fn arithmetic(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<TypeClass> {
         let step = match op {
             BinaryOperator::Plus => Step::Add,
             BinaryOperator::Minus => Step::Subtract,
@@ -434,7 +443,7 @@ impl Compiler<'_> {
             other => return Err(Error::new(Code::Unsupported, format!("the operator {other} is not supported here"))),
         };
         let of_decimals = step == Step::Divide && self.numeric(left).max(self.numeric(right)) == Numeric::Decimal;
-        if of_decimals && self.scope.part != Part::Procedure {
+        if of_decimals && self.scope.context != ExprContext::Procedure {
             let error = Error::new(
                 Code::Unsupported,
                 format!("{left} / {right}: division of decimals is not supported in a definition"),
@@ -444,9 +453,13 @@ impl Compiler<'_> {
         let step = if of_decimals { Step::DivideDecimals } else { step };
         let classes = (self.expr(left, None)?, self.expr(right, None)?);
         match classes {
-            (Class::Date, Class::Number) if matches!(step, Step::Add | Step::Subtract) => self.push(step, Class::Date),
-            (Class::Date, Class::Date) if step == Step::Subtract => self.push(step, Class::Number),
-            (Class::Number | Class::Null, Class::Number | Class::Null) => self.push(step, Class::Number),
+            (TypeClass::Date, TypeClass::Number) if matches!(step, Step::Add | Step::Subtract) => {
+                self.push(step, TypeClass::Date)
+            }
+            (TypeClass::Date, TypeClass::Date) if step == Step::Subtract => self.push(step, TypeClass::Number),
+            (TypeClass::Number | TypeClass::Null, TypeClass::Number | TypeClass::Null) => {
+                self.push(step, TypeClass::Number)
+            }
             (left_class, right_class) => {
                 let (a, b) = (name_of(left_class), name_of(right_class));
                 let message = format!("{left} {op} {right}: {a} and {b} are incompatible");
@@ -476,12 +489,12 @@ impl Compiler<'_> {
         exprs.iter().map(|expr| self.numeric(expr)).max().unwrap_or(Numeric::Integer)
     }
 
-    fn compare(&mut self, left: &Expr, right: &Expr, step: Step) -> Result<Class> {
+    fn compare(&mut self, left: &Expr, right: &Expr, step: Step) -> Result<TypeClass> {
         let (of_left, of_right) = (self.type_of(left), self.type_of(right));
         let classes = (self.expr(left, of_right)?, self.expr(right, of_left)?);
         let fits = match classes {
-            (Class::Null, _) | (_, Class::Null) => true,
-            (Class::Date, Class::Timestamp) | (Class::Timestamp, Class::Date) => true,
+            (TypeClass::Null, _) | (_, TypeClass::Null) => true,
+            (TypeClass::Date, TypeClass::Timestamp) | (TypeClass::Timestamp, TypeClass::Date) => true,
             (left, right) => left == right,
         };
         if !fits {
@@ -489,57 +502,57 @@ impl Compiler<'_> {
             let message = format!("{left} and {right} cannot be compared: {a} and {b}");
             return Err(Error::new(Code::WrongType, message));
         }
-        self.push(step, Class::Boolean)
+        self.push(step, TypeClass::Boolean)
     }
 
-    fn function(&mut self, expr: &Expr, function: &sqlparser::ast::Function) -> Result<Class> {
+    fn function(&mut self, expr: &Expr, function: &sqlparser::ast::Function) -> Result<TypeClass> {
         let is_plain = function.filter.is_none() && function.over.is_none() && function.within_group.is_empty();
         let (true, Some(args)) = (is_plain, plain_arguments(function)) else { return Err(self.unsupported(expr)) };
         let name = function.name.to_string().to_lowercase();
-        let one = |compiler: &mut Self, class: Class, step: Step, answer: Class| {
-            compiler.of_class(args[0], class)?;
+        let one = |compiler: &mut Self, class: TypeClass, step: Step, answer: TypeClass| {
+            compiler.expect_class(args[0], class)?;
             compiler.push(step, answer)
         };
         match (name.as_str(), args.len()) {
             ("length" | "char_length" | "character_length", 1) => {
-                one(self, Class::Text, Step::Characters, Class::Number)
+                one(self, TypeClass::Text, Step::Characters, TypeClass::Number)
             }
             ("octet_length", 1) => {
                 self.expr(args[0], None)?;
-                self.push(Step::Octets, Class::Number)
+                self.push(Step::Octets, TypeClass::Number)
             }
-            ("lower", 1) => one(self, Class::Text, Step::Lower, Class::Text),
-            ("upper", 1) => one(self, Class::Text, Step::Upper, Class::Text),
-            ("trim" | "btrim", 1) => one(self, Class::Text, Step::Trim, Class::Text),
-            ("abs", 1) => one(self, Class::Number, Step::Absolute, Class::Number),
+            ("lower", 1) => one(self, TypeClass::Text, Step::Lower, TypeClass::Text),
+            ("upper", 1) => one(self, TypeClass::Text, Step::Upper, TypeClass::Text),
+            ("trim" | "btrim", 1) => one(self, TypeClass::Text, Step::Trim, TypeClass::Text),
+            ("abs", 1) => one(self, TypeClass::Number, Step::Absolute, TypeClass::Number),
             ("coalesce", 1..) => self.coalesce(&args),
-            (AS_NUMERIC, 2) if self.scope.part == Part::Procedure => {
+            (AS_NUMERIC, 2) if self.scope.context == ExprContext::Procedure => {
                 self.expr(args[0], None)?;
-                self.push(Step::ToDecimal, Class::Number)
+                self.push(Step::ToDecimal, TypeClass::Number)
             }
-            (TRIM_PADDING, 1) if self.scope.part == Part::Procedure => {
+            (TRIM_PADDING, 1) if self.scope.context == ExprContext::Procedure => {
                 let step = Step::Convert { from: Some(ColumnType::Char { length: 1 }), to: ColumnType::Text };
-                one(self, Class::Text, step, Class::Text)
+                one(self, TypeClass::Text, step, TypeClass::Text)
             }
             ("now" | "current_timestamp" | "transaction_timestamp" | "statement_timestamp", 0) => {
-                self.changing(Step::Now, Class::Timestamp)
+                self.push_volatile(Step::Now, TypeClass::Timestamp)
             }
-            ("localtimestamp", 0) => self.now_as(ColumnType::Timestamp, Class::Timestamp),
-            ("current_date", 0) => self.now_as(ColumnType::Date, Class::Date),
-            ("gen_random_uuid" | "uuid", 0) => self.changing(Step::NewUuid, Class::Uuid),
+            ("localtimestamp", 0) => self.now_as(ColumnType::Timestamp, TypeClass::Timestamp),
+            ("current_date", 0) => self.now_as(ColumnType::Date, TypeClass::Date),
+            ("gen_random_uuid" | "uuid", 0) => self.push_volatile(Step::NewUuid, TypeClass::Uuid),
             _ => Err(self.unsupported(expr)),
         }
     }
 
-    fn coalesce(&mut self, args: &[&Expr]) -> Result<Class> {
-        let mut class = Class::Null;
+    fn coalesce(&mut self, args: &[&Expr]) -> Result<TypeClass> {
+        let mut class = TypeClass::Null;
         for (at, arg) in args.iter().enumerate() {
             let found = self.expr(arg, args.iter().find_map(|arg| self.type_of(arg)))?;
-            if class != Class::Null && found != Class::Null && found != class {
+            if class != TypeClass::Null && found != TypeClass::Null && found != class {
                 let (a, b) = (name_of(class), name_of(found));
                 return Err(Error::new(Code::WrongType, format!("coalesce: {a} and {b} are incompatible")));
             }
-            class = if class == Class::Null { found } else { class };
+            class = if class == TypeClass::Null { found } else { class };
             if at > 0 {
                 self.push(Step::Coalesce, class)?;
             }
@@ -552,9 +565,9 @@ impl Compiler<'_> {
     }
 
     fn unsupported(&self, expr: &Expr) -> Error {
-        let place = match self.scope.part {
-            Part::Condition | Part::Default | Part::Conversion => "in a table's definition",
-            Part::Procedure => "in a procedure that writes",
+        let place = match self.scope.context {
+            ExprContext::Condition | ExprContext::Default | ExprContext::Conversion => "in a table's definition",
+            ExprContext::Procedure => "in a procedure that writes",
         };
         Error::new(Code::Unsupported, format!("\"{expr}\" is not supported {place}")).with_hint(
             "use only columns, literals, comparisons, AND, OR, NOT, IS NULL, IN, BETWEEN, LIKE, arithmetic, ||, CAST, \
@@ -563,14 +576,14 @@ impl Compiler<'_> {
         )
     }
 
-    fn now_as(&mut self, ty: ColumnType, class: Class) -> Result<Class> {
-        self.changing(Step::Now, class)?;
+    fn now_as(&mut self, ty: ColumnType, class: TypeClass) -> Result<TypeClass> {
+        self.push_volatile(Step::Now, class)?;
         self.push(Step::Cast(ty), class)
     }
 
     /// Appends a non-deterministic step.
-    fn changing(&mut self, step: Step, class: Class) -> Result<Class> {
-        if matches!(self.scope.part, Part::Default | Part::Procedure) {
+    fn push_volatile(&mut self, step: Step, class: TypeClass) -> Result<TypeClass> {
+        if matches!(self.scope.context, ExprContext::Default | ExprContext::Procedure) {
             return self.push(step, class);
         }
         let message = "a condition or conversion of rows must not depend on the time or on random values: it is evaluated more than once";
@@ -603,16 +616,16 @@ fn plain_argument(arg: &FunctionArg) -> Option<&Expr> {
     }
 }
 
-fn name_of(class: Class) -> &'static str {
+fn name_of(class: TypeClass) -> &'static str {
     match class {
-        Class::Null => "null",
-        Class::Boolean => "boolean",
-        Class::Number => "a number",
-        Class::Text => "text",
-        Class::Bytes => "varbinary",
-        Class::Uuid => "uuid",
-        Class::Date => "a date",
-        Class::Time => "a time",
-        Class::Timestamp => "a timestamp",
+        TypeClass::Null => "null",
+        TypeClass::Boolean => "boolean",
+        TypeClass::Number => "a number",
+        TypeClass::Text => "text",
+        TypeClass::Bytes => "varbinary",
+        TypeClass::Uuid => "uuid",
+        TypeClass::Date => "a date",
+        TypeClass::Time => "a time",
+        TypeClass::Timestamp => "a timestamp",
     }
 }

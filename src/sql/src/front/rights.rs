@@ -10,7 +10,7 @@ use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConfli
 use crate::front::{submit, views};
 use crate::syntax::{Name, PUBLIC};
 use generics::walk;
-use model::{Error, Need, Result, Rights, Target};
+use model::{Error, PrivilegeTarget, RequiredRights, Result, Rights};
 use sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem, SetExpr, TableFactor,
     TableWithJoins, With,
@@ -19,22 +19,22 @@ use sqlparser::ast::{
 /// Returns the privileges that the caller needs. Privileges for schema changes are checked when the change is applied.
 ///
 /// Errors: `Internal`, which no statement causes.
-pub(super) fn needs(statement: &Statement, schema: &dyn Schema) -> Result<Vec<Need>> {
-    let mut needs = Needs { schema, found: Vec::new() };
+pub(super) fn needs(statement: &Statement, schema: &dyn Schema) -> Result<Vec<RequiredRights>> {
+    let mut needs = PrivilegeCollector { schema, found: Vec::new() };
     needs.statement(statement)?;
     Ok(needs.found)
 }
 
-struct Needs<'a> {
+struct PrivilegeCollector<'a> {
     schema: &'a dyn Schema,
-    found: Vec<Need>,
+    found: Vec<RequiredRights>,
 }
 
-impl Needs<'_> {
-    fn add(&mut self, on: Target, rights: Rights) {
+impl PrivilegeCollector<'_> {
+    fn add(&mut self, on: PrivilegeTarget, rights: Rights) {
         match self.found.iter_mut().find(|need| need.on == on) {
             Some(need) => need.rights = need.rights.with(rights),
-            None => self.found.push(Need { on, rights }),
+            None => self.found.push(RequiredRights { on, rights }),
         }
     }
 
@@ -52,20 +52,20 @@ impl Needs<'_> {
             }),
             Statement::Access(_) | Statement::Placement(_) | Statement::Do(_) => Ok(()),
             Statement::Call(call) => {
-                self.add(Target::Routine(call.name.text.clone()), Rights::EXECUTE);
+                self.add(PrivilegeTarget::Routine(call.name.text.clone()), Rights::EXECUTE);
                 self.expressions(None, &[], None, call.arguments.iter().map(|(_, value)| value).collect())
             }
         }
     }
 
     fn query(&mut self, query: &Query) -> Result<()> {
-        for function in function::called(query, self.schema)? {
-            self.add(Target::Routine(function.name), Rights::EXECUTE);
+        for function in function::called_functions(query, self.schema)? {
+            self.add(PrivilegeTarget::Routine(function.name), Rights::EXECUTE);
         }
         let mut query = query.clone();
         views::walk_tables(&mut query, |_, name| {
             if self.schema.system_columns(PUBLIC, &name).is_none() {
-                self.add(Target::Table(name), Rights::SELECT);
+                self.add(PrivilegeTarget::Table(name), Rights::SELECT);
             }
             Ok(())
         })?;
@@ -138,8 +138,8 @@ impl Needs<'_> {
     }
 }
 
-fn table(name: &Name) -> Target {
-    Target::Table(name.text.clone())
+fn table(name: &Name) -> PrivilegeTarget {
+    PrivilegeTarget::Table(name.text.clone())
 }
 
 fn values(assignments: &[Assignment]) -> impl Iterator<Item = &Expr> {
@@ -149,7 +149,7 @@ fn values(assignments: &[Assignment]) -> impl Iterator<Item = &Expr> {
 /// Whether a part of a statement may read a column, by its name or as `table.*`.
 fn has_name(tree: &impl walk::Tree) -> bool {
     struct Finder(bool);
-    impl walk::Read for Finder {
+    impl walk::ReadingVisitor for Finder {
         fn enter_select(&mut self, select: &Select) -> Result<()> {
             self.0 |= select.projection.iter().any(|item| matches!(item, SelectItem::QualifiedWildcard(..)));
             Ok(())
@@ -175,7 +175,7 @@ fn has_name(tree: &impl walk::Tree) -> bool {
 /// Whether FROM of an UPDATE, or USING of a DELETE, may read the changed table: lateral items can see it.
 fn may_read_target(from: &[TableWithJoins]) -> Result<bool> {
     struct Finder(bool);
-    impl walk::Change for Finder {
+    impl walk::RewritingVisitor for Finder {
         fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
             self.0 |= !matches!(
                 factor,
@@ -194,12 +194,12 @@ fn may_read_target(from: &[TableWithJoins]) -> Result<bool> {
 }
 
 /// The sequences that `nextval` names.
-struct Sequences<'n, 'a>(&'n mut Needs<'a>);
+struct Sequences<'n, 'a>(&'n mut PrivilegeCollector<'a>);
 
-impl walk::Change for Sequences<'_, '_> {
+impl walk::RewritingVisitor for Sequences<'_, '_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(sequence) = nextval_of(expr) {
-            self.0.add(Target::Sequence(sequence), Rights::USAGE);
+            self.0.add(PrivilegeTarget::Sequence(sequence), Rights::USAGE);
         }
         Ok(())
     }

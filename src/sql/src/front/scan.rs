@@ -23,11 +23,11 @@ pub struct TextLimits {
     /// Operators and words on the path from the root of the tree to any token, excluding those linked by AND and OR.
     pub chain_max: usize,
     /// ANDs and ORs on that path. Their chains are balanced after parsing, so they may be longer.
-    pub links_max: usize,
+    pub and_or_max: usize,
     /// The nesting depth of ambiguous constructs: parentheses in FROM, POSITION, INTERVAL and the dots of a name. The
     /// parser tries each in two ways (a parenthesis in FROM as a query and as a join; the part after a dot as an
     /// expression and as a name), so each may double the parse time.
-    pub forks_max: usize,
+    pub ambiguous_nesting_max: usize,
     /// The maximum number of parameters.
     pub params_max: usize,
 }
@@ -39,8 +39,8 @@ impl Default for TextLimits {
             tokens_max: 250_000,
             parentheses_max: 128,
             chain_max: 4_096,
-            links_max: 20_000,
-            forks_max: 16,
+            and_or_max: 20_000,
+            ambiguous_nesting_max: 16,
             params_max: 65_535,
         }
     }
@@ -77,7 +77,7 @@ pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<Scanned<'a>> {
         .tokenize_with_location()
         .map_err(|e| from_parser(e.into(), text, None))?;
     let mut tokens = join_strings(raw, text)?;
-    nested::complete(&mut tokens);
+    nested::add_parentheses(&mut tokens);
     if tokens.len() > limits.tokens_max {
         let message = format!("the statement has {} tokens; at most {} are allowed", tokens.len(), limits.tokens_max);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("split it, or pass the values as parameters"));
@@ -178,14 +178,14 @@ struct Level {
 
 /// Upper bounds on the depth of the tree, derived from the tokens.
 #[derive(Clone, Copy, Default)]
-struct Shape {
+struct TreeDepth {
     parentheses: usize,
     chain: usize,
     links: usize,
     forks: usize,
 }
 
-impl Shape {
+impl TreeDepth {
     fn is_simple(&self, tokens: &[TokenWithSpan]) -> bool {
         self.parentheses <= SIMPLE_PARENTHESES_MAX
             && self.chain <= SIMPLE_CHAIN_MAX
@@ -194,8 +194,8 @@ impl Shape {
             && tokens.iter().skip(1).all(|token| is_simple_token(&token.token))
     }
 
-    fn max(self, other: Shape) -> Shape {
-        Shape {
+    fn max(self, other: TreeDepth) -> TreeDepth {
+        TreeDepth {
             parentheses: self.parentheses.max(other.parentheses),
             chain: self.chain.max(other.chain),
             links: self.links.max(other.links),
@@ -208,8 +208,12 @@ impl Shape {
         [
             (self.parentheses, limits.parentheses_max, "parentheses inside one another"),
             (self.chain, limits.chain_max, "operators and words in a row"),
-            (self.links, limits.links_max, "ANDs and ORs in a row"),
-            (self.forks, limits.forks_max, "parentheses in FROM, POSITIONs, INTERVALs or dots inside one another"),
+            (self.links, limits.and_or_max, "ANDs and ORs in a row"),
+            (
+                self.forks,
+                limits.ambiguous_nesting_max,
+                "parentheses in FROM, POSITIONs, INTERVALs or dots inside one another",
+            ),
         ]
         .into_iter()
         .find_map(|(found, max, what)| (found > max).then_some((what, max)))
@@ -220,9 +224,9 @@ impl Shape {
 ///
 /// Each parenthesis and each operator or word adds at most one level to the branch that it is on; a comma ends the
 /// branches of its depth. So the sum over the open depths bounds how deep any branch goes.
-fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result<Shape> {
+fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result<TreeDepth> {
     let (mut levels, mut level) = (Vec::new(), Level::default());
-    let (mut now, mut highest) = (Shape::default(), Shape::default());
+    let (mut now, mut highest) = (TreeDepth::default(), TreeDepth::default());
     let mut before = &Token::EOF;
     for token in tokens {
         match &token.token {
@@ -267,12 +271,12 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
 }
 
 /// Updates the counters for a token that is not a parenthesis.
-fn count(token: &Token, level: &mut Level, now: &mut Shape) {
+fn count(token: &Token, level: &mut Level, now: &mut TreeDepth) {
     let keyword = match token {
         Token::Word(word) => word.keyword,
         _ => Keyword::NoKeyword,
     };
-    let more = |level: &mut Level, now: &mut Shape| {
+    let more = |level: &mut Level, now: &mut TreeDepth| {
         level.chain += 1;
         now.chain += 1;
     };

@@ -5,7 +5,7 @@ use crate::front::check_text;
 use crate::front::convert;
 use crate::front::ddl::check_name;
 use crate::front::ddl_column::default_of;
-use crate::front::names::Names;
+use crate::front::names::NameResolver;
 use crate::front::program::columns_of;
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;
@@ -35,18 +35,18 @@ pub(super) async fn run(
     deadline: Instant,
 ) -> Result<()> {
     let schema = cluster.schema();
-    let result = match change(action, context, Names { schema: &*schema, text }) {
+    let result = match change(action, context, NameResolver { schema: &*schema, text }) {
         Ok(change) => cluster.change_schema(change, deadline).await,
         Err(error) => Err(error),
     };
     match result {
-        Err(error) if forgiven(action).contains(&error.code) => Ok(()),
+        Err(error) if ignored_errors(action).contains(&error.code) => Ok(()),
         result => result,
     }
 }
 
 /// The error codes that the action's IF EXISTS or IF NOT EXISTS suppresses.
-fn forgiven(action: &SchemaAction) -> &'static [Code] {
+fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
     use SchemaAction as A;
     match action {
         A::CreateTable { if_not_exists: true, .. }
@@ -73,7 +73,7 @@ fn forgiven(action: &SchemaAction) -> &'static [Code] {
     }
 }
 
-fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<SchemaChange> {
+fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> Result<SchemaChange> {
     Ok(match action {
         SchemaAction::CreateTable { table, .. } => {
             if names.schema.table(&table.name).is_some() {
@@ -130,7 +130,13 @@ fn change(action: &SchemaAction, context: Context, names: Names<'_>) -> Result<S
     })
 }
 
-fn create_index(table: &Table, name: &Name, columns: &[Name], unique: bool, names: Names<'_>) -> Result<SchemaChange> {
+fn create_index(
+    table: &Table,
+    name: &Name,
+    columns: &[Name],
+    unique: bool,
+    names: NameResolver<'_>,
+) -> Result<SchemaChange> {
     if table.indexes.iter().any(|index| index.name == name.text) {
         let message = format!("index \"{}\" on table \"{}\" already exists", name.text, table.name);
         return Err(error_at(Code::AlreadyExists, message, names.text, name.at));
@@ -141,7 +147,7 @@ fn create_index(table: &Table, name: &Name, columns: &[Name], unique: bool, name
     Ok(SchemaChange::CreateIndex { table: table.name.clone(), index })
 }
 
-fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: Names<'_>) -> Result<SchemaChange> {
+fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolver<'_>) -> Result<SchemaChange> {
     let column = |name: &Name| names.column(table, name).map(|at| &table.columns[at]);
     let name_of = |name: &Name| column(name).map(|column| column.name.clone());
     let alteration = match draft {
@@ -212,7 +218,7 @@ fn check(table: &Table, name: Option<&Name>, expr: &Expr) -> Result<Check> {
     Ok(Check { name, program })
 }
 
-fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: Names<'_>) -> Result<SchemaChange> {
+fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: NameResolver<'_>) -> Result<SchemaChange> {
     let made_up = || {
         let columns: Vec<&str> = columns.iter().map(|name| name.text.as_str()).collect();
         Name { text: format!("{}_{}_key", table.name, columns.join("_")), at: None }
@@ -220,7 +226,7 @@ fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: Names
     create_index(table, &name.cloned().unwrap_or_else(made_up), columns, true, names)
 }
 
-fn drop_constraint(table: &Table, name: &Name, names: Names<'_>) -> Result<SchemaChange> {
+fn drop_constraint(table: &Table, name: &Name, names: NameResolver<'_>) -> Result<SchemaChange> {
     if table.indexes.iter().any(|index| index.unique && index.name == name.text) {
         return Ok(SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() });
     }
@@ -245,7 +251,7 @@ fn refuse_primary_key(table: &Table, name: &Name) -> Result<()> {
 /// Finds the table that has this index: `table` if it is given, otherwise any table.
 ///
 /// Errors: `NoSuchTable`, `NoSuchIndex`; `Unsupported` for a primary key.
-fn table_of_index(index: &Name, table: Option<&Name>, names: Names<'_>) -> Result<Arc<Table>> {
+fn table_of_index(index: &Name, table: Option<&Name>, names: NameResolver<'_>) -> Result<Arc<Table>> {
     let Some(table) = table else {
         return names.table_of_index(index).or_else(|error| {
             let mut tables = names.schema.table_names().into_iter().filter_map(|name| names.schema.table(&name));

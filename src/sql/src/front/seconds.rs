@@ -3,7 +3,7 @@
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Writes `INTERVAL (2) 'text'` as `INTERVAL 'text' SECOND (2)`, which means the same.
-pub fn move_digits(tokens: &mut Vec<TokenWithSpan>) {
+pub fn move_precision(tokens: &mut Vec<TokenWithSpan>) {
     let mut at = 0;
     while at + 4 < tokens.len() {
         let is_interval = matches!(&tokens[at].token,

@@ -14,7 +14,7 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use std::ops::Range;
 
 /// The kinds of objects that CREATE and ALTER take without passwords.
-const WITHOUT: [&str; 14] = [
+const KINDS_WITHOUT_PASSWORDS: [&str; 14] = [
     "table",
     "index",
     "unique",
@@ -106,7 +106,7 @@ impl<'a> Lexed<'a> {
             return false;
         }
         if self.is_any(at, &["create", "alter"]) {
-            return !self.is_any(at + 1, &WITHOUT);
+            return !self.is_any(at + 1, &KINDS_WITHOUT_PASSWORDS);
         }
         let is_mistyped = || nearest(&self.text[self.ranges[at].clone()].to_lowercase(), ["create", "alter"]).is_some();
         self.is_any(at + 1, &["user", "role"]) && self.ranges[at].len() < 16 && is_mistyped()
@@ -171,7 +171,7 @@ pub fn has_secret(text: &str) -> bool {
 }
 
 /// Returns the SQL text with any passwords masked. Runs in linear time.
-pub fn shown(text: &str) -> String {
+pub fn mask_passwords(text: &str) -> String {
     let lexed = Lexed::new(text);
     if lexed.is_about_users(0) { lexed.masked(false, &mut Vec::new()) } else { text.to_owned() }
 }
@@ -185,7 +185,7 @@ pub fn without_excerpt(text: &str, error: Error) -> Error {
 }
 
 /// Like `without_excerpt`, for a parser error, which also quotes the unexpected token.
-pub fn hide(text: &str, error: Error) -> Error {
+pub fn mask_parse_error(text: &str, error: Error) -> Error {
     // This error quotes no token, and its SQL text may be too long to tokenize.
     if error.code == Code::LimitExceeded {
         return without_excerpt(text, error);
@@ -256,10 +256,10 @@ mod tests {
                 "DO $$ BEGIN EXECUTE format('...', '...'); END $$",
             ),
         ] {
-            assert_eq!(shown(text), as_shown);
+            assert_eq!(mask_passwords(text), as_shown);
             assert!(has_secret(text), "{text}");
         }
-        assert!(!shown("\u{feff}CREATE USER a PASSWORD 'geheim'").contains("geheim"));
+        assert!(!mask_passwords("\u{feff}CREATE USER a PASSWORD 'geheim'").contains("geheim"));
     }
 
     #[test]
@@ -278,14 +278,14 @@ mod tests {
             "ALTER",
             "",
         ] {
-            assert_eq!(shown(text), text);
+            assert_eq!(mask_passwords(text), text);
         }
     }
 
     #[test]
     fn masking_does_not_hide_later_statements() {
         let text = "DO $$ BEGIN PERFORM CASE WHEN true THEN alter END, password 'x' FROM q; DELETE FROM t; END $$";
-        assert!(shown(text).contains("FROM q; DELETE FROM t;"), "{}", shown(text));
+        assert!(mask_passwords(text).contains("FROM q; DELETE FROM t;"), "{}", mask_passwords(text));
     }
 
     #[test]
@@ -293,17 +293,17 @@ mod tests {
         let text = "ALTER USER a PASSWORD 'geheim' geheim2";
         let error = |message: &str| Error::new(Code::Syntax, message);
         let with_excerpt = "odd at line 1\n  ALTER USER a PASSWORD 'geheim'\n ^";
-        assert_eq!(hide(text, error(with_excerpt)).message, "odd at line 1");
+        assert_eq!(mask_parse_error(text, error(with_excerpt)).message, "odd at line 1");
         assert_eq!(without_excerpt(text, error(with_excerpt)).message, "odd at line 1");
-        assert!(!hide(text, error("expected the end, found 'geheim'")).message.contains("geheim"));
-        assert_eq!(hide(text, error("there is no role \"a\"")).message, "there is no role \"a\"");
+        assert!(!mask_parse_error(text, error("expected the end, found 'geheim'")).message.contains("geheim"));
+        assert_eq!(mask_parse_error(text, error("there is no role \"a\"")).message, "there is no role \"a\"");
     }
 
     proptest! {
         #[test]
         fn any_text_can_be_masked(text in "(CREATE |USER |PASSWORD |DO |'|\\$\\$|\"|;|/\\*|\\*/|--|\r|\n|\u{e4}|x ){0,14}") {
-            prop_assert!(has_secret(&text) || shown(&text) == text);
-            prop_assert!(shown(&text).len() <= 4 * text.len() + 3);
+            prop_assert!(has_secret(&text) || mask_passwords(&text) == text);
+            prop_assert!(mask_passwords(&text).len() <= 4 * text.len() + 3);
         }
     }
 }

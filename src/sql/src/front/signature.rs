@@ -4,7 +4,7 @@
 //! statement that was written for another version of the routine must not act on this one.
 
 use crate::cluster::Schema;
-use crate::front::parse::Source;
+use crate::front::parse::StatementParser;
 use crate::syntax::types::column_type;
 use model::routine::RoutineKind;
 use model::{Code, ColumnType, Error, Result};
@@ -24,7 +24,7 @@ pub struct RoutineName {
 
 impl RoutineName {
     /// Parses the parameter types after a name; `word` is PROCEDURE, FUNCTION or ROUTINE.
-    pub(super) fn parse(source: &mut Source, word: &str, text: String) -> Result<Self> {
+    pub(super) fn parse(source: &mut StatementParser, word: &str, text: String) -> Result<Self> {
         let kind = match word {
             "PROCEDURE" => Some(RoutineKind::Procedure),
             "FUNCTION" => Some(RoutineKind::Function),
@@ -39,7 +39,7 @@ impl RoutineName {
                 return source.expected("a comma or )");
             }
             source.take_word("IN");
-            types.push(source.ask(parameter_type)?);
+            types.push(source.parse_with(parameter_type)?);
         }
         Ok(Self { text, kind, types: Some(types) })
     }

@@ -1,8 +1,8 @@
 //! Implements `INSERT INTO _pico_task`: each row becomes the options of a `picodata.task.submit`.
 
 use crate::cluster::Schema;
-use crate::front::execute::{Answer, Execution, RowSet};
-use crate::front::names::Names;
+use crate::front::execute::{Execution, RowSet, StatementResult};
+use crate::front::names::NameResolver;
 use crate::front::queries::ResultColumn;
 use crate::front::statement::{Insert, OnConflict, Statement};
 use crate::syntax::fold;
@@ -50,8 +50,8 @@ impl Execution<'_> {
     pub(super) fn check_submission(&self, statement: &Statement, insert: &Insert) -> Result<()> {
         check_clauses(insert)?;
         let schema = self.cluster.schema();
-        let names = Names { schema: &*schema, text: self.text };
-        self.changer(statement).inserted_into(Arc::new(shape()), insert, &names).map(|_| ())
+        let names = NameResolver { schema: &*schema, text: self.text };
+        self.dml_execution(statement).resolve_insert_into(Arc::new(task_table()), insert, &names).map(|_| ())
     }
 
     /// Appends the MessagePack options of each task; returns the number of tasks.
@@ -64,10 +64,13 @@ impl Execution<'_> {
         tasks: &mut Vec<Vec<u8>>,
     ) -> Result<usize> {
         check_clauses(insert)?;
-        let (schema, changer) = (self.cluster.schema(), self.changer(statement));
-        let inserted =
-            changer.inserted_into(Arc::new(shape()), insert, &Names { schema: &*schema, text: self.text })?;
-        let rows = changer.given(insert, inserted.columns.len(), inserted.rows).await?;
+        let (schema, changer) = (self.cluster.schema(), self.dml_execution(statement));
+        let inserted = changer.resolve_insert_into(
+            Arc::new(task_table()),
+            insert,
+            &NameResolver { schema: &*schema, text: self.text },
+        )?;
+        let rows = changer.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
         let count = rows.len();
         if tasks.len() + count > TASKS_MAX {
             let message = format!("a statement or transaction can submit at most {TASKS_MAX} tasks");
@@ -97,7 +100,7 @@ fn check_clauses(insert: &Insert) -> Result<()> {
 }
 
 /// A table definition with these columns, against which the INSERT is resolved.
-fn shape() -> Table {
+fn task_table() -> Table {
     Table {
         id: 0,
         name: TASKS.into(),
@@ -124,27 +127,27 @@ fn options(columns: &[usize], row: Vec<Option<Value>>) -> Result<Vec<u8>> {
         let written = match (ty, value.unwrap_or(Value::Null)) {
             (Json, Value::Text(json)) => crud::json::pack(&json, &mut out),
             (Json, value) => {
-                value.write_shown(&mut out);
+                value.write_external(&mut out);
                 Ok(())
             }
-            (ty, value) => text::assigned(value, ty).map(|value| value.write_shown(&mut out)),
+            (ty, value) => text::assignment_cast(value, ty).map(|value| value.write_external(&mut out)),
         };
-        written.map_err(|error| error.about(format_args!("column \"{name}\"")))?;
+        written.map_err(|error| error.with_subject(format_args!("column \"{name}\"")))?;
     }
     Ok(out)
 }
 
 /// The result of the statement that submitted the tasks with these ids.
-pub(super) fn answer(insert: &Insert, ids: &[String]) -> Answer {
+pub(super) fn answer(insert: &Insert, ids: &[String]) -> StatementResult {
     if insert.returning.is_none() {
-        return Answer::Count(ids.len() as u64);
+        return StatementResult::Count(ids.len() as u64);
     }
     let mut rows = Vec::new();
     for id in ids {
         write_array_len(&mut rows, 1);
         write_str(&mut rows, id);
     }
-    Answer::Rows(RowSet {
+    StatementResult::Rows(RowSet {
         columns: vec![ResultColumn { name: "id".into(), ty: "text".into() }],
         rows,
         count: ids.len(),

@@ -55,7 +55,10 @@ fn without_clauses_a_table_is_sharded_by_its_primary_key() {
 #[test]
 fn a_table_without_a_primary_key_gets_a_hidden_one() {
     let table = created("CREATE TABLE t (a INT, b TEXT) DISTRIBUTED BY (b)");
-    assert_eq!((table.primary_key.as_slice(), table.visible().collect::<Vec<_>>()), (&[1, 2][..], vec![0, 1]));
+    assert_eq!(
+        (table.primary_key.as_slice(), table.visible_positions().collect::<Vec<_>>()),
+        (&[1, 2][..], vec![0, 1])
+    );
     assert!(!table.columns[1].nullable && table.columns[2].hidden && table.has_hidden_key());
     assert_eq!(table.distribution, Distribution::Sharded { key: vec![1], tier: "default".into() });
 }

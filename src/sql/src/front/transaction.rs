@@ -5,9 +5,9 @@
 //! operations in order, so a statement sees the effects of the earlier ones and no other client sees a partial result.
 
 use crate::cluster::Operation;
-use crate::front::execute::{Answer, Execution, RowSet};
+use crate::front::execute::{Execution, RowSet, StatementResult};
 use crate::front::parse::Parsed;
-use crate::front::point::{Action, BoundPlan, Outcome, PointPlan, recognise};
+use crate::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, recognise};
 use crate::front::queries::ResultColumn;
 use crate::front::statement::{Insert, Statement};
 use crate::front::submit;
@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 /// One statement of the transaction, bound to its parameters.
-enum Part<'s> {
+enum BoundStatement<'s> {
     Rows(Box<PointPlan>, Box<BoundPlan>),
     /// A task submission, with the positions of its tasks among those of the transaction.
     Tasks(&'s Insert, Range<usize>),
@@ -30,26 +30,26 @@ enum Part<'s> {
 ///
 /// Errors: `Unsupported` for a statement that is not a point statement, `InvalidStatement` for keys on several
 /// replicasets, and the error of any statement; nothing is changed in these cases.
-pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> Result<Vec<Answer>> {
+pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> Result<Vec<StatementResult>> {
     let &Execution { cluster, params, deadline, .. } = execution;
     let schema = cluster.schema();
     let mut raw = Vec::new();
-    Value::Array(params.to_vec()).write_shown(&mut raw);
+    Value::Array(params.to_vec()).write_external(&mut raw);
     let (mut parts, mut operations, mut tasks) = (Vec::with_capacity(statements.len()), Vec::new(), Vec::new());
     for (number, statement) in statements.iter().enumerate() {
         if let Some(insert) = submit::submission(statement, &*schema) {
             let count = execution.tasks_of(statement, insert, &mut tasks).await?;
-            parts.push(Part::Tasks(insert, tasks.len() - count..tasks.len()));
+            parts.push(BoundStatement::Tasks(insert, tasks.len() - count..tasks.len()));
             continue;
         }
-        let parsed = Parsed { statement: statement.clone(), params_count: params.len(), names_asker: false };
+        let parsed = Parsed { statement: statement.clone(), params_count: params.len(), uses_current_user: false };
         let plan = recognise(&parsed, &*schema).ok_or_else(|| not_on_keys(number, statement))?;
         let buckets = match &plan.layout.table.distribution {
             Distribution::Sharded { tier, .. } => schema.bucket_count(tier).unwrap_or(0),
             Distribution::Global => 0,
         };
         let mut bound = BoundPlan::default();
-        if plan.bind(&raw, &RowWriter::new(&plan.layout, buckets), &mut bound)? == Outcome::Engine {
+        if plan.bind(&raw, &RowWriter::new(&plan.layout, buckets), &mut bound)? == BindOutcome::NeedsEngine {
             return Err(not_on_keys(number, statement).with_hint("pass values of the columns' own types"));
         }
         for at in 0..bound.len() {
@@ -57,9 +57,9 @@ pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> 
             plan.write_operation(&bound, at, &mut bytes);
             operations.push(Operation { table: plan.layout.table.clone(), bucket: bound.item(at).1, bytes });
         }
-        parts.push(Part::Rows(plan.into(), bound.into()));
+        parts.push(BoundStatement::Rows(plan.into(), bound.into()));
     }
-    execution.within.began_writing.store(true, Ordering::Relaxed);
+    execution.context.began_writing.store(true, Ordering::Relaxed);
     let (answers, ids) = match (operations.is_empty(), tasks.is_empty()) {
         (true, true) => (EMPTY_ARRAY.to_vec(), Vec::new()),
         (false, true) => (cluster.transaction(operations, deadline).await?, Vec::new()),
@@ -68,8 +68,8 @@ pub(super) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> 
     let mut reader = Reader::new(&answers);
     reader.array_len()?;
     let answer = |part| match part {
-        Part::Rows(plan, bound) => answer(&plan, &bound, &mut reader),
-        Part::Tasks(insert, range) => Ok(submit::answer(insert, &ids[range])),
+        BoundStatement::Rows(plan, bound) => read_result(&plan, &bound, &mut reader),
+        BoundStatement::Tasks(insert, range) => Ok(submit::answer(insert, &ids[range])),
     };
     parts.into_iter().map(answer).collect()
 }
@@ -86,28 +86,28 @@ fn not_on_keys(number: usize, statement: &Statement) -> Error {
 /// Reads the responses to the operations of one statement, and returns its result.
 ///
 /// Errors: the error of a rejected operation.
-pub fn answer(plan: &PointPlan, bound: &BoundPlan, answers: &mut Reader<'_>) -> Result<Answer> {
+pub fn read_result(plan: &PointPlan, bound: &BoundPlan, answers: &mut Reader<'_>) -> Result<StatementResult> {
     let (mut rows, mut count, mut changed) = (Vec::new(), 0, 0);
     for _ in 0..bound.len() {
-        let done = match wire::read_answer(answers)? {
-            wire::Answer::Done(done) => done,
-            wire::Answer::Refused(error, _) => return Err(error),
+        let done = match wire::read_response(answers)? {
+            wire::OpResponse::Done(done) => done,
+            wire::OpResponse::Refused(error, _) => return Err(error),
         };
         match &plan.action {
-            Action::Select(_) => {
+            PointAction::Select(_) => {
                 if let Some(tuple) = done.first {
                     count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
                 }
             }
-            Action::Insert { verb: Verb::InsertOrSkip, .. } => {
+            PointAction::Insert { verb: Verb::InsertOrSkip, .. } => {
                 changed += done.first.map_or(Ok(0), |count| Reader::new(count).uint())?;
             }
-            Action::Insert { .. } => changed += 1,
-            Action::Update { .. } | Action::Delete { .. } => changed += u64::from(done.first.is_some()),
+            PointAction::Insert { .. } => changed += 1,
+            PointAction::Update { .. } | PointAction::Delete { .. } => changed += u64::from(done.first.is_some()),
         }
     }
     match plan.metadata() {
-        Some(metadata) => Ok(Answer::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count })),
-        None => Ok(Answer::Count(changed)),
+        Some(metadata) => Ok(StatementResult::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count })),
+        None => Ok(StatementResult::Count(changed)),
     }
 }

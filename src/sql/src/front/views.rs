@@ -11,9 +11,9 @@ use crate::front::parse::parse_stored;
 use crate::front::routine::function;
 use crate::front::statement::Statement;
 use crate::syntax::{BARRIER, Name, PUBLIC, fold};
-use generics::walk::{self, Change};
+use generics::walk::{self, RewritingVisitor};
 use model::schema::VIEW_DEPTH_MAX;
-use model::{Code, Error, Need, Result, Rights, Target, View};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
 use sqlparser::ast::{
     Expr, ObjectNamePart, Query, SelectItem, SetExpr, TableAlias, TableFactor, Value, ValueWithSpan, With,
 };
@@ -28,7 +28,7 @@ const EXPANDED_BYTES_MAX: usize = 4 << 20;
 ///
 /// Errors: `LimitExceeded` for too many or too deep views; those of `function::expand`.
 pub(super) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
-    let mut functions = function::Budget::default();
+    let mut functions = function::ExpansionBudget::default();
     function::expand(tree, schema, &mut functions)?;
     if !schema.has_views() {
         return Ok(());
@@ -54,18 +54,18 @@ pub(super) fn walk_tables(
     tree: &mut impl walk::Tree,
     on_table: impl FnMut(&mut TableFactor, String) -> Result<()>,
 ) -> Result<()> {
-    walk::change(tree, &mut Walker { scopes: Vec::new(), held: Vec::new(), on_table })
+    walk::change(tree, &mut Walker { scopes: Vec::new(), detached_withs: Vec::new(), on_table })
 }
 
 struct Walker<F> {
     /// The names of the common table expressions that are in scope.
     scopes: Vec<Vec<String>>,
     /// The WITH clauses of the enclosing queries, detached because they have been walked already.
-    held: Vec<Option<With>>,
+    detached_withs: Vec<Option<With>>,
     on_table: F,
 }
 
-impl<F: FnMut(&mut TableFactor, String) -> Result<()>> Change for Walker<F> {
+impl<F: FnMut(&mut TableFactor, String) -> Result<()>> RewritingVisitor for Walker<F> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let mut with = query.with.take();
         let mut names: Vec<String> = Vec::new();
@@ -84,13 +84,13 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> Change for Walker<F> {
             }
         }
         self.scopes.push(names);
-        self.held.push(with);
+        self.detached_withs.push(with);
         Ok(())
     }
 
     fn leave_query(&mut self, query: &mut Query) -> Result<()> {
         self.scopes.pop();
-        query.with = self.held.pop().flatten();
+        query.with = self.detached_withs.pop().flatten();
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> Change for Walker<F> {
         let TableFactor::Table { name, args: None, .. } = &*factor else { return Ok(()) };
         match Relation::named(name)? {
             Relation::Unqualified(name) if self.scopes.iter().flatten().any(|known| *known == name.text) => Ok(()),
-            Relation::Unqualified(name) | Relation::Public(name) | Relation::Whole(name) => {
+            Relation::Unqualified(name) | Relation::Public(name) | Relation::WithHiddenColumns(name) => {
                 (self.on_table)(factor, name.text)
             }
             Relation::Information => Ok(()),
@@ -120,7 +120,7 @@ struct Expansion<'a> {
     schema: &'a dyn Schema,
     left: usize,
     bytes_left: usize,
-    functions: function::Budget,
+    functions: function::ExpansionBudget,
 }
 
 impl Expansion<'_> {
@@ -161,7 +161,7 @@ impl Expansion<'_> {
 
     /// `SELECT inner AS outer, ... FROM (the view's query) AS name`
     fn query_of(&mut self, view: &View, depth: usize) -> Result<Box<Query>> {
-        let mut inner = query_in(&view.text)?;
+        let mut inner = parse_view_query(&view.text)?;
         function::expand(&mut inner, self.schema, &mut self.functions)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = template("SELECT 1 FROM (SELECT 1) AS v")?;
@@ -184,15 +184,16 @@ impl Expansion<'_> {
 
     /// Whether the view reads anything that the caller has no privilege to read.
     fn hides_rows(&self, view: &View) -> bool {
-        let need = |name: &String| Need { on: Target::Table(name.clone()), rights: Rights::SELECT };
-        let call = |name: &String| Need { on: Target::Routine(name.clone()), rights: Rights::EXECUTE };
-        let needs: Vec<Need> = view.uses.iter().map(need).chain(view.calls.iter().map(call)).collect();
-        self.schema.judge(&needs).is_err()
+        let need = |name: &String| RequiredRights { on: PrivilegeTarget::Table(name.clone()), rights: Rights::SELECT };
+        let call =
+            |name: &String| RequiredRights { on: PrivilegeTarget::Routine(name.clone()), rights: Rights::EXECUTE };
+        let needs: Vec<RequiredRights> = view.uses.iter().map(need).chain(view.calls.iter().map(call)).collect();
+        self.schema.authorize(&needs).is_err()
     }
 }
 
 /// Wraps a query in a security barrier, so that outer expressions never see the rows that it filters out.
-pub(super) fn behind_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
+pub(super) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
     let mut query = template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(BARRIER)))?;
     let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
     if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
@@ -210,7 +211,7 @@ pub(super) fn without_rows(query: &Query) -> Result<Box<Query>> {
     Ok(probe)
 }
 
-fn query_in(text: &str) -> Result<Box<Query>> {
+fn parse_view_query(text: &str) -> Result<Box<Query>> {
     match parse_stored(text)? {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("a view is a query, not {}", other.kind()))),
@@ -219,9 +220,9 @@ fn query_in(text: &str) -> Result<Box<Query>> {
 
 /// Prints a query as SQL that parses back to the same query. sqlparser treats a quote that follows another quote or a
 /// backslash as already escaped, so all quotes are doubled first.
-fn spelled(query: &Query) -> Result<String> {
+fn to_sql(query: &Query) -> Result<String> {
     struct Quotes;
-    impl Change for Quotes {
+    impl RewritingVisitor for Quotes {
         fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
             if let Value::SingleQuotedString(text) = &mut value.value {
                 *text = text.replace('\'', "''");
@@ -245,7 +246,7 @@ pub(super) fn define(
     found: Vec<(String, String)>,
     schema: &dyn Schema,
 ) -> Result<View> {
-    let calls = function::called(query, schema)?;
+    let calls = function::called_functions(query, schema)?;
     if let Some(called) = calls.iter().find(|called| called.in_from) {
         let message = format!("the rows of function \"{}\" in a view are not supported", called.name);
         return Err(Error::new(Code::Unsupported, message).with_hint("write its query into the view"));
@@ -259,9 +260,9 @@ pub(super) fn define(
     let pairs = found.into_iter().zip(given).map(pair).collect();
     let uses = names_of(query)?.into_iter().filter(|name| schema.system_columns(PUBLIC, name).is_none()).collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
-    let view = View { name: name.text.clone(), columns: pairs, text: spelled(query)?, uses, calls, version: 0 };
+    let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query)?, uses, calls, version: 0 };
     view.validate()?;
     // A view whose stored SQL does not parse could never be used.
-    query_in(&view.text)?;
+    parse_view_query(&view.text)?;
     Ok(view)
 }

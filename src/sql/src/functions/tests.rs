@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// Internal functions that users cannot call: they take special arguments, or types that no column can have.
-const INSIDE: &str = "
+const INTERNAL: &str = "
 all_matches array_agg_over as_written bytes_of_text concatenate convert_to_array date_add_days date_at_time
 date_by_template date_days_between decimal_divide file_row_index first_match float_add float_divide float_multiply
 float_subtract input_file_name integer_add integer_multiply integer_subtract interval_divide interval_length
@@ -100,7 +100,7 @@ fn lines_have_four_columns_and_names_are_unique() {
 /// Every DataFusion function is either listed or in `INTERNAL`, and `INTERNAL` has no other names.
 #[test]
 fn every_function_is_listed_or_internal() {
-    let inside: BTreeSet<String> = INSIDE.split_whitespace().map(str::to_owned).collect();
+    let inside: BTreeSet<String> = INTERNAL.split_whitespace().map(str::to_owned).collect();
     let hidden: BTreeSet<String> = function_names().into_iter().flatten().filter(|name| !is_listed(name)).collect();
     assert_eq!(hidden, inside);
 }

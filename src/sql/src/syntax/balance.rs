@@ -19,7 +19,7 @@ pub fn balance(ast: &mut impl walk::Tree) {
 
 struct Balancer;
 
-impl walk::Change for Balancer {
+impl walk::RewritingVisitor for Balancer {
     // Before the children: the walk then descends into the balanced tree.
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } = expr {

@@ -51,7 +51,7 @@ impl FunctionCall {
     /// Extracts the call from a function name and arguments. For any other function, returns None and leaves `args`
     /// intact.
     pub fn take(name: &ObjectName, args: &mut Vec<FunctionArg>) -> Option<Self> {
-        let name = called(name)?;
+        let name = called_function(name)?;
         let mut values = std::mem::take(args).into_iter().filter_map(|arg| match arg {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
             _ => None,
@@ -67,7 +67,7 @@ impl FunctionCall {
     }
 }
 
-fn called(name: &ObjectName) -> Option<String> {
+fn called_function(name: &ObjectName) -> Option<String> {
     match &name.0[..] {
         [ObjectNamePart::Identifier(mark), ObjectNamePart::Identifier(name)] if mark.quote_style == Some('[') => {
             Some(name.value.clone())
@@ -80,7 +80,7 @@ fn called(name: &ObjectName) -> Option<String> {
 pub fn body_of(expr: &Expr) -> Option<&Query> {
     let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
     match list.args.first()? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Subquery(body))) => called(name).map(|_| &**body),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Subquery(body))) => called_function(name).map(|_| &**body),
         _ => None,
     }
 }
@@ -123,9 +123,12 @@ pub fn position_of(expr: &Expr) -> Option<usize> {
 /// query have to be replaced before: their queries have parameters of their own.
 ///
 /// Errors: those of `value_of`.
-pub fn fill(body: &mut impl walk::Tree, value_of: &mut dyn FnMut(usize) -> Result<Expr>) -> Result<()> {
+pub fn substitute_parameters(
+    body: &mut impl walk::Tree,
+    value_of: &mut dyn FnMut(usize) -> Result<Expr>,
+) -> Result<()> {
     struct Filler<'a>(&'a mut dyn FnMut(usize) -> Result<Expr>);
-    impl walk::Change for Filler<'_> {
+    impl walk::RewritingVisitor for Filler<'_> {
         // The value is not walked: parameters in it are those of the calling function.
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
             if let Some(at) = position_of(expr) {
@@ -151,7 +154,7 @@ pub fn expression_of(query: &Query) -> Option<&Expr> {
 
 /// Properties of an expression that prevent copying it or moving it into a subquery.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Contents {
+pub struct ExprContents {
     /// A volatile function, also in a subquery.
     pub is_volatile: bool,
     pub has_subquery: bool,
@@ -161,7 +164,7 @@ pub struct Contents {
     pub returns_rows: bool,
 }
 
-impl Contents {
+impl ExprContents {
     pub fn of(expr: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Self {
         let mut reader = ContentsReader { is_aggregate, depth: 0, found: Self::default() };
         // The reader returns no error.
@@ -174,10 +177,10 @@ struct ContentsReader<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
     /// The number of enclosing subqueries.
     depth: usize,
-    found: Contents,
+    found: ExprContents,
 }
 
-impl walk::Read for ContentsReader<'_> {
+impl walk::ReadingVisitor for ContentsReader<'_> {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
         self.depth += 1;
         self.found.has_subquery = true;

@@ -25,7 +25,7 @@ pub fn constant(expr: &Expr) -> Option<Result<Value>> {
         Expr::TypedString(TypedString { data_type, value, .. }) => {
             let ast::Value::SingleQuotedString(written) = &value.value else { return None };
             let ty = crate::syntax::types::column_type(data_type);
-            Some(ty.and_then(|ty| text::assigned(Value::Text(written.clone()), ty)))
+            Some(ty.and_then(|ty| text::assignment_cast(Value::Text(written.clone()), ty)))
         }
         _ => None,
     }
@@ -67,7 +67,7 @@ fn hex(digits: &str) -> Option<Vec<u8>> {
 
 /// A parameter's value as an expression of the same type.
 pub fn expression(value: &Value) -> Expr {
-    let text = |value: &Value| shown(value);
+    let text = |value: &Value| display_text(value);
     match value {
         Value::Null => literal(ast::Value::Null),
         Value::Boolean(boolean) => literal(ast::Value::Boolean(*boolean)),
@@ -99,7 +99,7 @@ pub fn expression_not_ordinal(value: &Value) -> Expr {
     }
 }
 
-fn shown(value: &Value) -> String {
+fn display_text(value: &Value) -> String {
     value.to_string()
 }
 
@@ -128,7 +128,7 @@ fn cast(text: String, data_type: DataType) -> Expr {
 
 /// Returns a column's constant default, checked and converted to `ty`; None when the expression is not a literal.
 pub fn default_value(expr: &Expr, ty: ColumnType) -> Option<Result<Value>> {
-    constant(expr).map(|value| value.and_then(|value| text::assigned(value, ty)))
+    constant(expr).map(|value| value.and_then(|value| text::assignment_cast(value, ty)))
 }
 
 #[cfg(test)]

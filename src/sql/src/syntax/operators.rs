@@ -179,7 +179,7 @@ struct Nesting {
     copies: usize,
 }
 
-impl walk::Read for Nesting {
+impl walk::ReadingVisitor for Nesting {
     fn enter_expr(&mut self, expr: &Expr) -> model::Result<()> {
         self.depth += 1;
         self.copies += usize::from(may_have_copied(expr));

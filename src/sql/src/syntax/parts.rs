@@ -21,7 +21,7 @@ pub fn alias(name: &str) -> TableAlias {
 }
 
 /// A FROM item without joins.
-pub fn alone(relation: TableFactor) -> TableWithJoins {
+pub fn without_joins(relation: TableFactor) -> TableWithJoins {
     TableWithJoins { relation, joins: Vec::new() }
 }
 

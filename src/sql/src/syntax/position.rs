@@ -46,7 +46,7 @@ pub fn syntax(message: impl AsRef<str>, text: &str, at: Option<Position>) -> Err
         Some((expected, _)) => error_at(Code::Syntax, format!("{expected}, found ?"), text, at),
         None => error_at(Code::Syntax, message.as_ref(), text, at),
     };
-    match at.and_then(|at| look_alike(text, at)) {
+    match at.and_then(|at| look_alike_hint(text, at)) {
         Some(hint) => error.with_hint(hint),
         None => error,
     }
@@ -59,7 +59,7 @@ fn rest_of_line(text: &str, at: Position) -> Option<impl Iterator<Item = char>> 
 
 /// Returns a hint if the word at a position contains a typographic quote, an unusual space or an invisible character.
 /// SQL pasted from web pages and word processors often does.
-fn look_alike(text: &str, at: Position) -> Option<String> {
+fn look_alike_hint(text: &str, at: Position) -> Option<String> {
     rest_of_line(text, at)?.take_while(|c| !c.is_ascii_whitespace()).find_map(|c| match c {
         '\u{2018}'..='\u{201f}' => {
             Some(format!("{c} is not an SQL quote: write ' around strings, and \" around names"))
@@ -82,14 +82,14 @@ pub fn from_parser(error: ParserError, text: &str, near: Option<Position>) -> Er
                 .with_hint("move parts of it into common table expressions (WITH)")
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => {
-            let (what, at) = split_place(&message);
-            syntax(lowered(what), text, at.or(near))
+            let (what, at) = split_position(&message);
+            syntax(reformat_message(what), text, at.or(near))
         }
     }
 }
 
 /// Splits the position off `... at Line: 1, Column: 8`.
-fn split_place(message: &str) -> (&str, Option<Position>) {
+fn split_position(message: &str) -> (&str, Option<Position>) {
     let place = || {
         let (what, place) = message.rsplit_once(" at Line: ")?;
         let (line, column) = place.split_once(", Column: ")?;
@@ -100,7 +100,7 @@ fn split_place(message: &str) -> (&str, Option<Position>) {
 }
 
 /// Rewrites a parser message in our style: it begins in lower case, and EOF is spelled out.
-fn lowered(sentence: &str) -> String {
+fn reformat_message(sentence: &str) -> String {
     let sentence = sentence.replace(", found: EOF", ", found: the end of the text");
     if let Some(rest) = sentence.strip_prefix("Expected: ") {
         return format!("expected {}", rest.replacen(", found: ", ", found ", 1));

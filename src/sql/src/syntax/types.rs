@@ -72,7 +72,7 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
         }
         D::JSON | D::JSONB => T::Json,
         D::Custom(name, modifiers) if name.to_string().eq_ignore_ascii_case("bpchar") => bpchar(modifiers)?,
-        D::Custom(name, modifiers) if modifiers.is_empty() => named(&name.to_string())?,
+        D::Custom(name, modifiers) if modifiers.is_empty() => type_by_name(&name.to_string())?,
         D::Interval { .. } => return Err(unsupported(ty, "an integer of the unit you need")),
         D::Array(_) => return Err(unsupported(ty, "JSON, or a table of its own")),
         other => return Err(Error::new(Code::Unsupported, format!("columns cannot have the type {other}"))),
@@ -141,7 +141,7 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
 }
 
 /// Resolves a type name that is not a keyword: Tarantool's own type names, as used from Lua.
-fn named(name: &str) -> Result<ColumnType> {
+fn type_by_name(name: &str) -> Result<ColumnType> {
     ColumnType::from_name(name).ok_or_else(|| {
         let error = Error::new(Code::InvalidStatement, format!("there is no type \"{name}\""));
         match (name.to_lowercase().ends_with("serial"), nearest(name, NAMES.iter().copied())) {

@@ -11,11 +11,11 @@ macro_rules! serves_admin {
             true
         }
 
-        fn admit(&self, _: $crate::cluster::NeedsIn<'_>) -> model::Result<()> {
+        fn admit(&self, _: $crate::cluster::RequiredPrivilegesFn<'_>) -> model::Result<()> {
             Ok(())
         }
 
-        fn judge(&self, _: &[model::Need]) -> model::Result<()> {
+        fn authorize(&self, _: &[model::RequiredRights]) -> model::Result<()> {
             Ok(())
         }
 
@@ -23,7 +23,7 @@ macro_rules! serves_admin {
             Ok(())
         }
 
-        fn asked_by(&self, _: &str) -> model::Result<Option<std::sync::Arc<dyn $crate::cluster::Cluster>>> {
+        fn as_role(&self, _: &str) -> model::Result<Option<std::sync::Arc<dyn $crate::cluster::Cluster>>> {
             Ok(None)
         }
     };

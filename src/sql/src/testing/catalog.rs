@@ -1,6 +1,6 @@
 //! The catalog of an in-memory cluster: the real state machine, with entries applied directly and no Raft.
 
-use catalog::{Entry, Newcomer, Op, Outcome, PendingChange, Running, State, TierSpec};
+use catalog::{Entry, JoiningInstance, Op, Outcome, PendingChange, SequenceState, State, TierSpec};
 use model::{AccessChange, Code, Error, Result, SchemaChange, Sequence, Table, TableId, TierName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ impl Catalog {
     /// A catalog with the tier that all tables are in.
     pub fn new(bucket_count: u32) -> Self {
         let mut catalog = Self { state: State::default(), row_counts: BTreeMap::new(), index: 0 };
-        let instance = Newcomer {
+        let instance = JoiningInstance {
             name: "r1_1".into(),
             uuid: "00000000-0000-0000-0000-000000000001".into(),
             address: "127.0.0.1:3301".into(),
             failure_domain: BTreeMap::new(),
             lost_power: false,
             labels: Default::default(),
-            succeeds: None,
-            reads: model::Format::FIRST,
+            predecessor: None,
+            max_format: model::Format::FIRST,
         };
         let tier = TierSpec { name: TierName::from(super::TIER), replication_factor: 1, bucket_count, can_vote: true };
         let id = "00000000-0000-0000-0000-000000000000".into();
@@ -68,10 +68,10 @@ impl Catalog {
     pub fn numbers(&mut self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
-            let Some(Running { sequence, next }) = self.state.sequences.running.get(&sequence.id) else {
+            let Some(SequenceState { sequence, next }) = self.state.sequences.running.get(&sequence.id) else {
                 return Err(Error::new(Code::SchemaChanged, "the sequence was dropped"));
             };
-            let from = next.ok_or_else(|| crate::cluster::sequence_is_used_up(sequence))?;
+            let from = next.ok_or_else(|| crate::cluster::sequence_exhausted(sequence))?;
             let (taken, _) = sequence.range(from, (count - numbers.len()) as u32);
             numbers.extend((0..i64::from(taken)).map(|n| from + n * sequence.increment));
             self.apply(Op::SequenceLease { id: sequence.id, from, count: taken })?;

@@ -4,7 +4,8 @@ use super::catalog::Catalog;
 use super::schema::MemorySchema;
 use super::store::Store;
 use crate::cluster::{
-    BucketRange, Cluster, Frames, Moment, OwnedRange, RowChange, Scan, ScanRequest, Schema, TupleBatch, move_row,
+    BucketRange, Cluster, FragmentFrames, OwnedRange, ReadView, RowChange, Scan, ScanRequest, Schema, TupleBatch,
+    move_row,
 };
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -19,7 +20,7 @@ const BUCKET_COUNT: u32 = 60;
 
 /// Runs a fragment at a node: `Engine::run_fragment`.
 pub type FragmentRunner =
-    Arc<dyn Fn(Arc<dyn Cluster>, Vec<u8>) -> BoxFuture<'static, Result<Box<dyn Frames>>> + Send + Sync>;
+    Arc<dyn Fn(Arc<dyn Cluster>, Vec<u8>) -> BoxFuture<'static, Result<Box<dyn FragmentFrames>>> + Send + Sync>;
 
 /// The state that the nodes share.
 struct Shared {
@@ -264,7 +265,7 @@ impl Cluster for MemoryNode {
         self.shared.replicasets[self.at] == *replicaset
     }
 
-    async fn scan(&self, request: ScanRequest, _read_view: Arc<Moment>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, request: ScanRequest, _read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         let owned = &self.shared.placement[self.at].buckets;
         let foreign = request.buckets.iter().find(|range| range.first < owned.first || range.last > owned.last);
         if let (false, Some(range)) = (request.table.is_global(), foreign) {
@@ -276,7 +277,12 @@ impl Cluster for MemoryNode {
         Ok(Box::new(MemoryScan { slices: slices.into_iter(), shared: self.shared.clone() }))
     }
 
-    async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, _deadline: Instant) -> Result<Box<dyn Frames>> {
+    async fn fragment(
+        &self,
+        to: &ReplicasetName,
+        request: Vec<u8>,
+        _deadline: Instant,
+    ) -> Result<Box<dyn FragmentFrames>> {
         let at = self.shared.replicasets.iter().position(|name| name == to);
         let at = at.ok_or_else(|| Error::new(Code::NoSuchReplicaset, format!("no replicaset \"{to}\"")))?;
         let runner = self.shared.runner.get().ok_or_else(|| Error::internal("no fragment runner is set"))?;
@@ -314,7 +320,7 @@ impl Cluster for MemoryNode {
         lock(&self.shared.catalog).change_access(change)
     }
 
-    async fn numbers(&self, sequence: &Sequence, count: usize, _deadline: Instant) -> Result<Vec<i64>> {
+    async fn next_sequence_values(&self, sequence: &Sequence, count: usize, _deadline: Instant) -> Result<Vec<i64>> {
         lock(&self.shared.catalog).numbers(sequence, count)
     }
 

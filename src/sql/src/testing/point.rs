@@ -2,8 +2,8 @@
 
 use super::MemoryCluster;
 use crate::cluster::{Bound, BucketRange, KeyRange, RowChange, ScanRequest};
-use crate::front::point::{BoundPlan, Outcome, PointPlan, recognise};
-use crate::front::{Answer, ResultColumn, RowSet, parse};
+use crate::front::point::{BindOutcome, BoundPlan, PointPlan, recognise};
+use crate::front::{ResultColumn, RowSet, StatementResult, parse};
 use crud::RowWriter;
 use crud::wire::{Op, Verb};
 use model::msgpack::Reader;
@@ -12,7 +12,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// Executes a point statement; None when the statement needs the engine.
-pub async fn run(cluster: &MemoryCluster, text: &str, params: &[Value], deadline: Instant) -> Result<Option<Answer>> {
+pub async fn run(
+    cluster: &MemoryCluster,
+    text: &str,
+    params: &[Value],
+    deadline: Instant,
+) -> Result<Option<StatementResult>> {
     let schema = cluster.node(0).schema();
     let Ok(parsed) = parse(text) else { return Ok(None) };
     let Some(plan) = recognise(&parsed, &*schema) else { return Ok(None) };
@@ -21,8 +26,8 @@ pub async fn run(cluster: &MemoryCluster, text: &str, params: &[Value], deadline
         model::Distribution::Global => 0,
     };
     let (mut raw, mut bound) = (Vec::new(), BoundPlan::default());
-    Value::Array(params.to_vec()).write_shown(&mut raw);
-    if plan.bind(&raw, &RowWriter::new(&plan.layout, bucket_count), &mut bound)? == Outcome::Engine {
+    Value::Array(params.to_vec()).write_external(&mut raw);
+    if plan.bind(&raw, &RowWriter::new(&plan.layout, bucket_count), &mut bound)? == BindOutcome::NeedsEngine {
         return Ok(None);
     }
     let point = Point { cluster, plan: &plan, bound: &bound, deadline };
@@ -41,7 +46,7 @@ impl Point<'_> {
         &self.plan.layout.table
     }
 
-    async fn run(&self) -> Result<Answer> {
+    async fn run(&self) -> Result<StatementResult> {
         let (mut rows, mut count, mut changes) = (Vec::new(), 0, Vec::new());
         for at in 0..self.bound.len() {
             let mut operation = Vec::new();
@@ -57,8 +62,10 @@ impl Point<'_> {
             }
         }
         match self.plan.metadata() {
-            Some(metadata) => Ok(Answer::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count })),
-            None => self.cluster.node(0).write(self.table(), changes, self.deadline).await.map(Answer::Count),
+            Some(metadata) => {
+                Ok(StatementResult::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count }))
+            }
+            None => self.cluster.node(0).write(self.table(), changes, self.deadline).await.map(StatementResult::Count),
         }
     }
 
@@ -125,7 +132,7 @@ impl Point<'_> {
             rows_max: Some(1),
         };
         let node = self.cluster.node(owner);
-        let read_view = node.moment(vec![request.table.id], 1, None);
+        let read_view = node.read_view(vec![request.table.id], 1, None);
         let mut scan = node.scan(request, read_view).await?;
         Ok(scan.next().await?.map(|batch| batch.bytes))
     }

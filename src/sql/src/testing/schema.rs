@@ -4,8 +4,9 @@ use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use ::catalog::{Identity, Shared, State};
 use model::access::ADMIN;
 use model::{
-    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, Need, ReplicasetName,
-    Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, Target, TierName, Value, View,
+    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Index, InstanceName, PrivilegeTarget,
+    ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName,
+    Value, View,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,15 +75,15 @@ impl Schema for MemorySchema {
         Box::pin(async { Ok(rows) })
     }
 
-    fn after(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
-        Ok(Arc::new(Self { state: self.state.after(ADMIN, change)?, ..self.clone() }))
+    fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
+        Ok(Arc::new(Self { state: self.state.after_change(ADMIN, change)?, ..self.clone() }))
     }
 
-    fn judge(&self, needs: &[Need]) -> Result<()> {
-        self.state.judge(&Identity::admin(), needs)
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
+        self.state.check_privileges(&Identity::admin(), needs)
     }
 
-    fn require_ownership(&self, of: &Target) -> Result<()> {
+    fn require_ownership(&self, of: &PrivilegeTarget) -> Result<()> {
         self.state.require_ownership(&Identity::admin(), of)
     }
 
@@ -94,7 +95,7 @@ impl Schema for MemorySchema {
         self.state.owner_of_routine(name).to_owned()
     }
 
-    fn owned_by(&self, role: &str) -> Vec<Target> {
+    fn owned_by(&self, role: &str) -> Vec<PrivilegeTarget> {
         self.state.access.role(role).map_or_else(|_| Vec::new(), |role| self.state.owned_by(role.id))
     }
 

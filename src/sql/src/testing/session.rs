@@ -1,10 +1,10 @@
 //! A client of an in-memory cluster. It runs statements as the module would, on each node in turn.
 
 use super::{FragmentRunner, MemoryCluster, point};
-use crate::cluster::{Cluster, Frames};
+use crate::cluster::{Cluster, FragmentFrames};
 use crate::engine::Engine;
-use crate::front::bridge::{EngineQueries, QueryBounds};
-use crate::front::{Answer, Executor, Limits, Within};
+use crate::front::bridge::{LimitedEngine, QueryLimits};
+use crate::front::{Executor, Limits, StatementContext, StatementResult};
 use crate::stop::Stop;
 use model::{Result, Value};
 use std::sync::Arc;
@@ -30,15 +30,15 @@ impl Session {
             Arc::new(move |cluster, request| {
                 let engine = engine.clone();
                 Box::pin(async move {
-                    let frames: Box<dyn Frames> =
+                    let frames: Box<dyn FragmentFrames> =
                         Box::new(engine.run_fragment(cluster, request, Stop::default()).await?);
                     Ok(frames)
                 })
             })
         };
         let cluster = MemoryCluster::new(replicasets).with_runner(runner);
-        let bounds = QueryBounds::new(usize::MAX, MEMORY_BYTES_MAX, QUERIES_MAX);
-        let queries = EngineQueries { engine, bounds: Arc::new(bounds) };
+        let bounds = QueryLimits::new(usize::MAX, MEMORY_BYTES_MAX, QUERIES_MAX);
+        let queries = LimitedEngine { engine, limits: Arc::new(bounds) };
         let nodes = (0..replicasets).map(|at| cluster.node(at)).collect();
         Session { nodes, cluster, executor: Executor::new(Arc::new(queries), Limits::default()), point_path }
     }
@@ -46,7 +46,7 @@ impl Session {
     /// Runs a statement on the node selected by `number`. Call it on a worker thread: planning needs a deep stack.
     ///
     /// Errors: the statement's.
-    pub async fn run(&self, number: usize, text: &str) -> Result<Answer> {
+    pub async fn run(&self, number: usize, text: &str) -> Result<StatementResult> {
         let deadline = Instant::now() + STATEMENT_TIMEOUT;
         let params: [Value; 0] = [];
         if self.point_path
@@ -54,7 +54,7 @@ impl Session {
         {
             return Ok(answer);
         }
-        let context = Within::until(deadline);
+        let context = StatementContext::until(deadline);
         self.executor.execute(&self.nodes[number % self.nodes.len()], text, &params, &context).await
     }
 }

@@ -3,7 +3,7 @@
 //! The cluster tests read the same files with `test/cluster/slt.py`; both take the same subset of the format. (The
 //! crate `sqllogictest` would switch features of the query engine's dependencies on and have all of it built twice.)
 
-use crate::front::{Answer, RowSet};
+use crate::front::{RowSet, StatementResult};
 use model::msgpack::Reader;
 use model::{Result, Value};
 
@@ -87,7 +87,7 @@ fn record(head: &str, words: &[&str], block: &[&str]) -> Record {
 }
 
 /// Describes how a result differs from the expected one; None when it matches.
-pub fn difference(record: &Record, answer: &Result<Answer>) -> Option<String> {
+pub fn difference(record: &Record, answer: &Result<StatementResult>) -> Option<String> {
     match (&record.expected, answer) {
         (Expected::Error(pattern), Err(error)) => {
             let is_meant = error.message.contains(pattern.as_str()) || error.code.name() == pattern;
@@ -96,10 +96,10 @@ pub fn difference(record: &Record, answer: &Result<Answer>) -> Option<String> {
         (Expected::Error(_), Ok(_)) => Some("no error was raised".into()),
         (_, Err(error)) => Some(format!("{}: {error}", error.code.name())),
         (Expected::Ok, Ok(_)) => None,
-        (Expected::Count(wanted), Ok(Answer::Count(found))) => {
+        (Expected::Count(wanted), Ok(StatementResult::Count(found))) => {
             (wanted != found).then(|| format!("{found} rows were changed, not {wanted}"))
         }
-        (Expected::Rows { lines, sort }, Ok(Answer::Rows(set))) => compare(lines, *sort, set),
+        (Expected::Rows { lines, sort }, Ok(StatementResult::Rows(set))) => compare(lines, *sort, set),
         (expected, Ok(answer)) => Some(format!("{answer:?} is not a result of the kind {expected:?}")),
     }
 }
@@ -175,14 +175,14 @@ mod tests {
         assert_eq!(records.iter().map(|r| r.line).collect::<Vec<_>>(), [3, 11, 17, 20]);
         assert_eq!(records[0].sql, "CREATE TABLE t\n  (a)");
         let mut rows = Vec::new();
-        Value::Array(vec![Value::Integer(1), Value::Text(String::new())]).write_shown(&mut rows);
-        Value::Array(vec![Value::Integer(2), Value::Text("b".into())]).write_shown(&mut rows);
-        let answer = Ok(Answer::Rows(RowSet { columns: Vec::new(), rows, count: 2 }));
+        Value::Array(vec![Value::Integer(1), Value::Text(String::new())]).write_external(&mut rows);
+        Value::Array(vec![Value::Integer(2), Value::Text("b".into())]).write_external(&mut rows);
+        let answer = Ok(StatementResult::Rows(RowSet { columns: Vec::new(), rows, count: 2 }));
         assert_eq!(difference(&records[1], &answer), None);
         assert!(difference(&records[0], &Err(Error::internal("x"))).is_some());
-        assert_eq!(difference(&records[2], &Ok(Answer::Count(3))), None);
-        assert!(difference(&records[2], &Ok(Answer::Count(2))).is_some());
+        assert_eq!(difference(&records[2], &Ok(StatementResult::Count(3))), None);
+        assert!(difference(&records[2], &Ok(StatementResult::Count(2))).is_some());
         assert_eq!(difference(&records[3], &Err(Error::new(Code::Internal, "no such thing here"))), None);
-        assert!(difference(&records[3], &Ok(Answer::Count(2))).is_some());
+        assert!(difference(&records[3], &Ok(StatementResult::Count(2))).is_some());
     }
 }

@@ -3,7 +3,7 @@
 use crate::cluster::{Bound, ScanRequest, TupleBatch};
 use ::catalog::{RowWork, TableWork};
 use model::msgpack::{Reader, write_array_len, write_uint};
-use model::program::Surroundings;
+use model::program::EvalContext;
 use model::{BucketId, Code, Error, Result, Table, TableId, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ fn compare_keys(a: &[Value], b: &[Value]) -> Ordering {
 /// A row's values, as conditions read them.
 struct Row<'a>(&'a [Value]);
 
-impl Surroundings for Row<'_> {
+impl EvalContext for Row<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         self.0.get(position).cloned().ok_or_else(|| Error::internal("a row is shorter than its table"))
     }

@@ -6,20 +6,20 @@ mod task_index;
 use model::{Code, Result};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tasks::rules::{self, Failure, Interruption, Store};
-use tasks::{Agenda, Home, Id, Policy, SECOND, State, Submission, Task, Worker};
+use tasks::rules::{self, Interruption, TaskFailure, TaskStore};
+use tasks::{KeyLocation, SECOND, Submission, Task, TaskId, TaskIndex, TaskPolicy, TaskState, Worker};
 
 const BUCKETS: u32 = 4;
 
 /// Every write is acknowledged at once.
 struct Master {
-    rows: BTreeMap<Id, Task>,
-    agenda: Agenda,
+    rows: BTreeMap<TaskId, Task>,
+    agenda: TaskIndex,
     now_us: i64,
     random: i64,
 }
 
-impl Store for Master {
+impl TaskStore for Master {
     fn now_us(&self) -> i64 {
         self.now_us
     }
@@ -29,7 +29,7 @@ impl Store for Master {
         self.random
     }
 
-    fn get(&mut self, id: Id) -> Result<Option<Task>> {
+    fn get(&mut self, id: TaskId) -> Result<Option<Task>> {
         Ok(self.rows.get(&id).cloned())
     }
 
@@ -40,7 +40,7 @@ impl Store for Master {
             let mut tuple = Vec::new();
             new.write_tuple(&mut tuple)?;
             self.rows.insert(new.id(), Task::from_tuple(&tuple)?);
-            if new.state == State::Waiting && new.at_us == 0 {
+            if new.state == TaskState::Waiting && new.at_us == 0 {
                 self.agenda.offer(new);
             }
         }
@@ -54,7 +54,7 @@ impl Store for Master {
 
 impl Master {
     fn new() -> Master {
-        let mut master = Master { rows: BTreeMap::new(), agenda: Agenda::new(BUCKETS), now_us: SECOND, random: 1 };
+        let mut master = Master { rows: BTreeMap::new(), agenda: TaskIndex::new(BUCKETS), now_us: SECOND, random: 1 };
         master.read_all();
         master
     }
@@ -64,12 +64,12 @@ impl Master {
         let Some((bucket, behind)) = self.agenda.next_unread() else { return false };
         let row = self.rows.values().find(|task| task.id() > behind && task.id().bucket(BUCKETS) == bucket);
         self.agenda.load(bucket, row);
-        row.filter(|task| task.state == State::Waiting && task.at_us == 0).inspect(|task| self.agenda.offer(task));
+        row.filter(|task| task.state == TaskState::Waiting && task.at_us == 0).inspect(|task| self.agenda.offer(task));
         true
     }
 
     fn read_all(&mut self) {
-        self.agenda.own(|_| true);
+        self.agenda.set_owned_buckets(|_| true);
         while self.read_one() {}
     }
 
@@ -77,8 +77,8 @@ impl Master {
         options["task"] = "t".into();
         let (submission, random) = (Submission::read(&packed(&options)).unwrap(), [0, self.random()]);
         let task = submission.into_task(
-            &Policy::default(),
-            Some(Home { table: 1, hash: key, scope: key }),
+            &TaskPolicy::default(),
+            Some(KeyLocation { table: 1, hash: key, scope: key }),
             1,
             self.now_us,
             random,
@@ -92,18 +92,18 @@ impl Master {
     }
 
     fn complete(&mut self, task: &Task) -> Task {
-        rules::complete(self, task, rules::unclaimed(task), vec![0xc0]).unwrap()
+        rules::complete(self, task, rules::as_unclaimed_attempt(task), vec![0xc0]).unwrap()
     }
 
     fn next(&mut self) -> Option<Task> {
         let mut offers = std::iter::from_fn(|| self.agenda.pick(|_, _| true, |_| 0));
-        offers.find_map(|offer| self.rows.get(&offer.id).filter(|task| offer.holds_for(task)).cloned())
+        offers.find_map(|offer| self.rows.get(&offer.id).filter(|task| offer.matches(task)).cloned())
     }
 
     /// Whether a row still exists after this many more seconds.
     fn keeps(&mut self, task: &Task, seconds: i64) -> bool {
         self.now_us += seconds * SECOND;
-        rules::age(self, self.rows[&task.id()].clone()).unwrap().is_some()
+        rules::apply_timers(self, self.rows[&task.id()].clone()).unwrap().is_some()
     }
 }
 
@@ -123,11 +123,11 @@ fn the_table_has_a_column_for_each_field_of_a_row() {
 fn retries_back_off_from_a_second_to_an_hour_and_dead_tasks_are_kept_for_a_week() {
     let mut master = Master::new();
     let (mut task, mut pauses) = (master.submit(1, json!({})).unwrap(), Vec::new());
-    while task.state == State::Waiting {
+    while task.state == TaskState::Waiting {
         pauses.push((task.at_us - master.now_us) / SECOND);
-        task = rules::fail(&mut master, &task, rules::unclaimed(&task), &Failure::default()).unwrap();
+        task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), &TaskFailure::default()).unwrap();
     }
-    assert_eq!((task.state, task.attempt, pauses[1]), (State::Dead, 10, 1));
+    assert_eq!((task.state, task.attempt, pauses[1]), (TaskState::Dead, 10, 1));
     assert!(pauses.is_sorted() && (2_880..=3_600).contains(&pauses[9]), "{pauses:?}");
     assert!(master.keeps(&task, 7 * 86_400 - 1) && !master.keeps(&task, 1));
 }
@@ -157,11 +157,11 @@ fn a_task_runs_alone_after_two_crashes_and_is_dead_after_the_third() {
     let mut master = Master::new();
     let mut task = master.submit(1, json!({"attempts": 1})).unwrap();
     for is_suspect in [false, false, true] {
-        assert_eq!((task.state, task.is_suspect()), (State::Waiting, is_suspect));
+        assert_eq!((task.state, task.is_suspect()), (TaskState::Waiting, is_suspect));
         let started = master.start(&task);
-        task = rules::interrupt(&mut master, &started, Interruption::WorkerGone).unwrap();
+        task = rules::interrupt(&mut master, &started, Interruption::WorkerDied).unwrap();
     }
-    assert_eq!((task.state, task.token()), (State::Dead, None));
+    assert_eq!((task.state, task.token()), (TaskState::Dead, None));
 }
 
 #[test]
@@ -170,14 +170,15 @@ fn a_claim_that_reached_no_worker_is_fully_undone() {
     let task = master.submit(1, json!({"semantics": "at_most_once"})).unwrap();
     let token = master.start(&task).token().unwrap();
     assert_eq!(master.agenda.claimed_under(token.nonce), Ok(vec![token]));
-    rules::unstart(&mut master, token).unwrap();
+    rules::undo_start(&mut master, token).unwrap();
     assert_eq!(master.next(), Some(task));
 }
 
 #[test]
 fn a_follow_up_is_not_deleted_while_it_may_be_delivered_again() {
     let mut master = Master::new();
-    let outgoing = Task { state: State::Outgoing, ..Task::default() }.with_link(Some(Id { home: 1, number: 2 }));
+    let outgoing =
+        Task { state: TaskState::Outgoing, ..Task::default() }.with_link(Some(TaskId { home: 1, number: 2 }));
     rules::deliver(&mut master, &outgoing).unwrap();
     let task = master.next().unwrap();
     master.complete(&task);
@@ -192,15 +193,15 @@ fn a_follow_up_is_not_deleted_while_it_may_be_delivered_again() {
 fn a_postponed_attempt_is_not_counted_and_does_not_increase_the_backoff() {
     let mut master = Master::new();
     let mut task = master.submit(1, json!({"attempts": 2})).unwrap();
-    let later = Failure { retry_after_ms: Some(0), is_postponed: true, ..Failure::default() };
-    let failure = Failure { message: "no".into(), ..Failure::default() };
+    let later = TaskFailure { retry_after_ms: Some(0), is_postponed: true, ..TaskFailure::default() };
+    let failure = TaskFailure { message: "no".into(), ..TaskFailure::default() };
     for failure in std::iter::repeat_n(&later, 20).chain([&failure]) {
-        task = rules::fail(&mut master, &task, rules::unclaimed(&task), failure).unwrap();
+        task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), failure).unwrap();
     }
-    assert_eq!((task.state, task.attempt, (task.at_us - master.now_us) / SECOND), (State::Waiting, 21, 1));
-    task = rules::fail(&mut master, &task, rules::unclaimed(&task), &failure).unwrap();
+    assert_eq!((task.state, task.attempt, (task.at_us - master.now_us) / SECOND), (TaskState::Waiting, 21, 1));
+    task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), &failure).unwrap();
     let failed: Vec<u32> = task.details.as_ref().unwrap().errors.iter().map(|failed| failed.attempt).collect();
-    assert_eq!((task.state, failed), (State::Dead, vec![21, 22]));
+    assert_eq!((task.state, failed), (TaskState::Dead, vec![21, 22]));
     assert_eq!(rules::retry(&mut master, &task).unwrap().attempts_max, 2);
 }
 
@@ -209,18 +210,18 @@ fn a_cancelling_task_becomes_cancelled_however_its_attempt_ends() {
     type End = fn(&mut Master, &Task) -> Result<()>;
     let ends: [End; 4] = [
         |master, task| rules::interrupt(master, task, Interruption::Released).map(drop),
-        |master, task| rules::interrupt(master, task, Interruption::WorkerGone).map(drop),
-        |master, task| rules::fail(master, task, task.clone(), &Failure::default()).map(drop),
-        |master, task| rules::unstart(master, task.token().unwrap()),
+        |master, task| rules::interrupt(master, task, Interruption::WorkerDied).map(drop),
+        |master, task| rules::fail(master, task, task.clone(), &TaskFailure::default()).map(drop),
+        |master, task| rules::undo_start(master, task.token().unwrap()),
     ];
     for end in ends {
         let mut master = Master::new();
         let task = master.submit(1, json!({})).unwrap();
         let started = master.start(&task);
         let marked = rules::begin_cancel(&mut master, &started).unwrap();
-        assert_eq!(marked.state, State::Running);
+        assert_eq!(marked.state, TaskState::Running);
         end(&mut master, &marked).unwrap();
-        assert_eq!((master.rows[&task.id()].state, master.rows[&task.id()].token()), (State::Cancelled, None));
+        assert_eq!((master.rows[&task.id()].state, master.rows[&task.id()].token()), (TaskState::Cancelled, None));
     }
 }
 
@@ -231,13 +232,14 @@ fn follow_ups_for_an_ordered_queue_are_delivered_in_order_even_after_a_failover(
     master.agenda.configure(&settings);
     master.read_all();
     let task = |number| Task { home: 1, number, queue: Some("line".into()), ..Task::default() };
-    rules::follow_ups(&mut master, Id { home: 2, number: 0 }, &(0..30).map(task).collect::<Vec<_>>()).unwrap();
-    master.agenda = Agenda::new(BUCKETS);
+    rules::submit_follow_ups(&mut master, TaskId { home: 2, number: 0 }, &(0..30).map(task).collect::<Vec<_>>())
+        .unwrap();
+    master.agenda = TaskIndex::new(BUCKETS);
     master.agenda.configure(&settings);
     master.read_all();
     for number in 1..30 {
-        let due = master.agenda.errands.take(master.now_us, usize::MAX);
-        let may_leave = |id: &Id| master.agenda.followers(&master.rows[id], 0).unwrap().is_some();
+        let due = master.agenda.deliveries.take(master.now_us, usize::MAX);
+        let may_leave = |id: &TaskId| master.agenda.next_deliveries(&master.rows[id], 0).unwrap().is_some();
         let [first] = due.into_iter().filter(may_leave).collect::<Vec<_>>()[..] else { panic!("not one is the first") };
         assert_eq!(master.rows[&first].link_number, Some(number));
         rules::unlink(&mut master, first).unwrap();

@@ -4,12 +4,12 @@ use crate::{Master, packed};
 use model::temporal::{format_timestamp, parse_timestamp};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tasks::schedule::{Next, Plan};
-use tasks::{Policy, SECOND, Schedule};
+use tasks::schedule::{NextCheck, ScheduleRunner};
+use tasks::{SECOND, Schedule, TaskPolicy};
 
-fn plan(mut options: Value) -> model::Result<Plan> {
+fn plan(mut options: Value) -> model::Result<ScheduleRunner> {
     options["task"] = "t".into();
-    Plan::new("s", Schedule::read(&packed(&options), 1, 0)?.into(), None)
+    ScheduleRunner::new("s", Schedule::read(&packed(&options), 1, 0)?.into(), None)
 }
 
 /// The next three periods, in UTC.
@@ -87,7 +87,9 @@ fn fired_by(line: &str, missed: &str, clock: &[i64]) -> Vec<i64> {
     for seconds in clock {
         master.now_us = seconds * SECOND;
         loop {
-            while matches!(plan.fire(&mut master, &Policy::default()), Ok(Next::At(at_us)) if at_us <= master.now_us) {}
+            while matches!(plan.fire(&mut master, &TaskPolicy::default()), Ok(NextCheck::At(at_us)) if at_us <= master.now_us)
+            {
+            }
             let Some(task) = master.next() else { break };
             assert_eq!(master.next(), None, "two periods overlap");
             minutes.push(parse_timestamp(&master.complete(&task).idempotency_key.unwrap()[2..]).unwrap() / SECOND / 60);
@@ -134,7 +136,7 @@ fn a_clock_that_was_far_behind_repeats_no_period_when_it_is_corrected() {
 
 #[test]
 fn the_status_shows_runs_skipped_periods_and_their_cause() {
-    let (mut plan, mut master, usual) = (plan(json!({"every": 60})).unwrap(), Master::new(), Policy::default());
+    let (mut plan, mut master, usual) = (plan(json!({"every": 60})).unwrap(), Master::new(), TaskPolicy::default());
     for minute in [1, 2, 5] {
         master.now_us = minute * 60 * SECOND;
         plan.fire(&mut master, &usual).unwrap();
@@ -149,7 +151,7 @@ fn the_status_shows_runs_skipped_periods_and_their_cause() {
     (plan.is_paused, master.now_us) = (true, 600 * SECOND);
     plan.fire(&mut master, &usual).unwrap();
     plan.is_paused = false;
-    assert_eq!((plan.fire(&mut master, &usual), master.next()), (Ok(Next::At(660 * SECOND)), None));
+    assert_eq!((plan.fire(&mut master, &usual), master.next()), (Ok(NextCheck::At(660 * SECOND)), None));
     assert_eq!(plan.status(&mut master).unwrap().problem, None);
 }
 

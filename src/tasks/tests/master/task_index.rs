@@ -4,7 +4,7 @@ use crate::{BUCKETS, Master};
 use proptest::prelude::*;
 use serde_json::json;
 use tasks::rules::{self, Interruption};
-use tasks::{Agenda, Queue, State};
+use tasks::{Queue, TaskIndex, TaskState};
 
 #[test]
 fn queues_are_served_by_weight_and_gain_no_credit_while_idle() {
@@ -22,7 +22,7 @@ fn queues_are_served_by_weight_and_gain_no_credit_while_idle() {
 fn a_clock_that_is_set_back_changes_no_order() {
     let mut master = Master::new();
     let first = master.submit(1, json!({})).unwrap();
-    (master.now_us, master.agenda) = (0, Agenda::new(BUCKETS));
+    (master.now_us, master.agenda) = (0, TaskIndex::new(BUCKETS));
     master.read_all();
     let second = master.submit(1, json!({})).unwrap();
     assert!(master.agenda.is_inherited(&first) && !master.agenda.is_inherited(&second));
@@ -34,7 +34,7 @@ fn contents(master: &mut Master) -> impl std::fmt::Debug + PartialEq + use<> {
     master.read_all();
     let mut offered: Vec<_> = std::iter::from_fn(|| master.next()).map(|task| task.id()).collect();
     offered.dedup();
-    let Agenda { timers, history, .. } = &mut master.agenda;
+    let TaskIndex { timers, history, .. } = &mut master.agenda;
     (offered, timers.take(i64::MAX, usize::MAX), history.take(i64::MAX, usize::MAX), master.agenda.bytes())
 }
 
@@ -45,10 +45,10 @@ proptest! {
         for (kind, number) in steps {
             let task = master.rows.values().cycle().nth(number.into()).cloned();
             match (kind % 10, task) {
-                (0, _) => _ = master.agenda.own(|bucket| number >> bucket & 1 == 1),
+                (0, _) => _ = master.agenda.set_owned_buckets(|bucket| number >> bucket & 1 == 1),
                 (1..=3, _) => _ = master.read_one(),
-                (4, Some(task)) if task.state == State::Waiting => _ = master.start(&task),
-                (5, Some(task)) if task.state == State::Running => {
+                (4, Some(task)) if task.state == TaskState::Waiting => _ = master.start(&task),
+                (5, Some(task)) if task.state == TaskState::Running => {
                     rules::interrupt(&mut master, &task, Interruption::Released).unwrap();
                 }
                 (6, Some(task)) => _ = rules::cancel(&mut master, task),
@@ -58,7 +58,7 @@ proptest! {
             }
         }
         let kept = contents(&mut master);
-        master.agenda = Agenda::new(BUCKETS);
+        master.agenda = TaskIndex::new(BUCKETS);
         prop_assert_eq!(kept, contents(&mut master));
     }
 }

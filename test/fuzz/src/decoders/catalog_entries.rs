@@ -1,12 +1,12 @@
 //! Fuzzes sequences of catalog log entries, applied to a cluster with two instances and a table.
 
 use crate::harness::{joined, parts};
-use catalog::{Entry, Guard, InstanceState, Newcomer, Op, Part, State, TierSpec};
+use catalog::{Entry, Guard, InstanceState, JoiningInstance, Op, State, StatePart, TierSpec};
 use model::program::Step;
 use model::{
     Alteration, Check, Column, ColumnType, Format, Generated, Index, Program, SchemaChange, Sequence, Value, View,
 };
-use replication::Kept;
+use replication::MemberPosition;
 use sharding::BucketRange;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,21 +28,21 @@ pub fn run(data: &[u8]) {
     }
 }
 
-pub(super) fn newcomer(number: u8) -> Newcomer {
-    Newcomer {
+pub(super) fn joining_instance(number: u8) -> JoiningInstance {
+    JoiningInstance {
         name: format!("i{number}").into(),
         uuid: format!("00000000-0000-0000-0000-0000000000{number:02}"),
         address: format!("127.0.0.1:{}", 3300 + u16::from(number)),
         failure_domain: BTreeMap::from([("dc".to_owned(), "a".to_owned())]),
         lost_power: false,
         labels: Default::default(),
-        succeeds: None,
-        reads: Format::NEWEST,
+        predecessor: None,
+        max_format: Format::NEWEST,
     }
 }
 
 pub(super) fn online(number: u8) -> Op {
-    Op::SetInstanceState { instance: newcomer(number).name, incarnation: 1, state: InstanceState::Online }
+    Op::SetInstanceState { instance: joining_instance(number).name, incarnation: 1, state: InstanceState::Online }
 }
 
 fn prepare(change: SchemaChange) -> Op {
@@ -50,9 +50,9 @@ fn prepare(change: SchemaChange) -> Op {
 }
 
 /// The operations that create a cluster of two instances with a table.
-fn beginning() -> Vec<Op> {
+fn initial_ops() -> Vec<Op> {
     let tier = TierSpec { name: "default".into(), replication_factor: 1, bucket_count: 30, can_vote: true };
-    let instance = newcomer(1);
+    let instance = joining_instance(1);
     let id = "3a1f0c52-9c3e-4c0f-8b8e-000000000001".to_owned();
     let mut table = super::tables::things();
     table.columns[0].generated = Some(Generated::Identity { sequence: Sequence::default(), always: false });
@@ -60,13 +60,13 @@ fn beginning() -> Vec<Op> {
     let master = |replicaset: &str, instance| Op::SetMaster {
         replicaset: replicaset.into(),
         term: 1,
-        master: Some(newcomer(instance).name),
+        master: Some(joining_instance(instance).name),
         kept: None,
     };
     vec![
         Op::Bootstrap { cluster: "test".into(), id, instance, tier, settings: BTreeMap::new() },
         online(1),
-        Op::Join { instance: newcomer(2), tier: "default".into(), replaces: None },
+        Op::Join { instance: joining_instance(2), tier: "default".into(), replaces: None },
         online(2),
         master("default_2", 2),
         Op::AssignBuckets { tier: "default".into(), owners: vec![(BucketRange::new(1, 30), "default_1".into())] },
@@ -77,7 +77,7 @@ fn beginning() -> Vec<Op> {
 
 pub fn state() -> State {
     let mut state = State::default();
-    for (at, op) in beginning().into_iter().enumerate() {
+    for (at, op) in initial_ops().into_iter().enumerate() {
         state.apply(at as u64 + 1, &Entry::new(op));
     }
     assert!(state.schema.tables.contains_key("things"), "{state:#?}");
@@ -97,23 +97,23 @@ pub fn seeds() -> Vec<Vec<u8>> {
         version: 0,
     };
     let index = Index { id: 0, name: "x".into(), columns: vec![1], unique: false };
-    let kept = Kept::new(1, [(1, 7), (2, 9)].into_iter().collect());
+    let kept = MemberPosition::new(1, [(1, 7), (2, 9)].into_iter().collect());
     let (buckets, from, to) = (BucketRange::new(1, 5), "default_1".into(), "default_2".into());
     let mut column = Column::new("more", ColumnType::Text, true);
     column.default = Some(Value::Text("x".into()));
     let ops = [
-        Op::HandOver { replicaset: "default_1".into(), to: newcomer(2).name },
+        Op::HandOver { replicaset: "default_1".into(), to: joining_instance(2).name },
         Op::SetMaster { replicaset: "default_1".into(), term: 2, master: None, kept: Some(kept) },
         Op::SetInSync {
             replicaset: "default_1".into(),
             term: 1,
-            in_sync: BTreeSet::from([newcomer(1).name]),
+            in_sync: BTreeSet::from([joining_instance(1).name]),
             promised: BTreeMap::new(),
         },
-        Op::Expel { instance: newcomer(2).name },
-        Op::Recover { lost: BTreeSet::from([newcomer(2).name]) },
-        Op::Renumber { instance: newcomer(2), tier: "default".into(), forgets: 2 },
-        Op::UpdateAddress { instance: newcomer(1).name, incarnation: 1, address: "h:1".into() },
+        Op::Expel { instance: joining_instance(2).name },
+        Op::Recover { lost: BTreeSet::from([joining_instance(2).name]) },
+        Op::Renumber { instance: joining_instance(2), tier: "default".into(), old_raft_id: 2 },
+        Op::UpdateAddress { instance: joining_instance(1).name, incarnation: 1, address: "h:1".into() },
         Op::SetWeight { replicaset: "default_1".into(), weight: 3 },
         Op::PutSetting { name: "min_in_sync".into(), value: Value::Integer(2) },
         Op::MoveStart { tier: "default".into(), buckets, from, to },
@@ -133,7 +133,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds: Vec<Vec<u8>> = ops
         .into_iter()
         .map(|op| {
-            let guard = Guard::Part { part: Part::Schema, version: 8 };
+            let guard = Guard::Part { part: StatePart::Schema, version: 8 };
             joined([
                 encode(op.clone(), Guard::None),
                 encode(Op::SchemaCommit { id: 9 }, Guard::None),
@@ -141,7 +141,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             ])
         })
         .collect();
-    for sequence in super::stories::all().into_iter().chain([beginning()]) {
+    for sequence in super::stories::all().into_iter().chain([initial_ops()]) {
         seeds.push(joined(sequence.into_iter().map(|op| encode(op, Guard::None))));
     }
     seeds

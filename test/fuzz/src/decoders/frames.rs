@@ -2,11 +2,11 @@
 
 use model::msgpack::write_array_len;
 use model::{Code, Error};
-use wire::batch::{BatchArgs, answers, operations};
-use wire::frame::{self, Answer, Frame};
+use wire::batch::{BatchArgs, operations, split_results};
+use wire::frame::{self, Frame, ResponseBody};
 use wire::greeting::{self, GREETING_BYTES};
-use wire::inbound::{Arrival, Inbound};
-use wire::parts::{self, Part, RequestId, Requests};
+use wire::inbound::{Inbound, InboundItem};
+use wire::parts::{self, RequestAssembler, RequestId, RequestPart};
 
 /// The frame size limit. It is small so that oversized frames are tested too.
 const FRAME_BYTES_MAX: usize = 4096;
@@ -17,17 +17,17 @@ pub fn run(data: &[u8]) {
         let _ = greeting::read(greeting);
     }
     let mut inbound = Inbound::new(FRAME_BYTES_MAX);
-    let mut requests = Requests::default();
+    let mut requests = RequestAssembler::default();
     while !rest.is_empty() {
-        let buffer = inbound.room();
+        let buffer = inbound.free_space();
         let count = buffer.len().min(usize::from(*piece) * 8 + 1).min(rest.len());
         buffer[..count].copy_from_slice(&rest[..count]);
         rest = &rest[count..];
-        inbound.filled(count);
+        inbound.on_read(count);
         loop {
-            match inbound.arrival() {
-                Ok(Some(Arrival::Frame(frame))) => look(&frame, &mut requests),
-                Ok(Some(Arrival::TooLarge { bytes, .. })) => assert!(bytes > FRAME_BYTES_MAX),
+            match inbound.next_item() {
+                Ok(Some(InboundItem::Frame(frame))) => check_frame(&frame, &mut requests),
+                Ok(Some(InboundItem::TooLarge { bytes, .. })) => assert!(bytes > FRAME_BYTES_MAX),
                 Ok(None) => break,
                 Err(_) => return,
             }
@@ -35,15 +35,15 @@ pub fn run(data: &[u8]) {
     }
 }
 
-fn look(frame: &Frame<'_>, requests: &mut Requests) {
-    if let Ok(Answer::Values(values)) = frame.answer() {
-        let _ = answers(values);
+fn check_frame(frame: &Frame<'_>, requests: &mut RequestAssembler) {
+    if let Ok(ResponseBody::Values(values)) = frame.response() {
+        let _ = split_results(values);
     }
     let _ = frame.auth();
     let Ok((function, args)) = frame.call() else { return };
     let _ = operations(args);
-    if let Ok(Some(part)) = Part::read(args) {
-        let _ = requests.take(&part);
+    if let Ok(Some(part)) = RequestPart::read(args) {
+        let _ = requests.add_part(&part);
     }
     let mut again = Vec::new();
     frame::write_call(&mut again, frame.sync, function, args);
@@ -66,11 +66,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut objects = Vec::new();
     write_array_len(&mut objects, 2);
     objects.extend([0x91, 1, 0xc0]);
-    frame::write_answer(&mut returned, 5, Some(&objects));
-    frame::write_answer(&mut returned, 6, None);
+    frame::write_response(&mut returned, 5, Some(&objects));
+    frame::write_response(&mut returned, 6, None);
     frame::write_error(&mut returned, 7, &Error::new(Code::WrongBucket, "bucket 7 moved").with_hint("ask again"));
-    frame::write_answer(&mut returned, 8, Some(&[0xc0; FRAME_BYTES_MAX]));
-    frame::write_answer(&mut returned, 9, None);
+    frame::write_response(&mut returned, 8, Some(&[0xc0; FRAME_BYTES_MAX]));
+    frame::write_response(&mut returned, 9, None);
     let greeted = [&[16][..], &greeting::write(&[3; 32])].concat();
     vec![calls, returned, greeted]
 }

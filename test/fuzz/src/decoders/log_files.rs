@@ -3,10 +3,10 @@
 use boot::log_file;
 
 pub fn run(data: &[u8]) {
-    if let Ok(rows) = log_file::rows(data) {
+    if let Ok(rows) = log_file::final_vclock(data) {
         // Appending bytes must never move a position back.
         let longer = [data, &[0xd5, 0x10, 0xad, 0xed]].concat();
-        if let Ok(more) = log_file::rows(&longer[..]) {
+        if let Ok(more) = log_file::final_vclock(&longer[..]) {
             assert!(rows.iter().all(|(member, row)| more.get(member).is_some_and(|last| last >= row)));
         }
     }

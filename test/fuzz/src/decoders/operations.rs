@@ -3,7 +3,7 @@
 use super::requests::{layout, row};
 use super::tables::{BUCKETS, TABLE};
 use crud::batch::{Batch, Store, Tables};
-use crud::wire::{self, Done, Verb};
+use crud::wire::{self, OpResult, Verb};
 use crud::{BucketGuard, BucketState, Layout, RowWriter};
 use model::msgpack::{Reader, write_array_len, write_str, write_uint};
 use model::{Code, Durability, Error, Result, TableId, Value};
@@ -45,7 +45,7 @@ impl Store for OneRow<'_> {
         Ok(())
     }
 
-    fn settle(&mut self) -> Result<()> {
+    fn wait_confirmed(&mut self) -> Result<()> {
         Ok(())
     }
 
@@ -87,20 +87,20 @@ pub fn run(data: &[u8]) {
     let (layout, tuple) = (layout(), row());
     let mut guard = BucketGuard::new("i1");
     let tenure = guard.set_version(7, BucketRange::new(1, BUCKETS), true).expect("it becomes the master");
-    guard.inherited(tenure);
+    guard.confirm_inherited(tenure);
     guard.set_state(BucketRange::new(1, BUCKETS), BucketState::Active);
     let (guard, tables) = (RefCell::new(guard), Things(&layout));
     let store = OneRow((has_row % 2 > 0).then_some(&tuple));
     let answers = Batch::new(store, &tables, &guard).run(&operations);
     assert_eq!(answers.ends.len(), operations.len());
     for at in 0..operations.len() {
-        wire::read_answer(&mut Reader::new(answers.get(at))).expect("every operation has an answer");
+        wire::read_response(&mut Reader::new(answers.get(at))).expect("every operation has an answer");
     }
     // Also decode the same bytes as a response, as a router does.
-    if let Ok(wire::Answer::Done(done)) = wire::read_answer(&mut Reader::new(data)) {
-        let _ = wire::read_done_rows(done);
+    if let Ok(wire::OpResponse::Done(done)) = wire::read_response(&mut Reader::new(data)) {
+        let _ = wire::read_rows_result(done);
     }
-    let _ = wire::read_done_rows(Done { first: Some(data), second: Some(data) });
+    let _ = wire::read_rows_result(OpResult { first: Some(data), second: Some(data) });
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
@@ -144,8 +144,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     transaction.extend(all[..2].concat());
     all.push(transaction);
     let mut answer = Vec::new();
-    let failures = [wire::Failure { position: 3, error: Error::new(Code::DuplicateKey, "there") }];
-    wire::write_done_rows(&mut answer, 9, &failures);
+    let failures = [wire::FailedRow { position: 3, error: Error::new(Code::DuplicateKey, "there") }];
+    wire::write_rows_result(&mut answer, 9, &failures);
     wire::write_refused(&mut answer, &Error::new(Code::WrongBucket, "it moved").with_hint("ask again"), 42);
     all.push(answer);
     all.iter().flat_map(|bytes| [[&[0], &bytes[..]].concat(), [&[1], &bytes[..]].concat()]).collect()

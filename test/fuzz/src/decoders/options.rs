@@ -1,7 +1,7 @@
 //! Fuzzes the inputs that a process reads before `box.cfg`: its options, the small files in its data folder, and
 //! discovery messages.
 
-use boot::{Address, Answer, Config, Followed, Hello, Identity};
+use boot::{Address, Config, Hello, HelloResponse, Identity, LastFollowed};
 use model::msgpack::{write_map_len, write_str};
 use model::{Format, Value};
 
@@ -15,8 +15,8 @@ pub fn run(data: &[u8]) {
     if let Ok(identity) = Identity::from_bytes(data, Format::NEWEST) {
         assert_eq!(Identity::from_bytes(&identity.to_bytes().expect("it was read"), Format::NEWEST), Ok(identity));
     }
-    let _ = Followed::from_bytes(data);
-    let _ = (rmp_serde::from_slice::<Hello>(data).is_ok(), rmp_serde::from_slice::<Answer>(data).is_ok());
+    let _ = LastFollowed::from_bytes(data);
+    let _ = (rmp_serde::from_slice::<Hello>(data).is_ok(), rmp_serde::from_slice::<HelloResponse>(data).is_ok());
     if let Some(Ok(address)) = std::str::from_utf8(data).ok().map(str::parse::<Address>) {
         assert_eq!(address.to_string().parse(), Ok(address));
     }
@@ -47,7 +47,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     write_map_len(&mut all, options.len() + 1);
     for (name, value) in &options {
         write_str(&mut all, name);
-        value.write_shown(&mut all);
+        value.write_external(&mut all);
     }
     write_str(&mut all, "failure_domain");
     write_map_len(&mut all, 1);
@@ -55,8 +55,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let config = Config::read(&all, 2).expect("good options");
     let identity = Identity::new(&config, "64d22e4d-ac92-4a23-899a-e59f34af5479".into());
     let members = config.peers.iter().cloned().collect::<std::collections::BTreeSet<_>>();
-    let rejoins = identity.anew("u2".into(), "c", members.clone());
-    let followed = Followed { term: 7, machine: 1 << 60, members: members.clone() };
+    let rejoins = identity.for_rejoin("u2".into(), "c", members.clone());
+    let followed = LastFollowed { term: 7, machine: 1 << 60, members: members.clone() };
     let hello = Hello {
         cluster: "demo".into(),
         name: "i1".into(),
@@ -64,7 +64,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         known: members.clone(),
         introduction: None,
     };
-    let answer = Answer::Member { cluster_id: "c".into(), members, name: Some("i2".into()) };
+    let answer = HelloResponse::Member { cluster_id: "c".into(), members, name: Some("i2".into()) };
     let encoded = [identity.to_bytes(), rejoins.to_bytes(), followed.to_bytes()];
     let mut seeds: Vec<Vec<u8>> = encoded.into_iter().flatten().collect();
     seeds.extend([rmp_serde::to_vec_named(&hello), rmp_serde::to_vec_named(&answer)].into_iter().flatten());

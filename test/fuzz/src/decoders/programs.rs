@@ -1,14 +1,14 @@
 //! Fuzzes the expression programs in which the catalog stores CHECK conditions and defaults.
 
 use super::tables::TYPES;
-use model::program::{Comparison, Step, Surroundings};
+use model::program::{Comparison, EvalContext, Step};
 use model::{ColumnType, Program, Result, Value, text};
 use serde::Deserialize;
 
 /// A row whose column number `n` has the type of that number.
 struct Row;
 
-impl Surroundings for Row {
+impl EvalContext for Row {
     fn column(&self, position: usize) -> Result<Value> {
         let ty = TYPES[position % TYPES.len()];
         let texts = ["7", "t", "1.25", "ab", "2013-01-31", "05:00", "64d22e4d-ac92-4a23-899a-e59f34af5479"];
@@ -39,7 +39,7 @@ pub fn run(data: &[u8]) {
         return;
     }
     if let Ok(value) = program.evaluate(&Row) {
-        value.write_shown(&mut Vec::new());
+        value.write_external(&mut Vec::new());
     }
 }
 

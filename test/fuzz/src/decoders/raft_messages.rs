@@ -2,7 +2,7 @@
 
 use crate::harness::{joined, parts};
 use cluster::{Cluster, Disk};
-use consensus::Outgoing;
+use consensus::OutgoingMessage;
 
 #[allow(dead_code, reason = "the tests of consensus use all of it")]
 #[path = "../../../../src/consensus/tests/common/mod.rs"]
@@ -28,11 +28,11 @@ pub fn run(data: &[u8]) {
 
 /// Returns the disks of node 1 as one of three voters, and as the only voter with two learners.
 fn disks() -> [Disk; 2] {
-    [[&[1, 2, 3][..], &[]], [&[1], &[2, 3]]].map(|[voters, learners]| grown(voters, learners).0)
+    [[&[1, 2, 3][..], &[]], [&[1], &[2, 3]]].map(|[voters, learners]| grow_cluster(voters, learners).0)
 }
 
 /// The disk of node 1 of a cluster that grew to these members, and the messages that it got.
-fn grown(voters: &[u64], learners: &[u64]) -> (Disk, Vec<Vec<u8>>) {
+fn grow_cluster(voters: &[u64], learners: &[u64]) -> (Disk, Vec<Vec<u8>>) {
     let (mut cluster, mut received) = (Cluster::default(), Vec::new());
     cluster.bootstrap(1);
     (2..=3).for_each(|raft_id| cluster.start(raft_id, Disk::default()));
@@ -59,7 +59,7 @@ fn settle(cluster: &mut Cluster, received: &mut Vec<Vec<u8>>) {
         for raft_id in 1..=3 {
             while cluster.ready(raft_id) || cluster.persist(raft_id) {}
         }
-        let Some((_, Outgoing { to, bytes, .. })) = cluster.queue.pop_front() else { return };
+        let Some((_, OutgoingMessage { to, bytes, .. })) = cluster.queue.pop_front() else { return };
         let _ = cluster.node(to).step(&bytes);
         received.extend((to == 1).then_some(bytes));
     }
@@ -68,7 +68,7 @@ fn settle(cluster: &mut Cluster, received: &mut Vec<Vec<u8>>) {
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (selector, (voters, learners)) in [(&[1, 2, 3][..], &[][..]), (&[1], &[2, 3])].into_iter().enumerate() {
-        let received = grown(voters, learners).1;
+        let received = grow_cluster(voters, learners).1;
         let short = received.iter().filter(|message| message.len() < 1000);
         seeds.extend(short.clone().map(|message| [vec![selector as u8], joined([message])].concat()));
         seeds.push([vec![selector as u8], joined(short)].concat());

@@ -21,7 +21,7 @@ fn values() -> Vec<Value> {
 
 fn sent(value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
-    value.write_shown(&mut out);
+    value.write_external(&mut out);
     out
 }
 
@@ -50,29 +50,29 @@ pub fn run(data: &[u8]) {
     }
     out.clear();
     if update::translate(&layout, &mut Reader::new(data), &mut out).is_ok() {
-        is_whole(&out);
+        assert_one_object(&out);
     }
     let _ = conditions::read_index(&layout, &mut Reader::new(data));
 }
 
-fn is_whole(bytes: &[u8]) {
+fn assert_one_object(bytes: &[u8]) {
     let mut reader = Reader::new(bytes);
     assert!(reader.skip().is_ok() && reader.is_empty(), "{bytes:x?} is not one object");
 }
 
 /// Checks that a written tuple is a valid row, has a key in the same bucket, and can be returned to a client.
 fn check_stored(writer: &RowWriter<'_>, bucket: u32, tuple: &[u8]) {
-    is_whole(tuple);
+    assert_one_object(tuple);
     let mut key = Vec::new();
     writer.key_of_stored(tuple, &mut key).expect("a row has a key");
     assert_eq!(crud::row::bucket_of_stored(&key), Ok(bucket));
-    for (position, cell) in writer.layout.cells.iter().enumerate() {
+    for (position, cell) in writer.layout.codecs.iter().enumerate() {
         let field = writer.layout.column(tuple, position).expect("a row has all columns");
         assert!(field == [0xc0] || cell.check_stored(field).is_ok(), "{field:x?} is no {}", cell.ty);
     }
     let mut shown = Vec::new();
     answer::write_row(writer.layout, None, tuple, &mut shown).expect("a row can be shown");
-    is_whole(&shown);
+    assert_one_object(&shown);
 }
 
 fn arguments(layout: &Layout, data: &[u8]) {
@@ -82,7 +82,7 @@ fn arguments(layout: &Layout, data: &[u8]) {
     if let (Ok(Some(rows)), Ok(Some(fields))) = (rows, fields) {
         let mut out = Vec::new();
         if answer::cut_rows(rows, Some(fields), rows, &mut out).is_ok() {
-            is_whole(&out);
+            assert_one_object(&out);
         }
     }
     if let Ok(options) = args.options() {
@@ -116,7 +116,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     write_map_len(&mut object, values.len());
     for (at, value) in values.iter().enumerate() {
         write_str(&mut object, &format!("c{at}"));
-        value.write_shown(&mut object);
+        value.write_external(&mut object);
     }
     let word = |word: &str| Value::Text(word.into());
     let list = |items: &[Value]| Value::Array(items.to_vec());
@@ -151,7 +151,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         ("return_errors", Value::Boolean(true)),
     ] {
         write_str(&mut call, option);
-        value.write_shown(&mut call);
+        value.write_external(&mut call);
     }
     seeds.push(call);
     seeds

@@ -1,11 +1,11 @@
 //! Seeds for the later formats: sequences of entries about users, roles and placement, for the cluster of
 //! `catalog_entries`.
 
-use super::catalog_entries::{newcomer, online, state};
+use super::catalog_entries::{joining_instance, online, state};
 use catalog::programs::{Archive, Manifest, ProgramChange, Release, RoleChange};
-use catalog::{Entry, Op, State, Upkeep};
+use catalog::{Entry, Op, PlacementOp, State};
 use model::access::ADMIN;
-use model::{AccessChange, Format, PlacementChange, Rights, Target, TieringChange, Value, ValueSet};
+use model::{AccessChange, Format, PlacementChange, PrivilegeTarget, Rights, TieringChange, Value, ValueSet};
 use serde_json::json;
 use sharding::BucketRange;
 use tasks::{QueueChange, Schedule};
@@ -16,7 +16,7 @@ pub fn all() -> [Vec<Op>; 3] {
 }
 
 /// Returns the catalog after a sequence. No entry may be rejected, or the fuzzer would not reach the code after it.
-pub fn told(sequence: &[Op]) -> State {
+pub fn state_after(sequence: &[Op]) -> State {
     let mut state = state();
     for op in sequence {
         state
@@ -28,7 +28,7 @@ pub fn told(sequence: &[Op]) -> State {
 }
 
 fn users() -> Vec<Op> {
-    let (name, on) = (|| "ann".to_owned(), vec![Target::Table("things".into())]);
+    let (name, on) = (|| "ann".to_owned(), vec![PrivilegeTarget::Table("things".into())]);
     let changes = [
         AccessChange::CreateRole { name: name(), can_log_in: false, verifier: None, if_not_exists: false },
         AccessChange::Grant { rights: Rights::SELECT, on: on.clone(), to: vec![name()], grantable: true },
@@ -50,7 +50,7 @@ fn roles() -> Vec<Op> {
         ProgramChange::SetQueue { name: "q".into(), change: QueueChange { paused: Some(true), ..Default::default() } },
         ProgramChange::SetSchedule { name: "s".into(), schedule: Some(Box::new(schedule)) },
         ProgramChange::SetLabels {
-            instance: newcomer(1).name,
+            instance: joining_instance(1).name,
             labels: [("a".into(), "b".into())].into(),
             are_given: false,
         },
@@ -65,13 +65,13 @@ fn placement() -> Vec<Op> {
     let rule = TieringChange::AddRule { name: "r".into(), column: "c0".into(), values, tier: "eu".into() };
     vec![
         change(PlacementChange::CreateTier { name: "eu".into(), options, if_not_exists: false }),
-        Op::Join { instance: newcomer(3), tier: "eu".into(), replaces: None },
+        Op::Join { instance: joining_instance(3), tier: "eu".into(), replaces: None },
         online(3),
-        Op::SetMaster { replicaset: "eu_1".into(), term: 1, master: Some(newcomer(3).name), kept: None },
+        Op::SetMaster { replicaset: "eu_1".into(), term: 1, master: Some(joining_instance(3).name), kept: None },
         Op::AssignBuckets { tier: "eu".into(), owners: vec![(BucketRange::new(31, 35), "eu_1".into())] },
-        Op::Upkeep(Upkeep::SetMemory { instance: newcomer(3).name, bytes: 1 << 30 }),
+        Op::Placement(PlacementOp::SetMemory { instance: joining_instance(3).name, bytes: 1 << 30 }),
         change(PlacementChange::Relocate { tables: vec!["things".into()], change: rule }),
-        Op::Upkeep(Upkeep::Expel([newcomer(2).name].into())),
+        Op::Placement(PlacementOp::Expel([joining_instance(2).name].into())),
         change(PlacementChange::CancelMove { tables: vec!["things".into()] }),
     ]
 }

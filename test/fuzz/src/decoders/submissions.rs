@@ -2,26 +2,26 @@
 
 use catalog::programs::Manifest;
 use serde_json::json;
-use tasks::schedule::Plan;
-use tasks::{Id, Policy, Schedule, Submission, Task, Token};
+use tasks::schedule::ScheduleRunner;
+use tasks::{Schedule, Submission, Task, TaskId, TaskPolicy, TaskToken};
 
 const NOW_US: i64 = 1_800_000_000_000_000;
 
 pub fn run(data: &[u8]) {
     if let Ok(submission) = Submission::read(data) {
-        let (task, mut tuple) = (submission.into_task(&Policy::default(), None, 1, NOW_US, [1, 2]), Vec::new());
+        let (task, mut tuple) = (submission.into_task(&TaskPolicy::default(), None, 1, NOW_US, [1, 2]), Vec::new());
         task.write_tuple(&mut tuple).expect("a task can be written");
-        tasks::shown::whole(&task, true, None);
+        tasks::shown::encode_full(&task, true, None);
         assert_eq!(Task::from_tuple(&tuple), Ok(task));
     }
     if let Ok(schedule) = Schedule::read(data, 1, NOW_US) {
-        assert!(Plan::new("s", schedule.into(), None).expect("it was read").period_after(NOW_US) > NOW_US);
+        assert!(ScheduleRunner::new("s", schedule.into(), None).expect("it was read").period_after(NOW_US) > NOW_US);
     }
     if let Ok(manifest) = Manifest::read(data, NOW_US) {
-        let _ = manifest.config.with(None, &[0x80]).map(|config| crud::json::shown(&config.shown()));
+        let _ = manifest.config.with(None, &[0x80]).map(|config| crud::json::display_text(&config.pack_masked()));
     }
     if let Ok(text) = std::str::from_utf8(data) {
-        let _ = (Id::parse(text), Token::parse(text, "c"));
+        let _ = (TaskId::parse(text), TaskToken::parse(text, "c"));
     }
 }
 

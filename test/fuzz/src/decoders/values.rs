@@ -1,7 +1,7 @@
 //! Fuzzes the decoding of values of every type, from MessagePack and from text.
 
 use super::tables::TYPES;
-use crud::cell::Cell;
+use crud::cell::ColumnCodec;
 use model::msgpack::Reader;
 use model::{ColumnType, Value, json, text};
 use sharding::KeyHasher;
@@ -13,7 +13,7 @@ pub fn run(data: &[u8]) {
     if let Ok(value) = Value::read(&mut reader) {
         skipped.skip().expect("a value is an object");
         assert_eq!(reader.rest(), skipped.rest());
-        come_back(&value);
+        check_round_trip(&value);
         hash(&value, data);
         write(&value, data, ty);
     }
@@ -24,11 +24,11 @@ pub fn run(data: &[u8]) {
 
 fn shown(value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
-    value.write_shown(&mut out);
+    value.write_external(&mut out);
     out
 }
 
-fn come_back(value: &Value) {
+fn check_round_trip(value: &Value) {
     let bytes = shown(value);
     let back = Value::read(&mut Reader::new(&bytes)).expect("what was written can be read");
     assert_eq!(shown(&back), bytes);
@@ -47,10 +47,10 @@ fn hash(value: &Value, data: &[u8]) {
 /// Checks that the fast and slow paths into a column store the same value, and that it is valid for the column.
 fn write(value: &Value, data: &[u8], ty: ColumnType) {
     let mut out = Vec::new();
-    let written = Cell::new(ty).write(&mut Reader::new(data), &mut out);
+    let written = ColumnCodec::new(ty).write(&mut Reader::new(data), &mut out);
     let kept = match value {
         Value::Text(text) if ty == ColumnType::Varbinary => Ok(Value::Bytes(text.clone().into_bytes())),
-        Value::Text(text) if model::text::is_read_in_statements(ty) => model::text::read(text, ty),
+        Value::Text(text) if model::text::is_parsed_only_in_sql(ty) => model::text::read(text, ty),
         _ => value.clone().coerce(ty),
     };
     if value.is_null() || matches!(value, Value::Array(_)) {
@@ -64,7 +64,7 @@ fn write(value: &Value, data: &[u8], ty: ColumnType) {
         kept.write_stored(&mut wanted);
         let wanted = Value::read_stored(&mut Reader::new(&wanted), ty).expect("what was written can be read");
         assert_eq!(shown(&stored), shown(&wanted), "{value:?} as {ty}");
-        Cell::new(ty).check_stored(&out).expect("what was written is a value of the column");
+        ColumnCodec::new(ty).check_stored(&out).expect("what was written is a value of the column");
     }
 }
 
@@ -76,13 +76,13 @@ fn read(text: &str, ty: ColumnType) {
         assert_eq!(shown(&back), shown(&value), "{text:?} as {ty}");
     }
     if json::is_json(text) {
-        let _ = (json::plain(text.trim()), json::field(text, "a"), json::item(text, -1));
+        let _ = (json::unquote(text.trim()), json::field(text, "a"), json::item(text, -1));
         json::items(text, &mut |item| assert!(json::is_json(item), "{item:?} in {text:?}"));
     }
     let mut packed = Vec::new();
     if crud::json::pack(text, &mut packed).is_ok() {
         assert_eq!(Reader::new(&packed).raw(), Ok(&packed[..]), "{text:?}");
-        let _ = crud::json::shown(&packed).map(|again| assert!(json::is_json(&again), "{again:?} of {text:?}"));
+        let _ = crud::json::display_text(&packed).map(|again| assert!(json::is_json(&again), "{again:?} of {text:?}"));
     }
 }
 

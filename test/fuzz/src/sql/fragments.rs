@@ -1,7 +1,7 @@
 //! Fuzzes query fragments as a storage receives them: decodes a request with a plan and runs it.
 
 use futures::FutureExt;
-use sql::cluster::{Cluster, Frames};
+use sql::cluster::{Cluster, FragmentFrames};
 use sql::engine::{Engine, Limits, QueryInput, runtime};
 use sql::front::{Statement, parse};
 use sql::stop::Stop;
@@ -63,7 +63,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         storing.lock().unwrap_or_else(PoisonError::into_inner).push(request.clone());
         let engine = engine.clone();
         let answer = async move { engine.run_fragment(cluster, request, Stop::default()).await };
-        answer.map(|frames| frames.map(|frames| Box::new(frames) as Box<dyn Frames>)).boxed()
+        answer.map(|frames| frames.map(|frames| Box::new(frames) as Box<dyn FragmentFrames>)).boxed()
     };
     let storage = Storage::new(super::cluster().with_runner(Arc::new(runner)));
     for text in QUERIES {

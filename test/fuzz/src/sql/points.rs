@@ -5,7 +5,7 @@ use crud::wire::Op;
 use model::msgpack::Reader;
 use model::{Distribution, Value};
 use sql::cluster::Schema;
-use sql::front::point::{BoundPlan, Outcome, recognise};
+use sql::front::point::{BindOutcome, BoundPlan, recognise};
 use sql::front::{is_simple, parse};
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub fn run(data: &[u8]) {
         Distribution::Global => 0,
     };
     let mut bound = BoundPlan::default();
-    if plan.bind(params, &RowWriter::new(&plan.layout, buckets), &mut bound) != Ok(Outcome::Ready) {
+    if plan.bind(params, &RowWriter::new(&plan.layout, buckets), &mut bound) != Ok(BindOutcome::Ready) {
         return;
     }
     for at in 0..bound.len() {
@@ -50,7 +50,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     let joined = |(text, params): (&str, Vec<Value>)| {
         let mut seed = [text.as_bytes(), &[END_OF_TEXT]].concat();
-        Value::Array(params).write_shown(&mut seed);
+        Value::Array(params).write_external(&mut seed);
         seed
     };
     statements.into_iter().map(joined).collect()

@@ -3,7 +3,9 @@
 use crate::harness::{joined, parts};
 use model::{Error, Table, Value};
 use sql::cluster::TupleBatch;
-use sql::engine::decoders::{Decoder, Encoder, Frame, FrameDecoder, Request, error_frame, ship, unship};
+use sql::engine::decoders::{
+    Decoder, Encoder, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, error_frame,
+};
 use sql::engine::types::table_schema;
 use sql::testing::encode_tuple;
 use std::sync::Arc;
@@ -48,7 +50,7 @@ pub fn run(data: &[u8]) {
                 }
             }
         }
-        SHIPPED => drop(unship(data)),
+        SHIPPED => drop(decode_broadcast(data)),
         _ => {
             if let Ok(request) = Request::decode(data) {
                 assert_eq!(Request::decode(&request.encode()), Ok(request));
@@ -76,8 +78,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut encoder = Encoder::new(&schema).expect("encodable types");
     let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(7, Some("plan".into())))];
     let frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.expect("a frame")).collect();
-    let shipped = ship(&schema, &[rows]).expect("encodable rows");
-    let request = Request { shipped: [(1, Arc::new(shipped.clone()))].into(), plan: vec![7; 9], ..Request::default() };
+    let shipped = encode_broadcast(&schema, &[rows]).expect("encodable rows");
+    let request =
+        Request { broadcasts: [(1, Arc::new(shipped.clone()))].into(), plan: vec![7; 9], ..Request::default() };
     let error = error_frame(&Error::internal("it broke").with_hint("mend it"));
     vec![
         [vec![TUPLES], joined(tuples)].concat(),

@@ -12,12 +12,12 @@ pub fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let stack_bytes = if is_simple(text) { FIBER_STACK_BYTES } else { STACK_BYTES };
     std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().stack_size(stack_bytes).spawn_scoped(scope, || look(text));
+        let thread = std::thread::Builder::new().stack_size(stack_bytes).spawn_scoped(scope, || check_text(text));
         thread.expect("a thread").join().expect("no panic");
     });
 }
 
-fn look(text: &str) {
+fn check_text(text: &str) {
     let parsed = parse(text).map(|parsed| parsed.statement);
     let scanned = scan(text, &TextLimits::default());
     // Skip texts that do not round-trip: VALUES in the parentheses of a join becomes an equivalent query, and the
@@ -27,25 +27,25 @@ fn look(text: &str) {
         return;
     }
     // The rewritten tokens must scan to themselves and mean the same as the original text.
-    if let Some(completed) = scanned.ok().filter(|_| parsed.is_ok()).and_then(|scanned| written(&scanned.tokens)) {
+    if let Some(completed) = scanned.ok().filter(|_| parsed.is_ok()).and_then(|scanned| print_tokens(&scanned.tokens)) {
         let again = scan(&completed, &TextLimits::default()).expect("an accepted text is accepted again");
-        assert_eq!(written(&again.tokens).as_ref(), Some(&completed), "{text}");
+        assert_eq!(print_tokens(&again.tokens).as_ref(), Some(&completed), "{text}");
         // The printed form may exceed the limit on parentheses.
         let fits = |shown: &String| parse(shown).err().is_none_or(|error| error.code != model::Code::LimitExceeded);
         if let Some(shown) = query(&parsed).filter(fits) {
-            assert_eq!(settled(&completed), settled(&shown), "{text}");
+            assert_eq!(normalized(&completed), normalized(&shown), "{text}");
         }
     }
     // Views are stored as printed text. A view whose text cannot be parsed is rejected.
     if let Some(shown) = query(&parsed)
-        && let Some(again) = settled(&shown)
+        && let Some(again) = normalized(&shown)
     {
-        assert_eq!(settled(&again).as_ref(), Some(&again), "{text}");
+        assert_eq!(normalized(&again).as_ref(), Some(&again), "{text}");
     }
 }
 
 /// Parses and prints a query. After one such round trip the text must not change any more.
-fn settled(text: &str) -> Option<String> {
+fn normalized(text: &str) -> Option<String> {
     query(&parse(text).map(|parsed| parsed.statement))
 }
 
@@ -57,7 +57,7 @@ fn query<E>(parsed: &Result<Statement, E>) -> Option<String> {
 }
 
 /// Prints the tokens as SQL text; None if one of them has several spellings.
-fn written(tokens: &[TokenWithSpan]) -> Option<String> {
+fn print_tokens(tokens: &[TokenWithSpan]) -> Option<String> {
     let spelled = |token: &TokenWithSpan| match &token.token {
         Token::Word(word) => match word.quote_style {
             None => Some(word.value.clone()),

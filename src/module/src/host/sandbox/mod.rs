@@ -8,9 +8,9 @@
 //! | `listeners.lua` | the sockets of `socket.tcp_server`, which are handed over from one version to the next |
 //! | `sizes.lua` | an estimate of the memory that a sandbox holds |
 
-use super::lua::answer_bytes;
-use super::script::{self, Arg, COMMON, OWN, Raised, Script};
-use super::supervisor::{self, Group};
+use super::lua::return_bytes;
+use super::script::{self, Arg, COMMON, INTERNAL, LuaError, Script};
+use super::supervisor::{self, ProgramGroup};
 use super::{context, fiber, guard, lua_memory};
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
@@ -20,21 +20,21 @@ use tlua::ffi::{self as lua, lua_State};
 static MODULES: Script = Script { name: c"=picodata.modules", source: include_str!("modules.lua"), uses: &[&COMMON] };
 static C_TYPES: Script = Script { name: c"=picodata.c_types", source: include_str!("c_types.lua"), uses: &[] };
 static LISTENERS: Script =
-    Script { name: c"=picodata.listeners", source: include_str!("listeners.lua"), uses: &[&OWN] };
+    Script { name: c"=picodata.listeners", source: include_str!("listeners.lua"), uses: &[&INTERNAL] };
 static SIZES: Script = Script { name: c"=picodata.sizes", source: include_str!("sizes.lua"), uses: &[] };
 pub static LUA: Script = Script {
     name: c"=picodata.sandbox",
     source: include_str!("sandbox.lua"),
-    uses: &[&OWN, &COMMON, &MODULES, &C_TYPES, &LISTENERS, &SIZES],
+    uses: &[&INTERNAL, &COMMON, &MODULES, &C_TYPES, &LISTENERS, &SIZES],
 };
 
 /// Creates the sandbox of a group. `kind` is `role` or `procedure`.
-pub fn open(group: Group, kind: &str, name: &str) -> Result<(), Raised> {
+pub fn open(group: ProgramGroup, kind: &str, name: &str) -> Result<(), LuaError> {
     LUA.call(c"open", &[Arg::Number(group.0), kind.into(), name.into()]).map(drop)
 }
 
 /// Interrupts all programs of a sandbox and frees it. Its ports stay open until `release_ports`. Does not yield.
-pub fn close(group: Group) {
+pub fn close(group: ProgramGroup) {
     group.close();
     if let Err(raised) = LUA.call(c"close", &[Arg::Number(group.0)]) {
         log::error!("a sandbox was not freed: {}", raised.error);
@@ -49,12 +49,12 @@ pub fn release_ports(kind: &str, name: &str) {
 }
 
 /// All sandboxes with the bytes that they hold, the largest first. Yields.
-pub fn by_size() -> Result<Vec<(Group, usize)>> {
+pub fn by_size() -> Result<Vec<(ProgramGroup, usize)>> {
     let answer = LUA.call(c"sizes", &[Arg::Number(lua_memory::limit() as u64)])?;
     let mut reader = Reader::new(&answer);
     let count = reader.array_len()? / 2;
     let mut sizes =
-        (0..count).map(|_| Ok((Group(reader.uint()?), reader.uint()? as usize))).collect::<Result<Vec<_>>>()?;
+        (0..count).map(|_| Ok((ProgramGroup(reader.uint()?), reader.uint()? as usize))).collect::<Result<Vec<_>>>()?;
     sizes.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
     Ok(sizes)
 }
@@ -78,7 +78,7 @@ pub fn collect() -> Result<usize> {
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn group(l: *mut lua_State) -> c_int {
-    let Some(group) = Group::current() else { return 0 };
+    let Some(group) = ProgramGroup::current() else { return 0 };
     // SAFETY: a C call has room for 20 results.
     unsafe {
         lua::lua_pushnumber(l, group.0 as f64);
@@ -93,7 +93,7 @@ pub unsafe extern "C-unwind" fn group(l: *mut lua_State) -> c_int {
 /// As `group`.
 pub unsafe extern "C-unwind" fn task(l: *mut lua_State) -> c_int {
     // SAFETY: `l` comes from Lua.
-    unsafe { answer_bytes(l, || Ok(context::task().unwrap_or_default().into_bytes())) }
+    unsafe { return_bytes(l, || Ok(context::task().unwrap_or_default().into_bytes())) }
 }
 
 /// `core.give_way()`: see `watchdog::throttle_after_wake`.
@@ -102,7 +102,7 @@ pub unsafe extern "C-unwind" fn task(l: *mut lua_State) -> c_int {
 /// As `group`.
 pub unsafe extern "C-unwind" fn give_way(_: *mut lua_State) -> c_int {
     let _ = guard::contain(|| {
-        supervisor::give_way();
+        supervisor::throttle_after_wake();
         Ok(())
     });
     0
@@ -118,5 +118,5 @@ pub unsafe extern "C-unwind" fn check_stack(l: *mut lua_State) -> c_int {
     }
     let overflow = || Error::new(Code::LimitExceeded, "stack overflow in a recursion through gsub, sort or coroutines");
     // SAFETY: `l` comes from Lua.
-    unsafe { answer_bytes(l, || Err(overflow())) }
+    unsafe { return_bytes(l, || Err(overflow())) }
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use wire::message::{decode, encode};
 
 /// Takes tables with their new tierings, and a timeout in milliseconds; returns bytes by destination.
-pub const DOOR: &str = "picodata.peer.leavers";
+pub const ESTIMATE_RPC: &str = "picodata.peer.leavers";
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let (tierings, timeout_ms): (Vec<(TableId, Tiering)>, u64) = decode(call.args())?;
@@ -26,7 +26,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             if let Some(owner) =
                 state.placement.owner(to).filter(|_| from != to && storage.guard.borrow().is_readable(from))
             {
-                *bytes.entry(owner).or_default() += tuple.len() as u64 + meter::overhead(layout);
+                *bytes.entry(owner).or_default() += tuple.len() as u64 + meter::row_overhead(layout);
             }
             Ok(())
         };

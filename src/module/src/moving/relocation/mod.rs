@@ -9,8 +9,8 @@ use super::{check_tenure, troubles};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::node::Node;
 use crate::storage;
-use catalog::relocation::Stage;
-use catalog::{Op, Relocation, State, Upkeep};
+use catalog::relocation::RelocationStage;
+use catalog::{Op, PlacementOp, Relocation, State};
 use crud::Layout;
 use model::{Code, Error, ReplicasetName, Result};
 pub use sender::progress;
@@ -28,7 +28,7 @@ thread_local! {
 }
 
 /// This master's participation in one relocation, during one tenure.
-struct Party {
+struct Participant {
     node: &'static Node,
     id: u64,
     replicaset: ReplicasetName,
@@ -37,9 +37,10 @@ struct Party {
 
 /// Starts the relocation fiber if the catalog waits for this replicaset. Called on a master after a catalog change.
 pub(super) fn on_change(node: &'static Node, state: &State, tenure: &Tenure, replicaset: &ReplicasetName) {
-    let is_due = |relocation: &&Relocation| !IS_RUNNING.get() && state.awaited(relocation).contains(replicaset);
+    let is_due =
+        |relocation: &&Relocation| !IS_RUNNING.get() && state.pending_replicasets(relocation).contains(replicaset);
     let Some(relocation) = state.placement.relocation.as_ref().filter(is_due) else { return };
-    let participant = Party { node, id: relocation.id, replicaset: replicaset.clone(), tenure: tenure.clone() };
+    let participant = Participant { node, id: relocation.id, replicaset: replicaset.clone(), tenure: tenure.clone() };
     let spawned = fiber::spawn("pico_relocation", move || {
         participant.run();
         IS_RUNNING.set(false);
@@ -54,7 +55,7 @@ fn relocating_tables() -> Result<Vec<Arc<Layout>>> {
     Ok(sweep::sharded_tables()?.into_iter().filter(|layout| layout.table.is_relocating()).collect())
 }
 
-impl Party {
+impl Participant {
     /// Errors: `Conflict` when the relocation or the tenure is over.
     fn relocation(&self) -> Result<Relocation> {
         check_tenure(self.node, &self.tenure)?;
@@ -66,42 +67,42 @@ impl Party {
         while let Ok(relocation) = self.relocation() {
             let step = match relocation.is_undecided() {
                 true => sender::run(self),
-                false if self.node.state().awaited(&relocation).contains(&self.replicaset) => {
+                false if self.node.state().pending_replicasets(&relocation).contains(&self.replicaset) => {
                     self.clean(relocation.stage())
                 }
                 false => return,
             };
             match step {
                 Err(error) if self.relocation().is_ok_and(|now| now.is_undecided() == relocation.is_undecided()) => {
-                    self.rest(&error)
+                    self.back_off(&error)
                 }
                 _ => troubles::clear(Subject::Relocation),
             }
         }
     }
 
-    fn rest(&self, error: &Error) {
-        troubles::note(Subject::Relocation, error);
+    fn back_off(&self, error: &Error) {
+        troubles::record(Subject::Relocation, error);
         self.node.catalog.changed.wait(Deadline::after_ms(RETRY_MS));
     }
 
-    fn say_done(&self, stage: Stage, deadline: Deadline) -> Result<()> {
-        let done = Upkeep::PhaseDone { stage, replicaset: self.replicaset.clone(), tenure: self.tenure.clone() };
-        self.node.propose(Op::Upkeep(done), deadline).map(drop)
+    fn report_phase_done(&self, stage: RelocationStage, deadline: Deadline) -> Result<()> {
+        let done = PlacementOp::PhaseDone { stage, replicaset: self.replicaset.clone(), tenure: self.tenure.clone() };
+        self.node.propose(Op::Placement(done), deadline).map(drop)
     }
 
     /// Deletes the hidden copies of rows, once the scans that began before the decision have ended.
-    fn clean(&self, stage: Stage) -> Result<()> {
+    fn clean(&self, stage: RelocationStage) -> Result<()> {
         storage::get()?.await_scans()?;
         failpoint::reach("relocation.cleaning");
         receiver::exclusively(|| {
             sweep::delete(
                 &relocating_tables()?,
                 ALL_BUCKETS,
-                |layout, tuple| !layout.shows(tuple),
+                |layout, tuple| !layout.is_visible(tuple),
                 || self.relocation().map(drop),
             )
         })?;
-        self.say_done(stage, Deadline::after_ms(CALL_TIMEOUT_MS))
+        self.report_phase_done(stage, Deadline::after_ms(CALL_TIMEOUT_MS))
     }
 }

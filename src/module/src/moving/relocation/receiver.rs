@@ -1,14 +1,14 @@
 //! `picodata.peer.relocate`: stores rows received from another tier. They stay hidden until the switch.
 
 use super::CALL_TIMEOUT_MS;
-use crate::host::{Call, Deadline, Exclusive, failpoint};
+use crate::host::{Call, Deadline, FiberMutex, failpoint};
 use crate::local::memory;
 use crate::moving::sweep::Sweep;
 use crate::moving::{check_tenure, intake};
 use crate::node::{self, Node};
 use crate::replication::acks;
 use crate::storage::{self, relocating};
-use catalog::relocation::{Envelope, Gate};
+use catalog::relocation::{RelocationHeader, StaleBatchFilter};
 use crud::batch::no_such_table;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
-pub const DOOR: &str = "picodata.peer.relocate";
+pub const RELOCATE_RPC: &str = "picodata.peer.relocate";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Content<'a> {
@@ -27,8 +27,8 @@ pub(super) enum Content<'a> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Parcel<'a> {
-    pub envelope: Envelope,
+pub(super) struct RelocateRequest<'a> {
+    pub envelope: RelocationHeader,
     /// The sender's catalog version.
     pub version: u64,
     #[serde(borrow)]
@@ -36,18 +36,18 @@ pub(super) struct Parcel<'a> {
 }
 
 thread_local! {
-    static GATE: RefCell<Gate> = RefCell::default();
-    static TURN: Result<Rc<Exclusive>> = Exclusive::new("other rows from another tier");
+    static GATE: RefCell<StaleBatchFilter> = RefCell::default();
+    static WRITE_LOCK: Result<Rc<FiberMutex>> = FiberMutex::new("other rows from another tier");
 }
 
 /// Runs work that writes copies, one caller at a time.
 pub(super) fn exclusively<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
-    TURN.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
+    WRITE_LOCK.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
 }
 
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
-    let (node, args) = (node::get()?, call.copy());
-    let [Parcel { envelope, version, content }] = decode(&args)?;
+    let (node, args) = (node::get()?, call.copy_args());
+    let [RelocateRequest { envelope, version, content }] = decode(&args)?;
     node.wait_for(Deadline::after_ms(CALL_TIMEOUT_MS), "the sender's catalog", |state| {
         (state.version >= version).then_some(())
     })?;
@@ -57,7 +57,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         match content {
             Content::Wipe(sweep) => wipe(node, &envelope, sweep),
             Content::Rows(payload) => {
-                check_room(node, &envelope)?;
+                check_free_memory(node, &envelope)?;
                 intake::store(payload)?;
                 failpoint::reach("relocation.stored");
                 Ok(None)
@@ -67,19 +67,19 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&encode(&next)?)
 }
 
-fn wipe(node: &Node, envelope: &Envelope, mut sweep: Sweep) -> Result<Option<Sweep>> {
+fn wipe(node: &Node, envelope: &RelocationHeader, mut sweep: Sweep) -> Result<Option<Sweep>> {
     let (state, tables) = (node.state(), storage::get()?.tables());
     let layout = tables.get(sweep.table).ok_or_else(|| no_such_table(sweep.table))?;
     let source = |tuple: &[u8]| state.placement.owner(relocating::buckets(layout, tuple)?.0);
     let has_more =
-        sweep.delete_next(layout, |tuple| !layout.shows(tuple) && source(tuple) == Some(&envelope.from.0))?;
+        sweep.delete_next(layout, |tuple| !layout.is_visible(tuple) && source(tuple) == Some(&envelope.from.0))?;
     acks::settle().map(|()| has_more.then_some(sweep))
 }
 
-fn check_room(node: &Node, envelope: &Envelope) -> Result<()> {
+fn check_free_memory(node: &Node, envelope: &RelocationHeader) -> Result<()> {
     let quota = node.state().topology.memory_of(&envelope.to.0).unwrap_or(node.config.memtx_memory_bytes);
     let limit = governor::fill_limit(quota);
-    if memory::used()? < limit {
+    if memory::used_bytes()? < limit {
         return Ok(());
     }
     Err(Error::new(

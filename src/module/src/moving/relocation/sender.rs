@@ -1,18 +1,18 @@
 //! The source side of a relocation: sends each row to the owner of its new bucket, and sends it again whenever it
 //! changes.
 
-use super::receiver::{self, Content, Parcel};
-use super::{CALL_TIMEOUT_MS, Party, relocating_tables};
+use super::receiver::{self, Content, RelocateRequest};
+use super::{CALL_TIMEOUT_MS, Participant, relocating_tables};
 use crate::host::{Deadline, failpoint, fiber};
-use crate::moving::payload::{Payload, Reach};
+use crate::moving::payload::{Granularity, Payload};
 use crate::moving::sweep::{ALL_BUCKETS, SLICE_BYTES, Sweep};
 use crate::moving::throttle;
 use crate::moving::troubles::{self, Subject};
 use crate::replication::acks;
-use crate::storage::tracker::{RowKey, Tracker};
+use crate::storage::tracker::{ChangeTracker, RowKey};
 use crate::storage::{self, relocating};
-use catalog::relocation::{Envelope, Phase, Stage};
-use catalog::{Op, Relocation, State, Upkeep};
+use catalog::relocation::{RelocationHeader, RelocationPhase, RelocationStage};
+use catalog::{Op, PlacementOp, Relocation, State};
 use crud::Layout;
 use model::{BucketId, Code, Error, ReplicasetName, Result};
 use std::cell::Cell;
@@ -32,7 +32,7 @@ const SEALED_MS: u64 = 200;
 const DOUBLINGS_MAX: u32 = 8;
 
 thread_local! {
-    static PARCELS: Cell<u64> = const { Cell::new(0) };
+    static REQUEST_NUMBER: Cell<u64> = const { Cell::new(0) };
     static PROGRESS: Cell<Option<(u64, u64, u64)>> = const { Cell::new(None) };
 }
 
@@ -42,30 +42,30 @@ pub fn progress() -> Option<(u64, u64, u64)> {
 }
 
 struct Sender<'a> {
-    party: &'a Party,
+    participant: &'a Participant,
     /// The catalog at the start. No bucket of the destinations changes owner during a relocation.
     state: Arc<State>,
-    tracker: Rc<Tracker>,
+    tracker: Rc<ChangeTracker>,
     changed: BTreeSet<RowKey>,
     /// Rows that were read but are not confirmed as stored. They are resent in the same order, followed by newer ones.
     outbox: BTreeMap<ReplicasetName, Payload>,
 }
 
 /// Runs until the relocation is decided. After an error the copy restarts.
-pub(super) fn run(participant: &Party) -> Result<()> {
+pub(super) fn run(participant: &Participant) -> Result<()> {
     let relocation = participant.relocation()?;
     let is_settled = |state: &State| !state.placement.moves.values().any(|record| relocation.involves(&record.tier));
     participant.node.wait_for(Deadline::NEVER, "moves", |state| {
-        (is_settled(state) || undecided(participant).is_err()).then_some(())
+        (is_settled(state) || check_undecided(participant).is_err()).then_some(())
     })?;
     // Missing buckets are an error: the other tier would serve the table without their rows.
     storage::get()?.guard.borrow().check_present(ALL_BUCKETS)?;
     let (layouts, tracker) =
-        (relocating_tables()?, Tracker::new(storage::get()?, ALL_BUCKETS, relocating::destination));
+        (relocating_tables()?, ChangeTracker::new(storage::get()?, ALL_BUCKETS, relocating::destination));
     layouts.iter().for_each(|layout| tracker.watch(layout.table.id));
     tracker.await_writes(Deadline::after_ms(CALL_TIMEOUT_MS))?;
     let mut sender = Sender {
-        party: participant,
+        participant,
         state: participant.node.state(),
         tracker,
         changed: BTreeSet::new(),
@@ -77,12 +77,12 @@ pub(super) fn run(participant: &Party) -> Result<()> {
     sender.copy(&layouts)?;
     failpoint::reach("relocation.copied");
     loop {
-        let stage = sender.follow()?;
+        let stage = sender.catch_up()?;
         sender.seal(stage)?;
     }
 }
 
-fn undecided(participant: &Party) -> Result<Relocation> {
+fn check_undecided(participant: &Participant) -> Result<Relocation> {
     Some(participant.relocation()?)
         .filter(Relocation::is_undecided)
         .ok_or_else(|| Error::new(Code::Conflict, "the relocation is decided"))
@@ -103,13 +103,13 @@ impl Sender<'_> {
     }
 
     fn copy(&mut self, layouts: &[Arc<Layout>]) -> Result<()> {
-        let (node, storage) = (self.party.node, storage::get()?);
+        let (node, storage) = (self.participant.node, storage::get()?);
         let rows: u64 = layouts.iter().map(|layout| storage.row_count(layout.table.id)).sum::<Result<_>>()?;
         let (mut seen, mut sent) = (0, 0);
         for layout in layouts {
             let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, ALL_BUCKETS), true);
             while has_more {
-                undecided(self.party)?;
+                check_undecided(self.participant)?;
                 if throttle::await_turn(node, Deadline::after_ms(10 * GATHER_MS)).is_ok() {
                     let before = sent;
                     has_more = sweep.next(layout, |tuple| {
@@ -124,7 +124,7 @@ impl Sender<'_> {
                     })?;
                     throttle::spend(&node.state(), (sent - before) as usize);
                     PROGRESS.set(Some((
-                        self.party.id,
+                        self.participant.id,
                         sent,
                         (sent as f64 * rows.max(seen) as f64 / seen.max(1) as f64) as u64,
                     )));
@@ -133,7 +133,7 @@ impl Sender<'_> {
                 fiber::sleep_zero();
             }
         }
-        PROGRESS.set(Some((self.party.id, sent, sent)));
+        PROGRESS.set(Some((self.participant.id, sent, sent)));
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl Sender<'_> {
             .placement
             .owner(bucket)
             .ok_or_else(|| Error::internal(format!("bucket {bucket} has no owner")))?;
-        Ok(self.outbox.entry(owner.clone()).or_insert_with(|| Payload::new(Reach::Rows)))
+        Ok(self.outbox.entry(owner.clone()).or_insert_with(|| Payload::new(Granularity::Rows)))
     }
 
     /// Sends the changed rows, holding back payloads smaller than `bytes_min`. Returns the number of changed rows.
@@ -174,25 +174,25 @@ impl Sender<'_> {
 
     /// Sends a request to the replicaset's current master, and retries until it succeeds or the deadline passes.
     fn deliver(&self, to: &ReplicasetName, content: &Content<'_>, deadline: Deadline) -> Result<Vec<u8>> {
-        let Party { node, id, replicaset, tenure } = self.party;
+        let Participant { node, id, replicaset, tenure } = self.participant;
         let attempt = |state: &State| {
             let receiver = state.topology.tenure(to).ok_or_else(|| Error::new(Code::NoMaster, "it has no master"))?;
-            let (master, number) = (receiver.instance.clone(), PARCELS.replace(PARCELS.get() + 1));
-            let envelope = Envelope {
+            let (master, number) = (receiver.instance.clone(), REQUEST_NUMBER.replace(REQUEST_NUMBER.get() + 1));
+            let envelope = RelocationHeader {
                 relocation: *id,
                 from: (replicaset.clone(), tenure.clone()),
                 to: (to.clone(), receiver),
                 number,
             };
-            let args = encode(&[Parcel { envelope, version: state.version, content: content.clone() }])?;
-            node.request(&master, receiver::DOOR, &args, deadline.min(Deadline::after_ms(CALL_TIMEOUT_MS)))
+            let args = encode(&[RelocateRequest { envelope, version: state.version, content: content.clone() }])?;
+            node.request(&master, receiver::RELOCATE_RPC, &args, deadline.min(Deadline::after_ms(CALL_TIMEOUT_MS)))
         };
         loop {
-            undecided(self.party)?;
+            check_undecided(self.participant)?;
             match attempt(&node.state()) {
                 Err(error) if !deadline.has_passed() => {
-                    self.party
-                        .rest(&Error { message: format!("{to} does not accept rows: {}", error.message), ..error });
+                    self.participant
+                        .back_off(&Error { message: format!("{to} does not accept rows: {}", error.message), ..error });
                 }
                 answer => return answer.inspect(|_| troubles::clear(Subject::Relocation)),
             }
@@ -200,22 +200,22 @@ impl Sender<'_> {
     }
 
     /// Keeps the copy up to date until all sources have caught up.
-    fn follow(&mut self) -> Result<Stage> {
-        let (party, round) = (self.party, undecided(self.party)?.round);
+    fn catch_up(&mut self) -> Result<RelocationStage> {
+        let (party, round) = (self.participant, check_undecided(self.participant)?.round);
         // Between two seals, leave the tables open for longer than they were sealed.
         let not_before = Deadline::after_ms(if round == 0 { 0 } else { sealed_ms(round) });
         let mut rounds = 0;
         loop {
             rounds = if self.send_changes(false, 0, Deadline::NEVER)? > CHANGED_MAX { rounds + 1 } else { 0 };
-            let relocation = undecided(party)?;
-            if relocation.phase == Phase::Sealing {
+            let relocation = check_undecided(party)?;
+            if relocation.phase == RelocationPhase::Sealing {
                 return Ok(relocation.stage());
             }
             let is_due = relocation.done.get(&party.replicaset) != Some(&party.tenure) && not_before.has_passed();
             if is_due && (rounds == 0 || rounds > ROUNDS_MAX) {
                 party
-                    .say_done(relocation.stage(), Deadline::after_ms(CALL_TIMEOUT_MS))
-                    .unwrap_or_else(|error| party.rest(&error));
+                    .report_phase_done(relocation.stage(), Deadline::after_ms(CALL_TIMEOUT_MS))
+                    .unwrap_or_else(|error| party.back_off(&error));
             } else if rounds == 0 {
                 party.node.catalog.changed.wait(Deadline::after_ms(GATHER_MS));
             }
@@ -224,8 +224,8 @@ impl Sender<'_> {
 
     /// Seals the tables and sends the remaining changes. Returns only when the stage or the tenure has ended: until
     /// then the copy may still become the live data.
-    fn seal(&mut self, stage: Stage) -> Result<()> {
-        let (party, (id, round, _)) = (self.party, stage);
+    fn seal(&mut self, stage: RelocationStage) -> Result<()> {
+        let (party, (id, round, _)) = (self.participant, stage);
         let deadline = Deadline::after_ms(sealed_ms(round));
         let is_over = || !party.relocation().is_ok_and(|relocation| relocation.stage() == stage);
         let mut finish = || {
@@ -234,14 +234,15 @@ impl Sender<'_> {
             // Once the seal is lifted, writes resume and keys are no longer ready immediately.
             self.send_changes(!is_over(), 0, deadline)?;
             acks::settle()?;
-            party.say_done(stage, deadline)?;
+            party.report_phase_done(stage, deadline)?;
             party.node.wait_for(deadline, "the other sources", |_| is_over().then_some(()))
         };
-        finish().unwrap_or_else(|error| troubles::note(Subject::Relocation, &error));
+        finish().unwrap_or_else(|error| troubles::record(Subject::Relocation, &error));
         while !is_over() {
-            let reopened =
-                party.node.propose(Op::Upkeep(Upkeep::Reopen { id, round }), Deadline::after_ms(CALL_TIMEOUT_MS));
-            reopened.map_or_else(|error| party.rest(&error), drop);
+            let reopened = party
+                .node
+                .propose(Op::Placement(PlacementOp::Reopen { id, round }), Deadline::after_ms(CALL_TIMEOUT_MS));
+            reopened.map_or_else(|error| party.back_off(&error), drop);
         }
         Ok(())
     }

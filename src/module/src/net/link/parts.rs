@@ -1,11 +1,11 @@
 //! Sends large requests in parts, so that other requests can go in between. The other side reassembles a request before
 //! executing it (`host::reassembly`).
 
-use super::{Link, Outcome, Registered};
+use super::{Link, Outcome, PendingCallGuard};
 use crate::host::Deadline;
 use crate::host::clock;
 use crate::net::protocol::{self, LOG_END_PROCEDURE};
-use crate::net::{BATCH_PROCEDURE, CallError, Fate, Priority};
+use crate::net::{BATCH_PROCEDURE, CallError, Priority, RequestStatus};
 use model::{Code, Error};
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use wire::batch::{self, BatchArgs};
 use wire::parts::{self, REQUEST_BYTES_MAX, RequestId};
 
 /// The most unacknowledged parts.
-const UNDERWAY_MAX: usize = 4;
+const IN_FLIGHT_MAX: usize = 4;
 /// The size limit of one operation. It is one transaction that blocks its master, and a much longer one would make the
 /// master look dead.
 const OPERATION_BYTES_MAX: usize = 256 << 20;
@@ -40,10 +40,10 @@ fn random() -> u64 {
 
 impl Link {
     /// Whether the other side supports this protocol version.
-    pub fn reads(&self, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
+    pub fn supports(&self, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
         if self.protocol.get().is_none() {
             let answer = self.call_whole(LOG_END_PROCEDURE, &[0x90], Priority::Normal, deadline);
-            self.protocol.set(Some(protocol::read(answer)?));
+            self.protocol.set(Some(protocol::parse_version(answer)?));
         }
         Ok(self.protocol.get() >= Some(protocol))
     }
@@ -52,7 +52,7 @@ impl Link {
     ///
     /// Errors: `LimitExceeded` when it does not; any error from querying its protocol version.
     pub fn check_size(&self, bytes: usize, deadline: Deadline) -> Result<(), CallError> {
-        let max = if self.reads(protocol::PARTS, deadline)? { OPERATION_BYTES_MAX } else { super::ARGS_BYTES_MAX };
+        let max = if self.supports(protocol::PARTS, deadline)? { OPERATION_BYTES_MAX } else { super::ARGS_BYTES_MAX };
         if bytes > max { Err(CallError::not_sent(self.too_large(bytes, max))) } else { Ok(()) }
     }
 
@@ -67,14 +67,14 @@ impl Link {
     }
 
     /// Sends a large operation in a batch of its own, so that it does not delay others.
-    pub(super) fn operate_alone(&self, operation: &[u8], deadline: Deadline) -> Outcome {
+    pub(super) fn call_in_own_batch(&self, operation: &[u8], deadline: Deadline) -> Outcome {
         self.check_size(operation.len(), deadline)?;
         let mut batch = BatchArgs::default();
         batch.push(operation);
         let answer = self.call(BATCH_PROCEDURE, batch.finish(), Priority::Normal, deadline)?;
-        match batch::answers(&answer).as_deref() {
+        match batch::split_results(&answer).as_deref() {
             Ok([answer]) => Ok(answer.to_vec()),
-            _ => Err(CallError::sent(self.meaningless())),
+            _ => Err(CallError::sent(self.malformed_batch_error())),
         }
     }
 
@@ -93,7 +93,7 @@ impl Link {
         let mut bytes = Vec::new();
         while let Some(part) = parts.next() {
             let is_last = parts.len() == 0;
-            while in_flight.len() >= UNDERWAY_MAX || is_last && !in_flight.is_empty() {
+            while in_flight.len() >= IN_FLIGHT_MAX || is_last && !in_flight.is_empty() {
                 self.await_part(in_flight.pop_front())?;
             }
             bytes.clear();
@@ -107,8 +107,8 @@ impl Link {
     }
 
     /// Waits until a part is acknowledged. A failure counts as `NotSent`: nothing runs until the last part arrives.
-    fn await_part(&self, part: Option<Registered<'_>>) -> Result<(), CallError> {
+    fn await_part(&self, part: Option<PendingCallGuard<'_>>) -> Result<(), CallError> {
         let Some(part) = part else { return Ok(()) };
-        self.await_outcome(&part).map(drop).map_err(|failure| CallError { fate: Fate::NotSent, ..failure })
+        self.await_outcome(&part).map(drop).map_err(|failure| CallError { status: RequestStatus::NotSent, ..failure })
     }
 }

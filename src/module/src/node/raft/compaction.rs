@@ -10,7 +10,7 @@
 //! ```
 
 use crate::host::{Transaction, failpoint};
-use crate::node::raft::disk::{self, Head, Side};
+use crate::node::raft::disk::{self, SnapshotHead, SnapshotSlot};
 use model::Result;
 
 /// A snapshot that is being written.
@@ -18,59 +18,63 @@ pub struct Compaction {
     /// The index of the last entry that it includes.
     pub index: u64,
     bytes: Vec<u8>,
-    side: Side,
+    side: SnapshotSlot,
     /// How many chunks are written.
     written: usize,
     /// Whether it has become the current snapshot.
-    is_kept: bool,
+    is_current: bool,
 }
 
 /// The result of one compaction step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Slice {
+pub enum CompactionStep {
     Written,
     /// The new snapshot has just become the current one.
-    Kept,
+    Switched,
     Done,
 }
 
 impl Compaction {
     pub fn new(index: u64, bytes: Vec<u8>) -> Result<Self> {
-        let side = disk::catalog_head()?.map_or(Side::First, |head| head.side.other());
-        Ok(Self { index, bytes, side, written: 0, is_kept: false })
+        let side = disk::catalog_head()?.map_or(SnapshotSlot::First, |head| head.side.other());
+        Ok(Self { index, bytes, side, written: 0, is_current: false })
     }
 
     /// Runs the next step, in one transaction.
     ///
     /// Errors: Tarantool's, such as `Storage` when the disk is full. The previous snapshot stays current then, and the
     /// next attempt clears what was written.
-    pub fn go_on(&mut self) -> Result<Slice> {
+    pub fn step(&mut self) -> Result<CompactionStep> {
         let transaction = Transaction::begin()?;
-        let slice = self.slice()?;
-        if slice == Slice::Kept {
+        let slice = self.write_step()?;
+        if slice == CompactionStep::Switched {
             failpoint::reach("compact.writing");
         }
         transaction.commit()?;
-        if slice == Slice::Kept {
+        if slice == CompactionStep::Switched {
             failpoint::reach("compact.written");
         }
         Ok(slice)
     }
 
-    fn slice(&mut self) -> Result<Slice> {
-        if self.is_kept {
-            return Ok(if disk::clear_some(self.side.other())? { Slice::Done } else { Slice::Written });
+    fn write_step(&mut self) -> Result<CompactionStep> {
+        if self.is_current {
+            return Ok(if disk::clear_some(self.side.other())? {
+                CompactionStep::Done
+            } else {
+                CompactionStep::Written
+            });
         }
         if self.written == 0 && !disk::clear_some(self.side)? {
-            return Ok(Slice::Written);
+            return Ok(CompactionStep::Written);
         }
         if let Some(chunk) = disk::chunks(&self.bytes).nth(self.written) {
             disk::write_chunk(self.side, self.written, chunk)?;
             self.written += 1;
-            return Ok(Slice::Written);
+            return Ok(CompactionStep::Written);
         }
-        disk::set_catalog_head(Head { index: self.index, side: self.side })?;
-        self.is_kept = true;
-        Ok(Slice::Kept)
+        disk::set_catalog_head(SnapshotHead { index: self.index, side: self.side })?;
+        self.is_current = true;
+        Ok(CompactionStep::Switched)
     }
 }

@@ -137,16 +137,16 @@ pub fn read_state() -> Result<Vec<(StateKey, Vec<u8>)>> {
 /// One of the two slots for the catalog snapshot. One can be written while the other is current; the first row says
 /// which is current. Format 1 has only the first slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum SnapshotSlot {
     First,
     Second,
 }
 
-impl Side {
-    pub fn other(self) -> Side {
+impl SnapshotSlot {
+    pub fn other(self) -> SnapshotSlot {
         match self {
-            Side::First => Side::Second,
-            Side::Second => Side::First,
+            SnapshotSlot::First => SnapshotSlot::Second,
+            SnapshotSlot::Second => SnapshotSlot::First,
         }
     }
 
@@ -159,24 +159,24 @@ impl Side {
 
 /// The first row of the catalog's space, which points to the current snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct SnapshotHead {
     /// The index of the last entry that the snapshot includes.
     pub index: u64,
-    pub side: Side,
+    pub side: SnapshotSlot,
 }
 
-impl Head {
+impl SnapshotHead {
     fn read(bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader::new(bytes);
         let index = reader.uint()?;
-        let side = if reader.is_empty() || reader.uint()? == 0 { Side::First } else { Side::Second };
+        let side = if reader.is_empty() || reader.uint()? == 0 { SnapshotSlot::First } else { SnapshotSlot::Second };
         Ok(Self { index, side })
     }
 
     fn to_bytes(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(16);
         write_uint(&mut bytes, self.index);
-        if self.side == Side::Second {
+        if self.side == SnapshotSlot::Second {
             write_uint(&mut bytes, 1);
         }
         bytes
@@ -192,16 +192,16 @@ fn write_catalog_row(key: u64, bytes: &[u8]) -> Result<()> {
 }
 
 /// Reads the pointer to the current snapshot; None if there is no snapshot yet.
-pub fn catalog_head() -> Result<Option<Head>> {
+pub fn catalog_head() -> Result<Option<SnapshotHead>> {
     let Some(tuple) = Space(CATALOG).get(0, &[0x91, 0])? else { return Ok(None) };
     let tuple = tuple.to_vec();
     let mut reader = Reader::new(&tuple);
     reader.array_len().and_then(|_| reader.skip()).map_err(corrupted)?;
-    reader.bin().and_then(Head::read).map(Some).map_err(corrupted)
+    reader.bin().and_then(SnapshotHead::read).map(Some).map_err(corrupted)
 }
 
 /// Makes another snapshot the current one.
-pub fn set_catalog_head(head: Head) -> Result<()> {
+pub fn set_catalog_head(head: SnapshotHead) -> Result<()> {
     write_catalog_row(0, &head.to_bytes())
 }
 
@@ -211,12 +211,12 @@ pub fn chunks(bytes: &[u8]) -> std::slice::Chunks<'_, u8> {
 }
 
 /// Writes the chunk with this number, from 0.
-pub fn write_chunk(side: Side, number: usize, chunk: &[u8]) -> Result<()> {
+pub fn write_chunk(side: SnapshotSlot, number: usize, chunk: &[u8]) -> Result<()> {
     write_catalog_row(side.keys().0 + 1 + number as u64, chunk)
 }
 
 /// Deletes a few chunks of a slot, last first, so that the rest never has a gap. Returns whether the slot is empty.
-pub fn clear_some(side: Side) -> Result<bool> {
+pub fn clear_some(side: SnapshotSlot) -> Result<bool> {
     const CHUNKS: usize = 4;
     let (below, above) = side.keys();
     let mut end = vec![0x91];
@@ -244,16 +244,16 @@ pub fn clear_some(side: Side) -> Result<bool> {
 
 /// Replaces the catalog's snapshot, which is the state as of the log's entry `index`, within the caller's transaction.
 pub fn write_catalog(index: u64, bytes: &[u8]) -> Result<()> {
-    for side in [Side::First, Side::Second] {
+    for side in [SnapshotSlot::First, SnapshotSlot::Second] {
         while !clear_some(side)? {}
     }
-    chunks(bytes).enumerate().try_for_each(|(number, chunk)| write_chunk(Side::First, number, chunk))?;
-    set_catalog_head(Head { index, side: Side::First })
+    chunks(bytes).enumerate().try_for_each(|(number, chunk)| write_chunk(SnapshotSlot::First, number, chunk))?;
+    set_catalog_head(SnapshotHead { index, side: SnapshotSlot::First })
 }
 
 /// Reads the catalog snapshot and its log index; None if there is no snapshot yet.
 pub fn read_catalog() -> Result<Option<(u64, Vec<u8>)>> {
-    let Some(Head { index, side }) = catalog_head()? else { return Ok(None) };
+    let Some(SnapshotHead { index, side }) = catalog_head()? else { return Ok(None) };
     let (below, above) = side.keys();
     let mut bytes = Vec::new();
     for_each(CATALOG, |tuple| {

@@ -17,17 +17,17 @@ use std::rc::Rc;
 /// The key prefix of these notes.
 const PREFIX: &str = "held ";
 /// The approximate size of a note with rows, and of the data applied in one transaction.
-const PORTION_BYTES: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 
 const EMPTY_ARRAY: &[u8] = &[0x90];
 
 /// The log index of an entry, and the number of the note within that entry.
-type Place = (u64, u32);
+type NotePosition = (u64, u32);
 
 /// The meaning of a note's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
+pub enum DeferredKind {
     /// Changes of one entry.
     Changes = 1,
     /// An array of rows that replaces the table's contents.
@@ -38,9 +38,9 @@ pub enum Kind {
     Definition = 4,
 }
 
-pub struct Note {
-    pub place: Place,
-    pub kind: Kind,
+pub struct DeferredWrite {
+    pub position: NotePosition,
+    pub kind: DeferredKind,
     pub bytes: Vec<u8>,
 }
 
@@ -48,30 +48,30 @@ pub struct Note {
 struct Waiting {
     /// The time since which none of these writes has been applied.
     since_s: f64,
-    places: BTreeSet<Place>,
+    positions: BTreeSet<NotePosition>,
     /// Whether the table must not be read until all these writes are applied.
     is_unreadable: bool,
 }
 
 impl Default for Waiting {
     fn default() -> Self {
-        Self { since_s: clock::now_s(), places: BTreeSet::new(), is_unreadable: false }
+        Self { since_s: clock::now_s(), positions: BTreeSet::new(), is_unreadable: false }
     }
 }
 
 /// The index of deferred writes, shared with the fibers that check whether their own write is deferred.
 #[derive(Clone, Default)]
-pub struct Held(Rc<RefCell<BTreeMap<TableId, Waiting>>>);
+pub struct DeferredWrites(Rc<RefCell<BTreeMap<TableId, Waiting>>>);
 
-impl Held {
+impl DeferredWrites {
     /// Rebuilds the index from the keys of the stored notes.
-    pub fn read(&self) -> Result<()> {
+    pub fn reload(&self) -> Result<()> {
         let mut tables: BTreeMap<TableId, Waiting> = BTreeMap::new();
         notes::for_each(PREFIX, |key, _| {
             let (table, place) = read_key(key)?;
             let waiting = tables.entry(table).or_default();
             match place {
-                Some(place) => _ = waiting.places.insert(place),
+                Some(place) => _ = waiting.positions.insert(place),
                 None => waiting.is_unreadable = true,
             }
             Ok(true)
@@ -94,7 +94,7 @@ impl Held {
 
     /// Whether any part of an entry is deferred.
     pub fn has_entry(&self, index: u64) -> bool {
-        self.0.borrow().values().any(|waiting| waiting.places.range((index, 0)..(index + 1, 0)).next().is_some())
+        self.0.borrow().values().any(|waiting| waiting.positions.range((index, 0)..(index + 1, 0)).next().is_some())
     }
 
     pub fn tables(&self) -> Vec<TableId> {
@@ -116,8 +116,8 @@ impl Held {
     /// Defers changes to a table, inside the caller's transaction. Their result depends on the table's encoded
     /// `definition`, which may change before they are applied; it is empty in older formats.
     pub fn add(&self, table: TableId, index: u64, definition: &[u8], changes: &[u8]) -> Result<()> {
-        let notes = definition.chunks(PORTION_BYTES).map(|bytes| (Kind::Definition, bytes));
-        let notes = notes.chain([(Kind::Changes, changes)]);
+        let notes = definition.chunks(CHUNK_BYTES).map(|bytes| (DeferredKind::Definition, bytes));
+        let notes = notes.chain([(DeferredKind::Changes, changes)]);
         (0..).zip(notes).try_for_each(|(part, (kind, bytes))| self.write(table, (index, part), kind, bytes))
     }
 
@@ -130,21 +130,21 @@ impl Held {
 
     /// Replaces a table's deferred writes with its full contents as of an entry, given as arrays of rows.
     pub fn set_rows<'a>(&self, table: TableId, index: u64, rows: impl IntoIterator<Item = &'a [u8]>) -> Result<()> {
-        self.forget(table)?;
+        self.discard(table)?;
         self.set_unreadable(table)?;
         // The first note clears the table.
-        self.write(table, (index, 0), Kind::AllRows, EMPTY_ARRAY)?;
+        self.write(table, (index, 0), DeferredKind::AllRows, EMPTY_ARRAY)?;
         let mut part = 0;
         for rows in rows {
             let mut reader = Reader::new(rows);
             let mut left = reader.array_len()?;
             while left > 0 {
                 let (mut count, mut bytes) = (0, Vec::new());
-                while left > 0 && bytes.len() < PORTION_BYTES {
+                while left > 0 && bytes.len() < CHUNK_BYTES {
                     let mut ahead = reader;
                     let row = ahead.raw()?;
                     // A large row gets its own note: with others it might exceed the tuple size limit.
-                    if count > 0 && bytes.len() + row.len() > PORTION_BYTES {
+                    if count > 0 && bytes.len() + row.len() > CHUNK_BYTES {
                         break;
                     }
                     bytes.extend_from_slice(row);
@@ -154,48 +154,48 @@ impl Held {
                 write_array_len(&mut array, count);
                 array.append(&mut bytes);
                 part += 1;
-                self.write(table, (index, part), Kind::MoreRows, &array)?;
+                self.write(table, (index, part), DeferredKind::MoreRows, &array)?;
             }
         }
         Ok(())
     }
 
-    fn write(&self, table: TableId, place: Place, kind: Kind, bytes: &[u8]) -> Result<()> {
+    fn write(&self, table: TableId, place: NotePosition, kind: DeferredKind, bytes: &[u8]) -> Result<()> {
         notes::write(&key(table, Some(place)), &[&[kind as u8], bytes].concat())?;
-        self.0.borrow_mut().entry(table).or_default().places.insert(place);
+        self.0.borrow_mut().entry(table).or_default().positions.insert(place);
         Ok(())
     }
 
     /// Reads the next batch of a table's deferred writes.
-    pub fn portion(&self, table: TableId) -> Result<Vec<Note>> {
+    pub fn next_batch(&self, table: TableId) -> Result<Vec<DeferredWrite>> {
         let (mut notes, mut bytes_len) = (Vec::new(), 0);
         notes::for_each(&format!("{PREFIX}{table:010} "), |key, bytes| {
             let (_, Some(place)) = read_key(key)? else { return Ok(true) };
             let (kind, bytes) = bytes.split_first().ok_or_else(|| broken(key))?;
             let kind = match kind {
-                1 => Kind::Changes,
-                2 => Kind::AllRows,
-                3 => Kind::MoreRows,
-                4 => Kind::Definition,
+                1 => DeferredKind::Changes,
+                2 => DeferredKind::AllRows,
+                3 => DeferredKind::MoreRows,
+                4 => DeferredKind::Definition,
                 _ => return Err(broken(key)),
             };
             bytes_len += bytes.len();
-            notes.push(Note { place, kind, bytes: bytes.to_vec() });
-            Ok(bytes_len < PORTION_BYTES || kind == Kind::Definition)
+            notes.push(DeferredWrite { position: place, kind, bytes: bytes.to_vec() });
+            Ok(bytes_len < CHUNK_BYTES || kind == DeferredKind::Definition)
         })?;
         Ok(notes)
     }
 
     /// Deletes the notes of applied writes, inside the caller's transaction.
-    pub fn remove(&self, table: TableId, notes: &[Note]) -> Result<()> {
-        notes.iter().try_for_each(|note| notes::delete(&key(table, Some(note.place))))?;
+    pub fn remove(&self, table: TableId, notes: &[DeferredWrite]) -> Result<()> {
+        notes.iter().try_for_each(|note| notes::delete(&key(table, Some(note.position))))?;
         let mut tables = self.0.borrow_mut();
         let Some(waiting) = tables.get_mut(&table) else { return Ok(()) };
         for note in notes {
-            waiting.places.remove(&note.place);
+            waiting.positions.remove(&note.position);
         }
         waiting.since_s = clock::now_s();
-        if waiting.places.is_empty() {
+        if waiting.positions.is_empty() {
             notes::delete(&key(table, None))?;
             tables.remove(&table);
         }
@@ -203,22 +203,22 @@ impl Held {
     }
 
     /// Discards all deferred writes of a table, inside the caller's transaction.
-    pub fn forget(&self, table: TableId) -> Result<()> {
+    pub fn discard(&self, table: TableId) -> Result<()> {
         let Some(waiting) = self.0.borrow_mut().remove(&table) else { return Ok(()) };
-        let places = waiting.places.into_iter().map(Some).chain([None]);
+        let places = waiting.positions.into_iter().map(Some).chain([None]);
         places.into_iter().try_for_each(|place| notes::delete(&key(table, place)))
     }
 }
 
 /// Returns the key of a note. Keys sort in log order; the marker of an unreadable table comes last.
-fn key(table: TableId, place: Option<Place>) -> String {
+fn key(table: TableId, place: Option<NotePosition>) -> String {
     match place {
         Some((index, part)) => format!("{PREFIX}{table:010} {index:020} {part:010}"),
         None => format!("{PREFIX}{table:010} unreadable"),
     }
 }
 
-fn read_key(key: &str) -> Result<(TableId, Option<Place>)> {
+fn read_key(key: &str) -> Result<(TableId, Option<NotePosition>)> {
     let mut words = key.strip_prefix(PREFIX).unwrap_or_default().split(' ');
     let table = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| broken(key))?;
     let place = match (words.next(), words.next()) {

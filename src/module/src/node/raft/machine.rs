@@ -8,11 +8,11 @@ use crate::host::{Event, Transaction, Tuple, audit, failpoint};
 use crate::local::format;
 use crate::local::notes;
 use crate::node::raft::disk;
-use crate::node::raft::held::{Held, Kind};
-use crate::node::raft::snapshot::{self, Contents, RowsAt};
+use crate::node::raft::held::{DeferredKind, DeferredWrites};
+use crate::node::raft::snapshot::{self, SnapshotContents, SnapshotRows};
 use catalog::op::BATCHES;
 use catalog::{Change, Entry, Guard, InstanceState, Op, Outcome, Shared, State};
-use consensus::{Committed, Log, Membership, Payload, Persist, Position};
+use consensus::{CommittedEntry, EntryPayload, Log, LogPosition, Membership, Persist};
 use model::{Code, Error, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -21,12 +21,12 @@ use std::sync::Arc;
 use wire::message::{decode, encode};
 
 /// The rows of global tables, and the spaces that hold them. Nothing here yields.
-pub trait Rows {
+pub trait GlobalRowStore {
     /// Whether the table has its space here, with exactly the unique indexes that the catalog defines, because the
     /// result of a write depends on them. False while an index is being built.
-    fn is_in_place(&self, state: &State, table: TableId) -> Result<bool>;
+    fn is_ready(&self, state: &State, table: TableId) -> Result<bool>;
     /// Whether the table has its space here.
-    fn is_here(&self, table: TableId) -> bool;
+    fn has_space(&self, table: TableId) -> bool;
     /// Applies the changes of one entry and returns the result for its proposer.
     fn write(&self, table: Arc<Table>, changes: &[u8]) -> Result<Vec<u8>>;
     /// Deletes all rows, if the table is global and has its space here.
@@ -40,27 +40,27 @@ pub trait Rows {
 }
 
 /// Deferred entries that have now been applied: the log index and result of each.
-type Released = Vec<(u64, Result<Vec<u8>>)>;
+type DeferredResults = Vec<(u64, Result<Vec<u8>>)>;
 
 /// An entry that was applied.
-pub struct Applied {
-    pub position: Position,
+pub struct AppliedEntry {
+    pub position: LogPosition,
     /// The outcome of the entry; None when it has no catalog operation.
     pub outcome: Option<Outcome>,
     /// The result of a write to a global table.
     pub rows: Option<Result<Vec<u8>>>,
     /// Whether a global write was deferred; its result then comes from `apply_deferred`.
-    pub is_held: bool,
+    pub is_deferred: bool,
 }
 
 /// The state as other fibers and threads see it: replaced as a whole after each transaction.
-pub struct Published {
+pub struct PublishedCatalog {
     state: RefCell<Arc<State>>,
     /// Fires when the state was replaced.
     pub changed: Event,
 }
 
-impl Published {
+impl PublishedCatalog {
     pub fn new(state: State) -> Result<Rc<Self>> {
         Ok(Rc::new(Self { state: RefCell::new(Arc::new(state)), changed: Event::new()? }))
     }
@@ -73,53 +73,54 @@ impl Published {
 /// Called after each transaction that applied something, with the new state.
 pub type Listener = Box<dyn Fn(&Arc<State>)>;
 
-pub struct Machine {
+pub struct StateMachine {
     state: State,
     applied: u64,
     snapshot_index: u64,
-    rows: Rc<dyn Rows>,
-    held: Held,
+    rows: Rc<dyn GlobalRowStore>,
+    deferred: DeferredWrites,
     /// The set last passed to `rows.set_unreadable`.
     unreadable: BTreeSet<TableId>,
-    published: Rc<Published>,
+    published: Rc<PublishedCatalog>,
     listener: Listener,
 }
 
 /// Reads the catalog's state from disk: the snapshot, and on it the log's entries that were applied.
 pub fn restore(log: &Log) -> Result<(State, u64)> {
     let (snapshot_index, mut state) = match disk::read_catalog()? {
-        Some((index, bytes)) => (index, State::from_bytes(&bytes, format::reads())?),
+        Some((index, bytes)) => (index, State::from_bytes(&bytes, format::newest_readable())?),
         None => (0, State::default()),
     };
-    for Committed { position, payload } in log.replay(snapshot_index)? {
-        if let Payload::Data { data, .. } = payload {
-            state.apply(position.index, &Entry::from_bytes(&data, format::reads())?);
+    for CommittedEntry { position, payload } in log.replay(snapshot_index)? {
+        if let EntryPayload::Data { data, .. } = payload {
+            state.apply(position.index, &Entry::from_bytes(&data, format::newest_readable())?);
         }
     }
     Ok((state, snapshot_index))
 }
 
-impl Machine {
+impl StateMachine {
     /// Creates a machine whose `state` is as of the entry `applied`.
     pub fn new(
         state: State,
         applied: u64,
         snapshot_index: u64,
-        rows: Rc<dyn Rows>,
-        published: Rc<Published>,
+        rows: Rc<dyn GlobalRowStore>,
+        published: Rc<PublishedCatalog>,
         listener: Listener,
     ) -> Result<Self> {
-        let (held, unreadable) = (Held::default(), BTreeSet::new());
-        held.read()?;
-        let mut machine = Self { state, applied, snapshot_index, rows, held, unreadable, published, listener };
-        machine.note_missing()?;
-        machine.tell_unreadable();
+        let (held, unreadable) = (DeferredWrites::default(), BTreeSet::new());
+        held.reload()?;
+        let mut machine =
+            Self { state, applied, snapshot_index, rows, deferred: held, unreadable, published, listener };
+        machine.mark_missing_unreadable()?;
+        machine.publish_unreadable();
         Ok(machine)
     }
 
     /// Returns the deferred writes.
-    pub fn held(&self) -> Held {
-        self.held.clone()
+    pub fn deferred(&self) -> DeferredWrites {
+        self.deferred.clone()
     }
 
     pub fn applied(&self) -> u64 {
@@ -137,12 +138,12 @@ impl Machine {
     pub fn write(
         &mut self,
         persist: &Persist,
-        snapshot: Option<&Contents<'_>>,
-        committed: &[Committed],
-    ) -> Result<Vec<Applied>> {
+        snapshot: Option<&SnapshotContents<'_>>,
+        committed: &[CommittedEntry],
+    ) -> Result<Vec<AppliedEntry>> {
         let before = (self.applied, self.snapshot_index);
         let applied = self.write_all(persist, snapshot, committed).inspect_err(|_| self.restore(before))?;
-        self.tell_unreadable();
+        self.publish_unreadable();
         if snapshot.is_some() || !committed.is_empty() {
             let state = Arc::new(self.state.clone());
             *self.published.state.borrow_mut() = Arc::clone(&state);
@@ -154,12 +155,12 @@ impl Machine {
     }
 
     /// Marks global tables whose spaces have not arrived as unreadable.
-    fn note_missing(&self) -> Result<()> {
-        let tables = self.state.schema.tables.values().filter(is_filled).map(|table| table.id);
+    fn mark_missing_unreadable(&self) -> Result<()> {
+        let tables = self.state.schema.tables.values().filter(is_operable_global).map(|table| table.id);
         let transaction = Transaction::begin()?;
-        for table in tables.filter(|table| !self.held.has(*table)) {
-            if !self.rows.is_in_place(&self.state, table)? {
-                self.held.set_unreadable(table)?;
+        for table in tables.filter(|table| !self.deferred.has(*table)) {
+            if !self.rows.is_ready(&self.state, table)? {
+                self.deferred.set_unreadable(table)?;
             }
         }
         transaction.commit()
@@ -169,18 +170,18 @@ impl Machine {
     fn restore(&mut self, before: (u64, u64)) {
         self.state = State::clone(&self.published.state());
         (self.applied, self.snapshot_index) = before;
-        self.read_held();
+        self.reload_deferred();
     }
 
-    fn read_held(&self) {
-        if let Err(error) = self.held.read() {
+    fn reload_deferred(&self) {
+        if let Err(error) = self.deferred.reload() {
             log::error!("raft: cannot read the deferred writes to global tables: {error}");
         }
     }
 
     /// Passes the set of unreadable tables on to `rows`. Returns whether it has changed.
-    fn tell_unreadable(&mut self) -> bool {
-        let unreadable = self.held.unreadable();
+    fn publish_unreadable(&mut self) -> bool {
+        let unreadable = self.deferred.unreadable();
         let has_changed = unreadable != self.unreadable;
         if has_changed {
             self.rows.set_unreadable(unreadable.clone());
@@ -193,11 +194,11 @@ impl Machine {
     /// when there is nothing to apply.
     ///
     /// Errors: as `write`.
-    pub fn release(&mut self) -> Result<Option<Released>> {
-        for table in self.held.tables() {
-            if self.rows.is_in_place(&self.state, table)? {
-                let written = self.release_some(table).inspect_err(|_| self.read_held())?;
-                if self.tell_unreadable() {
+    pub fn apply_deferred(&mut self) -> Result<Option<DeferredResults>> {
+        for table in self.deferred.tables() {
+            if self.rows.is_ready(&self.state, table)? {
+                let written = self.apply_deferred_batch(table).inspect_err(|_| self.reload_deferred())?;
+                if self.publish_unreadable() {
                     (self.listener)(&self.published.state());
                 }
                 return Ok(Some(written));
@@ -206,29 +207,29 @@ impl Machine {
         Ok(None)
     }
 
-    fn release_some(&self, table: TableId) -> Result<Released> {
-        let notes = self.held.portion(table)?;
+    fn apply_deferred_batch(&self, table: TableId) -> Result<DeferredResults> {
+        let notes = self.deferred.next_batch(table)?;
         let mut written = Vec::with_capacity(notes.len());
         let transaction = Transaction::begin()?;
         let mut definition = Vec::new();
         for note in &notes {
             match note.kind {
-                Kind::Definition => definition.extend_from_slice(&note.bytes),
-                Kind::Changes => {
+                DeferredKind::Definition => definition.extend_from_slice(&note.bytes),
+                DeferredKind::Changes => {
                     let definition_at_commit = match &std::mem::take(&mut definition)[..] {
                         [] => self.definition(table)?,
                         bytes => Arc::new(decode(bytes)?),
                     };
-                    written.push((note.place.0, self.write_rows(definition_at_commit, &note.bytes)?));
+                    written.push((note.position.0, self.write_rows(definition_at_commit, &note.bytes)?));
                 }
-                Kind::AllRows => {
+                DeferredKind::AllRows => {
                     self.rows.clear(&self.state, table)?;
                     self.rows.load(&self.state, table, &note.bytes)?;
                 }
-                Kind::MoreRows => self.rows.load(&self.state, table, &note.bytes)?,
+                DeferredKind::MoreRows => self.rows.load(&self.state, table, &note.bytes)?,
             }
         }
-        self.held.remove(table, &notes)?;
+        self.deferred.remove(table, &notes)?;
         failpoint::reach("held.releasing");
         transaction.commit()?;
         failpoint::reach("held.released");
@@ -252,9 +253,9 @@ impl Machine {
     fn write_all(
         &mut self,
         persist: &Persist,
-        snapshot: Option<&Contents<'_>>,
-        committed: &[Committed],
-    ) -> Result<Vec<Applied>> {
+        snapshot: Option<&SnapshotContents<'_>>,
+        committed: &[CommittedEntry],
+    ) -> Result<Vec<AppliedEntry>> {
         failpoint::reach("apply.begins");
         let transaction = Transaction::begin()?;
         if let Some(snapshot) = snapshot {
@@ -278,22 +279,22 @@ impl Machine {
     /// only voter. Runs in one transaction and does not publish the new state.
     pub fn recover(
         &mut self,
-        rest: &[Committed],
-        position: Position,
+        rest: &[CommittedEntry],
+        position: LogPosition,
         lost: BTreeSet<InstanceName>,
         me: RaftId,
     ) -> Result<()> {
         let before = (self.applied, self.snapshot_index);
         let about = [("index", position.index.into()), ("what", Op::Recover { lost: lost.clone() }.to_string().into())];
         self.recover_all(rest, position, lost, me).inspect_err(|_| self.restore(before))?;
-        audit::note_of_client("change", &about);
+        audit::record_for_client("change", &about);
         Ok(())
     }
 
     fn recover_all(
         &mut self,
-        rest: &[Committed],
-        position: Position,
+        rest: &[CommittedEntry],
+        position: LogPosition,
         lost: BTreeSet<InstanceName>,
         me: RaftId,
     ) -> Result<()> {
@@ -312,22 +313,22 @@ impl Machine {
         Ok(())
     }
 
-    fn apply(&mut self, entry: &Committed) -> Result<Applied> {
+    fn apply(&mut self, entry: &CommittedEntry) -> Result<AppliedEntry> {
         let position = entry.position;
         self.applied = position.index;
-        let nothing = Applied { position, outcome: None, rows: None, is_held: false };
-        let Payload::Data { data, .. } = &entry.payload else { return Ok(nothing) };
-        let decoded = Entry::from_bytes(data, format::reads())?;
+        let nothing = AppliedEntry { position, outcome: None, rows: None, is_deferred: false };
+        let EntryPayload::Data { data, .. } = &entry.payload else { return Ok(nothing) };
+        let decoded = Entry::from_bytes(data, format::newest_readable())?;
         let outcome = self.state.apply(position.index, &decoded);
         let mut applied = nothing;
         if let (Outcome::Applied { changes: made, .. }, op) = (&outcome, decoded.op) {
-            self.tell_audit(position.index, &op);
+            self.record_in_audit(position.index, &op);
             if let Op::GlobalWrite { table, changes, .. } = op {
                 let definition = self.definition(table)?;
-                if self.held.has(table) || !self.rows.is_in_place(&self.state, table)? {
+                if self.deferred.has(table) || !self.rows.is_ready(&self.state, table)? {
                     let noted = if self.state.format >= BATCHES { encode(&*definition)? } else { Vec::new() };
-                    self.held.add(table, position.index, &noted, &changes)?;
-                    applied.is_held = true;
+                    self.deferred.add(table, position.index, &noted, &changes)?;
+                    applied.is_deferred = true;
                 } else {
                     let rows = applied.rows.insert(self.write_rows(definition, &changes)?);
                     if let Guard::Migration { role, .. } = &decoded.guard {
@@ -341,10 +342,10 @@ impl Machine {
                 }
             }
         }
-        Ok(Applied { outcome: Some(outcome), ..applied })
+        Ok(AppliedEntry { outcome: Some(outcome), ..applied })
     }
 
-    fn tell_audit(&self, index: u64, op: &Op) {
+    fn record_in_audit(&self, index: u64, op: &Op) {
         if !audit::is_open() || !op.is_administrative() {
             return;
         }
@@ -352,20 +353,20 @@ impl Machine {
             Op::SchemaPrepare { by, .. } | Op::ChangeAccess { by, .. } => Some(self.state.access.name_of(*by)),
             _ => None,
         };
-        audit::note("change", &[("index", index.into()), ("user", by.into()), ("what", op.to_string().into())]);
+        audit::record("change", &[("index", index.into()), ("user", by.into()), ("what", op.to_string().into())]);
     }
 
     /// Applies the effects of a schema change on the rows of a global table.
     fn follow_schema(&self, change: &SchemaChange, table: TableId) -> Result<()> {
         let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
         match change {
-            SchemaChange::CreateTable { .. } if is_global() && !self.rows.is_in_place(&self.state, table)? => {
-                self.held.set_unreadable(table)
+            SchemaChange::CreateTable { .. } if is_global() && !self.rows.is_ready(&self.state, table)? => {
+                self.deferred.set_unreadable(table)
             }
-            SchemaChange::DropTable { .. } => self.held.forget(table),
+            SchemaChange::DropTable { .. } => self.deferred.discard(table),
             SchemaChange::Truncate { .. } => {
-                if self.held.has(table) {
-                    self.held.set_rows(table, self.applied, [])?;
+                if self.deferred.has(table) {
+                    self.deferred.set_rows(table, self.applied, [])?;
                 }
                 self.rows.clear(&self.state, table)
             }
@@ -373,15 +374,15 @@ impl Machine {
         }
     }
 
-    fn install(&mut self, snapshot: &Contents<'_>) -> Result<()> {
-        let Contents { index, state, .. } = snapshot;
-        self.held.tables().into_iter().try_for_each(|table| self.held.forget(table))?;
-        for table in state.schema.tables.values().filter(is_filled) {
-            if self.rows.is_in_place(state, table.id)? {
+    fn install(&mut self, snapshot: &SnapshotContents<'_>) -> Result<()> {
+        let SnapshotContents { index, state, .. } = snapshot;
+        self.deferred.tables().into_iter().try_for_each(|table| self.deferred.discard(table))?;
+        for table in state.schema.tables.values().filter(is_operable_global) {
+            if self.rows.is_ready(state, table.id)? {
                 self.rows.clear(state, table.id)?;
                 snapshot.rows(table.id).try_for_each(|rows| self.rows.load(state, table.id, rows))?;
             } else {
-                self.held.set_rows(table.id, *index, snapshot.rows(table.id))?;
+                self.deferred.set_rows(table.id, *index, snapshot.rows(table.id))?;
             }
         }
         disk::write_catalog(*index, &state.to_bytes()?)?;
@@ -393,14 +394,14 @@ impl Machine {
 
     /// Whether this instance has all rows of global tables. It must not send a snapshot otherwise.
     pub fn has_all_rows(&self) -> bool {
-        self.held.is_empty()
-            && self.state.schema.tables.values().filter(is_filled).all(|table| self.rows.is_here(table.id))
+        self.deferred.is_empty()
+            && self.state.schema.tables.values().filter(is_operable_global).all(|table| self.rows.has_space(table.id))
     }
 
     /// Takes a snapshot for another instance: the data for Raft's message, and the rows.
-    pub fn snapshot(&self) -> Result<(Vec<u8>, RowsAt)> {
+    pub fn snapshot(&self) -> Result<(Vec<u8>, SnapshotRows)> {
         failpoint::reach("snapshot.made");
-        Ok((snapshot::data(&self.state)?, RowsAt::new(self.applied, self.rows.all(&self.state)?)))
+        Ok((snapshot::data(&self.state)?, SnapshotRows::new(self.applied, self.rows.all(&self.state)?)))
     }
 
     /// Returns the applied index and the published state.
@@ -409,7 +410,7 @@ impl Machine {
     }
 
     /// Records the log index of the snapshot on disk.
-    pub fn has_snapshot_at(&mut self, index: u64) {
+    pub fn set_snapshot_index(&mut self, index: u64) {
         self.snapshot_index = index;
     }
 
@@ -426,6 +427,6 @@ impl Machine {
 }
 
 /// Whether the table is global and operable, and so has rows.
-fn is_filled(table: &&Shared<Table>) -> bool {
+fn is_operable_global(table: &&Shared<Table>) -> bool {
     table.is_global() && table.state == TableState::Operable
 }

@@ -7,7 +7,7 @@
 use crate::host::{Call, Deadline, fiber};
 use crate::net::protocol::SNAPSHOT_ROWS;
 use crate::net::{CallError, Priority};
-use crate::node::raft::snapshot::{Portion, RowsAt, read_table};
+use crate::node::raft::snapshot::{RowChunk, SnapshotRows, read_table};
 use crate::node::{self, Node};
 use boot::Address;
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
@@ -16,21 +16,21 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub const DOOR: &str = "picodata.peer.raft";
+pub const RAFT_RPC: &str = "picodata.peer.raft";
 
 /// The timeout for sending a snapshot: this, plus a second for each `SNAPSHOT_BYTES_PER_SECOND` bytes.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
-const SNAPSHOT_BYTES_A_SECOND: usize = 1 << 20;
+const SNAPSHOT_BYTES_PER_SECOND: usize = 1 << 20;
 /// The pause before retrying a snapshot that was too large for its receiver.
 const REFUSED_PAUSE_S: f64 = 10.0;
 
 /// Sends one message; for a snapshot, also its rows. Errors: the peer is unknown or its connection is down. Raft
 /// resends what it needs.
-pub fn send(node: &'static Node, to: RaftId, message: Vec<u8>, snapshot: Option<Rc<RowsAt>>) -> Result<()> {
+pub fn send(node: &'static Node, to: RaftId, message: Vec<u8>, snapshot: Option<Rc<SnapshotRows>>) -> Result<()> {
     let address = node.address_of(to)?;
     let Some(rows) = snapshot else {
         let peer = node.pool.peer(&address.to_string())?;
-        return peer.send(DOOR, &args(node, &message, &[])).map_err(CallError::for_read);
+        return peer.send(RAFT_RPC, &args(node, &message, &[])).map_err(CallError::for_read);
     };
     fiber::spawn("pico_snapshot", move || {
         let sent = send_snapshot(node, &address, &message, &rows).map_err(CallError::for_read);
@@ -56,17 +56,19 @@ fn args(node: &Node, bytes: &[u8], numbers: &[u64]) -> Vec<u8> {
     args
 }
 
-fn send_snapshot(node: &Node, address: &Address, message: &[u8], rows: &RowsAt) -> Result<(), CallError> {
+fn send_snapshot(node: &Node, address: &Address, message: &[u8], rows: &SnapshotRows) -> Result<(), CallError> {
     let deadline =
-        Deadline::after(SNAPSHOT_TIMEOUT + Duration::from_secs((rows.bytes / SNAPSHOT_BYTES_A_SECOND) as u64));
+        Deadline::after(SNAPSHOT_TIMEOUT + Duration::from_secs((rows.bytes / SNAPSHOT_BYTES_PER_SECOND) as u64));
     let peer = node.pool.peer(&address.to_string()).map_err(CallError::not_sent)?;
-    let call = |bytes: &[u8], numbers: &[u64]| peer.call(DOOR, &args(node, bytes, numbers), Priority::Normal, deadline);
-    if !peer.reads(SNAPSHOT_ROWS, deadline)? {
-        let message = consensus::with_snapshot_data(message, |data| rows.in_one(data)).map_err(CallError::not_sent)?;
+    let call =
+        |bytes: &[u8], numbers: &[u64]| peer.call(RAFT_RPC, &args(node, bytes, numbers), Priority::Normal, deadline);
+    if !peer.supports(SNAPSHOT_ROWS, deadline)? {
+        let message =
+            consensus::with_snapshot_data(message, |data| rows.inline_into(data)).map_err(CallError::not_sent)?;
         return call(&message, &[]).map(drop);
     }
     let mut sent = 0;
-    for Portion { table, rows: portion } in rows.portions() {
+    for RowChunk { table, rows: portion } in rows.chunks() {
         if !node.raft.is_leader() {
             return Err(CallError::not_sent(Error::new(Code::NoLeader, "this instance is no longer the Raft leader")));
         }
@@ -88,7 +90,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     if node.is_expelled(from) {
         return Ok(());
     }
-    node.heard_from(from, address)?;
+    node.record_sender(from, address)?;
     let bytes = reader.bin()?.to_vec();
     if length == 3 {
         node.raft.step(bytes);
@@ -99,5 +101,5 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         return node.raft.step_snapshot(from, bytes, index, number);
     }
     let table = read_table(&mut reader)?;
-    node.raft.take_rows(from, index, number, Portion { table, rows: Cow::Owned(bytes) })
+    node.raft.receive_snapshot_rows(from, index, number, RowChunk { table, rows: Cow::Owned(bytes) })
 }

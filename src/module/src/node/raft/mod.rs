@@ -14,6 +14,6 @@ pub mod snapshot;
 pub mod transport;
 pub mod watch;
 
-pub use machine::{Machine, Published, Rows};
-pub use runtime::Runtime;
+pub use machine::{GlobalRowStore, PublishedCatalog, StateMachine};
+pub use runtime::RaftRuntime;
 pub use transport::Transport;

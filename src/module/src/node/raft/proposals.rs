@@ -1,10 +1,10 @@
 //! Proposals and the fibers that wait for their outcome.
 
-use super::held::Held;
-use super::machine::Applied;
-use crate::host::{Deadline, Event, Parked};
+use super::held::DeferredWrites;
+use super::machine::AppliedEntry;
+use crate::host::{Deadline, Event, WaitOutcome};
 use catalog::Outcome;
-use consensus::Position;
+use consensus::LogPosition;
 use model::{Code, Error, Result};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 /// A committed proposal and its outcome.
 #[derive(Clone, Debug)]
-pub struct Committed {
+pub struct CommittedProposal {
     pub index: u64,
     pub outcome: Outcome,
     /// The result of a write to a global table.
@@ -20,12 +20,12 @@ pub struct Committed {
 }
 
 /// A slot for one result that one fiber waits for.
-pub struct Slot<T> {
+pub struct ResultSlot<T> {
     value: RefCell<Option<Result<T>>>,
     ready: Event,
 }
 
-impl<T> Slot<T> {
+impl<T> ResultSlot<T> {
     pub fn new() -> Result<Rc<Self>> {
         Ok(Rc::new(Self { value: RefCell::new(None), ready: Event::new()? }))
     }
@@ -41,37 +41,37 @@ impl<T> Slot<T> {
             if let Some(value) = self.value.borrow_mut().take() {
                 return Some(value);
             }
-            if self.ready.wait(deadline) != Parked::Woken {
+            if self.ready.wait(deadline) != WaitOutcome::Woken {
                 return self.value.borrow_mut().take();
             }
         }
     }
 }
 
-type Reply = Rc<Slot<Committed>>;
+type Reply = Rc<ResultSlot<CommittedProposal>>;
 
 /// The proposals of this instance that have no outcome yet, by their index in the log.
 #[derive(Default)]
 pub struct Proposals {
     /// Proposals that are not applied yet, with the term that they were made in.
-    made: BTreeMap<u64, (u64, Reply)>,
+    pending: BTreeMap<u64, (u64, Reply)>,
     /// Applied proposals whose writes are deferred until their table is ready.
-    held: BTreeMap<u64, (Outcome, Reply)>,
+    deferred: BTreeMap<u64, (Outcome, Reply)>,
 }
 
 impl Proposals {
-    pub fn add(&mut self, at: Position, reply: Reply) {
-        self.made.insert(at.index, (at.term, reply));
+    pub fn add(&mut self, at: LogPosition, reply: Reply) {
+        self.pending.insert(at.index, (at.term, reply));
     }
 
     /// Reports the outcome of applied entries to their proposers. A proposal fails if another leader's entry has taken
     /// its index.
-    pub fn applied(&mut self, applied: Vec<Applied>) {
-        for Applied { position: Position { index, term }, outcome, rows, is_held } in applied {
-            let Some((proposed_in, reply)) = self.made.remove(&index) else { continue };
+    pub fn on_applied(&mut self, applied: Vec<AppliedEntry>) {
+        for AppliedEntry { position: LogPosition { index, term }, outcome, rows, is_deferred: is_held } in applied {
+            let Some((proposed_in, reply)) = self.pending.remove(&index) else { continue };
             match outcome {
-                Some(outcome) if proposed_in == term && is_held => _ = self.held.insert(index, (outcome, reply)),
-                Some(outcome) if proposed_in == term => reply.set(Ok(Committed { index, outcome, rows })),
+                Some(outcome) if proposed_in == term && is_held => _ = self.deferred.insert(index, (outcome, reply)),
+                Some(outcome) if proposed_in == term => reply.set(Ok(CommittedProposal { index, outcome, rows })),
                 _ => reply
                     .set(Err(Error::new(Code::NoLeader, "another Raft leader took over before the change was made"))),
             }
@@ -79,18 +79,18 @@ impl Proposals {
     }
 
     /// Reports the result of a deferred write to its proposer.
-    pub fn written(&mut self, index: u64, rows: Result<Vec<u8>>) {
-        if let Some((outcome, reply)) = self.held.remove(&index) {
-            reply.set(Ok(Committed { index, outcome, rows: Some(rows) }));
+    pub fn on_deferred_written(&mut self, index: u64, rows: Result<Vec<u8>>) {
+        if let Some((outcome, reply)) = self.deferred.remove(&index) {
+            reply.set(Ok(CommittedProposal { index, outcome, rows: Some(rows) }));
         }
     }
 
     /// Fails the proposers of deferred writes that were discarded, because their table was truncated, dropped or
     /// replaced by a snapshot.
-    pub fn forget(&mut self, held: &Held) {
+    pub fn fail_discarded(&mut self, held: &DeferredWrites) {
         let (waiting, discarded) =
-            std::mem::take(&mut self.held).into_iter().partition(|(index, _)| held.has_entry(*index));
-        self.held = waiting;
+            std::mem::take(&mut self.deferred).into_iter().partition(|(index, _)| held.has_entry(*index));
+        self.deferred = waiting;
         let discarded: BTreeMap<u64, (Outcome, Reply)> = discarded;
         for (_, reply) in discarded.into_values() {
             let message = "the table was changed while the write waited for it, so the outcome of the write is unknown";
@@ -99,9 +99,9 @@ impl Proposals {
     }
 
     /// Fails all proposers with `Unknown`.
-    pub fn give_up(&mut self, cause: &Error) {
-        let made = std::mem::take(&mut self.made).into_values().map(|(_, reply)| reply);
-        let held = std::mem::take(&mut self.held).into_values().map(|(_, reply)| reply);
+    pub fn fail_all(&mut self, cause: &Error) {
+        let made = std::mem::take(&mut self.pending).into_values().map(|(_, reply)| reply);
+        let held = std::mem::take(&mut self.deferred).into_values().map(|(_, reply)| reply);
         for reply in made.chain(held) {
             let message = format!("it is not known whether the change will be made: {}", cause.message);
             reply.set(Err(Error::new(Code::Unknown, message)));

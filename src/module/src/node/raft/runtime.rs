@@ -8,19 +8,19 @@
 //! are refused. It resumes with the first successful write.
 
 use crate::bridge;
-use crate::host::{Deadline, Event, Parked, clock, failpoint, fiber};
+use crate::host::{Deadline, Event, WaitOutcome, clock, failpoint, fiber};
 use crate::local::{format, memory, restart};
 use crate::node;
-use crate::node::raft::compaction::{Compaction, Slice};
+use crate::node::raft::compaction::{Compaction, CompactionStep};
 use crate::node::raft::disk;
-use crate::node::raft::held::Held;
-use crate::node::raft::machine::{Applied, Machine};
-use crate::node::raft::proposals::{Committed, Proposals, Slot};
-use crate::node::raft::snapshot::{Arriving, Contents, Portion, RowsAt};
+use crate::node::raft::held::DeferredWrites;
+use crate::node::raft::machine::{AppliedEntry, StateMachine};
+use crate::node::raft::proposals::{CommittedProposal, Proposals, ResultSlot};
+use crate::node::raft::snapshot::{IncomingSnapshot, RowChunk, SnapshotContents, SnapshotRows};
 use crate::node::raft::transport::Transport;
 use boot::Address;
 use catalog::{Instance, InstanceState};
-use consensus::{FollowerState, Node, Outgoing, Position, Ready, Role, Status};
+use consensus::{FollowerState, LogPosition, Node, OutgoingMessage, Ready, Role, Status};
 use model::{Code, Error, Format, InstanceName, RaftId, Result, TableId};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -35,13 +35,13 @@ const TICKS_LATE_MAX: u32 = 2;
 const LOG_BYTES_MAX: u64 = 16 << 20;
 const LOG_ENTRIES_MAX: u64 = 10_000;
 /// How many entries are deleted in one transaction.
-const FORGOTTEN_AT_ONCE: u64 = 500;
+const DELETE_BATCH_ENTRIES: u64 = 500;
 /// The pause after a compaction that failed on a disk write.
 const COMPACT_AGAIN_S: f64 = 1.0;
 /// The first format in which a catalog snapshot may be written next to the current one.
-const SNAPSHOT_BESIDE: Format = Format(2);
+const TWO_SLOT_FORMAT: Format = Format(2);
 /// The log may grow this many times longer while a snapshot is being sent.
-const SENDING_PATIENCE: u64 = 8;
+const SENDING_LOG_FACTOR: u64 = 8;
 /// No election takes this long: a cluster without a leader for this time has lost its majority.
 const ELECTION_S_MAX: f64 = 10.0;
 /// The inbox length beyond which peers' messages are dropped; Raft resends them.
@@ -59,19 +59,19 @@ enum Input {
     Snapshot {
         message: Vec<u8>,
         index: u64,
-        rows: Vec<Portion<'static>>,
+        rows: Vec<RowChunk<'static>>,
     },
     Propose {
         entry: Vec<u8>,
-        reply: Rc<Slot<Committed>>,
+        reply: Rc<ResultSlot<CommittedProposal>>,
     },
     Members {
         voters: Vec<RaftId>,
         learners: Vec<RaftId>,
-        reply: Rc<Slot<()>>,
+        reply: Rc<ResultSlot<()>>,
     },
     Read {
-        reply: Rc<Slot<u64>>,
+        reply: Rc<ResultSlot<u64>>,
     },
     Unreachable(RaftId),
     SnapshotSent {
@@ -89,20 +89,20 @@ enum Input {
     Recover {
         lost: BTreeSet<InstanceName>,
         term: u64,
-        reply: Rc<Slot<()>>,
+        reply: Rc<ResultSlot<()>>,
     },
 }
 
 /// The numbers of Raft snapshots sent and installed since the process started.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Snapshots {
+pub struct SnapshotCounts {
     /// Counts only those that the other side received completely.
     pub sent: u64,
     pub installed: u64,
 }
 
 /// The handle through which other fibers use the Raft node.
-pub struct Runtime {
+pub struct RaftRuntime {
     inbox: RefCell<VecDeque<Input>>,
     wakeup: Event,
     status: RefCell<Status>,
@@ -114,18 +114,18 @@ pub struct Runtime {
     /// How many fibers wait for the outcome of a proposal.
     proposing: Cell<usize>,
     /// Writes to global tables that wait until their tables are ready.
-    held: Held,
-    snapshots: Cell<Snapshots>,
-    arriving: RefCell<Arriving>,
+    deferred: DeferredWrites,
+    snapshots: Cell<SnapshotCounts>,
+    arriving: RefCell<IncomingSnapshot>,
     /// The error for all requests while the node is stopped, permanently or until disk writes succeed again.
     stopped: RefCell<Option<Error>>,
     /// The time when the fiber last began a loop iteration.
-    turned_s: Cell<f64>,
+    last_iteration_s: Cell<f64>,
 }
 
-impl Runtime {
+impl RaftRuntime {
     /// Starts the fiber.
-    pub fn start(node: Node, machine: Machine, transport: Rc<dyn Transport>) -> Result<Rc<Self>> {
+    pub fn start(node: Node, machine: StateMachine, transport: Rc<dyn Transport>) -> Result<Rc<Self>> {
         let runtime = Rc::new(Self {
             inbox: RefCell::new(VecDeque::new()),
             wakeup: Event::new()?,
@@ -134,11 +134,11 @@ impl Runtime {
             leaderless_s: Cell::new(Some(clock::now_s())),
             applied: Cell::new(machine.applied()),
             proposing: Cell::default(),
-            held: machine.held(),
+            deferred: machine.deferred(),
             snapshots: Cell::default(),
             arriving: RefCell::default(),
             stopped: RefCell::new(None),
-            turned_s: Cell::new(clock::now_s()),
+            last_iteration_s: Cell::new(clock::now_s()),
         });
         let driver = Driver {
             runtime: Rc::clone(&runtime),
@@ -174,7 +174,7 @@ impl Runtime {
     }
 
     /// Returns the time after which it is pointless to wait for a leader.
-    pub fn leader_by(&self) -> Deadline {
+    pub fn leader_deadline(&self) -> Deadline {
         let leaderless_s = self.leaderless_s.get().map_or(0.0, |since_s| clock::now_s() - since_s);
         Deadline::after(Duration::from_secs_f64((ELECTION_S_MAX - leaderless_s).max(0.0)))
     }
@@ -184,7 +184,7 @@ impl Runtime {
         self.applied.get()
     }
 
-    pub fn snapshots(&self) -> Snapshots {
+    pub fn snapshots(&self) -> SnapshotCounts {
         self.snapshots.get()
     }
 
@@ -198,8 +198,14 @@ impl Runtime {
     /// Stores chunk `number` of the rows of a snapshot from `sender`.
     ///
     /// Errors: `NotReady` when an earlier chunk is missing.
-    pub fn take_rows(&self, sender: RaftId, index: u64, number: usize, rows: Portion<'static>) -> Result<()> {
-        self.arriving.borrow_mut().take((sender, index), number, rows, clock::now_s())
+    pub fn receive_snapshot_rows(
+        &self,
+        sender: RaftId,
+        index: u64,
+        number: usize,
+        rows: RowChunk<'static>,
+    ) -> Result<()> {
+        self.arriving.borrow_mut().add_chunk((sender, index), number, rows, clock::now_s())
     }
 
     /// Queues the message of a snapshot whose rows arrived before it, in `portions` chunks.
@@ -217,13 +223,13 @@ impl Runtime {
     /// Errors: `NoLeader` when it does not lead or lost the entry to another leader, and `Storage` when its disk writes
     /// fail; nothing has happened then. `LimitExceeded` for an entry that is too large for the log, and `Storage` for a
     /// large one while memory is short here. `Unknown` when the deadline passed first.
-    pub fn propose(&self, entry: Vec<u8>, deadline: Deadline) -> Result<Committed> {
+    pub fn propose(&self, entry: Vec<u8>, deadline: Deadline) -> Result<CommittedProposal> {
         self.check_running()?;
         check_size(entry.len())?;
         if entry.len() > SMALL_ENTRY_BYTES {
-            memory::check(entry.len())?;
+            memory::check_entry_fits(entry.len())?;
         }
-        let reply = Slot::new()?;
+        let reply = ResultSlot::new()?;
         self.proposing.set(self.proposing.get() + 1);
         self.push(Input::Propose { entry, reply: Rc::clone(&reply) });
         let outcome = self.outcome(&reply, deadline);
@@ -240,7 +246,7 @@ impl Runtime {
     /// Changes voters and learners; returns once the change is in the log.
     pub fn change_members(&self, voters: Vec<RaftId>, learners: Vec<RaftId>, deadline: Deadline) -> Result<()> {
         self.check_running()?;
-        let reply = Slot::new()?;
+        let reply = ResultSlot::new()?;
         self.push(Input::Members { voters, learners, reply: Rc::clone(&reply) });
         self.outcome(&reply, deadline)
     }
@@ -250,7 +256,7 @@ impl Runtime {
     /// Errors: `NoLeader` when no majority responds in time; `Storage` when this instance's disk writes fail.
     pub fn catch_up(&self, deadline: Deadline) -> Result<()> {
         self.check_running()?;
-        let reply = Slot::new()?;
+        let reply = ResultSlot::new()?;
         self.push(Input::Read { reply: Rc::clone(&reply) });
         match reply.wait(deadline) {
             Some(result) => result.map(|_| ()),
@@ -261,7 +267,7 @@ impl Runtime {
     /// Waits until the entry is applied here. Returns whether it was in time.
     pub fn wait_applied(&self, index: u64, deadline: Deadline) -> bool {
         while self.applied.get() < index {
-            if self.changed.wait(deadline) != Parked::Woken {
+            if self.changed.wait(deadline) != WaitOutcome::Woken {
                 return self.applied.get() >= index;
             }
         }
@@ -270,9 +276,9 @@ impl Runtime {
 
     /// Waits until the global write at `index` is applied and its rows are written here. Returns false on timeout.
     pub fn wait_written(&self, index: u64, deadline: Deadline) -> bool {
-        while self.applied.get() < index || self.held.has_entry(index) {
-            if self.changed.wait(deadline) != Parked::Woken {
-                return self.applied.get() >= index && !self.held.has_entry(index);
+        while self.applied.get() < index || self.deferred.has_entry(index) {
+            if self.changed.wait(deadline) != WaitOutcome::Woken {
+                return self.applied.get() >= index && !self.deferred.has_entry(index);
             }
         }
         true
@@ -280,7 +286,7 @@ impl Runtime {
 
     /// Retries the deferred writes, because spaces have changed.
     pub fn storage_changed(&self) {
-        if !self.held.is_empty() {
+        if !self.deferred.is_empty() {
             self.wakeup.notify_all();
         }
     }
@@ -290,8 +296,8 @@ impl Runtime {
     }
 
     pub fn snapshot_sent(&self, to: RaftId, ok: bool) {
-        let Snapshots { sent, installed } = self.snapshots.get();
-        self.snapshots.set(Snapshots { sent: sent + u64::from(ok), installed });
+        let SnapshotCounts { sent, installed } = self.snapshots.get();
+        self.snapshots.set(SnapshotCounts { sent: sent + u64::from(ok), installed });
         self.push(Input::SnapshotSent { to, ok });
     }
 
@@ -315,7 +321,7 @@ impl Runtime {
     /// Errors: the catalog's rejections and disk errors; nothing has changed then.
     pub fn recover(&self, lost: BTreeSet<InstanceName>, term: u64, deadline: Deadline) -> Result<()> {
         self.check_running()?;
-        let reply = Slot::new()?;
+        let reply = ResultSlot::new()?;
         self.push(Input::Recover { lost, term, reply: Rc::clone(&reply) });
         self.outcome(&reply, deadline)
     }
@@ -331,21 +337,21 @@ impl Runtime {
     }
 
     /// Seconds since the fiber last began a loop iteration, which it normally does on every tick.
-    pub fn stands_still_s(&self) -> f64 {
-        clock::now_s() - self.turned_s.get()
+    pub fn stalled_for_s(&self) -> f64 {
+        clock::now_s() - self.last_iteration_s.get()
     }
 
     /// Whether committed rows of a global table wait to be written here.
-    pub fn holds_rows_of(&self, table: TableId) -> bool {
-        self.held.has(table)
+    pub fn has_deferred_writes(&self, table: TableId) -> bool {
+        self.deferred.has(table)
     }
 
     /// Returns the table whose deferred writes have waited longest, and for how many seconds.
-    pub fn oldest_held(&self) -> Option<(TableId, f64)> {
-        self.held.oldest()
+    pub fn oldest_deferred(&self) -> Option<(TableId, f64)> {
+        self.deferred.oldest()
     }
 
-    fn outcome<T>(&self, reply: &Slot<T>, deadline: Deadline) -> Result<T> {
+    fn outcome<T>(&self, reply: &ResultSlot<T>, deadline: Deadline) -> Result<T> {
         reply.wait(deadline).unwrap_or_else(|| {
             Err(Error::new(
                 Code::Unknown,
@@ -377,12 +383,12 @@ pub fn check_size(bytes: usize) -> Result<()> {
 
 /// The fiber and what it owns.
 struct Driver {
-    runtime: Rc<Runtime>,
+    runtime: Rc<RaftRuntime>,
     node: Node,
-    machine: Machine,
+    machine: StateMachine,
     transport: Rc<dyn Transport>,
     proposals: Proposals,
-    reads: BTreeMap<u64, Rc<Slot<u64>>>,
+    reads: BTreeMap<u64, Rc<ResultSlot<u64>>>,
     next_read: u64,
     /// The log index of the catalog snapshot on disk.
     snapshot_index: u64,
@@ -394,9 +400,9 @@ struct Driver {
     /// Whether a follower is waiting for a snapshot.
     is_snapshot_due: bool,
     /// The rows of the snapshot that the node has for followers.
-    offered: Option<Rc<RowsAt>>,
+    offered: Option<Rc<SnapshotRows>>,
     /// The rows of the snapshots that were passed to the node in this turn, by log index.
-    arrived: BTreeMap<u64, Vec<Portion<'static>>>,
+    arrived: BTreeMap<u64, Vec<RowChunk<'static>>>,
 }
 
 impl Driver {
@@ -416,7 +422,7 @@ impl Driver {
     /// Marks the node as stopped and leaderless, and fails all waiting and future requests with `error`.
     fn refuse(&mut self, error: &Error) {
         *self.runtime.stopped.borrow_mut() = Some(error.clone());
-        self.proposals.give_up(error);
+        self.proposals.fail_all(error);
         for (_, slot) in std::mem::take(&mut self.reads) {
             slot.set(Err(error.clone()));
         }
@@ -442,13 +448,13 @@ impl Driver {
             other => Some(other),
         });
         self.runtime.inbox.borrow_mut().extend(kept);
-        self.tell(Status { leader: None, role: Role::Follower, ..self.node.status() });
+        self.publish_status(Status { leader: None, role: Role::Follower, ..self.node.status() });
     }
 
     fn drive(&mut self) -> Result<()> {
         let mut next_tick_s = clock::now_s() + TICK_S;
         loop {
-            self.runtime.turned_s.set(clock::now_s());
+            self.runtime.last_iteration_s.set(clock::now_s());
             let is_idle = self.runtime.inbox.borrow().is_empty() && !self.node.has_ready();
             if is_idle && self.compaction.is_none() {
                 let left_ms = ((next_tick_s - clock::now_s()) * 1e3).max(1.0);
@@ -464,7 +470,7 @@ impl Driver {
                 }
                 next_tick_s += late_ticks * TICK_S;
                 self.forget_reads();
-                self.runtime.arriving.borrow_mut().forget_when_silent(clock::now_s());
+                self.runtime.arriving.borrow_mut().drop_if_stalled(clock::now_s());
             }
             let inputs = std::mem::take(&mut *self.runtime.inbox.borrow_mut());
             for input in inputs {
@@ -475,7 +481,7 @@ impl Driver {
                 self.handle(ready)?;
             }
             self.arrived.clear();
-            self.release()?;
+            self.apply_deferred()?;
             self.provide_snapshot()?;
             if !self.node.keeps_snapshot() {
                 self.offered = None;
@@ -521,7 +527,7 @@ impl Driver {
             }
             Input::LeaderGone(raft_id) => {
                 log::info!("raft: the leader {raft_id} has exited");
-                self.node.leader_is_gone(raft_id)?;
+                self.node.on_leader_exit(raft_id)?;
             }
             Input::Encoded { index, bytes } => {
                 self.is_encoding = false;
@@ -559,7 +565,7 @@ impl Driver {
             Err(error) => {
                 log::warn!("raft: a message was refused: {error}");
                 if error.code == Code::Corrupted {
-                    begin_without_log();
+                    rejoin_without_log();
                 }
             }
             Ok(()) => {}
@@ -582,8 +588,8 @@ impl Driver {
     /// Treats the whole log as committed, and starts a new log after it.
     fn recover(&mut self, lost: BTreeSet<InstanceName>, term: u64) -> Result<()> {
         let status = self.node.status();
-        let rest = self.node.rest();
-        let position = Position { index: status.last_index + 1, term: term.max(status.term + 1) };
+        let rest = self.node.unapplied_entries();
+        let position = LogPosition { index: status.last_index + 1, term: term.max(status.term + 1) };
         self.machine.recover(&rest, position, lost, status.raft_id)
     }
 
@@ -601,14 +607,14 @@ impl Driver {
             self.snapshot_index = snapshot.position.index;
             // The snapshot that was being written is obsolete.
             self.compaction = None;
-            let Snapshots { sent, installed } = self.runtime.snapshots();
-            self.runtime.snapshots.set(Snapshots { sent, installed: installed + 1 });
+            let SnapshotCounts { sent, installed } = self.runtime.snapshots();
+            self.runtime.snapshots.set(SnapshotCounts { sent, installed: installed + 1 });
         }
         self.runtime.applied.set(self.machine.applied());
         // Publish first: a fiber that gets its outcome may read the status.
         self.publish();
-        self.proposals.applied(applied);
-        self.proposals.forget(&self.runtime.held);
+        self.proposals.on_applied(applied);
+        self.proposals.fail_discarded(&self.runtime.deferred);
         for read in ready.reads {
             if let Some(slot) = self.reads.remove(&read) {
                 slot.set(Ok(self.machine.applied()));
@@ -632,9 +638,10 @@ impl Driver {
     }
 
     /// Persists and applies a `Ready`, retrying until the disk accepts it.
-    fn write(&mut self, ready: &Ready) -> Result<Vec<Applied>> {
+    fn write(&mut self, ready: &Ready) -> Result<Vec<AppliedEntry>> {
         let snapshot = ready.snapshot.as_ref();
-        let snapshot = snapshot.map(|snapshot| Contents::read(snapshot, self.arrived.remove(&snapshot.position.index)));
+        let snapshot =
+            snapshot.map(|snapshot| SnapshotContents::read(snapshot, self.arrived.remove(&snapshot.position.index)));
         let snapshot = snapshot.transpose()?;
         let mut pause_s = STALL_FIRST_S;
         loop {
@@ -663,7 +670,7 @@ impl Driver {
         self.refuse(&Error::new(Code::Storage, message).with_hint(hint));
     }
 
-    fn send(&self, messages: Vec<Outgoing>) {
+    fn send(&self, messages: Vec<OutgoingMessage>) {
         for message in messages {
             let snapshot = self.offered.clone().filter(|_| message.is_snapshot);
             self.transport.send(message.to, message.bytes, snapshot);
@@ -671,11 +678,13 @@ impl Driver {
     }
 
     /// Applies the deferred writes of global tables that have become ready.
-    fn release(&mut self) -> Result<()> {
+    fn apply_deferred(&mut self) -> Result<()> {
         loop {
-            match self.machine.release() {
+            match self.machine.apply_deferred() {
                 Ok(None) => return Ok(()),
-                Ok(Some(written)) => written.into_iter().for_each(|(index, rows)| self.proposals.written(index, rows)),
+                Ok(Some(written)) => {
+                    written.into_iter().for_each(|(index, rows)| self.proposals.on_deferred_written(index, rows))
+                }
                 // The next turn tries again.
                 Err(error) if error.code == Code::Storage => {
                     log::warn!("raft: rows of global tables have to wait: {error}");
@@ -688,10 +697,10 @@ impl Driver {
     }
 
     fn publish(&mut self) {
-        self.tell(self.node.status());
+        self.publish_status(self.node.status());
     }
 
-    fn tell(&self, status: Status) {
+    fn publish_status(&self, status: Status) {
         let changed = *self.runtime.status.borrow() != status;
         if changed {
             let since_s = || self.runtime.leaderless_s.get().unwrap_or_else(clock::now_s);
@@ -704,25 +713,25 @@ impl Driver {
     /// Compacts the log, one step in each turn: writes a catalog snapshot, then deletes the entries before it.
     fn compact(&mut self) -> Result<()> {
         if let Some(compaction) = &mut self.compaction {
-            match compaction.go_on() {
-                Ok(Slice::Written) => {}
-                Ok(Slice::Kept) => {
+            match compaction.step() {
+                Ok(CompactionStep::Written) => {}
+                Ok(CompactionStep::Switched) => {
                     self.snapshot_index = compaction.index;
-                    self.machine.has_snapshot_at(compaction.index);
+                    self.machine.set_snapshot_index(compaction.index);
                 }
-                Ok(Slice::Done) => self.compaction = None,
-                Err(error) => self.give_compaction_up(error)?,
+                Ok(CompactionStep::Done) => self.compaction = None,
+                Err(error) => self.postpone_compaction(error)?,
             }
             return Ok(());
         }
-        if self.forget_entries()? || self.is_encoding || !self.is_compaction_due() {
+        if self.delete_compacted_entries()? || self.is_encoding || !self.is_compaction_due() {
             return Ok(());
         }
-        if !format::is_marked(SNAPSHOT_BESIDE) {
+        if !format::is_marked(TWO_SLOT_FORMAT) {
             // Older builds look for the snapshot in the first slot only.
             match self.machine.write_snapshot() {
                 Ok(index) => self.snapshot_index = index,
-                Err(error) => self.give_compaction_up(error)?,
+                Err(error) => self.postpone_compaction(error)?,
             }
             return Ok(());
         }
@@ -734,14 +743,14 @@ impl Driver {
         let entries = status.applied.saturating_sub(self.snapshot_index);
         // A follower that is receiving a snapshot needs the entries after it, or it would need another snapshot.
         let is_sending = status.followers.iter().any(|follower| follower.state == FollowerState::Snapshot);
-        let factor = if is_sending { SENDING_PATIENCE } else { 1 };
+        let factor = if is_sending { SENDING_LOG_FACTOR } else { 1 };
         let is_long = entries >= LOG_ENTRIES_MAX * factor;
         let is_due = is_long || (status.log_bytes >= LOG_BYTES_MAX * factor && entries > LOG_ENTRIES_MAX / 100);
         is_due && clock::now_s() >= self.compacts_at_s
     }
 
     /// A longer log does no harm: the next attempt comes later.
-    fn give_compaction_up(&mut self, error: Error) -> Result<()> {
+    fn postpone_compaction(&mut self, error: Error) -> Result<()> {
         if error.code != Code::Storage {
             return Err(error);
         }
@@ -763,12 +772,12 @@ impl Driver {
     }
 
     /// Deletes a batch of the entries that the snapshot covers. Returns whether there were any.
-    fn forget_entries(&mut self) -> Result<bool> {
+    fn delete_compacted_entries(&mut self) -> Result<bool> {
         let first = self.node.status().first_index;
         if first > self.snapshot_index {
             return Ok(false);
         }
-        self.node.compact(self.snapshot_index.min(first + FORGOTTEN_AT_ONCE))?;
+        self.node.compact(self.snapshot_index.min(first + DELETE_BATCH_ENTRIES))?;
         failpoint::reach("compact.done");
         Ok(true)
     }
@@ -777,7 +786,7 @@ impl Driver {
 /// Restarts without the Raft log. Called when this instance has lost entries that it acknowledged, or the leader has
 /// lost entries that were committed here. The instance keeps its rows and rejoins Raft under a new id. A failure is
 /// retried on the leader's next message.
-fn begin_without_log() {
+fn rejoin_without_log() {
     let Ok(node) = node::get() else { return };
     let state = node.state();
     let is_other = |other: &&Instance| other.name != node.me.name && other.state != InstanceState::Expelled;
@@ -787,7 +796,7 @@ fn begin_without_log() {
         return;
     }
     log::warn!("instance {} restarts without its Raft log, under another Raft id", node.me.name);
-    if let Err(error) = restart::start_without_log(node.me.raft_id, others) {
+    if let Err(error) = restart::restart_without_log(node.me.raft_id, others) {
         log::error!("this instance cannot restart: {error}");
     }
 }

@@ -10,30 +10,30 @@ use model::{Code, Error, RaftId, Result, TableId};
 use std::borrow::Cow;
 
 /// The approximate size of a chunk; a larger row is sent alone.
-const PORTION_BYTES: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 /// Received chunks are dropped when no more arrive for this long: the sender has died or given up.
-const PATIENCE_S: f64 = 30.0;
+const CHUNK_TIMEOUT_S: f64 = 30.0;
 
 /// An array of rows of one table.
-pub struct Portion<'a> {
+pub struct RowChunk<'a> {
     pub table: TableId,
     pub rows: Cow<'a, [u8]>,
 }
 
 /// The rows of all global tables as of an entry of the log. They are Tarantool's own tuples, which never change.
-pub struct RowsAt {
+pub struct SnapshotRows {
     pub index: u64,
     pub bytes: usize,
     tables: Vec<(TableId, Vec<Tuple>)>,
 }
 
-impl RowsAt {
+impl SnapshotRows {
     pub fn new(index: u64, tables: Vec<(TableId, Vec<Tuple>)>) -> Self {
         let bytes = tables.iter().flat_map(|(_, rows)| rows).map(Tuple::size).sum();
         Self { index, bytes, tables }
     }
 
-    pub fn portions(&self) -> impl Iterator<Item = Portion<'static>> + '_ {
+    pub fn chunks(&self) -> impl Iterator<Item = RowChunk<'static>> + '_ {
         self.tables.iter().flat_map(|(table, rows)| {
             let mut rows = rows.as_slice();
             std::iter::from_fn(move || {
@@ -41,19 +41,19 @@ impl RowsAt {
                 let mut bytes = first.size();
                 let fits = |row: &&Tuple| {
                     bytes += row.size();
-                    bytes <= PORTION_BYTES
+                    bytes <= CHUNK_BYTES
                 };
                 let (portion, left) = rows.split_at(1 + rest.iter().take_while(fits).count());
                 rows = left;
                 let mut array = Vec::new();
                 write_rows(portion, &mut array);
-                Some(Portion { table: *table, rows: Cow::Owned(array) })
+                Some(RowChunk { table: *table, rows: Cow::Owned(array) })
             })
         })
     }
 
     /// Returns `data` with all rows inlined, for older versions that do not accept chunks.
-    pub fn in_one(&self, data: &[u8]) -> Result<Vec<u8>> {
+    pub fn inline_into(&self, data: &[u8]) -> Result<Vec<u8>> {
         let mut rows = Vec::with_capacity(self.bytes + 64);
         write_array_len(&mut rows, self.tables.len());
         for (table, tuples) in &self.tables {
@@ -86,21 +86,21 @@ pub fn data(state: &State) -> Result<Vec<u8>> {
 }
 
 /// A complete snapshot, ready to be installed.
-pub struct Contents<'a> {
+pub struct SnapshotContents<'a> {
     pub index: u64,
     pub state: State,
-    portions: Vec<Portion<'a>>,
+    portions: Vec<RowChunk<'a>>,
 }
 
-impl<'a> Contents<'a> {
+impl<'a> SnapshotContents<'a> {
     /// Decodes a snapshot. `portions` has the rows that arrived before the message, if any.
     ///
     /// Errors: `Corrupted`.
-    pub fn read(snapshot: &'a Snapshot, portions: Option<Vec<Portion<'a>>>) -> Result<Self> {
+    pub fn read(snapshot: &'a Snapshot, portions: Option<Vec<RowChunk<'a>>>) -> Result<Self> {
         let broken = |e: Error| Error::new(Code::Corrupted, format!("invalid Raft snapshot: {}", e.message));
         let mut reader = Reader::new(&snapshot.data);
         reader.array_len().map_err(broken)?;
-        let state = State::from_bytes(reader.bin().map_err(broken)?, format::reads())?;
+        let state = State::from_bytes(reader.bin().map_err(broken)?, format::newest_readable())?;
         let portions = match portions {
             _ if !reader.take_nil() => reader.bin().and_then(split).map_err(broken)?,
             Some(portions) => portions,
@@ -116,13 +116,13 @@ impl<'a> Contents<'a> {
 }
 
 /// Rows as instances of older versions send them: an array of `[table id, [row, ...]]`.
-fn split(rows: &[u8]) -> Result<Vec<Portion<'_>>> {
+fn split(rows: &[u8]) -> Result<Vec<RowChunk<'_>>> {
     let mut reader = Reader::new(rows);
     let mut portions = Vec::new();
     for _ in 0..reader.array_len()? {
         reader.array_len()?;
         let table = read_table(&mut reader)?;
-        portions.push(Portion { table, rows: Cow::Borrowed(reader.raw()?) });
+        portions.push(RowChunk { table, rows: Cow::Borrowed(reader.raw()?) });
     }
     Ok(portions)
 }
@@ -133,31 +133,37 @@ pub fn read_table(reader: &mut Reader<'_>) -> Result<TableId> {
 
 /// The chunks received so far of an incoming snapshot.
 #[derive(Default)]
-pub struct Arriving {
+pub struct IncomingSnapshot {
     /// The sender and the log index of the snapshot.
     source: (RaftId, u64),
-    portions: Vec<Portion<'static>>,
-    heard_s: f64,
+    portions: Vec<RowChunk<'static>>,
+    last_chunk_s: f64,
 }
 
-impl Arriving {
+impl IncomingSnapshot {
     /// Adds the chunk with this number, counted from 0.
     ///
     /// Errors: `NotReady` when an earlier chunk is missing.
-    pub fn take(&mut self, source: (RaftId, u64), number: usize, portion: Portion<'static>, now_s: f64) -> Result<()> {
+    pub fn add_chunk(
+        &mut self,
+        source: (RaftId, u64),
+        number: usize,
+        portion: RowChunk<'static>,
+        now_s: f64,
+    ) -> Result<()> {
         if number == 0 {
             *self = Self { source, ..Self::default() };
         }
         self.check(source, number)?;
         self.portions.push(portion);
-        self.heard_s = now_s;
+        self.last_chunk_s = now_s;
         Ok(())
     }
 
     /// Returns all chunks, checking that there are `count` of them.
     ///
     /// Errors: `NotReady`.
-    pub fn finish(&mut self, source: (RaftId, u64), count: usize) -> Result<Vec<Portion<'static>>> {
+    pub fn finish(&mut self, source: (RaftId, u64), count: usize) -> Result<Vec<RowChunk<'static>>> {
         if count == 0 {
             // Any received chunks belong to another snapshot.
             *self = Self::default();
@@ -177,8 +183,8 @@ impl Arriving {
         }
     }
 
-    pub fn forget_when_silent(&mut self, now_s: f64) {
-        if !self.portions.is_empty() && now_s - self.heard_s > PATIENCE_S {
+    pub fn drop_if_stalled(&mut self, now_s: f64) {
+        if !self.portions.is_empty() && now_s - self.last_chunk_s > CHUNK_TIMEOUT_S {
             *self = Self::default();
         }
     }
@@ -188,30 +194,30 @@ impl Arriving {
 mod tests {
     use super::*;
 
-    fn portion(table: TableId) -> Portion<'static> {
-        Portion { table, rows: Cow::Borrowed(&[0x91, 0x91, 1]) }
+    fn portion(table: TableId) -> RowChunk<'static> {
+        RowChunk { table, rows: Cow::Borrowed(&[0x91, 0x91, 1]) }
     }
 
     #[test]
     fn an_incomplete_snapshot_is_refused() {
-        let mut arriving = Arriving::default();
-        arriving.take((1, 7), 0, portion(5), 0.0).unwrap();
-        arriving.take((1, 7), 1, portion(6), 0.0).unwrap();
-        assert_eq!(arriving.take((1, 7), 3, portion(6), 0.0).unwrap_err().code, Code::NotReady);
+        let mut arriving = IncomingSnapshot::default();
+        arriving.add_chunk((1, 7), 0, portion(5), 0.0).unwrap();
+        arriving.add_chunk((1, 7), 1, portion(6), 0.0).unwrap();
+        assert_eq!(arriving.add_chunk((1, 7), 3, portion(6), 0.0).unwrap_err().code, Code::NotReady);
         assert_eq!(arriving.finish((1, 7), 3).err().unwrap().code, Code::NotReady);
         assert_eq!(arriving.finish((2, 7), 2).err().unwrap().code, Code::NotReady);
         let tables: Vec<TableId> = arriving.finish((1, 7), 2).unwrap().iter().map(|portion| portion.table).collect();
         assert_eq!(tables, [5, 6]);
         // Another snapshot starts over, and one without rows needs no portions.
-        arriving.take((1, 8), 0, portion(5), 0.0).unwrap();
-        arriving.take((2, 8), 0, portion(5), 0.0).unwrap();
+        arriving.add_chunk((1, 8), 0, portion(5), 0.0).unwrap();
+        arriving.add_chunk((2, 8), 0, portion(5), 0.0).unwrap();
         assert_eq!(arriving.finish((2, 8), 1).unwrap().len(), 1);
-        arriving.take((2, 8), 0, portion(5), 0.0).unwrap();
+        arriving.add_chunk((2, 8), 0, portion(5), 0.0).unwrap();
         assert!(arriving.finish((3, 9), 0).unwrap().is_empty());
-        arriving.take((1, 7), 0, portion(5), 1.0).unwrap();
-        arriving.forget_when_silent(1.0 + PATIENCE_S);
-        arriving.take((1, 7), 1, portion(5), 2.0).unwrap();
-        arriving.forget_when_silent(2.1 + PATIENCE_S);
+        arriving.add_chunk((1, 7), 0, portion(5), 1.0).unwrap();
+        arriving.drop_if_stalled(1.0 + CHUNK_TIMEOUT_S);
+        arriving.add_chunk((1, 7), 1, portion(5), 2.0).unwrap();
+        arriving.drop_if_stalled(2.1 + CHUNK_TIMEOUT_S);
         assert!(arriving.finish((1, 7), 2).is_err());
     }
 

@@ -21,7 +21,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     node.pool.subscribe(move |address, event| {
         if matches!(event, LinkEvent::Down) && closed_leader(node, address).is_some() {
             let address = address.to_owned();
-            if let Err(error) = fiber::spawn("pico_watch", move || look(node, &address)) {
+            if let Err(error) = fiber::spawn("pico_watch", move || probe_leader(node, &address)) {
                 log::warn!("raft: cannot start the fiber that probes the leader: {error}");
             }
         }
@@ -62,7 +62,7 @@ fn closed_leader(node: &Node, address: &str) -> Option<RaftId> {
     (is_same && node.pool.peer(address).is_ok_and(|peer| peer.was_closed())).then_some(leader)
 }
 
-fn look(node: &Node, address: &str) {
+fn probe_leader(node: &Node, address: &str) {
     for _ in 0..PROBES {
         let Some(leader) = closed_leader(node, address).filter(|_| !fiber::is_cancelled()) else { return };
         if Socket::is_refused(address, Deadline::after_ms(PROBE_MS)) {

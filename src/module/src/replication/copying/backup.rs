@@ -18,20 +18,20 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// How long to wait for a copy that is being made for a joining instance.
-const TURN_MS: u64 = 60_000;
+const LOCK_TIMEOUT_MS: u64 = 60_000;
 
 /// Returns the folder and its size in bytes.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let target = target(call.args())?;
-    check_buckets_rest(&node.state())?;
+    check_no_moves(&node.state())?;
     let copies = copies()?;
-    let bytes = copies.work.run(Deadline::after_ms(TURN_MS), || {
-        if copies.are_read() {
+    let bytes = copies.work.run(Deadline::after_ms(LOCK_TIMEOUT_MS), || {
+        if copies.is_being_read() {
             let error = Error::new(Code::Conflict, "a new member copies the files of this instance");
             return Err(error.with_hint("try again when it is in sync"));
         }
-        let copied = keep_files(node).and_then(|files| copy_all(files, &target));
+        let copied = take_snapshot(node).and_then(|files| copy_all(files, &target));
         setup::call("release_copy", &[0x90])?;
         copied
     })?;
@@ -64,7 +64,7 @@ fn target(args: &[u8]) -> Result<PathBuf> {
     // Never overwrite anything, not even a dangling symlink.
     match path.symlink_metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(path),
-        Err(error) => Err(failed("looking for", &path, &error)),
+        Err(error) => Err(io_error("looking for", &path, &error)),
         Ok(_) => {
             let error = Error::new(Code::AlreadyExists, format!("{} already exists", path.display()));
             Err(error.with_hint("name a folder that does not exist yet"))
@@ -74,7 +74,7 @@ fn target(args: &[u8]) -> Result<PathBuf> {
 
 /// Checks that no bucket can move. Instances are backed up one at a time, so a moving bucket could end up in two
 /// backups or in none.
-fn check_buckets_rest(state: &State) -> Result<()> {
+fn check_no_moves(state: &State) -> Result<()> {
     if let Some(relocation) = &state.placement.relocation {
         let error = Error::new(Code::Conflict, format!("{} is still under way", relocation.statement));
         return Err(
@@ -91,9 +91,9 @@ fn check_buckets_rest(state: &State) -> Result<()> {
 }
 
 /// Makes Tarantool write a snapshot and keep its files. Returns their paths.
-fn keep_files(node: &Node) -> Result<Vec<PathBuf>> {
+fn take_snapshot(node: &Node) -> Result<Vec<PathBuf>> {
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
-    let answer = node.schema_work.run(Deadline::after_ms(TURN_MS), || setup::call("backup", &[0x90]))?;
+    let answer = node.schema_work.run(Deadline::after_ms(LOCK_TIMEOUT_MS), || setup::call("backup", &[0x90]))?;
     let mut reader = Reader::new(&answer);
     (0..reader.array_len()?).map(|_| reader.str().map(PathBuf::from)).collect()
 }
@@ -102,7 +102,7 @@ fn copy_all(files: Vec<PathBuf>, target: &Path) -> Result<u64> {
     let (from, to) = (restart::data_folder()?, target.to_owned());
     let identity = Identity { is_backup: true, ..restart::identity()? }.to_bytes()?;
     // Copying may take minutes, so it must not use a thread that queries need.
-    let copy = move || copy_files(&from, &files, &identity, &to).map_err(|error| failed("writing", &to, &error));
+    let copy = move || copy_files(&from, &files, &identity, &to).map_err(|error| io_error("writing", &to, &error));
     bridge::run(Deadline::NEVER, async move {
         let copied = bridge::threads::handle()?.spawn_blocking(copy).await;
         copied.map_err(|error| Error::internal(format!("the copying of files was aborted: {error}")))?
@@ -150,6 +150,6 @@ fn copy_into(from: &Path, files: &[PathBuf], identity: &[u8], folder: &Path) -> 
     Ok(bytes)
 }
 
-fn failed(what: &str, path: &Path, error: &io::Error) -> Error {
+fn io_error(what: &str, path: &Path, error: &io::Error) -> Error {
     Error::new(Code::Storage, format!("{what} {}: {error}", path.display()))
 }

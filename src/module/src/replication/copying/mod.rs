@@ -15,9 +15,9 @@ pub use source::{serve_begin, serve_read};
 /// `picodata.peer.copy_begin(uuid, takes_vinyl)`: creates a copy in which the member `uuid` is registered, or reuses
 /// the last one. Returns the name and size of its snapshot, and a list of the names and sizes of all other files. An
 /// older master returns no list, and an older joining instance omits `takes_vinyl`.
-pub const BEGIN_DOOR: &str = "picodata.peer.copy_begin";
+pub const BEGIN_RPC: &str = "picodata.peer.copy_begin";
 /// `picodata.peer.copy_read(name, offset)`: returns a part of a file. All parts but the last have `PART_BYTES`.
-pub const READ_DOOR: &str = "picodata.peer.copy_read";
+pub const READ_RPC: &str = "picodata.peer.copy_read";
 
 const PART_BYTES: usize = 1 << 20;
 /// Digits in the name of a file.

@@ -1,13 +1,13 @@
 //! The master's side: assigns the joining instance a replica id, makes Tarantool write a snapshot, and serves its
 //! files.
 
-use super::{BEGIN_DOOR, PART_BYTES, check_name};
+use super::{BEGIN_RPC, PART_BYTES, check_name};
 use crate::bridge;
 use crate::host::setup;
-use crate::host::{Call, Deadline, Exclusive, failpoint, fiber, space};
+use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
 use crate::local::restart;
 use crate::node::{self, Node};
-use crate::replication::history::{SPACE_OF_MEMBERS, numbers};
+use crate::replication::history::{SPACE_OF_MEMBERS, replica_ids};
 use catalog::{Instance, InstanceState};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Engine, Error, Result};
@@ -21,33 +21,33 @@ use std::rc::Rc;
 
 /// The timeout of these handlers. A copy that takes longer is still finished, and is reused when the joining instance
 /// retries.
-const DOOR_TIMEOUT_MS: u64 = 30_000;
+const HANDLER_TIMEOUT_MS: u64 = 30_000;
 /// How long the files of vinyl tables are kept after a joining instance last read one.
 const KEPT_MS: u64 = 60_000;
 /// A joining instance that requests the same copy more often could not open it, and gets a new one.
-const GIVEN_MAX: u32 = 3;
+const REUSES_MAX: u32 = 3;
 /// Tarantool numbers the members of a replicaset from 1 to this.
-const NUMBER_MAX: u32 = 31;
+const REPLICA_ID_MAX: u32 = 31;
 
 /// Copies for joining instances, created one at a time.
 pub(super) struct Copies {
-    pub(super) work: Rc<Exclusive>,
-    latest: RefCell<Option<Made>>,
+    pub(super) work: Rc<FiberMutex>,
+    latest: RefCell<Option<FinishedCopy>>,
     /// Until when Tarantool keeps the files of vinyl tables; None when there are none.
     kept_until: Cell<Option<Deadline>>,
 }
 
 /// A finished copy, and the UUIDs of the members registered in it.
-struct Made {
+struct FinishedCopy {
     /// The files of the copy, the snapshot first.
-    files: Rc<[Offered]>,
+    files: Rc<[CopyFile]>,
     members: BTreeSet<String>,
     /// How often each joining instance has received it.
-    given: BTreeMap<String, u32>,
+    times_served: BTreeMap<String, u32>,
 }
 
 /// A file, by its name in the data folder.
-struct Offered {
+struct CopyFile {
     name: String,
     size: u64,
 }
@@ -60,7 +60,7 @@ pub(super) fn copies() -> Result<&'static Copies> {
     COPIES.with(|cell| match cell.get() {
         Some(copies) => Ok(*copies),
         None => {
-            let work = Exclusive::new("another copy")?;
+            let work = FiberMutex::new("another copy")?;
             let copies = Copies { work, latest: RefCell::default(), kept_until: Cell::default() };
             Ok(*cell.get_or_init(|| Box::leak(Box::new(copies))))
         }
@@ -71,11 +71,13 @@ impl Copies {
     /// Returns the latest copy if it can be reused for an instance that retries, or that waited while it was made for
     /// another. A member that was online before has acknowledged later rows, and needs a new copy. If the snapshot was
     /// deleted, so was the WAL after it.
-    fn made_for(&self, joining: &Instance) -> Result<Option<Rc<[Offered]>>> {
+    fn reusable_for(&self, joining: &Instance) -> Result<Option<Rc<[CopyFile]>>> {
         let folder = restart::data_folder()?;
         let latest = self.latest.borrow();
-        let is_there = |made: &&Made| made.files.first().is_some_and(|snapshot| folder.join(&snapshot.name).exists());
-        let is_worth_it = |made: &&Made| made.given.get(&joining.uuid).is_none_or(|times| *times < GIVEN_MAX);
+        let is_there =
+            |made: &&FinishedCopy| made.files.first().is_some_and(|snapshot| folder.join(&snapshot.name).exists());
+        let is_worth_it =
+            |made: &&FinishedCopy| made.times_served.get(&joining.uuid).is_none_or(|times| *times < REUSES_MAX);
         let made = latest.as_ref().filter(|made| made.members.contains(&joining.uuid)).filter(is_there);
         let made = made.filter(is_worth_it);
         let is_asking_again = joining.state == InstanceState::Joining;
@@ -83,20 +85,20 @@ impl Copies {
     }
 
     /// Whether a joining instance may still read files of vinyl tables.
-    pub(super) fn are_read(&self) -> bool {
+    pub(super) fn is_being_read(&self) -> bool {
         self.kept_until.get().is_some()
     }
 
     /// Extends the time for which the files are kept, because a joining instance is reading them.
-    fn keep(&self) {
+    fn extend_retention(&self) {
         if self.kept_until.get().is_some() {
             self.kept_until.set(Some(Deadline::after_ms(KEPT_MS)));
         }
     }
 
-    fn count_given(&self, joining: &Instance) {
+    fn count_served(&self, joining: &Instance) {
         if let Some(made) = &mut *self.latest.borrow_mut() {
-            *made.given.entry(joining.uuid.clone()).or_default() += 1;
+            *made.times_served.entry(joining.uuid.clone()).or_default() += 1;
         }
     }
 
@@ -129,23 +131,23 @@ pub fn serve_begin(call: &mut Call<'_>) -> Result<()> {
     let joining = joining_member(node, reader.str()?)?;
     let takes_vinyl = count > 1 && reader.bool()?;
     let copies = copies()?;
-    let made = || copies.made_for(&joining);
+    let made = || copies.reusable_for(&joining);
     let files = match made()? {
         Some(files) => files,
-        None => copies.work.run(Deadline::after_ms(DOOR_TIMEOUT_MS), || match made()? {
+        None => copies.work.run(Deadline::after_ms(HANDLER_TIMEOUT_MS), || match made()? {
             Some(files) => Ok(files),
-            None => make(node),
+            None => create_copy(node),
         })?,
     };
-    copies.keep();
-    copies.count_given(&joining);
+    copies.extend_retention();
+    copies.count_served(&joining);
     let Some((snapshot, others)) = files.split_first() else { return Err(Error::internal("a copy without files")) };
     if !takes_vinyl && has_vinyl(node) {
         let message = format!("instance \"{}\" runs an older version, which cannot copy vinyl tables", joining.name);
         return Err(Error::new(Code::Unsupported, message).with_hint("start it with the version of its master"));
     }
     let mut reply = Vec::new();
-    let write = |reply: &mut Vec<u8>, file: &Offered| {
+    let write = |reply: &mut Vec<u8>, file: &CopyFile| {
         write_str(reply, &file.name);
         write_uint(reply, file.size);
     };
@@ -166,9 +168,9 @@ pub fn serve_read(call: &mut Call<'_>) -> Result<()> {
     check_name(name)?;
     let path = restart::data_folder()?.join(name);
     let offset = reader.uint()?;
-    copies()?.keep();
+    copies()?.extend_retention();
     // Read on a worker thread: the disk may be slow.
-    let part = bridge::run(Deadline::after_ms(DOOR_TIMEOUT_MS), async move { read(&path, offset) })?;
+    let part = bridge::run(Deadline::after_ms(HANDLER_TIMEOUT_MS), async move { read(&path, offset) })?;
     let mut reply = Vec::with_capacity(part.len() + 5);
     write_bin(&mut reply, &part);
     failpoint::reach("copy.part");
@@ -185,20 +187,19 @@ fn joining_member(node: &Node, uuid: &str) -> Result<Instance> {
     let record = state.topology.instance(&node.me.name)?;
     let member = state.topology.members(&record.replicaset).find(|member| member.uuid == uuid);
     member.filter(|_| !space::is_read_only()).cloned().ok_or_else(|| {
-        let message =
-            format!("instance \"{}\" cannot serve {BEGIN_DOOR}: it is not the master of {uuid}", node.me.name);
+        let message = format!("instance \"{}\" cannot serve {BEGIN_RPC}: it is not the master of {uuid}", node.me.name);
         Error::new(Code::NoMaster, message)
     })
 }
 
-fn make(node: &'static Node) -> Result<Rc<[Offered]>> {
+fn create_copy(node: &'static Node) -> Result<Rc<[CopyFile]>> {
     let copies = copies()?;
     let members = register(node)?;
     failpoint::reach("copy.registered");
     let write = || setup::call("copy", &[0x90]);
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = match has_vinyl(node) {
-        true => node.schema_work.run(Deadline::after_ms(DOOR_TIMEOUT_MS), write)?,
+        true => node.schema_work.run(Deadline::after_ms(HANDLER_TIMEOUT_MS), write)?,
         false => write()?,
     };
     let mut reader = Reader::new(&answer);
@@ -210,21 +211,22 @@ fn make(node: &'static Node) -> Result<Rc<[Offered]>> {
     let paths: Vec<PathBuf> = (0..count).map(|_| reader.str().map(PathBuf::from)).collect::<Result<_>>()?;
     let folder = restart::data_folder()?;
     // Read the sizes on a worker thread: there may be thousands of files.
-    let measured = async move { paths.iter().map(|path| Offered::new(&folder, path)).collect::<Result<Vec<_>>>() };
-    let files: Rc<[Offered]> = bridge::run(Deadline::after_ms(DOOR_TIMEOUT_MS), measured)?.into();
+    let measured = async move { paths.iter().map(|path| CopyFile::new(&folder, path)).collect::<Result<Vec<_>>>() };
+    let files: Rc<[CopyFile]> = bridge::run(Deadline::after_ms(HANDLER_TIMEOUT_MS), measured)?.into();
     failpoint::reach("copy.made");
     let names = files.first().map_or("", |snapshot| &snapshot.name);
     log::info!("copying: the snapshot {names} is made for newcomers, with {} other files", files.len() - 1);
-    *copies.latest.borrow_mut() = Some(Made { files: Rc::clone(&files), members, given: BTreeMap::new() });
+    *copies.latest.borrow_mut() =
+        Some(FinishedCopy { files: Rc::clone(&files), members, times_served: BTreeMap::new() });
     Ok(files)
 }
 
-impl Offered {
+impl CopyFile {
     fn new(folder: &Path, path: &Path) -> Result<Self> {
         let name = path.strip_prefix(folder).ok().and_then(Path::to_str);
         let name = name.ok_or_else(|| Error::internal(format!("{} is not in the data folder", path.display())))?;
         check_name(name)?;
-        Ok(Self { name: name.to_owned(), size: path.metadata().map_err(|error| failed(path, &error))?.len() })
+        Ok(Self { name: name.to_owned(), size: path.metadata().map_err(|error| read_error(path, &error))?.len() })
     }
 }
 
@@ -233,15 +235,15 @@ impl Offered {
 fn register(node: &Node) -> Result<BTreeSet<String>> {
     let state = node.state();
     let replicaset = &state.topology.instance(&node.me.name)?.replicaset;
-    let known = numbers()?;
-    let mut free = (1..=NUMBER_MAX).filter(|number| known.iter().all(|(other, _)| other != number));
+    let known = replica_ids()?;
+    let mut free = (1..=REPLICA_ID_MAX).filter(|number| known.iter().all(|(other, _)| other != number));
     let mut uuids: BTreeSet<String> = known.iter().map(|(_, uuid)| uuid.clone()).collect();
     for member in state.topology.members(replicaset) {
         if uuids.contains(&member.uuid) {
             continue;
         }
         let number = free.next().ok_or_else(|| {
-            Error::new(Code::LimitExceeded, format!("a replicaset has {NUMBER_MAX} members at most"))
+            Error::new(Code::LimitExceeded, format!("a replicaset has {REPLICA_ID_MAX} members at most"))
                 .with_hint("expel a member, or let the new instance join another tier")
         })?;
         let mut row = Vec::new();
@@ -258,19 +260,19 @@ fn register(node: &Node) -> Result<BTreeSet<String>> {
 fn read(path: &Path, offset: u64) -> Result<Vec<u8>> {
     let mut part = vec![0; PART_BYTES];
     let mut filled = 0;
-    let file = File::open(path).map_err(|error| failed(path, &error))?;
+    let file = File::open(path).map_err(|error| read_error(path, &error))?;
     while filled < part.len() {
         match file.read_at(&mut part[filled..], offset + filled as u64) {
             Ok(0) => break,
             Ok(count) => filled += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(failed(path, &error)),
+            Err(error) => return Err(read_error(path, &error)),
         }
     }
     part.truncate(filled);
     Ok(part)
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> Error {
+fn read_error(path: &Path, error: &std::io::Error) -> Error {
     Error::new(Code::Storage, format!("the file {} cannot be read: {error}", path.display()))
 }

@@ -1,7 +1,7 @@
 //! RPCs with which the Raft leader controls this instance's replication: stop following any member (`fence`), follow
 //! the master of a term (`follow`), or free replica ids for a joining instance (`make_room`).
 
-use super::{check, clock, diverged, note, replicaset};
+use super::{check, clock, mark_diverged, record_term, replicaset};
 use crate::host::{Call, Deadline, IteratorKind, Space, failpoint, fiber, space, version};
 use crate::local::box_cfg;
 use crate::local::notes;
@@ -9,19 +9,19 @@ use crate::node::{self, Node};
 use boot::Address;
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
-use replication::{Kept, Vclock};
+use replication::{MemberPosition, Vclock};
 use std::collections::BTreeSet;
 use wire::message::{decode, encode};
 
-pub const FOLLOW_DOOR: &str = "picodata.peer.follow";
-pub const FENCE_DOOR: &str = "picodata.peer.fence";
-pub const ROOM_DOOR: &str = "picodata.peer.make_room";
+pub const FOLLOW_RPC: &str = "picodata.peer.follow";
+pub const FENCE_RPC: &str = "picodata.peer.fence";
+pub const FREE_REPLICA_IDS_RPC: &str = "picodata.peer.make_room";
 
 /// The timeout of a handler; the leader retries.
-const DOOR_TIMEOUT_MS: u64 = 5_000;
+const HANDLER_TIMEOUT_MS: u64 = 5_000;
 /// How long a member may take to catch up with the old master, and how often it checks.
 const REACH_TIMEOUT_MS: u64 = 500;
-const REACH_LOOK_S: f64 = 0.001;
+const REACH_POLL_S: f64 = 0.001;
 /// How long the process at the master's address may take to identify itself.
 const IDENTIFY_TIMEOUT_MS: u64 = 200;
 /// How long an instance may take to pull rows of its own that it has lost.
@@ -50,7 +50,7 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
     let count = reader.array_len()?;
     let peers: BTreeSet<String> = (0..count).map(|_| reader.str().map(str::to_owned)).collect::<Result<_>>()?;
     let addresses: Vec<Address> = peers.iter().map(|peer| peer.parse()).collect::<Result<_>>()?;
-    let deadline = Deadline::after_ms(DOOR_TIMEOUT_MS);
+    let deadline = Deadline::after_ms(HANDLER_TIMEOUT_MS);
     super::get()?.work.run(deadline, || {
         await_term(node, &replicaset, term, deadline)?;
         // A term begins before it has a master. Its switch point, which is checked only once, below, is set together
@@ -64,29 +64,29 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
             return Err(Error::new(Code::Conflict, "a master cannot follow another member"));
         }
         let wanted = Some((term, peers));
-        if *node.facts.follows.borrow() == wanted {
+        if *node.status.follows.borrow() == wanted {
             return Ok(());
         }
         check_master(node)?;
         failpoint::reach("follow.asked");
-        follow_nobody(node, 0)?;
+        stop_following(node, 0)?;
         failpoint::reach("follow.unfollowed");
         // This write reaches the WAL after every row that was received before.
         notes::write_number(notes::FENCE_KEY, term)?;
         failpoint::reach("follow.marked");
         let rows = check(node)?;
-        note(node, term)?;
+        record_term(node, term)?;
         failpoint::reach("follow.noted");
         pull(node, &rows, &addresses)?;
-        *node.facts.follows.borrow_mut() = wanted;
+        *node.status.follows.borrow_mut() = wanted;
         failpoint::reach("follow.following");
-        node.facts.changed.notify_all();
+        node.status.changed.notify_all();
         Ok(())
     })
 }
 
 /// Whether the master of this instance's replicaset runs at its address; None while no member answers there.
-pub fn is_master_there(node: &Node) -> Option<bool> {
+pub fn is_master_at_its_address(node: &Node) -> Option<bool> {
     let state = node.state();
     let master = state.topology.instances.get(replicaset(node, &state)?.master.as_ref()?)?;
     let there = node.pool.peer(&master.address).ok()?.identify(Deadline::after_ms(IDENTIFY_TIMEOUT_MS)).ok()?;
@@ -97,7 +97,7 @@ pub fn is_master_there(node: &Node) -> Option<bool> {
 ///
 /// Errors: `Conflict` when another instance runs at the master's address.
 fn check_master(node: &Node) -> Result<()> {
-    match is_master_there(node) {
+    match is_master_at_its_address(node) {
         Some(false) => Err(Error::new(Code::Conflict, "another instance runs at the address of the master")),
         _ => Ok(()),
     }
@@ -121,26 +121,26 @@ pub fn serve_fence(call: &mut Call<'_>) -> Result<()> {
     let replicaset: ReplicasetName = reader.str()?.into();
     let term = reader.uint()?;
     let wanted: Option<Vclock> = decode(reader.bin()?)?;
-    let deadline = Deadline::after_ms(DOOR_TIMEOUT_MS);
+    let deadline = Deadline::after_ms(HANDLER_TIMEOUT_MS);
     super::get()?.work.run(deadline, || {
         await_term(node, &replicaset, term, deadline)?;
         if node.state().topology.replicaset(&replicaset)?.master.is_some() {
-            return Err(past(&replicaset, term));
+            return Err(stale_term_error(&replicaset, term));
         }
         failpoint::reach("fence.asked");
         box_cfg::set_read_only(true)?;
         failpoint::reach("fence.read_only");
         if let Some(wanted) = wanted {
-            reach(&wanted, REACH_TIMEOUT_MS)?;
+            await_vclock(&wanted, REACH_TIMEOUT_MS)?;
         }
-        follow_nobody(node, term)?;
+        stop_following(node, term)?;
         failpoint::reach("fence.unfollowed");
         notes::write_number(notes::FENCE_KEY, term)?;
         failpoint::reach("fence.marked");
         let kept = check(node)?;
-        *node.facts.fenced.borrow_mut() = Some((term, kept));
+        *node.status.fenced.borrow_mut() = Some((term, kept));
         failpoint::reach("fence.told");
-        node.facts.changed.notify_all();
+        node.status.changed.notify_all();
         Ok(())
     })?;
     // The catalog may have changed meanwhile.
@@ -149,7 +149,7 @@ pub fn serve_fence(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Waits for this vector clock, briefly because writes are blocked meanwhile. Returns whether it was reached.
-fn reach(wanted: &Vclock, timeout_ms: u64) -> Result<bool> {
+fn await_vclock(wanted: &Vclock, timeout_ms: u64) -> Result<bool> {
     let deadline = Deadline::after_ms(timeout_ms);
     // Poll: Tarantool gives no notification when it applies a row.
     loop {
@@ -159,7 +159,7 @@ fn reach(wanted: &Vclock, timeout_ms: u64) -> Result<bool> {
         if deadline.has_passed() || fiber::is_cancelled() {
             return Ok(false);
         }
-        fiber::sleep(REACH_LOOK_S);
+        fiber::sleep(REACH_POLL_S);
     }
 }
 
@@ -171,33 +171,33 @@ fn await_term(node: &Node, replicaset: &ReplicasetName, term: u64, deadline: Dea
         let now = state.topology.replicasets.get(replicaset)?.master_term;
         (now >= term).then_some(now)
     })?;
-    if now > term { Err(past(replicaset, term)) } else { Ok(()) }
+    if now > term { Err(stale_term_error(replicaset, term)) } else { Ok(()) }
 }
 
-fn past(replicaset: &ReplicasetName, term: u64) -> Error {
+fn stale_term_error(replicaset: &ReplicasetName, term: u64) -> Error {
     Error::new(Code::Conflict, format!("replicaset \"{replicaset}\" is past the change of master to term {term}"))
 }
 
 /// Stops replicating from all members, and records the term that required it.
-pub fn follow_nobody(node: &Node, term: u64) -> Result<()> {
+pub fn stop_following(node: &Node, term: u64) -> Result<()> {
     let wanted = Some((term, BTreeSet::new()));
-    if *node.facts.follows.borrow() != wanted {
+    if *node.status.follows.borrow() != wanted {
         box_cfg::set_replication(&node.config, &[])?;
-        *node.facts.follows.borrow_mut() = wanted;
+        *node.status.follows.borrow_mut() = wanted;
     }
     Ok(())
 }
 
 /// Restarts replication from the same members.
-pub fn again(node: &Node) -> Result<()> {
-    let Some((_, peers)) = node.facts.follows.borrow().clone() else { return Ok(()) };
+pub fn restart_following(node: &Node) -> Result<()> {
+    let Some((_, peers)) = node.status.follows.borrow().clone() else { return Ok(()) };
     let addresses: Vec<Address> = peers.iter().map(|peer| peer.parse()).collect::<Result<_>>()?;
     box_cfg::set_replication(&node.config, &[])?;
     pull(node, &clock()?, &addresses)
 }
 
 /// Starts replicating from these members. Also fetches this instance's own rows if its WAL has lost its tail.
-fn pull(node: &Node, rows: &Kept, members: &[Address]) -> Result<()> {
+fn pull(node: &Node, rows: &MemberPosition, members: &[Address]) -> Result<()> {
     let state = node.state();
     let last = replicaset(node, &state).and_then(|replicaset| replicaset.history.last());
     let kept = last.map_or(0, |switch_point| switch_point.kept.clock.get(rows.number));
@@ -206,15 +206,15 @@ fn pull(node: &Node, rows: &Kept, members: &[Address]) -> Result<()> {
         return box_cfg::set_replication(&node.config, members);
     }
     let lost = format!("this instance's log has {mine} rows of its own, and the replicaset kept {kept}");
-    if !version::can_ask_for_own_rows() {
+    if !version::can_fetch_own_rows() {
         log::error!("{lost}: it rejoins without data");
-        return Err(diverged(node, lost));
+        return Err(mark_diverged(node, lost));
     }
     log::warn!("{lost}: it pulls them");
     let own = [(rows.number, kept)].into_iter().collect();
-    let pulled = box_cfg::ask_for_own_rows(true).and_then(|()| box_cfg::set_replication(&node.config, members));
-    let pulled = pulled.and_then(|()| reach(&own, OWN_ROWS_TIMEOUT_MS));
-    box_cfg::ask_for_own_rows(false)?;
+    let pulled = box_cfg::set_fetch_own_rows(true).and_then(|()| box_cfg::set_replication(&node.config, members));
+    let pulled = pulled.and_then(|()| await_vclock(&own, OWN_ROWS_TIMEOUT_MS));
+    box_cfg::set_fetch_own_rows(false)?;
     if pulled? {
         return Ok(());
     }
@@ -224,21 +224,21 @@ fn pull(node: &Node, rows: &Kept, members: &[Address]) -> Result<()> {
 }
 
 /// Makes a master free the replica ids of members that are no longer in the catalog as of Raft index `index`.
-pub fn make_room(node: &'static Node, master: &InstanceName, index: u64, deadline: Deadline) -> Result<()> {
+pub fn free_replica_ids(node: &'static Node, master: &InstanceName, index: u64, deadline: Deadline) -> Result<()> {
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
     write_uint(&mut args, index);
-    node.ask(master, ROOM_DOOR, &args, deadline)
+    node.invoke(master, FREE_REPLICA_IDS_RPC, &args, deadline)
 }
 
 /// `picodata.peer.make_room(index)`: frees the replica ids of members that have left or discarded their data. Tarantool
 /// has only 31 per replicaset, and a joining instance needs a free one.
-pub fn serve_make_room(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_free_replica_ids(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let index = reader.uint()?;
-    if !node.raft.wait_applied(index, Deadline::after_ms(DOOR_TIMEOUT_MS)) {
+    if !node.raft.wait_applied(index, Deadline::after_ms(HANDLER_TIMEOUT_MS)) {
         return Err(Error::new(Code::Timeout, "the master did not learn of the joining instance in time"));
     }
     if space::is_read_only() {
@@ -247,7 +247,7 @@ pub fn serve_make_room(call: &mut Call<'_>) -> Result<()> {
     let state = node.state();
     let Some(record) = state.topology.instances.get(&node.me.name) else { return Ok(()) };
     let known: BTreeSet<&str> = state.topology.members(&record.replicaset).map(|member| member.uuid.as_str()).collect();
-    for (number, uuid) in numbers()? {
+    for (number, uuid) in replica_ids()? {
         if !known.contains(uuid.as_str()) {
             let mut key = Vec::new();
             write_array_len(&mut key, 1);
@@ -261,7 +261,7 @@ pub fn serve_make_room(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// The members' replica ids, with their UUIDs.
-pub fn numbers() -> Result<Vec<(u32, String)>> {
+pub fn replica_ids() -> Result<Vec<(u32, String)>> {
     let mut walk = SPACE_OF_MEMBERS.iterate(0, IteratorKind::All, &[0x90])?;
     let (mut numbers, mut tuple) = (Vec::new(), Vec::new());
     while walk.copy_next(&mut tuple)? {

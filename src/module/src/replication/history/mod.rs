@@ -14,54 +14,54 @@ mod question;
 mod rejoin;
 
 use crate::host::setup;
-use crate::host::{Deadline, Due, Exclusive, clock, failpoint, fiber};
+use crate::host::{Deadline, FiberMutex, WorkSignal, clock, failpoint, fiber};
 use crate::local::notes;
 use crate::local::{folder, restart};
 use crate::node::Node;
-use boot::Followed;
+use boot::LastFollowed;
 use catalog::{Replicaset, State};
 use model::{Code, Error, Result};
-use replication::Kept;
+use replication::MemberPosition;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
-use follow::follow_nobody;
+use follow::stop_following;
 pub use follow::{
-    FENCE_DOOR, FOLLOW_DOOR, ROOM_DOOR, SPACE_OF_MEMBERS, fence_args, follow_args, make_room, numbers, serve_fence,
-    serve_follow, serve_make_room,
+    FENCE_RPC, FOLLOW_RPC, FREE_REPLICA_IDS_RPC, SPACE_OF_MEMBERS, fence_args, follow_args, free_replica_ids,
+    replica_ids, serve_fence, serve_follow, serve_free_replica_ids,
 };
-pub use question::{HISTORY_DOOR, HistoryAnswer, HistoryRequest, serve_history};
+pub use question::{HISTORY_RPC, HistoryRequest, HistoryResponse, serve_history};
 
 /// Maximum consecutive restarts of replication before the instance rejoins without data, and the pause between them.
 const REPAIRS_MAX: u32 = 5;
 const REPAIR_PAUSE_S: f64 = 0.5;
 /// Tarantool's messages for a full disk or full memory. Rejoining would not help: a full copy would not fit either.
-const OUT_OF_ROOM: [&str; 2] = ["Failed to write to disk", "Failed to allocate"];
+const OUT_OF_SPACE: [&str; 2] = ["Failed to write to disk", "Failed to allocate"];
 /// Tarantool's message when the master's WAL no longer reaches back to this instance's rows. Retrying cannot help.
 const LOG_GAP: &str = "Missing .xlog file";
 /// A pause after something went wrong.
-const REST_S: f64 = 0.1;
+const ERROR_PAUSE_S: f64 = 0.1;
 
 struct Lineage {
     /// The last term in which this instance was master or followed the master.
-    seen: Cell<u64>,
+    last_term: Cell<u64>,
     /// The reason why this instance has diverged, if it has.
-    stray: RefCell<Option<String>>,
+    divergence: RefCell<Option<String>>,
     /// Whether the cause is rows in its WAL, which the next incarnation would find too.
-    has_tail: Cell<bool>,
+    has_diverged_wal: Cell<bool>,
     /// How many instances the catalog knew at its last change.
     members: Cell<usize>,
     /// How many rows it had written itself at its last report as a replica.
     own_rows: Cell<u64>,
     /// The content of the `Followed` file in the data folder.
-    followed: RefCell<Option<Followed>>,
+    followed: RefCell<Option<LastFollowed>>,
     /// Serializes changes to the replication sources.
-    work: Rc<Exclusive>,
+    work: Rc<FiberMutex>,
     /// The error that stopped replication, the number of consecutive restarts, and the time of the next one.
     failure: RefCell<Option<String>>,
     repairs: Cell<u32>,
     repair_at_s: Cell<f64>,
-    due: Due,
+    due: WorkSignal,
 }
 
 thread_local! {
@@ -71,17 +71,17 @@ thread_local! {
 /// Loads the last seen term. `joined_in` is the term of the master that the data was copied from, if any.
 pub fn open(joined_in: u64) -> Result<()> {
     let lineage = Lineage {
-        seen: Cell::new(notes::read_number(notes::SEEN_KEY)?.max(joined_in)),
-        stray: RefCell::new(None),
-        has_tail: Cell::new(false),
+        last_term: Cell::new(notes::read_number(notes::SEEN_TERM_KEY)?.max(joined_in)),
+        divergence: RefCell::new(None),
+        has_diverged_wal: Cell::new(false),
         members: Cell::new(0),
         own_rows: Cell::new(0),
         followed: RefCell::new(None),
-        work: Exclusive::new("another change of replication")?,
+        work: FiberMutex::new("another change of replication")?,
         failure: RefCell::new(None),
         repairs: Cell::new(0),
         repair_at_s: Cell::new(0.0),
-        due: Due::new()?,
+        due: WorkSignal::new()?,
     };
     LINEAGE
         .with(|cell| cell.set(Box::leak(Box::new(lineage))))
@@ -95,8 +95,8 @@ fn get() -> Result<&'static Lineage> {
 }
 
 /// Whether this instance has rows that are not of its replicaset's history.
-pub fn is_stray() -> bool {
-    get().is_ok_and(Lineage::is_stray)
+pub fn is_diverged() -> bool {
+    get().is_ok_and(Lineage::is_diverged)
 }
 
 /// Wakes the fiber that checks for divergence.
@@ -111,13 +111,13 @@ pub fn wake(node: &Node) {
 
 /// Records how many rows this replica has written itself. Called with each report; a change triggers a divergence
 /// check.
-pub fn saw_own_rows(count: u64) {
+pub fn observe_own_rows(count: u64) {
     get().into_iter().filter(|lineage| lineage.own_rows.replace(count) != count).for_each(|lineage| lineage.due.wake());
 }
 
 /// Records the state of the replication link to the master: connected, or stopped with an error. Called with each
 /// report.
-pub fn saw_link(is_connected: bool, failure: Option<&str>) {
+pub fn observe_link(is_connected: bool, failure: Option<&str>) {
     let Ok(lineage) = get() else { return };
     if is_connected {
         lineage.repairs.set(0);
@@ -131,18 +131,18 @@ pub fn saw_link(is_connected: bool, failure: Option<&str>) {
 }
 
 impl Lineage {
-    fn is_stray(&self) -> bool {
-        self.stray.borrow().is_some()
+    fn is_diverged(&self) -> bool {
+        self.divergence.borrow().is_some()
     }
 }
 
 /// Durably records that this instance is, or follows, the master of a term. Must precede any write in that term.
-fn note(node: &Node, term: u64) -> Result<()> {
-    let seen = &get()?.seen;
+fn record_term(node: &Node, term: u64) -> Result<()> {
+    let seen = &get()?.last_term;
     if term > seen.get() {
         // Write the file first: at the next start it may have a later term than the data, but not an earlier one.
-        keep_followed(node, term)?;
-        notes::write_number(notes::SEEN_KEY, term)?;
+        save_followed(node, term)?;
+        notes::write_number(notes::SEEN_TERM_KEY, term)?;
         seen.set(term);
     }
     Ok(())
@@ -150,20 +150,20 @@ fn note(node: &Node, term: u64) -> Result<()> {
 
 /// Writes the term and the other members' addresses to the `Followed` file. If that fails the file is deleted: it only
 /// speeds up the next start.
-fn keep_followed(node: &Node, term: u64) -> Result<()> {
+fn save_followed(node: &Node, term: u64) -> Result<()> {
     let state = node.state();
     let others = state.topology.instances.values().filter(|other| other.name != node.me.name && other.stays());
     let members = others.filter_map(|other| other.address.parse().ok()).collect();
-    let followed = Followed { term: term.max(get()?.seen.get()), machine: restart::machine()?, members };
+    let followed = LastFollowed { term: term.max(get()?.last_term.get()), machine: restart::boot_id()?, members };
     if get()?.followed.borrow().as_ref() == Some(&followed) {
         return Ok(());
     }
     // The file is not synced, so this is fast, and it happens once per change of master.
     let path = restart::data_folder()?;
-    if let Err(error) = folder::keep_followed(&path, &followed) {
+    if let Err(error) = folder::save_followed(&path, &followed) {
         log::warn!("lineage: {error}");
         *get()?.followed.borrow_mut() = None;
-        return folder::forget_followed(&path);
+        return folder::delete_followed(&path);
     }
     *get()?.followed.borrow_mut() = Some(followed);
     Ok(())
@@ -174,12 +174,12 @@ pub fn start(node: &'static Node) -> Result<()> {
     let lineage = get()?;
     fiber::spawn("pico_lineage", move || {
         while !fiber::is_cancelled() {
-            if let Err(error) = look(node) {
+            if let Err(error) = handle_divergence(node) {
                 log::error!("lineage: {error}");
-                fiber::sleep(REST_S);
+                fiber::sleep(ERROR_PAUSE_S);
                 continue;
             }
-            if lineage.is_stray() {
+            if lineage.is_diverged() {
                 // Voter status can change without a catalog change.
                 node.raft.changed.wait(Deadline::NEVER);
                 continue;
@@ -193,42 +193,43 @@ pub fn start(node: &'static Node) -> Result<()> {
 /// Triggers a divergence check if a catalog change requires one.
 pub fn on_change(node: &'static Node, state: &State) {
     let Ok(lineage) = get() else { return };
-    let is_past = replicaset(node, state).is_some_and(|replicaset| replicaset.history.is_past(lineage.seen.get()));
+    let is_past =
+        replicaset(node, state).is_some_and(|replicaset| replicaset.history.has_switch_after(lineage.last_term.get()));
     let members = state.topology.instances.len();
-    if lineage.members.replace(members) != members || is_past || is_set_free(node, state) {
+    if lineage.members.replace(members) != members || is_past || is_being_transferred(node, state) {
         lineage.due.wake();
     }
 }
 
 /// Whether this instance is being transferred to another replicaset, which is handled like divergence. The UUID is
 /// compared because a joining instance's catalog may still describe its former data.
-fn is_set_free(node: &Node, state: &State) -> bool {
+fn is_being_transferred(node: &Node, state: &State) -> bool {
     state.topology.instances.get(&node.me.name).is_some_and(|me| me.uuid == node.me.uuid && me.transfer.is_some())
 }
 
 /// Checks whether this instance has diverged; if so, stops replication and rejoins when possible.
-fn look(node: &'static Node) -> Result<()> {
+fn handle_divergence(node: &'static Node) -> Result<()> {
     // Until the cluster has registered this incarnation, the catalog on disk may be far out of date.
-    if node.facts.incarnation.get() == 0 {
+    if node.status.incarnation.get() == 0 {
         return Ok(());
     }
-    if is_set_free(node, &node.state()) && !get()?.is_stray() {
+    if is_being_transferred(node, &node.state()) && !get()?.is_diverged() {
         log::warn!("the cluster wants instance {} in another replicaset", node.me.name);
-        get()?.stray.replace(Some("it was set free".into()));
+        get()?.divergence.replace(Some("it was set free".into()));
     }
-    if !get()?.is_stray() {
-        get()?.work.run(Deadline::NEVER, || keep_followed(node, 0))?;
+    if !get()?.is_diverged() {
+        get()?.work.run(Deadline::NEVER, || save_followed(node, 0))?;
         repair(node)?;
     }
-    if !get()?.is_stray() {
+    if !get()?.is_diverged() {
         match check(node) {
             // Divergence is handled below.
             Err(error) if error.code == Code::Conflict => {}
             other => drop(other?),
         }
     }
-    if get()?.is_stray() {
-        get()?.work.run(Deadline::NEVER, || follow_nobody(node, 0))?;
+    if get()?.is_diverged() {
+        get()?.work.run(Deadline::NEVER, || stop_following(node, 0))?;
         rejoin::begin_if_possible(node)?;
     }
     Ok(())
@@ -239,28 +240,28 @@ fn repair(node: &'static Node) -> Result<()> {
     let lineage = get()?;
     let Some(failure) = lineage.failure.take() else { return Ok(()) };
     // Only an error from the actual master says anything about the local rows.
-    match follow::is_master_there(node) {
+    match follow::is_master_at_its_address(node) {
         Some(true) => {}
         // The leader will send `follow` again.
-        Some(false) => return lineage.work.run(Deadline::NEVER, || follow_nobody(node, 0)),
+        Some(false) => return lineage.work.run(Deadline::NEVER, || stop_following(node, 0)),
         // The next report records the error again.
         None => return Ok(()),
     }
-    if !OUT_OF_ROOM.iter().any(|words| failure.contains(words)) {
+    if !OUT_OF_SPACE.iter().any(|words| failure.contains(words)) {
         lineage.repairs.set(lineage.repairs.get() + 1);
     }
     if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {
-        return give_up(node, failure);
+        return force_rejoin(node, failure);
     }
     log::warn!("following the master has ended and is begun again: {failure}");
-    lineage.work.run(Deadline::NEVER, || follow::again(node))
+    lineage.work.run(Deadline::NEVER, || follow::restart_following(node))
 }
 
 /// Makes this instance rejoin without data, because it cannot replay its master's WAL.
-pub fn give_up(node: &Node, failure: String) -> Result<()> {
+pub fn force_rejoin(node: &Node, failure: String) -> Result<()> {
     log::error!("this instance cannot follow its master: {failure}; it rejoins without data");
-    get()?.stray.replace(Some(failure));
-    node.facts.changed.notify_all();
+    get()?.divergence.replace(Some(failure));
+    node.status.changed.notify_all();
     wake(node);
     Ok(())
 }
@@ -268,35 +269,35 @@ pub fn give_up(node: &Node, failure: String) -> Result<()> {
 /// Returns this instance's vector clock, after checking it against the replicaset's history.
 ///
 /// Errors: `Conflict` when the instance has diverged; it stays marked as diverged.
-fn check(node: &Node) -> Result<Kept> {
+fn check(node: &Node) -> Result<MemberPosition> {
     let kept = clock()?;
     let state = node.state();
     let Some(replicaset) = replicaset(node, &state) else { return Ok(kept) };
     let is_master = replicaset.master.as_ref() == Some(&node.me.name);
-    let (history, seen) = (&replicaset.history, get()?.seen.get());
-    let divergence = history.stray(seen, &kept.clock).or_else(|| history.late(seen, &kept));
+    let (history, seen) = (&replicaset.history, get()?.last_term.get());
+    let divergence = history.divergence(seen, &kept.clock).or_else(|| history.late_writes(seen, &kept));
     match divergence.filter(|_| !is_master) {
         None => Ok(kept),
         Some(divergence) => {
-            if !get()?.is_stray() {
+            if !get()?.is_diverged() {
                 log::error!(
                     "this instance has diverged, with rows that were never acknowledged: {divergence}; \
                      it rejoins without data"
                 );
             }
-            Err(diverged(node, divergence.to_string()))
+            Err(mark_diverged(node, divergence.to_string()))
         }
     }
 }
 
 /// Marks this instance as diverged because of rows in its WAL, which the next incarnation would find too. Returns the
 /// error to report.
-fn diverged(node: &Node, reason: String) -> Error {
+fn mark_diverged(node: &Node, reason: String) -> Error {
     let error = Error::new(Code::Conflict, format!("instance \"{}\" has diverged: {reason}", node.me.name));
     if let Ok(lineage) = get() {
-        *lineage.stray.borrow_mut() = Some(reason);
-        lineage.has_tail.set(true);
-        node.facts.changed.notify_all();
+        *lineage.divergence.borrow_mut() = Some(reason);
+        lineage.has_diverged_wal.set(true);
+        node.status.changed.notify_all();
         wake(node);
     }
     error
@@ -308,19 +309,19 @@ fn replicaset<'a>(node: &Node, state: &'a State) -> Option<&'a Replicaset> {
 }
 
 /// This instance's replica id and vector clock.
-pub fn clock() -> Result<Kept> {
+pub fn clock() -> Result<MemberPosition> {
     let answer = setup::call("clock", &[0x90])?;
     let (number, clock) =
         rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("box.info.vclock: {e}")))?;
-    Ok(Kept::new(number, clock))
+    Ok(MemberPosition::new(number, clock))
 }
 
 /// Prepares this instance to accept writes as the master of a term: stops replication and records the term.
-pub fn lead(node: &Node, term: u64) -> Result<()> {
+pub fn become_master(node: &Node, term: u64) -> Result<()> {
     get()?.work.run(Deadline::NEVER, || {
         failpoint::reach("lead.begins");
-        follow_nobody(node, term)?;
-        note(node, term)?;
+        stop_following(node, term)?;
+        record_term(node, term)?;
         failpoint::reach("lead.noted");
         Ok(())
     })

@@ -1,7 +1,7 @@
 //! `picodata.peer.history`: gives a starting instance the facts it needs to decide whether it has diverged, and whether
 //! it may discard its data.
 
-use crate::host::{Call, Deadline, Parked, failpoint};
+use crate::host::{Call, Deadline, WaitOutcome, failpoint};
 use crate::node::awake;
 use crate::node::{self, Node};
 use catalog::InstanceState;
@@ -11,7 +11,7 @@ use replication::History;
 use serde::{Deserialize, Serialize};
 use wire::message::{decode, encode};
 
-pub const HISTORY_DOOR: &str = "picodata.peer.history";
+pub const HISTORY_RPC: &str = "picodata.peer.history";
 
 /// How long a Raft majority may take to confirm that this member's catalog is current.
 const CONFIRM_TIMEOUT_MS: u64 = 1_000;
@@ -29,7 +29,7 @@ pub struct HistoryRequest {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HistoryAnswer {
+pub struct HistoryResponse {
     /// The instance's last incarnation registered in the catalog.
     pub incarnation: u64,
     /// The address at which the governor polls it.
@@ -44,9 +44,9 @@ pub struct HistoryAnswer {
     pub is_online: bool,
 }
 
-impl HistoryAnswer {
+impl HistoryResponse {
     /// Whether no other instance needs this one's data, nor its log.
-    pub fn can_be_spared(&self) -> bool {
+    pub fn is_dispensable(&self) -> bool {
         !self.is_needed && !self.is_voter && !self.is_online
     }
 }
@@ -61,11 +61,11 @@ pub fn serve_history(call: &mut Call<'_>) -> Result<()> {
     // Catch up first: the instance may have become a voter, and that vote would be lost with its data.
     node.raft.catch_up(Deadline::after_ms(CONFIRM_TIMEOUT_MS))?;
     failpoint::reach("history.confirmed");
-    awake::announce(node, &answer(node, &request)?.address, None)?;
+    awake::connect_and_forward(node, &answer(node, &request)?.address, None)?;
     let deadline = Deadline::after_ms(request.wait_ms.min(WAIT_MS_MAX));
     let answer = loop {
         let answer = answer(node, &request)?;
-        if answer.can_be_spared() || node.raft.changed.wait(deadline) != Parked::Woken {
+        if answer.is_dispensable() || node.raft.changed.wait(deadline) != WaitOutcome::Woken {
             break answer;
         }
     };
@@ -74,7 +74,7 @@ pub fn serve_history(call: &mut Call<'_>) -> Result<()> {
     call.reply(&reply)
 }
 
-fn answer(node: &Node, request: &HistoryRequest) -> Result<HistoryAnswer> {
+fn answer(node: &Node, request: &HistoryRequest) -> Result<HistoryResponse> {
     let state = node.state();
     let name = InstanceName(request.name.clone());
     let instance = state.topology.instance(&name)?;
@@ -86,7 +86,7 @@ fn answer(node: &Node, request: &HistoryRequest) -> Result<HistoryAnswer> {
         ));
     }
     let replicaset = state.topology.replicaset(&instance.replicaset)?;
-    Ok(HistoryAnswer {
+    Ok(HistoryResponse {
         incarnation: instance.incarnation,
         address: instance.address.clone(),
         history: replicaset.history.clone(),

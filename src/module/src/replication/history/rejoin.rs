@@ -16,15 +16,15 @@ pub fn begin_if_possible(node: &'static Node) -> Result<()> {
     let state = node.state();
     let Some(me) = state.topology.instances.get(&node.me.name) else { return Ok(()) };
     let is_voter = node.raft.status().membership.is_voter(node.me.raft_id);
-    if me.is_counted_on(node.facts.incarnation.get()) || is_voter || !state.topology.can_spare(me) {
+    if me.may_be_relied_on(node.status.incarnation.get()) || is_voter || !state.topology.can_discard_data(me) {
         return Ok(());
     }
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != me.name);
     let members: BTreeSet<Address> = others.filter_map(|other| other.address.parse().ok()).collect();
-    if super::get()?.has_tail.get() && node.facts.was_ready.get() {
+    if super::get()?.has_diverged_wal.get() && node.status.was_ready.get() {
         log::warn!("instance {} restarts first, so that no other instance relies on it", node.me.name);
-        return Err(process::begin_again());
+        return Err(process::restart());
     }
     log::warn!("instance {} discards its data and rejoins", node.me.name);
-    restart::start_anew(&node.me.cluster_id, members)
+    restart::rejoin_without_data(&node.me.cluster_id, members)
 }

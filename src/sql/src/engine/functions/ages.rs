@@ -26,10 +26,10 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let interval = |_: &ReturnFieldArgs<'_>| Ok(nullable(INTERVAL));
     let timestamp = |_: &ReturnFieldArgs<'_>| Ok(nullable(TIMESTAMP));
     vec![
-        Function::new("age", two_moments, interval, age).udf(),
-        Function::new("justify_hours", one_interval, interval, |args, _| justified(args, hours_as_days)).udf(),
-        Function::new("justify_days", one_interval, interval, |args, _| justified(args, days_as_months)).udf(),
-        Function::new("justify_interval", one_interval, interval, |args, _| justified(args, all_as_larger)).udf(),
+        Function::new("age", two_timestamps, interval, age).udf(),
+        Function::new("justify_hours", one_interval, interval, |args, _| justify(args, hours_as_days)).udf(),
+        Function::new("justify_days", one_interval, interval, |args, _| justify(args, days_as_months)).udf(),
+        Function::new("justify_interval", one_interval, interval, |args, _| justify(args, justify_all)).udf(),
         Function::new("make_interval", |types| numbers(types, "make_interval", 0..=PARTS), interval, make_interval)
             .udf(),
         Function::new("make_timestamp", |types| numbers(types, "make_timestamp", 6..=6), timestamp, make_timestamp)
@@ -37,7 +37,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     ]
 }
 
-fn two_moments(types: &[DataType]) -> DfResult<Vec<DataType>> {
+fn two_timestamps(types: &[DataType]) -> DfResult<Vec<DataType>> {
     let is_moment =
         |ty: &DataType| matches!(ty, DataType::Timestamp(..) | DataType::Date32 | DataType::Null) || ty.is_string();
     match types {
@@ -105,7 +105,7 @@ fn age(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 }
 
 /// Adds an interval to a timestamp. Months are added first, clamping to the last day of a shorter month.
-pub fn moved(micros: i64, by: IntervalMonthDayNano) -> Option<i64> {
+pub fn add_interval(micros: i64, by: IntervalMonthDayNano) -> Option<i64> {
     let (days, time) = (micros.div_euclid(MICROS_PER_DAY), micros.rem_euclid(MICROS_PER_DAY));
     let (year, month, day) = civil_from_days(days);
     let months = year * 12 + month - 1 + i64::from(by.months);
@@ -116,10 +116,10 @@ pub fn moved(micros: i64, by: IntervalMonthDayNano) -> Option<i64> {
 }
 
 /// Months, days and microseconds.
-type Parts = [i64; 3];
+type IntervalParts = [i64; 3];
 
 /// Carries whole units from `small` into `large`, and borrows one if their signs differ.
-fn carried(small: i64, large: i64, unit: i64) -> (i64, i64) {
+fn carry(small: i64, large: i64, unit: i64) -> (i64, i64) {
     let (rest, large) = (small % unit, large + small / unit);
     match (large.signum(), rest.signum()) {
         (1, -1) => (rest + unit, large - 1),
@@ -128,26 +128,26 @@ fn carried(small: i64, large: i64, unit: i64) -> (i64, i64) {
     }
 }
 
-fn hours_as_days([months, days, micros]: Parts) -> Parts {
-    let (micros, days) = carried(micros, days, MICROS_PER_DAY);
+fn hours_as_days([months, days, micros]: IntervalParts) -> IntervalParts {
+    let (micros, days) = carry(micros, days, MICROS_PER_DAY);
     [months, days, micros]
 }
 
-fn days_as_months([months, days, micros]: Parts) -> Parts {
-    let (days, months) = carried(days, months, DAYS_PER_MONTH);
+fn days_as_months([months, days, micros]: IntervalParts) -> IntervalParts {
+    let (days, months) = carry(days, months, DAYS_PER_MONTH);
     [months, days, micros]
 }
 
-fn all_as_larger([months, days, micros]: Parts) -> Parts {
+fn justify_all([months, days, micros]: IntervalParts) -> IntervalParts {
     let (days, micros) = (days + micros / MICROS_PER_DAY, micros % MICROS_PER_DAY);
     let (months, days) = (months + days / DAYS_PER_MONTH, days % DAYS_PER_MONTH);
     // Combine days and time in microseconds, so that all parts get the same sign.
     let remainder = days * MICROS_PER_DAY + micros;
-    let (remainder, months) = carried(remainder, months, DAYS_PER_MONTH * MICROS_PER_DAY);
+    let (remainder, months) = carry(remainder, months, DAYS_PER_MONTH * MICROS_PER_DAY);
     [months, remainder / MICROS_PER_DAY, remainder % MICROS_PER_DAY]
 }
 
-fn justified(args: &[ArrayRef], change: fn(Parts) -> Parts) -> DfResult<ArrayRef> {
+fn justify(args: &[ArrayRef], change: fn(IntervalParts) -> IntervalParts) -> DfResult<ArrayRef> {
     let change = |by: IntervalMonthDayNano| {
         let [months, days, micros] = change([by.months.into(), by.days.into(), by.nanoseconds / NANOS_PER_MICRO]);
         interval(months, days, micros).ok_or_else(out_of_range)
@@ -163,7 +163,7 @@ fn micros_of(seconds: f64) -> Option<i64> {
 }
 
 /// Calls `make` for each row with its integer arguments (0 for omitted ones) and its seconds.
-fn each<T>(
+fn map_rows<T>(
     args: &[ArrayRef],
     rows: usize,
     count: usize,
@@ -183,7 +183,7 @@ fn each<T>(
 
 fn make_interval(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let rows = args.first().map_or(call.number_rows, |arg| arg.len());
-    let made = each(args, rows, PARTS, |whole, seconds| {
+    let made = map_rows(args, rows, PARTS, |whole, seconds| {
         let made = || {
             let months = whole[0].checked_mul(12)?.checked_add(whole[1])?;
             let days = whole[2].checked_mul(7)?.checked_add(whole[3])?;
@@ -197,7 +197,7 @@ fn make_interval(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<Array
 }
 
 fn make_timestamp(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let made = each(args, args[0].len(), 6, |whole, seconds| {
+    let made = map_rows(args, args[0].len(), 6, |whole, seconds| {
         let [year, month, day, hour, minute] = whole[..] else { return Err(out_of_range()) };
         let is_known = (1..=9999).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
         let is_time = (0..24).contains(&hour) && (0..60).contains(&minute) && (0.0..60.0).contains(&seconds);

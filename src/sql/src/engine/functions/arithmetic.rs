@@ -12,7 +12,7 @@
 use crate::engine::errors::wrap;
 use crate::engine::functions::{out_of_range, wrong_types};
 use crate::engine::plan::floats;
-use crate::engine::types::one_zero;
+use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
 use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
 use datafusion::arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float32Type, Float64Type, i256};
@@ -87,7 +87,7 @@ impl Operation {
 
 /// One checked operation on one kind of numbers, as a DataFusion function.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Checked {
+struct CheckedOperation {
     kind: Kind,
     operation: Operation,
     signature: Signature,
@@ -108,7 +108,7 @@ const ALL: [(Kind, Operation); 8] = [
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
     let make = |(kind, operation)| {
         let signature = Signature::user_defined(Volatility::Immutable);
-        Arc::new(ScalarUDF::from(Checked { kind, operation, signature }))
+        Arc::new(ScalarUDF::from(CheckedOperation { kind, operation, signature }))
     };
     ALL.into_iter().map(make).collect()
 });
@@ -177,7 +177,7 @@ pub fn quotient_scale(left: i8, right: i8) -> i8 {
     left.max(right).max(QUOTIENT_SCALE_MIN)
 }
 
-impl ScalarUDFImpl for Checked {
+impl ScalarUDFImpl for CheckedOperation {
     fn name(&self) -> &str {
         match (self.kind, self.operation) {
             (Kind::Integer, Operation::Add) => "integer_add",
@@ -231,7 +231,7 @@ impl ScalarUDFImpl for Checked {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let [left, right] = args.args.as_slice() else { return wrong_types(self.name()) };
         if self.kind == Kind::Decimal {
-            return divided(left, right, args.number_rows, args.return_type());
+            return divide_decimals(left, right, args.number_rows, args.return_type());
         }
         let computed = match self.operation {
             Operation::Add => apply(left, right, add),
@@ -242,7 +242,7 @@ impl ScalarUDFImpl for Checked {
         if self.kind == Kind::Float {
             check_floats(self.operation, [left, right], &computed, args.number_rows)?;
             if matches!(self.operation, Operation::Multiply | Operation::Divide) {
-                return with_one_zero(computed);
+                return normalize_zeros(computed);
             }
         }
         Ok(computed)
@@ -250,11 +250,11 @@ impl ScalarUDFImpl for Checked {
 }
 
 /// Replaces -0.0 in products and quotients. Sums cannot introduce it.
-fn with_one_zero(computed: ColumnarValue) -> DfResult<ColumnarValue> {
+fn normalize_zeros(computed: ColumnarValue) -> DfResult<ColumnarValue> {
     let array = match computed {
         ColumnarValue::Array(array) => array,
         ColumnarValue::Scalar(ScalarValue::Float64(value)) => {
-            return Ok(ColumnarValue::Scalar(ScalarValue::Float64(value.map(one_zero))));
+            return Ok(ColumnarValue::Scalar(ScalarValue::Float64(value.map(normalize_zero))));
         }
         ColumnarValue::Scalar(ScalarValue::Float32(value)) => {
             return Ok(ColumnarValue::Scalar(ScalarValue::Float32(value.map(|value| value + 0.0))));
@@ -263,7 +263,7 @@ fn with_one_zero(computed: ColumnarValue) -> DfResult<ColumnarValue> {
     };
     Ok(ColumnarValue::Array(match array.data_type() {
         DataType::Float32 => Arc::new(array.as_primitive::<Float32Type>().unary::<_, Float32Type>(|value| value + 0.0)),
-        DataType::Float64 => Arc::new(array.as_primitive::<Float64Type>().unary::<_, Float64Type>(one_zero)),
+        DataType::Float64 => Arc::new(array.as_primitive::<Float64Type>().unary::<_, Float64Type>(normalize_zero)),
         _ => array,
     }))
 }
@@ -313,7 +313,7 @@ fn check_float<T: ArrowPrimitiveType>(
     Ok(())
 }
 
-fn divided(left: &ColumnarValue, right: &ColumnarValue, rows: usize, ty: &DataType) -> DfResult<ColumnarValue> {
+fn divide_decimals(left: &ColumnarValue, right: &ColumnarValue, rows: usize, ty: &DataType) -> DfResult<ColumnarValue> {
     let is_constant = matches!((left, right), (ColumnarValue::Scalar(_), ColumnarValue::Scalar(_)));
     let rows = if is_constant { 1 } else { rows };
     let (left, right) = (left.to_array(rows)?, right.to_array(rows)?);
@@ -359,18 +359,18 @@ fn fits(value: Option<i128>) -> DfResult<i128> {
 
 /// Gives all branches of each CASE in the expression one type. Until then, DataFusion reports the type of the first
 /// branch.
-fn settled(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
-    Ok(expr.transform_up(&mut |part| settled_case(part, schema))?.data)
+fn unify_all_case_branches(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
+    Ok(expr.transform_up(&mut |part| unify_case_branches(part, schema))?.data)
 }
 
 /// Casts the branches of a CASE to their common type.
-pub fn settled_case(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+pub fn unify_case_branches(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let Expr::Case(mut case) = expr else { return Ok(Transformed::no(expr)) };
     let results = case.when_then_expr.iter().map(|(_, then)| then);
     let types = results.map(|then| then.get_type(schema)).collect::<DfResult<Vec<_>>>();
     let last = case.else_expr.as_ref().map(|otherwise| otherwise.get_type(schema)).transpose();
     let (Ok(types), Ok(last)) = (types, last) else { return Ok(Transformed::no(Expr::Case(case))) };
-    let common = floats::common(types.iter().chain(&last));
+    let common = floats::common_type(types.iter().chain(&last));
     let common = common.or_else(|| get_coerce_type_for_case_expression(&types, last.as_ref()));
     let Some(common) = common else {
         return Ok(Transformed::no(Expr::Case(case)));
@@ -391,7 +391,7 @@ pub fn settled_case(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>
 
 /// Chooses the implementation of an arithmetic operation again, for the current operand types. The types of columns of
 /// derived tables may have changed since planning.
-pub fn chosen_again(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+pub fn replan_arithmetic(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let (operation, left, right) = match &expr {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             match Operation::ALL.into_iter().find(|o| o.operator() == *op) {
@@ -425,7 +425,7 @@ fn is_comparison(op: &BinaryOperator) -> bool {
 }
 
 /// Narrows a literal to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.
-fn narrowed(expr: Expr) -> Expr {
+fn narrow_literal(expr: Expr) -> Expr {
     match expr {
         Expr::Literal(ScalarValue::Int64(Some(value)), metadata) => match i32::try_from(value) {
             Ok(value) => Expr::Literal(ScalarValue::Int32(Some(value)), metadata),
@@ -473,9 +473,9 @@ fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &D
 
 /// Plans operators: with the functions above for numbers, and with those of `temporal` for dates and times.
 #[derive(Debug)]
-pub struct Operators;
+pub struct OperatorPlanner;
 
-impl ExprPlanner for Operators {
+impl ExprPlanner for OperatorPlanner {
     /// Subscripts the result of `array_agg` like any other array. DataFusion would use `nth_value`, which ignores
     /// DISTINCT and counts negative positions from the end.
     fn plan_field_access(
@@ -494,10 +494,10 @@ impl ExprPlanner for Operators {
 
     fn plan_binary_op(&self, mut expr: RawBinaryExpr, schema: &DFSchema) -> DfResult<PlannerResult<RawBinaryExpr>> {
         if Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || shift_of(&expr.op).is_some() {
-            (expr.left, expr.right) = (narrowed(expr.left), narrowed(expr.right));
+            (expr.left, expr.right) = (narrow_literal(expr.left), narrow_literal(expr.right));
         }
         // Only inspect the types: an expression that occurs twice in the statement must stay equal to its copy.
-        let type_of = |side: &Expr| settled(side.clone(), schema)?.get_type(schema);
+        let type_of = |side: &Expr| unify_all_case_branches(side.clone(), schema)?.get_type(schema);
         let (Ok(left), Ok(right)) = (type_of(&expr.left), type_of(&expr.right)) else {
             return Ok(PlannerResult::Original(expr));
         };
@@ -505,7 +505,7 @@ impl ExprPlanner for Operators {
         // The planner knows the type of other comparisons, and `semantics::comparisons` handles them.
         let is_of_boolean = [&left, &right].contains(&&DataType::Boolean) && is_comparison(&expr.op);
         if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_of_boolean)
-            && let Some(typed) = crate::engine::functions::quoted::typed(&expr, &left, &right)?
+            && let Some(typed) = crate::engine::functions::quoted::coerce_literal(&expr, &left, &right)?
         {
             return self.plan_binary_op(typed, schema);
         }

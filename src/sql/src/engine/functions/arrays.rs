@@ -4,7 +4,7 @@
 use crate::engine::errors::wrap;
 use crate::engine::functions::convert::{parse_type, to_text, values_as};
 use crate::engine::functions::{Function, call, nullable, wrong_types};
-use crate::engine::limits::bounds::Texts;
+use crate::engine::limits::bounds::LimitedStringBuilder;
 use crate::engine::types::{arrow_type, column_type_of};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, ListArray, StringViewArray, StringViewBuilder, UInt32Array,
@@ -36,7 +36,7 @@ static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let same = |args: &ReturnFieldArgs<'_>| Ok(nullable(args.arg_fields[0].data_type().clone()));
-    vec![CONVERT.clone(), Function::new("array_remove_all", list_and_element, same, removed).udf()]
+    vec![CONVERT.clone(), Function::new("array_remove_all", list_and_element, same, array_remove).udf()]
 }
 
 fn list_and_element(types: &[DataType]) -> DfResult<Vec<DataType>> {
@@ -48,7 +48,7 @@ fn list_and_element(types: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 /// Implements `array_remove`: removes the elements that equal a value, which may be NULL.
-fn removed(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+fn array_remove(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let list = args[0].as_list::<i32>();
     let rows: UInt32Array =
         list.offsets().lengths().enumerate().flat_map(|(row, length)| repeat_n(row as u32, length)).collect();
@@ -96,7 +96,7 @@ fn leaf_of(ty: &DataType) -> (usize, &DataType) {
     }
 }
 
-fn wanted(scalars: [Option<&ScalarValue>; 2]) -> DfResult<(ColumnType, usize)> {
+fn target_type(scalars: [Option<&ScalarValue>; 2]) -> DfResult<(ColumnType, usize)> {
     match scalars {
         [Some(ScalarValue::Utf8(Some(name))), Some(ScalarValue::Int64(Some(depth)))] => {
             match (parse_type(name), usize::try_from(*depth)) {
@@ -110,7 +110,7 @@ fn wanted(scalars: [Option<&ScalarValue>; 2]) -> DfResult<(ColumnType, usize)> {
 
 fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let scalar = |at: usize| args.scalar_arguments.get(at).copied().flatten();
-    let (ty, written) = wanted([scalar(1), scalar(2)])?;
+    let (ty, written) = target_type([scalar(1), scalar(2)])?;
     let depth = match args.arg_fields.first().map(|field| leaf_of(field.data_type()).0) {
         Some(0) | None => written,
         Some(depth) => depth,
@@ -122,17 +122,17 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let [_, ColumnarValue::Scalar(name), ColumnarValue::Scalar(depth)] = &call.args[..] else {
         return wrong_types(NAME);
     };
-    let (ty, depth) = wanted([Some(name), Some(depth)])?;
+    let (ty, depth) = target_type([Some(name), Some(depth)])?;
     match args[0].as_string_view_opt() {
         Some(texts) => from_texts(texts, ty, depth),
-        None => converted(&args[0], ty),
+        None => convert_elements(&args[0], ty),
     }
 }
 
 /// Converts the elements of arrays to another type.
-fn converted(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
+fn convert_elements(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
     let Some(list) = array.as_list_opt::<i32>() else { return values_as(array, ty, None) };
-    Ok(Arc::new(list_of(converted(list.values(), ty)?, list.offsets().clone(), list.nulls().cloned())?))
+    Ok(Arc::new(list_of(convert_elements(list.values(), ty)?, list.offsets().clone(), list.nulls().cloned())?))
 }
 
 fn list_of(values: ArrayRef, offsets: OffsetBuffer<i32>, nulls: Option<NullBuffer>) -> DfResult<ListArray> {
@@ -224,18 +224,18 @@ impl Parser<'_> {
 }
 
 /// Formats arrays as PostgreSQL prints them.
-pub fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
+pub fn format_arrays(array: &ArrayRef) -> DfResult<ArrayRef> {
     let Some(list) = array.as_list_opt::<i32>() else { return to_text(array) };
     let is_array = matches!(list.value_type(), DataType::List(_));
     let elements = match list.values().as_boolean_opt() {
-        Some(booleans) => letters(booleans),
-        None => cast(&shown(list.values())?, &DataType::Utf8View)?,
+        Some(booleans) => format_booleans(booleans),
+        None => cast(&format_arrays(list.values())?, &DataType::Utf8View)?,
     };
     let elements = elements.as_string_view();
-    let mut texts = Texts::new(list.len());
+    let mut texts = LimitedStringBuilder::new(list.len());
     for row in 0..list.len() {
         if list.is_null(row) {
-            texts.made.append_null();
+            texts.builder.append_null();
             continue;
         }
         let (first, end) = (list.value_offsets()[row] as usize, list.value_offsets()[row + 1] as usize);
@@ -256,13 +256,13 @@ pub fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
         }
         text.push('}');
         texts.reserve(text.len())?;
-        texts.made.append_value(text);
+        texts.builder.append_value(text);
     }
     Ok(texts.finish())
 }
 
 /// Formats booleans as `t` and `f`, as in arrays and rows.
-pub fn letters(booleans: &BooleanArray) -> ArrayRef {
+pub fn format_booleans(booleans: &BooleanArray) -> ArrayRef {
     let letter = |boolean: Option<bool>| boolean.map(|boolean| if boolean { "t" } else { "f" });
     Arc::new(booleans.iter().map(letter).collect::<StringViewArray>())
 }
@@ -279,7 +279,7 @@ mod tests {
 
     fn read(text: &str, depth: usize) -> Option<String> {
         let arrays = from_texts(&StringViewArray::from(vec![text]), ColumnType::Text, depth).ok()?;
-        Some(shown(&arrays).unwrap().as_string_view().value(0).to_owned())
+        Some(format_arrays(&arrays).unwrap().as_string_view().value(0).to_owned())
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, nullable, text, wrong_types, wrong_value};
-use crate::engine::limits::bounds::{Texts, within_bounds};
+use crate::engine::limits::bounds::{LimitedStringBuilder, check_allocation};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, StringViewArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
@@ -54,15 +54,15 @@ fn bytes_of(array: &ArrayRef) -> DfResult<ArrayRef> {
 
 fn encode(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (values, formats) = (bytes_of(&args[0])?, args[1].as_string_view());
-    let mut texts = Texts::new(values.len());
+    let mut texts = LimitedStringBuilder::new(values.len());
     for pair in values.as_binary_view().iter().zip(formats) {
         let (Some(bytes), Some(format)) = pair else {
-            texts.made.append_null();
+            texts.builder.append_null();
             continue;
         };
         // The worst case, in which every byte is an octal escape.
         texts.reserve(bytes.len().saturating_mul(4))?;
-        texts.made.append_value(match format.to_ascii_lowercase().as_str() {
+        texts.builder.append_value(match format.to_ascii_lowercase().as_str() {
             "hex" => hex(bytes),
             "base64" | "base64pad" => base64(bytes),
             "escape" => escaped(bytes),
@@ -85,7 +85,7 @@ fn decode(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         bytes.map(Some).ok_or_else(|| wrong_value(format!("the string is not valid {format}")))
     });
     let decoded = decoded.collect::<DfResult<Vec<Option<Vec<u8>>>>>()?;
-    within_bounds(decoded.iter().flatten().map(Vec::len).sum())?;
+    check_allocation(decoded.iter().flatten().map(Vec::len).sum())?;
     Ok(Arc::new(decoded.iter().map(Option::as_deref).collect::<BinaryViewArray>()))
 }
 

@@ -24,7 +24,7 @@ const EXACT_INTEGER_MAX: u128 = 1 << 53;
 const EXACT_POWER_MAX: u8 = 22;
 
 /// Whether the cast preserves every value, in which case DataFusion's own CAST is correct.
-pub fn keeps_all(from: &DataType, to: ColumnType) -> bool {
+pub fn is_lossless(from: &DataType, to: ColumnType) -> bool {
     use ColumnType as T;
     let whole_digits = |precision: u8, scale: u8| i16::from(precision) - i16::from(scale);
     match (from, to) {
@@ -55,7 +55,7 @@ fn digits_of(integer: &DataType) -> i16 {
 /// Converts numbers to the numeric type `ty`; None for other values.
 ///
 /// Errors: `ValueOutOfRange`.
-pub fn converted(numbers: &ArrayRef, ty: ColumnType) -> DfResult<Option<ArrayRef>> {
+pub fn convert_numbers(numbers: &ArrayRef, ty: ColumnType) -> DfResult<Option<ArrayRef>> {
     use ColumnType as T;
     Ok(Some(match (numbers.data_type(), ty) {
         (DataType::Decimal128(_, scale), T::Decimal { precision, scale: places }) => {
@@ -85,7 +85,7 @@ pub fn converted(numbers: &ArrayRef, ty: ColumnType) -> DfResult<Option<ArrayRef
             let doubles = cast(numbers, &DataType::Float64)?;
             integers(doubles.as_primitive::<Float64Type>().iter().map(|value| value.map(Value::Double)), ty)?
         }
-        (DataType::Float64, T::Real) => singles(numbers)?,
+        (DataType::Float64, T::Real) => to_reals(numbers)?,
         (from, ty) if from.is_integer() && ty.is_integer() => {
             let wide = cast(numbers, &DataType::Int64)?;
             integers(wide.as_primitive::<Int64Type>().iter().map(|value| value.map(Value::Integer)), ty)?
@@ -164,7 +164,7 @@ fn digits(value: f64, count: usize, scale: u8) -> Option<i128> {
     shift(i32::from(scale) - places)(unscaled)
 }
 
-fn singles(doubles: &ArrayRef) -> DfResult<ArrayRef> {
+fn to_reals(doubles: &ArrayRef) -> DfResult<ArrayRef> {
     let singles = cast(doubles, &DataType::Float32)?;
     let is_lost = |(double, single): (Option<f64>, Option<f32>)| {
         double.is_some_and(f64::is_finite) && single.is_some_and(f32::is_infinite)
@@ -183,7 +183,7 @@ mod tests {
 
     fn cast_one(value: ScalarValue, ty: ColumnType) -> Option<String> {
         let array = value.to_array().unwrap();
-        let cast = converted(&array, ty).ok()?.unwrap();
+        let cast = convert_numbers(&array, ty).ok()?.unwrap();
         Some(ScalarValue::try_from_array(&cast, 0).unwrap().to_string())
     }
 
@@ -222,9 +222,13 @@ mod tests {
     #[test]
     fn only_value_preserving_casts_are_left_to_datafusion() {
         let of = DataType::Decimal128(8, 2);
-        assert!(keeps_all(&of, money(8, 2)) && keeps_all(&of, money(10, 4)));
-        assert!(!keeps_all(&of, money(8, 1)) && !keeps_all(&of, money(8, 4)) && !keeps_all(&of, ColumnType::Double));
-        assert!(keeps_all(&DataType::Int32, money(10, 0)) && !keeps_all(&DataType::Int32, money(10, 1)));
-        assert!(keeps_all(&DataType::Int32, ColumnType::BigInt) && !keeps_all(&DataType::Int64, ColumnType::Integer));
+        assert!(is_lossless(&of, money(8, 2)) && is_lossless(&of, money(10, 4)));
+        assert!(
+            !is_lossless(&of, money(8, 1)) && !is_lossless(&of, money(8, 4)) && !is_lossless(&of, ColumnType::Double)
+        );
+        assert!(is_lossless(&DataType::Int32, money(10, 0)) && !is_lossless(&DataType::Int32, money(10, 1)));
+        assert!(
+            is_lossless(&DataType::Int32, ColumnType::BigInt) && !is_lossless(&DataType::Int64, ColumnType::Integer)
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! String concatenation: `||`, `concat`, `concat_ws`. DataFusion's own put no limit on the length of the result.
 
 use crate::engine::functions::{Function, call, each_row, is_text, nullable, text, wrong_types};
-use crate::engine::limits::bounds::Texts;
+use crate::engine::limits::bounds::LimitedStringBuilder;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
 use datafusion::arrow::compute::{can_cast_types, cast};
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -70,7 +70,7 @@ fn concatenate(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRe
     let all = each_row(&args, |row, texts| {
         buffer.clear();
         buffer.extend(parts.iter().map(|part| part.value(row)));
-        texts.made.append_value(&buffer);
+        texts.builder.append_value(&buffer);
         Ok(())
     })?;
     Ok(cast(&all, call.return_field.data_type())?)
@@ -89,11 +89,11 @@ fn concatenate_bytes(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<A
 /// Concatenates strings, ignoring NULLs.
 fn concat(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let parts: Vec<_> = args.iter().map(|arg| arg.as_string_view()).collect();
-    let (mut texts, mut buffer) = (Texts::new(args[0].len()), String::new());
+    let (mut texts, mut buffer) = (LimitedStringBuilder::new(args[0].len()), String::new());
     for row in 0..args[0].len() {
         buffer.clear();
         buffer.extend(parts.iter().filter(|part| part.is_valid(row)).map(|part| part.value(row)));
-        texts.made.append_value(&buffer);
+        texts.builder.append_value(&buffer);
     }
     Ok(texts.finish())
 }
@@ -111,7 +111,7 @@ fn concat_ws(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             buffer.push_str(separator);
             buffer.push_str(part.value(row));
         }
-        texts.made.append_value(&buffer);
+        texts.builder.append_value(&buffer);
         Ok(())
     })
 }

@@ -12,8 +12,8 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::{
     Function, arrays, bytes, call, casts, interval_text, intervals, nullable, rows, wrong_types,
 };
-use crate::engine::limits::bounds::Texts;
-use crate::engine::types::{TYPE_MARK, arrow_type, column_type_of, mark_of, marked};
+use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::types::{TYPE_MARK, arrow_type, column_type_of, type_mark_of, with_type_mark};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, Float64Array, Int64Array, PrimitiveArray,
     StringViewArray,
@@ -35,7 +35,9 @@ const AS_WRITTEN: &str = "as_written";
 
 static CONVERT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
     let coerce = |types: &[DataType]| match types {
-        [value, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8] => Ok(vec![plain(value), DataType::Utf8]),
+        [value, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8] => {
+            Ok(vec![canonical_type(value), DataType::Utf8])
+        }
         _ => wrong_types(NAME),
     };
     Function::new(NAME, coerce, returns, run).udf()
@@ -58,7 +60,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 /// Returns the one Arrow type that we use for all strings, all binaries, or all time units.
-fn plain(ty: &DataType) -> DataType {
+fn canonical_type(ty: &DataType) -> DataType {
     match ty {
         DataType::Utf8 | DataType::LargeUtf8 => DataType::Utf8View,
         DataType::Binary | DataType::LargeBinary | DataType::FixedSizeBinary(_) => DataType::BinaryView,
@@ -98,10 +100,10 @@ pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
     let to = target(&cast.field)?;
     let is_cut = matches!(to, ColumnType::Char { .. } | ColumnType::Varchar { .. });
     let differs = match from.data_type() {
-        from if is_refused(from, to) => true,
-        _ if is_text && to == ColumnType::Text => mark_of(&from).is_some(),
+        from if is_forbidden_cast(from, to) => true,
+        _ if is_text && to == ColumnType::Text => type_mark_of(&from).is_some(),
         _ if is_text || is_cut => true,
-        from if from.is_numeric() => !casts::keeps_all(from, to),
+        from if from.is_numeric() => !casts::is_lossless(from, to),
         // DataFusion's planner would try to cast the time back to a timestamp, and fail.
         DataType::Timestamp(..) => matches!(to, ColumnType::Text | ColumnType::Time),
         DataType::Date32 | DataType::Time64(_) | DataType::Time32(_) | DataType::Interval(_) => to == ColumnType::Text,
@@ -112,7 +114,7 @@ pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
 }
 
 /// Whether PostgreSQL has no cast between these types, although DataFusion does.
-fn is_refused(from: &DataType, to: ColumnType) -> bool {
+fn is_forbidden_cast(from: &DataType, to: ColumnType) -> bool {
     use ColumnType as T;
     let to_number = to.is_integer() || matches!(to, T::Real | T::Double | T::Decimal { .. });
     match from {
@@ -164,7 +166,7 @@ pub fn parse_type(text: &str) -> Option<ColumnType> {
     })
 }
 
-fn named(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {
+fn type_from_name(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {
     let name = match scalar {
         Some(ScalarValue::Utf8(Some(name)) | ScalarValue::Utf8View(Some(name))) => name,
         _ => return wrong_types(NAME),
@@ -173,28 +175,28 @@ fn named(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {
 }
 
 fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
-    let ty = named(args.scalar_arguments.get(1).copied().flatten())?;
+    let ty = type_from_name(args.scalar_arguments.get(1).copied().flatten())?;
     if let Some(from) = args.arg_fields.first()
-        && is_refused(from.data_type(), ty)
+        && is_forbidden_cast(from.data_type(), ty)
     {
         let message = format!("{} cannot be cast to {ty}", kind_of(from.data_type()));
         return Err(wrap(Error::new(Code::WrongType, message)));
     }
-    Ok(marked(nullable(arrow_type(ty)), ty))
+    Ok(with_type_mark(nullable(arrow_type(ty)), ty))
 }
 
 fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let datafusion::logical_expr::ColumnarValue::Scalar(name) = &call.args[1] else { return wrong_types(NAME) };
-    values_as(&args[0], named(Some(name))?, mark_of(&call.arg_fields[0]))
+    values_as(&args[0], type_from_name(Some(name))?, type_mark_of(&call.arg_fields[0]))
 }
 
 /// Converts a column to a type. `mark` is the type mark of a string column.
 pub fn values_as(array: &ArrayRef, ty: ColumnType, mark: Option<ColumnType>) -> DfResult<ArrayRef> {
-    let value = cast(array, &plain(array.data_type()))?;
+    let value = cast(array, &canonical_type(array.data_type()))?;
     match value.data_type() {
         DataType::Utf8View => from_text(value.as_string_view(), ty, mark),
         DataType::Timestamp(..) if ty == ColumnType::Time => Ok(cast(&value, &arrow_type(ty))?),
-        _ => match casts::converted(&value, ty)? {
+        _ => match casts::convert_numbers(&value, ty)? {
             Some(converted) => Ok(converted),
             None => from_text(to_text(&value)?.as_string_view(), ty, None),
         },
@@ -215,8 +217,8 @@ pub fn to_text(array: &ArrayRef) -> DfResult<ArrayRef> {
             let intervals = cast(array, &DataType::Interval(datafusion::arrow::datatypes::IntervalUnit::MonthDayNano))?;
             texts::<IntervalMonthDayNanoType>(&intervals, interval_text)
         }
-        DataType::List(_) => arrays::shown(array)?,
-        DataType::Struct(_) => rows::shown(array.as_struct())?,
+        DataType::List(_) => arrays::format_arrays(array)?,
+        DataType::Struct(_) => rows::format_rows(array.as_struct())?,
         ty if ty.is_binary() => {
             let shown = |bytes: &[u8]| format!("\\x{}", bytes::hex(bytes));
             let values = cast(array, &DataType::BinaryView)?;
@@ -265,12 +267,12 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
     let is_padded = matches!(mark, Some(T::Char { .. }));
     match ty {
         T::Text | T::Json | T::Varchar { .. } | T::Char { .. } | T::Uuid => {
-            let mut out = Texts::new(texts.len());
+            let mut out = LimitedStringBuilder::new(texts.len());
             for text in texts {
                 let text = text.map(|text| as_text(text, ty, is_padded)).transpose()?;
                 // Padding may make it far longer.
                 out.reserve(text.as_ref().map_or(0, String::len))?;
-                out.made.append_option(text);
+                out.builder.append_option(text);
             }
             Ok(out.finish())
         }

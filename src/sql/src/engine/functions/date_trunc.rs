@@ -72,7 +72,7 @@ fn unit_of(name: &str) -> DfResult<Unit> {
 }
 
 /// Truncates a timestamp to the start of its unit; None on overflow.
-fn first_of(micros: i64, unit: Unit) -> Option<i64> {
+fn truncate(micros: i64, unit: Unit) -> Option<i64> {
     let (year, month, _) = civil_from_days(micros.div_euclid(DAY));
     let first = |year: i64, month: i64| days_from_civil(year, month, 1).checked_mul(DAY);
     match unit {
@@ -100,7 +100,7 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             let values = units.zip(args[1].as_primitive::<Time64MicrosecondType>().iter()).map(|pair| match pair {
                 (Some(name), Some(at)) => match unit(name)? {
                     unit @ Unit::Micros(length) if length < DAY => {
-                        first_of(at, unit).map(Some).ok_or_else(out_of_range)
+                        truncate(at, unit).map(Some).ok_or_else(out_of_range)
                     }
                     _ => Err(wrong_value(format!("a time cannot be truncated to unit \"{name}\""))),
                 },
@@ -110,7 +110,7 @@ fn run(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         }
         DataType::Timestamp(_, zone) => {
             let values = units.zip(args[1].as_primitive::<TimestampMicrosecondType>().iter()).map(|pair| match pair {
-                (Some(name), Some(at)) => first_of(at, unit(name)?).map(Some).ok_or_else(out_of_range),
+                (Some(name), Some(at)) => truncate(at, unit(name)?).map(Some).ok_or_else(out_of_range),
                 _ => Ok(None),
             });
             let cut = values.collect::<DfResult<Int64Array>>()?.reinterpret_cast::<TimestampMicrosecondType>();
@@ -140,10 +140,10 @@ mod tests {
             ("century", "1501-01-01 00:00:00"),
             ("millennium", "1001-01-01 00:00:00"),
         ] {
-            let cut = first_of(at, unit_of(unit).unwrap()).unwrap();
+            let cut = truncate(at, unit_of(unit).unwrap()).unwrap();
             assert_eq!(format_timestamp(cut, false), first, "{unit}");
         }
         assert!(unit_of("fortnight").is_err());
-        assert_eq!(first_of(i64::MIN, Unit::Micros(DAY)), None);
+        assert_eq!(truncate(i64::MIN, Unit::Micros(DAY)), None);
     }
 }

@@ -20,30 +20,30 @@ use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
-    let make = |kind, inner| Arc::new(AggregateUDF::from(Spread { kind, inner }));
+    let make = |kind, inner| Arc::new(AggregateUDF::from(VarianceFunction { kind, inner }));
     vec![
-        make(Kind::Variance { of_sample: true }, var_samp_udaf()),
-        make(Kind::Variance { of_sample: false }, var_pop_udaf()),
-        make(Kind::Deviation { of_sample: true }, stddev_udaf()),
-        make(Kind::Deviation { of_sample: false }, stddev_pop_udaf()),
+        make(FloatAggregate::Variance { of_sample: true }, var_samp_udaf()),
+        make(FloatAggregate::Variance { of_sample: false }, var_pop_udaf()),
+        make(FloatAggregate::Deviation { of_sample: true }, stddev_udaf()),
+        make(FloatAggregate::Deviation { of_sample: false }, stddev_pop_udaf()),
     ]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum FloatAggregate {
     Sum,
     Average,
     Variance { of_sample: bool },
     Deviation { of_sample: bool },
 }
 
-impl Kind {
+impl FloatAggregate {
     fn has_squares(self) -> bool {
-        !matches!(self, Kind::Sum | Kind::Average)
+        !matches!(self, FloatAggregate::Sum | FloatAggregate::Average)
     }
 
     /// Errors: `ValueOutOfRange` if finite values overflowed to infinity.
-    fn result(self, of: Moments) -> DfResult<Option<f64>> {
+    fn result(self, of: FloatStats) -> DfResult<Option<f64>> {
         let count = of.count as f64;
         let variance = |of_sample: bool| {
             let divisor = if of_sample { count - 1.0 } else { count };
@@ -51,10 +51,10 @@ impl Kind {
         };
         let value = match self {
             _ if of.count == 0 => None,
-            Kind::Sum => Some(of.sum),
-            Kind::Average => Some(of.sum / count),
-            Kind::Variance { of_sample } => variance(of_sample),
-            Kind::Deviation { of_sample } => variance(of_sample).map(f64::sqrt),
+            FloatAggregate::Sum => Some(of.sum),
+            FloatAggregate::Average => Some(of.sum / count),
+            FloatAggregate::Variance { of_sample } => variance(of_sample),
+            FloatAggregate::Deviation { of_sample } => variance(of_sample).map(f64::sqrt),
         };
         match value {
             Some(value) if value.is_infinite() && !of.squares.is_nan() => Err(out_of_range()),
@@ -65,13 +65,13 @@ impl Kind {
 
 /// The count, sum and sum of squared deviations of some values. `squares` is NaN once a value is not finite.
 #[derive(Clone, Copy, Debug, Default)]
-struct Moments {
+struct FloatStats {
     count: i64,
     sum: f64,
     squares: f64,
 }
 
-impl Moments {
+impl FloatStats {
     fn add(&mut self, value: f64, has_squares: bool) {
         self.count += 1;
         self.sum += value;
@@ -84,7 +84,7 @@ impl Moments {
         }
     }
 
-    fn with(self, other: Self, has_squares: bool) -> Self {
+    fn merge(self, other: Self, has_squares: bool) -> Self {
         if self.count == 0 || other.count == 0 {
             return if self.count == 0 { other } else { self };
         }
@@ -103,50 +103,50 @@ pub fn state_fields(name: &str) -> Vec<FieldRef> {
     vec![field("count", DataType::Int64), field("sum", DataType::Float64), field("squares", DataType::Float64)]
 }
 
-pub fn accumulator(kind: Kind) -> Box<dyn Accumulator> {
-    Box::new(Running { kind, all: Moments::default() })
+pub fn accumulator(kind: FloatAggregate) -> Box<dyn Accumulator> {
+    Box::new(FloatAccumulator { kind, all: FloatStats::default() })
 }
 
-pub fn sliding(kind: Kind) -> Box<dyn Accumulator> {
-    Box::new(Sliding { kind, oldest: Vec::new(), newest: Vec::new(), of_newest: Moments::default() })
+pub fn sliding(kind: FloatAggregate) -> Box<dyn Accumulator> {
+    Box::new(SlidingAccumulator { kind, oldest: Vec::new(), newest: Vec::new(), of_newest: FloatStats::default() })
 }
 
-pub fn groups(kind: Kind) -> Box<dyn GroupsAccumulator> {
-    Box::new(Groups { kind, groups: Vec::new() })
+pub fn groups(kind: FloatAggregate) -> Box<dyn GroupsAccumulator> {
+    Box::new(GroupedAccumulator { kind, groups: Vec::new() })
 }
 
 fn doubles(values: &ArrayRef) -> DfResult<Float64Array> {
     Ok(cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().clone())
 }
 
-fn states(columns: &[ArrayRef]) -> impl Iterator<Item = Moments> {
+fn states(columns: &[ArrayRef]) -> impl Iterator<Item = FloatStats> {
     let counts = columns[0].as_primitive::<Int64Type>().iter();
     let (sums, squares) = (columns[1].as_primitive::<Float64Type>(), columns[2].as_primitive::<Float64Type>());
-    counts.zip(sums).zip(squares).map(|((count, sum), squares)| Moments {
+    counts.zip(sums).zip(squares).map(|((count, sum), squares)| FloatStats {
         count: count.unwrap_or(0),
         sum: sum.unwrap_or(0.0),
         squares: squares.unwrap_or(0.0),
     })
 }
 
-fn state_of(all: Moments) -> Vec<ScalarValue> {
+fn state_of(all: FloatStats) -> Vec<ScalarValue> {
     vec![all.count.into(), all.sum.into(), all.squares.into()]
 }
 
-fn columns_of(groups: &[Moments]) -> Vec<ArrayRef> {
-    let column = |part: fn(&Moments) -> f64| groups.iter().map(|group| Some(part(group))).collect::<Float64Array>();
+fn columns_of(groups: &[FloatStats]) -> Vec<ArrayRef> {
+    let column = |part: fn(&FloatStats) -> f64| groups.iter().map(|group| Some(part(group))).collect::<Float64Array>();
     let counts: Int64Array = groups.iter().map(|group| Some(group.count)).collect();
     vec![Arc::new(counts), Arc::new(column(|group| group.sum)), Arc::new(column(|group| group.squares))]
 }
 
 /// The state of one group.
 #[derive(Debug)]
-struct Running {
-    kind: Kind,
-    all: Moments,
+struct FloatAccumulator {
+    kind: FloatAggregate,
+    all: FloatStats,
 }
 
-impl Accumulator for Running {
+impl Accumulator for FloatAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         let has_squares = self.kind.has_squares();
         doubles(&values[0])?.iter().flatten().for_each(|value| self.all.add(value, has_squares));
@@ -167,7 +167,7 @@ impl Accumulator for Running {
 
     fn merge_batch(&mut self, columns: &[ArrayRef]) -> DfResult<()> {
         let has_squares = self.kind.has_squares();
-        self.all = states(columns).fold(self.all, |all, state| all.with(state, has_squares));
+        self.all = states(columns).fold(self.all, |all, state| all.merge(state, has_squares));
         Ok(())
     }
 }
@@ -175,21 +175,21 @@ impl Accumulator for Running {
 /// A sliding frame as a queue of two stacks. `newest` holds the values added since `oldest` was built. `oldest` holds,
 /// for each older value, the state of that value and all later ones in the stack.
 #[derive(Debug)]
-struct Sliding {
-    kind: Kind,
+struct SlidingAccumulator {
+    kind: FloatAggregate,
     /// The last element starts at the first value of the frame.
-    oldest: Vec<Moments>,
+    oldest: Vec<FloatStats>,
     newest: Vec<f64>,
-    of_newest: Moments,
+    of_newest: FloatStats,
 }
 
-impl Sliding {
-    fn all(&self) -> Moments {
-        self.oldest.last().copied().unwrap_or_default().with(self.of_newest, self.kind.has_squares())
+impl SlidingAccumulator {
+    fn all(&self) -> FloatStats {
+        self.oldest.last().copied().unwrap_or_default().merge(self.of_newest, self.kind.has_squares())
     }
 }
 
-impl Accumulator for Sliding {
+impl Accumulator for SlidingAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         for value in doubles(&values[0])?.iter().flatten() {
             self.newest.push(value);
@@ -201,14 +201,14 @@ impl Accumulator for Sliding {
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         for _ in 0..values[0].len() - values[0].null_count() {
             if self.oldest.is_empty() {
-                let mut suffix = Moments::default();
+                let mut suffix = FloatStats::default();
                 for value in self.newest.drain(..).rev() {
-                    let mut one = Moments::default();
+                    let mut one = FloatStats::default();
                     one.add(value, self.kind.has_squares());
-                    suffix = one.with(suffix, self.kind.has_squares());
+                    suffix = one.merge(suffix, self.kind.has_squares());
                     self.oldest.push(suffix);
                 }
-                self.of_newest = Moments::default();
+                self.of_newest = FloatStats::default();
             }
             self.oldest.pop();
         }
@@ -224,7 +224,7 @@ impl Accumulator for Sliding {
     }
 
     fn size(&self) -> usize {
-        size_of_val(self) + self.oldest.capacity() * size_of::<Moments>() + self.newest.capacity() * size_of::<f64>()
+        size_of_val(self) + self.oldest.capacity() * size_of::<FloatStats>() + self.newest.capacity() * size_of::<f64>()
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
@@ -233,19 +233,19 @@ impl Accumulator for Sliding {
 
     fn merge_batch(&mut self, columns: &[ArrayRef]) -> DfResult<()> {
         let has_squares = self.kind.has_squares();
-        self.of_newest = states(columns).fold(self.of_newest, |all, state| all.with(state, has_squares));
+        self.of_newest = states(columns).fold(self.of_newest, |all, state| all.merge(state, has_squares));
         Ok(())
     }
 }
 
 /// The state of many groups at once.
 #[derive(Debug)]
-struct Groups {
-    kind: Kind,
-    groups: Vec<Moments>,
+struct GroupedAccumulator {
+    kind: FloatAggregate,
+    groups: Vec<FloatStats>,
 }
 
-impl GroupsAccumulator for Groups {
+impl GroupsAccumulator for GroupedAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -253,7 +253,7 @@ impl GroupsAccumulator for Groups {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> DfResult<()> {
-        self.groups.resize(total, Moments::default());
+        self.groups.resize(total, FloatStats::default());
         let (values, has_squares) = (doubles(&values[0])?, self.kind.has_squares());
         for (row, (group, value)) in groups.iter().zip(&values).enumerate() {
             let is_counted = filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row));
@@ -276,32 +276,32 @@ impl GroupsAccumulator for Groups {
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> DfResult<Vec<ArrayRef>> {
         let rows: Vec<usize> = (0..values[0].len()).collect();
-        let mut each = Groups { kind: self.kind, groups: Vec::new() };
+        let mut each = GroupedAccumulator { kind: self.kind, groups: Vec::new() };
         each.update_batch(values, &rows, filter, rows.len())?;
         Ok(columns_of(&each.groups))
     }
 
     fn merge_batch(&mut self, columns: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
-        self.groups.resize(total, Moments::default());
+        self.groups.resize(total, FloatStats::default());
         for (group, state) in groups.iter().zip(states(columns)) {
-            self.groups[*group] = self.groups[*group].with(state, self.kind.has_squares());
+            self.groups[*group] = self.groups[*group].merge(state, self.kind.has_squares());
         }
         Ok(())
     }
 
     fn size(&self) -> usize {
-        self.groups.capacity() * size_of::<Moments>()
+        self.groups.capacity() * size_of::<FloatStats>()
     }
 }
 
 /// Our `var_samp`, `var_pop`, `stddev_samp` or `stddev_pop`. DISTINCT is delegated to DataFusion's.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Spread {
-    kind: Kind,
+struct VarianceFunction {
+    kind: FloatAggregate,
     inner: Arc<AggregateUDF>,
 }
 
-impl AggregateUDFImpl for Spread {
+impl AggregateUDFImpl for VarianceFunction {
     fn name(&self) -> &str {
         self.inner.name()
     }
@@ -343,7 +343,7 @@ impl AggregateUDFImpl for Spread {
 mod tests {
     use super::*;
 
-    const VARIANCE: Kind = Kind::Variance { of_sample: false };
+    const VARIANCE: FloatAggregate = FloatAggregate::Variance { of_sample: false };
 
     fn column(values: &[f64]) -> [ArrayRef; 1] {
         [Arc::new(Float64Array::from(values.to_vec()))]
@@ -353,7 +353,7 @@ mod tests {
         value.map_or_else(|_| "error".into(), |value| value.to_string())
     }
 
-    fn of(kind: Kind, values: &[f64]) -> String {
+    fn of(kind: FloatAggregate, values: &[f64]) -> String {
         let mut all = accumulator(kind);
         all.update_batch(&column(values)).unwrap();
         shown(all.evaluate())
@@ -361,19 +361,19 @@ mod tests {
 
     #[test]
     fn overflow_of_finite_numbers_is_an_error() {
-        assert_eq!(of(Kind::Sum, &[1e308, 1e308]), "error");
-        assert_eq!(of(Kind::Average, &[1e308, 1e308]), "error");
+        assert_eq!(of(FloatAggregate::Sum, &[1e308, 1e308]), "error");
+        assert_eq!(of(FloatAggregate::Average, &[1e308, 1e308]), "error");
         assert_eq!(of(VARIANCE, &[1e200, -1e200]), "error");
-        assert_eq!(of(Kind::Sum, &[f64::INFINITY, 1.0]), "inf");
+        assert_eq!(of(FloatAggregate::Sum, &[f64::INFINITY, 1.0]), "inf");
         assert_eq!(of(VARIANCE, &[f64::INFINITY]), "NaN");
         assert_eq!(of(VARIANCE, &[100_000_003.0, 100_000_004.0, 100_000_006.0, 100_000_007.0]), "2.5");
-        assert_eq!(of(Kind::Variance { of_sample: true }, &[1.0]), "NULL");
+        assert_eq!(of(FloatAggregate::Variance { of_sample: true }, &[1.0]), "NULL");
     }
 
     #[test]
     fn values_that_left_a_frame_do_not_affect_its_result() {
         let values = [1e20, 1.0, 2.0, f64::NAN, 5.0, 1.0, 3.0, f64::INFINITY, 4.0, 8.0];
-        for kind in [Kind::Sum, Kind::Average, VARIANCE] {
+        for kind in [FloatAggregate::Sum, FloatAggregate::Average, VARIANCE] {
             for width in 1..=4 {
                 let mut frame = sliding(kind);
                 for at in 0..values.len() {

@@ -19,7 +19,7 @@ pub fn state_fields(name: &str) -> Vec<FieldRef> {
 }
 
 #[derive(Debug, Default)]
-pub struct Average {
+pub struct IntervalAverage {
     sum: IntervalMonthDayNano,
     count: i64,
 }
@@ -28,7 +28,7 @@ fn intervals(array: &ArrayRef) -> impl Iterator<Item = IntervalMonthDayNano> {
     array.as_primitive::<IntervalMonthDayNanoType>().iter().flatten()
 }
 
-impl Accumulator for Average {
+impl Accumulator for IntervalAverage {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         for value in intervals(&values[0]) {
             self.sum = self.sum.checked_add(value).ok_or_else(out_of_range)?;
@@ -62,7 +62,7 @@ impl Accumulator for Average {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        let average = || temporal::carried(self.sum, |part| part / self.count as f64).ok_or_else(out_of_range);
+        let average = || temporal::scale_interval(self.sum, |part| part / self.count as f64).ok_or_else(out_of_range);
         Ok(ScalarValue::IntervalMonthDayNano((self.count > 0).then(average).transpose()?))
     }
 

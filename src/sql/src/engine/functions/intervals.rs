@@ -31,14 +31,14 @@ pub fn read(text: Expr) -> Expr {
 }
 
 fn read_all(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let read = |text: &str| parse(text, Unit::Second).map_err(wrap);
+    let read = |text: &str| parse(text, IntervalUnitName::Second).map_err(wrap);
     let intervals = args[0].as_string_view().iter().map(|text| text.map(read).transpose());
     Ok(Arc::new(intervals.collect::<DfResult<IntervalMonthDayNanoArray>>()?))
 }
 
 /// The unit of a number in an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
+pub enum IntervalUnitName {
     Microsecond,
     Millisecond,
     Second,
@@ -53,22 +53,22 @@ pub enum Unit {
     Millennium,
 }
 
-impl Unit {
+impl IntervalUnitName {
     /// Parses the name of a unit or its abbreviation.
-    pub fn named(word: &str) -> Option<Self> {
+    pub fn from_name(word: &str) -> Option<Self> {
         Some(match word.to_ascii_lowercase().as_str() {
-            "us" | "usec" | "usecs" | "microsecond" | "microseconds" => Unit::Microsecond,
-            "ms" | "msec" | "msecs" | "millisecond" | "milliseconds" => Unit::Millisecond,
-            "s" | "sec" | "secs" | "second" | "seconds" => Unit::Second,
-            "m" | "min" | "mins" | "minute" | "minutes" => Unit::Minute,
-            "h" | "hr" | "hrs" | "hour" | "hours" => Unit::Hour,
-            "d" | "day" | "days" => Unit::Day,
-            "w" | "week" | "weeks" => Unit::Week,
-            "mon" | "mons" | "month" | "months" => Unit::Month,
-            "y" | "yr" | "yrs" | "year" | "years" => Unit::Year,
-            "dec" | "decs" | "decade" | "decades" => Unit::Decade,
-            "c" | "cent" | "century" | "centuries" => Unit::Century,
-            "mil" | "mils" | "millennium" | "millennia" => Unit::Millennium,
+            "us" | "usec" | "usecs" | "microsecond" | "microseconds" => IntervalUnitName::Microsecond,
+            "ms" | "msec" | "msecs" | "millisecond" | "milliseconds" => IntervalUnitName::Millisecond,
+            "s" | "sec" | "secs" | "second" | "seconds" => IntervalUnitName::Second,
+            "m" | "min" | "mins" | "minute" | "minutes" => IntervalUnitName::Minute,
+            "h" | "hr" | "hrs" | "hour" | "hours" => IntervalUnitName::Hour,
+            "d" | "day" | "days" => IntervalUnitName::Day,
+            "w" | "week" | "weeks" => IntervalUnitName::Week,
+            "mon" | "mons" | "month" | "months" => IntervalUnitName::Month,
+            "y" | "yr" | "yrs" | "year" | "years" => IntervalUnitName::Year,
+            "dec" | "decs" | "decade" | "decades" => IntervalUnitName::Decade,
+            "c" | "cent" | "century" | "centuries" => IntervalUnitName::Century,
+            "mil" | "mils" | "millennium" | "millennia" => IntervalUnitName::Millennium,
             _ => return None,
         })
     }
@@ -76,11 +76,11 @@ impl Unit {
     /// Returns the length in microseconds of a unit below a day.
     fn micros(self) -> Option<i64> {
         Some(match self {
-            Unit::Microsecond => 1,
-            Unit::Millisecond => 1_000,
-            Unit::Second => MICROS_PER_SECOND,
-            Unit::Minute => 60 * MICROS_PER_SECOND,
-            Unit::Hour => 3_600 * MICROS_PER_SECOND,
+            IntervalUnitName::Microsecond => 1,
+            IntervalUnitName::Millisecond => 1_000,
+            IntervalUnitName::Second => MICROS_PER_SECOND,
+            IntervalUnitName::Minute => 60 * MICROS_PER_SECOND,
+            IntervalUnitName::Hour => 3_600 * MICROS_PER_SECOND,
             _ => return None,
         })
     }
@@ -88,35 +88,35 @@ impl Unit {
 
 /// The parts of an interval that have been parsed so far.
 #[derive(Default)]
-struct Sum {
+struct IntervalBuilder {
     months: i64,
     days: i64,
     micros: i64,
 }
 
-impl Sum {
+impl IntervalBuilder {
     /// Adds a number of units. A fraction is carried into the smaller units.
-    fn add(&mut self, whole: i64, fraction: f64, unit: Unit) -> Option<()> {
+    fn add(&mut self, whole: i64, fraction: f64, unit: IntervalUnitName) -> Option<()> {
         if let Some(micros) = unit.micros() {
             self.micros = self.micros.checked_add(whole.checked_mul(micros)?)?;
             return self.add_micros(fraction * micros as f64);
         }
         let years = match unit {
-            Unit::Day => {
+            IntervalUnitName::Day => {
                 self.days = self.days.checked_add(whole)?;
                 return self.add_days(fraction);
             }
-            Unit::Week => {
+            IntervalUnitName::Week => {
                 self.days = self.days.checked_add(whole.checked_mul(7)?)?;
                 return self.add_days(fraction * 7.0);
             }
-            Unit::Month => {
+            IntervalUnitName::Month => {
                 self.months = self.months.checked_add(whole)?;
                 return self.add_days(fraction * 30.0);
             }
-            Unit::Decade => 10,
-            Unit::Century => 100,
-            Unit::Millennium => 1_000,
+            IntervalUnitName::Decade => 10,
+            IntervalUnitName::Century => 100,
+            IntervalUnitName::Millennium => 1_000,
             _ => 1,
         };
         let months = whole.checked_mul(12 * years)?.checked_add((fraction * (12 * years) as f64).round() as i64)?;
@@ -144,10 +144,10 @@ impl Sum {
 /// Parses `1 year 2 days 03:04:05.5`, `1-2`, `2h30m`, `P1Y2DT3H`. A number without a unit is in `unit`.
 ///
 /// Errors: `WrongType`.
-pub fn parse(text: &str, unit: Unit) -> model::Result<IntervalMonthDayNano> {
+pub fn parse(text: &str, unit: IntervalUnitName) -> model::Result<IntervalMonthDayNano> {
     let parsed = match text.trim().strip_prefix('P') {
-        Some(designated) => with_designators(designated),
-        None => with_words(text.trim(), unit),
+        Some(designated) => parse_iso_8601(designated),
+        None => parse_verbose(text.trim(), unit),
     };
     parsed.ok_or_else(|| {
         let text: String = text.chars().take(60).collect();
@@ -156,8 +156,8 @@ pub fn parse(text: &str, unit: Unit) -> model::Result<IntervalMonthDayNano> {
     })
 }
 
-fn with_words(text: &str, unit: Unit) -> Option<IntervalMonthDayNano> {
-    let mut sum = Sum::default();
+fn parse_verbose(text: &str, unit: IntervalUnitName) -> Option<IntervalMonthDayNano> {
+    let mut sum = IntervalBuilder::default();
     let mut rest = text.strip_prefix('@').unwrap_or(text).trim_start();
     if rest.is_empty() {
         return None;
@@ -170,7 +170,7 @@ fn with_words(text: &str, unit: Unit) -> Option<IntervalMonthDayNano> {
         let is_letter = |c: char| c.is_ascii_alphabetic();
         let word_ends = tail.find(|c| !is_letter(c)).unwrap_or(tail.len());
         let (word, after_word) = tail.split_at(word_ends);
-        rest = match Unit::named(word) {
+        rest = match IntervalUnitName::from_name(word) {
             _ if number.clock.contains([':', '-']) => {
                 number.add_clock(&mut sum)?;
                 tail
@@ -182,7 +182,7 @@ fn with_words(text: &str, unit: Unit) -> Option<IntervalMonthDayNano> {
             None if !word.is_empty() => return None,
             // `1 02:30` is a day and a time.
             None => {
-                number.add(&mut sum, if tail.is_empty() { unit } else { Unit::Day })?;
+                number.add(&mut sum, if tail.is_empty() { unit } else { IntervalUnitName::Day })?;
                 if !tail.is_empty() && !Number::split(tail)?.0.clock.contains(':') {
                     return None;
                 }
@@ -195,8 +195,8 @@ fn with_words(text: &str, unit: Unit) -> Option<IntervalMonthDayNano> {
 }
 
 /// Parses the ISO 8601 form `1Y2M3DT4H5M6.5S`.
-fn with_designators(text: &str) -> Option<IntervalMonthDayNano> {
-    let mut sum = Sum::default();
+fn parse_iso_8601(text: &str) -> Option<IntervalMonthDayNano> {
+    let mut sum = IntervalBuilder::default();
     let (mut rest, mut is_time) = (text, false);
     while !rest.is_empty() {
         if let Some(time) = rest.strip_prefix('T').filter(|time| !is_time && !time.is_empty()) {
@@ -204,13 +204,13 @@ fn with_designators(text: &str) -> Option<IntervalMonthDayNano> {
         }
         let (number, tail) = Number::split(rest)?;
         let unit = match (tail.chars().next()?, is_time) {
-            ('Y', false) => Unit::Year,
-            ('M', false) => Unit::Month,
-            ('W', false) => Unit::Week,
-            ('D', false) => Unit::Day,
-            ('H', true) => Unit::Hour,
-            ('M', true) => Unit::Minute,
-            ('S', true) => Unit::Second,
+            ('Y', false) => IntervalUnitName::Year,
+            ('M', false) => IntervalUnitName::Month,
+            ('W', false) => IntervalUnitName::Week,
+            ('D', false) => IntervalUnitName::Day,
+            ('H', true) => IntervalUnitName::Hour,
+            ('M', true) => IntervalUnitName::Minute,
+            ('S', true) => IntervalUnitName::Second,
             _ => return None,
         };
         number.add(&mut sum, unit)?;
@@ -240,7 +240,7 @@ impl<'a> Number<'a> {
         is_number.then(|| (Number { sign, clock }, tail.trim_start()))
     }
 
-    fn add(&self, sum: &mut Sum, unit: Unit) -> Option<()> {
+    fn add(&self, sum: &mut IntervalBuilder, unit: IntervalUnitName) -> Option<()> {
         let (whole, fraction) = self.clock.split_once('.').unwrap_or((self.clock, ""));
         if whole.is_empty() && fraction.is_empty() {
             return None;
@@ -252,18 +252,18 @@ impl<'a> Number<'a> {
     }
 
     /// Adds `hours:minutes[:seconds]`, `minutes:seconds.fraction` or `years-months`.
-    fn add_clock(&self, sum: &mut Sum) -> Option<()> {
+    fn add_clock(&self, sum: &mut IntervalBuilder) -> Option<()> {
         let part = |clock| Number { sign: self.sign, clock };
         if let Some((years, months)) = self.clock.split_once('-') {
             months.parse::<u8>().ok().filter(|months| *months < 12)?;
-            part(years).add(sum, Unit::Year)?;
-            return part(months).add(sum, Unit::Month);
+            part(years).add(sum, IntervalUnitName::Year)?;
+            return part(months).add(sum, IntervalUnitName::Month);
         }
         let fields: Vec<&str> = self.clock.split(':').collect();
-        let units: &[Unit] = match &fields[..] {
-            [_, seconds] if seconds.contains('.') => &[Unit::Minute, Unit::Second],
-            [_, _] => &[Unit::Hour, Unit::Minute],
-            [_, _, _] => &[Unit::Hour, Unit::Minute, Unit::Second],
+        let units: &[IntervalUnitName] = match &fields[..] {
+            [_, seconds] if seconds.contains('.') => &[IntervalUnitName::Minute, IntervalUnitName::Second],
+            [_, _] => &[IntervalUnitName::Hour, IntervalUnitName::Minute],
+            [_, _, _] => &[IntervalUnitName::Hour, IntervalUnitName::Minute, IntervalUnitName::Second],
             _ => return None,
         };
         let (last, before) = fields.split_last()?;
@@ -330,7 +330,8 @@ mod tests {
 
     #[test]
     fn intervals_are_read_as_postgresql_reads_them() {
-        let read = |text| parse(text, Unit::Second).map(interval_text).unwrap_or_else(|error| error.message);
+        let read =
+            |text| parse(text, IntervalUnitName::Second).map(interval_text).unwrap_or_else(|error| error.message);
         for (text, shown) in [
             ("1.5 weeks", "10 days 12:00:00"),
             ("1.5 months", "1 mon 15 days"),
@@ -364,7 +365,7 @@ mod tests {
             "1e3 s",
             "9999999999999 hours",
         ] {
-            assert!(parse(text, Unit::Second).is_err(), "{text}");
+            assert!(parse(text, IntervalUnitName::Second).is_err(), "{text}");
         }
     }
 }

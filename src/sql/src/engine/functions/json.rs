@@ -3,14 +3,14 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, call, is_text, nullable, text, wrong_types};
-use crate::engine::types::{mark_of, marked};
+use crate::engine::types::{type_mark_of, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::DFSchema;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
-use model::json::{field, item, items, plain};
+use model::json::{field, item, items, unquote};
 use model::{Code, ColumnType, Error};
 use sqlparser::ast::BinaryOperator;
 use std::ops::RangeInclusive;
@@ -63,7 +63,8 @@ pub fn plan(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<E
 /// Errors: `Unsupported`.
 pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, schema: &DFSchema) -> DfResult<()> {
     use BinaryOperator as O;
-    let is_json = |side: &Expr| side.to_field(schema).is_ok_and(|(_, field)| mark_of(&field) == Some(ColumnType::Json));
+    let is_json =
+        |side: &Expr| side.to_field(schema).is_ok_and(|(_, field)| type_mark_of(&field) == Some(ColumnType::Json));
     let is_of_json = match expr.op {
         O::HashArrow | O::HashLongArrow => true,
         // These two are supported for arrays.
@@ -99,12 +100,12 @@ fn coerce_bytes(types: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 fn from_msgpack(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let texts = args[0].as_binary_view().iter().map(|bytes| crud::json::shown(bytes?).ok());
+    let texts = args[0].as_binary_view().iter().map(|bytes| crud::json::display_text(bytes?).ok());
     Ok(Arc::new(texts.collect::<StringViewArray>()))
 }
 
 fn json(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
-    Ok(marked(nullable(DataType::Utf8View), ColumnType::Json))
+    Ok(with_type_mark(nullable(DataType::Utf8View), ColumnType::Json))
 }
 
 fn parts(args: &[ArrayRef], show: impl Fn(&str) -> Option<String>) -> ArrayRef {
@@ -127,7 +128,7 @@ fn part(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 }
 
 fn part_text(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    Ok(parts(args, plain))
+    Ok(parts(args, unquote))
 }
 
 fn paths(args: &[ArrayRef], show: impl Fn(&str) -> Option<String>) -> ArrayRef {
@@ -150,7 +151,7 @@ fn path(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 }
 
 fn path_text(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    Ok(paths(args, plain))
+    Ok(paths(args, unquote))
 }
 
 fn type_of(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

@@ -4,8 +4,8 @@
 
 use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, each_row, nullable, wrong_types, wrong_value};
-use crate::engine::limits::bounds::Texts;
-use crate::engine::types::{mark_of, marked};
+use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::types::{type_mark_of, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -28,15 +28,15 @@ pub const OBJECT: &str = "json_object_of";
 const JSON: DataType = DataType::LargeUtf8;
 
 /// Whether a function converts its arguments to JSON.
-pub fn takes_values(function: &str) -> bool {
+pub fn converts_arguments_to_json(function: &str) -> bool {
     ["to_json", "json_build_array", "json_build_object", VALUE, MEMBER].contains(&function)
 }
 
 /// Prepares an argument of such a function, so that JSON can be distinguished from plain strings.
-pub fn argument(value: Expr, schema: &DFSchema) -> Expr {
+pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
     let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
     match value.to_field(schema) {
-        Ok((_, field)) if !is_cast_to_json && mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
+        Ok((_, field)) if !is_cast_to_json && type_mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
         // `string_agg` has this type as well.
         Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
         _ => value,
@@ -63,7 +63,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 fn json(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
-    Ok(marked(nullable(DataType::Utf8View), ColumnType::Json))
+    Ok(with_type_mark(nullable(DataType::Utf8View), ColumnType::Json))
 }
 
 fn values(types: &[DataType], name: &str, count: RangeInclusive<usize>) -> DfResult<Vec<DataType>> {
@@ -128,7 +128,7 @@ fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
         ));
     }
     let is_number = ty.is_numeric();
-    let is_plain = matches!(*ty, DataType::Boolean | JSON) || mark_of(field) == Some(ColumnType::Json);
+    let is_plain = matches!(*ty, DataType::Boolean | JSON) || type_mark_of(field) == Some(ColumnType::Json);
     let (is_timestamp, has_zone) =
         (matches!(ty, DataType::Timestamp(..)), matches!(ty, DataType::Timestamp(_, Some(_))));
     let texts = cast(&to_text(array)?, &DataType::Utf8View)?;
@@ -157,12 +157,12 @@ fn rows(
     write: impl Fn(usize, &mut String) -> DfResult<()>,
 ) -> DfResult<ArrayRef> {
     let count = args.first().map_or(call.number_rows, |arg| arg.len());
-    let (mut texts, mut buffer) = (Texts::new(count), String::new());
+    let (mut texts, mut buffer) = (LimitedStringBuilder::new(count), String::new());
     for row in 0..count {
         buffer.clear();
         write(row, &mut buffer)?;
         texts.reserve(buffer.len())?;
-        texts.made.append_value(&buffer);
+        texts.builder.append_value(&buffer);
     }
     Ok(texts.finish())
 }
@@ -178,7 +178,7 @@ fn value(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 fn to_json(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let values = value(args, call)?;
     each_row(args, |row, texts| {
-        texts.made.append_value(values.as_string_view().value(row));
+        texts.builder.append_value(values.as_string_view().value(row));
         Ok(())
     })
 }
@@ -235,7 +235,7 @@ fn joined(args: &[ArrayRef], around: [&str; 2]) -> DfResult<ArrayRef> {
         let items = items.as_string_view();
         texts.reserve(items.iter().flatten().map(|item| item.len() + 2).sum())?;
         let items: Vec<&str> = items.iter().flatten().collect();
-        texts.made.append_value(format!("{}{}{}", around[0], items.join(", "), around[1]));
+        texts.builder.append_value(format!("{}{}{}", around[0], items.join(", "), around[1]));
         Ok(())
     })
 }

@@ -45,7 +45,10 @@ fn element(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 }
 
 /// Returns for each row the element whose position `choose` picks among those of the non-NULL elements.
-fn chosen(args: &[ArrayRef], mut choose: impl FnMut(usize, &[u32]) -> DfResult<Option<u32>>) -> DfResult<ArrayRef> {
+fn pick_elements(
+    args: &[ArrayRef],
+    mut choose: impl FnMut(usize, &[u32]) -> DfResult<Option<u32>>,
+) -> DfResult<ArrayRef> {
     let list = args[0].as_list::<i32>();
     let positions = (0..list.len()).map(|row| {
         if list.is_null(row) {
@@ -62,7 +65,7 @@ fn chosen(args: &[ArrayRef], mut choose: impl FnMut(usize, &[u32]) -> DfResult<O
 /// Returns the first element at or before which at least this fraction of the elements lies.
 fn at_fraction(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let fractions = args[1].as_primitive::<Float64Type>();
-    chosen(args, |row, known| {
+    pick_elements(args, |row, known| {
         if fractions.is_null(row) {
             return Ok(None);
         }
@@ -80,7 +83,7 @@ fn most_frequent(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef
     let values = args[0].as_list::<i32>().values().clone();
     let converter = RowConverter::new(vec![SortField::new(values.data_type().clone())])?;
     let rows = converter.convert_columns(&[values])?;
-    chosen(args, |_, known| {
+    pick_elements(args, |_, known| {
         let runs = known.chunk_by(|left, right| rows.row(*left as usize) == rows.row(*right as usize));
         // `max_by_key` returns the last of equal maxima, so iterate in reverse.
         Ok(runs.rev().max_by_key(|run| run.len()).map(|run| run[0]))

@@ -57,11 +57,11 @@ fn repeat(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     each_row(args, |row, texts| {
         let (text, times) = (repeated.value(row), count(&args[1], row));
         if text.is_empty() {
-            texts.made.append_value("");
+            texts.builder.append_value("");
             return Ok(());
         }
         texts.reserve(text.len().saturating_mul(times))?;
-        texts.made.append_value(text.repeat(times));
+        texts.builder.append_value(text.repeat(times));
         Ok(())
     })
 }
@@ -71,13 +71,13 @@ fn replace(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     each_row(args, |row, texts| {
         let (text, from, to) = (whole.value(row), from.value(row), to.value(row));
         if from.is_empty() {
-            texts.made.append_value(text);
+            texts.builder.append_value(text);
             return Ok(());
         }
         let grown = to.len().saturating_sub(from.len());
         let found = if grown == 0 { 0 } else { text.matches(from).count() };
         texts.reserve(text.len().saturating_add(found.saturating_mul(grown)))?;
-        texts.made.append_value(text.replace(from, to));
+        texts.builder.append_value(text.replace(from, to));
         Ok(())
     })
 }
@@ -91,7 +91,7 @@ fn pad(args: &[ArrayRef], side: Side) -> DfResult<ArrayRef> {
         let mut cut = text.char_indices().skip(wanted);
         if let Some((end, _)) = cut.next() {
             texts.reserve(end)?;
-            texts.made.append_value(&text[..end]);
+            texts.builder.append_value(&text[..end]);
             return Ok(());
         }
         let missing = if fill.is_empty() { 0 } else { wanted - text.chars().count() };
@@ -103,7 +103,7 @@ fn pad(args: &[ArrayRef], side: Side) -> DfResult<ArrayRef> {
             Side::Left => filling.chain(text.chars()).collect(),
             Side::Right => text.chars().chain(filling).collect(),
         };
-        texts.made.append_value(result);
+        texts.builder.append_value(result);
         Ok(())
     })
 }

@@ -2,9 +2,9 @@
 //! `regexp_split_to_array`, `regexp_count`, `regexp_instr`.
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::regex::{Pattern, Patterns};
+use crate::engine::functions::regex::{Pattern, PatternCache};
 use crate::engine::functions::{Function, each_row, is_text, nullable, text, wrong_types};
-use crate::engine::limits::bounds::Texts;
+use crate::engine::limits::bounds::LimitedStringBuilder;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, Int64Array, ListArray, ListBuilder, StringViewArray, StringViewBuilder,
 };
@@ -29,8 +29,8 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
         Function::new(SUBSTRING, |types| texts(types, "substring", 2), text, substring).udf(),
         Function::new(MATCHES, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
         Function::new(MATCH, |types| texts(types, "regexp_match", 3), parts, first_match).udf(),
-        Function::new("regexp_count", |types| brought(types, &COUNT_TYPES, "regexp_count"), integer, count).udf(),
-        Function::new("regexp_instr", place_types, integer, place).udf(),
+        Function::new("regexp_count", |types| coerce_prefix(types, &COUNT_TYPES, "regexp_count"), integer, count).udf(),
+        Function::new("regexp_instr", instr_types, integer, regexp_instr).udf(),
         Function::new("regexp_split_to_array", |types| texts(types, "regexp_split_to_array", 3), parts, split).udf(),
     ]
 }
@@ -57,7 +57,7 @@ const NUMBER: DataType = DataType::Int64;
 const COUNT_TYPES: [DataType; 4] = [TEXT, TEXT, NUMBER, TEXT];
 
 /// Coerces the given arguments to a prefix of `wanted`.
-fn brought(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<DataType>> {
+fn coerce_prefix(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<DataType>> {
     let fits = |(ty, wanted): (&DataType, &DataType)| match wanted {
         &TEXT => is_text(ty),
         _ => ty.is_integer() || ty.is_null(),
@@ -70,12 +70,12 @@ fn brought(types: &[DataType], wanted: &[DataType], name: &str) -> DfResult<Vec<
 
 /// Coerces the arguments of `regexp_instr`. After the pattern come the start position, the match number, the end option
 /// (1 for the position after the match; it may be omitted), flags, and the group.
-fn place_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
+fn instr_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
     let wanted: &[DataType] = match types.get(4) {
         Some(ty) if is_text(ty) && !ty.is_null() => &[TEXT, TEXT, NUMBER, NUMBER, TEXT, NUMBER],
         _ => &[TEXT, TEXT, NUMBER, NUMBER, NUMBER, TEXT, NUMBER],
     };
-    brought(types, wanted, "regexp_instr")
+    coerce_prefix(types, wanted, "regexp_instr")
 }
 
 /// Returns the groups of a match, or the whole match for a pattern without groups.
@@ -86,10 +86,10 @@ fn groups<'a>(captures: &Captures<'a>) -> impl Iterator<Item = Option<&'a str>> 
 
 fn substring(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let texts_of = args[0].as_string_view();
-    let mut patterns = Patterns::new(args, 1);
+    let mut patterns = PatternCache::new(args, 1);
     each_row(args, |row, texts| {
-        let captures = patterns.of(row)?.regex.captures(texts_of.value(row));
-        texts.made.append_option(captures.and_then(|captures| groups(&captures).next().flatten()));
+        let captures = patterns.for_row(row)?.regex.captures(texts_of.value(row));
+        texts.builder.append_option(captures.and_then(|captures| groups(&captures).next().flatten()));
         Ok(())
     })
 }
@@ -114,7 +114,7 @@ fn each_number(
     flags_at: usize,
     mut of: impl FnMut(usize, &Pattern, &str, usize) -> DfResult<usize>,
 ) -> DfResult<ArrayRef> {
-    let (texts, mut patterns) = (args[0].as_string_view(), Patterns::with_flags(args, 1, flags_at));
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::with_flags(args, 1, flags_at));
     let number = |row| -> DfResult<Option<i64>> {
         if args.iter().any(|arg| arg.is_null(row)) {
             return Ok(None);
@@ -122,7 +122,7 @@ fn each_number(
         let text = texts.value(row);
         let first = positive(args, 2, row, "the start position")?;
         let starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
-        let pattern = patterns.of(row)?;
+        let pattern = patterns.for_row(row)?;
         let found = starts.into_iter().nth(first - 1).map_or(Ok(0), |from| of(row, pattern, text, from))?;
         Ok(Some(found as i64))
     };
@@ -145,7 +145,7 @@ fn count(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     each_number(args, 3, |_, pattern, text, from| Ok(pattern.matches(text, from).count()))
 }
 
-fn place(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+fn regexp_instr(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let flags_at = if args.get(4).is_some_and(|arg| *arg.data_type() == TEXT) { 4 } else { 5 };
     let number = |at: usize, row: usize| args.get(at).map_or(0, |arg| arg.as_primitive::<Int64Type>().value(row));
     each_number(args, flags_at, |row, pattern, text, from| {
@@ -160,10 +160,10 @@ fn place(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 }
 
 fn first_match(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let (texts, mut patterns) = (args[0].as_string_view(), Patterns::new(args, 1));
-    let mut size = Texts::new(0);
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let mut size = LimitedStringBuilder::new(0);
     Ok(Arc::new(lists(args, |row, parts| {
-        let Some(captures) = patterns.of(row)?.regex.captures(texts.value(row)) else { return Ok(false) };
+        let Some(captures) = patterns.for_row(row)?.regex.captures(texts.value(row)) else { return Ok(false) };
         groups(&captures).for_each(|group| parts.append_option(group));
         size.reserve(captures.get_match().len() * captures.len())?;
         Ok(true)
@@ -171,13 +171,13 @@ fn first_match(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
 }
 
 fn split(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let (texts, mut patterns) = (args[0].as_string_view(), Patterns::new(args, 1));
-    let mut size = Texts::new(0);
+    let (texts, mut patterns) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let mut size = LimitedStringBuilder::new(0);
     Ok(Arc::new(lists(args, |row, parts| {
         let text = texts.value(row);
         let (mut begin, mut count) = (0, 0);
         // An empty match at the start, at the end, or directly after another match does not split.
-        for found in patterns.of(row)?.regex.find_iter(text) {
+        for found in patterns.for_row(row)?.regex.find_iter(text) {
             if found.is_empty() && (found.start() == begin || found.start() == text.len()) {
                 continue;
             }
@@ -192,15 +192,15 @@ fn split(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 
 /// Returns only the first match, or all with the flag `g`.
 fn all_matches(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let (texts, mut patterns): (&StringViewArray, _) = (args[0].as_string_view(), Patterns::new(args, 1));
-    let mut size = Texts::new(0);
+    let (texts, mut patterns): (&StringViewArray, _) = (args[0].as_string_view(), PatternCache::new(args, 1));
+    let mut size = LimitedStringBuilder::new(0);
     let groups_of =
         ListBuilder::new(StringViewBuilder::new()).with_field(Field::new_list_field(DataType::Utf8View, true));
     let mut rows = ListBuilder::new(groups_of).with_field(Field::new_list_field(array_of_texts(), true));
     for row in 0..texts.len() {
         let is_valid = args.iter().all(|arg| arg.is_valid(row));
         if is_valid {
-            let pattern = patterns.of(row)?;
+            let pattern = patterns.for_row(row)?;
             let most = if pattern.is_global { usize::MAX } else { 1 };
             for captures in pattern.matches(texts.value(row), 0).take(most) {
                 for group in groups(&captures) {

@@ -38,7 +38,7 @@ pub mod windowed;
 pub mod zones;
 
 use crate::engine::errors::wrap;
-use crate::engine::limits::bounds::{Texts, check as check_bounds};
+use crate::engine::limits::bounds::{LimitedStringBuilder, check as check_bounds};
 use crate::engine::limits::counted;
 use crate::engine::plan::calls;
 use datafusion::arrow::array::{Array, ArrayRef};
@@ -51,13 +51,13 @@ use datafusion::logical_expr::{
 use datafusion::scalar::ScalarValue;
 pub use intervals::interval_text;
 use model::{Code, Error};
-pub use rows::{only_row, several_rows};
+pub use rows::{only_row, too_many_rows};
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
-pub use temporal::length_of;
+pub use temporal::interval_length;
 use temporal::{date_part, plan as plan_temporal};
-pub use texts::{octets, trim_padding};
+pub use texts::{byte_length, trim_padding};
 
 /// A scalar function: how its arguments are coerced, the field of its result, and how it computes a batch.
 pub struct Function {
@@ -67,7 +67,7 @@ pub struct Function {
     run: fn(&[ArrayRef], &ScalarFunctionArgs) -> DfResult<ArrayRef>,
     signature: Signature,
     /// The symbol of the operator that the function implements.
-    sign: Option<&'static str>,
+    operator_symbol: Option<&'static str>,
 }
 
 impl Function {
@@ -77,12 +77,19 @@ impl Function {
         returns: fn(&ReturnFieldArgs<'_>) -> DfResult<Field>,
         run: fn(&[ArrayRef], &ScalarFunctionArgs) -> DfResult<ArrayRef>,
     ) -> Self {
-        Self { name, coerce, returns, run, signature: Signature::user_defined(Volatility::Immutable), sign: None }
+        Self {
+            name,
+            coerce,
+            returns,
+            run,
+            signature: Signature::user_defined(Volatility::Immutable),
+            operator_symbol: None,
+        }
     }
 
     /// Marks the function as the implementation of an operator. It is NULL if any operand is.
     fn operator(self, sign: &'static str) -> Self {
-        Self { sign: Some(sign), ..self }
+        Self { operator_symbol: Some(sign), ..self }
     }
 
     pub fn udf(self) -> Arc<ScalarUDF> {
@@ -132,7 +139,7 @@ impl ScalarUDFImpl for Function {
     /// Names an operator as written, so that column names do not change when it becomes a function.
     fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
         let names: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
-        Ok(match self.sign {
+        Ok(match self.operator_symbol {
             Some(sign) => names.join(&format!(" {sign} ")),
             None => format!("{}({})", self.name, names.join(",")),
         })
@@ -143,7 +150,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn is_strict(&self) -> bool {
-        self.sign.is_some()
+        self.operator_symbol.is_some()
     }
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
@@ -164,7 +171,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        counted::called(args, |args| self.call(args))
+        counted::call_tracked(args, |args| self.call(args))
     }
 }
 
@@ -195,20 +202,20 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         templates::functions(),
         rows::functions(),
         sorted::functions(),
-        vec![one_way()],
+        vec![opaque_predicate()],
         calls::functions(),
     ]
     .concat()
 }
 
 /// Returns the identity function on conditions. Fragments from instances of earlier builds call it during an upgrade.
-fn one_way() -> Arc<ScalarUDF> {
+fn opaque_predicate() -> Arc<ScalarUDF> {
     let coerce = |types: &[DataType]| if types.len() == 1 { Ok(types.to_vec()) } else { wrong_types("one_way") };
     Function::new("one_way", coerce, |_| Ok(nullable(DataType::Boolean)), |args, _| Ok(args[0].clone())).udf()
 }
 
 /// Whether a scalar function is one of ours.
-pub fn is_ours(name: &str) -> bool {
+pub fn is_own_function(name: &str) -> bool {
     static NAMES: LazyLock<HashSet<String>> =
         LazyLock::new(|| scalars().iter().map(|function| function.name().to_owned()).collect());
     NAMES.contains(name)
@@ -249,12 +256,15 @@ fn text(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 }
 
 /// Builds a string column by calling `make` for each row. A row with a NULL argument gives NULL.
-fn each_row(args: &[ArrayRef], mut make: impl FnMut(usize, &mut Texts) -> DfResult<()>) -> DfResult<ArrayRef> {
+fn each_row(
+    args: &[ArrayRef],
+    mut make: impl FnMut(usize, &mut LimitedStringBuilder) -> DfResult<()>,
+) -> DfResult<ArrayRef> {
     let rows = args[0].len();
-    let mut texts = Texts::new(rows);
+    let mut texts = LimitedStringBuilder::new(rows);
     for row in 0..rows {
         if args.iter().any(|arg| arg.is_null(row)) {
-            texts.made.append_null();
+            texts.builder.append_null();
         } else {
             make(row, &mut texts)?;
         }

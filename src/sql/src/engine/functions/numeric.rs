@@ -2,7 +2,7 @@
 //! infinity.
 
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
-use crate::engine::types::one_zero;
+use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array, PrimitiveArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
@@ -20,11 +20,15 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![
         Function::new("abs", one_number, same, abs).udf(),
         Function::new("sign", one_number, same, sign).udf(),
-        Function::new("ceil", one_number, whole, |args, _| round_by(args, Rounding::Up)).udf(),
-        Function::new("ceiling", one_number, whole, |args, _| round_by(args, Rounding::Up)).udf(),
-        Function::new("floor", one_number, whole, |args, _| round_by(args, Rounding::Down)).udf(),
-        Function::new("round", number_and_digits, with_digits, |args, call| round_to(args, call, Rounding::Half)).udf(),
-        Function::new("trunc", number_and_digits, with_digits, |args, call| round_to(args, call, Rounding::Cut)).udf(),
+        Function::new("ceil", one_number, integral_result, |args, _| round_by(args, Rounding::Up)).udf(),
+        Function::new("ceiling", one_number, integral_result, |args, _| round_by(args, Rounding::Up)).udf(),
+        Function::new("floor", one_number, integral_result, |args, _| round_by(args, Rounding::Down)).udf(),
+        Function::new("round", number_and_digits, rounded_result, |args, call| round_to(args, call, Rounding::Half))
+            .udf(),
+        Function::new("trunc", number_and_digits, rounded_result, |args, call| {
+            round_to(args, call, Rounding::Truncate)
+        })
+        .udf(),
         Function::new("sqrt", one_double, double, |args, _| map(args, "sqrt", f64::sqrt)).udf(),
         Function::new("cbrt", one_double, double, |args, _| map(args, "cbrt", f64::cbrt)).udf(),
         Function::new("exp", one_double, double, |args, _| map(args, "exp", f64::exp)).udf(),
@@ -123,7 +127,7 @@ fn two_integers(types: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 /// Returns the result type of `ceil` and `floor`: a decimal gets scale 0, an integer becomes a double.
-fn whole(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+fn integral_result(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(match args.arg_fields[0].data_type() {
         DataType::Decimal128(_, _) => DataType::Decimal128(38, 0),
         ty if ty.is_integer() => DataType::Float64,
@@ -132,7 +136,7 @@ fn whole(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 }
 
 /// Returns the result type of `round` and `trunc`. A decimal gets the requested scale if that is a constant.
-fn with_digits(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+fn rounded_result(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let ty = args.arg_fields[0].data_type();
     let digits = match args.scalar_arguments.get(1) {
         None => Some(0),
@@ -153,25 +157,25 @@ enum Rounding {
     Up,
     Down,
     Half,
-    Cut,
+    Truncate,
 }
 
 impl Rounding {
     fn float(self, value: f64) -> f64 {
-        one_zero(match self {
+        normalize_zero(match self {
             Rounding::Up => value.ceil(),
             Rounding::Down => value.floor(),
             Rounding::Half => value.round_ties_even(),
-            Rounding::Cut => value.trunc(),
+            Rounding::Truncate => value.trunc(),
         })
     }
 
     /// Divides `value` by `unit`, which is positive, with this rounding.
-    fn divided(self, value: i128, unit: i128) -> i128 {
+    fn divide(self, value: i128, unit: i128) -> i128 {
         match self {
             Rounding::Up => value.div_euclid(unit) + i128::from(value.rem_euclid(unit) != 0),
             Rounding::Down => value.div_euclid(unit),
-            Rounding::Cut => value / unit,
+            Rounding::Truncate => value / unit,
             Rounding::Half => {
                 let (quotient, rest) = (value / unit, value % unit);
                 quotient + if rest.unsigned_abs() * 2 >= unit.unsigned_abs() { value.signum() } else { 0 }
@@ -232,7 +236,7 @@ fn rounded(array: &ArrayRef, scale: i8, digits: i64, rounding: Rounding) -> DfRe
     let back = 10_i128.checked_pow(u32::try_from(-digits).unwrap_or(0)).ok_or_else(out_of_range)?;
     let scale = digits.clamp(0, scale.max(0).into()) as i8;
     let array = array.as_primitive::<Decimal128Type>();
-    let round = |value: i128| rounding.divided(value, unit).checked_mul(back).ok_or_else(out_of_range);
+    let round = |value: i128| rounding.divide(value, unit).checked_mul(back).ok_or_else(out_of_range);
     let values: Decimal128Array = array.try_unary(round)?;
     Ok(Arc::new(values.with_precision_and_scale(38, scale)?))
 }
@@ -266,16 +270,16 @@ fn round_to(args: &[ArrayRef], call: &ScalarFunctionArgs, rounding: Rounding) ->
         let (Some(value), Some(digits)) = (value, digits) else { return Ok(None) };
         let drop = u32::try_from(i64::from(*scale) - digits).unwrap_or(0);
         let unit = 10_i128.checked_pow(drop.min(38)).ok_or_else(out_of_range)?;
-        rounding.divided(value, unit).checked_mul(unit).map(Some).ok_or_else(out_of_range)
+        rounding.divide(value, unit).checked_mul(unit).map(Some).ok_or_else(out_of_range)
     };
     let values = values.iter().zip(digits).map(round).collect::<DfResult<Decimal128Array>>()?;
     Ok(Arc::new(values.with_precision_and_scale(38, *scale)?))
 }
 
 /// Rejects a result that is NaN or infinite although the arguments were finite.
-fn sane(name: &str, result: f64, args: &[f64]) -> DfResult<f64> {
+fn check_finite(name: &str, result: f64, args: &[f64]) -> DfResult<f64> {
     if result.is_finite() || args.iter().any(|arg| !arg.is_finite()) {
-        return Ok(one_zero(result));
+        return Ok(normalize_zero(result));
     }
     if result.is_nan() || args.contains(&0.0) {
         return Err(wrong_value(format!("{name} of {} is not defined", args.first().copied().unwrap_or_default())));
@@ -285,14 +289,14 @@ fn sane(name: &str, result: f64, args: &[f64]) -> DfResult<f64> {
 
 fn map(args: &[ArrayRef], name: &str, compute: fn(f64) -> f64) -> DfResult<ArrayRef> {
     let values = args[0].as_primitive::<Float64Type>();
-    let values: Float64Array = values.try_unary(|value| sane(name, compute(value), &[value]))?;
+    let values: Float64Array = values.try_unary(|value| check_finite(name, compute(value), &[value]))?;
     Ok(Arc::new(values))
 }
 
 fn map2(args: &[ArrayRef], name: &str, compute: fn(f64, f64) -> f64) -> DfResult<ArrayRef> {
     let pairs = args[0].as_primitive::<Float64Type>().iter().zip(args[1].as_primitive::<Float64Type>());
     let values = pairs.map(|pair| match pair {
-        (Some(left), Some(right)) => sane(name, compute(left, right), &[left, right]).map(Some),
+        (Some(left), Some(right)) => check_finite(name, compute(left, right), &[left, right]).map(Some),
         _ => Ok(None),
     });
     Ok(Arc::new(values.collect::<DfResult<Float64Array>>()?))
@@ -345,12 +349,12 @@ mod tests {
 
     #[test]
     fn decimals_are_rounded_exactly() {
-        assert_eq!(Rounding::Half.divided(25, 10), 3);
-        assert_eq!(Rounding::Half.divided(-25, 10), -3);
-        assert_eq!(Rounding::Half.divided(24, 10), 2);
-        assert_eq!(Rounding::Up.divided(-15, 10), -1);
-        assert_eq!(Rounding::Up.divided(11, 10), 2);
-        assert_eq!(Rounding::Down.divided(-11, 10), -2);
-        assert_eq!(Rounding::Cut.divided(-19, 10), -1);
+        assert_eq!(Rounding::Half.divide(25, 10), 3);
+        assert_eq!(Rounding::Half.divide(-25, 10), -3);
+        assert_eq!(Rounding::Half.divide(24, 10), 2);
+        assert_eq!(Rounding::Up.divide(-15, 10), -1);
+        assert_eq!(Rounding::Up.divide(11, 10), 2);
+        assert_eq!(Rounding::Down.divide(-11, 10), -2);
+        assert_eq!(Rounding::Truncate.divide(-19, 10), -1);
     }
 }

@@ -8,19 +8,19 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::planner::RawBinaryExpr;
 use datafusion::logical_expr::{Expr, cast, lit};
 use datafusion::scalar::ScalarValue;
-use model::text::unreadable;
+use model::text::invalid_input;
 use model::{ColumnType, Decimal};
 use sqlparser::ast::BinaryOperator;
 
 /// Converts the string literal of a binary operator to the other side's type; None unless exactly one side is one.
-pub fn typed(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> DfResult<Option<RawBinaryExpr>> {
+pub fn coerce_literal(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> DfResult<Option<RawBinaryExpr>> {
     Ok(match (text_of(&expr.left), text_of(&expr.right)) {
-        (None, Some(text)) => like(text, left, &expr.op)?.map(|right| RawBinaryExpr {
+        (None, Some(text)) => literal_for(text, left, &expr.op)?.map(|right| RawBinaryExpr {
             right,
             left: expr.left.clone(),
             op: expr.op.clone(),
         }),
-        (Some(text), None) => like(text, right, &expr.op)?.map(|left| RawBinaryExpr {
+        (Some(text), None) => literal_for(text, right, &expr.op)?.map(|left| RawBinaryExpr {
             left,
             right: expr.right.clone(),
             op: expr.op.clone(),
@@ -37,7 +37,7 @@ fn text_of(expr: &Expr) -> Option<&str> {
 }
 
 /// Converts a string to the type that the operator expects with an operand of type `other`.
-fn like(text: &str, other: &DataType, op: &BinaryOperator) -> DfResult<Option<Expr>> {
+fn literal_for(text: &str, other: &DataType, op: &BinaryOperator) -> DfResult<Option<Expr>> {
     let is_minus = *op == BinaryOperator::Minus;
     Ok(match other {
         DataType::Int16 | DataType::Int32 => Some(convert_to(lit(text), ColumnType::Integer)),
@@ -45,7 +45,7 @@ fn like(text: &str, other: &DataType, op: &BinaryOperator) -> DfResult<Option<Ex
         DataType::Float32 | DataType::Float64 => Some(convert_to(lit(text), ColumnType::Double)),
         DataType::Decimal128(..) => {
             let ty = ColumnType::Decimal { precision: 38, scale: 0 };
-            let Decimal { unscaled, scale } = text.trim().parse().map_err(|_| wrap(unreadable(text, ty)))?;
+            let Decimal { unscaled, scale } = text.trim().parse().map_err(|_| wrap(invalid_input(text, ty)))?;
             let digits = unscaled.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1);
             Some(lit(ScalarValue::Decimal128(Some(unscaled), digits.max(scale).max(1), scale as i8)))
         }

@@ -1,7 +1,7 @@
 //! `format` and the functions that quote values for SQL text: `format('%s of %I', 3, 'my table')`.
 
 use crate::engine::functions::{Function, each_row, text, wrong_types, wrong_value};
-use crate::engine::limits::bounds::Texts;
+use crate::engine::limits::bounds::LimitedStringBuilder;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
@@ -28,13 +28,18 @@ const RESERVED: &str = "all analyse analyze and any array as asc asymmetric auth
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![
         Function::new("format", |types| values(types, "format", 1..=usize::MAX), text, format).udf(),
-        Function::new("quote_ident", |types| values(types, "quote_ident", 1..=1), text, |args, _| each(args, name))
-            .udf(),
+        Function::new(
+            "quote_ident",
+            |types| values(types, "quote_ident", 1..=1),
+            text,
+            |args, _| each(args, quote_identifier),
+        )
+        .udf(),
         Function::new(
             "quote_literal",
             |types| values(types, "quote_literal", 1..=1),
             text,
-            |args, _| each(args, literal),
+            |args, _| each(args, quote_literal),
         )
         .udf(),
         Function::new("quote_nullable", |types| values(types, "quote_nullable", 1..=1), text, quote_nullable).udf(),
@@ -48,7 +53,7 @@ fn values(types: &[DataType], name: &str, count: std::ops::RangeInclusive<usize>
 }
 
 /// Converts values to strings as PostgreSQL's output functions do: booleans become `t` and `f`.
-fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
+fn to_strings(array: &ArrayRef) -> DfResult<ArrayRef> {
     if let Some(booleans) = array.as_boolean_opt() {
         let letter = |boolean: Option<bool>| boolean.map(|boolean| if boolean { "t" } else { "f" });
         return Ok(Arc::new(booleans.iter().map(letter).collect::<StringViewArray>()));
@@ -57,17 +62,17 @@ fn shown(array: &ArrayRef) -> DfResult<ArrayRef> {
 }
 
 fn each(args: &[ArrayRef], write: fn(&str) -> String) -> DfResult<ArrayRef> {
-    let values = shown(&args[0])?;
+    let values = to_strings(&args[0])?;
     each_row(args, |row, texts| {
         let text = write(values.as_string_view().value(row));
         texts.reserve(text.len())?;
-        texts.made.append_value(text);
+        texts.builder.append_value(text);
         Ok(())
     })
 }
 
 /// Quotes an identifier if it needs quotes.
-fn name(text: &str) -> String {
+fn quote_identifier(text: &str) -> String {
     let mut chars = text.chars();
     let is_word = |c: char| c.is_ascii_lowercase() || c == '_';
     let is_plain = chars.next().is_some_and(is_word) && chars.all(|c| is_word(c) || c.is_ascii_digit());
@@ -78,23 +83,23 @@ fn name(text: &str) -> String {
     }
 }
 
-fn literal(text: &str) -> String {
+fn quote_literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
     if text.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
 }
 
 fn quote_nullable(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let (values, mut texts) = (shown(&args[0])?, Texts::new(args[0].len()));
+    let (values, mut texts) = (to_strings(&args[0])?, LimitedStringBuilder::new(args[0].len()));
     for value in values.as_string_view() {
-        let text = value.map_or_else(|| "NULL".to_owned(), literal);
+        let text = value.map_or_else(|| "NULL".to_owned(), quote_literal);
         texts.reserve(text.len())?;
-        texts.made.append_value(text);
+        texts.builder.append_value(text);
     }
     Ok(texts.finish())
 }
 
 /// A format specifier: `%[position$][-][width]` and the type, `s`, `I` or `L`.
-struct Place<'a> {
+struct FormatSpecifier<'a> {
     /// The argument's number, from 1; None for the next argument.
     argument: Option<usize>,
     is_left: bool,
@@ -104,7 +109,7 @@ struct Place<'a> {
 }
 
 enum Width {
-    Of(usize),
+    Fixed(usize),
     /// The width is given by the next argument, or by the one at a position.
     Argument(Option<usize>),
 }
@@ -123,7 +128,7 @@ fn take(text: &mut &str, sign: char) -> bool {
     found.is_some()
 }
 
-impl<'a> Place<'a> {
+impl<'a> FormatSpecifier<'a> {
     /// Parses the specifier after a percent sign.
     fn read(mut text: &'a str) -> Option<Self> {
         let (mut ahead, mut argument) = (text, None);
@@ -133,7 +138,7 @@ impl<'a> Place<'a> {
         let is_left = take(&mut text, '-');
         let width = match take(&mut text, '*') {
             true => Width::Argument(number(&mut text).filter(|_| take(&mut text, '$'))),
-            false => Width::Of(number(&mut text).unwrap_or_default()),
+            false => Width::Fixed(number(&mut text).unwrap_or_default()),
         };
         let kind = text.chars().next().filter(|kind| matches!(kind, 's' | 'I' | 'L'))?;
         Some(Self { argument, is_left, width, kind, rest: &text[1..] })
@@ -141,7 +146,7 @@ impl<'a> Place<'a> {
 }
 
 fn format(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let columns = args.iter().map(shown).collect::<DfResult<Vec<_>>>()?;
+    let columns = args.iter().map(to_strings).collect::<DfResult<Vec<_>>>()?;
     let columns: Vec<&StringViewArray> = columns.iter().map(|column| column.as_string_view()).collect();
     each_row(&args[..1], |row, texts| {
         let (mut template, mut out, mut last) = (columns[0].value(row), String::new(), 0);
@@ -158,12 +163,12 @@ fn format(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
                 template = rest;
                 continue;
             }
-            let specifier =
-                Place::read(tail).ok_or_else(|| wrong_value("a format specifier must be %s, %I, %L or %%"))?;
+            let specifier = FormatSpecifier::read(tail)
+                .ok_or_else(|| wrong_value("a format specifier must be %s, %I, %L or %%"))?;
             template = specifier.rest;
             let mut is_left = specifier.is_left;
             let width = match specifier.width {
-                Width::Of(width) => width,
+                Width::Fixed(width) => width,
                 Width::Argument(at) => {
                     let width: i64 = argument(at)?
                         .map_or(Ok(0), str::parse)
@@ -175,8 +180,8 @@ fn format(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             let value = match (argument(specifier.argument)?, specifier.kind) {
                 (None, 'I') => return Err(wrong_value("NULL cannot be formatted as an identifier")),
                 (None, 'L') => "NULL".to_owned(),
-                (value, 'I') => name(value.unwrap_or_default()),
-                (value, 'L') => literal(value.unwrap_or_default()),
+                (value, 'I') => quote_identifier(value.unwrap_or_default()),
+                (value, 'L') => quote_literal(value.unwrap_or_default()),
                 (value, _) => value.unwrap_or_default().to_owned(),
             };
             if width > WIDTH_MAX {
@@ -189,7 +194,7 @@ fn format(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             out.push_str(second);
         }
         out.push_str(template);
-        texts.made.append_value(out);
+        texts.builder.append_value(out);
         Ok(())
     })
 }
@@ -203,9 +208,9 @@ mod tests {
         for (text, quoted) in
             [("id", "id"), ("Id", "\"Id\""), ("a b", "\"a b\""), ("a\"", "\"a\"\"\""), ("select", "\"select\"")]
         {
-            assert_eq!(name(text), quoted);
+            assert_eq!(quote_identifier(text), quoted);
         }
-        assert_eq!(literal("it's"), "'it''s'");
-        assert_eq!(literal("a\\b"), "E'a\\\\b'");
+        assert_eq!(quote_literal("it's"), "'it''s'");
+        assert_eq!(quote_literal("a\\b"), "E'a\\\\b'");
     }
 }

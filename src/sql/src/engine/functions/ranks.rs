@@ -1,6 +1,6 @@
 //! Ranking window functions that return BIGINT. DataFusion's return unsigned integers, whose differences wrap around.
 
-use crate::engine::limits::bounds::signed;
+use crate::engine::limits::bounds::to_signed_type;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{SortOptions, cast};
 use datafusion::arrow::datatypes::FieldRef;
@@ -16,9 +16,9 @@ use datafusion::scalar::ScalarValue;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
-const COUNTING: [&str; 4] = ["row_number", "rank", "dense_rank", "ntile"];
+const RANKING_FUNCTIONS: [&str; 4] = ["row_number", "rank", "dense_rank", "ntile"];
 
-static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| counting(&row_number_udwf()));
+static ROW_NUMBER: LazyLock<Arc<WindowUDF>> = LazyLock::new(|| with_signed_result(&row_number_udwf()));
 
 /// Builds a call of `row_number`.
 pub fn row_number() -> Expr {
@@ -26,17 +26,17 @@ pub fn row_number() -> Expr {
 }
 
 /// Wraps a DataFusion window function to return a signed integer, if it is a ranking function.
-pub fn counting(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
-    match COUNTING.contains(&function.name()) {
-        true => Arc::new(Counting(function.clone()).into()),
+pub fn with_signed_result(function: &Arc<WindowUDF>) -> Arc<WindowUDF> {
+    match RANKING_FUNCTIONS.contains(&function.name()) {
+        true => Arc::new(SignedRanking(function.clone()).into()),
         false => function.clone(),
     }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Counting(Arc<WindowUDF>);
+struct SignedRanking(Arc<WindowUDF>);
 
-impl WindowUDFImpl for Counting {
+impl WindowUDFImpl for SignedRanking {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -54,12 +54,12 @@ impl WindowUDFImpl for Counting {
     }
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> DfResult<Box<dyn PartitionEvaluator>> {
-        self.0.partition_evaluator_factory(args).map(|evaluator| Box::new(Counter(evaluator)) as _)
+        self.0.partition_evaluator_factory(args).map(|evaluator| Box::new(SignedEvaluator(evaluator)) as _)
     }
 
     fn field(&self, args: WindowUDFFieldArgs) -> DfResult<FieldRef> {
         let field = self.0.field(args)?;
-        let ty = signed(field.data_type());
+        let ty = to_signed_type(field.data_type());
         Ok(Arc::new(field.as_ref().clone().with_data_type(ty)))
     }
 
@@ -77,13 +77,13 @@ impl WindowUDFImpl for Counting {
 }
 
 #[derive(Debug)]
-struct Counter(Box<dyn PartitionEvaluator>);
+struct SignedEvaluator(Box<dyn PartitionEvaluator>);
 
 fn with_sign(counts: &ArrayRef) -> DfResult<ArrayRef> {
-    Ok(cast(counts, &signed(counts.data_type()))?)
+    Ok(cast(counts, &to_signed_type(counts.data_type()))?)
 }
 
-impl PartitionEvaluator for Counter {
+impl PartitionEvaluator for SignedEvaluator {
     fn memoize(&mut self, state: &mut WindowAggState) -> DfResult<()> {
         self.0.memoize(state)
     }
@@ -102,7 +102,7 @@ impl PartitionEvaluator for Counter {
 
     fn evaluate(&mut self, values: &[ArrayRef], range: &Range<usize>) -> DfResult<ScalarValue> {
         let count = self.0.evaluate(values, range)?;
-        count.cast_to(&signed(&count.data_type()))
+        count.cast_to(&to_signed_type(&count.data_type()))
     }
 
     fn evaluate_all_with_rank(&self, rows: usize, ranks: &[Range<usize>]) -> DfResult<ArrayRef> {

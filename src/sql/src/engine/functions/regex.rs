@@ -2,7 +2,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, each_row, is_text, text, wrong_types};
-use crate::engine::limits::bounds::Texts;
+use crate::engine::limits::bounds::LimitedStringBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
@@ -25,24 +25,24 @@ fn coerce(types: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 /// A part of a replacement string.
-enum Part<'a> {
+enum ReplacementPart<'a> {
     Text(&'a str),
     Group(usize),
 }
 
 /// Parses a replacement string lazily. A backslash before any other character is literal.
-fn parts(replacement: &str) -> impl Iterator<Item = Part<'_>> {
+fn parts(replacement: &str) -> impl Iterator<Item = ReplacementPart<'_>> {
     let mut left = replacement;
     std::iter::from_fn(move || {
         let (part, taken) = match left.as_bytes() {
             [] => return None,
-            [b'\\', b'&', ..] => (Part::Group(0), 2),
-            [b'\\', digit @ b'1'..=b'9', ..] => (Part::Group(usize::from(digit - b'0')), 2),
-            [b'\\', b'\\', ..] => (Part::Text("\\"), 2),
-            [b'\\', ..] => (Part::Text("\\"), 1),
+            [b'\\', b'&', ..] => (ReplacementPart::Group(0), 2),
+            [b'\\', digit @ b'1'..=b'9', ..] => (ReplacementPart::Group(usize::from(digit - b'0')), 2),
+            [b'\\', b'\\', ..] => (ReplacementPart::Text("\\"), 2),
+            [b'\\', ..] => (ReplacementPart::Text("\\"), 1),
             _ => {
                 let end = left.find('\\').unwrap_or(left.len());
-                (Part::Text(&left[..end]), end)
+                (ReplacementPart::Text(&left[..end]), end)
             }
         };
         left = &left[taken..];
@@ -51,10 +51,10 @@ fn parts(replacement: &str) -> impl Iterator<Item = Part<'_>> {
 }
 
 /// Returns the text of a part for a match. A group that did not participate is empty.
-fn shown<'a>(part: &Part<'a>, captures: &Captures<'a>) -> &'a str {
+fn part_text<'a>(part: &ReplacementPart<'a>, captures: &Captures<'a>) -> &'a str {
     match part {
-        Part::Text(text) => text,
-        Part::Group(group) => captures.get(*group).map_or("", |found| found.as_str()),
+        ReplacementPart::Text(text) => text,
+        ReplacementPart::Group(group) => captures.get(*group).map_or("", |found| found.as_str()),
     }
 }
 
@@ -101,33 +101,33 @@ impl Pattern {
         })
     }
 
-    fn replace(&self, text: &str, replacement: &str, texts: &mut Texts) -> DfResult<()> {
+    fn replace(&self, text: &str, replacement: &str, texts: &mut LimitedStringBuilder) -> DfResult<()> {
         let (mut result, mut copied) = (String::new(), 0);
         texts.reserve(text.len())?;
         for captures in self.matches(text, 0).take(if self.is_global { usize::MAX } else { 1 }) {
             let whole = captures.get_match();
-            texts.reserve(parts(replacement).map(|part| shown(&part, &captures).len()).sum())?;
+            texts.reserve(parts(replacement).map(|part| part_text(&part, &captures).len()).sum())?;
             result.push_str(&text[copied..whole.start()]);
-            result.extend(parts(replacement).map(|part| shown(&part, &captures)));
+            result.extend(parts(replacement).map(|part| part_text(&part, &captures)));
             copied = whole.end();
         }
         result.push_str(&text[copied..]);
-        texts.made.append_value(result);
+        texts.builder.append_value(result);
         Ok(())
     }
 }
 
 /// The maximum number of compiled regular expressions that are cached for a batch.
-const KEPT_MAX: usize = 64;
+const CACHED_MAX: usize = 64;
 
 /// A cache of the compiled regular expressions of a batch.
-pub struct Patterns<'a> {
+pub struct PatternCache<'a> {
     patterns: &'a StringViewArray,
     flags: Option<&'a StringViewArray>,
-    kept: HashMap<(&'a str, &'a str), Pattern>,
+    compiled: HashMap<(&'a str, &'a str), Pattern>,
 }
 
-impl<'a> Patterns<'a> {
+impl<'a> PatternCache<'a> {
     /// Takes the patterns from the argument at `at`, and the flags from the next one.
     pub fn new(args: &'a [ArrayRef], at: usize) -> Self {
         Self::with_flags(args, at, at + 1)
@@ -135,16 +135,16 @@ impl<'a> Patterns<'a> {
 
     pub fn with_flags(args: &'a [ArrayRef], at: usize, flags_at: usize) -> Self {
         let flags = args.get(flags_at).map(|flags| flags.as_string_view());
-        Self { patterns: args[at].as_string_view(), flags, kept: HashMap::new() }
+        Self { patterns: args[at].as_string_view(), flags, compiled: HashMap::new() }
     }
 
     /// Errors: `InvalidStatement`.
-    pub fn of(&mut self, row: usize) -> DfResult<&Pattern> {
+    pub fn for_row(&mut self, row: usize) -> DfResult<&Pattern> {
         let (pattern, flags) = (self.patterns.value(row), self.flags.map_or("", |flags| flags.value(row)));
-        if self.kept.len() == KEPT_MAX && !self.kept.contains_key(&(pattern, flags)) {
-            self.kept.clear();
+        if self.compiled.len() == CACHED_MAX && !self.compiled.contains_key(&(pattern, flags)) {
+            self.compiled.clear();
         }
-        Ok(match self.kept.entry((pattern, flags)) {
+        Ok(match self.compiled.entry((pattern, flags)) {
             Entry::Occupied(kept) => kept.into_mut(),
             Entry::Vacant(new) => new.insert(Pattern::new(pattern, flags)?),
         })
@@ -153,8 +153,8 @@ impl<'a> Patterns<'a> {
 
 fn regexp_replace(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let [whole, replacement] = [0, 2].map(|at| args[at].as_string_view());
-    let mut patterns = Patterns::with_flags(args, 1, 3);
-    each_row(args, |row, texts| patterns.of(row)?.replace(whole.value(row), replacement.value(row), texts))
+    let mut patterns = PatternCache::with_flags(args, 1, 3);
+    each_row(args, |row, texts| patterns.for_row(row)?.replace(whole.value(row), replacement.value(row), texts))
 }
 
 #[cfg(test)]
@@ -163,7 +163,7 @@ mod tests {
     use crate::engine::limits::bounds::BYTES_MAX;
 
     fn replaced(text: &str, pattern: &str, replacement: &str, flags: &str) -> DfResult<String> {
-        let mut texts = Texts::new(1);
+        let mut texts = LimitedStringBuilder::new(1);
         Pattern::new(pattern, flags)?.replace(text, replacement, &mut texts)?;
         Ok(texts.finish().as_string_view().value(0).to_owned())
     }

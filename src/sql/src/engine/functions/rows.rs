@@ -1,10 +1,10 @@
 //! The single-row check of scalar subqueries, and the text form of row values.
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::arrays::letters;
+use crate::engine::functions::arrays::format_booleans;
 use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, call, wrong_types};
-use crate::engine::limits::bounds::Texts;
+use crate::engine::limits::bounds::LimitedStringBuilder;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StructArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
@@ -36,22 +36,22 @@ pub fn only_row(value: Expr, rows: Expr) -> Expr {
 }
 
 /// Returns the error for a scalar subquery with more than one row.
-pub fn several_rows() -> Error {
+pub fn too_many_rows() -> Error {
     Error::new(Code::InvalidStatement, "a scalar subquery returned more than one row")
         .with_hint("add LIMIT 1, or an aggregate")
 }
 
 /// Formats rows as PostgreSQL prints them: `(1,"a b",)`.
-pub fn shown(rows: &StructArray) -> DfResult<ArrayRef> {
+pub fn format_rows(rows: &StructArray) -> DfResult<ArrayRef> {
     let columns = rows.columns().iter().map(|column| match column.as_boolean_opt() {
-        Some(booleans) => Ok(letters(booleans)),
+        Some(booleans) => Ok(format_booleans(booleans)),
         None => Ok(cast(&to_text(column)?, &DataType::Utf8View)?),
     });
     let columns = columns.collect::<DfResult<Vec<_>>>()?;
-    let mut texts = Texts::new(rows.len());
+    let mut texts = LimitedStringBuilder::new(rows.len());
     for row in 0..rows.len() {
         if rows.is_null(row) {
-            texts.made.append_null();
+            texts.builder.append_null();
             continue;
         }
         let mut text = String::from("(");
@@ -67,7 +67,7 @@ pub fn shown(rows: &StructArray) -> DfResult<ArrayRef> {
         }
         text.push(')');
         texts.reserve(text.len())?;
-        texts.made.append_value(text);
+        texts.builder.append_value(text);
     }
     Ok(texts.finish())
 }
@@ -79,5 +79,5 @@ fn needs_quotes(value: &str) -> bool {
 fn check(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let rows = args[1].as_primitive::<Int64Type>();
     let several = (0..rows.len()).any(|at| rows.is_valid(at) && rows.value(at) > 1);
-    if several { Err(wrap(several_rows())) } else { Ok(args[0].clone()) }
+    if several { Err(wrap(too_many_rows())) } else { Ok(args[0].clone()) }
 }

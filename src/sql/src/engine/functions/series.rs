@@ -2,10 +2,10 @@
 //! array that is built here.
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::ages::moved;
-use crate::engine::functions::intervals::{Unit, parse};
+use crate::engine::functions::ages::add_interval;
+use crate::engine::functions::intervals::{IntervalUnitName, parse};
 use crate::engine::functions::{Function, nullable, wrong_types};
-use crate::engine::limits::bounds::within_bounds;
+use crate::engine::limits::bounds::check_allocation;
 use crate::engine::types::column_type_of;
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, ListArray};
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
@@ -38,13 +38,13 @@ enum Step {
 
 /// A non-empty series from `first` up to and including `last`. Timestamps are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Range {
+pub struct SeriesRange {
     first: i64,
     last: i64,
     step: Step,
 }
 
-impl Range {
+impl SeriesRange {
     fn new(first: i64, last: i64, step: Step) -> DfResult<Option<Self>> {
         let range = Self { first, last, step };
         if range.direction() == 0 {
@@ -70,7 +70,7 @@ impl Range {
     fn after(&self, number: i64) -> Option<i64> {
         let next = match self.step {
             Step::Number(step) => number.checked_add(step),
-            Step::Interval(by) => moved(number, by),
+            Step::Interval(by) => add_interval(number, by),
         };
         next.filter(|next| self.is_inside(*next))
     }
@@ -85,7 +85,7 @@ fn is_time(ty: &DataType) -> bool {
 }
 
 /// Returns the element type of a series with these argument types; None if they are invalid.
-pub fn type_between(types: &[&DataType]) -> Option<DataType> {
+pub fn series_type(types: &[&DataType]) -> Option<DataType> {
     let [first, last, step @ ..] = types else { return None };
     // A string is parsed as a value of the other bound's type.
     let (first, last) = (if first.is_string() { last } else { first }, if last.is_string() { first } else { last });
@@ -109,7 +109,7 @@ pub fn type_between(types: &[&DataType]) -> Option<DataType> {
     }
 }
 
-pub fn wrong() -> datafusion::error::DataFusionError {
+pub fn invalid_series_arguments() -> datafusion::error::DataFusionError {
     let message = format!("{NAME} takes two or three constant integers");
     wrap(Error::new(Code::WrongType, message).with_hint("or two timestamps and an INTERVAL"))
 }
@@ -117,9 +117,9 @@ pub fn wrong() -> datafusion::error::DataFusionError {
 /// Returns the series for these arguments; None if one is NULL, or if the series is empty.
 ///
 /// Errors: `WrongType`, `Argument` for a step of 0.
-pub fn between(values: &[ScalarValue]) -> DfResult<Option<Range>> {
+pub fn series_range(values: &[ScalarValue]) -> DfResult<Option<SeriesRange>> {
     let types: Vec<DataType> = values.iter().map(ScalarValue::data_type).collect();
-    let ty = type_between(&types.iter().collect::<Vec<_>>()).ok_or_else(wrong)?;
+    let ty = series_type(&types.iter().collect::<Vec<_>>()).ok_or_else(invalid_series_arguments)?;
     if values.iter().any(ScalarValue::is_null) {
         return Ok(None);
     }
@@ -128,14 +128,14 @@ pub fn between(values: &[ScalarValue]) -> DfResult<Option<Range>> {
         None => Step::Number(1),
         Some(step) if ty == DataType::Int64 => Step::Number(number(step)?),
         Some(ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text))) => {
-            Step::Interval(parse(text, Unit::Second).map_err(wrap)?)
+            Step::Interval(parse(text, IntervalUnitName::Second).map_err(wrap)?)
         }
         Some(step) => match step.cast_to(&DataType::Interval(IntervalUnit::MonthDayNano))? {
             ScalarValue::IntervalMonthDayNano(Some(by)) => Step::Interval(by),
-            _ => return Err(wrong()),
+            _ => return Err(invalid_series_arguments()),
         },
     };
-    Range::new(number(&values[0])?, number(&values[1])?, step)
+    SeriesRange::new(number(&values[0])?, number(&values[1])?, step)
 }
 
 /// Converts an argument to the integer representation of a series of type `ty`.
@@ -143,12 +143,12 @@ fn number_of(value: &ScalarValue, ty: &DataType) -> DfResult<i64> {
     if let Some((text, ty)) = value.try_as_str().flatten().zip(column_type_of(ty)) {
         return match model::text::read(text, ty).map_err(wrap)? {
             Value::Integer(number) | Value::Timestamp(number) | Value::TimestampTz(number) => Ok(number),
-            _ => Err(wrong()),
+            _ => Err(invalid_series_arguments()),
         };
     }
     match value.cast_to(ty)? {
         ScalarValue::Int64(Some(number)) | ScalarValue::TimestampMicrosecond(Some(number), _) => Ok(number),
-        _ => Err(wrong()),
+        _ => Err(invalid_series_arguments()),
     }
 }
 
@@ -164,7 +164,7 @@ pub fn as_type(numbers: Int64Array, ty: &DataType) -> ArrayRef {
 }
 
 fn arguments(types: &[DataType]) -> DfResult<Vec<DataType>> {
-    match type_between(&types.iter().collect::<Vec<_>>()) {
+    match series_type(&types.iter().collect::<Vec<_>>()) {
         Some(_) => Ok(types.to_vec()),
         None => wrong_types(NAME),
     }
@@ -172,7 +172,7 @@ fn arguments(types: &[DataType]) -> DfResult<Vec<DataType>> {
 
 fn list_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let types: Vec<&DataType> = args.arg_fields.iter().map(|field| field.data_type()).collect();
-    match type_between(&types) {
+    match series_type(&types) {
         Some(ty) => Ok(nullable(DataType::new_list(ty, true))),
         None => wrong_types(NAME),
     }
@@ -185,10 +185,10 @@ fn lists(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         let values = args.iter().map(|arg| ScalarValue::try_from_array(arg, row)).collect::<DfResult<Vec<_>>>()?;
         valid.push(!values.iter().any(ScalarValue::is_null));
         let before = numbers.len();
-        for number in between(&values)?.into_iter().flat_map(Range::numbers) {
+        for number in series_range(&values)?.into_iter().flat_map(SeriesRange::numbers) {
             if numbers.len().is_power_of_two() {
                 // Reserve for the next doubling, when the limit is checked again.
-                within_bounds(numbers.len() * size_of::<i64>())?;
+                check_allocation(numbers.len() * size_of::<i64>())?;
             }
             numbers.push(number);
         }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     fn numbers(first: i64, last: i64, step: i64) -> Vec<i64> {
-        Range::new(first, last, Step::Number(step)).unwrap().into_iter().flat_map(Range::numbers).collect()
+        SeriesRange::new(first, last, Step::Number(step)).unwrap().into_iter().flat_map(SeriesRange::numbers).collect()
     }
 
     #[test]

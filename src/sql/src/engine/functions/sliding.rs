@@ -21,16 +21,16 @@ const FAMILIES: [&str; 5] = ["bit_", "bool_", "corr", "covar_", "regr_"];
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
     let all = all_default_aggregate_functions().into_iter();
     let chosen = all.filter(|inner| FAMILIES.iter().any(|family| inner.name().starts_with(family)));
-    chosen.map(|inner| Arc::new(AggregateUDF::from(Sliding { inner }))).collect()
+    chosen.map(|inner| Arc::new(AggregateUDF::from(SlidingAggregate { inner }))).collect()
 }
 
 /// A DataFusion aggregate with our accumulator for sliding frames.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Sliding {
+struct SlidingAggregate {
     inner: Arc<AggregateUDF>,
 }
 
-impl AggregateUDFImpl for Sliding {
+impl AggregateUDFImpl for SlidingAggregate {
     fn name(&self) -> &str {
         self.inner.name()
     }
@@ -88,7 +88,7 @@ impl AggregateUDFImpl for Sliding {
             exprs: args.exprs.to_vec(),
             expr_fields: args.expr_fields.to_vec(),
         };
-        Ok(Box::new(Frame { newer: call.accumulator()?, call, older: Vec::new(), newer_rows: Vec::new() }))
+        Ok(Box::new(FrameAccumulator { newer: call.accumulator()?, call, older: Vec::new(), newer_rows: Vec::new() }))
     }
 }
 
@@ -119,7 +119,7 @@ impl Call {
 }
 
 #[derive(Debug)]
-struct Frame {
+struct FrameAccumulator {
     call: Call,
     /// For each older row, the state of that row and all later rows in this stack. The oldest row's state is last.
     older: Vec<Vec<ScalarValue>>,
@@ -128,7 +128,7 @@ struct Frame {
     newer: Box<dyn Accumulator>,
 }
 
-impl Frame {
+impl FrameAccumulator {
     /// Moves the newer rows to `older`, which must be empty.
     fn refill(&mut self) -> DfResult<()> {
         let mut suffix = self.call.accumulator()?;
@@ -156,7 +156,7 @@ fn rows_of(batch: &[ArrayRef]) -> usize {
     batch.first().map_or(0, |column| column.len())
 }
 
-impl Accumulator for Frame {
+impl Accumulator for FrameAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.newer_rows.push(values.to_vec());
         self.newer.update_batch(values)

@@ -23,16 +23,16 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 
 /// Builds an expression that sorts a list of structs by their other fields, and returns their first fields.
 pub fn sorted_list(entries: Expr, order: &[SortExpr]) -> Expr {
-    call(LIST.clone(), vec![entries, lit(spelled(order))])
+    call(LIST.clone(), vec![entries, lit(encode_order(order))])
 }
 
 /// Builds an expression that joins the sorted list into one string, skipping NULLs.
 pub fn sorted_text(entries: Expr, order: &[SortExpr], delimiter: Expr) -> Expr {
-    call(TEXT.clone(), vec![entries, lit(spelled(order)), delimiter])
+    call(TEXT.clone(), vec![entries, lit(encode_order(order)), delimiter])
 }
 
 /// Encodes an order as two letters per key: its direction, and whether NULLs come first.
-fn spelled(order: &[SortExpr]) -> String {
+fn encode_order(order: &[SortExpr]) -> String {
     let letters = |key: &SortExpr| [if key.asc { 'a' } else { 'd' }, if key.nulls_first { 'f' } else { 'l' }];
     order.iter().flat_map(letters).collect()
 }
@@ -65,11 +65,11 @@ fn list_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 }
 
 fn list(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    Ok(Arc::new(in_order(args[0].as_list(), call)?))
+    Ok(Arc::new(sort_lists(args[0].as_list(), call)?))
 }
 
 fn text(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let lists = in_order(args[0].as_list(), call)?;
+    let lists = sort_lists(args[0].as_list(), call)?;
     let delimiter = match call.args.get(2) {
         Some(ColumnarValue::Scalar(value)) if is_text(&value.data_type()) => value.try_as_str().flatten().unwrap_or(""),
         _ => return wrong_types("sorted_text"),
@@ -87,7 +87,7 @@ fn text(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     Ok(Arc::new(builder.finish()))
 }
 
-fn in_order(lists: &ListArray, call: &ScalarFunctionArgs) -> DfResult<ListArray> {
+fn sort_lists(lists: &ListArray, call: &ScalarFunctionArgs) -> DfResult<ListArray> {
     let Some(ColumnarValue::Scalar(order)) = call.args.get(1) else { return wrong_types("sorted_list") };
     let letters = order.try_as_str().flatten().unwrap_or_default().as_bytes();
     let options: Vec<SortOptions> = letters

@@ -27,8 +27,9 @@ use std::sync::Arc;
 const PRECISION: u8 = 38;
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
-    let make =
-        |kind, signature| Arc::new(AggregateUDF::from(Exact { kind, signature, sum: Sum::new(), avg: Avg::new() }));
+    let make = |kind, signature| {
+        Arc::new(AggregateUDF::from(ExactAggregate { kind, signature, sum: Sum::new(), avg: Avg::new() }))
+    };
     let mut averaged = Avg::new().signature().clone();
     if let TypeSignature::OneOf(arguments) = &mut averaged.type_signature {
         arguments.push(TypeSignature::Coercible(vec![Coercion::new_exact(TypeSignatureClass::Interval)]));
@@ -44,7 +45,7 @@ enum Kind {
 
 /// Our replacement for DataFusion's `sum` or `avg`.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Exact {
+struct ExactAggregate {
     kind: Kind,
     signature: Signature,
     sum: Sum,
@@ -53,14 +54,14 @@ struct Exact {
 
 /// Computes the final result from a sum and a count.
 #[derive(Clone, Debug)]
-struct Finish {
+struct Finalizer {
     kind: Kind,
     /// The scale of the input values.
     scale: i8,
     result: DataType,
 }
 
-impl Exact {
+impl ExactAggregate {
     fn inner(&self) -> &dyn AggregateUDFImpl {
         match self.kind {
             Kind::Sum => &self.sum,
@@ -69,7 +70,7 @@ impl Exact {
     }
 
     /// Returns the finalizer for an input type; None if DataFusion's own function is used.
-    fn finish(&self, input: &DataType) -> Option<Finish> {
+    fn finish(&self, input: &DataType) -> Option<Finalizer> {
         let (scale, result) = match (self.kind, input) {
             (Kind::Sum, DataType::Int64) => (0, DataType::Int64),
             (Kind::Sum, DataType::Decimal128(_, scale)) => (*scale, DataType::Decimal128(PRECISION, *scale)),
@@ -79,10 +80,10 @@ impl Exact {
             ),
             _ => return None,
         };
-        Some(Finish { kind: self.kind, scale, result })
+        Some(Finalizer { kind: self.kind, scale, result })
     }
 
-    fn finish_of(&self, fields: &[FieldRef]) -> Option<Finish> {
+    fn finish_of(&self, fields: &[FieldRef]) -> Option<Finalizer> {
         fields.first().and_then(|field| self.finish(field.data_type()))
     }
 
@@ -91,16 +92,16 @@ impl Exact {
     }
 
     /// Returns the float aggregate to use; None for other inputs, and for DISTINCT.
-    fn of_floats(&self, fields: &[FieldRef], is_distinct: bool) -> Option<floating::Kind> {
+    fn of_floats(&self, fields: &[FieldRef], is_distinct: bool) -> Option<floating::FloatAggregate> {
         let is_float = fields.first().is_some_and(|field| field.data_type().is_floating());
         (is_float && !is_distinct).then_some(match self.kind {
-            Kind::Sum => floating::Kind::Sum,
-            Kind::Average => floating::Kind::Average,
+            Kind::Sum => floating::FloatAggregate::Sum,
+            Kind::Average => floating::FloatAggregate::Average,
         })
     }
 }
 
-impl Finish {
+impl Finalizer {
     fn state_type(&self) -> DataType {
         DataType::Decimal128(PRECISION, self.scale)
     }
@@ -149,7 +150,7 @@ impl Finish {
     }
 }
 
-impl AggregateUDFImpl for Exact {
+impl AggregateUDFImpl for ExactAggregate {
     fn name(&self) -> &str {
         self.inner().name()
     }
@@ -200,13 +201,13 @@ impl AggregateUDFImpl for Exact {
         if self.averages_intervals(args.expr_fields) {
             return match args.is_distinct {
                 true => Err(wrap(Error::new(Code::Unsupported, "avg of DISTINCT intervals is not supported"))),
-                false => Ok(Box::new(interval_average::Average::default())),
+                false => Ok(Box::new(interval_average::IntervalAverage::default())),
             };
         }
         match self.finish_of(args.expr_fields) {
             None => self.inner().accumulator(args),
-            Some(finish) if args.is_distinct => Ok(Box::new(Distinct { finish, values: HashSet::new() })),
-            Some(finish) => Ok(Box::new(Running { finish, sum: 0, count: 0 })),
+            Some(finish) if args.is_distinct => Ok(Box::new(DistinctAccumulator { finish, values: HashSet::new() })),
+            Some(finish) => Ok(Box::new(SumAccumulator { finish, sum: 0, count: 0 })),
         }
     }
 
@@ -236,7 +237,7 @@ impl AggregateUDFImpl for Exact {
             return Ok(floating::groups(kind));
         }
         match self.finish_of(args.expr_fields) {
-            Some(finish) => Ok(Box::new(Groups { finish, sums: Vec::new(), counts: Vec::new() })),
+            Some(finish) => Ok(Box::new(GroupedAccumulator { finish, sums: Vec::new(), counts: Vec::new() })),
             None => self.inner().create_groups_accumulator(args),
         }
     }
@@ -244,13 +245,13 @@ impl AggregateUDFImpl for Exact {
 
 /// The state of one group.
 #[derive(Debug)]
-struct Running {
-    finish: Finish,
+struct SumAccumulator {
+    finish: Finalizer,
     sum: i128,
     count: i64,
 }
 
-impl Running {
+impl SumAccumulator {
     fn add(&mut self, values: &[Option<i128>], forwards: bool) -> DfResult<()> {
         for value in values.iter().flatten() {
             let (sum, count) = match forwards {
@@ -263,7 +264,7 @@ impl Running {
     }
 }
 
-impl Accumulator for Running {
+impl Accumulator for SumAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         let values = self.finish.values(&values[0])?;
         self.add(&values, true)
@@ -303,12 +304,12 @@ impl Accumulator for Running {
 
 /// The state of one group, for DISTINCT.
 #[derive(Debug)]
-struct Distinct {
-    finish: Finish,
+struct DistinctAccumulator {
+    finish: Finalizer,
     values: HashSet<i128>,
 }
 
-impl Accumulator for Distinct {
+impl Accumulator for DistinctAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.values.extend(self.finish.values(&values[0])?.into_iter().flatten());
         Ok(())
@@ -344,13 +345,13 @@ impl Accumulator for Distinct {
 
 /// The state of many groups at once.
 #[derive(Debug)]
-struct Groups {
-    finish: Finish,
+struct GroupedAccumulator {
+    finish: Finalizer,
     sums: Vec<i128>,
     counts: Vec<i64>,
 }
 
-impl Groups {
+impl GroupedAccumulator {
     fn add(
         &mut self,
         values: impl Iterator<Item = (usize, Option<i128>)>,
@@ -371,7 +372,7 @@ impl Groups {
     }
 }
 
-impl GroupsAccumulator for Groups {
+impl GroupsAccumulator for GroupedAccumulator {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],

@@ -61,7 +61,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 /// Builds an expression for the length of an interval, by which intervals are compared.
-pub fn length_of(interval: Expr) -> Expr {
+pub fn interval_length(interval: Expr) -> Expr {
     call(LENGTH.clone(), vec![interval])
 }
 
@@ -119,7 +119,7 @@ pub fn plan(mut expr: RawBinaryExpr, left: &DataType, right: &DataType) -> DfRes
 }
 
 /// Computes a result for each row of two columns; NULL if either is.
-fn zipped<L: ArrowPrimitiveType, R: ArrowPrimitiveType, O: ArrowPrimitiveType>(
+fn zip_columns<L: ArrowPrimitiveType, R: ArrowPrimitiveType, O: ArrowPrimitiveType>(
     args: &[ArrayRef],
     compute: impl Fn(L::Native, R::Native) -> Option<O::Native>,
 ) -> DfResult<ArrayRef> {
@@ -132,11 +132,13 @@ fn zipped<L: ArrowPrimitiveType, R: ArrowPrimitiveType, O: ArrowPrimitiveType>(
 }
 
 fn add_days(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<Date32Type, Int64Type, Date32Type>(args, |day, days| i32::try_from(i64::from(day).checked_add(days)?).ok())
+    zip_columns::<Date32Type, Int64Type, Date32Type>(args, |day, days| {
+        i32::try_from(i64::from(day).checked_add(days)?).ok()
+    })
 }
 
 fn days_between(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<Date32Type, Date32Type, Int32Type>(args, i32::checked_sub)
+    zip_columns::<Date32Type, Date32Type, Int32Type>(args, i32::checked_sub)
 }
 
 fn interval(months: i32, days: i64, micros: i64) -> Option<IntervalMonthDayNano> {
@@ -145,34 +147,34 @@ fn interval(months: i32, days: i64, micros: i64) -> Option<IntervalMonthDayNano>
 
 /// Subtracts timestamps, giving whole days and the remaining time, both with the same sign.
 fn time_between(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<TimestampMicrosecondType, TimestampMicrosecondType, IntervalMonthDayNanoType>(args, |left, right| {
+    zip_columns::<TimestampMicrosecondType, TimestampMicrosecondType, IntervalMonthDayNanoType>(args, |left, right| {
         let micros = left.checked_sub(right)?;
         interval(0, micros / MICROS_PER_DAY, micros % MICROS_PER_DAY)
     })
 }
 
 fn clock_between(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<Time64MicrosecondType, Time64MicrosecondType, IntervalMonthDayNanoType>(args, |left, right| {
+    zip_columns::<Time64MicrosecondType, Time64MicrosecondType, IntervalMonthDayNanoType>(args, |left, right| {
         interval(0, 0, left.checked_sub(right)?)
     })
 }
 
 /// Adds an interval to a time, modulo 24 hours. Its days and months are ignored.
 fn clock_add(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<Time64MicrosecondType, IntervalMonthDayNanoType, Time64MicrosecondType>(args, |time, by| {
+    zip_columns::<Time64MicrosecondType, IntervalMonthDayNanoType, Time64MicrosecondType>(args, |time, by| {
         Some(time.checked_add(by.nanoseconds / NANOS_PER_MICRO)?.rem_euclid(MICROS_PER_DAY))
     })
 }
 
 fn at_time(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<Date32Type, Time64MicrosecondType, TimestampMicrosecondType>(args, |day, time| {
+    zip_columns::<Date32Type, Time64MicrosecondType, TimestampMicrosecondType>(args, |day, time| {
         i64::from(day).checked_mul(MICROS_PER_DAY)?.checked_add(time)
     })
 }
 
 fn scaled(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    zipped::<IntervalMonthDayNanoType, Float64Type, IntervalMonthDayNanoType>(args, |by, factor| {
-        carried(by, |part| part * factor)
+    zip_columns::<IntervalMonthDayNanoType, Float64Type, IntervalMonthDayNanoType>(args, |by, factor| {
+        scale_interval(by, |part| part * factor)
     })
 }
 
@@ -181,14 +183,14 @@ fn divided(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     if (0..divisors.len()).any(|row| intervals.is_valid(row) && divisors.is_valid(row) && divisors.value(row) == 0.0) {
         return Err(crate::engine::functions::arithmetic::division_by_zero());
     }
-    zipped::<IntervalMonthDayNanoType, Float64Type, IntervalMonthDayNanoType>(args, |by, divisor| {
-        carried(by, |part| part / divisor)
+    zip_columns::<IntervalMonthDayNanoType, Float64Type, IntervalMonthDayNanoType>(args, |by, divisor| {
+        scale_interval(by, |part| part / divisor)
     })
 }
 
 /// Applies `compute` to each part of an interval. Fractions of months become days, fractions of days become time, and
 /// whole days in that time are added to the days.
-pub fn carried(by: IntervalMonthDayNano, compute: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
+pub fn scale_interval(by: IntervalMonthDayNano, compute: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     let in_range = |value: f64, max: f64| (value.is_finite() && value.abs() <= max).then_some(value);
     // Round away floating-point error, so that a nearly whole number is whole.
     let settled = |value: f64| (value * 1e6).round_ties_even() / 1e6;
@@ -230,7 +232,7 @@ fn coerce_part(types: &[DataType]) -> DfResult<Vec<DataType>> {
 
 /// A field of EXTRACT.
 #[derive(Clone, Copy)]
-enum Part {
+enum ExtractField {
     /// A field that Arrow extracts, and an offset to add to it.
     Arrow(DatePart, i32),
     /// Seconds with their fraction, times a power of ten.
@@ -240,38 +242,38 @@ enum Part {
     Years(i32),
 }
 
-fn part_of(scalar: Option<&ScalarValue>) -> DfResult<Part> {
+fn part_of(scalar: Option<&ScalarValue>) -> DfResult<ExtractField> {
     let name = match scalar {
         Some(ScalarValue::Utf8(Some(name)) | ScalarValue::Utf8View(Some(name))) => name.to_ascii_lowercase(),
         _ => return wrong_types("date_part"),
     };
     Ok(match name.trim_matches(['\'', '"']) {
-        "year" | "years" => Part::Arrow(DatePart::Year, 0),
-        "isoyear" => Part::Arrow(DatePart::YearISO, 0),
-        "quarter" => Part::Arrow(DatePart::Quarter, 0),
-        "month" | "months" => Part::Arrow(DatePart::Month, 0),
-        "week" => Part::Arrow(DatePart::Week, 0),
-        "day" | "days" => Part::Arrow(DatePart::Day, 0),
-        "doy" => Part::Arrow(DatePart::DayOfYear, 0),
-        "dow" => Part::Arrow(DatePart::DayOfWeekSunday0, 0),
-        "isodow" => Part::Arrow(DatePart::DayOfWeekMonday0, 1),
-        "hour" | "hours" => Part::Arrow(DatePart::Hour, 0),
-        "minute" | "minutes" => Part::Arrow(DatePart::Minute, 0),
-        "second" | "seconds" => Part::Seconds(0),
-        "millisecond" | "milliseconds" => Part::Seconds(3),
-        "microsecond" | "microseconds" => Part::Seconds(6),
-        "epoch" => Part::Epoch,
-        "decade" => Part::Years(10),
-        "century" => Part::Years(100),
-        "millennium" => Part::Years(1000),
+        "year" | "years" => ExtractField::Arrow(DatePart::Year, 0),
+        "isoyear" => ExtractField::Arrow(DatePart::YearISO, 0),
+        "quarter" => ExtractField::Arrow(DatePart::Quarter, 0),
+        "month" | "months" => ExtractField::Arrow(DatePart::Month, 0),
+        "week" => ExtractField::Arrow(DatePart::Week, 0),
+        "day" | "days" => ExtractField::Arrow(DatePart::Day, 0),
+        "doy" => ExtractField::Arrow(DatePart::DayOfYear, 0),
+        "dow" => ExtractField::Arrow(DatePart::DayOfWeekSunday0, 0),
+        "isodow" => ExtractField::Arrow(DatePart::DayOfWeekMonday0, 1),
+        "hour" | "hours" => ExtractField::Arrow(DatePart::Hour, 0),
+        "minute" | "minutes" => ExtractField::Arrow(DatePart::Minute, 0),
+        "second" | "seconds" => ExtractField::Seconds(0),
+        "millisecond" | "milliseconds" => ExtractField::Seconds(3),
+        "microsecond" | "microseconds" => ExtractField::Seconds(6),
+        "epoch" => ExtractField::Epoch,
+        "decade" => ExtractField::Years(10),
+        "century" => ExtractField::Years(100),
+        "millennium" => ExtractField::Years(1000),
         other => return Err(wrong_value(format!("EXTRACT has no field \"{other}\""))),
     })
 }
 
 fn part_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(match part_of(args.scalar_arguments.first().copied().flatten())? {
-        Part::Arrow(..) | Part::Years(_) => DataType::Int32,
-        Part::Seconds(_) | Part::Epoch => DataType::Decimal128(38, 6),
+        ExtractField::Arrow(..) | ExtractField::Years(_) => DataType::Int32,
+        ExtractField::Seconds(_) | ExtractField::Epoch => DataType::Decimal128(38, 6),
     }))
 }
 
@@ -279,12 +281,12 @@ fn run_part(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
     let datafusion::logical_expr::ColumnarValue::Scalar(name) = &call.args[0] else { return wrong_types("date_part") };
     let value = &args[1];
     match part_of(Some(name))? {
-        Part::Arrow(part, add) => {
+        ExtractField::Arrow(part, add) => {
             let found = arrow_date_part(value, part)?;
             let found = found.as_primitive::<Int32Type>();
             Ok(Arc::new(found.unary::<_, Int32Type>(|n| n + add)))
         }
-        Part::Years(by) => {
+        ExtractField::Years(by) => {
             let years = arrow_date_part(value, DatePart::Year)?;
             let years = years.as_primitive::<Int32Type>();
             let is_interval = matches!(value.data_type(), DataType::Interval(_));
@@ -296,11 +298,11 @@ fn run_part(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
             };
             Ok(Arc::new(years.unary::<_, Int32Type>(counted)) as ArrayRef)
         }
-        Part::Seconds(power) => {
+        ExtractField::Seconds(power) => {
             let by = i128::from(10_i64.pow(power));
             decimals(value, &|micros, _, _| i128::from(micros % (60 * MICROS_PER_SECOND)) * by, true)
         }
-        Part::Epoch => decimals(
+        ExtractField::Epoch => decimals(
             value,
             &|micros, days, months| {
                 // A year of an interval is 365.25 days, a month 30.

@@ -30,7 +30,7 @@ pub fn trim_padding(value: Expr) -> Expr {
 }
 
 /// Builds an expression for the length of a value in bytes.
-pub fn octets(value: Expr) -> Expr {
+pub fn byte_length(value: Expr) -> Expr {
     call(OCTETS.clone(), vec![value])
 }
 

@@ -18,22 +18,22 @@ use std::sync::Arc;
 const NAMES: [(&str, &str); 2] = [("array_agg", "array_agg_over"), ("string_agg", "string_agg_over")];
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
-    let make = |name, inner| Arc::new(AggregateUDF::from(Windowed { name, inner }));
+    let make = |name, inner| Arc::new(AggregateUDF::from(WindowedListAggregate { name, inner }));
     vec![make(NAMES[0].1, array_agg_udaf()), make(NAMES[1].1, string_agg_udaf())]
 }
 
 /// Returns the name of our variant of an aggregate for use with OVER, if there is one.
-pub fn name_over(function: &str) -> Option<&'static str> {
+pub fn window_variant_name(function: &str) -> Option<&'static str> {
     NAMES.iter().find(|(name, _)| *name == function).map(|(_, over)| *over)
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Windowed {
+struct WindowedListAggregate {
     name: &'static str,
     inner: Arc<AggregateUDF>,
 }
 
-impl AggregateUDFImpl for Windowed {
+impl AggregateUDFImpl for WindowedListAggregate {
     fn name(&self) -> &str {
         self.name
     }
@@ -59,26 +59,26 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        Ok(Box::new(Counting { list: self.inner.accumulator(args)?, rows: 0 }))
+        Ok(Box::new(MemoryTrackingAccumulator { list: self.inner.accumulator(args)?, rows: 0 }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
         let list: Box<dyn Accumulator> = match self.name == NAMES[1].1 {
-            true => Box::new(Joined::new(args)?),
+            true => Box::new(SlidingStringAgg::new(args)?),
             false => self.inner.create_sliding_accumulator(args)?,
         };
-        Ok(Box::new(Counting { list, rows: 0 }))
+        Ok(Box::new(MemoryTrackingAccumulator { list, rows: 0 }))
     }
 }
 
 /// `string_agg` over a sliding frame. DataFusion's own cannot remove values, so this keeps a list and joins it.
 #[derive(Debug)]
-struct Joined {
+struct SlidingStringAgg {
     list: Box<dyn Accumulator>,
     separator: String,
 }
 
-impl Joined {
+impl SlidingStringAgg {
     fn new(args: AccumulatorArgs<'_>) -> DfResult<Self> {
         let literal = args.exprs.get(1).and_then(|expr| expr.downcast_ref::<Literal>());
         let separator = literal.and_then(|literal| literal.value().try_as_str()?).unwrap_or_default().to_owned();
@@ -93,7 +93,7 @@ impl Joined {
     }
 }
 
-impl Accumulator for Joined {
+impl Accumulator for SlidingStringAgg {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.list.update_batch(&values[..1])
     }
@@ -127,13 +127,13 @@ impl Accumulator for Joined {
 }
 
 #[derive(Debug)]
-struct Counting {
+struct MemoryTrackingAccumulator {
     list: Box<dyn Accumulator>,
     /// The number of rows added since the last list was built. Each gets a copy of the next list.
     rows: usize,
 }
 
-impl Accumulator for Counting {
+impl Accumulator for MemoryTrackingAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.rows += values.first().map_or(0, |column| column.len());
         self.list.update_batch(values)
@@ -141,9 +141,9 @@ impl Accumulator for Counting {
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         let list = self.list.evaluate()?;
-        if let Some(account) = counted::made() {
+        if let Some(account) = counted::current_account() {
             let bytes = size_of_scalar(&list)?.total();
-            account.keep(bytes.saturating_mul(self.rows.max(1)))?;
+            account.reserve_until_end(bytes.saturating_mul(self.rows.max(1)))?;
         }
         self.rows = 0;
         Ok(list)

@@ -111,13 +111,13 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 
 fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let has_zone = matches!(args[1].data_type(), DataType::Timestamp(_, Some(_)));
-    let moved = |zone: &Zone, at: i64| if has_zone { zone.clock_at(at) } else { zone.moment_of(at) };
+    let moved = |zone: &Zone, at: i64| if has_zone { zone.to_local(at) } else { zone.to_instant(at) };
     let timestamps = args[1].as_primitive::<TimestampMicrosecondType>().iter();
     let values: Int64Array = match args[0].data_type() {
         DataType::Interval(_) => {
             let pairs = args[0].as_primitive::<IntervalMonthDayNanoType>().iter().zip(timestamps);
             let each = pairs.map(|pair| match pair {
-                (Some(offset), Some(at)) => moved(&Zone::by(offset)?, at).map(Some).ok_or_else(out_of_range),
+                (Some(offset), Some(at)) => moved(&Zone::from_offset(offset)?, at).map(Some).ok_or_else(out_of_range),
                 _ => Ok(None),
             });
             each.collect::<DfResult<_>>()?
@@ -150,7 +150,7 @@ enum Zone {
 }
 
 impl Zone {
-    fn by(offset: IntervalMonthDayNano) -> DfResult<Self> {
+    fn from_offset(offset: IntervalMonthDayNano) -> DfResult<Self> {
         match (offset.months, offset.days) {
             (0, 0) => Ok(Zone::Fixed(offset.nanoseconds / 1_000)),
             _ => Err(wrong_value("an interval used as a time zone cannot have months or days")),
@@ -172,7 +172,7 @@ impl Zone {
     }
 
     /// Converts an instant to the zone's local time.
-    fn clock_at(&self, instant: i64) -> Option<i64> {
+    fn to_local(&self, instant: i64) -> Option<i64> {
         if instant.unsigned_abs() > MICROS_MAX {
             return None;
         }
@@ -186,11 +186,11 @@ impl Zone {
     }
 
     /// Converts a local time of the zone to an instant.
-    fn moment_of(&self, clock: i64) -> Option<i64> {
+    fn to_instant(&self, clock: i64) -> Option<i64> {
         if clock.unsigned_abs() > MICROS_MAX {
             return None;
         }
-        let offset_at = |instant: i64| Some(self.clock_at(instant)? - instant);
+        let offset_at = |instant: i64| Some(self.to_local(instant)? - instant);
         let (before, after) = (offset_at(clock - MICROS_PER_DAY)?, offset_at(clock + MICROS_PER_DAY)?);
         let is_right = |offset: i64| Some(offset_at(clock - offset)? == offset);
         let offset = match (is_right(before)?, is_right(after)?) {
@@ -226,12 +226,12 @@ mod tests {
 
     fn clock(moment: &str, zone: &str) -> String {
         let at = parse_timestamp(moment).unwrap();
-        format_timestamp(Zone::named(zone).unwrap().clock_at(at).unwrap(), false)
+        format_timestamp(Zone::named(zone).unwrap().to_local(at).unwrap(), false)
     }
 
     fn moment(clock: &str, zone: &str) -> String {
         let at = parse_timestamp(clock).unwrap();
-        format_timestamp(Zone::named(zone).unwrap().moment_of(at).unwrap(), false)
+        format_timestamp(Zone::named(zone).unwrap().to_instant(at).unwrap(), false)
     }
 
     #[test]
@@ -262,6 +262,6 @@ mod tests {
         assert_eq!(moment("2024-03-31 02:30:00", "Europe/Berlin"), "2024-03-31 01:30:00");
         assert_eq!(moment("2024-03-31 03:00:00", "Europe/Berlin"), "2024-03-31 01:00:00");
         assert_eq!(moment("9999-12-31 00:00:00", "Europe/Berlin"), "9999-12-30 23:00:00");
-        assert_eq!(Zone::Fixed(0).moment_of(i64::MAX - MICROS_PER_DAY), None);
+        assert_eq!(Zone::Fixed(0).to_instant(i64::MAX - MICROS_PER_DAY), None);
     }
 }

@@ -49,14 +49,14 @@ const COPIED_BYTES: usize = 8 << 20;
 const ELEMENT_BYTES: usize = 16;
 
 /// A builder of a string column that enforces the limit on its total size.
-pub struct Texts {
-    pub made: StringViewBuilder,
+pub struct LimitedStringBuilder {
+    pub builder: StringViewBuilder,
     bytes: usize,
 }
 
-impl Texts {
+impl LimitedStringBuilder {
     pub fn new(rows: usize) -> Self {
-        Self { made: StringViewBuilder::with_capacity(rows), bytes: 0 }
+        Self { builder: StringViewBuilder::with_capacity(rows), bytes: 0 }
     }
 
     /// Accounts for a string of this many bytes, before it is built.
@@ -64,17 +64,17 @@ impl Texts {
     /// Errors: `LimitExceeded`.
     pub fn reserve(&mut self, bytes: usize) -> DfResult<()> {
         self.bytes = self.bytes.saturating_add(bytes);
-        within_bounds(self.bytes)
+        check_allocation(self.bytes)
     }
 
     pub fn finish(mut self) -> ArrayRef {
-        Arc::new(self.made.finish())
+        Arc::new(self.builder.finish())
     }
 }
 
 /// The allocation budget of this thread.
 #[derive(Clone, Copy)]
-struct Room {
+struct Budget {
     /// The limit for one allocation.
     each: usize,
     /// The remaining total.
@@ -82,12 +82,12 @@ struct Room {
 }
 
 thread_local! {
-    static BUDGET: Cell<Room> = const { Cell::new(Room { each: BYTES_MAX, left: usize::MAX }) };
+    static BUDGET: Cell<Budget> = const { Cell::new(Budget { each: BYTES_MAX, left: usize::MAX }) };
 }
 
 /// Runs a step with the given budget. Also returns the remaining budget.
-fn in_room<T>(budget: Room, step: impl FnOnce() -> T) -> (T, Room) {
-    struct Outer(Room);
+fn with_budget<T>(budget: Budget, step: impl FnOnce() -> T) -> (T, Budget) {
+    struct Outer(Budget);
     impl Drop for Outer {
         fn drop(&mut self) {
             BUDGET.set(self.0);
@@ -99,15 +99,15 @@ fn in_room<T>(budget: Room, step: impl FnOnce() -> T) -> (T, Room) {
 
 /// Runs the optimiser with a small budget. Function calls with long results then fail, so DataFusion does not fold
 /// them, and they are evaluated at run time.
-pub fn while_folding<T>(plan: impl FnOnce() -> T) -> T {
-    in_room(Room { each: FOLDED_BYTES_MAX, left: PLANNED_BYTES_MAX }, plan).0
+pub fn with_folding_budget<T>(plan: impl FnOnce() -> T) -> T {
+    with_budget(Budget { each: FOLDED_BYTES_MAX, left: PLANNED_BYTES_MAX }, plan).0
 }
 
 /// Runs physical planning, which computes the rows of VALUES, with the planning budget.
-pub async fn while_planning<T>(plan: impl Future<Output = T>) -> T {
-    let (mut plan, mut budget) = (pin!(plan), Room { each: PLANNED_BYTES_MAX, left: PLANNED_BYTES_MAX });
+pub async fn with_planning_budget<T>(plan: impl Future<Output = T>) -> T {
+    let (mut plan, mut budget) = (pin!(plan), Budget { each: PLANNED_BYTES_MAX, left: PLANNED_BYTES_MAX });
     poll_fn(|context| {
-        let (step, left) = in_room(budget, || plan.as_mut().poll(context));
+        let (step, left) = with_budget(budget, || plan.as_mut().poll(context));
         budget = left;
         step
     })
@@ -117,10 +117,10 @@ pub async fn while_planning<T>(plan: impl Future<Output = T>) -> T {
 /// Checks that this many bytes may be allocated at once, and charges them to the thread's budget.
 ///
 /// Errors: `LimitExceeded`.
-pub fn within_bounds(bytes: usize) -> DfResult<()> {
-    let Room { each, left } = BUDGET.get();
+pub fn check_allocation(bytes: usize) -> DfResult<()> {
+    let Budget { each, left } = BUDGET.get();
     if bytes <= each.min(left) {
-        BUDGET.set(Room { each, left: left - bytes });
+        BUDGET.set(Budget { each, left: left - bytes });
         return Ok(());
     }
     let (max, how) = if bytes > each { (each, "at once") } else { (PLANNED_BYTES_MAX, "together") };
@@ -138,11 +138,11 @@ enum Growth {
     /// The results are parts of the arguments or have a fixed size, or the function enforces the limit itself.
     None,
     /// The total size of all arguments.
-    Together,
+    SumOfArguments,
     /// A list with an element for each character.
-    TakenApart,
+    ElementPerCharacter,
     /// A string for each element of a list.
-    EachElement,
+    StringPerElement,
 }
 
 fn growth_of(function: &str) -> Growth {
@@ -152,9 +152,9 @@ fn growth_of(function: &str) -> Growth {
         | "convert_to" | "as_written" | "only_row" | "repeat" | "replace" | "lpad" | "rpad" | "regexp_replace" => {
             Growth::None
         }
-        "string_to_array" => Growth::TakenApart,
-        "array_to_string" | "array_replace" | "array_replace_n" | "array_replace_all" => Growth::EachElement,
-        _ => Growth::Together,
+        "string_to_array" => Growth::ElementPerCharacter,
+        "array_to_string" | "array_replace" | "array_replace_n" | "array_replace_all" => Growth::StringPerElement,
+        _ => Growth::SumOfArguments,
     }
 }
 
@@ -165,7 +165,7 @@ pub fn check(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
     if matches!(growth, Growth::None) || !is_long(result_type) {
         return Ok(());
     }
-    let mut size = Size::default();
+    let mut size = ValueSize::default();
     for arg in &args.args {
         let of_arg = match arg {
             ColumnarValue::Array(array) => size_of(array),
@@ -175,17 +175,17 @@ pub fn check(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
         size.elements = size.elements.saturating_add(of_arg.elements);
         size.longest = size.longest.max(of_arg.longest);
     }
-    within_bounds(match growth {
+    check_allocation(match growth {
         Growth::None => 0,
-        Growth::Together => size.total(),
-        Growth::TakenApart => size.bytes.saturating_mul(ELEMENT_BYTES),
-        Growth::EachElement => size.total().saturating_add(size.elements.saturating_mul(size.longest)),
+        Growth::SumOfArguments => size.total(),
+        Growth::ElementPerCharacter => size.bytes.saturating_mul(ELEMENT_BYTES),
+        Growth::StringPerElement => size.total().saturating_add(size.elements.saturating_mul(size.longest)),
     })
 }
 
 /// Returns the number of rows to pass to one call. DataFusion copies each constant argument for every row, except
 /// string views.
-fn rows_of_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
+fn rows_per_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
     let mut copied = 0_usize;
     for arg in &args.args {
         match arg {
@@ -221,7 +221,7 @@ pub fn check_constants(plan: &LogicalPlan, rows_max: usize) -> DfResult<()> {
             }
             match expr {
                 Expr::Literal(value, _) if value.data_type().is_nested() => {
-                    within_bounds(size_of_scalar(value)?.times(rows).total())?;
+                    check_allocation(size_of_scalar(value)?.times(rows).total())?;
                 }
                 _ => {}
             }
@@ -234,13 +234,13 @@ pub fn check_constants(plan: &LogicalPlan, rows_max: usize) -> DfResult<()> {
 /// The size of some values: the bytes of all strings, the longest string outside lists, and the number of list
 /// elements.
 #[derive(Clone, Copy, Default)]
-pub struct Size {
+pub struct ValueSize {
     bytes: usize,
     longest: usize,
     elements: usize,
 }
 
-impl Size {
+impl ValueSize {
     pub fn total(self) -> usize {
         self.bytes.saturating_add(self.elements.saturating_mul(ELEMENT_BYTES))
     }
@@ -260,7 +260,7 @@ pub fn text_bytes(batch: &RecordBatch) -> usize {
 ///
 /// Errors: `LimitExceeded` if the first row alone is too large.
 pub fn rows_to_copy(batch: &RecordBatch) -> DfResult<usize> {
-    let rows = portions(batch, 0).first().copied().unwrap_or(0);
+    let rows = split_lengths(batch, 0).first().copied().unwrap_or(0);
     let row_bytes = if rows == 1 { text_bytes(&batch.slice(0, 1)) } else { 0 };
     if row_bytes > BYTES_MAX {
         let message = format!("a row has more than {} MiB", BYTES_MAX >> 20);
@@ -271,7 +271,7 @@ pub fn rows_to_copy(batch: &RecordBatch) -> DfResult<usize> {
 
 /// Splits a batch into runs of rows that fit in `COPIED_BYTES`, and returns their lengths. Each row counts `more` extra
 /// bytes.
-pub fn portions(batch: &RecordBatch, more: usize) -> Vec<usize> {
+pub fn split_lengths(batch: &RecordBatch, more: usize) -> Vec<usize> {
     let rows = batch.num_rows();
     if text_bytes(batch).saturating_add(more.saturating_mul(rows)) <= COPIED_BYTES {
         return vec![rows];
@@ -301,28 +301,28 @@ pub fn portions(batch: &RecordBatch, more: usize) -> Vec<usize> {
     portions
 }
 
-pub fn size_of_scalar(value: &ScalarValue) -> DfResult<Size> {
+pub fn size_of_scalar(value: &ScalarValue) -> DfResult<ValueSize> {
     match value.try_as_str() {
         Some(text) => {
             let length = text.map_or(0, str::len);
-            Ok(Size { bytes: length, longest: length, elements: 0 })
+            Ok(ValueSize { bytes: length, longest: length, elements: 0 })
         }
-        None if value.data_type().is_primitive() => Ok(Size::default()),
+        None if value.data_type().is_primitive() => Ok(ValueSize::default()),
         None => Ok(size_of(&value.to_array()?)),
     }
 }
 
-pub fn size_of(array: &ArrayRef) -> Size {
+pub fn size_of(array: &ArrayRef) -> ValueSize {
     let of_lengths = |lengths: &mut dyn Iterator<Item = usize>| {
-        lengths.fold(Size::default(), |Size { bytes, longest, .. }, length| Size {
+        lengths.fold(ValueSize::default(), |ValueSize { bytes, longest, .. }, length| ValueSize {
             bytes: bytes.saturating_add(length),
             longest: longest.max(length),
             elements: 0,
         })
     };
     let inside = |values: &ArrayRef| {
-        let Size { bytes, elements, .. } = size_of(values);
-        Size { bytes, longest: 0, elements: elements.saturating_add(values.len()) }
+        let ValueSize { bytes, elements, .. } = size_of(values);
+        ValueSize { bytes, longest: 0, elements: elements.saturating_add(values.len()) }
     };
     match array.data_type() {
         DataType::Utf8View => of_lengths(&mut array.as_string_view().lengths().map(|length| length as usize)),
@@ -338,45 +338,45 @@ pub fn size_of(array: &ArrayRef) -> Size {
         }
         DataType::LargeList(_) => inside(array.as_list::<i64>().values()),
         DataType::FixedSizeList(..) => inside(array.as_fixed_size_list().values()),
-        _ => Size::default(),
+        _ => ValueSize::default(),
     }
 }
 
 /// A DataFusion function with a limit on the size of its results.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Bounded(Arc<ScalarUDF>);
+struct SizeLimitedFunction(Arc<ScalarUDF>);
 
 /// Wraps a DataFusion function in a limit on the size of its results.
-pub fn bounded(function: &Arc<ScalarUDF>) -> Arc<ScalarUDF> {
+pub fn with_size_limit(function: &Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     // DataFusion recognises `make_array` by its Rust type. It only combines the values that the statement lists.
-    if function.inner().is::<Bounded>() || function.name() == "make_array" {
+    if function.inner().is::<SizeLimitedFunction>() || function.name() == "make_array" {
         return function.clone();
     }
-    Arc::new(Bounded(function.clone()).into())
+    Arc::new(SizeLimitedFunction(function.clone()).into())
 }
 
 /// Replaces unsigned integers in a result type with BIGINT, since our functions never return unsigned types.
-pub fn signed(ty: &DataType) -> DataType {
+pub fn to_signed_type(ty: &DataType) -> DataType {
     match ty {
         ty if ty.is_unsigned_integer() => DataType::Int64,
         DataType::List(item) => {
-            DataType::List(Arc::new(item.as_ref().clone().with_data_type(signed(item.data_type()))))
+            DataType::List(Arc::new(item.as_ref().clone().with_data_type(to_signed_type(item.data_type()))))
         }
         ty => ty.clone(),
     }
 }
 
-impl Bounded {
+impl SizeLimitedFunction {
     fn call(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let result = self.0.inner().invoke_with_args(args)?;
-        let (made, shown) = (result.data_type(), signed(&result.data_type()));
+        let (made, shown) = (result.data_type(), to_signed_type(&result.data_type()));
         if made == shown { Ok(result) } else { result.cast_to(&shown, None) }
     }
 
     /// Calls the function, on a few rows at a time if constants are copied for each row.
     fn call_in_parts(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         check(self.name(), &args)?;
-        let (rows, at_once) = (args.number_rows, rows_of_call(&args)?);
+        let (rows, at_once) = (args.number_rows, rows_per_call(&args)?);
         let is_by_row = args.args.iter().any(|arg| matches!(arg, ColumnarValue::Array(_)));
         if at_once >= rows || !is_by_row {
             return self.call(args);
@@ -396,9 +396,9 @@ impl Bounded {
     }
 }
 
-impl ScalarUDFImpl for Bounded {
+impl ScalarUDFImpl for SizeLimitedFunction {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        counted::called(args, |args| self.call_in_parts(args))
+        counted::call_tracked(args, |args| self.call_in_parts(args))
     }
 
     fn with_updated_config(&self, config: &ConfigOptions) -> Option<ScalarUDF> {
@@ -422,12 +422,12 @@ impl ScalarUDFImpl for Bounded {
     }
 
     fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
-        self.0.inner().return_type(types).map(|ty| signed(&ty))
+        self.0.inner().return_type(types).map(|ty| to_signed_type(&ty))
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
         let field = self.0.inner().return_field_from_args(args)?;
-        let ty = signed(field.data_type());
+        let ty = to_signed_type(field.data_type());
         Ok(if ty == *field.data_type() { field } else { Arc::new(field.as_ref().clone().with_data_type(ty)) })
     }
 
@@ -532,8 +532,8 @@ mod tests {
         let needles = ColumnarValue::Array(Arc::new(Int64Array::from_iter_values(-50..50)));
         let haystack = ColumnarValue::Scalar(ScalarValue::List(Arc::new(numbers)));
         let call = called(vec![haystack, needles], DataType::Boolean, 100);
-        assert_eq!(rows_of_call(&call).unwrap(), 8);
-        let has = bounded(&Arc::new(datafusion::functions_nested::array_has::ArrayHas::new().into()));
+        assert_eq!(rows_per_call(&call).unwrap(), 8);
+        let has = with_size_limit(&Arc::new(datafusion::functions_nested::array_has::ArrayHas::new().into()));
         let found = has.inner().invoke_with_args(call).unwrap().into_array(100).unwrap();
         assert_eq!((found.len(), found.as_boolean().true_count()), (100, 50));
     }

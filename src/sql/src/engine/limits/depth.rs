@@ -15,7 +15,7 @@ struct Depth {
     now: usize,
 }
 
-impl walk::Read for Depth {
+impl walk::ReadingVisitor for Depth {
     fn enter_expr(&mut self, _: &Expr) -> Result<()> {
         self.now += 1;
         if self.now <= EXPR_DEPTH_MAX {

@@ -1,34 +1,37 @@
 //! Places aggregates over sharded rows. An aggregate runs entirely on the storages if each group is on one storage;
 //! otherwise it is split into a partial and a final phase.
 
-use crate::engine::place::keys::{self, Key};
-use crate::engine::place::{Place, Placed, Placer, Spread};
+use crate::engine::place::keys::{self, ShardingKeyColumns};
+use crate::engine::place::{DistributionPlanner, PlacedPlan, PlanLocation, RowDistribution};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use std::sync::Arc;
 
-impl Placer<'_> {
+impl DistributionPlanner<'_> {
     pub(super) fn aggregate(
         &mut self,
         node: &AggregateExec,
         input: Arc<dyn ExecutionPlan>,
-        spread: Spread,
-    ) -> DfResult<Placed> {
+        spread: RowDistribution,
+    ) -> DfResult<PlacedPlan> {
         let is_whole = matches!(node.mode(), AggregateMode::Single | AggregateMode::SinglePartitioned);
         if node.mode() == &AggregateMode::Partial {
             // DataFusion has already split it, and placing the final phase will add the gather.
             let plan = with_mode(node, AggregateMode::Partial, input)?;
-            return Ok(Placed { plan, place: Place::Storages(Spread { keys: Vec::new(), ..spread }) });
+            return Ok(PlacedPlan {
+                plan,
+                location: PlanLocation::Storages(RowDistribution { keys: Vec::new(), ..spread }),
+            });
         }
         if !is_whole {
             let gathered = self.gather(input, spread)?;
-            return Ok(Placed::router(with_mode(node, *node.mode(), gathered)?));
+            return Ok(PlacedPlan::router(with_mode(node, *node.mode(), gathered)?));
         }
         if let Some(keys) = grouped_keys(node, &spread.keys) {
             let plan = with_mode(node, AggregateMode::Single, input)?;
-            return Ok(Placed { plan, place: Place::Storages(Spread { keys, ..spread }) });
+            return Ok(PlacedPlan { plan, location: PlanLocation::Storages(RowDistribution { keys, ..spread }) });
         }
         let partial = with_mode(node, AggregateMode::Partial, input)?;
         let gathered = self.gather(partial, spread)?;
@@ -41,7 +44,7 @@ impl Placer<'_> {
             gathered,
             node.input_schema(),
         )?;
-        Ok(Placed::router(Arc::new(last)))
+        Ok(PlacedPlan::router(Arc::new(last)))
     }
 }
 
@@ -62,14 +65,14 @@ fn with_mode(
 }
 
 /// Returns the sharding keys in the output if the aggregate groups by one; None if a group can span storages.
-fn grouped_keys(node: &AggregateExec, keys: &[Key]) -> Option<Vec<Key>> {
+fn grouped_keys(node: &AggregateExec, keys: &[ShardingKeyColumns]) -> Option<Vec<ShardingKeyColumns>> {
     let groups = node.group_expr();
     let exprs: Vec<_> = groups.expr().iter().map(|(expr, _)| expr.clone()).collect();
-    if groups.has_grouping_set() || !groups.is_single() || !keys::cover(keys, &exprs) {
+    if groups.has_grouping_set() || !groups.is_single() || !keys::covers_key(keys, &exprs) {
         return None;
     }
     let position = |at: usize| {
         exprs.iter().position(|expr| expr.downcast_ref::<Column>().is_some_and(|column| column.index() == at))
     };
-    Some(keys.iter().filter_map(|key| key.moved(position)).collect())
+    Some(keys.iter().filter_map(|key| key.remap(position)).collect())
 }

@@ -1,6 +1,6 @@
 //! Tracks sharding keys up a plan: the output columns of a subplan that determine which storage a row is on.
 
-use crate::engine::place::Spread;
+use crate::engine::place::RowDistribution;
 use crate::engine::run::scan::ScanExec;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::physical_expr::expressions::{CastExpr, Column};
@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 /// A sharding key: the output positions and declared types of its columns, in key order.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Key {
+pub(super) struct ShardingKeyColumns {
     pub columns: Vec<usize>,
     pub types: Vec<ColumnType>,
 }
 
-impl Key {
+impl ShardingKeyColumns {
     /// Returns the sharding key of a scan, if the scan reads all its columns.
     pub fn of_scan(scan: &ScanExec, key: &[usize]) -> Option<Self> {
         let columns = key.iter().map(|at| scan.projection.iter().position(|p| p == at)).collect::<Option<_>>()?;
@@ -25,7 +25,7 @@ impl Key {
     }
 
     /// Maps the key's columns to new positions; None if one is dropped.
-    pub fn moved(&self, to: impl Fn(usize) -> Option<usize>) -> Option<Self> {
+    pub fn remap(&self, to: impl Fn(usize) -> Option<usize>) -> Option<Self> {
         let columns = self.columns.iter().map(|at| to(*at)).collect::<Option<_>>()?;
         Some(Self { columns, types: self.types.clone() })
     }
@@ -36,16 +36,16 @@ impl Key {
 }
 
 /// Returns the keys above a node that keeps these columns of its input, in this order.
-pub(super) fn through_columns(keys: &[Key], projection: Option<&[usize]>) -> Vec<Key> {
+pub(super) fn through_columns(keys: &[ShardingKeyColumns], projection: Option<&[usize]>) -> Vec<ShardingKeyColumns> {
     match projection {
         None => keys.to_vec(),
-        Some(kept) => keys.iter().filter_map(|key| key.moved(|at| kept.iter().position(|k| *k == at))).collect(),
+        Some(kept) => keys.iter().filter_map(|key| key.remap(|at| kept.iter().position(|k| *k == at))).collect(),
     }
 }
 
 /// Returns the keys above a projection. A column may be output several times, also through value-preserving casts; each
 /// combination is a key.
-pub(super) fn through_projection(keys: &[Key], projection: &ProjectionExec) -> Vec<Key> {
+pub(super) fn through_projection(keys: &[ShardingKeyColumns], projection: &ProjectionExec) -> Vec<ShardingKeyColumns> {
     const COMBINATIONS_MAX: usize = 8;
     let input = &**projection.input();
     let sources: Vec<Option<usize>> = projection.expr().iter().map(|e| exact_column_of(&e.expr, input)).collect();
@@ -60,29 +60,35 @@ pub(super) fn through_projection(keys: &[Key], projection: &ProjectionExec) -> V
                 .take(COMBINATIONS_MAX)
                 .collect();
         }
-        out.extend(combinations.into_iter().map(|columns| Key { columns, types: key.types.clone() }));
+        out.extend(combinations.into_iter().map(|columns| ShardingKeyColumns { columns, types: key.types.clone() }));
     }
     out
 }
 
 /// Whether the expressions include all columns of a key, so that rows with equal values are on one storage.
-pub(super) fn cover(keys: &[Key], exprs: &[Arc<dyn PhysicalExpr>]) -> bool {
+pub(super) fn covers_key(keys: &[ShardingKeyColumns], exprs: &[Arc<dyn PhysicalExpr>]) -> bool {
     let has = |at: &usize| exprs.iter().any(|expr| column_of(expr) == Some(*at));
     keys.iter().any(|key| key.columns.iter().all(has))
 }
 
 /// Returns the distribution of the union of two inputs.
-pub(super) fn in_common(a: Spread, b: Spread) -> Spread {
+pub(super) fn union_distribution(a: RowDistribution, b: RowDistribution) -> RowDistribution {
     let same_tier = a.is_tiered_like(&b);
-    let has = |key: &Key| b.keys.iter().any(|other| other.columns == key.columns && other.hashes_like(key));
+    let has =
+        |key: &ShardingKeyColumns| b.keys.iter().any(|other| other.columns == key.columns && other.hashes_like(key));
     let keys = if same_tier { a.keys.iter().filter(|key| has(key)).cloned().collect() } else { Vec::new() };
-    Spread { like: a.like.filter(|_| same_tier), keys, limit: None, shipped: [a.shipped, b.shipped].concat() }
+    RowDistribution {
+        tiered_like: a.tiered_like.filter(|_| same_tier),
+        keys,
+        limit: None,
+        broadcasts: [a.broadcasts, b.broadcasts].concat(),
+    }
 }
 
 /// Whether a join on these column pairs finds all matches of a row on the row's own storage.
-pub(super) fn meet(
-    left: &Spread,
-    right: &Spread,
+pub(super) fn are_colocated(
+    left: &RowDistribution,
+    right: &RowDistribution,
     on: &[(PhysicalExprRef, PhysicalExprRef)],
     inputs: [&dyn ExecutionPlan; 2],
 ) -> bool {
@@ -91,8 +97,9 @@ pub(super) fn meet(
     }
     let pairs: Vec<(usize, usize)> =
         on.iter().filter_map(|(l, r)| Some((exact_column_of(l, inputs[0])?, exact_column_of(r, inputs[1])?))).collect();
-    let joined =
-        |l: &Key, r: &Key| l.hashes_like(r) && l.columns.iter().zip(&r.columns).all(|(l, r)| pairs.contains(&(*l, *r)));
+    let joined = |l: &ShardingKeyColumns, r: &ShardingKeyColumns| {
+        l.hashes_like(r) && l.columns.iter().zip(&r.columns).all(|(l, r)| pairs.contains(&(*l, *r)))
+    };
     left.keys.iter().any(|l| right.keys.iter().any(|r| joined(l, r)))
 }
 

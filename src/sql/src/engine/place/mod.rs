@@ -26,10 +26,10 @@ mod keys;
 mod order;
 
 use crate::cluster::{BucketRange, Schema};
-use crate::engine::plan::partitions::coalesced;
+use crate::engine::plan::partitions::to_one_partition;
 use crate::engine::plan::projections;
 use crate::engine::plan::sorts::window_functions;
-use crate::engine::run::gather::{GatherExec, Target};
+use crate::engine::run::gather::{GatherExec, GatherTarget};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
@@ -47,32 +47,32 @@ use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions, WindowExpr};
 use generics::Tree;
-use keys::Key;
+use keys::ShardingKeyColumns;
 use model::{Distribution, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Options of the distribution planner.
 #[derive(Clone, Copy, Debug)]
-pub struct PlaceOptions {
+pub struct DistributionOptions {
     /// Whether the small side of a join may be broadcast with a fragment.
-    pub ship: bool,
+    pub allow_broadcast: bool,
 }
 
 /// Distributes a plan. The returned plan runs on the router, and the fragments below its gathers on the storages.
-pub fn place(
+pub fn distribute(
     plan: Arc<dyn ExecutionPlan>,
     schema: &dyn Schema,
-    options: PlaceOptions,
+    options: DistributionOptions,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let mut placer = Placer { schema, options, shipped: 0 };
-    let placed = placer.place(yielding(plan)?)?;
-    order::finish(placer.at_router(placed)?)
+    let mut placer = DistributionPlanner { schema, options, next_broadcast_id: 0 };
+    let placed = placer.place(add_join_yields(plan)?)?;
+    order::finalize_sorts(placer.at_router(placed)?)
 }
 
 /// Makes joins yield periodically. DataFusion does this only for leaves, but a join can produce many rows from few
 /// input rows, and a cancelled query would keep running meanwhile.
-fn yielding(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
+fn add_join_yields(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     let wrapped = plan.transform_up(&mut |node| match join::is_join(&*node) {
         true => Ok(Transformed::yes(Arc::new(CooperativeExec::new(node)) as Arc<dyn ExecutionPlan>)),
         false => Ok(Transformed::no(node)),
@@ -80,61 +80,61 @@ fn yielding(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     Ok(wrapped.data)
 }
 
-struct Placer<'a> {
+struct DistributionPlanner<'a> {
     schema: &'a dyn Schema,
-    options: PlaceOptions,
+    options: DistributionOptions,
     /// The id of the next broadcast input.
-    shipped: u32,
+    next_broadcast_id: u32,
 }
 
 /// A subplan and the location where it can run.
-struct Placed {
+struct PlacedPlan {
     plan: Arc<dyn ExecutionPlan>,
-    place: Place,
+    location: PlanLocation,
 }
 
-enum Place {
+enum PlanLocation {
     Anywhere,
-    Storages(Spread),
+    Storages(RowDistribution),
     Router,
 }
 
 /// The distribution of a subplan's rows over the storages.
 #[derive(Clone, Default)]
-struct Spread {
+struct RowDistribution {
     /// A table whose tiers and rules determine where `keys` are stored; None if the rows come from tables that differ
     /// in these.
-    like: Option<Arc<Table>>,
+    tiered_like: Option<Arc<Table>>,
     /// Rows that are equal in all columns of one of these keys are on the same storage.
-    keys: Vec<Key>,
+    keys: Vec<ShardingKeyColumns>,
     /// The limit that each storage has applied to its own rows. It must be applied again to all rows together before
     /// any other node reads them.
     limit: Option<usize>,
     /// The plans whose rows are broadcast with the fragment, by id.
-    shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
+    broadcasts: Vec<(u32, Arc<dyn ExecutionPlan>)>,
 }
 
-impl Spread {
-    fn is_tiered_like(&self, other: &Spread) -> bool {
-        self.like.as_ref().zip(other.like.as_ref()).is_some_and(|(own, its)| own.is_tiered_like(its))
+impl RowDistribution {
+    fn is_tiered_like(&self, other: &RowDistribution) -> bool {
+        self.tiered_like.as_ref().zip(other.tiered_like.as_ref()).is_some_and(|(own, its)| own.is_tiered_like(its))
     }
 }
 
-impl Placed {
+impl PlacedPlan {
     fn router(plan: Arc<dyn ExecutionPlan>) -> Self {
-        Self { plan, place: Place::Router }
+        Self { plan, location: PlanLocation::Router }
     }
 }
 
-impl Placer<'_> {
-    fn place(&mut self, plan: Arc<dyn ExecutionPlan>) -> DfResult<Placed> {
+impl DistributionPlanner<'_> {
+    fn place(&mut self, plan: Arc<dyn ExecutionPlan>) -> DfResult<PlacedPlan> {
         if plan.children().is_empty() {
-            return Ok(leaf(plan));
+            return Ok(place_leaf(plan));
         }
         let children: Vec<Arc<dyn ExecutionPlan>> = plan.children().into_iter().cloned().collect();
         let children = children.into_iter().map(|child| self.place(child)).collect::<DfResult<Vec<_>>>()?;
-        if !children.iter().any(|child| matches!(child.place, Place::Storages(_))) {
-            return together(plan, children);
+        if !children.iter().any(|child| matches!(child.location, PlanLocation::Storages(_))) {
+            return place_unsharded(plan, children);
         }
         if plan.is::<UnionExec>() {
             return self.union(children);
@@ -144,12 +144,14 @@ impl Placer<'_> {
         }
         let mut children = children;
         match (children.pop(), children.is_empty()) {
-            (Some(Placed { plan: input, place: Place::Storages(spread) }), true) => self.unary(plan, input, spread),
+            (Some(PlacedPlan { plan: input, location: PlanLocation::Storages(spread) }), true) => {
+                self.unary(plan, input, spread)
+            }
             (last, _) => {
                 // An unknown node with several inputs runs on the router.
                 children.extend(last);
                 let inputs = children.into_iter().map(|child| self.at_router(child)).collect::<DfResult<_>>()?;
-                Ok(Placed::router(rebuild(plan, inputs)?))
+                Ok(PlacedPlan::router(rebuild(plan, inputs)?))
             }
         }
     }
@@ -159,30 +161,33 @@ impl Placer<'_> {
         &mut self,
         plan: Arc<dyn ExecutionPlan>,
         input: Arc<dyn ExecutionPlan>,
-        spread: Spread,
-    ) -> DfResult<Placed> {
+        spread: RowDistribution,
+    ) -> DfResult<PlacedPlan> {
         if plan.is::<CooperativeExec>() && join::is_join(&*input) {
             // This node belongs to the join, even if the join has a limit.
-            return Ok(Placed { plan: rebuild(plan, vec![input])?, place: Place::Storages(spread) });
+            return Ok(PlacedPlan { plan: rebuild(plan, vec![input])?, location: PlanLocation::Storages(spread) });
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let keys = keys::through_projection(&spread.keys, projection);
             let projected = rebuild(plan.clone(), vec![input.clone()])?;
             // The router drops most rows that pass a storage's limit, and no expression may fail on those.
-            let is_too_early = spread.limit.is_some() && projections::computes(&*plan);
+            let is_too_early = spread.limit.is_some() && projections::computes_expressions(&*plan);
             // The columns by which the gather will merge the rows must be kept.
-            let keeps_order = order::to_keep(&*projected).is_some() || order::to_keep(&*input).is_none();
+            let keeps_order = order::required_order(&*projected).is_some() || order::required_order(&*input).is_none();
             if keeps_order && !is_too_early {
                 // A projection works row by row, so it is the only node allowed above a per-storage limit.
-                return Ok(Placed { plan: projected, place: Place::Storages(Spread { keys, ..spread }) });
+                return Ok(PlacedPlan {
+                    plan: projected,
+                    location: PlanLocation::Storages(RowDistribution { keys, ..spread }),
+                });
             }
             let gathered = self.gather(input, spread)?;
-            return Ok(Placed::router(rebuild(plan, vec![gathered])?));
+            return Ok(PlacedPlan::router(rebuild(plan, vec![gathered])?));
         }
         // A filter may drop sort columns too. It is rarely above a sort, so simply gather first.
-        if spread.limit.is_some() || (plan.is::<FilterExec>() && order::to_keep(&*input).is_some()) {
+        if spread.limit.is_some() || (plan.is::<FilterExec>() && order::required_order(&*input).is_some()) {
             let gathered = self.gather(input, spread)?;
-            return Ok(Placed::router(rebuild(plan, vec![gathered])?));
+            return Ok(PlacedPlan::router(rebuild(plan, vec![gathered])?));
         }
         if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
             return self.aggregate(aggregate, input, spread);
@@ -190,16 +195,16 @@ impl Placer<'_> {
         if let Some((skip, fetch)) = limit_of(&*plan) {
             return self.limit(plan, input, spread, skip, fetch);
         }
-        let keys = match stays(&*plan, &spread.keys) {
+        let keys = match keys_if_pushable(&*plan, &spread.keys) {
             Some(keys) => keys,
             None => {
                 let gathered = self.gather(input, spread)?;
-                return Ok(Placed::router(rebuild(plan, vec![gathered])?));
+                return Ok(PlacedPlan::router(rebuild(plan, vec![gathered])?));
             }
         };
         let plan = rebuild(plan, vec![input])?;
         let limit = plan.fetch();
-        Ok(Placed { plan, place: Place::Storages(Spread { keys, limit, ..spread }) })
+        Ok(PlacedPlan { plan, location: PlanLocation::Storages(RowDistribution { keys, limit, ..spread }) })
     }
 
     /// Places a LIMIT: each storage sends at most limit + offset rows, and the router applies the limit.
@@ -207,63 +212,63 @@ impl Placer<'_> {
         &mut self,
         plan: Arc<dyn ExecutionPlan>,
         input: Arc<dyn ExecutionPlan>,
-        mut spread: Spread,
+        mut spread: RowDistribution,
         skip: usize,
         fetch: Option<usize>,
-    ) -> DfResult<Placed> {
+    ) -> DfResult<PlacedPlan> {
         let mut input = input;
         if let Some(rows) = fetch.and_then(|fetch| fetch.checked_add(skip)) {
             input = Arc::new(LocalLimitExec::new(input, rows));
             spread.limit = Some(rows);
         }
         let gathered = self.gather(input, spread)?;
-        Ok(Placed::router(rebuild(plan, vec![gathered])?))
+        Ok(PlacedPlan::router(rebuild(plan, vec![gathered])?))
     }
 
     /// Places a UNION ALL. Sharded inputs are united on the storages. The others are read on the router, or each
     /// storage would repeat their rows.
-    fn union(&mut self, children: Vec<Placed>) -> DfResult<Placed> {
+    fn union(&mut self, children: Vec<PlacedPlan>) -> DfResult<PlacedPlan> {
         let (mut spread, mut rest) = (Vec::new(), Vec::new());
         for child in children {
-            match child.place {
-                Place::Storages(place) if place.limit.is_none() => spread.push((child.plan, place)),
-                place => rest.push(Placed { plan: child.plan, place }),
+            match child.location {
+                PlanLocation::Storages(place) if place.limit.is_none() => spread.push((child.plan, place)),
+                place => rest.push(PlacedPlan { plan: child.plan, location: place }),
             }
         }
         let (plans, places): (Vec<_>, Vec<_>) = spread.into_iter().unzip();
-        let Some(place) = places.into_iter().reduce(keys::in_common) else {
+        let Some(place) = places.into_iter().reduce(keys::union_distribution) else {
             let inputs = rest.into_iter().map(|child| self.at_router(child)).collect::<DfResult<Vec<_>>>()?;
-            return Ok(Placed::router(unite(inputs)?));
+            return Ok(PlacedPlan::router(unite(inputs)?));
         };
         let united = unite(plans)?;
         if rest.is_empty() {
-            return Ok(Placed { plan: united, place: Place::Storages(place) });
+            return Ok(PlacedPlan { plan: united, location: PlanLocation::Storages(place) });
         }
         let mut inputs = vec![self.gather(united, place)?];
         for child in rest {
             inputs.push(self.at_router(child)?);
         }
-        Ok(Placed::router(unite(inputs)?))
+        Ok(PlacedPlan::router(unite(inputs)?))
     }
 
-    fn at_router(&mut self, placed: Placed) -> DfResult<Arc<dyn ExecutionPlan>> {
-        match placed.place {
-            Place::Storages(spread) => self.gather(placed.plan, spread),
-            Place::Anywhere | Place::Router => Ok(placed.plan),
+    fn at_router(&mut self, placed: PlacedPlan) -> DfResult<Arc<dyn ExecutionPlan>> {
+        match placed.location {
+            PlanLocation::Storages(spread) => self.gather(placed.plan, spread),
+            PlanLocation::Anywhere | PlanLocation::Router => Ok(placed.plan),
         }
     }
 
     /// Puts a gather above a subplan that runs on the storages.
-    fn gather(&self, plan: Arc<dyn ExecutionPlan>, spread: Spread) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let plan = coalesced(plan);
-        let order = order::to_keep(&*plan);
+    fn gather(&self, plan: Arc<dyn ExecutionPlan>, spread: RowDistribution) -> DfResult<Arc<dyn ExecutionPlan>> {
+        let plan = to_one_partition(plan);
+        let order = order::required_order(&*plan);
         let targets = self.targets(&plan)?;
-        Ok(Arc::new(GatherExec::new(plan, targets, order, spread.limit, spread.shipped)))
+        Ok(Arc::new(GatherExec::new(plan, targets, order, spread.limit, spread.broadcasts)))
     }
 
     /// Returns the replicasets that own buckets which some scan of the fragment needs.
-    fn targets(&self, fragment: &Arc<dyn ExecutionPlan>) -> DfResult<Vec<Target>> {
-        let mut targets: BTreeMap<_, Target> = BTreeMap::new();
+    fn targets(&self, fragment: &Arc<dyn ExecutionPlan>) -> DfResult<Vec<GatherTarget>> {
+        let mut targets: BTreeMap<_, GatherTarget> = BTreeMap::new();
         fragment.apply(&mut |node| {
             let Some(scan) = node.downcast_ref::<ScanExec>() else { return Ok(TreeNodeRecursion::Continue) };
 
@@ -280,7 +285,7 @@ impl Placer<'_> {
                 }
                 let target = targets
                     .entry(owned.replicaset.clone())
-                    .or_insert_with(|| Target { replicaset: owned.replicaset, buckets: BTreeMap::new() });
+                    .or_insert_with(|| GatherTarget { replicaset: owned.replicaset, buckets: BTreeMap::new() });
                 target.buckets.entry(scan.id).or_default().extend(buckets);
             }
             Ok(TreeNodeRecursion::Continue)
@@ -294,40 +299,41 @@ fn intersect(a: BucketRange, b: BucketRange) -> Option<BucketRange> {
     (range.first <= range.last).then_some(range)
 }
 
-fn leaf(plan: Arc<dyn ExecutionPlan>) -> Placed {
+fn place_leaf(plan: Arc<dyn ExecutionPlan>) -> PlacedPlan {
     let place = match plan.downcast_ref::<ScanExec>() {
         Some(scan) => match &scan.table.distribution {
-            Distribution::Global if scan.fetch.is_some() => Place::Router,
-            Distribution::Global => Place::Anywhere,
-            Distribution::Sharded { key, .. } => Place::Storages(Spread {
-                like: Some(Arc::clone(&scan.table)),
-                keys: Key::of_scan(scan, key).into_iter().collect(),
+            Distribution::Global if scan.fetch.is_some() => PlanLocation::Router,
+            Distribution::Global => PlanLocation::Anywhere,
+            Distribution::Sharded { key, .. } => PlanLocation::Storages(RowDistribution {
+                tiered_like: Some(Arc::clone(&scan.table)),
+                keys: ShardingKeyColumns::of_scan(scan, key).into_iter().collect(),
                 limit: scan.fetch,
-                shipped: Vec::new(),
+                broadcasts: Vec::new(),
             }),
         },
-        None if plan.is::<EmptyExec>() || plan.is::<PlaceholderRowExec>() => Place::Anywhere,
-        None => Place::Router,
+        None if plan.is::<EmptyExec>() || plan.is::<PlaceholderRowExec>() => PlanLocation::Anywhere,
+        None => PlanLocation::Router,
     };
-    Placed { plan, place }
+    PlacedPlan { plan, location: place }
 }
 
 /// Places a node none of whose inputs runs on the storages.
-fn together(plan: Arc<dyn ExecutionPlan>, children: Vec<Placed>) -> DfResult<Placed> {
-    let anywhere = children.iter().all(|child| matches!(child.place, Place::Anywhere)) && answers_the_same(&plan)?;
+fn place_unsharded(plan: Arc<dyn ExecutionPlan>, children: Vec<PlacedPlan>) -> DfResult<PlacedPlan> {
+    let anywhere =
+        children.iter().all(|child| matches!(child.location, PlanLocation::Anywhere)) && is_deterministic(&plan)?;
     let inputs = children.into_iter().map(|child| child.plan).collect();
     let plan = rebuild(plan, inputs)?;
-    Ok(Placed { plan, place: if anywhere { Place::Anywhere } else { Place::Router } })
+    Ok(PlacedPlan { plan, location: if anywhere { PlanLocation::Anywhere } else { PlanLocation::Router } })
 }
 
 /// Whether a node returns the same rows on every instance, given the same input. It does not if it limits or numbers
 /// rows in an unspecified order, or calls volatile functions.
-fn answers_the_same(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
+fn is_deterministic(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
     let is_known = plan.is::<FilterExec>()
         || plan.is::<ProjectionExec>()
         || plan.is::<AggregateExec>()
         || plan.is::<UnionExec>()
-        || is_pipe(&**plan)
+        || is_pass_through(&**plan)
         || plan.is::<SortExec>()
         || join::is_join(&**plan);
     if !is_known || limit_of(&**plan).is_some() || plan.fetch().is_some() {
@@ -342,27 +348,27 @@ fn answers_the_same(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
 }
 
 /// Returns the sharding keys in the output of a single-input node, if it can run on the storages unchanged.
-fn stays(plan: &dyn ExecutionPlan, keys: &[Key]) -> Option<Vec<Key>> {
+fn keys_if_pushable(plan: &dyn ExecutionPlan, keys: &[ShardingKeyColumns]) -> Option<Vec<ShardingKeyColumns>> {
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
         return Some(keys::through_columns(keys, filter.projection().as_deref()));
     }
-    if is_pipe(plan) || plan.is::<SortExec>() {
+    if is_pass_through(plan) || plan.is::<SortExec>() {
         return Some(keys.to_vec());
     }
     if let Some(functions) = window_functions(plan) {
-        let whole = functions.iter().all(|function| keys::cover(keys, function.partition_by()));
-        return (whole && functions.iter().all(|function| can_be_sent(&**function))).then(|| keys.to_vec());
+        let whole = functions.iter().all(|function| keys::covers_key(keys, function.partition_by()));
+        return (whole && functions.iter().all(|function| is_serializable(&**function))).then(|| keys.to_vec());
     }
     plan.is::<UnnestExec>().then(Vec::new)
 }
 
 /// DataFusion's encoding of plans loses the FILTER and the IGNORE NULLS of a window function. Only its name shows them.
-fn can_be_sent(function: &dyn WindowExpr) -> bool {
+fn is_serializable(function: &dyn WindowExpr) -> bool {
     ![" FILTER (", "IGNORE NULLS"].iter().any(|clause| function.name().contains(clause))
 }
 
 /// Whether a node passes rows through unchanged.
-fn is_pipe(plan: &dyn ExecutionPlan) -> bool {
+fn is_pass_through(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<CooperativeExec>() || plan.is::<CoalescePartitionsExec>()
 }
 

@@ -4,7 +4,7 @@
 //! DataFusion infers beyond that (from constants, equalities, joins, groups and window functions) is often wrong, and
 //! nothing may rely on it.
 
-use crate::engine::plan::hiding::HidingExec;
+use crate::engine::plan::hiding::HidePropertiesExec;
 use crate::engine::plan::sorts::window_functions;
 use crate::engine::run::gather::{GatherExec, with_new_inputs};
 use crate::engine::run::scan::ScanExec;
@@ -25,13 +25,13 @@ use std::sync::Arc;
 
 /// Returns the order that a fragment's rows must keep on their way to the router. The order of a window's own sort is
 /// not needed above the window.
-pub(super) fn to_keep(plan: &dyn ExecutionPlan) -> Option<LexOrdering> {
+pub(super) fn required_order(plan: &dyn ExecutionPlan) -> Option<LexOrdering> {
     order_of(plan, false)
 }
 
 /// Removes sorts of rows that are already sorted. Hides the input properties of other sorts and of groupings, which
 /// would skip work based on DataFusion's inferences.
-pub(super) fn finish(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub(super) fn finalize_sorts(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     let finished = plan.transform_up(&mut |node| {
         if let Some(sort) = node.downcast_ref::<SortExec>()
             && is_redundant(sort)?
@@ -48,7 +48,7 @@ pub(super) fn finish(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn Execution
         }
         let hidden = with_new_inputs(node, &mut |input| match input.is::<ScanExec>() {
             true => Ok(input),
-            false => Ok(Arc::new(HidingExec::new(input))),
+            false => Ok(Arc::new(HidePropertiesExec::new(input))),
         });
         hidden.map(Transformed::yes)
     })?;
@@ -74,14 +74,14 @@ fn order_of(node: &dyn ExecutionPlan, through_windows: bool) -> Option<LexOrderi
     if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
         let order = of_input()?;
         let outputs: Vec<_> = projection.expr().iter().map(|output| output.expr.clone()).collect();
-        return projected(&order, &outputs, node);
+        return project_order(&order, &outputs, node);
     }
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
         let order = of_input()?;
         let Some(kept) = filter.projection().as_deref() else { return Some(order) };
         let input = filter.input().schema();
         let column = |at: &usize| Arc::new(Column::new(input.field(*at).name(), *at)) as Arc<dyn PhysicalExpr>;
-        return projected(&order, &kept.iter().map(column).collect::<Vec<_>>(), node);
+        return project_order(&order, &kept.iter().map(column).collect::<Vec<_>>(), node);
     }
     let keeps_order = node.is::<CooperativeExec>()
         || node.is::<GlobalLimitExec>()
@@ -91,7 +91,11 @@ fn order_of(node: &dyn ExecutionPlan, through_windows: bool) -> Option<LexOrderi
 }
 
 /// Expresses an input order in terms of the node's output columns, `outputs`. None if a sort key is dropped.
-fn projected(order: &LexOrdering, outputs: &[Arc<dyn PhysicalExpr>], node: &dyn ExecutionPlan) -> Option<LexOrdering> {
+fn project_order(
+    order: &LexOrdering,
+    outputs: &[Arc<dyn PhysicalExpr>],
+    node: &dyn ExecutionPlan,
+) -> Option<LexOrdering> {
     let schema = node.schema();
     let mut is_lost = false;
     let mut keys = Vec::with_capacity(order.len());

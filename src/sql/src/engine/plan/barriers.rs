@@ -21,14 +21,14 @@ use std::sync::Arc;
 /// Functions that never fail, whatever their arguments.
 const LEAKPROOF: [&str; 6] = ["apart", "as_written", "coalesce", "lower", "trim_padding", "upper"];
 
-pub enum Barrier {
+pub enum BarrierSplit {
     /// The top of the plan is a filter that must not be pushed down.
-    Holds(Transformed<LogicalPlan>),
-    Passes(LogicalPlan),
+    Blocked(Transformed<LogicalPlan>),
+    Pushable(LogicalPlan),
 }
 
 /// Splits the filters directly above a barrier. Leakproof conditions go into a lower filter, which may be pushed down.
-pub fn hold_back(plan: LogicalPlan) -> DfResult<Barrier> {
+pub fn split_at_barrier(plan: LogicalPlan) -> DfResult<BarrierSplit> {
     // DataFusion's rule merges adjacent filters and pushes them down as one.
     let (mut below, mut conditions) = (&plan, Vec::new());
     while let LogicalPlan::Filter(filter) = below {
@@ -36,13 +36,13 @@ pub fn hold_back(plan: LogicalPlan) -> DfResult<Barrier> {
         below = &filter.input;
     }
     if !is_barrier(below) {
-        return Ok(Barrier::Passes(plan));
+        return Ok(BarrierSplit::Pushable(plan));
     }
-    let (passing, held): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|one| is_safe_within(one, below));
-    let Some(held) = conjunction(held) else { return Ok(Barrier::Passes(plan)) };
-    let Some(passing) = conjunction(passing) else { return Ok(Barrier::Holds(Transformed::no(plan))) };
+    let (passing, held): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|one| stays_leakproof(one, below));
+    let Some(held) = conjunction(held) else { return Ok(BarrierSplit::Pushable(plan)) };
+    let Some(passing) = conjunction(passing) else { return Ok(BarrierSplit::Blocked(Transformed::no(plan))) };
     let inner = LogicalPlan::Filter(Filter::try_new(passing, Arc::new(below.clone()))?);
-    Ok(Barrier::Holds(Transformed::yes(LogicalPlan::Filter(Filter::try_new(held, Arc::new(inner))?))))
+    Ok(BarrierSplit::Blocked(Transformed::yes(LogicalPlan::Filter(Filter::try_new(held, Arc::new(inner))?))))
 }
 
 fn is_barrier(plan: &LogicalPlan) -> bool {
@@ -54,7 +54,7 @@ fn is_barrier(plan: &LogicalPlan) -> bool {
 }
 
 /// Whether an expression over the output of a plan stays leakproof however far it is pushed into it.
-fn is_safe_within(expr: &Expr, plan: &LogicalPlan) -> bool {
+fn stays_leakproof(expr: &Expr, plan: &LogicalPlan) -> bool {
     is_leakproof(expr, plan.schema()) && expr.column_refs().into_iter().all(|column| is_safe_column(column, plan))
 }
 
@@ -63,10 +63,10 @@ fn is_safe_column(column: &Column, plan: &LogicalPlan) -> bool {
     let Some(at) = plan.schema().maybe_index_of_column(column) else { return false };
     let by_position = |input: &LogicalPlan| is_safe_column(&input.schema().qualified_field(at).into(), input);
     match plan {
-        LogicalPlan::Projection(projection) => is_safe_within(&projection.expr[at], &projection.input),
+        LogicalPlan::Projection(projection) => stays_leakproof(&projection.expr[at], &projection.input),
         // No condition on the result of an aggregate function is pushed further.
         LogicalPlan::Aggregate(groups) => {
-            groups.group_expr.get(at).is_none_or(|key| is_safe_within(key, &groups.input))
+            groups.group_expr.get(at).is_none_or(|key| stays_leakproof(key, &groups.input))
         }
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => plan.inputs().into_iter().all(by_position),
         _ => {

@@ -17,11 +17,11 @@ use std::sync::Arc;
 /// Wraps DataFusion's projection pushdown. Uses our restricted version if the plan has such a join, or a projection
 /// that is unsafe to push down.
 #[derive(Debug)]
-pub struct BranchesStay(pub Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+pub struct GuardedProjectionPushdown(pub Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
-impl PhysicalOptimizerRule for BranchesStay {
+impl PhysicalOptimizerRule for GuardedProjectionPushdown {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let (pushed, is_held) = projections::pushed_safely(Arc::clone(&plan))?;
+        let (pushed, is_held) = projections::push_down_safely(Arc::clone(&plan))?;
         match is_held || plan.exists(&mut |node| has_case(&**node))? {
             true => Ok(pushed),
             false => self.0.optimize(plan, config),

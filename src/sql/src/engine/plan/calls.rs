@@ -17,9 +17,10 @@ use crate::engine::functions::convert::{convert_to, parse_type};
 use crate::engine::functions::{Function, wrong_types};
 use crate::engine::plan::guards::{may_fail, only_where};
 use crate::engine::plan::once;
-use crate::engine::plan::replace::{map_named, replaced, replaced_in_plan, replaced_in_subqueries};
+use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_plan, replace_in_subqueries};
 use crate::engine::plan::unnest::{
-    Outer, Reads, free, has_subquery, lateral_of, read_by_subqueries, subquery_of, with_subquery,
+    OuterColumn, ShortCircuit, has_subquery, lateral_of, outer_columns_of, read_by_subqueries, subquery_of,
+    with_subquery,
 };
 use crate::engine::types::arrow_type;
 use crate::syntax::call::AS_NUMERIC;
@@ -45,9 +46,9 @@ pub const WITH_ARGUMENTS: &str = "with_arguments";
 pub const ARGUMENT: &str = "argument";
 
 /// The prefix of the names of the added columns.
-const COLUMN: &str = "__argument_";
+const COLUMN_PREFIX: &str = "__argument_";
 /// An argument with more expression nodes than this becomes a column instead of being copied to each use.
-const COPIED_PARTS_MAX: usize = 32;
+const COPIED_NODES_MAX: usize = 32;
 
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
     let any = |types: &[DataType]| Ok(types.to_vec());
@@ -81,20 +82,20 @@ fn type_named(name: Option<&ScalarValue>) -> DfResult<ColumnType> {
 }
 
 /// Returns the decimal type that holds all values of an exact numeric type.
-fn exact(ty: &DataType) -> Option<DataType> {
+fn exact_decimal_type(ty: &DataType) -> Option<DataType> {
     as_decimal(ty).filter(|_| !ty.is_null())
 }
 
 fn numeric_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let otherwise = type_named(args.scalar_arguments.get(1).copied().flatten())?;
-    let ty = args.arg_fields.first().and_then(|field| exact(field.data_type()));
+    let ty = args.arg_fields.first().and_then(|field| exact_decimal_type(field.data_type()));
     Ok(Field::new("", ty.unwrap_or_else(|| arrow_type(otherwise)), true))
 }
 
 /// Returns the expression that replaces `as_numeric(value, 'type')`, given the type of the value.
-pub fn numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
+pub fn to_numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
     let from = value.get_type(schema)?;
-    Ok(match exact(&from) {
+    Ok(match exact_decimal_type(&from) {
         Some(ty) if ty == from => value.clone(),
         Some(ty) => cast(value.clone(), ty),
         None => convert_to(value.clone(), type_named(otherwise.as_literal())?),
@@ -108,8 +109,8 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     if !any_expr(&plan, &|part| part.is_volatile_node() || is_shared(part))? {
         return Ok(plan);
     }
-    let mut binder = Binder { names: 0, conditions: Vec::new() };
-    let plan = plan.transform_up_deep(&mut |node| binder.node(node).map(Transformed::yes))?.data;
+    let mut binder = Binder { name_count: 0, conditions: Vec::new() };
+    let plan = plan.transform_up_deep(&mut |node| binder.bind_node(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_row_key(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_stable_inputs(node))?.data;
     plan.apply_deep(&mut |node| check_materialized(node).map(|()| TreeNodeRecursion::Continue))?;
@@ -118,7 +119,7 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 
 /// Whether a column holds a function argument. An aggregate over only such columns belongs to the function's query.
 pub fn is_argument(column: &Column) -> bool {
-    column.relation.is_none() && column.name.starts_with(COLUMN)
+    column.relation.is_none() && column.name.starts_with(COLUMN_PREFIX)
 }
 
 /// Whether any subexpression in a plan or its subqueries satisfies a predicate.
@@ -182,11 +183,11 @@ fn has_volatile_subquery(expr: &Expr) -> bool {
 }
 
 fn has_correlated_subquery(expr: &Expr) -> bool {
-    let is_correlated = |subquery: &Subquery| !free(&subquery.subquery).is_ok_and(|outer| outer.is_empty());
+    let is_correlated = |subquery: &Subquery| !outer_columns_of(&subquery.subquery).is_ok_and(|outer| outer.is_empty());
     contains(expr, &|part| subquery_of(part).is_some_and(is_correlated))
 }
 
-fn parts(expr: &Expr) -> DfResult<usize> {
+fn node_count(expr: &Expr) -> DfResult<usize> {
     let mut count = 0;
     expr.apply(&mut |_| {
         count += 1;
@@ -203,25 +204,25 @@ fn columns(plan: &LogicalPlan) -> Vec<Column> {
 
 struct Binder {
     /// The number of names generated so far.
-    names: usize,
+    name_count: usize,
     /// The conditions of the CASE, AND, OR and `coalesce` around the current expression, under which it is computed.
     conditions: Vec<Expr>,
 }
 
 impl Binder {
-    fn name(&mut self, prefix: &str) -> String {
-        self.names += 1;
-        format!("{prefix}{}", self.names)
+    fn new_name(&mut self, prefix: &str) -> String {
+        self.name_count += 1;
+        format!("{prefix}{}", self.name_count)
     }
 
-    fn node(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
+    fn bind_node(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
         if !node.expressions().iter().any(has_shared) {
             return Ok(node);
         }
         match node {
             // Their expressions have no input to add a column to.
             LogicalPlan::Values(_) | LogicalPlan::Limit(_) => {
-                map_named(node, &mut |expr| if has_shared(&expr) { self.as_subquery(expr) } else { Ok(expr) })
+                map_keeping_names(node, &mut |expr| if has_shared(&expr) { self.as_subquery(expr) } else { Ok(expr) })
             }
             LogicalPlan::Filter(filter) => self.filter(filter.predicate, Arc::unwrap_or_clone(filter.input)),
             LogicalPlan::Join(join @ Join { join_type: JoinType::Inner, .. }) => match join.filter.clone() {
@@ -233,7 +234,7 @@ impl Binder {
     }
 
     fn as_subquery(&mut self, expr: Expr) -> DfResult<Expr> {
-        let plan = LogicalPlanBuilder::empty(true).project([expr.alias(self.name("__value_"))])?.build()?;
+        let plan = LogicalPlanBuilder::empty(true).project([expr.alias(self.new_name("__value_"))])?.build()?;
         let plan = self.with_columns(plan)?;
         let outer_ref_columns = plan.all_out_ref_exprs();
         Ok(Expr::ScalarSubquery(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans: Spans::new() }))
@@ -251,21 +252,21 @@ impl Binder {
     fn with_columns(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
         let visible = columns(&node);
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
-        let node = map_named(node, &mut |expr| self.expression(expr, &mut inputs))?;
-        above(node, inputs, visible)
+        let node = map_keeping_names(node, &mut |expr| self.bind_expr(expr, &mut inputs))?;
+        with_wider_inputs(node, inputs, visible)
     }
 
     /// Binds the shared values of an expression. Outer calls go first: the arguments of inner calls may read theirs.
-    fn expression(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
+    fn bind_expr(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         if let Some([body, passed @ ..]) = arguments_of(&expr, WITH_ARGUMENTS) {
-            return self.call(body.clone(), passed, inputs);
+            return self.bind_call(body.clone(), passed, inputs);
         }
         let is_shared = is_shared(&expr);
-        let (reads, outer, mut before) = (Reads::of(&expr), self.conditions.len(), Vec::new());
+        let (reads, outer, mut before) = (ShortCircuit::of(&expr), self.conditions.len(), Vec::new());
         let changed = expr.map_children(&mut |mut operand| {
             if has_shared(&operand) {
                 self.conditions.extend(reads.conditions(&before));
-                operand = self.expression(operand, inputs)?;
+                operand = self.bind_expr(operand, inputs)?;
                 self.conditions.truncate(outer);
             }
             before.push(operand.clone());
@@ -300,27 +301,27 @@ impl Binder {
     }
 
     /// Returns the body of a call with its arguments bound. `passed` holds pairs of an id and a value.
-    fn call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
+    fn bind_call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         for pair in passed.chunks_exact(2) {
             let is_meant = |part: &Expr| arguments_of(part, ARGUMENT).is_some_and(|args| args.get(1) == pair.first());
-            let value = self.expression(pair[1].clone(), inputs)?;
+            let value = self.bind_expr(pair[1].clone(), inputs)?;
             let mut value = self.without_volatile(value, inputs)?;
             if has_subquery(&body) {
                 let (column, outer) = self.add_outer_column(self.guarded(value, inputs), inputs)?;
-                body = replaced_in_subqueries(body, &|part| is_meant(part).then(|| outer.clone()))?;
+                body = replace_in_subqueries(body, &|part| is_meant(part).then(|| outer.clone()))?;
                 value = Expr::Column(column);
-            } else if has_subquery(&value) || parts(&value)? > COPIED_PARTS_MAX {
+            } else if has_subquery(&value) || node_count(&value)? > COPIED_NODES_MAX {
                 value = Expr::Column(self.add_column(self.guarded(value, inputs), inputs)?.1);
             }
             // Another argument may have been copied into the body with calls of its own, which use the same ids.
             let has_same_id =
                 |part: &Expr| arguments_of(part, WITH_ARGUMENTS).is_some_and(|args| args.contains(&pair[0]));
-            body = replaced(body, &|part| match has_same_id(part) {
+            body = replace_exprs(body, &|part| match has_same_id(part) {
                 true => Some(part.clone()),
                 false => is_meant(part).then(|| value.clone()),
             })?;
         }
-        let body = self.expression(body, inputs)?;
+        let body = self.bind_expr(body, inputs)?;
         if has_volatile_subquery(&body) { self.for_each_row(body, inputs) } else { Ok(body) }
     }
 
@@ -331,14 +332,15 @@ impl Binder {
             [input] if is_one_row(input) => {
                 let renamed = body.transform_up(&mut |part| {
                     let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-                    let plan = LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).alias(self.name("__call_"))?;
+                    let plan =
+                        LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).alias(self.new_name("__call_"))?;
                     Ok(Transformed::yes(with_subquery(part, plan.build()?)))
                 })?;
                 renamed.data
             }
             _ => {
                 let (_, key) = self.add_outer_column(uuid().call(Vec::new()), inputs)?;
-                replaced_in_subqueries(body, &|part| keyed(part, &key))?
+                replace_in_subqueries(body, &|part| depend_on_row_key(part, &key))?
             }
         };
         Ok(Expr::Column(self.add_column(body, inputs)?.1))
@@ -356,7 +358,7 @@ impl Binder {
                 "a volatile function call in ON of an outer join cannot reference both sides of the join",
             ));
         };
-        let name = self.name(COLUMN);
+        let name = self.new_name(COLUMN_PREFIX);
         let exprs = columns(&inputs[at]).into_iter().map(Expr::Column).chain([value.alias(&name)]);
         inputs[at] = LogicalPlanBuilder::from(inputs[at].clone()).project(exprs)?.build()?;
         Ok((at, Column::new_unqualified(name)))
@@ -365,7 +367,7 @@ impl Binder {
     /// Adds a column for subqueries to read. Returns the column and an outer reference to it.
     fn add_outer_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(Column, Expr)> {
         let (at, column) = self.add_column(value, inputs)?;
-        inputs[at] = self.materialized(inputs[at].clone())?;
+        inputs[at] = self.materialize(inputs[at].clone())?;
         let (_, field) = Expr::Column(column.clone()).to_field(inputs[at].schema())?;
         Ok((column.clone(), Expr::OuterReferenceColumn(field, column)))
     }
@@ -392,16 +394,20 @@ impl Binder {
         };
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
         let (_, key) = self.add_outer_column(uuid().call(Vec::new()), &mut inputs[..1])?;
-        let with_key = |part: &Expr| keyed(part, &key);
+        let with_key = |part: &Expr| depend_on_row_key(part, &key);
         if let [_, lateral] = &mut inputs[..] {
-            *lateral = replaced_in_plan(lateral.clone(), &with_key)?;
-            return above(node, inputs, visible);
+            *lateral = replace_in_plan(lateral.clone(), &with_key)?;
+            return with_wider_inputs(node, inputs, visible);
         }
         let mut in_subquery = |part: Expr| match subquery_of(&part).is_some_and(needs_row_key) {
-            true => replaced_in_subqueries(part, &with_key).map(Transformed::yes),
+            true => replace_in_subqueries(part, &with_key).map(Transformed::yes),
             false => Ok(Transformed::no(part)),
         };
-        above(map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))?, inputs, visible)
+        with_wider_inputs(
+            map_keeping_names(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))?,
+            inputs,
+            visible,
+        )
     }
 
     /// Materializes a node's input if it is volatile and the node has correlated subqueries.
@@ -422,14 +428,14 @@ impl Binder {
         let node = node.map_children(&mut |input| {
             let is_possible = can_be_materialized(&input)?;
             let is_needed = has_volatile_rows(&input)?;
-            Ok(Transformed::yes(if is_possible && is_needed { self.materialized(input)? } else { input }))
+            Ok(Transformed::yes(if is_possible && is_needed { self.materialize(input)? } else { input }))
         })?;
         node.map_data(LogicalPlan::recompute_schema)
     }
 
     /// Marks a plan to be computed before the rest of the query. Its columns keep their names.
-    fn materialized(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-        let table = TableReference::bare(self.name(once::ALWAYS));
+    fn materialize(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
+        let table = TableReference::bare(self.new_name(once::ALWAYS_PREFIX));
         let names = columns(&plan);
         let stored = names.iter().enumerate().map(|(at, name)| Expr::Column(name.clone()).alias(format!("c{at}")));
         let restored = names.iter().enumerate().map(|(at, name)| {
@@ -441,7 +447,7 @@ impl Binder {
 }
 
 /// Rebuilds a node on inputs that have extra columns. `visible` are the output columns that it must keep.
-fn above(node: LogicalPlan, inputs: Vec<LogicalPlan>, visible: Vec<Column>) -> DfResult<LogicalPlan> {
+fn with_wider_inputs(node: LogicalPlan, inputs: Vec<LogicalPlan>, visible: Vec<Column>) -> DfResult<LogicalPlan> {
     let mut inputs = inputs.into_iter();
     let node = node.map_children(&mut |old| Ok(Transformed::yes(inputs.next().unwrap_or(old))))?;
     let node = node.data.recompute_schema()?;
@@ -460,7 +466,7 @@ fn filtered(plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
 }
 
 fn is_materialized(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(once::ALWAYS))
+    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(once::ALWAYS_PREFIX))
 }
 
 /// Whether a plan may return different rows when it is read again.
@@ -483,7 +489,7 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
 
 /// Makes a volatile call depend on the key of the outer row, so that it is evaluated for each row. Returns None for any
 /// other expression.
-fn keyed(part: &Expr, key: &Expr) -> Option<Expr> {
+fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
     let branch = || vec![(Box::new(key.clone().is_not_null()), Box::new(part.clone()))];
     part.is_volatile_node().then(|| Expr::Case(Case::new(None, branch(), None)))
 }
@@ -491,8 +497,9 @@ fn keyed(part: &Expr, key: &Expr) -> Option<Expr> {
 /// Whether a subquery is volatile and correlated, and does not yet read a key of the outer row, as those in functions
 /// do.
 fn needs_row_key(subquery: &Subquery) -> bool {
-    let is_without_key = |outer: Vec<Outer>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_argument(column));
-    is_volatile(&subquery.subquery) && free(&subquery.subquery).is_ok_and(is_without_key)
+    let is_without_key =
+        |outer: Vec<OuterColumn>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_argument(column));
+    is_volatile(&subquery.subquery) && outer_columns_of(&subquery.subquery).is_ok_and(is_without_key)
 }
 
 fn has_subquery_without_key(expr: &Expr) -> bool {
@@ -500,7 +507,7 @@ fn has_subquery_without_key(expr: &Expr) -> bool {
 }
 
 fn can_be_materialized(plan: &LogicalPlan) -> DfResult<bool> {
-    Ok(free(plan)?.is_empty() && !reads_work_table(plan)?)
+    Ok(outer_columns_of(plan)?.is_empty() && !reads_work_table(plan)?)
 }
 
 /// Rejects rows that are marked for materialization but depend on an outer query or on a recursive step. They cannot be
@@ -514,7 +521,7 @@ fn check_materialized(node: &LogicalPlan) -> DfResult<()> {
                        aggregated argument";
         return Err(unsupported(message));
     }
-    if !free(node)?.is_empty() && is_volatile(node) {
+    if !outer_columns_of(node)?.is_empty() && is_volatile(node) {
         let message = "in a correlated subquery, a function with a subquery cannot be volatile, nor take a volatile \
                        argument";
         return Err(unsupported(message));

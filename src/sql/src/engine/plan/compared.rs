@@ -5,10 +5,10 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
-use crate::engine::functions::{convert, length_of, trim_padding};
+use crate::engine::functions::{convert, interval_length, trim_padding};
 use crate::engine::plan::floats;
 use crate::engine::plan::unnest::has_subquery;
-use crate::engine::types::{column_type_of, mark_of};
+use crate::engine::types::{column_type_of, type_mark_of};
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
@@ -23,15 +23,17 @@ use model::{Code, ColumnType, Error, Value};
 use std::sync::Arc;
 
 /// Converts both sides of a comparison so that DataFusion compares them as PostgreSQL does.
-pub fn comparable(left: Expr, right: Expr, schema: &DFSchema) -> DfResult<(Expr, Expr)> {
+pub fn coerce_comparison(left: Expr, right: Expr, schema: &DFSchema) -> DfResult<(Expr, Expr)> {
     let (Some(l), Some(r)) = (field_of(&left, schema), field_of(&right, schema)) else { return Ok((left, right)) };
     if is_text(l.data_type()) && is_number(r.data_type()) || is_number(l.data_type()) && is_text(r.data_type()) {
-        return typed(left, right, &l, &r);
+        return coerce_operands(left, right, &l, &r);
     }
-    match (mark_of(&l), mark_of(&r)) {
-        (Some(ColumnType::Char { length }), _) if text_literal(&right).is_some() => Ok(padded(left, right, length)),
+    match (type_mark_of(&l), type_mark_of(&r)) {
+        (Some(ColumnType::Char { length }), _) if text_literal(&right).is_some() => {
+            Ok(pad_literal(left, right, length))
+        }
         (_, Some(ColumnType::Char { length })) if text_literal(&left).is_some() => {
-            let (right, left) = padded(right, left, length);
+            let (right, left) = pad_literal(right, left, length);
             Ok((left, right))
         }
         (Some(ColumnType::Char { length: a }), Some(ColumnType::Char { length: b })) if a == b => Ok((left, right)),
@@ -43,14 +45,14 @@ pub fn comparable(left: Expr, right: Expr, schema: &DFSchema) -> DfResult<(Expr,
         _ => match (l.data_type(), r.data_type()) {
             (DataType::Date32, DataType::Timestamp(..)) => Ok((at_midnight(left, schema), right)),
             (DataType::Timestamp(..), DataType::Date32) => Ok((left, at_midnight(right, schema))),
-            (DataType::Interval(_), DataType::Interval(_)) => Ok((length_of(left), length_of(right))),
-            _ => typed(left, right, &l, &r),
+            (DataType::Interval(_), DataType::Interval(_)) => Ok((interval_length(left), interval_length(right))),
+            _ => coerce_operands(left, right, &l, &r),
         },
     }
 }
 
 /// Pads a literal that is compared with CHAR(n), so that an index can be used. A longer literal equals no value.
-fn padded(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
+fn pad_literal(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
     let text = text_literal(&literal).unwrap_or_default().trim_end_matches(' ').to_owned();
     match (length as usize).checked_sub(text.chars().count()) {
         Some(missing) => (column, lit(text + &" ".repeat(missing))),
@@ -66,15 +68,15 @@ fn as_uuid(expr: Expr) -> DfResult<Expr> {
 }
 
 /// Converts a string literal to the type of the other side. Other strings cannot be compared with numbers.
-fn typed(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)> {
-    if floats::is_beside_other(l.data_type(), r.data_type()) {
+fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)> {
+    if floats::is_float_and_exact(l.data_type(), r.data_type()) {
         return Ok(match l.data_type().is_floating() {
-            true => (left, floats::beside(right, r.data_type(), l.data_type())),
-            false => (floats::beside(left, l.data_type(), r.data_type()), right),
+            true => (left, floats::for_comparison(right, r.data_type(), l.data_type())),
+            false => (floats::for_comparison(left, l.data_type(), r.data_type()), right),
         });
     }
     let (left_is_text, right_is_text) = (is_text(l.data_type()), is_text(r.data_type()));
-    if let (Some(a), Some(b)) = (kind_of(l.data_type()), kind_of(r.data_type()))
+    if let (Some(a), Some(b)) = (type_category(l.data_type()), type_category(r.data_type()))
         && a != b
     {
         let message = format!("cannot compare {a} with {b}");
@@ -91,12 +93,12 @@ fn typed(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)
         let converted = convert::convert_to(text.clone(), ty);
         return Ok(if left_is_text { (converted, right) } else { (left, converted) });
     }
-    check_kinds(l, r)?;
+    check_comparable(l, r)?;
     Ok((left, right))
 }
 
 /// Rejects a comparison of a string with a number or a boolean.
-pub fn check_kinds(l: &Field, r: &Field) -> DfResult<()> {
+pub fn check_comparable(l: &Field, r: &Field) -> DfResult<()> {
     let number = match (l.data_type(), r.data_type()) {
         (text, number) if is_text(text) && is_number(number) => number,
         (number, text) if is_text(text) && is_number(number) => number,
@@ -112,7 +114,7 @@ fn is_number(ty: &DataType) -> bool {
 }
 
 /// Returns the category of a type. Values of different categories cannot be compared; None means no restriction.
-pub fn kind_of(ty: &DataType) -> Option<&'static str> {
+pub fn type_category(ty: &DataType) -> Option<&'static str> {
     match ty {
         DataType::Boolean => Some("boolean"),
         DataType::Date32 | DataType::Timestamp(..) => Some("date or timestamp"),
@@ -148,14 +150,15 @@ pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema
         let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().partition(|item| !item.any_column_refs());
         let types: Vec<DataType> =
             constants.iter().map(|item| item.get_type(schema).unwrap_or(DataType::Null)).collect();
-        let common = floats::common(types.iter().chain([&DataType::Float32])).filter(|_| constants.len() > 1);
+        let common = floats::common_type(types.iter().chain([&DataType::Float32])).filter(|_| constants.len() > 1);
         let as_common = |(item, ty): (Expr, &DataType)| match &common {
             Some(float) => floats::as_float(item, ty, float),
             None => item,
         };
         list = constants.into_iter().zip(&types).map(as_common).chain(others).collect();
     }
-    let pairs = list.into_iter().map(|item| comparable(expr.clone(), item, schema)).collect::<DfResult<Vec<_>>>()?;
+    let pairs =
+        list.into_iter().map(|item| coerce_comparison(expr.clone(), item, schema)).collect::<DfResult<Vec<_>>>()?;
     let Some((first, _)) = pairs.first().cloned() else {
         return Ok(Expr::InList(InList::new(Box::new(expr), Vec::new(), negated)));
     };
@@ -174,7 +177,7 @@ pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema
     let mut any: Vec<Expr> = separate.into_iter().map(|(side, item)| side.eq(item)).collect();
     if !listed.is_empty() {
         let list = listed.into_iter().map(|(_, item)| item).collect();
-        let list = if is_of_floats { both_zeros(list, is_double) } else { list };
+        let list = if is_of_floats { with_negative_zero(list, is_double) } else { list };
         if any.is_empty() {
             return Ok(Expr::InList(InList::new(Box::new(first), list, negated)));
         }
@@ -200,7 +203,7 @@ fn any_of(mut conditions: Vec<Expr>) -> Expr {
 }
 
 /// Adds -0.0 to a list that contains zero: DataFusion's IN distinguishes the two, although its `=` does not.
-fn both_zeros(mut list: Vec<Expr>, is_double: bool) -> Vec<Expr> {
+fn with_negative_zero(mut list: Vec<Expr>, is_double: bool) -> Vec<Expr> {
     let is_zero = |item: &Expr| match item {
         Expr::Literal(value, _) => matches!(value.cast_to(&DataType::Float64), Ok(ScalarValue::Float64(Some(0.0)))),
         _ => false,
@@ -216,27 +219,31 @@ fn both_zeros(mut list: Vec<Expr>, is_double: bool) -> Vec<Expr> {
 /// original column, which the subquery may still need.
 pub fn in_subquery(membership: InSubquery, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let InSubquery { expr, subquery, negated } = membership;
-    let (expr, subquery, is_changed) = with_subquery(expr, subquery, schema)?;
+    let (expr, subquery, is_changed) = coerce_with_subquery(expr, subquery, schema)?;
     Ok(Transformed::new_transformed(Expr::InSubquery(InSubquery { expr, subquery, negated }), is_changed))
 }
 
 /// Converts both sides of `op ANY (subquery)` or `op ALL (subquery)` to one type.
-pub fn quantified(comparison: SetComparison, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+pub fn quantified_comparison(comparison: SetComparison, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let SetComparison { expr, subquery, op, quantifier } = comparison;
-    let (expr, subquery, is_changed) = with_subquery(expr, subquery, schema)?;
+    let (expr, subquery, is_changed) = coerce_with_subquery(expr, subquery, schema)?;
     let comparison = SetComparison { expr, subquery, op, quantifier };
     Ok(Transformed::new_transformed(Expr::SetComparison(comparison), is_changed))
 }
 
 /// Converts an expression and a subquery's column to one type. Also returns whether either changed.
-fn with_subquery(expr: Box<Expr>, subquery: Subquery, schema: &DFSchema) -> DfResult<(Box<Expr>, Subquery, bool)> {
+fn coerce_with_subquery(
+    expr: Box<Expr>,
+    subquery: Subquery,
+    schema: &DFSchema,
+) -> DfResult<(Box<Expr>, Subquery, bool)> {
     let inner = subquery.subquery.clone();
     let ([column], Some(l)) = (&inner.schema().columns()[..], field_of(&expr, schema)) else {
         return Ok((expr, subquery, false));
     };
     let r = inner.schema().field(0);
-    let is_char = |field: &Field| matches!(mark_of(field), Some(ColumnType::Char { .. }));
-    let is_padded = mark_of(&l) != mark_of(r) && (is_char(&l) || is_char(r));
+    let is_char = |field: &Field| matches!(type_mark_of(field), Some(ColumnType::Char { .. }));
+    let is_padded = type_mark_of(&l) != type_mark_of(r) && (is_char(&l) || is_char(r));
     if !is_padded && l.data_type() == r.data_type() {
         return Ok((expr, subquery, false));
     }
@@ -244,7 +251,7 @@ fn with_subquery(expr: Box<Expr>, subquery: Subquery, schema: &DFSchema) -> DfRe
     if is_padded {
         (expr, value) = (unpadded(expr, schema), unpadded(value, inner.schema()));
     }
-    (expr, value) = typed(expr, value, &l, r)?;
+    (expr, value) = coerce_operands(expr, value, &l, r)?;
     match (l.data_type(), r.data_type()) {
         (DataType::Date32, DataType::Timestamp(..)) => expr = at_midnight(expr, schema),
         (DataType::Timestamp(..), DataType::Date32) => value = at_midnight(value, inner.schema()),
@@ -271,14 +278,14 @@ pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
         // The value must not be evaluated twice, so `nullif` itself compares, as DOUBLE PRECISION, which holds every
         // REAL.
         let as_double = |arg: &Expr, ty| floats::as_float(arg.clone(), ty, &DataType::Float64);
-        let common = floats::common([&l, &r]).filter(|_| are_numbers);
+        let common = floats::common_type([&l, &r]).filter(|_| are_numbers);
         return Ok(common.map(|ty| cast(nullif(as_double(value, &l), as_double(other, &r)), ty)));
     }
-    let (left, right) = comparable(value.clone(), other.clone(), schema)?;
+    let (left, right) = coerce_comparison(value.clone(), other.clone(), schema)?;
     let shown = match as_decimal(&l).filter(|_| l.is_integer() && r.is_decimal()) {
         Some(decimal) => cast(value.clone(), decimal),
         None if r.is_floating() && !l.is_floating() => {
-            floats::as_float(value.clone(), &l, floats::common([&l, &r]).as_ref().unwrap_or(&l))
+            floats::as_float(value.clone(), &l, floats::common_type([&l, &r]).as_ref().unwrap_or(&l))
         }
         None => value.clone(),
     };
@@ -288,9 +295,9 @@ pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
 }
 
 /// Converts all numeric arguments to a float type if one of them is a float.
-pub fn of_one_type(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+pub fn coerce_to_common_float(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     let types: Vec<DataType> = args.iter().map(|arg| arg.get_type(schema).unwrap_or(DataType::Null)).collect();
-    match floats::common(&types) {
+    match floats::common_type(&types) {
         Some(float) => args.into_iter().zip(&types).map(|(arg, ty)| floats::as_float(arg, ty, &float)).collect(),
         None => args,
     }
@@ -298,7 +305,7 @@ pub fn of_one_type(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
 
 /// Removes the padding of a CHAR(n) value. Other values are unchanged.
 pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
-    match field_of(&expr, schema).and_then(|field| mark_of(&field)) {
+    match field_of(&expr, schema).and_then(|field| type_mark_of(&field)) {
         Some(ColumnType::Char { .. }) => trim_padding(expr),
         _ => expr,
     }
@@ -308,7 +315,7 @@ pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
 pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) -> Option<u32> {
     let mut common = None;
     for field in values.into_iter().filter_map(|value| field_of(value, schema)) {
-        match mark_of(&field) {
+        match type_mark_of(&field) {
             Some(ColumnType::Char { length }) if common.is_none_or(|known| known == length) => common = Some(length),
             _ if field.data_type().is_null() => {}
             _ => return None,
@@ -318,7 +325,7 @@ pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DF
 }
 
 /// Restores the CHAR(n) padding of a value that was chosen among trimmed ones.
-pub fn padded_again(chosen: Expr, length: Option<u32>) -> Expr {
+pub fn restore_padding(chosen: Expr, length: Option<u32>) -> Expr {
     match length {
         Some(length) => convert::convert_to(chosen, ColumnType::Char { length }),
         None => chosen,

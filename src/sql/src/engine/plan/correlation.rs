@@ -7,8 +7,8 @@
 //! | `SELECT id FROM t ORDER BY (SELECT t.a)`        | passing `t.a` through the select list to the sort    |
 //! | `SELECT price(t.a % 3) FROM t GROUP BY t.a % 3` | reading the group's key in the query of the function |
 
-use crate::engine::plan::replace::{map_named, replaced, replaced_in_subqueries};
-use crate::engine::plan::unnest::{free, has_subquery, lateral_of, read_by_subqueries, subquery_of};
+use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_subqueries};
+use crate::engine::plan::unnest::{has_subquery, lateral_of, outer_columns_of, read_by_subqueries, subquery_of};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, ExprSchema, JoinType, Spans};
 use datafusion::error::Result as DfResult;
@@ -18,10 +18,10 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// The name prefix of the column that the query of a user-defined function returns.
-pub const CALL: &str = "__call_";
+pub const CALL_PREFIX: &str = "__call_";
 
 /// Fixes the planner's output so that each subquery finds its outer columns in the input of its node.
-pub fn complete(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn expose_outer_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let search = plan.apply_deep(&mut |node| match node {
         LogicalPlan::Subquery(_) => Ok(TreeNodeRecursion::Stop),
         _ => Ok(TreeNodeRecursion::Continue),
@@ -31,8 +31,8 @@ pub fn complete(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     }
     let completed = plan.transform_up_deep(&mut |node| {
         let node = match node {
-            LogicalPlan::Join(join) => LogicalPlan::Join(marked_lateral(join)?),
-            node if node.expressions().iter().any(has_subquery) => match reading_keys(node)? {
+            LogicalPlan::Join(join) => LogicalPlan::Join(mark_lateral(join)?),
+            node if node.expressions().iter().any(has_subquery) => match reference_group_keys(node)? {
                 LogicalPlan::Sort(sort) => with_sort_columns(sort)?,
                 node => node,
             },
@@ -43,11 +43,11 @@ pub fn complete(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     Ok(completed.data)
 }
 
-fn marked_lateral(mut join: Join) -> DfResult<Join> {
+fn mark_lateral(mut join: Join) -> DfResult<Join> {
     if lateral_of(&join).is_some() || !matches!(join.join_type, JoinType::Inner | JoinType::Left) {
         return Ok(join);
     }
-    let outer = free(&join.right)?;
+    let outer = outer_columns_of(&join.right)?;
     if outer.iter().any(|(_, column)| join.left.schema().has_column(column)) {
         let outer_ref_columns = outer.into_iter().map(|(field, column)| Expr::OuterReferenceColumn(field, column));
         let lateral =
@@ -78,31 +78,31 @@ fn with_sort_columns(sort: Sort) -> DfResult<LogicalPlan> {
 }
 
 /// A GROUP BY expression, as seen by the subqueries above the aggregate.
-struct Key {
+struct GroupKey {
     /// The expression as it appears in a subquery.
     written: Expr,
     /// The reference to its column.
     reference: Expr,
     /// Whether its columns are grouping keys too. If so, a user-written subquery reads those columns, as in PostgreSQL.
     /// With grouping sets this gives different values.
-    is_of_keys: bool,
+    columns_are_keys: bool,
 }
 
-fn reading_keys(node: LogicalPlan) -> DfResult<LogicalPlan> {
+fn reference_group_keys(node: LogicalPlan) -> DfResult<LogicalPlan> {
     let keys = groups_below(&node).map(computed_keys).transpose()?.unwrap_or_default();
     if keys.is_empty() {
         return Ok(node);
     }
     let mut in_subquery = |part: Expr| {
         let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-        let is_call = subquery.subquery.schema().fields().iter().any(|field| field.name().starts_with(CALL));
+        let is_call = subquery.subquery.schema().fields().iter().any(|field| field.name().starts_with(CALL_PREFIX));
         let reference = |inner: &Expr| {
-            let key = keys.iter().find(|key| (is_call || !key.is_of_keys) && key.written == *inner)?;
+            let key = keys.iter().find(|key| (is_call || !key.columns_are_keys) && key.written == *inner)?;
             Some(key.reference.clone())
         };
-        replaced_in_subqueries(part, &reference).map(Transformed::yes)
+        replace_in_subqueries(part, &reference).map(Transformed::yes)
     };
-    map_named(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))
+    map_keeping_names(node, &mut |expr| Ok(expr.transform_up(&mut in_subquery)?.data))
 }
 
 /// Returns the aggregate of the SELECT that a node belongs to, if there is one.
@@ -116,7 +116,7 @@ fn groups_below(node: &LogicalPlan) -> Option<&Aggregate> {
     }
 }
 
-fn computed_keys(groups: &Aggregate) -> DfResult<Vec<Key>> {
+fn computed_keys(groups: &Aggregate) -> DfResult<Vec<GroupKey>> {
     let as_outer = |part: &Expr| {
         let column = part.try_as_col()?;
         let field = groups.input.schema().field_from_column(column).ok()?;
@@ -130,10 +130,10 @@ fn computed_keys(groups: &Aggregate) -> DfResult<Vec<Key>> {
             continue;
         }
         let (qualifier, field) = groups.schema.qualified_field(at);
-        keys.push(Key {
-            written: replaced(key.clone(), &as_outer)?,
+        keys.push(GroupKey {
+            written: replace_exprs(key.clone(), &as_outer)?,
             reference: Expr::OuterReferenceColumn(Arc::clone(field), Column::from((qualifier, field))),
-            is_of_keys: read.iter().all(|column| groups.schema.has_column(column)),
+            columns_are_keys: read.iter().all(|column| groups.schema.has_column(column)),
         });
     }
     Ok(keys)

@@ -15,7 +15,7 @@ use generics::{Plan, Tree};
 use model::temporal::MICROS_PER_DAY;
 
 /// Rewrites such comparisons in an optimised plan.
-pub fn compared_as_dates(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn compare_as_dates(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| {
         // Output columns are named after their expressions, so only nodes that produce no columns are changed.
         let schema = match &node {
@@ -24,7 +24,7 @@ pub fn compared_as_dates(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             _ => return Ok(Transformed::no(node)),
         };
         let is_date = |expr: &Expr| matches!(expr, Expr::Column(_)) && is_date(expr, &schema);
-        node.map_exprs(&mut |expr| expr.transform_up(&mut |part| Ok(by_day(part, &is_date))))
+        node.map_exprs(&mut |expr| expr.transform_up(&mut |part| Ok(to_date_comparison(part, &is_date))))
     })?;
     Ok(rewritten.data)
 }
@@ -40,11 +40,11 @@ fn is_date(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|ty| ty == DataType::Date32)
 }
 
-fn by_day(expr: Expr, is_date: &impl Fn(&Expr) -> bool) -> Transformed<Expr> {
+fn to_date_comparison(expr: Expr, is_date: &impl Fn(&Expr) -> bool) -> Transformed<Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &expr else { return Transformed::no(expr) };
-    let sides = match (day_of(left, is_date), moment_of(right)) {
+    let sides = match (day_of(left, is_date), timestamp_of(right)) {
         (Some(day), Some(timestamp)) => Some((day, *op, timestamp)),
-        _ => match (day_of(right, is_date), moment_of(left), op.swap()) {
+        _ => match (day_of(right, is_date), timestamp_of(left), op.swap()) {
             (Some(day), Some(timestamp), Some(op)) => Some((day, op, timestamp)),
             _ => None,
         },
@@ -76,7 +76,7 @@ fn day_of<'a>(expr: &'a Expr, is_date: &impl Fn(&Expr) -> bool) -> Option<&'a Ex
 }
 
 /// Returns the value of a timestamp literal, in microseconds.
-fn moment_of(expr: &Expr) -> Option<i64> {
+fn timestamp_of(expr: &Expr) -> Option<i64> {
     match expr {
         Expr::Literal(ScalarValue::TimestampMicrosecond(Some(micros), None), _) => Some(*micros),
         _ => None,
@@ -96,7 +96,7 @@ mod tests {
     }
 
     fn rewritten(op: Operator, micros: i64) -> String {
-        by_day(condition(op, micros), &|expr| *expr == col("day")).data.to_string()
+        to_date_comparison(condition(op, micros), &|expr| *expr == col("day")).data.to_string()
     }
 
     #[test]

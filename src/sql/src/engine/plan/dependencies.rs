@@ -20,7 +20,7 @@ use model::Error;
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
-static APART: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+static OPAQUE: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
     Function::new(
         "apart",
         |types| Ok(types.to_vec()),
@@ -31,30 +31,30 @@ static APART: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
 });
 
 /// Wraps an expression so that the optimiser knows nothing about it.
-pub fn apart(expr: Expr) -> Expr {
-    APART.call(vec![expr])
+pub fn opaque(expr: Expr) -> Expr {
+    OPAQUE.call(vec![expr])
 }
 
 /// Whether the expression was wrapped by `opaque`.
-pub fn is_apart(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(call) if call.func == *APART)
+pub fn is_opaque(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.func == *OPAQUE)
 }
 
 /// Makes columns with false dependencies opaque. Runs before each DataFusion rule that uses dependencies.
 #[derive(Debug)]
-pub struct PutApart;
+pub struct HideFalseDependencies;
 
-impl OptimizerRule for PutApart {
+impl OptimizerRule for HideFalseDependencies {
     fn name(&self) -> &str {
         "put_apart"
     }
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
-        if groupings(&plan)? < 2 { Ok(Transformed::no(plan)) } else { put_apart(plan, None) }
+        if count_groupings(&plan)? < 2 { Ok(Transformed::no(plan)) } else { hide_dependencies(plan, None) }
     }
 }
 
-fn groupings(plan: &LogicalPlan) -> DfResult<usize> {
+fn count_groupings(plan: &LogicalPlan) -> DfResult<usize> {
     let mut count = 0;
     plan.apply_deep(&mut |node| {
         count += usize::from(matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_)));
@@ -64,11 +64,11 @@ fn groupings(plan: &LogicalPlan) -> DfResult<usize> {
 }
 
 /// Removes the `opaque` wrappers from an optimised plan.
-pub fn together(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn remove_opaque(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let together = plan.transform_up_deep(&mut |node| {
         let node = node.map_exprs(&mut |expr| {
             expr.transform_up(&mut |part| match part {
-                Expr::ScalarFunction(mut call) if call.func == *APART && call.args.len() == 1 => {
+                Expr::ScalarFunction(mut call) if call.func == *OPAQUE && call.args.len() == 1 => {
                     Ok(Transformed::yes(call.args.remove(0)))
                 }
                 part => Ok(Transformed::no(part)),
@@ -80,23 +80,23 @@ pub fn together(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 /// `passed` are the plan's columns that the projection above passes through unchanged; None means all.
-fn put_apart(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
+fn hide_dependencies(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
     let below = match &plan {
         LogicalPlan::Projection(projection) => Some(columns_of(&projection.expr)),
         _ => None,
     };
     let plan = plan
-        .map_inner(&mut |subquery| put_apart(subquery, None))?
-        .transform_data(|plan| plan.map_children(&mut |child| put_apart(child, below.as_ref())))?;
+        .map_inner(&mut |subquery| hide_dependencies(subquery, None))?
+        .transform_data(|plan| plan.map_children(&mut |child| hide_dependencies(child, below.as_ref())))?;
     // Dependencies are stored in the schema, and earlier rules have not always updated it.
     plan.map_data(LogicalPlan::recompute_schema)?.transform_data(|plan| match plan {
         // DataFusion's rule would also turn DISTINCT into a grouping, but would use the dependencies in doing so.
         LogicalPlan::Distinct(Distinct::All(input)) if !input.schema().fields().is_empty() => {
             let columns = input.schema().columns().into_iter().map(Expr::Column).collect();
             let grouped = LogicalPlan::Aggregate(Aggregate::try_new(input, columns, Vec::new())?);
-            Ok(Transformed::yes(without(grouped, passed)?.data))
+            Ok(Transformed::yes(hide_in_grouping(grouped, passed)?.data))
         }
-        plan => without(plan, passed),
+        plan => hide_in_grouping(plan, passed),
     })
 }
 
@@ -106,15 +106,15 @@ fn columns_of(exprs: &[Expr]) -> HashSet<Column> {
 }
 
 /// Hides the false dependencies of a grouping, if their columns are passed on.
-fn without(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
+fn hide_in_grouping(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
-    let doubtful = doubtful(aggregate);
+    let doubtful = false_determinants(aggregate);
     let comes_out = |column: &Column| passed.is_none_or(|passed| passed.contains(column));
     if !doubtful.iter().any(comes_out) {
         return Ok(Transformed::no(plan));
     }
     let put = |column: Column| match doubtful.contains(&column) {
-        true => apart(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
+        true => opaque(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
         false => Expr::Column(column),
     };
     let exprs = plan.schema().columns().into_iter().map(put).collect();
@@ -122,7 +122,7 @@ fn without(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Tran
 }
 
 /// Returns the grouping columns that DataFusion wrongly assumes to determine all others.
-fn doubtful(aggregate: &Aggregate) -> HashSet<Column> {
+fn false_determinants(aggregate: &Aggregate) -> HashSet<Column> {
     let columns = aggregate.input.schema().columns();
     let groups: Vec<Option<&Column>> = aggregate.group_expr.iter().map(Expr::try_as_col).collect();
     let mut doubtful = HashSet::new();

@@ -8,7 +8,7 @@
 //! The rule also pushes a condition without columns below an aggregate that returns a row for empty input, so that row
 //! is not filtered out.
 
-use crate::engine::plan::barriers::{self, Barrier};
+use crate::engine::plan::barriers::{self, BarrierSplit};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
@@ -21,9 +21,9 @@ use std::sync::Arc;
 
 /// Wraps DataFusion's filter pushdown rule.
 #[derive(Debug)]
-pub struct PushedInOrder(pub Arc<dyn OptimizerRule + Send + Sync>);
+pub struct GuardedFilterPushdown(pub Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for PushedInOrder {
+impl OptimizerRule for GuardedFilterPushdown {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -36,18 +36,18 @@ impl OptimizerRule for PushedInOrder {
         if is_above_total(&plan) {
             return Ok(Transformed::no(plan));
         }
-        let plan = match barriers::hold_back(plan)? {
-            Barrier::Holds(plan) => return Ok(plan),
-            Barrier::Passes(plan) => plan,
+        let plan = match barriers::split_at_barrier(plan)? {
+            BarrierSplit::Blocked(plan) => return Ok(plan),
+            BarrierSplit::Pushable(plan) => plan,
         };
-        let mut plan = match steady_below(plan)? {
-            Stack::Volatile(plan) => return Ok(plan),
-            Stack::Steady(plan) => plan,
+        let mut plan = match split_volatile(plan)? {
+            FilterChain::Volatile(plan) => return Ok(plan),
+            FilterChain::Deterministic(plan) => plan,
         };
         let mut at = &mut plan;
         // The rule merges adjacent filters.
         while let LogicalPlan::Filter(filter) = at {
-            if let Some(predicate) = in_order(&filter.predicate) {
+            if let Some(predicate) = normalize_predicate(&filter.predicate) {
                 filter.predicate = predicate;
             }
             if !matches!(&*filter.input, LogicalPlan::Filter(_)) {
@@ -69,19 +69,19 @@ fn is_above_total(plan: &LogicalPlan) -> bool {
 }
 
 /// A chain of adjacent filters, which the rule merges.
-enum Stack {
+enum FilterChain {
     /// The chain has a volatile condition such as `random() < 0.5`, which must not be moved to other rows.
     Volatile(Transformed<LogicalPlan>),
-    Steady(LogicalPlan),
+    Deterministic(LogicalPlan),
 }
 
 /// Moves deterministic conditions below volatile ones.
-fn steady_below(plan: LogicalPlan) -> DfResult<Stack> {
+fn split_volatile(plan: LogicalPlan) -> DfResult<FilterChain> {
     if let LogicalPlan::Join(join) = &plan
         && join.filter.as_ref().is_some_and(Expr::is_volatile)
         && join.join_type != JoinType::Inner
     {
-        return Ok(Stack::Volatile(Transformed::no(plan)));
+        return Ok(FilterChain::Volatile(Transformed::no(plan)));
     }
     let mut at = &plan;
     let mut is_volatile = false;
@@ -89,24 +89,24 @@ fn steady_below(plan: LogicalPlan) -> DfResult<Stack> {
         is_volatile |= filter.predicate.is_volatile();
         at = &filter.input;
     }
-    let LogicalPlan::Filter(filter) = &plan else { return Ok(Stack::Steady(plan)) };
+    let LogicalPlan::Filter(filter) = &plan else { return Ok(FilterChain::Deterministic(plan)) };
     if !is_volatile {
-        return Ok(Stack::Steady(plan));
+        return Ok(FilterChain::Deterministic(plan));
     }
     let (volatile, steady): (Vec<Expr>, Vec<Expr>) =
         split_conjunction(&filter.predicate).into_iter().cloned().partition(Expr::is_volatile);
     let (Some(volatile), Some(steady)) = (conjunction(volatile), conjunction(steady)) else {
-        return Ok(Stack::Volatile(Transformed::no(plan)));
+        return Ok(FilterChain::Volatile(Transformed::no(plan)));
     };
     let below = LogicalPlan::Filter(Filter::try_new(steady, Arc::clone(&filter.input))?);
     let above = Filter::try_new(volatile, Arc::new(below))?;
-    Ok(Stack::Volatile(Transformed::yes(LogicalPlan::Filter(above))))
+    Ok(FilterChain::Volatile(Transformed::yes(LogicalPlan::Filter(above))))
 }
 
 /// Returns the predicate with normalized comparisons; None if they already are.
-fn in_order(predicate: &Expr) -> Option<Expr> {
+fn normalize_predicate(predicate: &Expr) -> Option<Expr> {
     let conjuncts = split_conjunction(predicate);
-    let ordered: Vec<Option<Expr>> = conjuncts.iter().map(|conjunct| comparison_in_order(conjunct)).collect();
+    let ordered: Vec<Option<Expr>> = conjuncts.iter().map(|conjunct| normalize_comparison(conjunct)).collect();
     if ordered.iter().all(Option::is_none) {
         return None;
     }
@@ -115,7 +115,7 @@ fn in_order(predicate: &Expr) -> Option<Expr> {
 
 /// Rewrites a comparison of a column and a constant as `column op constant`. Returns None for other expressions, and if
 /// it already has that form.
-fn comparison_in_order(expr: &Expr) -> Option<Expr> {
+fn normalize_comparison(expr: &Expr) -> Option<Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr else { return None };
     let (column, op, constant, is_turned) = match (&**left, &**right) {
         (Expr::Column(_), Expr::Literal(constant, _)) => (left, *op, constant, false),

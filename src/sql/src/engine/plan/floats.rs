@@ -18,7 +18,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuil
 use model::ColumnType;
 
 /// Returns the widest float among numeric types; None if there is no float, or if a type is not numeric.
-pub fn common<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<DataType> {
+pub fn common_type<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<DataType> {
     let mut widest: Option<&DataType> = None;
     for ty in types {
         match ty {
@@ -33,7 +33,7 @@ pub fn common<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<DataT
 }
 
 /// Whether one type is a float and the other is an exact number.
-pub fn is_beside_other(a: &DataType, b: &DataType) -> bool {
+pub fn is_float_and_exact(a: &DataType, b: &DataType) -> bool {
     a.is_floating() != b.is_floating() && a.is_numeric() && b.is_numeric()
 }
 
@@ -56,7 +56,7 @@ pub fn as_float(number: Expr, from: &DataType, to: &DataType) -> Expr {
 
 /// Converts a number of type `from` for comparison with a float of type `other`. A constant becomes a REAL if that is
 /// exact.
-pub fn beside(number: Expr, from: &DataType, other: &DataType) -> Expr {
+pub fn for_comparison(number: Expr, from: &DataType, other: &DataType) -> Expr {
     match as_float(number, from, &DataType::Float64) {
         Expr::Literal(value, metadata) => match double_of(&value).map(|double| (double, double as f32)) {
             Some((double, single)) if *other == DataType::Float32 && f64::from(single) == double => lit(single),
@@ -67,13 +67,13 @@ pub fn beside(number: Expr, from: &DataType, other: &DataType) -> Expr {
 }
 
 /// Restores floats in columns of VALUES that the planner has cast to a decimal. Returns None if there are none.
-pub fn rows(values: &Values) -> DfResult<Option<LogicalPlan>> {
+pub fn restore_in_values(values: &Values) -> DfResult<Option<LogicalPlan>> {
     let schema = DFSchema::empty();
     let is_decimal = |at: &usize| values.schema.field(*at).data_type().is_decimal();
     let mut rows: Option<Vec<Vec<Expr>>> = None;
     for at in (0..values.schema.fields().len()).filter(is_decimal) {
-        let cells: Vec<(&Expr, DataType)> = values.values.iter().map(|row| as_given(&row[at], &schema)).collect();
-        let Some(float) = common(cells.iter().map(|(_, ty)| ty)) else { continue };
+        let cells: Vec<(&Expr, DataType)> = values.values.iter().map(|row| before_cast(&row[at], &schema)).collect();
+        let Some(float) = common_type(cells.iter().map(|(_, ty)| ty)) else { continue };
         let cells: Vec<Expr> = cells.into_iter().map(|(cell, ty)| as_float(cell.clone(), &ty, &float)).collect();
         let rows = rows.get_or_insert_with(|| values.values.clone());
         rows.iter_mut().zip(cells).for_each(|(row, cell)| row[at] = cell);
@@ -82,7 +82,7 @@ pub fn rows(values: &Values) -> DfResult<Option<LogicalPlan>> {
 }
 
 /// Returns a cell and its type as they were before the planner cast it to the column's type.
-fn as_given<'e>(cell: &'e Expr, schema: &DFSchema) -> (&'e Expr, DataType) {
+fn before_cast<'e>(cell: &'e Expr, schema: &DFSchema) -> (&'e Expr, DataType) {
     let type_of = |expr: &Expr| expr.get_type(schema).unwrap_or(DataType::Null);
     match cell {
         Expr::Cast(Cast { expr, .. }) if type_of(expr).is_numeric() => (expr, type_of(expr)),
@@ -99,17 +99,17 @@ mod tests {
 
     #[test]
     fn the_common_type_is_the_widest_float() {
-        assert_eq!(common([&DataType::Float32, &DECIMAL, &DataType::Null]), Some(DataType::Float32));
-        assert_eq!(common([&DataType::Float32, &DataType::Float64, &DataType::Int64]), Some(DataType::Float64));
-        assert_eq!(common([&DECIMAL, &DataType::Int64]), None);
-        assert_eq!(common([&DataType::Float32, &DataType::Utf8View]), None);
+        assert_eq!(common_type([&DataType::Float32, &DECIMAL, &DataType::Null]), Some(DataType::Float32));
+        assert_eq!(common_type([&DataType::Float32, &DataType::Float64, &DataType::Int64]), Some(DataType::Float64));
+        assert_eq!(common_type([&DECIMAL, &DataType::Int64]), None);
+        assert_eq!(common_type([&DataType::Float32, &DataType::Utf8View]), None);
     }
 
     #[test]
     fn a_constant_compared_with_a_real_becomes_a_real_if_exact() {
         let decimal = |unscaled| lit(ScalarValue::Decimal128(Some(unscaled), 8, 2));
-        assert_eq!(beside(decimal(150), &DECIMAL, &DataType::Float32), lit(1.5_f32));
-        assert_eq!(beside(decimal(10), &DECIMAL, &DataType::Float32), lit(0.1_f64));
-        assert_eq!(beside(lit(16_777_217_i64), &DataType::Int64, &DataType::Float32), lit(16_777_217.0_f64));
+        assert_eq!(for_comparison(decimal(150), &DECIMAL, &DataType::Float32), lit(1.5_f32));
+        assert_eq!(for_comparison(decimal(10), &DECIMAL, &DataType::Float32), lit(0.1_f64));
+        assert_eq!(for_comparison(lit(16_777_217_i64), &DataType::Int64, &DataType::Float32), lit(16_777_217.0_f64));
     }
 }

@@ -3,7 +3,7 @@
 //! DataFusion matches an argument with its grouping key by comparing expressions, but our rewrites may change the two
 //! differently. Columns stay equal, so such keys are computed in a projection below the aggregate.
 
-use crate::engine::plan::replace::{map_named, replaced};
+use crate::engine::plan::replace::{map_keeping_names, replace_exprs};
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::AggregateFunction;
@@ -14,7 +14,7 @@ use generics::Plan;
 use std::sync::Arc;
 
 /// Rewrites the planner's output so that all arguments of `grouping` are columns.
-pub fn of_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn arguments_to_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up_deep(&mut |node| match node {
         LogicalPlan::Aggregate(groups) if groups.aggr_expr.iter().any(|expr| call_of(expr).is_some()) => {
             with_key_columns(groups).map(Transformed::yes)
@@ -48,8 +48,8 @@ fn with_key_columns(mut groups: Aggregate) -> DfResult<LogicalPlan> {
     let exprs = columns.chain(keys.iter().map(|(key, name)| key.clone().alias(name))).collect();
     groups.input = Arc::new(LogicalPlan::Projection(Projection::try_new(exprs, groups.input)?));
     let column = |expr: &Expr| keys.iter().find(|(key, _)| key == expr).map(|(_, name)| ident(name));
-    let node = map_named(LogicalPlan::Aggregate(groups), &mut |expr| match call_of(&expr) {
-        Some(_) => replaced(expr, &column),
+    let node = map_keeping_names(LogicalPlan::Aggregate(groups), &mut |expr| match call_of(&expr) {
+        Some(_) => replace_exprs(expr, &column),
         None => Ok(column(&expr.clone().unalias()).unwrap_or(expr)),
     })?;
     node.recompute_schema()

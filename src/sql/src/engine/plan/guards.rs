@@ -17,7 +17,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// Functions that never fail, whatever their arguments.
-const SAFE: [&str; 20] = [
+const INFALLIBLE_FUNCTIONS: [&str; 20] = [
     "apart",
     "as_written",
     "btrim",
@@ -44,8 +44,10 @@ const SAFE: [&str; 20] = [
 pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
     let is_risky = |part: &Expr| match part {
         Expr::BinaryExpr(BinaryExpr { op, .. }) => !op.supports_propagation() && !op.is_logic_operator(),
-        Expr::Cast(Cast { expr, field }) => !expr.get_type(schema).is_ok_and(|from| holds(field.data_type(), &from)),
-        Expr::ScalarFunction(ScalarFunction { func, .. }) => !SAFE.contains(&func.name()),
+        Expr::Cast(Cast { expr, field }) => {
+            !expr.get_type(schema).is_ok_and(|from| can_represent(field.data_type(), &from))
+        }
+        Expr::ScalarFunction(ScalarFunction { func, .. }) => !INFALLIBLE_FUNCTIONS.contains(&func.name()),
         Expr::Negative(_) => true,
         _ => false,
     };
@@ -53,7 +55,7 @@ pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
 }
 
 /// Whether type `ty` can represent every value of type `from`.
-fn holds(ty: &DataType, from: &DataType) -> bool {
+fn can_represent(ty: &DataType, from: &DataType) -> bool {
     let digits = |ty: &DataType| match ty {
         DataType::Int8 => Some(3),
         DataType::Int16 => Some(5),
@@ -80,7 +82,7 @@ pub fn only_where(condition: Expr, value: Expr, other: Option<Expr>) -> Expr {
 }
 
 /// Makes an aggregate evaluate its arguments only for the rows that pass its FILTER.
-pub fn filtered_first(mut call: AggregateFunction, schema: &DFSchema) -> AggregateFunction {
+pub fn guard_aggregate_arguments(mut call: AggregateFunction, schema: &DFSchema) -> AggregateFunction {
     let Some(filter) = call.params.filter.as_deref() else { return call };
     let guarded = |arg: Expr| filtered_argument(arg, filter, schema);
     call.params.args = call.params.args.into_iter().map(guarded).collect();
@@ -89,7 +91,7 @@ pub fn filtered_first(mut call: AggregateFunction, schema: &DFSchema) -> Aggrega
 }
 
 /// Makes a window aggregate evaluate its arguments only for the rows that pass its FILTER.
-pub fn window_filtered_first(mut call: Box<WindowFunction>, schema: &DFSchema) -> Box<WindowFunction> {
+pub fn guard_window_arguments(mut call: Box<WindowFunction>, schema: &DFSchema) -> Box<WindowFunction> {
     let Some(filter) = call.params.filter.clone() else { return call };
     call.params.args.iter_mut().for_each(|arg| *arg = filtered_argument(std::mem::take(arg), &filter, schema));
     call
@@ -101,19 +103,19 @@ fn filtered_argument(arg: Expr, filter: &Expr, schema: &DFSchema) -> Expr {
 }
 
 /// Rewrites an optimised plan so that conditions which may fail are evaluated last.
-pub fn computed_last(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn evaluate_fallible_last(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| {
         if !has_conditions(&node)? {
             return Ok(Transformed::no(node));
         }
         if let LogicalPlan::Filter(filter) = node {
-            return taken_apart(filter);
+            return split_filter(filter);
         }
         let schema = merge_schema(&node.inputs());
         let names = NamePreserver::new(&node);
         let node = node.map_exprs(&mut |expr| {
             let name = names.save(&expr);
-            Ok(decided_first(expr, &schema)?.update_data(|expr| name.restore(expr)))
+            Ok(short_circuit(expr, &schema)?.update_data(|expr| name.restore(expr)))
         })?;
         if node.transformed { node.map_data(LogicalPlan::recompute_schema) } else { Ok(node) }
     })?;
@@ -137,7 +139,7 @@ fn connective(expr: &Expr) -> Option<Operator> {
 }
 
 /// Makes AND and OR evaluate their right side only where the left side does not decide the result.
-fn decided_first(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+fn short_circuit(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     expr.transform_up(&mut |part| {
         let (Some(op), Expr::BinaryExpr(both)) = (connective(&part), &part) else { return Ok(Transformed::no(part)) };
         if !may_fail(&both.right, schema) {
@@ -152,10 +154,10 @@ fn decided_first(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
 }
 
 /// Splits a filter into one for all safe conditions and, above it, one for each condition that may fail.
-fn taken_apart(filter: Filter) -> DfResult<Transformed<LogicalPlan>> {
+fn split_filter(filter: Filter) -> DfResult<Transformed<LogicalPlan>> {
     let schema = filter.input.schema().clone();
     let conjuncts = split_conjunction_owned(filter.predicate);
-    let conjuncts = conjuncts.into_iter().map(|expr| Ok(decided_first(expr, &schema)?.data));
+    let conjuncts = conjuncts.into_iter().map(|expr| Ok(short_circuit(expr, &schema)?.data));
     let conjuncts = conjuncts.collect::<DfResult<Vec<Expr>>>()?;
     let (risky, safe): (Vec<Expr>, Vec<Expr>) = conjuncts.into_iter().partition(|expr| may_fail(expr, &schema));
     let mut plan = filter.input;

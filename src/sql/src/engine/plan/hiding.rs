@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 /// Passes rows through without reporting any order or equivalence properties.
 #[derive(Debug)]
-pub struct HidingExec {
+pub struct HidePropertiesExec {
     input: Arc<dyn ExecutionPlan>,
     properties: Arc<PlanProperties>,
 }
 
-impl HidingExec {
+impl HidePropertiesExec {
     pub const NAME: &str = "HidingExec";
 
     pub fn new(input: Arc<dyn ExecutionPlan>) -> Self {
@@ -34,13 +34,13 @@ impl HidingExec {
     }
 }
 
-impl DisplayAs for HidingExec {
+impl DisplayAs for HidePropertiesExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(Self::NAME)
     }
 }
 
-impl ExecutionPlan for HidingExec {
+impl ExecutionPlan for HidePropertiesExec {
     fn name(&self) -> &str {
         Self::NAME
     }

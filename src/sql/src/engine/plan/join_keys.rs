@@ -12,7 +12,7 @@ use generics::Tree;
 use std::sync::Arc;
 
 /// Rewrites an optimised plan so that all join keys are columns.
-pub fn as_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn keys_to_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
     let rewritten = plan.transform_up(&mut |node| match node {
         LogicalPlan::Join(join) if !join.on.iter().all(|(l, r)| is_column(l) && is_column(r)) => {

@@ -17,9 +17,9 @@ use std::sync::Arc;
 
 /// Wraps DataFusion's rule that eliminates cross joins.
 #[derive(Debug)]
-pub struct KeepsConditions(pub Arc<dyn OptimizerRule + Send + Sync>);
+pub struct GuardedJoinReorder(pub Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for KeepsConditions {
+impl OptimizerRule for GuardedJoinReorder {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -40,7 +40,7 @@ impl OptimizerRule for KeepsConditions {
     }
 }
 
-impl KeepsConditions {
+impl GuardedJoinReorder {
     /// Rewrites the join trees below the inputs of a join tree.
     fn inputs(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
         match inner_join(&plan) {
@@ -50,7 +50,7 @@ impl KeepsConditions {
     }
 
     fn tree(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> DfResult<Transformed<LogicalPlan>> {
-        if takes_nulls_for_equal(&plan)? {
+        if treats_nulls_as_equal(&plan)? {
             return Ok(Transformed::no(plan));
         }
         let before = conditions(&plan);
@@ -70,7 +70,7 @@ impl KeepsConditions {
     }
 }
 
-fn takes_nulls_for_equal(plan: &LogicalPlan) -> DfResult<bool> {
+fn treats_nulls_as_equal(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply_deep(&mut |node| {
         found |= inner_join(node).is_some_and(|join| join.null_equality == NullEquality::NullEqualsNull);

@@ -26,7 +26,7 @@ impl PhysicalOptimizerRule for StopAtLimits {
         let limited = plan.transform_up(&mut |node| {
             let limit = node.downcast_ref::<GlobalLimitExec>();
             match limit.and_then(|limit| limit.fetch()?.checked_add(limit.skip())) {
-                Some(rows) => with_new_inputs(node, &mut |input| stopping_at(input, rows)).map(Transformed::yes),
+                Some(rows) => with_new_inputs(node, &mut |input| with_row_limit(input, rows)).map(Transformed::yes),
                 None => Ok(Transformed::no(node)),
             }
         })?;
@@ -42,13 +42,13 @@ impl PhysicalOptimizerRule for StopAtLimits {
     }
 }
 
-fn stopping_at(node: Arc<dyn ExecutionPlan>, rows: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
+fn with_row_limit(node: Arc<dyn ExecutionPlan>, rows: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
     // The planner copies the limit to each partition of a union, but by now there is only one partition.
     if let Some(copy) = node.downcast_ref::<LocalLimitExec>() {
-        return stopping_at(copy.input().clone(), rows);
+        return with_row_limit(copy.input().clone(), rows);
     }
     if node.is::<ProjectionExec>() {
-        return with_new_inputs(node, &mut |input| stopping_at(input, rows));
+        return with_new_inputs(node, &mut |input| with_row_limit(input, rows));
     }
     if node.is::<FilterExec>() || node.is::<HashJoinExec>() {
         return Ok(node.with_fetch(Some(rows)).unwrap_or(node));

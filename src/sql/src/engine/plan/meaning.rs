@@ -29,19 +29,19 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::concat::concatenated;
-use crate::engine::functions::{arithmetic, convert, is_ours, json_made, length_of, octets};
-use crate::engine::limits::bounds::bounded;
+use crate::engine::functions::{arithmetic, byte_length, convert, interval_length, is_own_function, json_made};
+use crate::engine::limits::bounds::with_size_limit;
 use crate::engine::plan::calls;
 use crate::engine::plan::compared::{
-    check_kinds, comparable, field_of, in_list, in_subquery, null_if, of_one_type, padded_again, padded_length,
-    quantified, unpadded,
+    check_comparable, coerce_comparison, coerce_to_common_float, field_of, in_list, in_subquery, null_if,
+    padded_length, quantified_comparison, restore_padding, unpadded,
 };
 use crate::engine::plan::floats;
 use crate::engine::plan::guards;
 use crate::engine::plan::offsets;
 use crate::engine::plan::sets;
-use crate::engine::plan::unnest::{refreshed, same_values, subquery_of};
-use crate::engine::types::mark_of;
+use crate::engine::plan::unnest::{refresh_outer_types, same_values, subquery_of};
+use crate::engine::types::type_mark_of;
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
@@ -68,7 +68,7 @@ const ROUNDS_MAX: usize = 8;
 const KEEP_PADDING: [&str; 4] = ["octet_length", "convert_to", "only_row", "trim_padding"];
 
 /// Functions whose arguments are all of one type.
-const OF_ONE_TYPE: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];
+const SAME_TYPE_FUNCTIONS: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];
 
 /// A string literal with more bytes than this is shared by all rows instead of being copied.
 const COPIED_LITERAL_MAX: usize = 1024;
@@ -76,7 +76,7 @@ const COPIED_LITERAL_MAX: usize = 1024;
 /// Applies our type semantics to an expression without columns.
 ///
 /// Errors: `WrongType`.
-pub fn of_constant(expr: Expr) -> DfResult<Expr> {
+pub fn apply_to_constant(expr: Expr) -> DfResult<Expr> {
     let schema = DFSchema::empty();
     expr.transform_up(&mut |part| rewrite(part, &schema)).map(|changed| changed.data)
 }
@@ -88,7 +88,7 @@ pub fn apply(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut plan = apply_once(plan)?;
     // Types that changed may change others, at most through all levels of subqueries.
     for _ in 0..ROUNDS_MAX {
-        let refreshed = refreshed(plan)?;
+        let refreshed = refresh_outer_types(plan)?;
         plan = refreshed.data;
         if !refreshed.transformed {
             break;
@@ -104,7 +104,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             check_boolean(&filter.predicate, filter.input.schema())?;
         }
         let node = match &node {
-            LogicalPlan::Values(values) => floats::rows(values)?.unwrap_or(node),
+            LogicalPlan::Values(values) => floats::restore_in_values(values)?.unwrap_or(node),
             _ => node,
         };
         let schema = merge_schema(&node.inputs());
@@ -119,7 +119,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
                 Some(_) if is_window => Ok(Transformed::no(part)),
                 Some(cast) => Ok(Transformed::yes(cast.clone())),
                 None if is_values => rewrite(part, &schema),
-                None => rewrite(part, &schema)?.transform_data(|part| Ok(shared_by_rows(part))),
+                None => rewrite(part, &schema)?.transform_data(|part| Ok(share_long_literal(part))),
             })?;
             Ok(expr.update_data(|expr| name.restore(expr)))
         };
@@ -131,16 +131,16 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         })?;
         let node = node.map_data(LogicalPlan::recompute_schema)?.transform_data(offsets::with_wider_keys)?;
         match node.data {
-            LogicalPlan::Union(union) => Ok(Transformed::yes(LogicalPlan::Union(sets::united(union)?))),
+            LogicalPlan::Union(union) => Ok(Transformed::yes(LogicalPlan::Union(sets::coerce_union(union)?))),
             LogicalPlan::RecursiveQuery(query) => {
-                Ok(Transformed::yes(LogicalPlan::RecursiveQuery(sets::recursive(query)?)))
+                Ok(Transformed::yes(LogicalPlan::RecursiveQuery(sets::coerce_recursive_query(query)?)))
             }
             LogicalPlan::Join(join) => {
-                let typed = sets::of_common_types(join)?;
-                let (join, is_changed) = alike(typed.data)?;
+                let typed = sets::coerce_intersect_or_except(join)?;
+                let (join, is_changed) = coerce_join_keys(typed.data)?;
                 let is_changed = is_changed || typed.transformed || node.transformed;
-                match sets::is_of_all(&join) {
-                    true => Ok(Transformed::yes(sets::counted(join)?)),
+                match sets::keeps_duplicates(&join) {
+                    true => Ok(Transformed::yes(sets::match_duplicates(join)?)),
                     false => Ok(Transformed::new_transformed(LogicalPlan::Join(join), is_changed)),
                 }
             }
@@ -151,22 +151,22 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 /// Converts the key pairs of a join as for a comparison. Also returns whether any changed.
-fn alike(mut join: Join) -> DfResult<(Join, bool)> {
+fn coerce_join_keys(mut join: Join) -> DfResult<(Join, bool)> {
     let mut is_changed = false;
     for (left, right) in &mut join.on {
         let (Some(l), Some(r)) = (field_of(left, join.left.schema()), field_of(right, join.right.schema())) else {
             continue;
         };
-        check_kinds(&l, &r)?;
-        if mark_of(&l) == mark_of(&r) && l.data_type() == r.data_type() {
+        check_comparable(&l, &r)?;
+        if type_mark_of(&l) == type_mark_of(&r) && l.data_type() == r.data_type() {
             continue;
         }
-        let is_char = |field: &Field| matches!(mark_of(field), Some(ColumnType::Char { .. }));
+        let is_char = |field: &Field| matches!(type_mark_of(field), Some(ColumnType::Char { .. }));
         if is_char(&l) || is_char(&r) {
             let sides = (unpadded(left.clone(), join.left.schema()), unpadded(right.clone(), join.right.schema()));
             is_changed |= sides.0 != *left || sides.1 != *right;
             (*left, *right) = sides;
-        } else if floats::is_beside_other(l.data_type(), r.data_type()) {
+        } else if floats::is_float_and_exact(l.data_type(), r.data_type()) {
             *left = floats::as_float(left.clone(), l.data_type(), &DataType::Float64);
             *right = floats::as_float(right.clone(), r.data_type(), &DataType::Float64);
             is_changed = true;
@@ -192,12 +192,12 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             None => Expr::Cast(Cast::new(cast.expr, cast.field.data_type().clone())),
         })),
         Expr::Case(case) => {
-            let (case, length) = case_of(case, schema)?;
-            let settled = arithmetic::settled_case(case, schema)?;
+            let (case, length) = rewrite_case(case, schema)?;
+            let settled = arithmetic::unify_case_branches(case, schema)?;
             let is_changed = settled.transformed || length.is_some();
-            Ok(Transformed::new_transformed(padded_again(settled.data, length), is_changed))
+            Ok(Transformed::new_transformed(restore_padding(settled.data, length), is_changed))
         }
-        Expr::AggregateFunction(call) if is_of_outer(&call.params, schema) => {
+        Expr::AggregateFunction(call) if references_only_outer(&call.params, schema) => {
             let message = "an aggregate over only columns of an outer query is not supported";
             let error = Error::new(Code::Unsupported, message);
             Err(wrap(
@@ -209,22 +209,22 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             Ok(Transformed::no(Expr::AggregateFunction(call)))
         }
         Expr::AggregateFunction(mut call) => {
-            call.params.args = aggregated(call.func.name(), call.params.args, schema)?;
+            call.params.args = coerce_aggregate_arguments(call.func.name(), call.params.args, schema)?;
             if !call.params.distinct && !call.func.supports_within_group_clause() {
                 let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
                 keys.for_each(|key| *key = by_length(std::mem::take(key), schema).data);
             }
             call.params.order_by.iter_mut().for_each(|key| key.expr = unpadded(std::mem::take(&mut key.expr), schema));
             let call = extreme_of_intervals(call, schema);
-            Ok(Transformed::yes(Expr::AggregateFunction(guards::filtered_first(call, schema))))
+            Ok(Transformed::yes(Expr::AggregateFunction(guards::guard_aggregate_arguments(call, schema))))
         }
         Expr::WindowFunction(mut call) => {
-            call.params.args = aggregated(call.fun.name(), call.params.args, schema)?;
+            call.params.args = coerce_aggregate_arguments(call.fun.name(), call.params.args, schema)?;
             let sorted = call.params.order_by.iter_mut().map(|sort| &mut sort.expr);
             sorted.chain(&mut call.params.partition_by).for_each(|expr| {
                 *expr = by_length(std::mem::take(expr), schema).data;
             });
-            Ok(Transformed::yes(Expr::WindowFunction(guards::window_filtered_first(call, schema))))
+            Ok(Transformed::yes(Expr::WindowFunction(guards::guard_window_arguments(call, schema))))
         }
         Expr::Negative(inner) => {
             match inner.get_type(schema).ok().and_then(|ty| arithmetic::negated(*inner.clone(), &ty)) {
@@ -244,15 +244,15 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             }))
         }
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(op) => {
-            let (left, right) = comparable(*left, *right, schema)?;
-            if let (Operator::IsNotDistinctFrom, Some(same)) = (op, same_in_join(&left, &right, schema)) {
+            let (left, right) = coerce_comparison(*left, *right, schema)?;
+            if let (Operator::IsNotDistinctFrom, Some(same)) = (op, not_distinct_as_equalities(&left, &right, schema)) {
                 return Ok(Transformed::yes(same));
             }
             Ok(Transformed::yes(Expr::BinaryExpr(BinaryExpr::new(Box::new(left), op, Box::new(right)))))
         }
         Expr::Between(Between { expr, negated, low, high }) => {
-            let (first, low) = comparable(*expr.clone(), *low, schema)?;
-            let (second, high) = comparable(*expr, *high, schema)?;
+            let (first, low) = coerce_comparison(*expr.clone(), *low, schema)?;
+            let (second, high) = coerce_comparison(*expr, *high, schema)?;
             if first == second {
                 return Ok(Transformed::yes(Expr::Between(Between::new(
                     Box::new(first),
@@ -264,17 +264,17 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             let in_range = first.gt_eq(low).and(second.lt_eq(high));
             Ok(Transformed::yes(if negated { Expr::Not(Box::new(in_range)) } else { in_range }))
         }
-        Expr::BinaryExpr(_) => arithmetic::chosen_again(expr, schema),
+        Expr::BinaryExpr(_) => arithmetic::replan_arithmetic(expr, schema),
         Expr::InList(InList { expr, list, negated }) => in_list(*expr, list, negated, schema).map(Transformed::yes),
         Expr::InSubquery(membership) => in_subquery(membership, schema),
-        Expr::SetComparison(comparison) => quantified(comparison, schema),
+        Expr::SetComparison(comparison) => quantified_comparison(comparison, schema),
         Expr::ScalarFunction(ScalarFunction { func, args }) if !KEEP_PADDING.contains(&func.name()) => {
-            function(func, args, schema).map(Transformed::yes)
+            rewrite_function(func, args, schema).map(Transformed::yes)
         }
-        Expr::IsTrue(inner) => is_truth(*inner, true, false, schema),
-        Expr::IsFalse(inner) => is_truth(*inner, false, false, schema),
-        Expr::IsNotTrue(inner) => is_truth(*inner, true, true, schema),
-        Expr::IsNotFalse(inner) => is_truth(*inner, false, true, schema),
+        Expr::IsTrue(inner) => rewrite_boolean_test(*inner, true, false, schema),
+        Expr::IsFalse(inner) => rewrite_boolean_test(*inner, false, false, schema),
+        Expr::IsNotTrue(inner) => rewrite_boolean_test(*inner, true, true, schema),
+        Expr::IsNotFalse(inner) => rewrite_boolean_test(*inner, false, true, schema),
         Expr::IsUnknown(inner) => Ok(Transformed::yes(boolean(*inner, schema)?.is_null())),
         Expr::IsNotUnknown(inner) => Ok(Transformed::yes(boolean(*inner, schema)?.is_not_null())),
         Expr::Like(like) => {
@@ -287,8 +287,8 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
 }
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
-fn function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
-    if let Some(other) = other_function(&func, &args, schema)? {
+fn rewrite_function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
+    if let Some(other) = replacement_for_call(&func, &args, schema)? {
         return Ok(other);
     }
     let given = match func.name() {
@@ -299,24 +299,26 @@ fn function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResul
     let length = padded_length(given, schema);
     let args = args.into_iter().map(|arg| unpadded(arg, schema));
     let args = match func.name() {
-        name if OF_ONE_TYPE.contains(&name) => of_one_type(args.collect(), schema),
-        "concat" | "concat_ws" => args.map(|arg| as_text(letter(arg, schema), schema)).collect(),
-        name if json_made::takes_values(name) => args.map(|arg| json_made::argument(arg, schema)).collect(),
+        name if SAME_TYPE_FUNCTIONS.contains(&name) => coerce_to_common_float(args.collect(), schema),
+        "concat" | "concat_ws" => args.map(|arg| as_text(boolean_as_letter(arg, schema), schema)).collect(),
+        name if json_made::converts_arguments_to_json(name) => {
+            args.map(|arg| json_made::prepare_argument(arg, schema)).collect()
+        }
         _ => args.collect(),
     };
     // DataFusion's planner inserts its own function instances, which have no size limit yet.
-    let func = if is_ours(func.name()) { func } else { bounded(&func) };
+    let func = if is_own_function(func.name()) { func } else { with_size_limit(&func) };
     let function = Expr::ScalarFunction(ScalarFunction { func, args });
-    Ok(padded_again(arithmetic::chosen_again(function, schema)?.data, length))
+    Ok(restore_padding(arithmetic::replan_arithmetic(function, schema)?.data, length))
 }
 
 /// Returns the expression to use instead of a call with these argument types; None to keep the call.
-fn other_function(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
+fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     match (func.name(), args) {
         ("nullif", args) => null_if(args, schema),
-        (AS_NUMERIC, [value, otherwise]) => calls::numeric(value, otherwise, schema).map(Some),
+        (AS_NUMERIC, [value, otherwise]) => calls::to_numeric(value, otherwise, schema).map(Some),
         ("character_length", [value]) if value.get_type(schema).is_ok_and(|ty| ty.is_binary()) => {
-            Ok(Some(octets(value.clone())))
+            Ok(Some(byte_length(value.clone())))
         }
         // A negative index must give NULL. DataFusion would count from the end.
         ("array_element", [list, index]) if index.get_type(schema).is_ok_and(|ty| ty.is_integer()) => {
@@ -336,7 +338,7 @@ fn other_function(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> Df
 /// become decimals for `avg`, and REALs become DOUBLEs for `percentile_cont`.
 ///
 /// Errors: `Unsupported` for `string_agg` of binary values.
-fn aggregated(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Vec<Expr>> {
+fn coerce_aggregate_arguments(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Vec<Expr>> {
     if function.starts_with("string_agg") && args[0].get_type(schema).is_ok_and(|ty| ty.is_binary()) {
         let error = Error::new(Code::Unsupported, "string_agg does not support binary values");
         return Err(wrap(error.with_hint("encode them first: string_agg(encode(column, 'hex'), ',')")));
@@ -363,7 +365,7 @@ fn aggregated(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Ve
 /// Returns the sort key for an expression: intervals are ordered by their length.
 fn by_length(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     match expr.get_type(schema) {
-        Ok(DataType::Interval(_)) => Transformed::yes(length_of(expr)),
+        Ok(DataType::Interval(_)) => Transformed::yes(interval_length(expr)),
         _ => Transformed::no(expr),
     }
 }
@@ -391,7 +393,7 @@ fn with_default(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
     if l == r || !l.is_numeric() || !r.is_numeric() {
         return args;
     }
-    match floats::common([&l, &r]).or_else(|| comparison_coercion(&l, &r)) {
+    match floats::common_type([&l, &r]).or_else(|| comparison_coercion(&l, &r)) {
         Some(common) => vec![cast(value.clone(), common.clone()), by.clone(), cast(otherwise.clone(), common)],
         None => args,
     }
@@ -408,40 +410,40 @@ fn null_without_offset(mut args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
 }
 
 /// Whether an aggregate references columns of an outer query and none of its own.
-fn is_of_outer(params: &AggregateFunctionParams, schema: &DFSchema) -> bool {
+fn references_only_outer(params: &AggregateFunctionParams, schema: &DFSchema) -> bool {
     let sorted = params.order_by.iter().map(|sort| &sort.expr);
     let parts: Vec<&Expr> = params.args.iter().chain(params.filter.as_deref()).chain(sorted).collect();
     let has =
         |is: &dyn Fn(&Expr) -> bool| parts.iter().any(|part| part.exists(&mut |part| Ok(is(part))).unwrap_or(false));
     let looks_outside = has(&|part| match subquery_of(part) {
-        Some(subquery) => subquery.outer_ref_columns.iter().any(|column| !is_of(column, schema)),
+        Some(subquery) => subquery.outer_ref_columns.iter().any(|column| !refers_to_schema(column, schema)),
         None => matches!(part, Expr::OuterReferenceColumn(_, column) if !calls::is_argument(column)),
     });
     let looks_inside = has(&|part| match subquery_of(part) {
-        Some(subquery) => subquery.outer_ref_columns.iter().any(|column| is_of(column, schema)),
+        Some(subquery) => subquery.outer_ref_columns.iter().any(|column| refers_to_schema(column, schema)),
         None => matches!(part, Expr::Column(_)),
     });
     looks_outside && !looks_inside
 }
 
 /// Whether an outer reference of a subquery points to a column of `schema`.
-fn is_of(outer: &Expr, schema: &DFSchema) -> bool {
+fn refers_to_schema(outer: &Expr, schema: &DFSchema) -> bool {
     matches!(outer, Expr::OuterReferenceColumn(_, column) if schema.has_column(column))
 }
 
 /// Rewrites a CASE so that it compares as `=` does. Also returns n if its results are CHAR(n).
-fn case_of(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
+fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
     let Case { expr: operand, when_then_expr, else_expr } = case;
     let results = when_then_expr.iter().map(|(_, then)| &**then).chain(else_expr.as_deref());
     let length = padded_length(results, schema);
     let shown = |result: Box<Expr>| Box::new(unpadded(*result, schema));
     let is_char =
-        |expr: &Expr| field_of(expr, schema).is_some_and(|f| matches!(mark_of(&f), Some(ColumnType::Char { .. })));
+        |expr: &Expr| field_of(expr, schema).is_some_and(|f| matches!(type_mark_of(&f), Some(ColumnType::Char { .. })));
     let whens = || when_then_expr.iter().map(|(when, _)| &**when);
     let of_operand = operand.as_deref().and_then(|operand| operand.get_type(schema).ok());
     let is_mixed = |when: &Expr| match (&of_operand, when.get_type(schema)) {
         (Some(DataType::Interval(_)), Ok(DataType::Interval(_))) => true,
-        (Some(operand), Ok(when)) => floats::is_beside_other(operand, &when),
+        (Some(operand), Ok(when)) => floats::is_float_and_exact(operand, &when),
         _ => false,
     };
     let is_spelled = operand.as_deref().is_some_and(is_char) || whens().any(|when| is_char(when) || is_mixed(when));
@@ -449,7 +451,7 @@ fn case_of(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
     for (when, then) in when_then_expr {
         let when = match &operand {
             Some(operand) if is_spelled => {
-                let (left, right) = comparable(operand.as_ref().clone(), *when, schema)?;
+                let (left, right) = coerce_comparison(operand.as_ref().clone(), *when, schema)?;
                 Box::new(left.eq(right))
             }
             _ => when,
@@ -462,7 +464,7 @@ fn case_of(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
 
 /// Rewrites `IS NOT DISTINCT FROM` of two columns as plain equalities. Otherwise DataFusion would make a join that
 /// treats NULLs as equal in every condition that is moved into it.
-fn same_in_join(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
+fn not_distinct_as_equalities(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
     if left.column_refs().is_empty() || right.column_refs().is_empty() {
         return None;
     }
@@ -473,7 +475,7 @@ fn same_in_join(left: &Expr, right: &Expr, schema: &DFSchema) -> Option<Expr> {
 
 /// Rewrites `IS [NOT] TRUE` or FALSE as a comparison. DataFusion does the same later; doing it now keeps its schemas
 /// unchanged.
-fn is_truth(expr: Expr, truth: bool, negated: bool, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+fn rewrite_boolean_test(expr: Expr, truth: bool, negated: bool, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     let op = if negated { Operator::IsDistinctFrom } else { Operator::IsNotDistinctFrom };
     let compared = BinaryExpr::new(Box::new(boolean(expr, schema)?), op, Box::new(lit(truth)));
     Ok(Transformed::yes(Expr::BinaryExpr(compared)))
@@ -506,7 +508,7 @@ fn as_text(expr: Expr, schema: &DFSchema) -> Expr {
 }
 
 /// Converts a boolean to `t` or `f`, as `concat` does.
-fn letter(expr: Expr, schema: &DFSchema) -> Expr {
+fn boolean_as_letter(expr: Expr, schema: &DFSchema) -> Expr {
     match expr.get_type(schema) {
         Ok(DataType::Boolean) => {
             let cases = [(expr.clone().is_true(), "t"), (expr.is_false(), "f")];
@@ -518,7 +520,7 @@ fn letter(expr: Expr, schema: &DFSchema) -> Expr {
 }
 
 /// Turns a long string literal into a view that all rows share. DataFusion would copy it for each row.
-fn shared_by_rows(expr: Expr) -> Transformed<Expr> {
+fn share_long_literal(expr: Expr) -> Transformed<Expr> {
     match expr {
         Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) if text.len() > COPIED_LITERAL_MAX => {
             Transformed::yes(Expr::Literal(ScalarValue::Utf8View(Some(text)), metadata))

@@ -32,7 +32,7 @@ pub fn with_wider_keys(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> 
                     Some((_, ty)) => ty.clone(),
                     None => key.get_type(window.input.schema())?,
                 };
-                keys.extend(wider(&ty, offset)?.filter(|wider| *wider != ty).map(|wider| (key.clone(), wider)));
+                keys.extend(wider_type(&ty, offset)?.filter(|wider| *wider != ty).map(|wider| (key.clone(), wider)));
             }
             Ok(TreeNodeRecursion::Continue)
         })
@@ -72,7 +72,7 @@ fn offsets(call: &WindowFunctionParams) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the type in which a key and an offset are added; None if the key's own type is enough.
-fn wider(key: &DataType, offset: &str) -> DfResult<Option<DataType>> {
+fn wider_type(key: &DataType, offset: &str) -> DfResult<Option<DataType>> {
     let number = offset.trim().parse::<Decimal>().ok();
     let refuse = |message: &str, hint: &str| Err(wrap(Error::new(Code::WrongType, message).with_hint(hint)));
     Ok(match key {

@@ -6,7 +6,7 @@
 //! `NAME_PREFIX`. If such a name occurs several times in a plan, the CTE runs first, and its rows become an in-memory
 //! table of the plan.
 
-use crate::engine::plan::unnest::free;
+use crate::engine::plan::unnest::outer_columns_of;
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::TableReference;
@@ -22,30 +22,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The name prefix of a nondeterministic CTE; a number follows.
-pub const NAME: &str = "once:";
+pub const NAME_PREFIX: &str = "once:";
 /// The name prefix of a subplan that is materialized even if it is referenced only once: see `shared_values`.
-pub const ALWAYS: &str = "once:always:";
+pub const ALWAYS_PREFIX: &str = "once:always:";
 
 /// Functions that return a different result on each call.
-const DICE: [&str; 5] = ["random", "uuid", "gen_random_uuid", "uuidv4", "uuidv7"];
+const RANDOM_FUNCTIONS: [&str; 5] = ["random", "uuid", "gen_random_uuid", "uuidv4", "uuidv7"];
 /// Aggregates that depend on the order of their input rows.
-const BY_ARRIVAL: [&str; 8] =
+const ORDER_SENSITIVE_AGGREGATES: [&str; 8] =
     ["array_agg", "string_agg", "json_agg", "jsonb_agg", "first_value", "last_value", "nth_value", "any_value"];
 /// Window functions that give the same result for all peer rows.
-const BY_VALUE: [&str; 9] = ["rank", "dense_rank", "percent_rank", "cume_dist", "sum", "avg", "min", "max", "count"];
+const PEER_STABLE_WINDOW_FUNCTIONS: [&str; 9] =
+    ["rank", "dense_rank", "percent_rank", "cume_dist", "sum", "avg", "min", "max", "count"];
 
 /// Whether a query may return different rows when it runs again on the same tables.
-pub fn may_differ(query: &Query) -> Result<bool> {
-    let mut reader = Reader { may_differ: false };
+pub fn is_nondeterministic(query: &Query) -> Result<bool> {
+    let mut reader = NondeterminismFinder { may_differ: false };
     walk::read(query, &mut reader)?;
     Ok(reader.may_differ)
 }
 
-struct Reader {
+struct NondeterminismFinder {
     may_differ: bool,
 }
 
-impl walk::Read for Reader {
+impl walk::ReadingVisitor for NondeterminismFinder {
     fn enter_query(&mut self, query: &Query) -> Result<()> {
         self.may_differ |= query.limit_clause.is_some() || query.fetch.is_some();
         Ok(())
@@ -58,44 +59,44 @@ impl walk::Read for Reader {
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         if let Expr::Function(function) = expr {
-            self.may_differ |= is_by_order(function);
+            self.may_differ |= is_nondeterministic_call(function);
         }
         Ok(())
     }
 }
 
-fn is_by_order(function: &Function) -> bool {
+fn is_nondeterministic_call(function: &Function) -> bool {
     let name = function.name.to_string().to_lowercase();
     let name = name.as_str();
     match &function.over {
-        _ if DICE.contains(&name) => true,
-        None => BY_ARRIVAL.contains(&name),
+        _ if RANDOM_FUNCTIONS.contains(&name) => true,
+        None => ORDER_SENSITIVE_AGGREGATES.contains(&name),
         Some(WindowType::WindowSpec(spec)) => {
             let goes_by_rows = spec.window_frame.as_ref().is_some_and(|frame| frame.units == WindowFrameUnits::Rows);
-            goes_by_rows || !BY_VALUE.contains(&name)
+            goes_by_rows || !PEER_STABLE_WINDOW_FUNCTIONS.contains(&name)
         }
         Some(WindowType::NamedWindow(_)) => true,
     }
 }
 
 /// A subplan that must be materialized.
-pub struct Part {
+pub struct SharedSubplan {
     name: TableReference,
     pub plan: LogicalPlan,
 }
 
-fn named(node: &LogicalPlan) -> Option<&SubqueryAlias> {
+fn marked_alias(node: &LogicalPlan) -> Option<&SubqueryAlias> {
     match node {
-        LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(NAME) => Some(alias),
+        LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(NAME_PREFIX) => Some(alias),
         _ => None,
     }
 }
 
 /// Returns the next subplan to materialize, which contains no other; None when none is left.
-pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
+pub fn next_subplan(plan: &LogicalPlan) -> DfResult<Option<SharedSubplan>> {
     let mut parts: BTreeMap<String, (usize, SubqueryAlias)> = BTreeMap::new();
     plan.apply_deep(&mut |node| {
-        if let Some(alias) = named(node) {
+        if let Some(alias) = marked_alias(node) {
             parts.entry(alias.alias.table().to_owned()).or_insert_with(|| (0, alias.clone())).0 += 1;
         }
         Ok(TreeNodeRecursion::Continue)
@@ -103,14 +104,14 @@ pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
     // A subplan that is correlated with an outer query is computed for each outer row instead.
     let mut shared: BTreeMap<String, SubqueryAlias> = BTreeMap::new();
     for (name, (count, alias)) in parts {
-        if (count > 1 || name.starts_with(ALWAYS)) && free(&alias.input)?.is_empty() {
+        if (count > 1 || name.starts_with(ALWAYS_PREFIX)) && outer_columns_of(&alias.input)?.is_empty() {
             shared.insert(name, alias);
         }
     }
     let has_other = |alias: &SubqueryAlias| -> DfResult<bool> {
         let mut found = false;
         alias.input.apply_deep(&mut |node| {
-            found |= named(node).is_some_and(|inner| shared.contains_key(inner.alias.table()));
+            found |= marked_alias(node).is_some_and(|inner| shared.contains_key(inner.alias.table()));
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })?;
         Ok(found)
@@ -118,21 +119,21 @@ pub fn next(plan: &LogicalPlan) -> DfResult<Option<Part>> {
     for alias in shared.values() {
         if !has_other(alias)? {
             let plan = LogicalPlan::SubqueryAlias(alias.clone());
-            return Ok(Some(Part { name: alias.alias.clone(), plan }));
+            return Ok(Some(SharedSubplan { name: alias.alias.clone(), plan }));
         }
     }
     Ok(None)
 }
 
 /// Replaces every occurrence of a subplan with a scan of its rows.
-pub fn replace(plan: LogicalPlan, part: &Part, batches: &[RecordBatch]) -> DfResult<LogicalPlan> {
+pub fn replace(plan: LogicalPlan, part: &SharedSubplan, batches: &[RecordBatch]) -> DfResult<LogicalPlan> {
     let nullable = |field: &Arc<Field>| Arc::new(field.as_ref().clone().with_nullable(true));
     let fields: Vec<Arc<Field>> = part.plan.schema().fields().iter().map(nullable).collect();
     let schema = Arc::new(Schema::new(fields));
     let batches = batches.iter().map(|batch| RecordBatch::try_new(schema.clone(), batch.columns().to_vec()));
     let table = MemTable::try_new(schema.clone(), vec![batches.collect::<Result<_, _>>()?])?;
     let source = provider_as_source(Arc::new(table));
-    let replaced = plan.transform_up_deep(&mut |node| match named(&node) {
+    let replaced = plan.transform_up_deep(&mut |node| match marked_alias(&node) {
         Some(alias) if alias.alias == part.name => {
             let scan = LogicalPlanBuilder::scan(part.name.clone(), source.clone(), None)?.build()?;
             Ok(Transformed::yes(scan))

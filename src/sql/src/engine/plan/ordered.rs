@@ -26,8 +26,8 @@ use generics::Tree;
 use model::{Code, Error};
 use std::sync::Arc;
 
-const LISTS: [&str; 3] = ["array_agg", "string_agg", "nth_value"];
-const COMPARE_KEYS: [&str; 2] = ["first_value", "last_value"];
+const COLLECTING_AGGREGATES: [&str; 3] = ["array_agg", "string_agg", "nth_value"];
+const KEY_COMPARING_AGGREGATES: [&str; 2] = ["first_value", "last_value"];
 
 /// Rewrites the aggregates of an optimised plan so that they accept rows in any order.
 ///
@@ -35,8 +35,8 @@ const COMPARE_KEYS: [&str; 2] = ["first_value", "last_value"];
 /// position that is not a constant.
 pub fn without_input_order(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| match node {
-        LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(|expr| ordered(expr).is_some()) => {
-            rewritten(aggregate).map(Transformed::yes)
+        LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(|expr| as_ordered_call(expr).is_some()) => {
+            rewrite_aggregate(aggregate).map(Transformed::yes)
         }
         node => Ok(Transformed::no(node)),
     })?;
@@ -44,32 +44,32 @@ pub fn without_input_order(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 /// Returns the expression as an aggregate call, if it is one with an ORDER BY.
-fn ordered(expr: &Expr) -> Option<&AggregateFunction> {
+fn as_ordered_call(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
-        Expr::Alias(alias) => ordered(&alias.expr),
+        Expr::Alias(alias) => as_ordered_call(&alias.expr),
         Expr::AggregateFunction(call) if !call.params.order_by.is_empty() => Some(call),
         _ => None,
     }
 }
 
-fn rewritten(aggregate: Aggregate) -> DfResult<LogicalPlan> {
+fn rewrite_aggregate(aggregate: Aggregate) -> DfResult<LogicalPlan> {
     let Aggregate { input, group_expr, aggr_expr, schema, .. } = aggregate;
     let columns = schema.columns();
     let first = columns.len() - aggr_expr.len();
     let (mut calls, mut lists) = (Vec::new(), Vec::new());
     for (at, expr) in (first..).zip(aggr_expr) {
-        let Some(mut call) = ordered(&expr).cloned() else {
+        let Some(mut call) = as_ordered_call(&expr).cloned() else {
             calls.push(expr);
             continue;
         };
         call.params.order_by = without_repeats(call.params.order_by, input.schema())?;
-        if LISTS.contains(&call.func.name()) {
+        if COLLECTING_AGGREGATES.contains(&call.func.name()) {
             let name = format!("__entries_{at}");
-            calls.push(entries(&call)?.alias(&name));
-            lists.push((at, result(&call, ident(name))?));
+            calls.push(collect_entries(&call)?.alias(&name));
+            lists.push((at, result_from_entries(&call, ident(name))?));
             continue;
         }
-        if !COMPARE_KEYS.contains(&call.func.name()) && !call.func.supports_within_group_clause() {
+        if !KEY_COMPARING_AGGREGATES.contains(&call.func.name()) && !call.func.supports_within_group_clause() {
             call.params.order_by.clear();
         }
         calls.push(Expr::AggregateFunction(call).alias_qualified(columns[at].relation.clone(), &columns[at].name));
@@ -106,11 +106,11 @@ fn without_repeats(keys: Vec<SortExpr>, input: &DFSchema) -> DfResult<Vec<SortEx
 }
 
 /// Builds the aggregate that collects the values of a call with their sort keys.
-fn entries(call: &AggregateFunction) -> DfResult<Expr> {
+fn collect_entries(call: &AggregateFunction) -> DfResult<Expr> {
     let AggregateFunctionParams { args, distinct, filter, order_by, null_treatment } = &call.params;
     let value = args.first().cloned().unwrap_or_default();
     let keys: Vec<Expr> = order_by.iter().map(|key| key.expr.clone()).collect();
-    if *distinct && keys.iter().any(|key| bare(key) != bare(&value)) {
+    if *distinct && keys.iter().any(|key| strip_casts(key) != strip_casts(&value)) {
         let message = format!("{} with DISTINCT can be ordered by its argument only", call.func.name());
         return Err(wrap(Error::new(Code::InvalidStatement, message)));
     }
@@ -122,16 +122,16 @@ fn entries(call: &AggregateFunction) -> DfResult<Expr> {
 }
 
 /// Strips the aliases and casts that the optimiser put around an expression.
-fn bare(expr: &Expr) -> &Expr {
+fn strip_casts(expr: &Expr) -> &Expr {
     match expr {
-        Expr::Alias(alias) => bare(&alias.expr),
-        Expr::Cast(cast) => bare(&cast.expr),
+        Expr::Alias(alias) => strip_casts(&alias.expr),
+        Expr::Cast(cast) => strip_casts(&cast.expr),
         expr => expr,
     }
 }
 
 /// Builds the expression that computes the result of a call from its collected entries.
-fn result(call: &AggregateFunction, entries: Expr) -> DfResult<Expr> {
+fn result_from_entries(call: &AggregateFunction, entries: Expr) -> DfResult<Expr> {
     let order = &call.params.order_by;
     match (call.func.name(), call.params.args.get(1).cloned()) {
         (_, None) => Ok(sorted_list(entries, order)),

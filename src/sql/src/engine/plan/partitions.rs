@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 /// Coalesces the partitions of each node that has several.
 #[derive(Debug)]
-pub struct OnePartition;
+pub struct CoalesceToOnePartition;
 
-impl PhysicalOptimizerRule for OnePartition {
+impl PhysicalOptimizerRule for CoalesceToOnePartition {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
-        Ok(plan.transform_up(&mut |node| Ok(Transformed::yes(coalesced(node))))?.data)
+        Ok(plan.transform_up(&mut |node| Ok(Transformed::yes(to_one_partition(node))))?.data)
     }
 
     fn name(&self) -> &str {
@@ -29,7 +29,7 @@ impl PhysicalOptimizerRule for OnePartition {
 }
 
 /// Coalesces the output of a plan into one partition.
-pub fn coalesced(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+pub fn to_one_partition(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     match plan.output_partitioning().partition_count() {
         1 => plan,
         _ => Arc::new(CoalescePartitionsExec::new(plan)),

@@ -13,11 +13,11 @@ use generics::Tree;
 use std::sync::Arc;
 
 /// Pushes projections down as far as is safe. Also returns whether one had to stay in place.
-pub fn pushed_safely(plan: Arc<dyn ExecutionPlan>) -> DfResult<(Arc<dyn ExecutionPlan>, bool)> {
+pub fn push_down_safely(plan: Arc<dyn ExecutionPlan>) -> DfResult<(Arc<dyn ExecutionPlan>, bool)> {
     let mut is_held = false;
     let pushed = plan.transform_down(&mut |node| {
         let pushed = remove_unnecessary_projections(Arc::clone(&node))?;
-        if computes(&*node) && (pushed.data.is::<FilterExec>() || pushed.data.fetch().is_some()) {
+        if computes_expressions(&*node) && (pushed.data.is::<FilterExec>() || pushed.data.fetch().is_some()) {
             is_held = true;
             return Ok(Transformed::no(node));
         }
@@ -28,9 +28,9 @@ pub fn pushed_safely(plan: Arc<dyn ExecutionPlan>) -> DfResult<(Arc<dyn Executio
 
 /// Whether a node is a projection that computes an expression, or a chain of projections with one that does. A chain is
 /// moved as a whole.
-pub fn computes(node: &dyn ExecutionPlan) -> bool {
+pub fn computes_expressions(node: &dyn ExecutionPlan) -> bool {
     node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
         let is_plain = projection.expr().iter().all(|item| item.expr.is::<Column>() || item.expr.is::<Literal>());
-        !is_plain || computes(&**projection.input())
+        !is_plain || computes_expressions(&**projection.input())
     })
 }

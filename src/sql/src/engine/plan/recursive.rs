@@ -5,7 +5,7 @@
 
 use crate::engine::errors::translate;
 use crate::syntax::fold;
-use crate::syntax::parts::{alias, alone, column, derived, query, quoted, select};
+use crate::syntax::parts::{alias, column, derived, query, quoted, select, without_joins};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DfResult;
@@ -23,16 +23,16 @@ const SCALE_MAX: i8 = 19;
 /// The maximum number of times a query is planned. Each round can widen columns that are computed from widened ones.
 const ROUNDS_MAX: usize = 8;
 /// The alias of a first term whose columns are cast.
-const FIRST: &str = "__first";
+const FIRST_TERM_ALIAS: &str = "__first";
 
 /// The columns of recursive queries, by planned name, each with the type that it is widened to.
 #[derive(Default)]
-pub struct Widened {
+pub struct WidenedColumns {
     columns: HashMap<String, Vec<(String, Option<ast::DataType>)>>,
     rounds: usize,
 }
 
-impl Widened {
+impl WidenedColumns {
     /// Records the columns that lose digits or the time of day in this plan, and returns whether there are any.
     ///
     /// Errors: `WrongType` when there still are after `ROUNDS_MAX` plans.
@@ -61,7 +61,7 @@ impl Widened {
         for (at, (expr, field)) in term.expr.iter().zip(fields.iter()).enumerate() {
             let Some(computed) = type_before_cast(expr, term)? else { continue };
             let was_widened = self.columns.get(&query.name).is_some_and(|columns| columns[at].1.is_some());
-            if let Some(ty) = wider(field.data_type(), &computed, was_widened) {
+            if let Some(ty) = wider_type(field.data_type(), &computed, was_widened) {
                 self.columns.entry(query.name.clone()).or_insert_with(unchanged)[at].1 = Some(ty);
                 is_changed = true;
             }
@@ -90,7 +90,7 @@ fn type_before_cast(expr: &Expr, projection: &Projection) -> DfResult<Option<Dat
 }
 
 /// Returns a wider type for a column of the first term; None if its type already holds the computed values.
-fn wider(first: &DataType, computed: &DataType, was_widened: bool) -> Option<ast::DataType> {
+fn wider_type(first: &DataType, computed: &DataType, was_widened: bool) -> Option<ast::DataType> {
     let scale = match (first, computed) {
         (DataType::Date32, DataType::Timestamp(_, zone)) => {
             let zone = if zone.is_some() { TimezoneInfo::WithTimeZone } else { TimezoneInfo::None };
@@ -113,7 +113,7 @@ fn wider(first: &DataType, computed: &DataType, was_widened: bool) -> Option<ast
     }
 }
 
-impl walk::Change for Widened {
+impl walk::RewritingVisitor for WidenedColumns {
     fn leave_query(&mut self, outer: &mut Query) -> Result<()> {
         for cte in outer.with.iter_mut().filter(|with| with.recursive).flat_map(|with| &mut with.cte_tables) {
             let (Some(columns), SetExpr::SetOperation { left, .. }) =
@@ -123,14 +123,14 @@ impl walk::Change for Widened {
             };
             let item = |(name, ty): &(String, Option<ast::DataType>)| match ty.clone() {
                 Some(data_type) => {
-                    let expr = Box::new(column(FIRST, name));
+                    let expr = Box::new(column(FIRST_TERM_ALIAS, name));
                     let expr = ast::Expr::Cast { kind: CastKind::Cast, expr, data_type, array: false, format: None };
                     SelectItem::ExprWithAlias { expr, alias: quoted(name) }
                 }
-                None => SelectItem::UnnamedExpr(column(FIRST, name)),
+                None => SelectItem::UnnamedExpr(column(FIRST_TERM_ALIAS, name)),
             };
-            let first = derived(query((**left).clone()), alias(FIRST), false);
-            *left = select(columns.iter().map(item).collect(), vec![alone(first)], None).body;
+            let first = derived(query((**left).clone()), alias(FIRST_TERM_ALIAS), false);
+            *left = select(columns.iter().map(item).collect(), vec![without_joins(first)], None).body;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use generics::{Plan, Tree};
 
 /// Maps the expressions of a node, keeping their names.
-pub fn map_named(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Expr>) -> DfResult<LogicalPlan> {
+pub fn map_keeping_names(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Expr>) -> DfResult<LogicalPlan> {
     let (names, is_sort) = (NamePreserver::new(&node), matches!(node, LogicalPlan::Sort(_)));
     let mut named = |expr: Expr| {
         let name = names.save(&expr);
@@ -23,7 +23,7 @@ pub fn map_named(node: LogicalPlan, change: &mut dyn FnMut(Expr) -> DfResult<Exp
 }
 
 /// Replaces the outermost subexpressions for which `other` returns a replacement.
-pub fn replaced(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
+pub fn replace_exprs(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
     let changed = expr.transform_down(&mut |part| {
         Ok(other(&part).map_or(Transformed::no(part), |new| Transformed::new(new, true, TreeNodeRecursion::Jump)))
     })?;
@@ -31,19 +31,19 @@ pub fn replaced(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<E
 }
 
 /// Applies `replace_exprs` in the subqueries of an expression, at any depth.
-pub fn replaced_in_subqueries(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
+pub fn replace_in_subqueries(expr: Expr, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<Expr> {
     let changed = expr.transform_up(&mut |part| {
         let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-        let plan = replaced_in_plan(subquery.subquery.as_ref().clone(), other)?;
+        let plan = replace_in_plan(subquery.subquery.as_ref().clone(), other)?;
         Ok(Transformed::yes(with_subquery(part, plan)))
     })?;
     Ok(changed.data)
 }
 
 /// Applies `replace_exprs` in all nodes of a plan and of its subqueries.
-pub fn replaced_in_plan(plan: LogicalPlan, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<LogicalPlan> {
+pub fn replace_in_plan(plan: LogicalPlan, other: &dyn Fn(&Expr) -> Option<Expr>) -> DfResult<LogicalPlan> {
     let changed = plan.transform_up(&mut |node| {
-        let node = map_named(node, &mut |expr| replaced(replaced_in_subqueries(expr, other)?, other))?;
+        let node = map_keeping_names(node, &mut |expr| replace_exprs(replace_in_subqueries(expr, other)?, other))?;
         node.recompute_schema().map(Transformed::yes)
     })?;
     Ok(changed.data)

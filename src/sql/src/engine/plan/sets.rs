@@ -8,9 +8,9 @@
 use crate::engine::errors::wrap;
 use crate::engine::functions::ranks::row_number;
 use crate::engine::functions::{convert, trim_padding};
-use crate::engine::plan::compared::{is_text, kind_of};
+use crate::engine::plan::compared::{is_text, type_category};
 use crate::engine::plan::floats;
-use crate::engine::types::{column_type_of, mark_of};
+use crate::engine::types::{column_type_of, type_mark_of};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, NullEquality, TableReference};
@@ -33,7 +33,7 @@ const OCCURRENCE: &str = "__occurrence";
 ///
 /// Errors: `WrongType` for incompatible types, such as a string and a number; `NoSuchColumn` if ORDER BY names a column
 /// that only one input has (the planner adds it to that input).
-pub fn united(union: Union) -> DfResult<Union> {
+pub fn coerce_union(union: Union) -> DfResult<Union> {
     let width = union.schema.fields().len();
     if union.inputs.iter().any(|input| input.schema().fields().len() != width) {
         let widest = union.inputs.iter().max_by_key(|input| input.schema().fields().len());
@@ -44,13 +44,13 @@ pub fn united(union: Union) -> DfResult<Union> {
     let types = common_types(&union.inputs.iter().map(Arc::as_ref).collect::<Vec<_>>())?;
     // Rebuild the union, since its schema is not updated from its inputs.
     let named = union.schema.fields().iter().zip(types);
-    let columns: Vec<Wanted> = named.map(|(field, common)| Wanted { name: field.name(), common }).collect();
-    let inputs = union.inputs.iter().map(|input| alike(input, &columns)).collect::<DfResult<Vec<_>>>()?;
+    let columns: Vec<TargetColumn> = named.map(|(field, common)| TargetColumn { name: field.name(), common }).collect();
+    let inputs = union.inputs.iter().map(|input| project_to(input, &columns)).collect::<DfResult<Vec<_>>>()?;
     Union::try_new_with_loose_types(inputs)
 }
 
 /// The common type of a column across all inputs of a set operation.
-struct Common {
+struct CommonType {
     /// Whether the inputs' type marks differ, so that the column is a plain string.
     is_mixed: bool,
     /// The type mark that all inputs have or get.
@@ -58,15 +58,15 @@ struct Common {
     ty: Option<DataType>,
 }
 
-impl Common {
+impl CommonType {
     /// Converts a column to the common type; None if it already has it.
-    fn of(&self, column: &Expr, field: &FieldRef) -> Option<Expr> {
-        if let Some(mark) = self.mark.filter(|mark| mark_of(field) != Some(*mark)) {
+    fn convert(&self, column: &Expr, field: &FieldRef) -> Option<Expr> {
+        if let Some(mark) = self.mark.filter(|mark| type_mark_of(field) != Some(*mark)) {
             let is_null = field.data_type().is_null();
             let text = if is_null { cast(column.clone(), DataType::Utf8View) } else { column.clone() };
             return Some(convert::convert_to(text, mark));
         }
-        match (self.is_mixed, mark_of(field), &self.ty) {
+        match (self.is_mixed, type_mark_of(field), &self.ty) {
             (true, Some(ColumnType::Char { .. }), _) => Some(trim_padding(column.clone())),
             (true, Some(_), _) => Some(convert::convert_to(column.clone(), ColumnType::Text)),
             (_, _, Some(ty)) if ty != field.data_type() => Some(match column_type_of(ty) {
@@ -82,14 +82,14 @@ impl Common {
 /// Returns the common type of each column. The inputs have the same number of columns.
 ///
 /// Errors: `WrongType` for incompatible types, such as a string and a number.
-fn common_types(inputs: &[&LogicalPlan]) -> DfResult<Vec<Common>> {
+fn common_types(inputs: &[&LogicalPlan]) -> DfResult<Vec<CommonType>> {
     let width = inputs.first().map_or(0, |input| input.schema().fields().len());
     (0..width).map(|at| common_type(inputs, at)).collect()
 }
 
-fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<Common> {
+fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<CommonType> {
     let all: Vec<&FieldRef> = inputs.iter().map(|input| input.schema().field(at)).collect();
-    let constants: Vec<Option<&str>> = inputs.iter().map(|input| quoted(input, at)).collect();
+    let constants: Vec<Option<&str>> = inputs.iter().map(|input| quoted_constant(input, at)).collect();
     // Quoted constants and NULL take the type of the other inputs.
     let is_typed = |(field, constant): &(&&FieldRef, &Option<&str>)| constant.is_none() && !field.data_type().is_null();
     let typed: Vec<&FieldRef> = all.iter().zip(&constants).filter(is_typed).map(|(field, _)| *field).collect();
@@ -99,22 +99,22 @@ fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<Common> {
         let message = format!("column {} of a set operation is a text on one side and a number on another", at + 1);
         return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
-    let mut kinds = fields.iter().filter_map(|field| kind_of(field.data_type()));
+    let mut kinds = fields.iter().filter_map(|field| type_category(field.data_type()));
     if let Some(first) = kinds.next()
         && let Some(other) = kinds.find(|kind| *kind != first)
     {
         let message = format!("column {} of a set operation is a {first} on one side and a {other} on another", at + 1);
         return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
-    let ty = floats::common(fields.iter().map(|field| field.data_type())).or_else(|| {
+    let ty = floats::common_type(fields.iter().map(|field| field.data_type())).or_else(|| {
         let of_fields = fields.iter().map(|field| Some(field.data_type().clone()));
         of_fields.reduce(|a, b| type_union_coercion(&a?, &b?)).flatten()
     });
-    let mark = mark_of(fields[0]).filter(|mark| {
-        fields.iter().all(|field| mark_of(field) == Some(*mark)) && constants.iter().all(|text| fits(text, *mark))
+    let mark = type_mark_of(fields[0]).filter(|mark| {
+        fields.iter().all(|field| type_mark_of(field) == Some(*mark)) && constants.iter().all(|text| fits(text, *mark))
     });
-    let is_mixed = mark.is_none() && all.iter().any(|field| mark_of(field) != mark_of(all[0]));
-    Ok(Common { is_mixed, mark, ty: ty.map(|ty| with_digits(ty, &constants)) })
+    let is_mixed = mark.is_none() && all.iter().any(|field| type_mark_of(field) != type_mark_of(all[0]));
+    Ok(CommonType { is_mixed, mark, ty: ty.map(|ty| with_digits(ty, &constants)) })
 }
 
 /// Whether a constant fits a marked type without truncation.
@@ -141,9 +141,9 @@ fn with_digits(ty: DataType, constants: &[&str]) -> DataType {
 }
 
 /// Returns the value of a column if it is a quoted constant.
-fn quoted(input: &LogicalPlan, at: usize) -> Option<&str> {
+fn quoted_constant(input: &LogicalPlan, at: usize) -> Option<&str> {
     match input {
-        LogicalPlan::Distinct(Distinct::All(input)) => quoted(input, at),
+        LogicalPlan::Distinct(Distinct::All(input)) => quoted_constant(input, at),
         LogicalPlan::Projection(projection) => {
             let mut expr = projection.expr.get(at)?;
             while let Expr::Alias(alias) = expr {
@@ -161,12 +161,12 @@ fn quoted(input: &LogicalPlan, at: usize) -> Option<&str> {
 /// Converts the inputs of INTERSECT or EXCEPT to common types. The planner uses the types of the first input.
 ///
 /// Errors: as `common_types`.
-pub fn of_common_types(join: Join) -> DfResult<Transformed<Join>> {
+pub fn coerce_intersect_or_except(join: Join) -> DfResult<Transformed<Join>> {
     if !is_set_operation(&join) || join.left.schema().fields().len() != join.right.schema().fields().len() {
         return Ok(Transformed::no(join));
     }
     let types = common_types(&[&join.left, &join.right])?;
-    let (left, right) = (converted(&join.left, &types)?, converted(&join.right, &types)?);
+    let (left, right) = (convert_input(&join.left, &types)?, convert_input(&join.right, &types)?);
     if !left.transformed && !right.transformed {
         return Ok(Transformed::no(join));
     }
@@ -178,16 +178,16 @@ pub fn of_common_types(join: Join) -> DfResult<Transformed<Join>> {
 }
 
 /// Converts the columns of an input to these types, keeping their names.
-fn converted(input: &LogicalPlan, types: &[Common]) -> DfResult<Transformed<LogicalPlan>> {
+fn convert_input(input: &LogicalPlan, types: &[CommonType]) -> DfResult<Transformed<LogicalPlan>> {
     // Convert below DISTINCT, because different values may become equal.
     if let LogicalPlan::Distinct(Distinct::All(input)) = input {
-        let input = converted(input, types)?;
+        let input = convert_input(input, types)?;
         return Ok(input.update_data(|input| LogicalPlan::Distinct(Distinct::All(Arc::new(input)))));
     }
     let mut is_changed = false;
     let columns = input.schema().iter().zip(types).map(|((qualifier, field), common)| {
         let column = Expr::Column(Column::new(qualifier.cloned(), field.name()));
-        let Some(other) = common.of(&column, field) else { return column };
+        let Some(other) = common.convert(&column, field) else { return column };
         is_changed = true;
         other.alias_qualified(qualifier.cloned(), field.name())
     });
@@ -199,15 +199,15 @@ fn converted(input: &LogicalPlan, types: &[Common]) -> DfResult<Transformed<Logi
 }
 
 /// The name and type that a column of a UNION must have in each input.
-struct Wanted<'a> {
+struct TargetColumn<'a> {
     name: &'a str,
-    common: Common,
+    common: CommonType,
 }
 
-impl Wanted<'_> {
-    fn of(&self, qualifier: Option<&TableReference>, field: &FieldRef) -> Expr {
+impl TargetColumn<'_> {
+    fn convert(&self, qualifier: Option<&TableReference>, field: &FieldRef) -> Expr {
         let column = Expr::Column(Column::new(qualifier.cloned(), field.name()));
-        match self.common.of(&column, field) {
+        match self.common.convert(&column, field) {
             Some(other) => other.alias(self.name),
             None if qualifier.is_none() && field.name() == self.name => column,
             None => column.alias(self.name),
@@ -216,10 +216,10 @@ impl Wanted<'_> {
 }
 
 /// Projects an input to these columns, unless it already has them.
-fn alike(input: &Arc<LogicalPlan>, columns: &[Wanted]) -> DfResult<Arc<LogicalPlan>> {
+fn project_to(input: &Arc<LogicalPlan>, columns: &[TargetColumn]) -> DfResult<Arc<LogicalPlan>> {
     let fields = input.schema().iter();
     let exprs: Vec<Expr> =
-        fields.zip(columns).map(|((qualifier, field), wanted)| wanted.of(qualifier, field)).collect();
+        fields.zip(columns).map(|((qualifier, field), wanted)| wanted.convert(qualifier, field)).collect();
     if exprs.iter().all(|expr| matches!(expr, Expr::Column(_))) {
         return Ok(input.clone());
     }
@@ -228,7 +228,7 @@ fn alike(input: &Arc<LogicalPlan>, columns: &[Wanted]) -> DfResult<Arc<LogicalPl
 
 /// Converts both terms of a recursive query to the column types of its work table. The planner took these from the
 /// first term, before our rewrites.
-pub fn recursive(mut query: RecursiveQuery) -> DfResult<RecursiveQuery> {
+pub fn coerce_recursive_query(mut query: RecursiveQuery) -> DfResult<RecursiveQuery> {
     let mut read_by = query.schema.clone();
     query.recursive_term.apply(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
@@ -241,12 +241,12 @@ pub fn recursive(mut query: RecursiveQuery) -> DfResult<RecursiveQuery> {
     })?;
     if read_by.fields().len() == query.schema.fields().len() {
         let named = query.schema.fields().iter().zip(read_by.fields());
-        let wanted = named.map(|(named, read)| Wanted {
+        let wanted = named.map(|(named, read)| TargetColumn {
             name: named.name(),
-            common: Common { is_mixed: false, mark: None, ty: Some(read.data_type().clone()) },
+            common: CommonType { is_mixed: false, mark: None, ty: Some(read.data_type().clone()) },
         });
-        let columns: Vec<Wanted> = wanted.collect();
-        let terms = [alike(&query.static_term, &columns)?, alike(&query.recursive_term, &columns)?];
+        let columns: Vec<TargetColumn> = wanted.collect();
+        let terms = [project_to(&query.static_term, &columns)?, project_to(&query.recursive_term, &columns)?];
         [query.static_term, query.recursive_term] = terms;
     }
     Ok(query)
@@ -254,7 +254,7 @@ pub fn recursive(mut query: RecursiveQuery) -> DfResult<RecursiveQuery> {
 
 /// Whether a join is an INTERSECT ALL or EXCEPT ALL. The planner builds them like the forms without ALL, but omits the
 /// DISTINCT.
-pub fn is_of_all(join: &Join) -> bool {
+pub fn keeps_duplicates(join: &Join) -> bool {
     is_set_operation(join)
         && !matches!(&*join.left, LogicalPlan::Distinct(Distinct::All(_)))
         && !join.on.iter().any(|(left, _)| left.try_as_col().is_some_and(|column| column.name == OCCURRENCE))
@@ -272,10 +272,10 @@ fn is_set_operation(join: &Join) -> bool {
 }
 
 /// Makes a join respect duplicate counts: the n-th copy of a row on the left matches only its n-th copy on the right.
-pub fn counted(join: Join) -> DfResult<LogicalPlan> {
+pub fn match_duplicates(join: Join) -> DfResult<LogicalPlan> {
     let columns = join.left.schema().columns();
-    let (left, left_number) = numbered(&join.left)?;
-    let (right, right_number) = numbered(&join.right)?;
+    let (left, left_number) = number_duplicates(&join.left)?;
+    let (right, right_number) = number_duplicates(&join.right)?;
     let mut on = join.on;
     on.push((Expr::Column(left_number), Expr::Column(right_number)));
     let joined = Join::try_new(
@@ -292,7 +292,7 @@ pub fn counted(join: Join) -> DfResult<LogicalPlan> {
     plan.project(columns.into_iter().map(Expr::Column))?.build()
 }
 
-fn numbered(input: &Arc<LogicalPlan>) -> DfResult<(LogicalPlan, Column)> {
+fn number_duplicates(input: &Arc<LogicalPlan>) -> DfResult<(LogicalPlan, Column)> {
     let columns = input.schema().columns().into_iter().map(Expr::Column).collect::<Vec<_>>();
     let number = row_number().partition_by(columns).build()?.alias(OCCURRENCE);
     let plan = LogicalPlanBuilder::from(input.as_ref().clone()).window(vec![number])?.build()?;

@@ -14,7 +14,7 @@
 //! **A boolean CASE.** The rule turns `CASE WHEN a THEN b ELSE c END` into ANDs and ORs, whose operands are evaluated
 //! for all rows. If one may fail, the expression becomes `CASE TRUE WHEN a`, which the rule leaves alone.
 
-use crate::engine::plan::dependencies::{apart, is_apart};
+use crate::engine::plan::dependencies::{is_opaque, opaque};
 use crate::engine::plan::guards;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
@@ -32,9 +32,9 @@ use std::sync::Arc;
 
 /// Wraps DataFusion's rule that simplifies expressions.
 #[derive(Debug)]
-pub struct SimplifiedRightly(pub Arc<dyn OptimizerRule + Send + Sync>);
+pub struct GuardedSimplify(pub Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for SimplifiedRightly {
+impl OptimizerRule for GuardedSimplify {
     fn name(&self) -> &str {
         self.0.name()
     }
@@ -53,9 +53,9 @@ impl OptimizerRule for SimplifiedRightly {
         let plan = plan.map_exprs(&mut |expr| {
             if !is_filter {
                 let name = names.save(&expr);
-                return Ok(prepared(expr, &schema)?.update_data(|expr| name.restore(expr)));
+                return Ok(protect(expr, &schema)?.update_data(|expr| name.restore(expr)));
             }
-            let conjuncts = split_conjunction_owned(expr.clone()).into_iter().map(|expr| prepared(expr, &schema));
+            let conjuncts = split_conjunction_owned(expr.clone()).into_iter().map(|expr| protect(expr, &schema));
             let conjuncts = conjuncts.collect::<DfResult<Vec<_>>>()?;
             if !conjuncts.iter().any(|conjunct| conjunct.transformed) {
                 return Ok(Transformed::no(expr));
@@ -72,28 +72,28 @@ fn has_candidates(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply_exprs(&mut |expr| {
         found |= expr.exists(&mut |part| {
-            Ok(merged_lists(part).is_some() || is_of_neutral(part) || is_xor(part) || is_searched(part))
+            Ok(merged_lists(part).is_some() || has_zero_or_one_operand(part) || is_xor(part) || is_searched_case(part))
         })?;
         Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
     Ok(found)
 }
 
-fn prepared(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+fn protect(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     expr.transform_down(&mut |part| {
         if let Expr::Cast(Cast { expr, field }) = &part
-            && is_of_neutral(expr)
+            && has_zero_or_one_operand(expr)
             && expr.get_type(schema).is_ok_and(|ty| ty == *field.data_type())
         {
             // Such a CAST is there already.
             return Ok(Transformed::new(part, false, TreeNodeRecursion::Jump));
         }
-        if is_of_neutral(&part)
+        if has_zero_or_one_operand(&part)
             && let Ok(ty @ DataType::Decimal128(..)) = part.get_type(schema)
         {
             return Ok(Transformed::new(cast(part, ty), true, TreeNodeRecursion::Jump));
         }
-        if is_searched(&part)
+        if is_searched_case(&part)
             && part.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean)
             && guards::may_fail(&part, schema)
             && let Expr::Case(case) = part
@@ -104,7 +104,7 @@ fn prepared(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
         let may_be_null = may_be_null || is_xor(&part);
         match part {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) if may_be_null => {
-                let right = Box::new(apart(*right));
+                let right = Box::new(opaque(*right));
                 Ok(Transformed::yes(Expr::BinaryExpr(BinaryExpr { left, op, right })))
             }
             part => Ok(Transformed::no(part)),
@@ -125,16 +125,16 @@ fn merged_lists(expr: &Expr) -> Option<&InList> {
 }
 
 fn is_xor(expr: &Expr) -> bool {
-    matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, right, .. }) if !is_apart(right))
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseXor, right, .. }) if !is_opaque(right))
 }
 
 /// Whether the expression is a searched CASE: `CASE WHEN`, without an operand.
-fn is_searched(expr: &Expr) -> bool {
+fn is_searched_case(expr: &Expr) -> bool {
     matches!(expr, Expr::Case(case) if case.expr.is_none())
 }
 
 /// Whether the expression is a multiplication, division or modulo with an operand of 0 or 1.
-fn is_of_neutral(expr: &Expr) -> bool {
+fn has_zero_or_one_operand(expr: &Expr) -> bool {
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr else { return false };
     let is_neutral = |side: &Expr| {
         let inner = match side {

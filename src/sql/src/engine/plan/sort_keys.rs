@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 /// Applies that rule to GROUP BY only. The physical plan drops repeated sort keys by itself.
 #[derive(Debug)]
-pub struct KeepsSortKeys(pub Arc<dyn OptimizerRule + Send + Sync>);
+pub struct KeepSortKeys(pub Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for KeepsSortKeys {
+impl OptimizerRule for KeepSortKeys {
     fn name(&self) -> &str {
         self.0.name()
     }

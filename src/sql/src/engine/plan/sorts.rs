@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 /// Adds the sorts that windows need, and removes those whose order nothing reads.
 #[derive(Debug)]
-pub struct PlanSorts;
+pub struct PlaceSorts;
 
-impl PhysicalOptimizerRule for PlanSorts {
+impl PhysicalOptimizerRule for PlaceSorts {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
         with_sorts(plan, true)
     }

@@ -1,7 +1,7 @@
 //! Uncorrelated scalar subqueries. Each runs once, before its statement is optimised, and is replaced by its value. So
 //! `WHERE id = (SELECT max(id) FROM t)` can use an index. A subquery that returns two rows is an error.
 
-use crate::engine::plan::unnest::free;
+use crate::engine::plan::unnest::outer_columns_of;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -16,7 +16,7 @@ pub fn find(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
         node.apply_exprs(&mut |expr| {
             expr.apply(&mut |part| {
                 if let Expr::ScalarSubquery(subquery) = part
-                    && free(&subquery.subquery)?.is_empty()
+                    && outer_columns_of(&subquery.subquery)?.is_empty()
                     && !found.contains(subquery)
                 {
                     found.push(subquery.clone());

@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 /// Applies that rule, which takes a whole plan, only to plans without volatile functions.
 #[derive(Debug)]
-pub struct UnlessVolatile(pub Arc<dyn OptimizerRule + Send + Sync>);
+pub struct GuardedJoinElimination(pub Arc<dyn OptimizerRule + Send + Sync>);
 
-impl OptimizerRule for UnlessVolatile {
+impl OptimizerRule for GuardedJoinElimination {
     fn name(&self) -> &str {
         self.0.name()
     }

@@ -17,14 +17,14 @@
 
 use crate::engine::limits::depth;
 use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
-use crate::engine::plan::correlation::CALL;
+use crate::engine::plan::correlation::CALL_PREFIX;
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::from::{planned_name, renamed};
+use crate::engine::resolve::from::{apply_alias, planned_name};
 use crate::engine::resolve::order::sorts_of;
 use crate::engine::resolve::outputs::Naming;
-use crate::engine::resolve::scope::{Level, Relation, Scope};
+use crate::engine::resolve::scope::{QueryLevel, Relation, Scope};
 use crate::engine::rewrite::text;
-use crate::syntax::call::{Contents, FunctionCall, builtin, expression_of, fill, position_of};
+use crate::syntax::call::{ExprContents, FunctionCall, builtin, expression_of, position_of, substitute_parameters};
 use crate::syntax::fold;
 use crate::syntax::parts::{alias, derived, quoted, select};
 use generics::walk;
@@ -43,29 +43,29 @@ impl Resolver<'_> {
     pub fn call(&mut self, call: FunctionCall) -> Result<Expr> {
         let FunctionCall { name, body, mut arguments } = call;
         self.exprs(&mut arguments)?;
-        let names = Names::of(&mut arguments)?;
+        let names = ArgumentNames::of(&mut arguments)?;
         let column = column_name(&name, &arguments);
         let mut value = self.in_function(&name, &names, |resolver| resolver.value_of(body, &column))?;
-        let own = Contents::of(&value, self.is_aggregate);
+        let own = ExprContents::of(&value, self.is_aggregate);
         if own.has_subquery {
-            self.mistaken.extend(names.qualifiers);
+            self.tables_to_rename.extend(names.qualifiers);
         }
         let aggregated = aggregated_parameters(&value, self.is_aggregate)?;
         let mut passed = Vec::new();
         for (at, argument) in arguments.iter_mut().enumerate() {
-            let contents = Contents::of(argument, self.is_aggregate);
-            let is_aggregated_column = aggregated.contains(&at) && Names::of(argument)?.reads_outer_column();
+            let contents = ExprContents::of(argument, self.is_aggregate);
+            let is_aggregated_column = aggregated.contains(&at) && ArgumentNames::of(argument)?.reads_outer_column();
             // An aggregate makes the caller's query a grouped one, even if the function does not use the argument.
             let must_stay = contents.is_volatile || contents.returns_rows || contents.reads_other_rows;
             let copies = count_parts(&value, &|part| position_of(part) == Some(at))?.saturating_sub(1);
             let is_too_long = !own.has_subquery && copies * count_parts(argument, &|_| true)? > COPIED_PARTS_MAX;
             if must_stay || is_aggregated_column || is_too_long {
-                let id = text(&format!("{}.{}", self.functions + 1, at + 1));
+                let id = text(&format!("{}.{}", self.function_depth + 1, at + 1));
                 let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);
                 passed.extend([id, std::mem::replace(argument, reference)]);
             }
         }
-        self.fill(&mut value, &arguments)?;
+        self.substitute_arguments(&mut value, &arguments)?;
         Ok(match passed.is_empty() && !(own.has_subquery && own.is_volatile) {
             true => Expr::Nested(Box::new(value)),
             false => builtin(WITH_ARGUMENTS, std::iter::once(value).chain(passed)),
@@ -80,20 +80,20 @@ impl Resolver<'_> {
         };
         let table_alias: Option<TableAlias> = table_alias.take();
         self.laterally(before, |resolver| resolver.exprs(&mut arguments))?;
-        self.check_by_row("the arguments of a function in FROM", &arguments)?;
-        let mut names = Names::of(&mut arguments)?;
+        self.check_no_aggregate_or_window("the arguments of a function in FROM", &arguments)?;
+        let mut names = ArgumentNames::of(&mut arguments)?;
         for argument in &mut arguments {
             self.compute_once(argument, &name)?;
         }
         let beside: Vec<&Relation> = before.iter().flat_map(|scope| &scope.relations).collect();
         let is_lateral = beside.iter().any(|relation| names.qualifiers.contains(&relation.planned));
         names.tables.extend(beside.iter().map(|relation| relation.planned.clone()));
-        let outputs = self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, Naming::Own))?;
-        self.mistaken.extend(names.qualifiers);
-        self.fill(&mut body, &arguments)?;
+        let outputs = self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, Naming::Original))?;
+        self.tables_to_rename.extend(names.qualifiers);
+        self.substitute_arguments(&mut body, &arguments)?;
         let shown = table_alias.as_ref().map_or(name, |alias| fold(&alias.name).text);
-        let planned = self.planned(&shown, before);
-        let columns = renamed(table_alias.as_ref(), outputs)?;
+        let planned = self.unique_table_name(&shown, before);
+        let columns = apply_alias(table_alias.as_ref(), outputs)?;
         let sorts = sorts_of(&mut body);
         *factor = derived(*body, alias(&planned), is_lateral);
         Ok(Some(Scope::of(Relation::new(Some(shown), planned, columns).ordered(&sorts))))
@@ -101,55 +101,60 @@ impl Resolver<'_> {
 
     /// Turns a volatile argument of a function in FROM into a scalar subquery, so that all its copies share one value.
     fn compute_once(&mut self, argument: &mut Expr, function: &str) -> Result<()> {
-        let contents = Contents::of(argument, self.is_aggregate);
+        let contents = ExprContents::of(argument, self.is_aggregate);
         if !contents.is_volatile && !contents.returns_rows {
             return Ok(());
         }
-        if Names::of(argument)?.reads_outer_column() {
+        if ArgumentNames::of(argument)?.reads_outer_column() {
             let message = format!("an argument of function \"{function}\" in FROM is volatile and reads a column");
             let error = Error::new(Code::Unsupported, message);
             return Err(error.with_hint("compute the argument in a WITH query, and pass its column"));
         }
-        self.once += 1;
+        self.once_count += 1;
         let item =
-            SelectItem::ExprWithAlias { expr: argument.clone(), alias: quoted(&format!("__once_{}", self.once)) };
+            SelectItem::ExprWithAlias { expr: argument.clone(), alias: quoted(&format!("__once_{}", self.once_count)) };
         *argument = Expr::Subquery(Box::new(select(vec![item], Vec::new(), None)));
         Ok(())
     }
 
     /// Resolves a part of a function's query. It cannot see the caller's names, and its tables are named differently
     /// from those of the caller and of the arguments.
-    fn in_function<T>(&mut self, name: &str, names: &Names, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn in_function<T>(
+        &mut self,
+        name: &str,
+        names: &ArgumentNames,
+        resolve: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         let (levels, known) = (std::mem::take(&mut self.levels), self.hidden.len());
-        self.hidden.extend(levels.iter().flat_map(Level::relations).map(|relation| relation.planned.clone()));
+        self.hidden.extend(levels.iter().flat_map(QueryLevel::relations).map(|relation| relation.planned.clone()));
         self.hidden.extend(names.tables.iter().cloned());
-        self.functions += 1;
+        self.function_depth += 1;
         let resolved = resolve(self);
-        self.functions -= 1;
+        self.function_depth -= 1;
         self.hidden.truncate(known);
         self.levels = levels;
-        resolved.map_err(|error| error.about(format_args!("function \"{name}\"")))
+        resolved.map_err(|error| error.with_subject(format_args!("function \"{name}\"")))
     }
 
     /// Resolves a function's query to an expression. It stays a subquery unless it is one expression with one value.
     fn value_of(&mut self, mut body: Box<Query>, column: &str) -> Result<Expr> {
         let has_one_value = |expr: &&Expr| {
-            let contents = Contents::of(expr, self.is_aggregate);
+            let contents = ExprContents::of(expr, self.is_aggregate);
             !contents.returns_rows && !contents.reads_other_rows
         };
         if let Some(mut value) = expression_of(&body).filter(has_one_value).cloned() {
             self.exprs(&mut value)?;
             return Ok(value);
         }
-        self.subquery(&mut body, Naming::Given(column))?;
+        self.subquery(&mut body, Naming::Fixed(column))?;
         Ok(Expr::Subquery(body))
     }
 
     /// Replaces the parameters with resolved arguments.
     ///
     /// Errors: `LimitExceeded`.
-    fn fill(&mut self, body: &mut impl walk::Tree, arguments: &[Expr]) -> Result<()> {
-        fill(body, &mut |at| {
+    fn substitute_arguments(&mut self, body: &mut impl walk::Tree, arguments: &[Expr]) -> Result<()> {
+        substitute_parameters(body, &mut |at| {
             let argument = arguments.get(at).ok_or_else(|| Error::internal("a parameter has no argument"))?;
             self.copies.take(argument, 1).map_err(|_| {
                 Error::new(Code::LimitExceeded, "the arguments of functions are too long, or are used too many times")
@@ -162,14 +167,14 @@ impl Resolver<'_> {
 
 /// The planned table names that occur in resolved arguments.
 #[derive(Default)]
-struct Names {
+struct ArgumentNames {
     /// The tables and CTEs in their subqueries.
     tables: BTreeSet<String>,
     /// The tables whose columns they read.
     qualifiers: BTreeSet<String>,
 }
 
-impl Names {
+impl ArgumentNames {
     fn of(arguments: &mut impl walk::Tree) -> Result<Self> {
         let mut names = Self::default();
         walk::change(arguments, &mut names)?;
@@ -181,7 +186,7 @@ impl Names {
     }
 }
 
-impl walk::Change for Names {
+impl walk::RewritingVisitor for ArgumentNames {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let defined = query.with.iter().flat_map(|with| &with.cte_tables);
         self.tables.extend(defined.map(|cte| fold(&cte.alias.name).text));
@@ -212,7 +217,7 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
         parameters: Vec<usize>,
         has_column: bool,
     }
-    impl walk::Read for Operands {
+    impl walk::ReadingVisitor for Operands {
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
             self.has_column |= matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
             self.parameters.extend(position_of(expr));
@@ -220,7 +225,7 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
         }
     }
     struct Aggregates<'a>(&'a dyn Fn(&str) -> bool, BTreeSet<usize>);
-    impl walk::Read for Aggregates<'_> {
+    impl walk::ReadingVisitor for Aggregates<'_> {
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
             if let Expr::Function(function) = expr
                 && let [ObjectNamePart::Identifier(name)] = &function.name.0[..]
@@ -244,7 +249,7 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
 /// Counts the subexpressions that satisfy a predicate, in subqueries too.
 fn count_parts(expr: &Expr, is_counted: &dyn Fn(&Expr) -> bool) -> Result<usize> {
     struct Counter<'a>(&'a dyn Fn(&Expr) -> bool, usize);
-    impl walk::Read for Counter<'_> {
+    impl walk::ReadingVisitor for Counter<'_> {
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
             self.1 += usize::from((self.0)(expr));
             Ok(())
@@ -261,7 +266,7 @@ fn column_name(function: &str, arguments: &[Expr]) -> String {
     let mut hasher = DefaultHasher::new();
     function.hash(&mut hasher);
     arguments.iter().for_each(|argument| argument.to_string().hash(&mut hasher));
-    format!("{CALL}{:x}", hasher.finish())
+    format!("{CALL_PREFIX}{:x}", hasher.finish())
 }
 
 /// Returns a NULL of an argument's type. The SQL front end casts every argument except a decimal, whose digits are

@@ -1,11 +1,11 @@
 //! Resolves the names in expressions and in their subqueries.
 
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::from::row_of;
-use crate::engine::resolve::order::read_in_order;
+use crate::engine::resolve::from::row_marker_of;
+use crate::engine::resolve::order::inherit_order;
 use crate::engine::resolve::outputs::{Naming, no_values};
-use crate::engine::resolve::scope::{Level, ambiguous, with_nearest};
-use crate::engine::resolve::select::bare;
+use crate::engine::resolve::scope::{QueryLevel, ambiguous, with_name_hint};
+use crate::engine::resolve::select::strip_parentheses;
 use crate::engine::rewrite::text;
 use crate::functions;
 use crate::syntax::PUBLIC;
@@ -23,20 +23,21 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 impl Resolver<'_> {
     /// Resolves all names of a part of a query, in its subqueries too.
     pub fn exprs(&mut self, part: &mut impl walk::Tree) -> Result<()> {
-        let mut names = Names { resolver: self, resolved: Vec::new(), call: None, scalar: None, takes_row: false };
+        let mut names =
+            NameVisitor { resolver: self, resolved: Vec::new(), call: None, scalar: None, takes_row: false };
         walk::change(part, &mut names)
     }
 
     /// Resolves an unqualified name to a column of the innermost query that has it, or to a result column in the
     /// clauses that allow this.
-    fn named(&mut self, name: &str) -> Result<Expr> {
+    fn unqualified_column(&mut self, name: &str) -> Result<Expr> {
         for at in (0..self.levels.len()).rev() {
             if let Some(column) = self.levels[at].column(name)? {
                 let expr = column.expr.clone();
-                return self.seen_from(at, expr);
+                return self.note_outer_reference(at, expr);
             }
         }
-        if let Some(expr) = self.output_called(name)? {
+        if let Some(expr) = self.output_named(name)? {
             return Ok(expr);
         }
         if name == "current_schema" {
@@ -44,10 +45,10 @@ impl Resolver<'_> {
         }
         let error = Error::new(Code::NoSuchColumn, format!("column \"{name}\" does not exist"));
         let columns = self.levels.iter().flat_map(|level| &level.scopes).flat_map(|scope| &scope.columns);
-        Err(with_nearest(error, name, columns.map(|column| column.name.as_str())))
+        Err(with_name_hint(error, name, columns.map(|column| column.name.as_str())))
     }
 
-    fn of_table(&mut self, parts: &[Ident]) -> Result<Expr> {
+    fn qualified_column(&mut self, parts: &[Ident]) -> Result<Expr> {
         let (table, name) = match parts {
             [table, name] => (fold(table).text, fold(name).text),
             [schema, table, name] if fold(schema).text == PUBLIC => (fold(table).text, fold(name).text),
@@ -59,7 +60,7 @@ impl Resolver<'_> {
         for at in (0..self.levels.len()).rev() {
             if let Some(column) = self.levels[at].column_of(&table, &name)? {
                 let expr = column.expr.clone();
-                return self.seen_from(at, expr);
+                return self.note_outer_reference(at, expr);
             }
         }
         let error = Error::new(Code::NoSuchColumn, format!("column \"{table}.{name}\" does not exist"));
@@ -67,8 +68,8 @@ impl Resolver<'_> {
     }
 
     /// Resolves a name to a result column, in the clauses that allow this.
-    fn output_called(&mut self, name: &str) -> Result<Option<Expr>> {
-        let Some(level) = self.levels.last().filter(|level| level.shows_outputs) else { return Ok(None) };
+    fn output_named(&mut self, name: &str) -> Result<Option<Expr>> {
+        let Some(level) = self.levels.last().filter(|level| level.outputs_visible) else { return Ok(None) };
         let Some(at) = level.output(name)? else { return Ok(None) };
         self.copy_of_output(at).map(Some)
     }
@@ -91,20 +92,20 @@ impl Resolver<'_> {
                     _ => Expr::Tuple(columns),
                 };
                 self.copies.take(&row, 1)?;
-                return self.seen_from(at, row);
+                return self.note_outer_reference(at, row);
             }
         }
-        Err(no_such_row(name))
+        Err(no_such_table_in_from(name))
     }
 
     /// Records the outer tables in `expr` that the planner would mistake for columns of an inner query.
-    fn seen_from(&mut self, at: usize, expr: Expr) -> Result<Expr> {
+    fn note_outer_reference(&mut self, at: usize, expr: Expr) -> Result<Expr> {
         if at + 1 < self.levels.len() {
             let mut tables = Tables(Vec::new());
             walk::read(&expr, &mut tables)?;
             let inner = &self.levels[at + 1..];
-            let is_mistaken = |table: &String| inner.iter().any(|level| level.has_column_called(table));
-            self.mistaken.extend(tables.0.into_iter().filter(is_mistaken));
+            let is_mistaken = |table: &String| inner.iter().any(|level| level.has_column_named(table));
+            self.tables_to_rename.extend(tables.0.into_iter().filter(is_mistaken));
         }
         Ok(expr)
     }
@@ -118,18 +119,18 @@ impl Resolver<'_> {
             let mut relations = self.levels[at].scopes.iter_mut().flat_map(|scope| &mut scope.relations);
             if let Some(relation) = relations.find(|relation| relation.name.as_deref() == Some(name)) {
                 relation.is_counted = true;
-                let row = row_of(&relation.planned);
-                return self.seen_from(at, row);
+                let row = row_marker_of(&relation.planned);
+                return self.note_outer_reference(at, row);
             }
         }
-        Err(no_such_row(name))
+        Err(no_such_table_in_from(name))
     }
 
     /// Whether an unqualified name is that of a table and not of a column.
     fn is_row(&self, name: &str) -> bool {
-        let is_table = |level: &Level| matches!(level.relation(name), Ok(Some(_)));
-        let is_column = |level: &Level| !matches!(level.column(name), Ok(None));
-        let is_output = |level: &Level| level.shows_outputs && !matches!(level.output(name), Ok(None));
+        let is_table = |level: &QueryLevel| matches!(level.relation(name), Ok(Some(_)));
+        let is_column = |level: &QueryLevel| !matches!(level.column(name), Ok(None));
+        let is_output = |level: &QueryLevel| level.outputs_visible && !matches!(level.output(name), Ok(None));
         self.levels.iter().any(is_table)
             && !self.levels.iter().any(is_column)
             && !self.levels.last().is_some_and(is_output)
@@ -139,7 +140,7 @@ impl Resolver<'_> {
 /// Collects the tables that an expression references.
 struct Tables(Vec<String>);
 
-impl walk::Read for Tables {
+impl walk::ReadingVisitor for Tables {
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         if let Expr::CompoundIdentifier(parts) = expr {
             self.0.extend(parts.first().map(|table| table.value.clone()));
@@ -148,7 +149,7 @@ impl walk::Read for Tables {
     }
 }
 
-struct Names<'r, 'a> {
+struct NameVisitor<'r, 'a> {
     resolver: &'r mut Resolver<'a>,
     /// Resolved subqueries. The walk sees placeholders instead, so that it does not resolve them again.
     resolved: Vec<Query>,
@@ -160,11 +161,11 @@ struct Names<'r, 'a> {
     takes_row: bool,
 }
 
-impl walk::Change for Names<'_, '_> {
+impl walk::RewritingVisitor for NameVisitor<'_, '_> {
     fn enter_query(&mut self, inner: &mut Query) -> Result<()> {
         let mut inner = std::mem::replace(inner, query(SetExpr::Values(no_values())));
         let naming = self.scalar.take();
-        self.resolver.subquery(&mut inner, naming.as_deref().map_or(Naming::Own, Naming::Given))?;
+        self.resolver.subquery(&mut inner, naming.as_deref().map_or(Naming::Original, Naming::Fixed))?;
         self.resolved.push(inner);
         Ok(())
     }
@@ -180,10 +181,10 @@ impl walk::Change for Names<'_, '_> {
         self.call = FunctionCall::take_from(expr);
         match expr {
             Expr::Subquery(query) => self.scalar = Some(name_of_scalar(query)),
-            Expr::CompoundFieldAccess { root, access_chain } => with_whole_name(root, access_chain),
-            Expr::Function(function) => self.with_rows_as_such(function),
+            Expr::CompoundFieldAccess { root, access_chain } => join_qualified_root(root, access_chain),
+            Expr::Function(function) => self.expand_row_arguments(function),
             Expr::IsNull(inner) | Expr::IsNotNull(inner) => {
-                bare(inner);
+                strip_parentheses(inner);
                 self.takes_row = self.row_named(inner).is_some();
             }
             _ => {}
@@ -204,12 +205,12 @@ impl walk::Change for Names<'_, '_> {
             return Ok(());
         }
         match expr {
-            Expr::Identifier(name) => *expr = self.resolver.named(&fold(name).text)?,
-            Expr::CompoundIdentifier(parts) => *expr = self.resolver.of_table(parts)?,
+            Expr::Identifier(name) => *expr = self.resolver.unqualified_column(&fold(name).text)?,
+            Expr::CompoundIdentifier(parts) => *expr = self.resolver.qualified_column(parts)?,
             Expr::Function(function) => {
                 self.check_clauses(function)?;
                 self.count_rows(function)?;
-                read_in_order(function, self.resolver.levels.last().map_or(&[], Level::sorts));
+                inherit_order(function, self.resolver.levels.last().map_or(&[], QueryLevel::sorts));
             }
             _ => {}
         }
@@ -217,7 +218,7 @@ impl walk::Change for Names<'_, '_> {
     }
 }
 
-impl Names<'_, '_> {
+impl NameVisitor<'_, '_> {
     /// Returns the table if an expression is a whole row: `a.*`, or `a` if no column has that name.
     fn row_named(&self, expr: &Expr) -> Option<String> {
         match expr {
@@ -260,7 +261,7 @@ impl Names<'_, '_> {
     }
 
     /// Rewrites `count(a)` as `count(a.*)` if `a` is a table.
-    fn with_rows_as_such(&self, function: &mut Function) {
+    fn expand_row_arguments(&self, function: &mut Function) {
         let FunctionArguments::List(list) = &mut function.args else { return };
         for arg in &mut list.args {
             if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) = arg
@@ -296,12 +297,12 @@ fn last_of(name: &ObjectName) -> String {
     name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text).unwrap_or_default()
 }
 
-pub fn no_such_row(table: &str) -> Error {
+pub fn no_such_table_in_from(table: &str) -> Error {
     Error::new(Code::NoSuchTable, format!("no table in FROM is named \"{table}\""))
 }
 
 /// Makes `a.b[1]` a subscript of the column `a.b`.
-fn with_whole_name(root: &mut Expr, access_chain: &mut Vec<AccessExpr>) {
+fn join_qualified_root(root: &mut Expr, access_chain: &mut Vec<AccessExpr>) {
     let Expr::Identifier(first) = root else { return };
     let mut parts = vec![first.clone()];
     while let Some(AccessExpr::Dot(Expr::Identifier(part))) = access_chain.first() {
@@ -321,7 +322,7 @@ fn name_of_scalar(query: &Query) -> String {
     format!("__scalar_{:x}", hasher.finish())
 }
 
-impl Level {
+impl QueryLevel {
     /// Returns the position of the result column with this name.
     ///
     /// Errors: `InvalidStatement` if several different columns have it.

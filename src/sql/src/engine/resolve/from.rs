@@ -5,12 +5,12 @@ use crate::engine::resolve::Resolver;
 use crate::engine::resolve::labels::value_column;
 use crate::engine::resolve::order::sorts_of;
 use crate::engine::resolve::outputs::{Naming, Output};
-use crate::engine::resolve::scope::{Column, Level, Relation, Scope, unused, with_nearest};
+use crate::engine::resolve::scope::{Column, QueryLevel, Relation, Scope, unused_name, with_name_hint};
 use crate::engine::rewrite::{binary, boolean, call};
 use crate::syntax::PUBLIC;
 use crate::syntax::balance::balance;
 use crate::syntax::fold;
-use crate::syntax::parts::{alias, alone, column, derived, quoted, select};
+use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
 use model::{Code, Error, Result, Table};
 use sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Join, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
@@ -19,11 +19,11 @@ use sqlparser::ast::{
 use std::sync::Arc;
 
 /// The marker column that shows whether a relation contributed a row to a join.
-pub const ROW: &str = "__row";
+pub const ROW_MARKER: &str = "__row";
 
 /// The side of a join that supplies a common column, or whose columns are output.
 #[derive(Clone, Copy, PartialEq)]
-enum Whole {
+enum Side {
     Left,
     Right,
     Either,
@@ -32,7 +32,7 @@ enum Whole {
 /// Applies a table alias to a query's outputs. Returns pairs of the user's name and the planner's name.
 ///
 /// Errors: `InvalidStatement` when the alias names more columns than there are.
-pub fn renamed(alias: Option<&TableAlias>, outputs: Vec<Output>) -> Result<Vec<(String, String)>> {
+pub fn apply_alias(alias: Option<&TableAlias>, outputs: Vec<Output>) -> Result<Vec<(String, String)>> {
     let names = alias.map_or(&[][..], |alias| &alias.columns[..]);
     if names.len() > outputs.len() {
         let name = alias.map(|alias| fold(&alias.name).text).unwrap_or_default();
@@ -53,8 +53,8 @@ impl Resolver<'_> {
             let scope = self.joined(tables, &mut before)?;
             before.push(scope);
         }
-        in_one_tree(from);
-        before.into_iter().try_fold(Scope::default(), Scope::beside)
+        merge_lateral_joins(from);
+        before.into_iter().try_fold(Scope::default(), Scope::merge)
     }
 
     /// Resolves a chain of joins. `before` holds the earlier items of the same FROM, which LATERAL can see.
@@ -69,12 +69,12 @@ impl Resolver<'_> {
     }
 
     /// Returns a planned name for a table that differs from all others visible within its query.
-    pub fn planned(&self, name: &str, before: &[Scope]) -> String {
-        let around = self.levels.iter().flat_map(Level::relations);
+    pub fn unique_table_name(&self, name: &str, before: &[Scope]) -> String {
+        let around = self.levels.iter().flat_map(QueryLevel::relations);
         let beside = before.iter().flat_map(|scope| &scope.relations);
         let seen = around.chain(beside).map(|relation| &relation.planned);
         let taken: Vec<&str> = seen.chain(&self.hidden).map(String::as_str).collect();
-        unused(name, |name| taken.contains(&name))
+        unused_name(name, |name| taken.contains(&name))
     }
 
     fn factor(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Scope> {
@@ -103,25 +103,25 @@ impl Resolver<'_> {
             }
             TableFactor::Derived { lateral, subquery, alias: table_alias, .. } => {
                 let outputs = match lateral {
-                    true => self.laterally(before, |resolver| resolver.subquery(subquery, Naming::Own))?,
+                    true => self.laterally(before, |resolver| resolver.subquery(subquery, Naming::Original))?,
                     false => self.derived(subquery, before)?,
                 };
                 let name = table_alias.as_ref().map(|alias| fold(&alias.name).text);
-                let planned = self.planned(name.as_deref().unwrap_or("__query"), before);
-                let columns = renamed(table_alias.as_ref(), outputs)?;
+                let planned = self.unique_table_name(name.as_deref().unwrap_or("__query"), before);
+                let columns = apply_alias(table_alias.as_ref(), outputs)?;
                 *table_alias = Some(alias(&planned));
                 Ok(Scope::of(Relation::new(name, planned, columns).ordered(&sorts_of(subquery))))
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => self.joined(table_with_joins, before),
             TableFactor::NestedJoin { table_with_joins, alias: Some(table_alias) } => {
-                let level = Level::of(self.joined(table_with_joins, before)?);
+                let level = QueryLevel::of(self.joined(table_with_joins, before)?);
                 let columns = level.scopes.iter().flat_map(|scope| &scope.columns).cloned().collect::<Vec<_>>();
                 let name = fold(&table_alias.name).text;
-                let planned = self.planned(&name, before);
-                let outputs = Naming::Own.apply(&columns, &level, |_| false);
+                let planned = self.unique_table_name(&name, before);
+                let outputs = Naming::Original.apply(&columns, &level, |_| false);
                 let items = columns.into_iter().zip(&outputs).map(|(column, output)| level.item(column.expr, output));
                 let query = select(items.collect(), vec![table_with_joins.as_ref().clone()], None);
-                let relation = Relation::new(Some(name), planned, renamed(Some(table_alias), outputs)?);
+                let relation = Relation::new(Some(name), planned, apply_alias(Some(table_alias), outputs)?);
                 *factor = derived(query, alias(&relation.planned), false);
                 Ok(Scope::of(relation))
             }
@@ -131,7 +131,7 @@ impl Resolver<'_> {
 
     /// Runs `resolve` with the earlier tables of the same FROM in scope.
     pub fn laterally<T>(&mut self, before: &mut Vec<Scope>, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        self.levels.push(Level { scopes: std::mem::take(before), ..Level::default() });
+        self.levels.push(QueryLevel { scopes: std::mem::take(before), ..QueryLevel::default() });
         let resolved = resolve(self);
         *before = self.levels.pop().unwrap_or_default().scopes;
         resolved
@@ -141,7 +141,7 @@ impl Resolver<'_> {
         let known = self.hidden.len();
         let beside = before.iter().flat_map(|scope| &scope.relations);
         self.hidden.extend(beside.map(|relation| relation.planned.clone()));
-        let outputs = self.subquery(query, Naming::Own);
+        let outputs = self.subquery(query, Naming::Original);
         self.hidden.truncate(known);
         outputs
     }
@@ -152,7 +152,7 @@ impl Resolver<'_> {
         let mut columns: Vec<String> =
             table_alias.iter().flat_map(|alias| &alias.columns).map(|column| fold(&column.name).text).collect();
         columns.resize(width.max(columns.len()), name.clone());
-        let planned = self.planned(&name, before);
+        let planned = self.unique_table_name(&name, before);
         let inner: Vec<String> = (0..columns.len()).map(value_column).collect();
         let inner = if width == 1 { columns.clone() } else { inner };
         let definition = |name: &String| TableAliasColumnDef { name: quoted(name), data_type: None };
@@ -174,17 +174,20 @@ impl Resolver<'_> {
             _ => return Err(self.no_such_table(&name.to_string(), None)),
         };
         let shown = table_alias.as_ref().map_or_else(|| table.clone(), |alias| fold(&alias.name).text);
-        let planned = self.planned(&shown, before);
+        let planned = self.unique_table_name(&shown, before);
         let relation = if let (None, Some(defined)) = (schema, self.defined(table)?) {
             *name = ObjectName::from(vec![quoted(&defined.planned)]);
             let outputs =
                 defined.columns.iter().map(|(name, planned)| Output { name: name.clone(), planned: planned.clone() });
-            Relation::new(Some(shown), planned, renamed(table_alias.as_ref(), outputs.collect())?)
+            Relation::new(Some(shown), planned, apply_alias(table_alias.as_ref(), outputs.collect())?)
                 .ordered(&defined.sorts)
         } else {
             let (columns, stored) = self.columns_of(schema, table)?;
             let outputs = columns.into_iter().map(Output::as_planned).collect();
-            Relation { table: stored, ..Relation::new(Some(shown), planned, renamed(table_alias.as_ref(), outputs)?) }
+            Relation {
+                table: stored,
+                ..Relation::new(Some(shown), planned, apply_alias(table_alias.as_ref(), outputs)?)
+            }
         };
         let is_called_so =
             matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == relation.planned);
@@ -203,7 +206,7 @@ impl Resolver<'_> {
         }
         if let Some(table) = self.schema.table(name) {
             let named: Vec<usize> =
-                if is_whole { (0..table.columns.len()).collect() } else { table.visible().collect() };
+                if is_whole { (0..table.columns.len()).collect() } else { table.visible_positions().collect() };
             return Ok((named.iter().map(|at| table.columns[*at].name.clone()).collect(), Some(table)));
         }
         match self.schema.view(name) {
@@ -222,18 +225,18 @@ impl Resolver<'_> {
             return error.with_hint("ONLY is not supported, and tables do not inherit: leave it out");
         }
         let known = self.schema.table_names();
-        with_nearest(error, name, known.iter().map(String::as_str))
+        with_name_hint(error, name, known.iter().map(String::as_str))
     }
 
     fn join(&mut self, left: Scope, right: Scope, join: &mut Join) -> Result<Scope> {
         use JoinOperator as J;
         let (supplier, shows, constraint) = match &mut join.join_operator {
-            J::Join(on) | J::Inner(on) | J::Left(on) | J::LeftOuter(on) => (Whole::Left, Whole::Either, on),
-            J::Right(on) | J::RightOuter(on) => (Whole::Right, Whole::Either, on),
-            J::FullOuter(on) => (Whole::Either, Whole::Either, on),
-            J::CrossJoin(JoinConstraint::None) => return left.beside(right),
-            J::LeftSemi(on) | J::LeftAnti(on) => (Whole::Left, Whole::Left, on),
-            J::RightSemi(on) | J::RightAnti(on) => (Whole::Right, Whole::Right, on),
+            J::Join(on) | J::Inner(on) | J::Left(on) | J::LeftOuter(on) => (Side::Left, Side::Either, on),
+            J::Right(on) | J::RightOuter(on) => (Side::Right, Side::Either, on),
+            J::FullOuter(on) => (Side::Either, Side::Either, on),
+            J::CrossJoin(JoinConstraint::None) => return left.merge(right),
+            J::LeftSemi(on) | J::LeftAnti(on) => (Side::Left, Side::Left, on),
+            J::RightSemi(on) | J::RightAnti(on) => (Side::Right, Side::Right, on),
             _ => return Err(Error::new(Code::Unsupported, format!("the join{join} is not supported"))),
         };
         let names = match constraint {
@@ -250,16 +253,16 @@ impl Resolver<'_> {
         };
         if let JoinConstraint::On(condition) = constraint {
             let sides = [left.columns.len(), left.relations.len()];
-            self.levels.push(Level::of(left.beside(right)?));
+            self.levels.push(QueryLevel::of(left.merge(right)?));
             self.exprs(condition)?;
-            self.check_by_row("ON", condition)?;
+            self.check_no_aggregate_or_window("ON", condition)?;
             let both = self.levels.pop().and_then(|mut level| level.scopes.pop()).unwrap_or_default();
             return Ok(one_side(both, sides, shows));
         }
         let (common, condition) = common_columns(&left, &right, &names, supplier)?;
         *constraint = JoinConstraint::On(condition);
         let sides = [left.columns.len(), left.relations.len()];
-        let mut both = one_side(left.beside(right)?, sides, shows);
+        let mut both = one_side(left.merge(right)?, sides, shows);
         both.columns.retain(|column| !names.contains(&column.name));
         both.columns.splice(0..0, common);
         Ok(both)
@@ -289,15 +292,15 @@ fn without_lateral_before_unnest(factor: &mut TableFactor) {
 }
 
 /// Keeps the side that a semi or anti join outputs. `sides` holds the numbers of columns and relations on the left.
-fn one_side(mut both: Scope, sides: [usize; 2], shows: Whole) -> Scope {
+fn one_side(mut both: Scope, sides: [usize; 2], shows: Side) -> Scope {
     let [columns, relations] = sides;
     match shows {
-        Whole::Either => {}
-        Whole::Left => {
+        Side::Either => {}
+        Side::Left => {
             both.columns.truncate(columns);
             both.relations.truncate(relations);
         }
-        Whole::Right => {
+        Side::Right => {
             both.columns.drain(..columns);
             both.relations.drain(..relations);
         }
@@ -312,7 +315,7 @@ fn common_names(left: &Scope, right: &Scope) -> Result<Vec<String>> {
     let mut names: Vec<String> = Vec::new();
     for column in &left.columns {
         if right.columns.iter().any(|other| other.name == column.name) {
-            left.only(&column.name)?;
+            left.unique_column(&column.name)?;
             names.push(column.name.clone());
         }
     }
@@ -322,13 +325,13 @@ fn common_names(left: &Scope, right: &Scope) -> Result<Vec<String>> {
 /// Returns the common columns of two sides, and the condition that they are equal.
 ///
 /// Errors: `NoSuchColumn`; `InvalidStatement` for a name that is ambiguous on one side.
-fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Whole) -> Result<(Vec<Column>, Expr)> {
-    let of = |side: &Scope, name: &String| match side.only(name)? {
+fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Side) -> Result<(Vec<Column>, Expr)> {
+    let of = |side: &Scope, name: &String| match side.unique_column(name)? {
         Some(column) => Ok(column.expr.clone()),
         None => {
             let message = format!("column \"{name}\" of USING does not exist on both sides of the join");
             let error = Error::new(Code::NoSuchColumn, message);
-            Err(with_nearest(error, name, side.columns.iter().map(|column| column.name.as_str())))
+            Err(with_name_hint(error, name, side.columns.iter().map(|column| column.name.as_str())))
         }
     };
     let (mut common, mut condition): (Vec<Column>, Option<Expr>) = (Vec::with_capacity(names.len()), None);
@@ -340,9 +343,9 @@ fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Whole
             None => equal,
         });
         let expr = match supplier {
-            Whole::Left => l,
-            Whole::Right => r,
-            Whole::Either => call("coalesce", vec![l, r]),
+            Side::Left => l,
+            Side::Right => r,
+            Side::Either => call("coalesce", vec![l, r]),
         };
         common.push(Column { name: name.clone(), expr });
     }
@@ -353,7 +356,7 @@ fn common_columns(left: &Scope, right: &Scope, names: &[String], supplier: Whole
 
 /// Merges comma-separated tables into one join tree if a LATERAL inside a join may reference an earlier one. The
 /// planner would plan each item separately first.
-fn in_one_tree(from: &mut Vec<TableWithJoins>) {
+fn merge_lateral_joins(from: &mut Vec<TableWithJoins>) {
     use JoinOperator as J;
     let is_lateral = |join: &Join| match &join.relation {
         TableFactor::Derived { lateral, .. } | TableFactor::Function { lateral, .. } => *lateral,
@@ -379,17 +382,17 @@ fn in_one_tree(from: &mut Vec<TableWithJoins>) {
 }
 
 /// Adds a marker column to each relation in `count(a.*)`. It is NULL only where an outer join found no row.
-pub fn with_rows(from: &mut [TableWithJoins], scope: &Scope) {
+pub fn add_row_markers(from: &mut [TableWithJoins], scope: &Scope) {
     for relation in scope.relations.iter().filter(|relation| relation.is_counted) {
-        from.iter_mut().any(|tables| with_row(tables, relation));
+        from.iter_mut().any(|tables| add_row_marker(tables, relation));
     }
 }
 
-fn with_row(tables: &mut TableWithJoins, relation: &Relation) -> bool {
+fn add_row_marker(tables: &mut TableWithJoins, relation: &Relation) -> bool {
     let joined = tables.joins.iter_mut().map(|join| &mut join.relation);
     std::iter::once(&mut tables.relation).chain(joined).any(|factor| {
         if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
-            return with_row(table_with_joins, relation);
+            return add_row_marker(table_with_joins, relation);
         }
         let is_meant = planned_name(factor).is_some_and(|name| name == relation.planned);
         if is_meant {
@@ -400,7 +403,7 @@ fn with_row(tables: &mut TableWithJoins, relation: &Relation) -> bool {
                     items.push(sort);
                 }
             }
-            let row = SelectItem::ExprWithAlias { expr: boolean(true), alias: quoted(ROW) };
+            let row = SelectItem::ExprWithAlias { expr: boolean(true), alias: quoted(ROW_MARKER) };
             let is_lateral = matches!(factor, TableFactor::Derived { lateral: true, .. });
             let placeholder = derived(select(Vec::new(), Vec::new(), None), alias(&relation.planned), is_lateral);
             let mut inner = std::mem::replace(factor, placeholder);
@@ -408,7 +411,7 @@ fn with_row(tables: &mut TableWithJoins, relation: &Relation) -> bool {
                 *lateral = false;
             }
             if let TableFactor::Derived { subquery, .. } = factor {
-                **subquery = select(items.into_iter().chain([row]).collect(), vec![alone(inner)], None);
+                **subquery = select(items.into_iter().chain([row]).collect(), vec![without_joins(inner)], None);
             }
         }
         is_meant
@@ -429,6 +432,6 @@ pub fn planned_name(factor: &TableFactor) -> Option<String> {
 }
 
 /// Returns the marker column of a relation.
-pub fn row_of(relation: &str) -> Expr {
-    column(relation, ROW)
+pub fn row_marker_of(relation: &str) -> Expr {
+    column(relation, ROW_MARKER)
 }

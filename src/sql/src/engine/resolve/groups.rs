@@ -2,8 +2,8 @@
 //! uses are added as keys.
 
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::scope::{Level, Relation};
-use crate::engine::resolve::select::{bare, ordinal};
+use crate::engine::resolve::scope::{QueryLevel, Relation};
+use crate::engine::resolve::select::{ordinal, strip_parentheses};
 use crate::engine::rewrite::{call, one, text};
 use crate::syntax::fold;
 use crate::syntax::parts::column;
@@ -19,13 +19,13 @@ fn is_set(key: &Expr) -> bool {
 }
 
 /// A function that returns its argument. It only makes an expression differ from an equal one.
-const APART: &str = "only_row";
+const DISTINGUISHER: &str = "only_row";
 
 /// Strips the wrappers that distinguish a result column from equal ones.
 fn as_written(mut expr: &Expr) -> &Expr {
     while let Expr::Function(function) = expr
         && let [ObjectNamePart::Identifier(name)] = &function.name.0[..]
-        && name.value == APART
+        && name.value == DISTINGUISHER
         && let FunctionArguments::List(list) = &function.args
         && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(inner))) = list.args.first()
     {
@@ -51,7 +51,7 @@ impl Resolver<'_> {
     /// Resolves a grouping key. An unqualified name is a table column before a result column, and a number is a
     /// position in the result.
     fn group_key(&mut self, key: &mut Expr, has_sets: bool) -> Result<()> {
-        bare(key);
+        strip_parentheses(key);
         let position = match key {
             Expr::GroupingSets(sets) | Expr::Rollup(sets) | Expr::Cube(sets) => {
                 return sets.iter_mut().flatten().try_for_each(|key| self.group_key(key, has_sets));
@@ -64,10 +64,10 @@ impl Resolver<'_> {
                     _ => None,
                 }
             }
-            _ => ordinal(key).map(|at| self.place("GROUP BY", at)).transpose()?,
+            _ => ordinal(key).map(|at| self.check_position("GROUP BY", at)).transpose()?,
         };
         if let Some(at) = position {
-            self.tell_key_apart(at, has_sets);
+            self.disambiguate_key(at, has_sets);
             *key = self.copy_of_output(at)?;
             return Ok(());
         }
@@ -75,7 +75,7 @@ impl Resolver<'_> {
         // An expression that occurs in the select list means the first such column.
         let outputs = self.levels.last().map_or(&[][..], |level| &level.outputs);
         if let Some(at) = outputs.iter().position(|output| has_sets && as_written(&output.expr) == key) {
-            self.tell_key_apart(at, has_sets);
+            self.disambiguate_key(at, has_sets);
             *key = self.copy_of_output(at)?;
         }
         Ok(())
@@ -83,14 +83,14 @@ impl Resolver<'_> {
 
     /// Wraps a result column that is a grouping key if the planner would misread it. A numeric constant must not be
     /// read as a position, and in grouping sets two equal columns must stay two keys.
-    fn tell_key_apart(&mut self, at: usize, has_sets: bool) {
+    fn disambiguate_key(&mut self, at: usize, has_sets: bool) {
         let Some(level) = self.levels.last_mut().filter(|level| !level.keys.contains(&at)) else { return };
         let Some(mut expr) = level.outputs.get(at).map(|output| output.expr.clone()) else { return };
         if is_number(&expr) {
             expr = call("as_written", vec![expr, text("()")]);
         }
         while has_sets && level.keys.iter().any(|key| level.outputs[*key].expr == expr) {
-            expr = call(APART, vec![expr, one()]);
+            expr = call(DISTINGUISHER, vec![expr, one()]);
         }
         level.outputs[at].expr = expr;
         level.keys.push(at);
@@ -98,10 +98,10 @@ impl Resolver<'_> {
 }
 
 /// Adds to GROUP BY the columns that a grouped primary key determines and that are read outside aggregates.
-pub fn complete(
+pub fn add_dependent_keys(
     select: &mut Select,
     sorts: &[OrderByExpr],
-    level: &Level,
+    level: &QueryLevel,
     is_aggregate: &dyn Fn(&str) -> bool,
 ) -> Result<()> {
     let GroupByExpr::Expressions(keys, _) = &mut select.group_by else { return Ok(()) };
@@ -113,7 +113,7 @@ pub fn complete(
     if grouped.is_empty() {
         return Ok(());
     }
-    let mut read = Read::new(&grouped, is_aggregate);
+    let mut read = UngroupedColumns::new(&grouped, is_aggregate);
     level.outputs.iter().try_for_each(|output| walk::read(&output.expr, &mut read))?;
     sorts.iter().try_for_each(|sort| walk::read(&sort.expr, &mut read))?;
     walk::read(&select.having, &mut read)?;
@@ -131,7 +131,7 @@ pub fn complete(
 
 /// Makes HAVING without keys or aggregates treat all rows as one group, by adding the aggregate that the planner
 /// requires.
-pub fn make_one(select: &mut Select, level: &Level, is_aggregate: &dyn Fn(&str) -> bool) {
+pub fn ensure_single_group(select: &mut Select, level: &QueryLevel, is_aggregate: &dyn Fn(&str) -> bool) {
     let has_keys = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let exprs = level.outputs.iter().map(|output| &output.expr).chain(&select.having);
     if has_keys || have_aggregate(exprs, is_aggregate) {
@@ -153,7 +153,7 @@ fn is_grouped(relation: &Relation, keys: &[Expr]) -> bool {
 }
 
 /// Collects the columns of some tables that are read outside aggregates, in subqueries too.
-pub struct Read<'a> {
+pub struct UngroupedColumns<'a> {
     grouped: &'a [&'a str],
     is_aggregate: &'a dyn Fn(&str) -> bool,
     /// The current depth in aggregates, and that of each enclosing query.
@@ -164,7 +164,7 @@ pub struct Read<'a> {
     has_aggregate: bool,
 }
 
-impl<'a> Read<'a> {
+impl<'a> UngroupedColumns<'a> {
     fn new(grouped: &'a [&'a str], is_aggregate: &'a dyn Fn(&str) -> bool) -> Self {
         Self { grouped, is_aggregate, inside: 0, around: Vec::new(), columns: Vec::new(), has_aggregate: false }
     }
@@ -176,7 +176,7 @@ impl<'a> Read<'a> {
     }
 }
 
-impl walk::Read for Read<'_> {
+impl walk::ReadingVisitor for UngroupedColumns<'_> {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
         self.around.push(std::mem::take(&mut self.inside));
         Ok(())
@@ -209,7 +209,7 @@ impl walk::Read for Read<'_> {
 
 /// Whether the expressions contain an aggregate outside subqueries.
 pub fn have_aggregate<'e>(exprs: impl Iterator<Item = &'e Expr>, is_aggregate: &dyn Fn(&str) -> bool) -> bool {
-    let mut read = Read::new(&[], is_aggregate);
+    let mut read = UngroupedColumns::new(&[], is_aggregate);
     // This visitor never fails.
     exprs.for_each(|expr| walk::read(expr, &mut read).unwrap_or_default());
     read.has_aggregate

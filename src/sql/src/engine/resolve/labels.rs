@@ -8,31 +8,35 @@ use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectIte
 
 /// Returns the default column name for an expression of a select list.
 pub fn label(expr: &Expr) -> String {
-    found(expr).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
+    derive_name(expr).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
 }
 
 /// The strength of a name. A weak name, that of a type or of a CASE, is replaced by a strong one from inside.
 #[derive(PartialEq)]
-enum Fit {
-    Poor,
-    Good,
+enum NameStrength {
+    Weak,
+    Strong,
 }
 
-fn found(expr: &Expr) -> Option<(String, Fit)> {
+fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
     let word = match expr {
-        Expr::Identifier(name) => return Some((fold(name).text, Fit::Good)),
-        Expr::CompoundIdentifier(names) => return names.last().map(|name| (fold(name).text, Fit::Good)),
-        Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return found(inner),
-        Expr::CompoundFieldAccess { root, .. } => return found(root),
-        Expr::Cast { expr: inner, data_type, .. } => return Some(better(found(inner), &type_name(data_type))),
-        Expr::TypedString(typed) => return Some((type_name(&typed.data_type), Fit::Poor)),
-        Expr::Interval(_) => return Some(("interval".to_owned(), Fit::Poor)),
-        Expr::Case { else_result, .. } => return Some(better(else_result.as_deref().and_then(found), "case")),
+        Expr::Identifier(name) => return Some((fold(name).text, NameStrength::Strong)),
+        Expr::CompoundIdentifier(names) => return names.last().map(|name| (fold(name).text, NameStrength::Strong)),
+        Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return derive_name(inner),
+        Expr::CompoundFieldAccess { root, .. } => return derive_name(root),
+        Expr::Cast { expr: inner, data_type, .. } => {
+            return Some(prefer_inner(derive_name(inner), &type_name(data_type)));
+        }
+        Expr::TypedString(typed) => return Some((type_name(&typed.data_type), NameStrength::Weak)),
+        Expr::Interval(_) => return Some(("interval".to_owned(), NameStrength::Weak)),
+        Expr::Case { else_result, .. } => {
+            return Some(prefer_inner(else_result.as_deref().and_then(derive_name), "case"));
+        }
         Expr::Function(function) => match function.name.0.last()? {
-            ObjectNamePart::Identifier(name) => return Some((fold(name).text, Fit::Good)),
+            ObjectNamePart::Identifier(name) => return Some((fold(name).text, NameStrength::Strong)),
             _ => return None,
         },
-        Expr::Subquery(query) => return first(&query.body),
+        Expr::Subquery(query) => return first_column_name(&query.body),
         Expr::Exists { negated: false, .. } => "exists",
         Expr::AtTimeZone { .. } => "timezone",
         Expr::Array(_) => "array",
@@ -49,25 +53,25 @@ fn found(expr: &Expr) -> Option<(String, Fit)> {
         Expr::Trim { .. } => "btrim",
         _ => return None,
     };
-    Some((word.to_owned(), Fit::Good))
+    Some((word.to_owned(), NameStrength::Strong))
 }
 
-fn better(inner: Option<(String, Fit)>, own: &str) -> (String, Fit) {
+fn prefer_inner(inner: Option<(String, NameStrength)>, own: &str) -> (String, NameStrength) {
     match inner {
-        Some((name, Fit::Good)) => (name, Fit::Good),
-        _ => (own.to_owned(), Fit::Poor),
+        Some((name, NameStrength::Strong)) => (name, NameStrength::Strong),
+        _ => (own.to_owned(), NameStrength::Weak),
     }
 }
 
 /// Returns the name of a query's first column.
-fn first(body: &SetExpr) -> Option<(String, Fit)> {
+fn first_column_name(body: &SetExpr) -> Option<(String, NameStrength)> {
     match body {
-        SetExpr::Query(query) => first(&query.body),
-        SetExpr::SetOperation { left, .. } => first(left),
-        SetExpr::Values(_) => Some((value_column(0), Fit::Good)),
+        SetExpr::Query(query) => first_column_name(&query.body),
+        SetExpr::SetOperation { left, .. } => first_column_name(left),
+        SetExpr::Values(_) => Some((value_column(0), NameStrength::Strong)),
         SetExpr::Select(select) => match select.projection.first()? {
-            SelectItem::UnnamedExpr(expr) => found(expr).map(|(name, _)| (name, Fit::Good)),
-            SelectItem::ExprWithAlias { alias, .. } => Some((fold(alias).text, Fit::Good)),
+            SelectItem::UnnamedExpr(expr) => derive_name(expr).map(|(name, _)| (name, NameStrength::Strong)),
+            SelectItem::ExprWithAlias { alias, .. } => Some((fold(alias).text, NameStrength::Strong)),
             _ => None,
         },
         _ => None,

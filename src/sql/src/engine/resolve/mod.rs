@@ -36,15 +36,15 @@ mod windows;
 mod with;
 
 use crate::cluster::Schema;
-use crate::engine::rewrite::Copies;
+use crate::engine::rewrite::CopyBudget;
 use crate::syntax::parts::quoted;
 use model::{Code, Error, Result};
 use outputs::Naming;
 pub use outputs::Output;
-use scope::{Column, Level, Scope};
+use scope::{Column, QueryLevel, Scope};
 use sqlparser::ast::{Expr, OrderBy, OrderByKind, Query, SetExpr};
 use std::collections::BTreeSet;
-use with::Defined;
+use with::CteDefinition;
 
 /// Resolves the names of a query in place, and returns the columns of its result.
 ///
@@ -55,16 +55,16 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         is_aggregate,
         levels: Vec::new(),
         hidden: Vec::new(),
-        defined: Vec::new(),
+        ctes: Vec::new(),
         operands: 0,
         recursive: BTreeSet::new(),
-        once: 0,
-        functions: 0,
-        mistaken: BTreeSet::new(),
-        copies: Copies::new(),
+        once_count: 0,
+        function_depth: 0,
+        tables_to_rename: BTreeSet::new(),
+        copies: CopyBudget::new(),
     };
-    let outputs = resolver.subquery(query, Naming::Own)?;
-    rename::tables(query, &resolver.mistaken)?;
+    let outputs = resolver.subquery(query, Naming::Original)?;
+    rename::tables(query, &resolver.tables_to_rename)?;
     Ok(outputs)
 }
 
@@ -72,23 +72,23 @@ struct Resolver<'a> {
     schema: &'a dyn Schema,
     is_aggregate: &'a dyn Fn(&str) -> bool,
     /// The visible scopes, from the outermost query inwards.
-    levels: Vec<Level>,
+    levels: Vec<QueryLevel>,
     /// Planned names of the tables before a derived table in its FROM. The derived table cannot see them, but the
     /// planner searches them for names in a LATERAL within it.
     hidden: Vec<String>,
     /// The visible CTEs.
-    defined: Vec<Defined>,
+    ctes: Vec<CteDefinition>,
     /// The number of operands so far in the set operation that is being resolved.
     operands: usize,
     /// Planned names of all recursive CTEs so far. They are unique, so that a plan can be matched with its CTE.
     recursive: BTreeSet<String>,
     /// The number of CTEs and arguments so far that are marked to run once.
-    once: usize,
+    once_count: usize,
     /// The nesting depth in the queries of user-defined functions.
-    functions: usize,
+    function_depth: usize,
     /// Planned names of the tables that the planner would mistake for columns.
-    mistaken: BTreeSet<String>,
-    copies: Copies,
+    tables_to_rename: BTreeSet<String>,
+    copies: CopyBudget,
 }
 
 impl Resolver<'_> {
@@ -101,7 +101,7 @@ impl Resolver<'_> {
     }
 
     fn query(&mut self, query: &mut Query, naming: Naming<'_>) -> Result<Vec<Output>> {
-        let known = self.defined.len();
+        let known = self.ctes.len();
         if let Some(with) = &mut query.with {
             self.with(with)?;
         }
@@ -111,16 +111,16 @@ impl Resolver<'_> {
             body => {
                 let outputs = self.body(body, naming)?;
                 if let Some(order_by) = &mut query.order_by {
-                    self.sort_set(order_by, &outputs)?;
+                    self.resolve_set_order_by(order_by, &outputs)?;
                 }
                 outputs
             }
         };
         self.sort_returned_rows(query, &outputs);
         self.exprs(&mut query.limit_clause)?;
-        self.check_by_row("LIMIT", &query.limit_clause)?;
+        self.check_no_aggregate_or_window("LIMIT", &query.limit_clause)?;
         self.exprs(&mut query.fetch)?;
-        self.defined.truncate(known);
+        self.ctes.truncate(known);
         Ok(outputs)
     }
 
@@ -147,18 +147,18 @@ impl Resolver<'_> {
     }
 
     /// Resolves ORDER BY of a set operation, which may use only the columns of its result.
-    fn sort_set(&mut self, order_by: &mut OrderBy, outputs: &[Output]) -> Result<()> {
+    fn resolve_set_order_by(&mut self, order_by: &mut OrderBy, outputs: &[Output]) -> Result<()> {
         let OrderByKind::Expressions(sorts) = &mut order_by.kind else { return Ok(()) };
         let column =
             |output: &Output| Column { name: output.name.clone(), expr: Expr::Identifier(quoted(&output.planned)) };
         let scope = Scope { columns: outputs.iter().map(column).collect(), ..Scope::default() };
-        let around = std::mem::replace(&mut self.levels, vec![Level::of(scope)]);
+        let around = std::mem::replace(&mut self.levels, vec![QueryLevel::of(scope)]);
         for sort in sorts {
             let expr = &mut sort.expr;
-            select::bare(expr);
+            select::strip_parentheses(expr);
             match select::ordinal(expr) {
                 Some(at) => {
-                    let output = outputs.get(at).ok_or_else(|| select::no_such_place("ORDER BY", at))?;
+                    let output = outputs.get(at).ok_or_else(|| select::no_such_position("ORDER BY", at))?;
                     *expr = Expr::Identifier(quoted(&output.planned));
                 }
                 None => self.exprs(expr).map_err(|error| match error.code {

@@ -7,25 +7,26 @@
 
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::outputs::Output;
-use crate::engine::resolve::scope::{Level, Relation};
-use crate::syntax::call::Contents;
+use crate::engine::resolve::scope::{QueryLevel, Relation};
+use crate::syntax::call::ExprContents;
 use crate::syntax::fold;
-use crate::syntax::parts::{self, alias, alone, column, derived, quoted};
+use crate::syntax::parts::{self, alias, column, derived, quoted, without_joins};
 use sqlparser::ast::{
     Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, ObjectNamePart, OrderByExpr, OrderByKind,
     OrderByOptions, Query, SelectItem, SetExpr, WindowType,
 };
 
 /// A sort column of a query, by its planned name.
-pub type Sort = (String, OrderByOptions);
+pub type SortColumn = (String, OrderByOptions);
 
 /// Aggregates whose result depends on the order of the rows.
-const IN_ORDER: [&str; 6] = ["array_agg", "string_agg", "json_agg", "jsonb_agg", "first_value", "last_value"];
+const ORDER_SENSITIVE_AGGREGATES: [&str; 6] =
+    ["array_agg", "string_agg", "json_agg", "jsonb_agg", "first_value", "last_value"];
 /// Window functions that depend only on the position of a row.
-const BY_PLACE: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
+const POSITIONAL_WINDOW_FUNCTIONS: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
 
 /// Returns the sort columns of a resolved query. Keys that it does not output are added as hidden columns.
-pub fn sorts_of(query: &mut Query) -> Vec<Sort> {
+pub fn sorts_of(query: &mut Query) -> Vec<SortColumn> {
     let Some(OrderByKind::Expressions(sorts)) = query.order_by.as_ref().map(|order_by| &order_by.kind) else {
         return Vec::new();
     };
@@ -65,7 +66,7 @@ impl Resolver<'_> {
     pub fn sort_returned_rows(&self, query: &mut Query, outputs: &[Output]) {
         let (SetExpr::Select(select), Some(_)) = (&*query.body, &query.order_by) else { return };
         let returns_rows = |item: &SelectItem| match item {
-            SelectItem::ExprWithAlias { expr, .. } => Contents::of(expr, self.is_aggregate).returns_rows,
+            SelectItem::ExprWithAlias { expr, .. } => ExprContents::of(expr, self.is_aggregate).returns_rows,
             _ => false,
         };
         if select.distinct.is_some() || !select.projection.iter().any(returns_rows) {
@@ -76,22 +77,25 @@ impl Resolver<'_> {
         if sorts.iter().all(|(name, _)| outputs.iter().any(|output| output.planned == *name)) {
             return;
         }
-        let table = self.planned("__rows", &[]);
+        let table = self.unique_table_name("__rows", &[]);
         let items = outputs.iter().map(|output| SelectItem::UnnamedExpr(column(&table, &output.planned))).collect();
-        let sort =
-            |(name, options): &Sort| OrderByExpr { expr: column(&table, name), options: *options, with_fill: None };
+        let sort = |(name, options): &SortColumn| OrderByExpr {
+            expr: column(&table, name),
+            options: *options,
+            with_fill: None,
+        };
         if let Some(order_by) = &mut query.order_by {
             order_by.kind = OrderByKind::Expressions(sorts.iter().map(sort).collect());
         }
         inner.order_by = None;
-        query.body = parts::select(items, vec![alone(derived(inner, alias(&table), false))], None).body;
+        query.body = parts::select(items, vec![without_joins(derived(inner, alias(&table), false))], None).body;
     }
 }
 
 impl Relation {
     /// Sets the order of the relation's rows.
-    pub fn ordered(mut self, sorts: &[Sort]) -> Self {
-        let sort = |(name, options): &Sort| OrderByExpr {
+    pub fn ordered(mut self, sorts: &[SortColumn]) -> Self {
+        let sort = |(name, options): &SortColumn| OrderByExpr {
             expr: column(&self.planned, name),
             options: *options,
             with_fill: None,
@@ -101,7 +105,7 @@ impl Relation {
     }
 }
 
-impl Level {
+impl QueryLevel {
     /// Returns the order of the rows of its FROM. There is one only if FROM has a single relation.
     pub fn sorts(&self) -> &[OrderByExpr] {
         match &self.scopes[..] {
@@ -115,7 +119,7 @@ impl Level {
 }
 
 /// Gives an order-sensitive aggregate or window function this order, unless it specifies its own.
-pub fn read_in_order(function: &mut Function, sorts: &[OrderByExpr]) {
+pub fn inherit_order(function: &mut Function, sorts: &[OrderByExpr]) {
     let Some(name) = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text) else {
         return;
     };
@@ -123,14 +127,14 @@ pub fn read_in_order(function: &mut Function, sorts: &[OrderByExpr]) {
         return;
     }
     match (&mut function.over, &mut function.args) {
-        (None, FunctionArguments::List(list)) if IN_ORDER.contains(&name.as_str()) => {
+        (None, FunctionArguments::List(list)) if ORDER_SENSITIVE_AGGREGATES.contains(&name.as_str()) => {
             let is_plain = list.duplicate_treatment.is_none() && function.within_group.is_empty();
             let is_ordered = list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
             if is_plain && !is_ordered {
                 list.clauses.push(FunctionArgumentClause::OrderBy(sorts.to_vec()));
             }
         }
-        (Some(WindowType::WindowSpec(window)), _) if BY_PLACE.contains(&name.as_str()) => {
+        (Some(WindowType::WindowSpec(window)), _) if POSITIONAL_WINDOW_FUNCTIONS.contains(&name.as_str()) => {
             let is_open = window.order_by.is_empty() && window.partition_by.is_empty() && window.window_name.is_none();
             if is_open {
                 window.order_by = sorts.to_vec();

@@ -1,6 +1,6 @@
 //! The columns of a result: the names that users see, and the unique names that the planner uses.
 
-use crate::engine::resolve::scope::{Column, Level, unused_from};
+use crate::engine::resolve::scope::{Column, QueryLevel, unused_name_from};
 use crate::syntax::parts::quoted;
 use sqlparser::ast::{Expr, SelectItem, Values};
 use std::collections::{HashMap, HashSet};
@@ -25,30 +25,30 @@ impl Output {
 #[derive(Clone, Copy, Debug)]
 pub enum Naming<'n> {
     /// The user's names, made unique where necessary.
-    Own,
+    Original,
     /// Names that no other operand of a set operation has, because the planner joins the operands by name.
     Operand(usize),
     /// The name of the only column.
-    Given(&'n str),
+    Fixed(&'n str),
 }
 
 impl Naming<'_> {
     /// Names the columns of a query with this FROM. A name that `is_taken` is used only for the source column of that
     /// name.
-    pub fn apply(self, columns: &[Column], from: &Level, is_taken: impl Fn(&str) -> bool) -> Vec<Output> {
+    pub fn apply(self, columns: &[Column], from: &QueryLevel, is_taken: impl Fn(&str) -> bool) -> Vec<Output> {
         let mut outputs: Vec<Output> = Vec::with_capacity(columns.len());
         let (mut planned, mut numbers) = (HashSet::new(), HashMap::new());
         for column in columns {
-            let is_plain = matches!(self, Naming::Own) && from.inner_name(&column.expr) == Some(&column.name);
+            let is_plain = matches!(self, Naming::Original) && from.inner_name(&column.expr) == Some(&column.name);
             let wanted = match self {
-                Naming::Own => column.name.clone(),
+                Naming::Original => column.name.clone(),
                 Naming::Operand(number) => format!("__{number}_{}", column.name),
-                Naming::Given(name) => name.to_owned(),
+                Naming::Fixed(name) => name.to_owned(),
             };
             // The suffix counter is kept per name, since there may be thousands of equal names.
             let number = numbers.entry(wanted.clone()).or_insert(1);
             let is_known = |name: &str| planned.contains(name) || (!is_plain && is_taken(name));
-            let name = unused_from(&wanted, number, is_known);
+            let name = unused_name_from(&wanted, number, is_known);
             planned.insert(name.clone());
             outputs.push(Output { name: column.name.clone(), planned: name });
         }
@@ -56,7 +56,7 @@ impl Naming<'_> {
     }
 }
 
-impl Level {
+impl QueryLevel {
     /// Returns the planner's name of a column of this level's tables. None for an outer column, which always needs an
     /// alias.
     fn inner_name<'e>(&self, expr: &'e Expr) -> Option<&'e String> {
@@ -66,13 +66,13 @@ impl Level {
     }
 
     /// Whether a column is output under its input name.
-    pub fn passes_on(&self, expr: &Expr, output: &Output) -> bool {
+    pub fn keeps_name(&self, expr: &Expr, output: &Output) -> bool {
         self.inner_name(expr) == Some(&output.planned)
     }
 
     /// Builds the select list item for a column.
     pub fn item(&self, expr: Expr, output: &Output) -> SelectItem {
-        match self.passes_on(&expr, output) {
+        match self.keeps_name(&expr, output) {
             true => SelectItem::UnnamedExpr(expr),
             false => SelectItem::ExprWithAlias { expr, alias: quoted(&output.planned) },
         }

@@ -15,7 +15,7 @@ struct Calls<'a> {
     has_window: bool,
 }
 
-impl walk::Read for Calls<'_> {
+impl walk::ReadingVisitor for Calls<'_> {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
         self.depth += 1;
         Ok(())
@@ -53,7 +53,7 @@ impl Resolver<'_> {
     }
 
     /// Errors: `InvalidStatement` for a window function or an aggregate in this clause.
-    pub fn check_by_row(&self, name: &str, clause: &impl walk::Tree) -> Result<()> {
+    pub fn check_no_aggregate_or_window(&self, name: &str, clause: &impl walk::Tree) -> Result<()> {
         self.check_no_window(name, clause)?;
         if !self.calls(clause)?.has_aggregate {
             return Ok(());

@@ -9,16 +9,16 @@ use std::collections::BTreeSet;
 
 /// Renames these tables wherever a resolved query references them.
 pub fn tables(query: &mut Query, names: &BTreeSet<String>) -> Result<()> {
-    if names.is_empty() { Ok(()) } else { walk::change(query, &mut Renamed(names)) }
+    if names.is_empty() { Ok(()) } else { walk::change(query, &mut TableRenamer(names)) }
 }
 
-struct Renamed<'a>(&'a BTreeSet<String>);
+struct TableRenamer<'a>(&'a BTreeSet<String>);
 
-fn other(name: &str) -> String {
+fn new_table_name(name: &str) -> String {
     format!("{name}__table")
 }
 
-impl walk::Change for Renamed<'_> {
+impl walk::RewritingVisitor for TableRenamer<'_> {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let Some(name) = planned_name(factor).filter(|name| self.0.contains(name)) else { return Ok(()) };
         match factor {
@@ -27,7 +27,7 @@ impl walk::Change for Renamed<'_> {
             | TableFactor::Function { alias: table_alias, .. }
             | TableFactor::UNNEST { alias: table_alias, .. } => {
                 let table_alias = table_alias.get_or_insert_with(|| alias(&name));
-                table_alias.name = quoted(&other(&name));
+                table_alias.name = quoted(&new_table_name(&name));
             }
             _ => {}
         }
@@ -38,7 +38,7 @@ impl walk::Change for Renamed<'_> {
         if let Expr::CompoundIdentifier(parts) = expr
             && let Some(table) = parts.first_mut().filter(|table| self.0.contains(&table.value))
         {
-            *table = quoted(&other(&table.value));
+            *table = quoted(&new_table_name(&table.value));
         }
         Ok(())
     }

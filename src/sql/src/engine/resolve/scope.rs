@@ -54,7 +54,7 @@ impl Scope {
     /// Combines two scopes.
     ///
     /// Errors: `InvalidStatement` if two tables have the same name.
-    pub fn beside(mut self, other: Scope) -> Result<Self> {
+    pub fn merge(mut self, other: Scope) -> Result<Self> {
         self.columns.extend(other.columns);
         for relation in other.relations {
             if relation.name.is_some() && self.relations.iter().any(|known| known.name == relation.name) {
@@ -70,24 +70,24 @@ impl Scope {
     /// Returns the column with this name, if any.
     ///
     /// Errors: `InvalidStatement` for an ambiguous name.
-    pub fn only(&self, name: &str) -> Result<Option<&Column>> {
-        only(self.columns.iter(), name)
+    pub fn unique_column(&self, name: &str) -> Result<Option<&Column>> {
+        find_unique(self.columns.iter(), name)
     }
 }
 
 /// The names that one query level adds to those of the enclosing queries.
 #[derive(Debug, Default)]
-pub struct Level {
+pub struct QueryLevel {
     /// The scope of its FROM; inside LATERAL, the earlier items of that FROM.
     pub scopes: Vec<Scope>,
     /// Its result columns, which some clauses may reference if no table has the name.
     pub outputs: Vec<Column>,
-    pub shows_outputs: bool,
+    pub outputs_visible: bool,
     /// The positions of those outputs that are keys of its GROUP BY.
     pub keys: Vec<usize>,
 }
 
-impl Level {
+impl QueryLevel {
     pub fn of(scope: Scope) -> Self {
         Self { scopes: vec![scope], ..Self::default() }
     }
@@ -98,7 +98,7 @@ impl Level {
 
     /// Errors: `InvalidStatement` for an ambiguous name.
     pub fn column(&self, name: &str) -> Result<Option<&Column>> {
-        only(self.scopes.iter().flat_map(|scope| &scope.columns), name)
+        find_unique(self.scopes.iter().flat_map(|scope| &scope.columns), name)
     }
 
     /// Returns a column of the table named `table`; None if there is no such table.
@@ -106,12 +106,12 @@ impl Level {
     /// Errors: `NoSuchColumn`; `InvalidStatement` for an ambiguous name.
     pub fn column_of(&self, table: &str, name: &str) -> Result<Option<&Column>> {
         let Some(relation) = self.relation(table)? else { return Ok(None) };
-        match only(relation.columns.iter(), name)? {
+        match find_unique(relation.columns.iter(), name)? {
             Some(column) => Ok(Some(column)),
             None => {
                 let message = format!("column \"{name}\" does not exist in \"{table}\"");
                 let error = Error::new(Code::NoSuchColumn, message);
-                Err(with_nearest(error, name, relation.columns.iter().map(|column| column.name.as_str())))
+                Err(with_name_hint(error, name, relation.columns.iter().map(|column| column.name.as_str())))
             }
         }
     }
@@ -129,7 +129,7 @@ impl Level {
     }
 
     /// Whether the planner would mistake the name of an outer table for a column of this level.
-    pub fn has_column_called(&self, table: &str) -> bool {
+    pub fn has_column_named(&self, table: &str) -> bool {
         let planned = |column: &Column| match &column.expr {
             Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|part| part.value == table),
             _ => false,
@@ -139,7 +139,7 @@ impl Level {
     }
 }
 
-fn only<'c>(columns: impl Iterator<Item = &'c Column>, name: &str) -> Result<Option<&'c Column>> {
+fn find_unique<'c>(columns: impl Iterator<Item = &'c Column>, name: &str) -> Result<Option<&'c Column>> {
     let mut found = columns.filter(|column| column.name == name);
     let first = found.next();
     match found.next() {
@@ -165,7 +165,7 @@ pub fn ambiguous(name: &str, of_one_table: bool) -> Error {
 }
 
 /// Adds the most similar known name to the error as a hint.
-pub fn with_nearest<'n>(error: Error, name: &str, known: impl IntoIterator<Item = &'n str>) -> Error {
+pub fn with_name_hint<'n>(error: Error, name: &str, known: impl IntoIterator<Item = &'n str>) -> Error {
     match nearest(name, known.into_iter().filter(|known| *known != name)) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
@@ -173,12 +173,12 @@ pub fn with_nearest<'n>(error: Error, name: &str, known: impl IntoIterator<Item 
 }
 
 /// Returns the name, with a numeric suffix if it is taken.
-pub fn unused(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
-    unused_from(name, &mut 1, is_taken)
+pub fn unused_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    unused_name_from(name, &mut 1, is_taken)
 }
 
 /// Returns an unused name, trying suffixes from `number` on and leaving it at the one chosen. 1 means no suffix.
-pub fn unused_from(name: &str, number: &mut usize, is_taken: impl Fn(&str) -> bool) -> String {
+pub fn unused_name_from(name: &str, number: &mut usize, is_taken: impl Fn(&str) -> bool) -> String {
     loop {
         let unused = if *number == 1 { name.to_owned() } else { format!("{name}__{number}") };
         if !is_taken(&unused) {

@@ -1,10 +1,10 @@
 //! Resolves one SELECT: its clauses in the order in which they can reference each other, then the names of its columns.
 
-use crate::engine::resolve::exprs::no_such_row;
-use crate::engine::resolve::from::with_rows;
+use crate::engine::resolve::exprs::no_such_table_in_from;
+use crate::engine::resolve::from::add_row_markers;
 use crate::engine::resolve::labels::label;
 use crate::engine::resolve::outputs::{Naming, Output};
-use crate::engine::resolve::scope::{Column, Level};
+use crate::engine::resolve::scope::{Column, QueryLevel};
 use crate::engine::resolve::{Resolver, groups};
 use crate::engine::rewrite::call;
 use crate::syntax::fold;
@@ -25,7 +25,7 @@ impl Resolver<'_> {
         naming: Naming<'_>,
     ) -> Result<Vec<Output>> {
         let scope = self.from(&mut select.from)?;
-        self.levels.push(Level::of(scope));
+        self.levels.push(QueryLevel::of(scope));
         self.expand_windows(select, order_by.as_deref_mut().and_then(Option::as_mut))?;
         let mut columns = self.columns(std::mem::take(&mut select.projection))?;
         if matches!(select.distinct, Some(Distinct::On(_))) {
@@ -34,10 +34,10 @@ impl Resolver<'_> {
         self.exprs(&mut select.selection)?;
         self.check_no_window("WHERE", &select.selection)?;
         let level = self.levels.last_mut().ok_or_else(|| Error::internal("a query has no scope"))?;
-        (level.outputs, level.shows_outputs) = (columns, true);
+        (level.outputs, level.outputs_visible) = (columns, true);
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
             self.group_keys(keys)?;
-            self.check_by_row("GROUP BY", keys)?;
+            self.check_no_aggregate_or_window("GROUP BY", keys)?;
         }
         self.exprs(&mut select.having)?;
         self.check_no_window("HAVING", &select.having)?;
@@ -63,10 +63,10 @@ impl Resolver<'_> {
             _ => &mut [],
         };
         let level = self.levels.pop().unwrap_or_default();
-        groups::complete(select, sorts, &level, self.is_aggregate)?;
-        groups::make_one(select, &level, self.is_aggregate);
+        groups::add_dependent_keys(select, sorts, &level, self.is_aggregate)?;
+        groups::ensure_single_group(select, &level, self.is_aggregate);
         let outputs = self.named_outputs(select, &level, naming, sorts, &positions)?;
-        level.scopes.iter().for_each(|scope| with_rows(&mut select.from, scope));
+        level.scopes.iter().for_each(|scope| add_row_markers(&mut select.from, scope));
         let items = level.outputs.iter().zip(&outputs);
         select.projection = items.map(|(column, output)| level.item(column.expr.clone(), output)).collect();
         Ok(outputs)
@@ -78,13 +78,13 @@ impl Resolver<'_> {
         for item in items {
             match item {
                 SelectItem::UnnamedExpr(mut expr) => {
-                    bare_column(&mut expr);
+                    strip_column_parentheses(&mut expr);
                     let name = label(&expr);
                     self.exprs(&mut expr)?;
                     columns.push(Column { name, expr });
                 }
                 SelectItem::ExprWithAlias { mut expr, alias } => {
-                    bare_column(&mut expr);
+                    strip_column_parentheses(&mut expr);
                     self.exprs(&mut expr)?;
                     columns.push(Column { name: fold(&alias).text, expr });
                 }
@@ -112,16 +112,16 @@ impl Resolver<'_> {
                 return Ok(relation.columns.clone());
             }
         }
-        Err(no_such_row(table))
+        Err(no_such_table_in_from(table))
     }
 
     /// Resolves a key of ORDER BY. An unqualified name is a result column before a table column, a number is a position
     /// in the result, and an expression equal to a result column is that column. Returns the position; None for a key
     /// that is computed separately.
     fn sort_key(&mut self, key: &mut Expr) -> Result<Option<usize>> {
-        bare(key);
+        strip_parentheses(key);
         if let Some(at) = ordinal(key) {
-            return self.place("ORDER BY", at).map(Some);
+            return self.check_position("ORDER BY", at).map(Some);
         }
         if let (Expr::Identifier(name), Some(level)) = (&*key, self.levels.last())
             && let Some(at) = level.output(&fold(name).text)?
@@ -142,16 +142,16 @@ impl Resolver<'_> {
         is_ordered.then(|| OrderBy { kind: OrderByKind::Expressions(level.sorts().to_vec()), interpolate: None })
     }
 
-    pub fn place(&self, clause: &str, at: usize) -> Result<usize> {
+    pub fn check_position(&self, clause: &str, at: usize) -> Result<usize> {
         let width = self.levels.last().map_or(0, |level| level.outputs.len());
-        if at < width { Ok(at) } else { Err(no_such_place(clause, at)) }
+        if at < width { Ok(at) } else { Err(no_such_position(clause, at)) }
     }
 
     /// Names the columns of the result, and writes them into ORDER BY.
     fn named_outputs(
         &mut self,
         select: &Select,
-        level: &Level,
+        level: &QueryLevel,
         naming: Naming<'_>,
         sorts: &mut [OrderByExpr],
         positions: &[Option<usize>],
@@ -169,7 +169,7 @@ impl Resolver<'_> {
         let outputs = naming.apply(&level.outputs, level, |name| added.0.contains(name));
         for (sort, at) in sorts.iter_mut().zip(positions()).filter_map(|(sort, position)| Some((sort, position?))) {
             let expr = &level.outputs[at].expr;
-            let is_written = level.passes_on(expr, &outputs[at]) || matches!(select.distinct, Some(Distinct::On(_)));
+            let is_written = level.keeps_name(expr, &outputs[at]) || matches!(select.distinct, Some(Distinct::On(_)));
             sort.expr = match is_written {
                 true => {
                     self.copies.take(expr, 1)?;
@@ -185,7 +185,7 @@ impl Resolver<'_> {
 /// Collects the names of the columns that an expression reads.
 struct Columns(HashSet<String>);
 
-impl walk::Read for Columns {
+impl walk::ReadingVisitor for Columns {
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         if let Expr::CompoundIdentifier(parts) = expr {
             self.0.extend(parts.last().map(|column| column.value.clone()));
@@ -195,7 +195,7 @@ impl walk::Read for Columns {
 }
 
 /// Removes the parentheses around a key, which do not change its meaning.
-pub fn bare(key: &mut Expr) {
+pub fn strip_parentheses(key: &mut Expr) {
     while let Expr::Nested(inner) = key {
         *key = std::mem::replace(&mut **inner, Expr::Value(Value::Null.into()));
     }
@@ -203,20 +203,20 @@ pub fn bare(key: &mut Expr) {
 
 /// Wraps a numeric constant, which would be read as a position if it were copied into DISTINCT ON or ORDER BY.
 fn hide_number(expr: &mut Expr) {
-    bare(expr);
+    strip_parentheses(expr);
     if matches!(expr, Expr::Value(ValueWithSpan { value: Value::Number(..), .. })) {
         *expr = call("coalesce", vec![expr.clone()]);
     }
 }
 
 /// Removes the parentheses around a column.
-fn bare_column(expr: &mut Expr) {
+fn strip_column_parentheses(expr: &mut Expr) {
     let mut inner = &*expr;
     while let Expr::Nested(nested) = inner {
         inner = nested;
     }
     if matches!(inner, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
-        bare(expr);
+        strip_parentheses(expr);
     }
 }
 
@@ -226,7 +226,7 @@ pub fn ordinal(key: &Expr) -> Option<usize> {
     digits.to_string().parse::<usize>().ok().map(|number| number.checked_sub(1).unwrap_or(usize::MAX))
 }
 
-pub fn no_such_place(clause: &str, at: usize) -> Error {
+pub fn no_such_position(clause: &str, at: usize) -> Error {
     let message = format!("{clause} {}: the result has no such column", at.wrapping_add(1));
     Error::new(Code::InvalidStatement, message)
 }

@@ -4,7 +4,7 @@
 //! their own windows. It also ignores the name in `OVER (w ORDER BY a)`.
 
 use crate::engine::resolve::Resolver;
-use crate::engine::rewrite::Copies;
+use crate::engine::rewrite::CopyBudget;
 use crate::syntax::fold;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -37,7 +37,7 @@ impl Resolver<'_> {
 
 struct Windows<'a> {
     defined: HashMap<String, WindowSpec>,
-    copies: &'a mut Copies,
+    copies: &'a mut CopyBudget,
     /// The current depth in subqueries.
     depth: usize,
 }
@@ -88,7 +88,7 @@ impl Windows<'_> {
     }
 }
 
-impl walk::Change for Windows<'_> {
+impl walk::RewritingVisitor for Windows<'_> {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
         self.depth += 1;
         Ok(())

@@ -2,10 +2,10 @@
 
 use crate::engine::plan::once;
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::from::renamed;
-use crate::engine::resolve::order::{Sort, sorts_of};
+use crate::engine::resolve::from::apply_alias;
+use crate::engine::resolve::order::{SortColumn, sorts_of};
 use crate::engine::resolve::outputs::{Naming, no_values};
-use crate::engine::resolve::scope::unused;
+use crate::engine::resolve::scope::unused_name;
 use crate::syntax::fold;
 use crate::syntax::parts::{alias, query};
 use model::{Code, Error, Result};
@@ -14,14 +14,14 @@ use std::cell::Cell;
 
 /// A common table expression.
 #[derive(Debug)]
-pub struct Defined {
+pub struct CteDefinition {
     pub name: String,
     /// The planner's name of the CTE. It is unique, since the planner rejects a name that an enclosing query also
     /// defines. A prefix marks a CTE that must run only once.
     pub planned: String,
     /// Pairs of the user's name and the planner's.
     pub columns: Vec<(String, String)>,
-    pub sorts: Vec<Sort>,
+    pub sorts: Vec<SortColumn>,
     /// Whether it is defined after the point that is being resolved.
     is_later: bool,
     is_read: Cell<bool>,
@@ -30,30 +30,30 @@ pub struct Defined {
 impl Resolver<'_> {
     /// Defines the CTEs of a WITH for everything that follows. The caller removes them again.
     pub fn with(&mut self, with: &mut With) -> Result<()> {
-        let first = self.defined.len();
+        let first = self.ctes.len();
         for cte in &with.cte_tables {
             let name = fold(&cte.alias.name).text;
-            if self.defined[first..].iter().any(|defined| defined.name == name) {
+            if self.ctes[first..].iter().any(|defined| defined.name == name) {
                 let message = format!("WITH defines \"{name}\" more than once");
                 return Err(Error::new(Code::InvalidStatement, message));
             }
-            let planned = match once::may_differ(&cte.query)? {
+            let planned = match once::is_nondeterministic(&cte.query)? {
                 true => {
-                    self.once += 1;
-                    format!("{}{}", once::NAME, self.once)
+                    self.once_count += 1;
+                    format!("{}{}", once::NAME_PREFIX, self.once_count)
                 }
-                false => unused(&name, |planned| {
-                    self.defined.iter().any(|defined| defined.planned == planned)
+                false => unused_name(&name, |planned| {
+                    self.ctes.iter().any(|defined| defined.planned == planned)
                         || (with.recursive && self.recursive.contains(planned))
                         // A function's arguments may read a table of this name.
-                        || (self.functions > 0 && self.hidden.iter().any(|hidden| hidden == planned))
+                        || (self.function_depth > 0 && self.hidden.iter().any(|hidden| hidden == planned))
                         || (planned != name && self.schema.table(planned).is_some())
                 }),
             };
             if with.recursive {
                 self.recursive.insert(planned.clone());
             }
-            self.defined.push(Defined {
+            self.ctes.push(CteDefinition {
                 name,
                 planned,
                 columns: Vec::new(),
@@ -68,13 +68,13 @@ impl Resolver<'_> {
                 true => self.recursive(cte, at)?,
                 // Only earlier CTEs are visible from this one.
                 false => {
-                    let later = self.defined.split_off(at);
-                    let outputs = self.subquery(&mut cte.query, Naming::Own)?;
-                    self.defined.extend(later);
-                    renamed(Some(&cte.alias), outputs)?
+                    let later = self.ctes.split_off(at);
+                    let outputs = self.subquery(&mut cte.query, Naming::Original)?;
+                    self.ctes.extend(later);
+                    apply_alias(Some(&cte.alias), outputs)?
                 }
             };
-            let defined = &mut self.defined[at];
+            let defined = &mut self.ctes[at];
             (defined.columns, defined.is_later) = (columns, false);
             defined.sorts = sorts_of(&mut cte.query);
             // When printed, `explicit` puts AS before the name, which WITH does not allow.
@@ -88,23 +88,25 @@ impl Resolver<'_> {
     fn recursive(&mut self, cte: &mut Cte, at: usize) -> Result<Vec<(String, String)>> {
         let Query { with, body, order_by, limit_clause, fetch, .. } = &mut *cte.query;
         let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = &mut **body else {
-            return self.subquery(&mut cte.query, Naming::Own).and_then(|outputs| renamed(Some(&cte.alias), outputs));
+            return self
+                .subquery(&mut cte.query, Naming::Original)
+                .and_then(|outputs| apply_alias(Some(&cte.alias), outputs));
         };
-        let (known, operands) = (self.defined.len(), std::mem::replace(&mut self.operands, 1));
+        let (known, operands) = (self.ctes.len(), std::mem::replace(&mut self.operands, 1));
         if let Some(with) = with {
             self.with(with)?;
         }
-        let outputs = self.body(left, Naming::Own)?;
-        self.defined[at].columns = renamed(Some(&cte.alias), outputs.clone())?;
-        self.defined[at].is_later = false;
+        let outputs = self.body(left, Naming::Original)?;
+        self.ctes[at].columns = apply_alias(Some(&cte.alias), outputs.clone())?;
+        self.ctes[at].is_later = false;
         self.body(right, Naming::Operand(1))?;
         let has_more = with.is_some() || order_by.is_some() || limit_clause.is_some() || fetch.is_some();
         if let Some(order_by) = order_by {
-            self.sort_set(order_by, &outputs)?;
+            self.resolve_set_order_by(order_by, &outputs)?;
         }
         self.operands = operands;
-        self.defined.truncate(known);
-        match (self.defined[at].is_read.get(), has_more) {
+        self.ctes.truncate(known);
+        match (self.ctes[at].is_read.get(), has_more) {
             (true, true) => {
                 let message = "WITH, ORDER BY and LIMIT of a recursive query are not supported";
                 return Err(Error::new(Code::Unsupported, message).with_hint("write them in the query that reads it"));
@@ -116,14 +118,14 @@ impl Resolver<'_> {
                 *cte.query.body = SetExpr::Query(Box::new(whole));
             }
         }
-        Ok(std::mem::take(&mut self.defined[at].columns))
+        Ok(std::mem::take(&mut self.ctes[at].columns))
     }
 
     /// Returns the visible CTE with this name.
     ///
     /// Errors: `Unsupported` for a CTE that is defined later.
-    pub fn defined(&self, name: &str) -> Result<Option<&Defined>> {
-        match self.defined.iter().rev().find(|defined| defined.name == name) {
+    pub fn defined(&self, name: &str) -> Result<Option<&CteDefinition>> {
+        match self.ctes.iter().rev().find(|defined| defined.name == name) {
             Some(defined) if defined.is_later => {
                 let message = format!("\"{name}\" of WITH RECURSIVE cannot be referenced before its definition");
                 Err(Error::new(Code::Unsupported, message).with_hint("define it first"))

@@ -18,7 +18,7 @@ struct Arrays {
     before: Vec<usize>,
 }
 
-impl walk::Change for Arrays {
+impl walk::RewritingVisitor for Arrays {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
         self.names += 1;
         Ok(())

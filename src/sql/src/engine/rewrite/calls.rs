@@ -10,9 +10,9 @@
 //! | `mode() WITHIN GROUP (ORDER BY a)`, `percentile_disc` | a function of `array_agg(a ORDER BY a)`    |
 //! | `json_agg(a)`, `json_object_agg(a, b)`       | the same of the values as JSON                      |
 
-use crate::engine::functions::windowed::name_over;
+use crate::engine::functions::windowed::window_variant_name;
 use crate::engine::functions::{bytes, json_made, listed_values, matches, series, templates};
-use crate::engine::rewrite::{Speller, boolean, call, one, text};
+use crate::engine::rewrite::{QueryRewriter, boolean, call, one, text};
 use crate::syntax::PUBLIC;
 use crate::syntax::fold;
 use crate::syntax::literal;
@@ -48,15 +48,15 @@ const AGGREGATES: [&str; 9] = [
     "jsonb_object_agg",
 ];
 
-pub fn is_aggregate_by_spelling(name: &str) -> bool {
+pub fn is_rewritten_aggregate(name: &str) -> bool {
     AGGREGATES.contains(&name)
 }
 
-impl Speller {
+impl QueryRewriter {
     /// Rewrites a call for the planner. Returns None if the call stays, possibly renamed in place.
     ///
     /// Errors: `InvalidStatement` for clauses that the function does not take.
-    pub fn function_renamed(&self, function: &mut Function) -> Result<Option<Expr>> {
+    pub fn rewrite_call(&self, function: &mut Function) -> Result<Option<Expr>> {
         let [ObjectNamePart::Identifier(ident)] = &function.name.0[..] else { return Ok(None) };
         let name = fold(ident).text;
         // JSON and JSONB are one type, and so are lists and arrays.
@@ -66,7 +66,7 @@ impl Speller {
             None => crate::functions::array_name(&name).unwrap_or(name),
         };
         let plain = arguments(function);
-        if let Some(moment) = moment(&name, rounded(self.now_us, &plain)) {
+        if let Some(moment) = current_time_literal(&name, rounded(self.now_us, &plain)) {
             return Ok(Some(moment));
         }
         let other = match (name.as_str(), &plain[..]) {
@@ -74,7 +74,10 @@ impl Speller {
             ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
             ("age", [from]) => Some(call(
                 "age",
-                vec![moment("current_date", self.now_us).unwrap_or_else(crate::engine::rewrite::null), from.clone()],
+                vec![
+                    current_time_literal("current_date", self.now_us).unwrap_or_else(crate::engine::rewrite::null),
+                    from.clone(),
+                ],
             )),
             ("to_date", [value, template]) if !is_strftime(template) => {
                 Some(call(templates::TO_DATE, vec![value.clone(), template.clone()]))
@@ -85,10 +88,10 @@ impl Speller {
             ("array_lower", [_, _]) => Some(call("least", vec![call("array_length", plain), one()])),
             (series::NAME, [_, _] | [_, _, _]) => Some(call("unnest", vec![call(series::LIST, plain)])),
             ("regexp_matches", [_, _] | [_, _, _]) => Some(call("unnest", vec![call(matches::MATCHES, plain)])),
-            ("mode", []) => Some(call(listed_values::MOST_FREQUENT, vec![in_group(function)?])),
+            ("mode", []) => Some(call(listed_values::MOST_FREQUENT, vec![within_group_values(function)?])),
             ("percentile_disc", [fraction]) => {
                 let fraction = fraction.clone();
-                Some(call(listed_values::AT_FRACTION, vec![in_group(function)?, fraction]))
+                Some(call(listed_values::AT_FRACTION, vec![within_group_values(function)?, fraction]))
             }
             ("json_agg", [value]) => {
                 let value = call(json_made::VALUE, vec![value.clone()]);
@@ -101,7 +104,7 @@ impl Speller {
             _ => None,
         };
         if ["lag", "lead"].contains(&name.as_str()) {
-            agree(function);
+            unify_default_type(function);
         }
         if other.is_none() {
             let renamed =
@@ -113,7 +116,7 @@ impl Speller {
 }
 
 /// Returns the value of a current-time function as a literal, so that it is the same throughout the statement.
-fn moment(name: &str, now_us: i64) -> Option<Expr> {
+fn current_time_literal(name: &str, now_us: i64) -> Option<Expr> {
     let ty = match name {
         "localtime" | "current_time" => {
             let time = model::Value::Time(now_us.rem_euclid(model::temporal::MICROS_PER_DAY));
@@ -139,14 +142,14 @@ fn rounded(now_us: i64, args: &[Expr]) -> i64 {
 
 /// Renames a function. Some aggregates have a separate implementation for windows.
 fn rename(function: &mut Function, name: &str) {
-    let over = function.over.as_ref().and_then(|_| name_over(name));
+    let over = function.over.as_ref().and_then(|_| window_variant_name(name));
     if let [ObjectNamePart::Identifier(ident)] = &mut function.name.0[..] {
         *ident = Ident::new(over.unwrap_or(name));
     }
 }
 
 /// Makes `lag(value, n, default)` return a type that holds a fractional default, by putting both in one CASE.
-fn agree(function: &mut Function) {
+fn unify_default_type(function: &mut Function) {
     let [value, away, default] = &arguments(function)[..] else { return };
     if !matches!(literal::constant(default), Some(Ok(model::Value::Decimal(_)))) {
         return;
@@ -190,7 +193,7 @@ fn array_agg(function: &Function, value: Expr) -> Expr {
 }
 
 /// Builds an aggregate that collects the values of `WITHIN GROUP (ORDER BY value)` in that order.
-fn in_group(function: &Function) -> Result<Expr> {
+fn within_group_values(function: &Function) -> Result<Expr> {
     let [OrderByExpr { expr, .. }] = &function.within_group[..] else {
         let message = format!("{} takes WITHIN GROUP (ORDER BY value)", function.name);
         return Err(Error::new(Code::InvalidStatement, message));

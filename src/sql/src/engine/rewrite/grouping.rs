@@ -13,20 +13,22 @@ const ITEMS_MAX: usize = 50_000;
 type Sets = Vec<Vec<Expr>>;
 
 /// Whether the planner cannot handle this grouping expression.
-pub fn is_composed(expr: &Expr) -> bool {
+pub fn needs_expansion(expr: &Expr) -> bool {
     match expr {
         Expr::Rollup(lists) | Expr::Cube(lists) => {
             let mut seen = HashSet::new();
             lists.iter().any(|list| list.len() > 1 || matches!(&list[..], [Expr::Tuple(_)]) || !seen.insert(list))
         }
-        Expr::GroupingSets(sets) => sets.iter().any(|set| matches!(&set[..], [only] if within(only).is_some())),
+        Expr::GroupingSets(sets) => {
+            sets.iter().any(|set| matches!(&set[..], [only] if nested_rollup_or_cube(only).is_some()))
+        }
         _ => false,
     }
 }
 
 /// Errors: `LimitExceeded`.
-pub fn as_sets(expr: &mut Expr) -> Result<()> {
-    let mut left = Left { sets: SETS_MAX, items: ITEMS_MAX };
+pub fn expand_to_sets(expr: &mut Expr) -> Result<()> {
+    let mut left = SetBudget { sets: SETS_MAX, items: ITEMS_MAX };
     let sets = match expr {
         Expr::Rollup(lists) => rollup(&lists.drain(..).map(flat).collect::<Vec<_>>(), &mut left)?,
         Expr::Cube(lists) => cube(&lists.drain(..).map(flat).collect::<Vec<_>>(), &mut left)?,
@@ -34,40 +36,40 @@ pub fn as_sets(expr: &mut Expr) -> Result<()> {
             let mut all = Sets::new();
             for set in sets.drain(..) {
                 match &set[..] {
-                    [only] => match within(only) {
+                    [only] => match nested_rollup_or_cube(only) {
                         Some((Kind::Rollup, lists)) => all.extend(rollup(&lists, &mut left)?),
                         Some((Kind::Cube, lists)) => all.extend(cube(&lists, &mut left)?),
-                        None => all.push(left.kept(set)?),
+                        None => all.push(left.take_set(set)?),
                     },
-                    _ => all.push(left.kept(set)?),
+                    _ => all.push(left.take_set(set)?),
                 }
             }
             all
         }
         _ => return Ok(()),
     };
-    *expr = Expr::GroupingSets(sets.into_iter().map(once_each).collect());
+    *expr = Expr::GroupingSets(sets.into_iter().map(without_duplicates).collect());
     Ok(())
 }
 
 /// Removes repeated expressions from a set.
-fn once_each(mut set: Vec<Expr>) -> Vec<Expr> {
+fn without_duplicates(mut set: Vec<Expr>) -> Vec<Expr> {
     let mut seen = HashSet::new();
     set.retain(|item| seen.insert(item.clone()));
     set
 }
 
 /// The remaining number of sets and expressions that may be generated.
-struct Left {
+struct SetBudget {
     sets: usize,
     items: usize,
 }
 
-impl Left {
+impl SetBudget {
     fn take(&mut self, sets: usize, items: usize) -> Result<()> {
         match (self.sets.checked_sub(sets), self.items.checked_sub(items)) {
             (Some(sets), Some(items)) => {
-                *self = Left { sets, items };
+                *self = SetBudget { sets, items };
                 Ok(())
             }
             _ => {
@@ -78,7 +80,7 @@ impl Left {
         }
     }
 
-    fn kept(&mut self, set: Vec<Expr>) -> Result<Vec<Expr>> {
+    fn take_set(&mut self, set: Vec<Expr>) -> Result<Vec<Expr>> {
         self.take(1, set.len())?;
         Ok(set)
     }
@@ -90,7 +92,7 @@ enum Kind {
 }
 
 /// Recognises a ROLLUP or CUBE inside GROUPING SETS, which the parser reads as a function call.
-fn within(expr: &Expr) -> Option<(Kind, Sets)> {
+fn nested_rollup_or_cube(expr: &Expr) -> Option<(Kind, Sets)> {
     let Expr::Function(function) = expr else { return None };
     let kind = match function.name.to_string().to_lowercase().as_str() {
         "rollup" => Kind::Rollup,
@@ -115,14 +117,14 @@ fn flat(list: Vec<Expr>) -> Vec<Expr> {
 }
 
 /// Returns the sets of a ROLLUP: all lists, then all but the last, and so on.
-fn rollup(lists: &[Vec<Expr>], left: &mut Left) -> Result<Sets> {
+fn rollup(lists: &[Vec<Expr>], left: &mut SetBudget) -> Result<Sets> {
     let items = lists.iter().rev().enumerate().map(|(times, list)| (times + 1).saturating_mul(list.len()));
     left.take(lists.len() + 1, items.fold(0, usize::saturating_add))?;
     Ok((0..=lists.len()).rev().map(|count| lists[..count].concat()).collect())
 }
 
 /// Returns the sets of a CUBE: every subset of the lists.
-fn cube(lists: &[Vec<Expr>], left: &mut Left) -> Result<Sets> {
+fn cube(lists: &[Vec<Expr>], left: &mut SetBudget) -> Result<Sets> {
     let choices = u32::try_from(lists.len()).ok().and_then(|count| 1_usize.checked_shl(count)).unwrap_or(usize::MAX);
     let items: usize = lists.iter().map(Vec::len).sum();
     left.take(choices, (choices / 2).saturating_mul(items))?;

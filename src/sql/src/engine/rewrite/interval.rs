@@ -1,6 +1,6 @@
 //! Normalizes interval literals to a form that the planner reads correctly.
 
-use crate::engine::functions::intervals::{Unit, parse};
+use crate::engine::functions::intervals::{IntervalUnitName, parse};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
 use model::temporal::MICROS_PER_SECOND;
 use model::{Code, Error, Result};
@@ -13,13 +13,13 @@ const MICRO_DIGITS: u32 = 6;
 /// `INTERVAL '1-2' YEAR TO MONTH` becomes `INTERVAL '14 months 0 days 0.000000 seconds'`, and so on.
 ///
 /// Errors: `WrongType` for a string that is not an interval.
-pub fn respell(interval: &mut Interval) -> Result<()> {
+pub fn normalize(interval: &mut Interval) -> Result<()> {
     let Expr::Value(value) = &mut *interval.value else { return Ok(()) };
     let Value::SingleQuotedString(text) = &mut value.value else { return Ok(()) };
     let last = interval.last_field.as_ref().or(interval.leading_field.as_ref());
     let unit = match last {
-        None => Unit::Second,
-        Some(field) => Unit::named(&field.to_string()).ok_or_else(|| {
+        None => IntervalUnitName::Second,
+        Some(field) => IntervalUnitName::from_name(&field.to_string()).ok_or_else(|| {
             let message = format!("INTERVAL has no field {field}");
             Error::new(Code::WrongType, message).with_hint("write the unit in the text: INTERVAL '3 months'")
         })?,
@@ -41,9 +41,9 @@ pub fn respell(interval: &mut Interval) -> Result<()> {
         value.nanoseconds = rounded(value.nanoseconds, NANOS_PER_MICRO * 10_i64.pow(MICRO_DIGITS - digits));
     }
     if last.is_some() {
-        value = cut(value, unit);
+        value = truncate(value, unit);
     }
-    *text = spelled(value);
+    *text = to_literal_text(value);
     (interval.leading_field, interval.last_field) = (None, None);
     Ok(())
 }
@@ -55,20 +55,20 @@ fn rounded(value: i64, unit: i64) -> i64 {
 }
 
 /// Drops the parts that are smaller than the literal's last field.
-fn cut(value: IntervalMonthDayNano, unit: Unit) -> IntervalMonthDayNano {
+fn truncate(value: IntervalMonthDayNano, unit: IntervalUnitName) -> IntervalMonthDayNano {
     let nanos_of =
         |seconds: i64| value.nanoseconds - value.nanoseconds % (seconds * MICROS_PER_SECOND * NANOS_PER_MICRO);
     match unit {
-        Unit::Year => IntervalMonthDayNano::new(value.months - value.months % 12, 0, 0),
-        Unit::Month => IntervalMonthDayNano::new(value.months, 0, 0),
-        Unit::Day => IntervalMonthDayNano::new(value.months, value.days, 0),
-        Unit::Hour => IntervalMonthDayNano::new(value.months, value.days, nanos_of(3_600)),
-        Unit::Minute => IntervalMonthDayNano::new(value.months, value.days, nanos_of(60)),
+        IntervalUnitName::Year => IntervalMonthDayNano::new(value.months - value.months % 12, 0, 0),
+        IntervalUnitName::Month => IntervalMonthDayNano::new(value.months, 0, 0),
+        IntervalUnitName::Day => IntervalMonthDayNano::new(value.months, value.days, 0),
+        IntervalUnitName::Hour => IntervalMonthDayNano::new(value.months, value.days, nanos_of(3_600)),
+        IntervalUnitName::Minute => IntervalMonthDayNano::new(value.months, value.days, nanos_of(60)),
         _ => value,
     }
 }
 
-fn spelled(value: IntervalMonthDayNano) -> String {
+fn to_literal_text(value: IntervalMonthDayNano) -> String {
     let micros = value.nanoseconds / NANOS_PER_MICRO;
     let (sign, whole) = (if micros < 0 { "-" } else { "" }, micros.unsigned_abs());
     let second = MICROS_PER_SECOND.unsigned_abs();
@@ -84,7 +84,7 @@ mod tests {
     fn respelled(text: &str) -> String {
         let mut expr = Parser::new(&PicodataDialect).try_with_sql(text).unwrap().parse_expr().unwrap();
         let Expr::Interval(interval) = &mut expr else { panic!("{expr}") };
-        respell(interval).map_or_else(|error| error.message, |()| interval.to_string())
+        normalize(interval).map_or_else(|error| error.message, |()| interval.to_string())
     }
 
     #[test]

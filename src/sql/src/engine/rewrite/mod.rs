@@ -31,10 +31,10 @@ mod typed;
 pub mod volatile;
 
 use crate::syntax::{fold, parts};
-pub use calls::is_aggregate_by_spelling;
+pub use calls::is_rewritten_aggregate;
 use generics::walk;
 use model::{Code, Error, Result};
-pub use rows::Copies;
+pub use rows::CopyBudget;
 use sqlparser::ast::{
     self, BinaryOperator, Expr, Fetch, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
     Ident, LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, Value,
@@ -45,36 +45,39 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Rewrites a query in place.
 ///
 /// Errors: `Unsupported` for SQL that cannot be rewritten, `InvalidStatement` for rows of different lengths.
-pub fn respell(query: &mut Query) -> Result<()> {
+pub fn rewrite_query(query: &mut Query) -> Result<()> {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
-    walk::change(query, &mut Speller { names: 0, now_us, copies: Copies::new(), first_casts: HashMap::new() })?;
+    walk::change(
+        query,
+        &mut QueryRewriter { name_count: 0, now_us, copies: CopyBudget::new(), first_casts: HashMap::new() },
+    )?;
     arrays::as_calls(query)
 }
 
-struct Speller {
+struct QueryRewriter {
     /// The number of names generated so far.
-    names: usize,
+    name_count: usize,
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
-    copies: Copies,
+    copies: CopyBudget,
     /// The type that each literal was first cast to.
     first_casts: HashMap<String, String>,
 }
 
-impl walk::Change for Speller {
+impl walk::RewritingVisitor for QueryRewriter {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         if let Some(fetch) = query.fetch.take() {
             query.limit_clause = Some(limit_of(fetch, query.limit_clause.take())?);
         }
-        typed::agree(&mut query.body);
+        typed::unify_values_types(&mut query.body);
         let defined = query.with.iter_mut().flat_map(|with| &mut with.cte_tables);
         defined.for_each(|cte| hide_groups(&mut cte.query));
         Ok(())
     }
 
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
-        lateral::chained(&mut select.from);
+        lateral::merge_join_chain(&mut select.from);
         if let ast::GroupByExpr::Expressions(groups, _) = &mut select.group_by {
             let is_grouped = !groups.is_empty();
             // `(a, b)` are two keys, and `()` is none.
@@ -115,8 +118,8 @@ impl walk::Change for Speller {
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        newlines::included(expr);
-        if let Some(other) = typed::respelled(expr) {
+        newlines::let_dot_match_newline(expr);
+        if let Some(other) = typed::rewrite_expr(expr) {
             *expr = other;
         } else if let Some(other) = self.expression(expr)? {
             *expr = other;
@@ -126,12 +129,12 @@ impl walk::Change for Speller {
     }
 }
 
-impl Speller {
+impl QueryRewriter {
     fn expression(&mut self, expr: &mut Expr) -> Result<Option<Expr>> {
         Ok(match expr {
-            Expr::Like { any: true, .. } | Expr::ILike { any: true, .. } => self.like_several(expr)?,
+            Expr::Like { any: true, .. } | Expr::ILike { any: true, .. } => self.expand_like_list(expr)?,
             Expr::Like { pattern, .. } | Expr::ILike { pattern, .. } if all_of(pattern).is_some() => {
-                self.like_several(expr)?
+                self.expand_like_list(expr)?
             }
             Expr::Like { pattern, escape_char, .. } | Expr::ILike { pattern, escape_char, .. } => {
                 if let Some(escape) = escape_char.take() {
@@ -143,30 +146,30 @@ impl Speller {
             Expr::Substring { substring_from: Some(from), substring_for: Some(_), .. } if is_text_literal(from) => {
                 return Err(Error::new(Code::Unsupported, "SUBSTRING(text FROM pattern FOR escape) is not supported"));
             }
-            Expr::AnyOp { left, compare_op, right, .. } => match listed(right) {
+            Expr::AnyOp { left, compare_op, right, .. } => match array_items(right) {
                 Some(list) => {
                     self.copies.take(&**left, list.len())?;
                     let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
-                    Some(joined(list.iter().map(compare), BinaryOperator::Or, false))
+                    Some(chain_conditions(list.iter().map(compare), BinaryOperator::Or, false))
                 }
                 None => self.row_of_any(left, compare_op, right)?,
             },
-            Expr::AllOp { left, compare_op, right } => match listed(right) {
+            Expr::AllOp { left, compare_op, right } => match array_items(right) {
                 Some(list) => {
                     self.copies.take(&**left, list.len())?;
                     let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
-                    Some(joined(list.iter().map(compare), BinaryOperator::And, true))
+                    Some(chain_conditions(list.iter().map(compare), BinaryOperator::And, true))
                 }
                 None => self.row_of_all(left, compare_op, right)?,
             },
-            Expr::BinaryOp { op, .. } if is_unknown(op) => {
+            Expr::BinaryOp { op, .. } if is_unsupported_operator(op) => {
                 return Err(Error::new(Code::Unsupported, format!("operator {op} is not supported")));
             }
             Expr::BinaryOp { left, op, right } => self.rows_of_comparison(left, op, right)?,
             Expr::InList { expr: row, list, negated } => rows::in_list(row, list, *negated, &mut self.copies)?,
             Expr::InSubquery { expr: row, subquery, negated } => self.row_in_subquery(row, subquery, *negated)?,
-            Expr::IsNull(row) => rows::each(row, Expr::IsNull),
-            Expr::IsNotNull(row) => rows::each(row, Expr::IsNotNull),
+            Expr::IsNull(row) => rows::test_each_value(row, Expr::IsNull),
+            Expr::IsNotNull(row) => rows::test_each_value(row, Expr::IsNotNull),
             Expr::SimilarTo { negated, expr, pattern, escape_char } => {
                 let escape = escape_char.take().map_or_else(|| text("\\"), Expr::Value);
                 let pattern = call("similar_pattern", vec![pattern.as_ref().clone(), escape]);
@@ -180,26 +183,26 @@ impl Speller {
                 _ => None,
             },
             Expr::Interval(interval) => {
-                interval::respell(interval)?;
+                interval::normalize(interval)?;
                 None
             }
             Expr::Collate { expr: inner, collation } => {
                 let collation = collation.to_string();
-                if !BY_BYTES.contains(&collation.trim_matches('"').to_lowercase().as_str()) {
+                if !BYTEWISE_COLLATIONS.contains(&collation.trim_matches('"').to_lowercase().as_str()) {
                     let error = Error::new(Code::Unsupported, format!("collation {collation} is not supported"));
                     return Err(error.with_hint("strings are ordered by their bytes, as in collation \"C\""));
                 }
                 Some(inner.as_ref().clone())
             }
-            Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_) if grouping::is_composed(expr) => {
-                grouping::as_sets(expr)?;
+            Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_) if grouping::needs_expansion(expr) => {
+                grouping::expand_to_sets(expr)?;
                 None
             }
             Expr::GroupingSets(sets) if sets.len() > 1 && sets.iter().all(Vec::is_empty) => {
                 let message = "GROUPING SETS with only empty sets are not supported";
                 return Err(Error::new(Code::Unsupported, message));
             }
-            Expr::Function(function) => self.function_renamed(function)?,
+            Expr::Function(function) => self.rewrite_call(function)?,
             Expr::Cast { .. } | Expr::TypedString(_) => self.cast_named(expr),
             Expr::Nested(inner) if is_arithmetic(inner) => {
                 let parentheses = text("()");
@@ -210,7 +213,7 @@ impl Speller {
     }
 }
 
-impl Speller {
+impl QueryRewriter {
     /// Gives a CAST a distinct name, since the planner names it after its operand. A literal is not wrapped for the
     /// first type that it is cast to, so that the planner sees a constant where it requires one.
     fn cast_named(&mut self, cast: &Expr) -> Option<Expr> {
@@ -228,7 +231,7 @@ impl Speller {
 }
 
 /// Whether the parser accepts the operator but DataFusion does not implement it.
-fn is_unknown(op: &BinaryOperator) -> bool {
+fn is_unsupported_operator(op: &BinaryOperator) -> bool {
     use BinaryOperator as O;
     matches!(op, O::AtAt | O::AtQuestion | O::HashMinus | O::PGStartsWith | O::Spaceship | O::PGCustomBinaryOperator(_))
 }
@@ -236,9 +239,9 @@ fn is_unknown(op: &BinaryOperator) -> bool {
 /// The maximum digits of a decimal. DataFusion supports longer ones, but results cannot hold them.
 const EXACT_DIGITS_MAX: usize = 38;
 
-impl Speller {
+impl QueryRewriter {
     /// Expands `a LIKE ANY (ARRAY[p, q])` with OR, and `a LIKE ALL (...)` with AND. The parser reads ALL as a function.
-    fn like_several(&mut self, expr: &Expr) -> Result<Option<Expr>> {
+    fn expand_like_list(&mut self, expr: &Expr) -> Result<Option<Expr>> {
         let (Expr::Like { any, expr: value, pattern, .. } | Expr::ILike { any, expr: value, pattern, .. }) = expr
         else {
             return Ok(None);
@@ -247,7 +250,7 @@ impl Speller {
         if !any && all.is_none() {
             return Ok(None);
         }
-        let Some(patterns) = listed(all.unwrap_or(pattern)) else {
+        let Some(patterns) = array_items(all.unwrap_or(pattern)) else {
             let message = "LIKE ANY and LIKE ALL are supported only with ARRAY[pattern, ...]";
             return Err(Error::new(Code::Unsupported, message));
         };
@@ -263,7 +266,7 @@ impl Speller {
             each.push(other.unwrap_or(like));
         }
         let op = if all.is_some() { BinaryOperator::And } else { BinaryOperator::Or };
-        Ok(Some(joined(each.into_iter(), op, all.is_some())))
+        Ok(Some(chain_conditions(each.into_iter(), op, all.is_some())))
     }
 }
 
@@ -277,7 +280,7 @@ fn all_of(expr: &Expr) -> Option<&Expr> {
 }
 
 /// The collations that order strings by their bytes.
-const BY_BYTES: [&str; 4] = ["c", "posix", "ucs_basic", "default"];
+const BYTEWISE_COLLATIONS: [&str; 4] = ["c", "posix", "ucs_basic", "default"];
 
 /// Whether parentheses around the expression can matter. The planner gives `a - (b - c)` and `a - b - c` the same name.
 fn is_arithmetic(expr: &Expr) -> bool {
@@ -310,7 +313,7 @@ fn negated_if(negated: bool, expr: Expr) -> Expr {
 }
 
 /// Chains the conditions with `op`; returns `empty` if there are none.
-fn joined(conditions: impl Iterator<Item = Expr>, op: BinaryOperator, empty: bool) -> Expr {
+fn chain_conditions(conditions: impl Iterator<Item = Expr>, op: BinaryOperator, empty: bool) -> Expr {
     let chain = conditions.map(|condition| Expr::Nested(Box::new(condition)));
     let joined = chain.reduce(|left, right| binary(left, op.clone(), right));
     Expr::Nested(Box::new(joined.unwrap_or_else(|| boolean(empty))))
@@ -383,7 +386,7 @@ fn hide_groups(query: &mut Query) {
     let mut items: Vec<_> = select.projection.iter().filter_map(outside).map(SelectItem::UnnamedExpr).collect();
     items.iter_mut().for_each(hide_column);
     let inner = parts::derived(query.clone(), parts::alias(GROUPED), false);
-    *query = parts::select(items, vec![parts::alone(inner)], None);
+    *query = parts::select(items, vec![parts::without_joins(inner)], None);
 }
 
 /// Wraps `row_number`, which the planner takes for a unique key, with the effect that `hide_column` describes.
@@ -413,9 +416,9 @@ fn hide_column(item: &mut SelectItem) {
 }
 
 /// Returns the items of an `ARRAY[...]` constructor.
-fn listed(expr: &Expr) -> Option<&[Expr]> {
+fn array_items(expr: &Expr) -> Option<&[Expr]> {
     match expr {
-        Expr::Nested(inner) => listed(inner),
+        Expr::Nested(inner) => array_items(inner),
         Expr::Array(array) => Some(&array.elem),
         _ => None,
     }

@@ -5,12 +5,12 @@ use sqlparser::ast::{
     BinaryOperator as B, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Value,
 };
 
-const ANY: &str = "(?s)";
+const DOT_ALL_FLAG: &str = "(?s)";
 /// The DataFusion function whose second argument is a pattern.
 const FUNCTION: &str = "regexp_like";
 
 /// Prefixes the pattern of a regular expression operator or function with `(?s)`.
-pub fn included(expr: &mut Expr) {
+pub fn let_dot_match_newline(expr: &mut Expr) {
     let pattern = match expr {
         Expr::BinaryOp {
             op: B::PGRegexMatch | B::PGRegexIMatch | B::PGRegexNotMatch | B::PGRegexNotIMatch,
@@ -36,10 +36,10 @@ pub fn included(expr: &mut Expr) {
     {
         // A pattern without a dot is unaffected, and DataFusion has fast paths for simple patterns.
         if written.contains('.') {
-            written.insert_str(0, ANY);
+            written.insert_str(0, DOT_ALL_FLAG);
         }
         return;
     }
     let inner = std::mem::replace(pattern, text(""));
-    *pattern = Expr::Nested(Box::new(binary(text(ANY), B::StringConcat, Expr::Nested(Box::new(inner)))));
+    *pattern = Expr::Nested(Box::new(binary(text(DOT_ALL_FLAG), B::StringConcat, Expr::Nested(Box::new(inner)))));
 }

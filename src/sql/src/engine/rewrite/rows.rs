@@ -2,7 +2,7 @@
 //!
 //! The rewrite copies the operands, including comparisons nested in them, so `CopyBudget` limits the growth.
 
-use crate::engine::rewrite::{Speller, binary, boolean, joined, negated_if, null};
+use crate::engine::rewrite::{QueryRewriter, binary, boolean, chain_conditions, negated_if, null};
 use crate::syntax::parts;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -10,7 +10,7 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, BinaryOperator, Expr, Ident, Query, SelectItem, TableAliasColumnDef, Value};
 
 /// The remaining number of expression nodes that rewrites may copy in a statement.
-pub struct Copies {
+pub struct CopyBudget {
     left: usize,
 }
 
@@ -19,7 +19,7 @@ const COPIES_MAX: usize = 500_000;
 /// The cost of a copied subquery, since each copy is planned.
 const QUERY_COPIES: usize = 500;
 
-impl Copies {
+impl CopyBudget {
     pub fn new() -> Self {
         Self { left: COPIES_MAX }
     }
@@ -51,7 +51,7 @@ impl Size {
     }
 }
 
-impl walk::Read for Size {
+impl walk::ReadingVisitor for Size {
     fn enter_query(&mut self, _: &Query) -> Result<()> {
         self.count(QUERY_COPIES)
     }
@@ -64,7 +64,7 @@ impl walk::Read for Size {
 /// Rewrites `row IN (list of rows)`.
 ///
 /// Errors: `InvalidStatement` for rows of different lengths.
-pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut Copies) -> Result<Option<Expr>> {
+pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut CopyBudget) -> Result<Option<Expr>> {
     let Some(values) = row_of(row) else { return Ok(None) };
     copies.take(row, list.len())?;
     let row = values;
@@ -73,16 +73,16 @@ pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut Copies) ->
         let item = row_of(item).ok_or_else(|| lengths_differ(row.len()))?;
         found.push(rows_compared(row, &BinaryOperator::Eq, item)?);
     }
-    Ok(Some(negated_if(negated, joined(found.into_iter(), BinaryOperator::Or, false))))
+    Ok(Some(negated_if(negated, chain_conditions(found.into_iter(), BinaryOperator::Or, false))))
 }
 
 /// Applies a test to each value of a row, and combines the results with AND.
-pub fn each(row: &Expr, test: impl Fn(Box<Expr>) -> Expr) -> Option<Expr> {
+pub fn test_each_value(row: &Expr, test: impl Fn(Box<Expr>) -> Expr) -> Option<Expr> {
     let row = row_of(row)?;
-    Some(joined(row.iter().map(|value| test(Box::new(value.clone()))), BinaryOperator::And, true))
+    Some(chain_conditions(row.iter().map(|value| test(Box::new(value.clone()))), BinaryOperator::And, true))
 }
 
-impl Speller {
+impl QueryRewriter {
     /// Rewrites a comparison of two rows, or of a row and a single-row subquery.
     pub fn rows_of_comparison(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), row_of(right)) {
@@ -92,11 +92,11 @@ impl Speller {
                 rows_compared(l, op, r).map(Some)
             }
             (Some(row), None) => match subquery_of(right) {
-                Some(subquery) => self.row_with_only(row, op, subquery).map(Some),
+                Some(subquery) => self.compare_with_only_row(row, op, subquery).map(Some),
                 None => Ok(None),
             },
             (None, Some(row)) => match subquery_of(left) {
-                Some(subquery) => self.row_with_only(row, &turned(op), subquery).map(Some),
+                Some(subquery) => self.compare_with_only_row(row, &swap_operator(op), subquery).map(Some),
                 None => Ok(None),
             },
             (None, None) => Ok(None),
@@ -105,7 +105,7 @@ impl Speller {
 
     pub fn row_of_any(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), subquery_of(right)) {
-            (Some(row), Some(subquery)) => self.row_within(row, op, subquery, false).map(Some),
+            (Some(row), Some(subquery)) => self.compare_with_any_row(row, op, subquery, false).map(Some),
             _ => Ok(None),
         }
     }
@@ -113,7 +113,7 @@ impl Speller {
     pub fn row_of_all(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), subquery_of(right)) {
             (Some(row), Some(subquery)) => {
-                self.row_within(row, op, subquery, true).map(|any| Some(negated_if(true, any)))
+                self.compare_with_any_row(row, op, subquery, true).map(|any| Some(negated_if(true, any)))
             }
             _ => Ok(None),
         }
@@ -121,13 +121,19 @@ impl Speller {
 
     pub fn row_in_subquery(&mut self, row: &Expr, subquery: &Query, negated: bool) -> Result<Option<Expr>> {
         let Some(row) = row_of(row) else { return Ok(None) };
-        let membership = self.row_within(row, &BinaryOperator::Eq, subquery, false)?;
+        let membership = self.compare_with_any_row(row, &BinaryOperator::Eq, subquery, false)?;
         Ok(Some(negated_if(negated, membership)))
     }
 
     /// Builds the test that a row compares by `op` with any row of a subquery or, if `negated`, fails to for any row.
     /// It is true if that holds for some row, and NULL if it is unknown for some row.
-    fn row_within(&mut self, row: &[Expr], op: &BinaryOperator, subquery: &Query, negated: bool) -> Result<Expr> {
+    fn compare_with_any_row(
+        &mut self,
+        row: &[Expr],
+        op: &BinaryOperator,
+        subquery: &Query,
+        negated: bool,
+    ) -> Result<Expr> {
         row.iter().try_for_each(|value| self.copies.take(value, 4))?;
         self.copies.take(subquery, 2)?;
         let (table, columns) = self.named_rows(row.len());
@@ -151,16 +157,16 @@ impl Speller {
     }
 
     /// Builds the comparison of a row with the only row of a subquery; NULL if it has none.
-    fn row_with_only(&mut self, row: &[Expr], op: &BinaryOperator, subquery: &Query) -> Result<Expr> {
+    fn compare_with_only_row(&mut self, row: &[Expr], op: &BinaryOperator, subquery: &Query) -> Result<Expr> {
         let (table, columns) = self.named_rows(row.len());
         let compared = rows_compared(row, op, &of_table(&table, &columns))?;
         Ok(Expr::Subquery(Box::new(selection(subquery.clone(), &table, &columns, compared, None))))
     }
 
     fn named_rows(&mut self, width: usize) -> (Ident, Vec<Ident>) {
-        self.names += 1;
+        self.name_count += 1;
         let columns = (1..=width).map(|at| Ident::new(format!("__column_{at}")));
-        (Ident::new(format!("__rows_{}", self.names)), columns.collect())
+        (Ident::new(format!("__rows_{}", self.name_count)), columns.collect())
     }
 }
 
@@ -177,7 +183,7 @@ fn subquery_of(expr: &Expr) -> Option<&Query> {
 }
 
 /// Returns the operator for swapped operands.
-fn turned(op: &BinaryOperator) -> BinaryOperator {
+fn swap_operator(op: &BinaryOperator) -> BinaryOperator {
     use BinaryOperator as B;
     match op {
         B::Lt => B::Gt,
@@ -210,8 +216,8 @@ fn rows_compared(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<E
         left.iter().zip(right).map(|(l, r)| binary(l.clone(), op.clone(), r.clone())).collect::<Vec<_>>()
     };
     Ok(match op {
-        B::Eq => joined(each(&B::Eq).into_iter(), B::And, true),
-        B::NotEq => joined(each(&B::NotEq).into_iter(), B::Or, false),
+        B::Eq => chain_conditions(each(&B::Eq).into_iter(), B::And, true),
+        B::NotEq => chain_conditions(each(&B::NotEq).into_iter(), B::Or, false),
         B::Lt | B::LtEq | B::Gt | B::GtEq => {
             let strict = if matches!(op, B::Lt | B::LtEq) { B::Lt } else { B::Gt };
             let mut ordered: Option<Expr> = None;
@@ -222,8 +228,8 @@ fn rows_compared(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<E
                     None => first,
                     Some(rest) => {
                         let equal = binary(l.clone(), B::Eq, r.clone());
-                        let rest = joined([equal, rest].into_iter(), B::And, true);
-                        joined([first, rest].into_iter(), B::Or, false)
+                        let rest = chain_conditions([equal, rest].into_iter(), B::And, true);
+                        chain_conditions([first, rest].into_iter(), B::Or, false)
                     }
                 });
             }
@@ -242,7 +248,7 @@ fn selection(query: Query, table: &Ident, columns: &[Ident], item: Expr, conditi
     let alias = ast::TableAlias { explicit: true, name: table.clone(), columns, at: None };
     parts::select(
         vec![SelectItem::UnnamedExpr(item)],
-        vec![parts::alone(parts::derived(query, alias, false))],
+        vec![parts::without_joins(parts::derived(query, alias, false))],
         condition,
     )
 }

@@ -22,7 +22,7 @@ use sqlparser::ast::{
 };
 
 /// Rewrites an expression for the planner; None if it needs no change.
-pub fn respelled(expr: &Expr) -> Option<Expr> {
+pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
     Some(match expr {
         Expr::AtTimeZone { timestamp, time_zone } => {
             let instant = match &**timestamp {
@@ -66,7 +66,7 @@ pub fn respelled(expr: &Expr) -> Option<Expr> {
             call(matches::SUBSTRING, vec![text.as_ref().clone(), from.as_ref().clone()])
         }
         Expr::CompoundFieldAccess { root, access_chain } => {
-            let chain: Vec<AccessExpr> = access_chain.iter().map(bounded).collect();
+            let chain: Vec<AccessExpr> = access_chain.iter().map(clamp_slice).collect();
             if chain == *access_chain {
                 return None;
             }
@@ -77,7 +77,7 @@ pub fn respelled(expr: &Expr) -> Option<Expr> {
 }
 
 /// Clamps the bounds of an array slice, and fills in missing ones.
-fn bounded(access: &AccessExpr) -> AccessExpr {
+fn clamp_slice(access: &AccessExpr) -> AccessExpr {
     let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride }) = access else {
         return access.clone();
     };
@@ -97,23 +97,22 @@ fn bounded(access: &AccessExpr) -> AccessExpr {
 }
 
 /// Gives each column of a query's VALUES one type, if some cell has an explicit one.
-pub fn agree(body: &mut SetExpr) {
+pub fn unify_values_types(body: &mut SetExpr) {
     match body {
-        SetExpr::Values(values) => {
-            (0..values.rows.first().map_or(0, |row| row.content.len())).for_each(|column| agree_in(values, column))
-        }
+        SetExpr::Values(values) => (0..values.rows.first().map_or(0, |row| row.content.len()))
+            .for_each(|column| unify_column_type(values, column)),
         SetExpr::SetOperation { left, right, .. } => {
-            agree(left);
-            agree(right);
+            unify_values_types(left);
+            unify_values_types(right);
         }
         _ => {}
     }
 }
 
-fn agree_in(values: &mut Values, column: usize) {
+fn unify_column_type(values: &mut Values, column: usize) {
     let mut cells: Vec<&mut Expr> = values.rows.iter_mut().filter_map(|row| row.content.get_mut(column)).collect();
     // A quoted literal takes the type of the other cells.
-    if let Some(written) = cells.iter().find_map(|cell| told_type(cell)) {
+    if let Some(written) = cells.iter().find_map(|cell| explicit_type(cell)) {
         for cell in &mut cells {
             if let Some(Ok(model::Value::Text(text))) = literal::constant(cell) {
                 **cell = match (&written, text.trim().parse()) {
@@ -141,9 +140,9 @@ fn agree_in(values: &mut Values, column: usize) {
 }
 
 /// Returns the explicit type of an expression unless it is a string: `Some(None)` for any number.
-fn told_type(expr: &Expr) -> Option<Option<DataType>> {
+fn explicit_type(expr: &Expr) -> Option<Option<DataType>> {
     let written = match expr {
-        Expr::Nested(inner) => return told_type(inner),
+        Expr::Nested(inner) => return explicit_type(inner),
         Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => data_type,
         other => {
             return match literal::constant(other)?.ok()? {

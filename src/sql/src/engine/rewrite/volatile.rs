@@ -3,8 +3,8 @@
 //! arguments, which `plan::semantics::shared_values` computes once.
 
 use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
-use crate::engine::rewrite::{all_of, call, listed, null, text};
-use crate::syntax::call::Contents;
+use crate::engine::rewrite::{all_of, array_items, call, null, text};
+use crate::syntax::call::ExprContents;
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{CastKind, DataType, Expr, FunctionArguments, Query};
@@ -18,7 +18,9 @@ fn copies_operand(expr: &Expr) -> bool {
         matches!(expr, Expr::Tuple(_))
     };
     match expr {
-        Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => listed(right).is_some() || is_row(left),
+        Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => {
+            array_items(right).is_some() || is_row(left)
+        }
         Expr::Like { any, pattern, .. } | Expr::ILike { any, pattern, .. } => *any || all_of(pattern).is_some(),
         Expr::InList { expr, .. } | Expr::InSubquery { expr, .. } => is_row(expr),
         Expr::BinaryOp { left, right, .. } => is_row(left) || is_row(right),
@@ -27,7 +29,7 @@ fn copies_operand(expr: &Expr) -> bool {
 }
 
 /// Turns the volatile calls in such expressions of a query into arguments.
-pub fn computed_once(query: &mut Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<()> {
+pub fn extract_volatile_calls(query: &mut Query, is_aggregate: &dyn Fn(&str) -> bool) -> Result<()> {
     walk::change(query, &mut Operands { is_aggregate })
 }
 
@@ -35,13 +37,13 @@ struct Operands<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
 }
 
-impl walk::Change for Operands<'_> {
+impl walk::RewritingVisitor for Operands<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         // Copies of an aggregate become one column anyway.
-        if !copies_operand(expr) || Contents::of(expr, self.is_aggregate).reads_other_rows {
+        if !copies_operand(expr) || ExprContents::of(expr, self.is_aggregate).reads_other_rows {
             return Ok(());
         }
-        let mut taken = Taken { depth: 0, passed: Vec::new() };
+        let mut taken = VolatileCalls { depth: 0, passed: Vec::new() };
         walk::change(expr, &mut taken)?;
         if !taken.passed.is_empty() {
             let body = std::mem::replace(expr, null());
@@ -51,14 +53,14 @@ impl walk::Change for Operands<'_> {
     }
 }
 
-struct Taken {
+struct VolatileCalls {
     /// The current depth in subqueries, whose functions are evaluated for their own rows.
     depth: usize,
     /// Pairs of an id and a call.
     passed: Vec<Expr>,
 }
 
-impl walk::Change for Taken {
+impl walk::RewritingVisitor for VolatileCalls {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
         self.depth += 1;
         Ok(())
@@ -72,7 +74,7 @@ impl walk::Change for Taken {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Expr::Function(function) = &*expr else { return Ok(()) };
         let takes_nothing = matches!(&function.args, FunctionArguments::List(list) if list.args.is_empty());
-        if self.depth > 0 || !takes_nothing || !Contents::of(expr, &|_| false).is_volatile {
+        if self.depth > 0 || !takes_nothing || !ExprContents::of(expr, &|_| false).is_volatile {
             return Ok(());
         }
         let is_uuid = function.name.to_string().to_lowercase().contains("uuid");

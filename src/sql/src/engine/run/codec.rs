@@ -5,11 +5,11 @@
 
 use crate::cluster::{Bound, KeyRange, Schema};
 use crate::engine::errors::wrap;
-use crate::engine::plan::hiding::HidingExec;
-use crate::engine::run::gather::ShippedExec;
-use crate::engine::run::ranges::{Access, index_columns};
+use crate::engine::plan::hiding::HidePropertiesExec;
+use crate::engine::run::gather::BroadcastExec;
+use crate::engine::run::ranges::{AccessPath, index_columns};
 use crate::engine::run::scan::ScanExec;
-use crate::engine::run::site::Site;
+use crate::engine::run::site::ExecutionSite;
 use datafusion::arrow::datatypes;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::TaskContext;
@@ -31,9 +31,9 @@ const HIDING: u64 = 3;
 const PROJECTION_MAX: usize = model::table::COLUMNS_MAX;
 
 #[derive(Debug)]
-pub struct Codec;
+pub struct PlanCodec;
 
-impl PhysicalExtensionCodec for Codec {
+impl PhysicalExtensionCodec for PlanCodec {
     fn try_encode(
         &self,
         node: Arc<dyn ExecutionPlan>,
@@ -45,11 +45,11 @@ impl PhysicalExtensionCodec for Codec {
             encode_scan(scan, out);
             return Ok(());
         }
-        if let Some(shipped) = node.downcast_ref::<ShippedExec>() {
+        if let Some(shipped) = node.downcast_ref::<BroadcastExec>() {
             write_uint(out, SHIPPED);
             return shipped.encode(out);
         }
-        if node.is::<HidingExec>() {
+        if node.is::<HidePropertiesExec>() {
             write_uint(out, HIDING);
             return Ok(());
         }
@@ -63,14 +63,14 @@ impl PhysicalExtensionCodec for Codec {
         context: &TaskContext,
         _: &dyn PhysicalProtoConverterExtension,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let site = Site::of(context)?;
+        let site = ExecutionSite::of(context)?;
         let mut reader = Reader::new(bytes);
         match reader.uint().map_err(wrap)? {
             SCAN => decode_scan(&mut reader, &*site.schema),
-            SHIPPED => ShippedExec::decode(&mut reader).map(|shipped| Arc::new(shipped) as _),
+            SHIPPED => BroadcastExec::decode(&mut reader).map(|shipped| Arc::new(shipped) as _),
             HIDING => match inputs {
-                [input] => Ok(Arc::new(HidingExec::new(input.clone()))),
-                _ => Err(wrap(broken())),
+                [input] => Ok(Arc::new(HidePropertiesExec::new(input.clone()))),
+                _ => Err(wrap(malformed_node())),
             },
             _ => Err(wrap(Error::new(Code::Argument, "a fragment has an unknown plan node"))),
         }
@@ -78,7 +78,7 @@ impl PhysicalExtensionCodec for Codec {
 }
 
 /// Rejects DataFusion's own sources and sinks, which no router sends: they open files, or trust encoded lengths.
-impl PhysicalProtoConverterExtension for Codec {
+impl PhysicalProtoConverterExtension for PlanCodec {
     fn proto_to_execution_plan(
         &self,
         node: &PhysicalPlanNode,
@@ -87,7 +87,7 @@ impl PhysicalProtoConverterExtension for Codec {
         use PhysicalPlanType::*;
         match node.physical_plan_type {
             Some(MemoryScan(_) | ArrowScan(_) | AvroScan(_) | CsvScan(_) | JsonScan(_) | ParquetScan(_))
-            | Some(CsvSink(_) | JsonSink(_) | ParquetSink(_)) => Err(wrap(broken())),
+            | Some(CsvSink(_) | JsonSink(_) | ParquetSink(_)) => Err(wrap(malformed_node())),
             _ => self.default_proto_to_execution_plan(node, context),
         }
     }
@@ -150,32 +150,33 @@ fn encode_bound(bound: Option<&Bound>, out: &mut Vec<u8>) {
 fn decode_scan(reader: &mut Reader<'_>, schema: &dyn Schema) -> DfResult<Arc<dyn ExecutionPlan>> {
     let decode = |reader: &mut Reader<'_>| -> Result<_> {
         let table = same_table(schema, reader.str()?, reader.uint()?, reader.uint()?)?;
-        let id = small(reader)?;
+        let id = read_u32(reader)?;
         let len = reader.array_len()?;
         if len > PROJECTION_MAX {
-            return Err(broken());
+            return Err(malformed_node());
         }
-        let projection = (0..len).map(|_| small(reader).map(|at| at as usize)).collect::<Result<Vec<_>>>()?;
+        let projection = (0..len).map(|_| read_u32(reader).map(|at| at as usize)).collect::<Result<Vec<_>>>()?;
         if projection.iter().any(|at| *at >= table.columns.len()) {
-            return Err(broken());
+            return Err(malformed_node());
         }
-        let index = small(reader)?;
-        let fetch = if reader.take_nil() { None } else { Some(usize::try_from(reader.uint()?).map_err(|_| broken())?) };
+        let index = read_u32(reader)?;
+        let fetch =
+            if reader.take_nil() { None } else { Some(usize::try_from(reader.uint()?).map_err(|_| malformed_node())?) };
         let table_rows = if reader.take_nil() { None } else { Some(reader.uint()?) };
         let len = reader.array_len()?;
         let ranges = (0..len).map(|_| decode_range(reader, &table, index)).collect::<Result<Vec<_>>>()?;
-        let access = Access { index, ranges, buckets: None, rows_max: None };
+        let access = AccessPath { index, ranges, buckets: None, rows_max: None };
         Ok((table, id, projection, access, fetch, table_rows))
     };
     let (table, id, projection, access, fetch, table_rows) = decode(reader).map_err(wrap)?;
     let scan = ScanExec::try_new(table, id, projection, access, fetch)?;
-    Ok(Arc::new(scan.of_rows(table_rows)))
+    Ok(Arc::new(scan.with_table_rows(table_rows)))
 }
 
 fn decode_range(reader: &mut Reader<'_>, table: &Table, index: u32) -> Result<KeyRange> {
     let lower = decode_bound(reader, table, index)?;
     let upper = decode_bound(reader, table, index)?;
-    let bucket = Some(small(reader)?).filter(|bucket| *bucket > 0);
+    let bucket = Some(read_u32(reader)?).filter(|bucket| *bucket > 0);
     Ok(KeyRange { lower, upper, bucket })
 }
 
@@ -184,7 +185,7 @@ fn decode_bound(reader: &mut Reader<'_>, table: &Table, index: u32) -> Result<Op
         return Ok(None);
     }
     let len = reader.array_len()?;
-    let columns = index_columns(table, index).get(..len).ok_or_else(broken)?;
+    let columns = index_columns(table, index).get(..len).ok_or_else(malformed_node)?;
     let values =
         columns.iter().map(|at| Value::read_stored(reader, table.columns[*at].ty)).collect::<Result<Vec<_>>>()?;
     Ok(Some(Bound { values, inclusive: reader.bool()? }))
@@ -198,10 +199,10 @@ fn same_table(schema: &dyn Schema, name: &str, id: u64, version: u64) -> Result<
     })
 }
 
-fn small(reader: &mut Reader<'_>) -> Result<u32> {
-    u32::try_from(reader.uint()?).map_err(|_| broken())
+fn read_u32(reader: &mut Reader<'_>) -> Result<u32> {
+    u32::try_from(reader.uint()?).map_err(|_| malformed_node())
 }
 
-fn broken() -> Error {
+fn malformed_node() -> Error {
     Error::new(Code::Argument, "a fragment has a malformed plan node")
 }

@@ -7,8 +7,8 @@
 //!
 //! The bytes come from disk and the network. Any input gives a batch or `Corrupted`, never a panic.
 
-use crate::cluster::{Columnar, TupleBatch};
-use crate::engine::types::one_zero;
+use crate::cluster::{CachedColumns, TupleBatch};
+use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{
     Array, ArrayRef, BinaryViewBuilder, BooleanBuilder, Decimal128Array, NullBufferBuilder, PrimitiveArray,
     RecordBatch, RecordBatchOptions, StringViewBuilder,
@@ -58,7 +58,7 @@ pub struct Decoder {
     /// Positions of the table's columns.
     projection: Vec<usize>,
     /// The projected columns, in the order of their fields.
-    columns: Vec<Wanted>,
+    columns: Vec<ProjectedColumn>,
     /// For each of `columns`, the offset of its field in each tuple.
     starts: Vec<Vec<u32>>,
     /// The encoded values of columns that were added after some tuples were written. They are appended to a slice that
@@ -68,7 +68,7 @@ pub struct Decoder {
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct ProjectedColumn {
     /// The column's position in the projection.
     output: usize,
     /// The field's position in the stored tuple.
@@ -90,9 +90,9 @@ impl Decoder {
                 value.write_stored(&mut fills);
                 start
             });
-            Wanted { output, field: at + table.stored_offset(), ty: column.ty, fill }
+            ProjectedColumn { output, field: at + table.stored_offset(), ty: column.ty, fill }
         };
-        let mut columns: Vec<Wanted> = projection.iter().enumerate().map(&mut wanted).collect();
+        let mut columns: Vec<ProjectedColumn> = projection.iter().enumerate().map(&mut wanted).collect();
         columns.sort_by_key(|wanted| wanted.field);
         let starts = columns.iter().map(|_| Vec::new()).collect();
         Self { schema, projection: projection.to_vec(), columns, starts, fills, table: table.name.clone() }
@@ -109,12 +109,12 @@ impl Decoder {
     /// Errors: `Corrupted` when the bytes are not tuples of this table.
     pub fn decode(&mut self, batch: &TupleBatch) -> Result<RecordBatch> {
         let mut arrays = match &batch.columnar {
-            Some(Columnar::Whole(columns)) => columns
+            Some(CachedColumns::Complete(columns)) => columns
                 .get(&self.projection)
                 .ok_or_else(|| Error::internal("the storage's column cache lacks a column that it reported"))?,
             _ => self.decode_columns(batch)?,
         };
-        if let Some(Columnar::ToFill(columns)) = &batch.columnar {
+        if let Some(CachedColumns::ToFill(columns)) = &batch.columnar {
             for (position, array) in self.projection.iter().zip(&mut arrays) {
                 Array::shrink_to_fit(array);
                 columns.put(*position, array);
@@ -241,8 +241,8 @@ fn decode_column(bytes: &[u8], starts: &[u32], ty: ColumnType) -> Option<ArrayRe
         T::SmallInt => primitive::<Int16Type>(bytes, starts, |at| integer(bytes, at)?.try_into().ok())?,
         T::Integer => primitive::<Int32Type>(bytes, starts, |at| integer(bytes, at)?.try_into().ok())?,
         T::BigInt | T::Unsigned => primitive::<Int64Type>(bytes, starts, |at| integer(bytes, at))?,
-        T::Real => primitive::<Float32Type>(bytes, starts, |at| double(bytes, at).map(|d| one_zero(d) as f32))?,
-        T::Double => primitive::<Float64Type>(bytes, starts, |at| double(bytes, at).map(one_zero))?,
+        T::Real => primitive::<Float32Type>(bytes, starts, |at| double(bytes, at).map(|d| normalize_zero(d) as f32))?,
+        T::Double => primitive::<Float64Type>(bytes, starts, |at| double(bytes, at).map(normalize_zero))?,
         T::Date => primitive::<Date32Type>(bytes, starts, |at| integer(bytes, at)?.try_into().ok())?,
         T::Time => primitive::<Time64MicrosecondType>(bytes, starts, |at| integer(bytes, at))?,
         T::Timestamp => primitive::<TimestampMicrosecondType>(bytes, starts, |at| integer(bytes, at))?,
@@ -542,10 +542,10 @@ mod tests {
             let projection = &order[..kept];
             let batch = decoder(&table, projection).decode(&slice(&table, &rows)).unwrap();
             let columns = projection.iter().map(|at| (at.to_string(), String::new())).collect();
-            let bytes = rows_to_msgpack(&QueryOutput { columns, schema: batch.schema(), batches: vec![batch], _held: None }).unwrap();
+            let bytes = rows_to_msgpack(&QueryOutput { columns, schema: batch.schema(), batches: vec![batch], _reservation: None }).unwrap();
             let shown = rows.iter().map(|row| Value::Array(projection.iter().map(|at| row[*at].clone()).collect()));
             let mut expected = Vec::new();
-            Value::Array(shown.collect()).write_shown(&mut expected);
+            Value::Array(shown.collect()).write_external(&mut expected);
             prop_assert_eq!(Value::read(&mut Reader::new(&bytes)).unwrap(), Value::read(&mut Reader::new(&expected)).unwrap());
         }
 

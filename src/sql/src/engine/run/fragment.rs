@@ -1,15 +1,15 @@
 //! Runs a fragment on its storage: turns the bytes of a request into a stream of frames.
 
-use crate::cluster::{Cluster, FRAME_BYTES_MAX, Frames};
+use crate::cluster::{Cluster, FRAME_BYTES_MAX, FragmentFrames};
 use crate::engine::errors::{translate, wrap};
 use crate::engine::limits::bounds::rows_to_copy;
 use crate::engine::limits::counted;
-use crate::engine::run::codec::Codec;
-use crate::engine::run::frames::{Encoder, Request, error_frame, unship};
+use crate::engine::run::codec::PlanCodec;
+use crate::engine::run::frames::{Encoder, Request, decode_broadcast, error_frame};
 use crate::engine::run::lookups;
-use crate::engine::run::moments::SharedMoments;
+use crate::engine::run::moments::SharedReadViews;
 use crate::engine::run::portions;
-use crate::engine::run::site::{Site, at_site};
+use crate::engine::run::site::{ExecutionSite, context_with_site};
 use crate::engine::run::watch;
 use crate::stop::Stop;
 use async_trait::async_trait;
@@ -29,11 +29,11 @@ use std::time::{Duration, Instant};
 
 /// Serialises a fragment's plan.
 pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
-    Ok(physical_plan_to_bytes_with_extension_codec(plan, &Codec)?.to_vec())
+    Ok(physical_plan_to_bytes_with_extension_codec(plan, &PlanCodec)?.to_vec())
 }
 
 /// Builds the site of a fragment from its request. Waits for the catalog version that it was planned on.
-pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -> Result<Site> {
+pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
     if schema.version() < request.catalog_version {
@@ -41,39 +41,42 @@ pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -
         schema = cluster.schema();
     }
     let mut shipped = BTreeMap::new();
-    for (leaf, stream) in &request.shipped {
-        shipped.insert(*leaf, Arc::new(unship(stream)?.1));
+    for (leaf, stream) in &request.broadcasts {
+        shipped.insert(*leaf, Arc::new(decode_broadcast(stream)?.1));
     }
-    Ok(Site {
+    Ok(ExecutionSite {
         cluster,
         schema,
         deadline,
         memory_bytes_max: usize::try_from(request.memory_bytes_max).unwrap_or(usize::MAX),
         buckets: request.buckets.clone(),
-        shipped,
+        broadcasts: shipped,
         analyze: request.analyze,
-        moment: None,
-        shared: request.query.clone().map(|(key, tables)| Arc::new(SharedMoments::received(key, tables))),
-        shipping_failed: Arc::default(),
+        read_view: None,
+        shared_read_views: request
+            .query
+            .clone()
+            .map(|(key, tables)| Arc::new(SharedReadViews::from_request(key, tables))),
+        broadcast_failed: Arc::default(),
         stop,
     })
 }
 
 /// Prepares a fragment to run at a site: adds join lookups, batch splitting and cancellation checks.
-pub fn fragment_here(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
-    watch::joins(portions::fed(lookups::prepare(plan, site)?)?, site)
+pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
+    watch::make_joins_cancellable(portions::split_before_copying(lookups::enable_lookups(plan, site)?)?, site)
 }
 
 /// The rows of a fragment as frames. Dropping it closes its scans. Ends with an end frame or an error frame.
 pub struct FrameStream {
     /// The running plan; None after the last frame.
-    running: Option<Box<Running>>,
+    running: Option<Box<RunningFragment>>,
     began: Instant,
     deadline: Instant,
     analyze: bool,
 }
 
-struct Running {
+struct RunningFragment {
     plan: Arc<dyn ExecutionPlan>,
     rows: SendableRecordBatchStream,
     /// Rows that did not fit the last frame.
@@ -83,14 +86,14 @@ struct Running {
 
 impl FrameStream {
     /// Errors: `Argument` or `SchemaChanged` if the plan cannot be decoded on this instance.
-    pub fn start(plan: &[u8], context: Arc<TaskContext>, site: &Site) -> Result<Self> {
-        let start = || -> DfResult<Running> {
-            let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &Codec, &Codec)?;
-            let plan = fragment_here(plan, site)?;
-            let context = at_site(&context, site.at_moment(&plan));
-            let rows = counted::rows_of(plan.clone(), context)?;
+    pub fn start(plan: &[u8], context: Arc<TaskContext>, site: &ExecutionSite) -> Result<Self> {
+        let start = || -> DfResult<RunningFragment> {
+            let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &PlanCodec, &PlanCodec)?;
+            let plan = prepare_fragment(plan, site)?;
+            let context = context_with_site(&context, site.with_read_view(&plan));
+            let rows = counted::execute_tracked(plan.clone(), context)?;
             let encoder = Encoder::new(&plan.schema()).map_err(wrap)?;
-            Ok(Running { plan, rows, rest: None, encoder })
+            Ok(RunningFragment { plan, rows, rest: None, encoder })
         };
         let running = Some(Box::new(start().map_err(translate)?));
         Ok(Self { running, began: Instant::now(), deadline: site.deadline, analyze: site.analyze })
@@ -99,7 +102,7 @@ impl FrameStream {
     /// Produces the next frame. `next` turns its errors into error frames.
     async fn advance(&mut self) -> Result<Option<Vec<u8>>> {
         let Some(running) = &mut self.running else { return Ok(None) };
-        let Running { plan, rows, rest, encoder } = &mut **running;
+        let RunningFragment { plan, rows, rest, encoder } = &mut **running;
         let batch = match rest.take() {
             Some(batch) => Some(Ok(batch)),
             None => tokio::time::timeout_at(self.deadline.into(), rows.next())
@@ -136,7 +139,7 @@ fn check_frame(bytes: usize) -> Result<()> {
 }
 
 #[async_trait]
-impl Frames for FrameStream {
+impl FragmentFrames for FrameStream {
     async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         Ok(self.advance().await.unwrap_or_else(|error| {
             self.running = None;

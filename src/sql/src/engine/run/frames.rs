@@ -29,18 +29,18 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-const HEAD_BYTES: usize = 16;
+const HEADER_BYTES: usize = 16;
 const KIND_BATCH: u8 = 1;
 const KIND_END: u8 = 2;
 const KIND_ERROR: u8 = 3;
 const PROTOCOL: u64 = 2;
 /// The limit on broadcast rows that have no data, only a count. They form one batch, and work on a batch cannot be
 /// interrupted.
-const HOLLOW_ROWS_MAX: usize = 1 << 18;
+const DATALESS_ROWS_MAX: usize = 1 << 18;
 
 /// Whether these are more rows without data than `decode_broadcast` accepts.
-pub fn is_too_hollow(schema: &SchemaRef, rows: usize) -> bool {
-    rows > HOLLOW_ROWS_MAX && is_hollow(schema)
+pub fn has_too_many_dataless_rows(schema: &SchemaRef, rows: usize) -> bool {
+    rows > DATALESS_ROWS_MAX && is_dataless(schema)
 }
 
 /// A request to run a fragment on a storage.
@@ -54,13 +54,13 @@ pub struct Request {
     pub query: Option<(QueryKey, Vec<TableId>)>,
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
     /// Broadcast rows as Arrow IPC streams, by the id of the leaf that reads them.
-    pub shipped: BTreeMap<u32, Arc<Vec<u8>>>,
+    pub broadcasts: BTreeMap<u32, Arc<Vec<u8>>>,
     pub plan: Vec<u8>,
 }
 
 /// Statistics of a fragment's run on a storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
+pub struct FragmentSummary {
     pub rows: u64,
     pub bytes: u64,
     pub elapsed_us: u64,
@@ -70,7 +70,7 @@ pub struct Summary {
 
 impl Request {
     pub fn encode(&self) -> Vec<u8> {
-        let shipped: usize = self.shipped.values().map(|stream| stream.len()).sum();
+        let shipped: usize = self.broadcasts.values().map(|stream| stream.len()).sum();
         let mut out = Vec::with_capacity(self.plan.len() + shipped + 1024);
         write_uint(&mut out, PROTOCOL);
         write_uint(&mut out, self.catalog_version);
@@ -84,8 +84,8 @@ impl Request {
             write_array_len(&mut out, ranges.len() * 2);
             ranges.iter().flat_map(|range| [range.first, range.last]).for_each(|at| write_uint(&mut out, at.into()));
         }
-        write_map_len(&mut out, self.shipped.len());
-        for (leaf, stream) in &self.shipped {
+        write_map_len(&mut out, self.broadcasts.len());
+        for (leaf, stream) in &self.broadcasts {
             write_uint(&mut out, (*leaf).into());
             write_bin(&mut out, stream);
         }
@@ -115,7 +115,7 @@ impl Request {
         }
         for _ in 0..reader.map_len()? {
             let leaf = id(&mut reader)?;
-            request.shipped.insert(leaf, Arc::new(reader.bin()?.to_vec()));
+            request.broadcasts.insert(leaf, Arc::new(reader.bin()?.to_vec()));
         }
         request.plan = reader.bin()?.to_vec();
         Ok(request)
@@ -140,14 +140,14 @@ fn read_query(reader: &mut Reader<'_>) -> Result<Option<(QueryKey, Vec<TableId>)
 }
 
 fn id(reader: &mut Reader<'_>) -> Result<u32> {
-    u32::try_from(reader.uint()?).map_err(|_| broken())
+    u32::try_from(reader.uint()?).map_err(|_| malformed())
 }
 
-fn broken() -> Error {
+fn malformed() -> Error {
     Error::new(Code::Argument, "a fragment's request or response is malformed")
 }
 
-fn arrow(error: ArrowError) -> Error {
+fn encoding_error(error: ArrowError) -> Error {
     Error::internal(format!("cannot encode rows as a frame: {error}"))
 }
 
@@ -160,9 +160,9 @@ pub struct Encoder {
 
 impl Encoder {
     pub fn new(schema: &SchemaRef) -> Result<Self> {
-        let writer = match is_hollow(schema) {
+        let writer = match is_dataless(schema) {
             true => None,
-            false => Some(StreamWriter::try_new(Vec::new(), schema).map_err(arrow)?),
+            false => Some(StreamWriter::try_new(Vec::new(), schema).map_err(encoding_error)?),
         };
         Ok(Self { writer, rows: 0, bytes: 0 })
     }
@@ -171,13 +171,13 @@ impl Encoder {
         let mut frame = Vec::new();
         match &mut self.writer {
             Some(writer) if batch.num_rows() > 0 => {
-                writer.write(&compact(batch)?).map_err(arrow)?;
+                writer.write(&compact(batch)?).map_err(encoding_error)?;
                 let body = std::mem::take(writer.get_mut());
-                frame.reserve_exact(HEAD_BYTES + body.len());
-                frame.resize(HEAD_BYTES, 0);
+                frame.reserve_exact(HEADER_BYTES + body.len());
+                frame.resize(HEADER_BYTES, 0);
                 frame.extend_from_slice(&body);
             }
-            _ => frame.resize(HEAD_BYTES, 0),
+            _ => frame.resize(HEADER_BYTES, 0),
         }
         frame[0] = KIND_BATCH;
         let rows = u32::try_from(batch.num_rows()).map_err(|_| Error::internal("a batch has too many rows"))?;
@@ -188,7 +188,7 @@ impl Encoder {
     }
 
     pub fn end(&self, elapsed_us: u64, plan: Option<String>) -> Vec<u8> {
-        let mut frame = vec![0; HEAD_BYTES];
+        let mut frame = vec![0; HEADER_BYTES];
         frame[0] = KIND_END;
         write_uint(&mut frame, self.rows);
         write_uint(&mut frame, self.bytes);
@@ -202,19 +202,19 @@ impl Encoder {
 }
 
 /// Whether batches of this schema hold no data: it has no columns, or only columns of type NULL.
-fn is_hollow(schema: &SchemaRef) -> bool {
+fn is_dataless(schema: &SchemaRef) -> bool {
     schema.fields().iter().all(|field| field.data_type().is_null())
 }
 
 /// Builds a batch without data from its row count.
-fn hollow(schema: &SchemaRef, rows: usize) -> Result<RecordBatch> {
+fn dataless_batch(schema: &SchemaRef, rows: usize) -> Result<RecordBatch> {
     let columns = schema.fields().iter().map(|field| new_null_array(field.data_type(), rows)).collect();
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
-    RecordBatch::try_new_with_options(schema.clone(), columns, &options).map_err(|_| broken())
+    RecordBatch::try_new_with_options(schema.clone(), columns, &options).map_err(|_| malformed())
 }
 
 pub fn error_frame(error: &Error) -> Vec<u8> {
-    let mut frame = vec![0; HEAD_BYTES];
+    let mut frame = vec![0; HEADER_BYTES];
     frame[0] = KIND_ERROR;
     write_uint(&mut frame, error.number().into());
     write_str(&mut frame, &error.message);
@@ -241,14 +241,14 @@ fn compact(batch: &RecordBatch) -> Result<RecordBatch> {
         }
     });
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &options).map_err(arrow)
+    RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &options).map_err(encoding_error)
 }
 
 /// A decoded response frame.
 #[derive(Debug)]
 pub enum Frame {
     Batch(RecordBatch),
-    End(Summary),
+    End(FragmentSummary),
 }
 
 /// Turns the frames of one fragment into batches.
@@ -264,26 +264,26 @@ impl FrameDecoder {
 
     /// Errors: the fragment's own error, or `Argument` if the frame is malformed.
     pub fn decode(&mut self, frame: Vec<u8>) -> Result<Frame> {
-        let head: [u8; HEAD_BYTES] = *frame.first_chunk().ok_or_else(broken)?;
+        let head: [u8; HEADER_BYTES] = *frame.first_chunk().ok_or_else(malformed)?;
         match head[0] {
             KIND_BATCH => {
                 let rows = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
                 self.batch(rows as usize, frame).map(Frame::Batch)
             }
             KIND_END => {
-                let mut reader = Reader::new(&frame[HEAD_BYTES..]);
+                let mut reader = Reader::new(&frame[HEADER_BYTES..]);
                 let (rows, bytes, elapsed_us) = (reader.uint()?, reader.uint()?, reader.uint()?);
                 let plan = if reader.take_nil() { None } else { Some(reader.str()?.to_owned()) };
-                Ok(Frame::End(Summary { rows, bytes, elapsed_us, plan }))
+                Ok(Frame::End(FragmentSummary { rows, bytes, elapsed_us, plan }))
             }
             KIND_ERROR => {
-                let mut reader = Reader::new(&frame[HEAD_BYTES..]);
-                let number = u32::try_from(reader.uint()?).map_err(|_| broken())?;
+                let mut reader = Reader::new(&frame[HEADER_BYTES..]);
+                let number = u32::try_from(reader.uint()?).map_err(|_| malformed())?;
                 let code = Code::from_number(number).unwrap_or(Code::Internal);
                 let error = Error::new(code, reader.str()?);
                 Err(if reader.take_nil() { error } else { error.with_hint(reader.str()?) })
             }
-            _ => Err(broken()),
+            _ => Err(malformed()),
         }
     }
 
@@ -291,17 +291,17 @@ impl FrameDecoder {
         if rows == 0 {
             return Ok(RecordBatch::new_empty(self.schema.clone()));
         }
-        if is_hollow(&self.schema) {
-            return hollow(&self.schema, rows);
+        if is_dataless(&self.schema) {
+            return dataless_batch(&self.schema, rows);
         }
-        let mut body = Buffer::from_vec(frame).slice(HEAD_BYTES);
-        check_messages(&body).ok_or_else(broken)?;
-        let batch = next_batch(&mut self.stream, &mut body)?.ok_or_else(broken)?;
+        let mut body = Buffer::from_vec(frame).slice(HEADER_BYTES);
+        check_messages(&body).ok_or_else(malformed)?;
+        let batch = next_batch(&mut self.stream, &mut body)?.ok_or_else(malformed)?;
         if batch.num_rows() != rows || !body.is_empty() {
-            return Err(broken());
+            return Err(malformed());
         }
         // Use the planner's schema, which has metadata and nullability that the stream need not carry.
-        RecordBatch::try_new(self.schema.clone(), batch.columns().to_vec()).map_err(|_| broken())
+        RecordBatch::try_new(self.schema.clone(), batch.columns().to_vec()).map_err(|_| malformed())
     }
 }
 
@@ -328,25 +328,25 @@ fn check_messages(mut bytes: &[u8]) -> Option<()> {
 /// trusts some of the numbers in a stream.
 fn next_batch(stream: &mut StreamDecoder, bytes: &mut Buffer) -> Result<Option<RecordBatch>> {
     let read = catch_unwind(AssertUnwindSafe(|| stream.decode(bytes)));
-    read.map_err(|_| broken())?.map_err(|_| broken())
+    read.map_err(|_| malformed())?.map_err(|_| malformed())
 }
 
 /// Encodes broadcast rows: their count, because IPC loses rows without columns, then one IPC stream.
-pub fn ship(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Vec<u8>> {
+pub fn encode_broadcast(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Vec<u8>> {
     let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
-    let mut writer = StreamWriter::try_new((rows as u64).to_le_bytes().to_vec(), schema).map_err(arrow)?;
-    for batch in batches.iter().filter(|batch| batch.num_rows() > 0 && !is_hollow(schema)) {
-        writer.write(&compact(batch)?).map_err(arrow)?;
+    let mut writer = StreamWriter::try_new((rows as u64).to_le_bytes().to_vec(), schema).map_err(encoding_error)?;
+    for batch in batches.iter().filter(|batch| batch.num_rows() > 0 && !is_dataless(schema)) {
+        writer.write(&compact(batch)?).map_err(encoding_error)?;
     }
-    writer.into_inner().map_err(arrow)
+    writer.into_inner().map_err(encoding_error)
 }
 
 /// Decodes the schema and rows that `encode_broadcast` wrote.
 ///
 /// Errors: `Argument` if the bytes are malformed.
-pub fn unship(bytes: &[u8]) -> Result<(SchemaRef, Vec<RecordBatch>)> {
-    let (rows, stream) = bytes.split_first_chunk::<8>().ok_or_else(broken)?;
-    check_messages(stream).ok_or_else(broken)?;
+pub fn decode_broadcast(bytes: &[u8]) -> Result<(SchemaRef, Vec<RecordBatch>)> {
+    let (rows, stream) = bytes.split_first_chunk::<8>().ok_or_else(malformed)?;
+    check_messages(stream).ok_or_else(malformed)?;
     let mut decoder = StreamDecoder::new();
     let mut rest = Buffer::from(stream);
     let mut batches = Vec::new();
@@ -356,10 +356,10 @@ pub fn unship(bytes: &[u8]) -> Result<(SchemaRef, Vec<RecordBatch>)> {
             None => break,
         }
     }
-    let schema = decoder.schema().ok_or_else(broken)?;
-    if is_hollow(&schema) {
-        let rows = usize::try_from(u64::from_le_bytes(*rows)).ok().filter(|rows| *rows <= HOLLOW_ROWS_MAX);
-        batches = vec![hollow(&schema, rows.ok_or_else(broken)?)?];
+    let schema = decoder.schema().ok_or_else(malformed)?;
+    if is_dataless(&schema) {
+        let rows = usize::try_from(u64::from_le_bytes(*rows)).ok().filter(|rows| *rows <= DATALESS_ROWS_MAX);
+        batches = vec![dataless_batch(&schema, rows.ok_or_else(malformed)?)?];
     }
     Ok((schema, batches))
 }
@@ -393,7 +393,7 @@ mod tests {
             };
             assert_eq!((summary.rows, summary.elapsed_us, summary.plan.as_deref()), (9005, 7, Some("plan")));
             let (shipped_schema, shipped) =
-                unship(&ship(&schema, &[batch(4, columns), batch(3, columns)]).unwrap()).unwrap();
+                decode_broadcast(&encode_broadcast(&schema, &[batch(4, columns), batch(3, columns)]).unwrap()).unwrap();
             assert_eq!(shipped_schema, schema);
             assert_eq!(shipped.iter().map(RecordBatch::num_rows).sum::<usize>(), 7);
         }
@@ -402,27 +402,30 @@ mod tests {
     #[test]
     fn batches_of_null_columns_keep_their_rows() {
         let schema: SchemaRef = Arc::new(Schema::new(vec![Field::new("n", DataType::Null, true)]));
-        let rows = hollow(&schema, 5).unwrap();
+        let rows = dataless_batch(&schema, 5).unwrap();
         let frame = Encoder::new(&schema).unwrap().batch(&rows).unwrap();
         let Frame::Batch(back) = FrameDecoder::new(schema.clone()).decode(frame).unwrap() else { panic!("no batch") };
         assert_eq!(back, rows);
-        assert_eq!(unship(&ship(&schema, std::slice::from_ref(&rows)).unwrap()).unwrap().1, [rows]);
+        assert_eq!(
+            decode_broadcast(&encode_broadcast(&schema, std::slice::from_ref(&rows)).unwrap()).unwrap().1,
+            [rows]
+        );
     }
 
     #[test]
     fn damaged_frames_do_not_panic() {
         let rows = batch(5, 2);
         let frame = Encoder::new(&rows.schema()).unwrap().batch(&rows).unwrap();
-        for at in HEAD_BYTES..frame.len() {
+        for at in HEADER_BYTES..frame.len() {
             let mut damaged = frame.clone();
             damaged[at] ^= 0x20;
             let _ = FrameDecoder::new(rows.schema()).decode(damaged);
         }
-        let shipped = ship(&rows.schema(), std::slice::from_ref(&rows)).unwrap();
+        let shipped = encode_broadcast(&rows.schema(), std::slice::from_ref(&rows)).unwrap();
         for at in 0..shipped.len() {
             let mut damaged = shipped.clone();
             damaged[at] ^= 0x20;
-            let _ = unship(&damaged);
+            let _ = decode_broadcast(&damaged);
         }
     }
 
@@ -443,7 +446,7 @@ mod tests {
                 analyze: ms % 2 == 0,
                 query: (ms % 3 > 0).then(|| (QueryKey { router: "i1".into(), number: ms }, vec![512, 600])),
                 buckets: [(3, buckets)].into(),
-                shipped: [(0, Arc::new(rows))].into(),
+                broadcasts: [(0, Arc::new(rows))].into(),
                 plan,
             };
             prop_assert_eq!(Request::decode(&request.encode()).unwrap(), request);
@@ -456,7 +459,7 @@ mod tests {
             }
             let _ = FrameDecoder::new(batch(0, 2).schema()).decode(bytes.clone());
             let _ = Request::decode(&bytes);
-            let _ = unship(&bytes);
+            let _ = decode_broadcast(&bytes);
         }
     }
 }

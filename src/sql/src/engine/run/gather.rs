@@ -8,10 +8,12 @@
 use crate::cluster::BucketRange;
 use crate::engine::errors::{translate, wrap};
 use crate::engine::limits::bounds::text_bytes;
-use crate::engine::run::fragment::{fragment_here, plan_bytes};
-use crate::engine::run::frames::{Frame, FrameDecoder, Request, Summary, is_too_hollow, ship, unship};
+use crate::engine::run::fragment::{plan_bytes, prepare_fragment};
+use crate::engine::run::frames::{
+    FragmentSummary, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, has_too_many_dataless_rows,
+};
 use crate::engine::run::scan::ScanExec;
-use crate::engine::run::site::{Site, at_site};
+use crate::engine::run::site::{ExecutionSite, context_with_site};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -48,17 +50,17 @@ use tokio::sync::mpsc::Sender;
 /// The number of batches that may be queued between a storage's task and the router's plan.
 const BATCHES_WAITING_MAX: usize = 2;
 /// The limit on the actual size of a broadcast input.
-const SHIPPED_BYTES_MAX: usize = 32 << 20;
+const BROADCAST_BYTES_MAX: usize = 32 << 20;
 
 /// Transforms, bottom-up, the nodes of a plan that run in this process. Skips the fragments of gathers.
-pub fn change_here(
+pub fn transform_local_nodes(
     plan: Arc<dyn ExecutionPlan>,
     change: &mut dyn FnMut(Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>>,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
     let elsewhere = usize::from(plan.is::<GatherExec>());
     let below = plan.children().into_iter().cloned().enumerate();
     let children: Vec<Arc<dyn ExecutionPlan>> = below
-        .map(|(at, child)| if at < elsewhere { Ok(child) } else { change_here(child, change) })
+        .map(|(at, child)| if at < elsewhere { Ok(child) } else { transform_local_nodes(child, change) })
         .collect::<DfResult<_>>()?;
     let is_same = plan.children().iter().zip(&children).all(|(old, new)| Arc::ptr_eq(old, new));
     change(if is_same { plan } else { with_children(&plan, children)? })
@@ -83,38 +85,38 @@ pub fn with_new_inputs(
 
 /// A replicaset that a fragment runs on, and the buckets of each scan there.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Target {
+pub struct GatherTarget {
     pub replicaset: ReplicasetName,
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
 }
 
 /// Statistics of one run of a fragment on a replicaset, for EXPLAIN ANALYZE.
 #[derive(Clone, Debug)]
-pub struct Run {
+pub struct FragmentRun {
     pub replicaset: ReplicasetName,
     pub is_local: bool,
-    pub summary: Summary,
+    pub summary: FragmentSummary,
 }
 
 /// Runs a fragment on its targets and combines their rows.
 #[derive(Debug, Clone)]
 pub struct GatherExec {
     fragment: Arc<dyn ExecutionPlan>,
-    targets: Arc<Vec<Target>>,
+    targets: Arc<Vec<GatherTarget>>,
     /// The order of each target's rows, by which they are merged. With None, rows are returned as they arrive.
     order: Option<LexOrdering>,
     fetch: Option<usize>,
     /// Plans that run here first. Their rows are broadcast to the `BroadcastExec` with the same id.
-    shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
+    broadcasts: Vec<(u32, Arc<dyn ExecutionPlan>)>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
-    runs: Arc<Mutex<Vec<Run>>>,
+    runs: Arc<Mutex<Vec<FragmentRun>>>,
 }
 
 impl GatherExec {
     pub fn new(
         fragment: Arc<dyn ExecutionPlan>,
-        targets: Vec<Target>,
+        targets: Vec<GatherTarget>,
         order: Option<LexOrdering>,
         fetch: Option<usize>,
         shipped: Vec<(u32, Arc<dyn ExecutionPlan>)>,
@@ -134,7 +136,7 @@ impl GatherExec {
             targets: Arc::new(targets),
             order,
             fetch,
-            shipped,
+            broadcasts: shipped,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
             runs: Arc::default(),
@@ -147,25 +149,25 @@ impl GatherExec {
     }
 
     /// Returns the statistics of the finished runs, sorted by replicaset.
-    pub fn runs(&self) -> Vec<Run> {
+    pub fn runs(&self) -> Vec<FragmentRun> {
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone();
         runs.sort_by(|a, b| a.replicaset.cmp(&b.replicaset));
         runs
     }
 
     /// Runs the broadcast inputs concurrently and collects their rows.
-    async fn ship_rows(&self, context: &Arc<TaskContext>) -> DfResult<BTreeMap<u32, Shipped>> {
-        let all = self.shipped.iter().map(|(id, plan)| async move {
-            Ok::<_, DataFusionError>((*id, collect_small(plan.clone(), context).await?))
+    async fn collect_broadcasts(&self, context: &Arc<TaskContext>) -> DfResult<BTreeMap<u32, BroadcastRows>> {
+        let all = self.broadcasts.iter().map(|(id, plan)| async move {
+            Ok::<_, DataFusionError>((*id, collect_broadcast(plan.clone(), context).await?))
         });
         Ok(futures::future::try_join_all(all).await?.into_iter().collect())
     }
 
     /// Starts all targets; returns their rows.
     async fn start(self, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let site = Site::of(&context)?;
-        let shipped = self.ship_rows(&context).await?;
-        let is_local = |target: &Target| site.cluster.is_master_of(&target.replicaset);
+        let site = ExecutionSite::of(&context)?;
+        let shipped = self.collect_broadcasts(&context).await?;
+        let is_local = |target: &GatherTarget| site.cluster.is_master_of(&target.replicaset);
         let mut remote = None;
         if !self.targets.iter().all(is_local) {
             remote = Some(self.request(&site, &shipped)?);
@@ -174,7 +176,8 @@ impl GatherExec {
         let mut streams = Vec::new();
         let mut together = RecordBatchReceiverStream::builder(schema.clone(), BATCHES_WAITING_MAX);
         for target in self.targets.iter() {
-            let work = self.work(target, &site, &context, &shipped, remote.clone().filter(|_| !is_local(target)))?;
+            let work =
+                self.task_for(target, &site, &context, &shipped, remote.clone().filter(|_| !is_local(target)))?;
             if self.order.is_some() {
                 let mut alone = RecordBatchReceiverStream::builder(schema.clone(), BATCHES_WAITING_MAX);
                 let rows = alone.tx();
@@ -204,9 +207,9 @@ impl GatherExec {
     }
 
     /// Builds the request that all remote targets get, without their buckets.
-    fn request(&self, site: &Site, shipped: &BTreeMap<u32, Shipped>) -> DfResult<Request> {
+    fn request(&self, site: &ExecutionSite, shipped: &BTreeMap<u32, BroadcastRows>) -> DfResult<Request> {
         let encoded = shipped.iter().map(|(id, rows)| {
-            let stream = ship(&rows.schema, &rows.batches).map_err(wrap)?;
+            let stream = encode_broadcast(&rows.schema, &rows.batches).map_err(wrap)?;
             Ok((*id, Arc::new(stream)))
         });
         Ok(Request {
@@ -214,34 +217,34 @@ impl GatherExec {
             time_left_ms: 0,
             memory_bytes_max: site.memory_bytes_max as u64,
             analyze: site.analyze,
-            query: site.shared.as_ref().map(|shared| (shared.key.clone(), shared.tables.clone())),
+            query: site.shared_read_views.as_ref().map(|shared| (shared.key.clone(), shared.tables.clone())),
             buckets: BTreeMap::new(),
-            shipped: encoded.collect::<DfResult<_>>()?,
+            broadcasts: encoded.collect::<DfResult<_>>()?,
             plan: plan_bytes(self.fragment.clone())?,
         })
     }
 
-    fn work(
+    fn task_for(
         &self,
-        target: &Target,
-        site: &Arc<Site>,
+        target: &GatherTarget,
+        site: &Arc<ExecutionSite>,
         context: &Arc<TaskContext>,
-        shipped: &BTreeMap<u32, Shipped>,
+        shipped: &BTreeMap<u32, BroadcastRows>,
         remote: Option<Request>,
-    ) -> DfResult<Work> {
+    ) -> DfResult<FragmentTask> {
         let shipped = shipped.iter().map(|(id, rows)| (*id, rows.batches.clone())).collect();
-        if let Some(shared) = &site.shared {
-            shared.runs_at(&target.replicaset);
+        if let Some(shared) = &site.shared_read_views {
+            shared.add_replicaset(&target.replicaset);
         }
         let (context, fragment) = match remote {
             Some(_) => (context.clone(), self.fragment.clone()),
             None => {
                 let here = site.for_fragment(target.buckets.clone(), shipped);
-                let fragment = fragment_here(self.fragment.clone(), &here)?;
-                (at_site(context, here.at_moment(&fragment)), fragment)
+                let fragment = prepare_fragment(self.fragment.clone(), &here)?;
+                (context_with_site(context, here.with_read_view(&fragment)), fragment)
             }
         };
-        Ok(Work {
+        Ok(FragmentTask {
             target: target.clone(),
             is_prepared: !Arc::ptr_eq(&fragment, &self.fragment),
             fragment,
@@ -254,60 +257,60 @@ impl GatherExec {
 }
 
 /// The collected rows of a broadcast input.
-struct Shipped {
+struct BroadcastRows {
     schema: SchemaRef,
     batches: Arc<Vec<RecordBatch>>,
 }
 
 /// Collects a broadcast input. If it is too large, flags the query to be planned again without broadcasting.
-async fn collect_small(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>) -> DfResult<Shipped> {
+async fn collect_broadcast(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>) -> DfResult<BroadcastRows> {
     let schema = plan.schema();
     let mut stream = execute_stream(plan, context.clone())?;
     let (mut batches, mut bytes, mut rows) = (Vec::new(), 0, 0);
     while let Some(batch) = stream.try_next().await? {
         bytes += batch.get_array_memory_size().max(text_bytes(&batch));
         rows += batch.num_rows();
-        if bytes > SHIPPED_BYTES_MAX || is_too_hollow(&schema, rows) {
-            Site::of(context)?.shipping_failed.store(true, std::sync::atomic::Ordering::Relaxed);
+        if bytes > BROADCAST_BYTES_MAX || has_too_many_dataless_rows(&schema, rows) {
+            ExecutionSite::of(context)?.broadcast_failed.store(true, std::sync::atomic::Ordering::Relaxed);
             return Err(wrap(Error::new(Code::LimitExceeded, "too many rows to broadcast with a fragment")));
         }
         batches.push(batch);
     }
-    Ok(Shipped { schema, batches: Arc::new(batches) })
+    Ok(BroadcastRows { schema, batches: Arc::new(batches) })
 }
 
 /// The task that runs one fragment on one replicaset.
-struct Work {
-    target: Target,
+struct FragmentTask {
+    target: GatherTarget,
     fragment: Arc<dyn ExecutionPlan>,
     /// Whether this is a prepared copy of the gather's fragment, which has its own metrics.
     is_prepared: bool,
-    site: Arc<Site>,
+    site: Arc<ExecutionSite>,
     context: Arc<TaskContext>,
     /// The request for another instance; None runs the fragment in this process.
     remote: Option<Request>,
-    runs: Arc<Mutex<Vec<Run>>>,
+    runs: Arc<Mutex<Vec<FragmentRun>>>,
 }
 
-type Rows = Sender<DfResult<RecordBatch>>;
+type BatchSender = Sender<DfResult<RecordBatch>>;
 
-impl Work {
-    async fn run(mut self, rows: Rows) -> DfResult<()> {
+impl FragmentTask {
+    async fn run(mut self, rows: BatchSender) -> DfResult<()> {
         let remote = self.remote.take();
         let is_local = remote.is_none();
         let summary = match remote {
-            Some(request) => self.run_remote(request, &rows).await.map_err(|error| self.explained(error))?,
-            None => self.run_here(&rows).await?,
+            Some(request) => self.run_remote(request, &rows).await.map_err(|error| self.with_tiering_rule(error))?,
+            None => self.run_local(&rows).await?,
         };
         if let Some(summary) = summary {
-            let run = Run { replicaset: self.target.replicaset, is_local, summary };
+            let run = FragmentRun { replicaset: self.target.replicaset, is_local, summary };
             self.runs.lock().unwrap_or_else(PoisonError::into_inner).push(run);
         }
         Ok(())
     }
 
     /// Adds to an error the tiering rule, if any, that keeps the scanned rows on this target.
-    fn explained(&self, error: DataFusionError) -> DataFusionError {
+    fn with_tiering_rule(&self, error: DataFusionError) -> DataFusionError {
         let mut ruled = None;
         // The visitor cannot fail.
         let _ = self.fragment.apply(&mut |node| {
@@ -316,16 +319,16 @@ impl Work {
             Ok(if ruled.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         });
         match ruled {
-            Some((table, bucket)) => wrap(table.explain(bucket, translate(error))),
+            Some((table, bucket)) => wrap(table.add_tier_context(bucket, translate(error))),
             None => error,
         }
     }
 
     /// Runs the fragment in this process; None if the receiver was dropped.
-    async fn run_here(&self, rows: &Rows) -> DfResult<Option<Summary>> {
+    async fn run_local(&self, rows: &BatchSender) -> DfResult<Option<FragmentSummary>> {
         let began = Instant::now();
         let mut stream = execute_stream(self.fragment.clone(), self.context.clone())?;
-        let mut summary = Summary::default();
+        let mut summary = FragmentSummary::default();
         while let Some(batch) = stream.try_next().await? {
             summary.rows += batch.num_rows() as u64;
             if rows.send(Ok(batch)).await.is_err() {
@@ -338,7 +341,7 @@ impl Work {
         Ok(Some(summary))
     }
 
-    async fn run_remote(&self, mut request: Request, rows: &Rows) -> DfResult<Option<Summary>> {
+    async fn run_remote(&self, mut request: Request, rows: &BatchSender) -> DfResult<Option<FragmentSummary>> {
         let deadline = self.site.deadline;
         request.buckets = self.target.buckets.clone();
         request.time_left_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
@@ -384,7 +387,7 @@ impl ExecutionPlan for GatherExec {
     }
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        std::iter::once(&self.fragment).chain(self.shipped.iter().map(|(_, plan)| plan)).collect()
+        std::iter::once(&self.fragment).chain(self.broadcasts.iter().map(|(_, plan)| plan)).collect()
     }
 
     fn apply_expressions(
@@ -397,8 +400,8 @@ impl ExecutionPlan for GatherExec {
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
         let mut children = children.into_iter();
         let fragment = children.next().ok_or_else(|| wrap(Error::internal("a gather without a fragment")))?;
-        let shipped = self.shipped.iter().zip(children).map(|((id, _), plan)| (*id, plan)).collect();
-        Ok(Arc::new(Self { fragment, shipped, ..Self::clone(&self) }))
+        let shipped = self.broadcasts.iter().zip(children).map(|((id, _), plan)| (*id, plan)).collect();
+        Ok(Arc::new(Self { fragment, broadcasts: shipped, ..Self::clone(&self) }))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -406,7 +409,7 @@ impl ExecutionPlan for GatherExec {
     }
 
     fn child_stats_requests(&self, _: Option<usize>) -> Vec<ChildStats> {
-        let shipped = self.shipped.iter().map(|_| ChildStats::Skip);
+        let shipped = self.broadcasts.iter().map(|_| ChildStats::Skip);
         std::iter::once(ChildStats::At(None)).chain(shipped).collect()
     }
 
@@ -423,14 +426,14 @@ impl ExecutionPlan for GatherExec {
 
 /// Reads the rows that were broadcast with the fragment.
 #[derive(Clone, Debug)]
-pub struct ShippedExec {
+pub struct BroadcastExec {
     id: u32,
     /// The estimated row count; known only on the router.
     rows: Option<usize>,
     properties: Arc<PlanProperties>,
 }
 
-impl ShippedExec {
+impl BroadcastExec {
     pub fn new(id: u32, schema: SchemaRef, rows: Option<usize>) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
@@ -442,7 +445,7 @@ impl ShippedExec {
     }
 
     /// Declares the order of the rows. Only instances of earlier builds send one, and their windows rely on it.
-    fn in_order(self, order: Option<LexOrdering>) -> Self {
+    fn with_order(self, order: Option<LexOrdering>) -> Self {
         let Some(order) = order else { return self };
         let mut known = EquivalenceProperties::new(self.schema());
         known.add_ordering(order);
@@ -451,7 +454,7 @@ impl ShippedExec {
 
     pub fn encode(&self, out: &mut Vec<u8>) -> DfResult<()> {
         write_uint(out, self.id.into());
-        write_bin(out, &ship(&self.schema(), &[]).map_err(wrap)?);
+        write_bin(out, &encode_broadcast(&self.schema(), &[]).map_err(wrap)?);
         // No sort keys.
         write_array_len(out, 0);
         Ok(())
@@ -461,7 +464,7 @@ impl ShippedExec {
         let decode = |reader: &mut Reader<'_>| -> Result<_> {
             let id = u32::try_from(reader.uint()?)
                 .map_err(|_| Error::new(Code::Argument, "the id of a broadcast input is out of range"))?;
-            let schema = unship(reader.bin()?)?.0;
+            let schema = decode_broadcast(reader.bin()?)?.0;
             let mut order = Vec::new();
             for _ in 0..reader.array_len()? {
                 let at = usize::try_from(reader.uint()?).ok().filter(|at| *at < schema.fields().len());
@@ -474,17 +477,17 @@ impl ShippedExec {
             Ok((id, schema, LexOrdering::new(order)))
         };
         let (id, schema, order) = decode(reader).map_err(wrap)?;
-        Ok(Self::new(id, schema, None).in_order(order))
+        Ok(Self::new(id, schema, None).with_order(order))
     }
 }
 
-impl DisplayAs for ShippedExec {
+impl DisplayAs for BroadcastExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Rows sent along, number {}", self.id)
     }
 }
 
-impl ExecutionPlan for ShippedExec {
+impl ExecutionPlan for BroadcastExec {
     fn name(&self) -> &str {
         "ShippedExec"
     }
@@ -515,8 +518,8 @@ impl ExecutionPlan for ShippedExec {
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let site = Site::of(&context)?;
-        let batches = site.shipped.get(&self.id).cloned();
+        let site = ExecutionSite::of(&context)?;
+        let batches = site.broadcasts.get(&self.id).cloned();
         let batches =
             batches.ok_or_else(|| wrap(Error::new(Code::Argument, "a fragment request lacks its broadcast rows")))?;
         Ok(Box::pin(MemoryStream::try_new(batches.to_vec(), self.schema(), None)?))

@@ -10,11 +10,11 @@
 //! The join itself is unchanged, so extra rows from the scan do no harm.
 
 use crate::cluster::{Bound, KeyRange};
-use crate::engine::plan::hiding::HidingExec;
+use crate::engine::plan::hiding::HidePropertiesExec;
 use crate::engine::run::gather::{GatherExec, with_children};
-use crate::engine::run::ranges::{self, Access, bucket_of_range, index_columns};
+use crate::engine::run::ranges::{self, AccessPath, bucket_of_range, index_columns};
 use crate::engine::run::scan::ScanExec;
-use crate::engine::run::site::Site;
+use crate::engine::run::site::ExecutionSite;
 use crate::engine::types::value_of;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -39,11 +39,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The maximum number of keys to look up.
 const KEYS_MAX: usize = 1 << 16;
 /// The cost of looking up one row, in scanned rows.
-pub const LOOKUP_ROWS: u64 = 16;
+pub const LOOKUP_COST_IN_ROWS: u64 = 16;
 
 /// The keys of a join's build side, shared with the scan of its probe side.
 #[derive(Debug)]
-pub struct Keys {
+pub struct LookupKeys {
     /// Positions of the key columns in the build side, in index order.
     columns: Vec<usize>,
     pub index: u32,
@@ -53,25 +53,25 @@ pub struct Keys {
     bucket_count: u32,
     /// The estimated number of rows that a full scan would read on this instance.
     pub rows: u64,
-    found: Mutex<Found>,
+    found: Mutex<CollectedKeys>,
 }
 
 #[derive(Debug)]
-enum Found {
+enum CollectedKeys {
     /// The keys so far: the build side is still being read.
-    Some(Vec<Vec<Value>>),
-    All(Vec<Vec<Value>>),
+    Partial(Vec<Vec<Value>>),
+    Complete(Vec<Vec<Value>>),
     TooMany,
 }
 
-impl Keys {
+impl LookupKeys {
     fn max(&self) -> usize {
-        usize::try_from(self.rows / LOOKUP_ROWS).map_or(KEYS_MAX, |max| max.min(KEYS_MAX))
+        usize::try_from(self.rows / LOOKUP_COST_IN_ROWS).map_or(KEYS_MAX, |max| max.min(KEYS_MAX))
     }
 
-    fn note(&self, batch: &RecordBatch) -> DfResult<()> {
+    fn record(&self, batch: &RecordBatch) -> DfResult<()> {
         let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        let Found::Some(keys) = &mut *found else { return Ok(()) };
+        let CollectedKeys::Partial(keys) = &mut *found else { return Ok(()) };
         for row in 0..batch.num_rows() {
             let values = self.columns.iter().map(|at| ScalarValue::try_from_array(batch.column(*at), row));
             let values = values.collect::<DfResult<Vec<_>>>()?;
@@ -82,14 +82,14 @@ impl Keys {
             match values.iter().zip(types).map(|(value, ty)| value_of(value, ty)).collect() {
                 Some(key) => keys.push(key),
                 None => {
-                    *found = Found::TooMany;
+                    *found = CollectedKeys::TooMany;
                     return Ok(());
                 }
             }
             if keys.len() > 2 * self.max() {
                 sort(keys);
                 if keys.len() > self.max() {
-                    *found = Found::TooMany;
+                    *found = CollectedKeys::TooMany;
                     return Ok(());
                 }
             }
@@ -99,17 +99,17 @@ impl Keys {
 
     fn complete(&self) {
         let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Found::Some(keys) = &mut *found {
+        if let CollectedKeys::Partial(keys) = &mut *found {
             sort(keys);
             let keys = std::mem::take(keys);
-            *found = if keys.len() > self.max() { Found::TooMany } else { Found::All(keys) };
+            *found = if keys.len() > self.max() { CollectedKeys::TooMany } else { CollectedKeys::Complete(keys) };
         }
     }
 
     /// Returns an index range for each key; None if the keys are too many, or not all known yet.
     pub fn ranges(&self) -> Option<Vec<KeyRange>> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        let Found::All(keys) = &*found else { return None };
+        let CollectedKeys::Complete(keys) = &*found else { return None };
         keys.iter().map(|key| self.range(key.clone())).collect()
     }
 
@@ -134,8 +134,8 @@ pub fn compare(a: &[Value], b: &[Value]) -> Ordering {
 }
 
 /// Enables index lookups in the joins of a plan that can use them at this site.
-pub fn prepare(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let prepared = plan.transform_up(&mut |node| match looked_up(&node, site)? {
+pub fn enable_lookups(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
+    let prepared = plan.transform_up(&mut |node| match join_with_lookup(&node, site)? {
         Some(join) => Ok(Transformed::yes(join)),
         None => Ok(Transformed::no(node)),
     })?;
@@ -143,21 +143,21 @@ pub fn prepare(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn Ex
 }
 
 /// Enables index lookups in the fragments of a router's plan, so that EXPLAIN shows them.
-pub fn shown(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub fn for_explain(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let shown = plan.transform_up(&mut |node| {
         if !node.is::<GatherExec>() {
             return Ok(Transformed::no(node));
         }
         let mut children: Vec<_> = node.children().into_iter().cloned().collect();
         if let Some(fragment) = children.first_mut() {
-            *fragment = prepare(fragment.clone(), site)?;
+            *fragment = enable_lookups(fragment.clone(), site)?;
         }
         with_children(&node, children).map(Transformed::yes)
     })?;
     Ok(shown.data)
 }
 
-fn looked_up(node: &Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
+fn join_with_lookup(node: &Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Option<Arc<dyn ExecutionPlan>>> {
     let Some(join) = node.downcast_ref::<HashJoinExec>() else { return Ok(None) };
     // The join must drop right rows that match no left row. NOT IN depends on them: on whether there are any, and
     // whether one is NULL.
@@ -178,8 +178,8 @@ fn looked_up(node: &Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Option<Arc<
         let [l, r] = [join.left().schema(), join.right().schema()];
         (l.field(left).data_type() == r.field(right).data_type()).then_some((left, right))
     });
-    let Some((right, keys)) = by_keys(join.right(), pairs.collect(), site)? else { return Ok(None) };
-    let left = Arc::new(TapExec { input: join.left().clone(), keys });
+    let Some((right, keys)) = with_lookup_scan(join.right(), pairs.collect(), site)? else { return Ok(None) };
+    let left = Arc::new(CollectKeysExec { input: join.left().clone(), keys });
     with_children(node, vec![left, right]).map(Some)
 }
 
@@ -187,11 +187,15 @@ fn column_of(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
     expr.downcast_ref::<Column>().map(Column::index)
 }
 
-type Scanned = Option<(Arc<dyn ExecutionPlan>, Arc<Keys>)>;
+type LookupScan = Option<(Arc<dyn ExecutionPlan>, Arc<LookupKeys>)>;
 
 /// Makes the scan on a join's right side use lookups. `pairs` are the columns that must be equal, on the left and in
 /// this plan.
-fn by_keys(plan: &Arc<dyn ExecutionPlan>, pairs: Vec<(usize, usize)>, site: &Site) -> DfResult<Scanned> {
+fn with_lookup_scan(
+    plan: &Arc<dyn ExecutionPlan>,
+    pairs: Vec<(usize, usize)>,
+    site: &ExecutionSite,
+) -> DfResult<LookupScan> {
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
         return Ok(scan_by_keys(scan, &pairs, site));
     }
@@ -202,21 +206,21 @@ fn by_keys(plan: &Arc<dyn ExecutionPlan>, pairs: Vec<(usize, usize)>, site: &Sit
             Some(kept) => kept.iter().map(|at| Some(*at)).collect(),
             None => (0..plan.schema().fields().len()).map(Some).collect(),
         }
-    } else if plan.is::<CooperativeExec>() || plan.is::<HidingExec>() {
+    } else if plan.is::<CooperativeExec>() || plan.is::<HidePropertiesExec>() {
         (0..plan.schema().fields().len()).map(Some).collect()
     } else {
         return Ok(None);
     };
     let pairs = pairs.into_iter().filter_map(|(left, right)| Some((left, (*below.get(right)?)?))).collect();
     let Some(input) = plan.children().first().copied().cloned() else { return Ok(None) };
-    match by_keys(&input, pairs, site)? {
+    match with_lookup_scan(&input, pairs, site)? {
         Some((input, keys)) => Ok(Some((with_children(plan, vec![input])?, keys))),
         None => Ok(None),
     }
 }
 
-fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &Site) -> Scanned {
-    if scan.access.ranges != Access::full().ranges || scan.fetch.is_some() {
+fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &ExecutionSite) -> LookupScan {
+    if scan.access.ranges != AccessPath::full().ranges || scan.fetch.is_some() {
         return None;
     }
     let table = &scan.table;
@@ -242,13 +246,13 @@ fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &Site) -> Scann
     // Among equally good indexes take the first: the primary index needs no second lookup.
     let best = best.reduce(|a, b| if (b.0, b.1) > (a.0, a.1) { b } else { a });
     let (is_unique, _, index, columns) = best?;
-    let found = Mutex::new(Found::Some(Vec::new()));
-    let keys = Arc::new(Keys { columns, index, is_unique, table: table.clone(), bucket_count, rows, found });
-    Some((Arc::new(scan.clone().by_keys(keys.clone())), keys))
+    let found = Mutex::new(CollectedKeys::Partial(Vec::new()));
+    let keys = Arc::new(LookupKeys { columns, index, is_unique, table: table.clone(), bucket_count, rows, found });
+    Some((Arc::new(scan.clone().with_lookup_keys(keys.clone())), keys))
 }
 
 /// Returns the estimated number of rows that a scan reads on this instance, and the tier's bucket count.
-fn rows_here(scan: &ScanExec, site: &Site) -> Option<(u64, u32)> {
+fn rows_here(scan: &ScanExec, site: &ExecutionSite) -> Option<(u64, u32)> {
     let rows = scan.table_rows?;
     let Distribution::Sharded { tier, .. } = &scan.table.distribution else { return Some((rows, 1)) };
     let count = site.schema.bucket_count(tier)?;
@@ -260,22 +264,22 @@ fn rows_here(scan: &ScanExec, site: &Site) -> Option<(u64, u32)> {
 
 /// Passes rows through, and records their join keys.
 #[derive(Debug)]
-pub struct TapExec {
+pub struct CollectKeysExec {
     input: Arc<dyn ExecutionPlan>,
-    keys: Arc<Keys>,
+    keys: Arc<LookupKeys>,
 }
 
-impl TapExec {
+impl CollectKeysExec {
     pub const NAME: &str = "KeysOfJoin";
 }
 
-impl DisplayAs for TapExec {
+impl DisplayAs for CollectKeysExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(Self::NAME)
     }
 }
 
-impl ExecutionPlan for TapExec {
+impl ExecutionPlan for CollectKeysExec {
     fn name(&self) -> &str {
         "TapExec"
     }
@@ -307,7 +311,7 @@ impl ExecutionPlan for TapExec {
         let (input, keys) = (self.input.execute(partition, context)?, self.keys.clone());
         let noted = input.map(Some).chain(futures::stream::iter([None])).filter_map(move |batch| {
             let passed = match batch {
-                Some(Ok(batch)) => Some(keys.note(&batch).map(|()| batch)),
+                Some(Ok(batch)) => Some(keys.record(&batch).map(|()| batch)),
                 Some(Err(error)) => Some(Err(error)),
                 None => {
                     keys.complete();

@@ -5,10 +5,10 @@
 //! key. The first part to reach a storage opens a read view there for all tables of the query, and later parts reuse
 //! it.
 
-use crate::cluster::{Cluster, Moment, QueryKey};
+use crate::cluster::{Cluster, QueryKey, ReadView};
 use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
-use crate::engine::run::site::Site;
+use crate::engine::run::site::ExecutionSite;
 use datafusion::physical_plan::ExecutionPlan;
 use model::{ReplicasetName, TableId};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The read views that the parts of one query share. Dropping the router's value closes them; dropping a storage's copy
 /// does not.
-pub struct SharedMoments {
+pub struct SharedReadViews {
     pub key: QueryKey,
     /// All tables of the query.
     pub tables: Vec<TableId>,
@@ -30,7 +30,7 @@ struct Owner {
     replicasets: Mutex<BTreeSet<ReplicasetName>>,
 }
 
-impl SharedMoments {
+impl SharedReadViews {
     /// Creates the router's value, with a new query key.
     pub fn new(cluster: Arc<dyn Cluster>, tables: Vec<TableId>) -> Self {
         let key = cluster.query_key();
@@ -38,19 +38,19 @@ impl SharedMoments {
     }
 
     /// Creates a storage's copy from a fragment request.
-    pub fn received(key: QueryKey, tables: Vec<TableId>) -> Self {
+    pub fn from_request(key: QueryKey, tables: Vec<TableId>) -> Self {
         Self { key, tables, owner: None }
     }
 
     /// Records that a part of the query runs on this replicaset.
-    pub fn runs_at(&self, replicaset: &ReplicasetName) {
+    pub fn add_replicaset(&self, replicaset: &ReplicasetName) {
         if let Some(owner) = &self.owner {
             owner.replicasets.lock().unwrap_or_else(PoisonError::into_inner).insert(replicaset.clone());
         }
     }
 }
 
-impl Drop for SharedMoments {
+impl Drop for SharedReadViews {
     fn drop(&mut self) {
         if let Some(Owner { cluster, replicasets }) = &mut self.owner {
             let replicasets = std::mem::take(replicasets.get_mut().unwrap_or_else(PoisonError::into_inner));
@@ -59,30 +59,30 @@ impl Drop for SharedMoments {
     }
 }
 
-impl std::fmt::Debug for SharedMoments {
+impl std::fmt::Debug for SharedReadViews {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "SharedReadViews({:?})", self.key)
     }
 }
 
 /// Opens the read view in which `plan` runs at a site; None if it scans nothing there.
-pub fn begin(site: &Site, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<Moment>> {
-    let scans = scans_here(plan);
+pub fn begin(site: &ExecutionSite, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<ReadView>> {
+    let scans = local_scans(plan);
     if scans.is_empty() {
         return None;
     }
-    let query = site.shared.as_ref().map(|shared| (shared.key.clone(), site.deadline));
-    let tables: BTreeSet<TableId> = match &site.shared {
+    let query = site.shared_read_views.as_ref().map(|shared| (shared.key.clone(), site.deadline));
+    let tables: BTreeSet<TableId> = match &site.shared_read_views {
         Some(shared) => shared.tables.iter().copied().collect(),
         None => scans.iter().copied().collect(),
     };
-    Some(site.cluster.moment(tables.into_iter().collect(), scans.len(), query))
+    Some(site.cluster.read_view(tables.into_iter().collect(), scans.len(), query))
 }
 
 /// Counts the parts of a distributed plan that read storages: its gathers, and its local scans as one.
-pub fn parts(plan: &Arc<dyn ExecutionPlan>) -> usize {
+pub fn count_parts(plan: &Arc<dyn ExecutionPlan>) -> usize {
     let gathers = count_gathers(plan);
-    gathers + usize::from(!scans_here(plan).is_empty())
+    gathers + usize::from(!local_scans(plan).is_empty())
 }
 
 fn count_gathers(plan: &Arc<dyn ExecutionPlan>) -> usize {
@@ -92,10 +92,10 @@ fn count_gathers(plan: &Arc<dyn ExecutionPlan>) -> usize {
 
 /// Returns the table of each storage scan that runs in this process. Skips the fragments of gathers, but not their
 /// broadcast inputs.
-fn scans_here(plan: &Arc<dyn ExecutionPlan>) -> Vec<TableId> {
+fn local_scans(plan: &Arc<dyn ExecutionPlan>) -> Vec<TableId> {
     if let Some(scan) = plan.downcast_ref::<ScanExec>() {
-        return vec![scan.table.id; scan.scans()];
+        return vec![scan.table.id; scan.storage_scan_count()];
     }
     let fragments = usize::from(plan.downcast_ref::<GatherExec>().is_some());
-    plan.children().into_iter().skip(fragments).flat_map(scans_here).collect()
+    plan.children().into_iter().skip(fragments).flat_map(local_scans).collect()
 }

@@ -3,10 +3,10 @@
 //! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
 //! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`.
 
-use crate::engine::limits::bounds::{is_long, portions, size_of as size_of_array, size_of_scalar};
-use crate::engine::plan::hiding::HidingExec;
-use crate::engine::run::gather::{GatherExec, change_here, with_children};
-use crate::engine::run::lookups::TapExec;
+use crate::engine::limits::bounds::{is_long, size_of as size_of_array, size_of_scalar, split_lengths};
+use crate::engine::plan::hiding::HidePropertiesExec;
+use crate::engine::run::gather::{GatherExec, transform_local_nodes, with_children};
+use crate::engine::run::lookups::CollectKeysExec;
 use crate::engine::run::scan::ScanExec;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -35,9 +35,9 @@ use std::sync::Arc;
 const SHORT_BYTES: usize = 1 << 10;
 
 /// Inserts a `SplitBatchesExec` below each local node that needs one.
-pub fn fed(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
-    change_here(plan, &mut |node| {
-        if !copies(&*node) {
+pub fn split_before_copying(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
+    transform_local_nodes(plan, &mut |node| {
+        if !copies_values(&*node) {
             return Ok(node);
         }
         let Some(input) = node.children().first().copied().cloned() else { return Ok(node) };
@@ -45,12 +45,12 @@ pub fn fed(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
         if constants <= SHORT_BYTES && !may_share(&*input)? {
             return Ok(node);
         }
-        with_children(&node, vec![Arc::new(PortionsExec { input, constants })])
+        with_children(&node, vec![Arc::new(SplitBatchesExec { input, constants })])
     })
 }
 
 /// Whether a node copies the strings of many rows of a batch before its memory is accounted for.
-fn copies(node: &dyn ExecutionPlan) -> bool {
+fn copies_values(node: &dyn ExecutionPlan) -> bool {
     let Some(aggregate) = node.downcast_ref::<AggregateExec>() else { return node.is::<SortExec>() };
     let keeps_one = |name: &str| ["min", "max", "count", "sum", "avg", "bool_and", "bool_or"].contains(&name);
     let mut functions = aggregate.aggr_expr().iter();
@@ -111,8 +111,8 @@ fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
         || node.is::<SortExec>()
         || node.is::<UnionExec>()
         || node.is::<GatherExec>()
-        || node.is::<HidingExec>()
-        || node.is::<TapExec>();
+        || node.is::<HidePropertiesExec>()
+        || node.is::<CollectKeysExec>();
     let is_projection = node.is::<ProjectionExec>();
     if let Some(input) = node.children().first().filter(|_| is_projection)
         && constants_of(node, &input.schema())? > SHORT_BYTES
@@ -127,23 +127,23 @@ fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
 
 /// Passes rows through in batches that take at most a few megabytes once their strings are copied.
 #[derive(Debug)]
-pub struct PortionsExec {
+pub struct SplitBatchesExec {
     input: Arc<dyn ExecutionPlan>,
     /// The bytes of constants that the node above adds to each row.
     constants: usize,
 }
 
-impl PortionsExec {
+impl SplitBatchesExec {
     pub const NAME: &str = "PortionsExec";
 }
 
-impl DisplayAs for PortionsExec {
+impl DisplayAs for SplitBatchesExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(Self::NAME)
     }
 }
 
-impl ExecutionPlan for PortionsExec {
+impl ExecutionPlan for SplitBatchesExec {
     fn name(&self) -> &str {
         Self::NAME
     }
@@ -174,7 +174,7 @@ impl ExecutionPlan for PortionsExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let constants = self.constants;
         let parts = self.input.execute(partition, context)?.flat_map(move |batch| match batch {
-            Ok(batch) => iter(parts(batch, constants).map(Ok)).left_stream(),
+            Ok(batch) => iter(split_batch(batch, constants).map(Ok)).left_stream(),
             error => iter([error]).right_stream(),
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), parts)))
@@ -182,9 +182,9 @@ impl ExecutionPlan for PortionsExec {
 }
 
 /// Splits a batch into slices that are small enough to copy.
-fn parts(batch: RecordBatch, constants: usize) -> impl Iterator<Item = RecordBatch> {
+fn split_batch(batch: RecordBatch, constants: usize) -> impl Iterator<Item = RecordBatch> {
     let mut first = 0;
-    portions(&batch, constants).into_iter().map(move |rows| {
+    split_lengths(&batch, constants).into_iter().map(move |rows| {
         let part = batch.slice(first, rows);
         first += rows;
         part

@@ -1,9 +1,9 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
 use crate::cluster::{Schema, WHOLE_TABLE};
-use crate::engine::errors::{no_value, wrap};
+use crate::engine::errors::{missing_parameter, wrap};
 use crate::engine::functions::arrays::array_of;
-use crate::engine::run::ranges::{access, is_usable};
+use crate::engine::run::ranges::{choose_access_path, is_usable};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::series::{self, Series};
 use crate::engine::run::system::SystemRows;
@@ -37,7 +37,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// DataFusion's `TableProvider` for a table of the cluster.
 #[derive(Debug)]
-pub struct TableOfCluster {
+pub struct ClusterTable {
     table: Arc<Table>,
     /// Positions of the table's columns that the statement may name.
     columns: Vec<usize>,
@@ -49,7 +49,7 @@ pub struct TableOfCluster {
 }
 
 #[async_trait]
-impl TableProvider for TableOfCluster {
+impl TableProvider for ClusterTable {
     fn schema(&self) -> SchemaRef {
         self.arrow.clone()
     }
@@ -78,7 +78,7 @@ impl TableProvider for TableOfCluster {
             Some(wanted) => wanted.iter().map(|at| self.columns[*at]).collect(),
             None => self.columns.clone(),
         };
-        let access = access(&self.table, &*self.schema, filters);
+        let access = choose_access_path(&self.table, &*self.schema, filters);
         let id = self.scans.fetch_add(1, Ordering::Relaxed);
         let fetch = if filters.is_empty() { limit } else { None };
         let mut scan = ScanExec::try_new(self.table.clone(), id, projection, access, fetch)?;
@@ -89,9 +89,9 @@ impl TableProvider for TableOfCluster {
 
 /// Maps the SQL types in CAST to the Arrow types that columns have.
 #[derive(Debug)]
-struct Types;
+struct CastTypePlanner;
 
-impl TypePlanner for Types {
+impl TypePlanner for CastTypePlanner {
     fn plan_type_field(&self, ty: &sqlparser::ast::DataType) -> DfResult<Option<FieldRef>> {
         use model::ColumnType as T;
         use sqlparser::ast::DataType as Sql;
@@ -124,7 +124,7 @@ fn element_of(ty: &sqlparser::ast::DataType) -> (usize, &sqlparser::ast::DataTyp
 }
 
 /// Resolves names for DataFusion's planner, against one version of the schema and the session's functions.
-pub struct Names<'a> {
+pub struct CatalogContext<'a> {
     pub state: &'a SessionState,
     pub schema: Arc<dyn Schema>,
     pub scans: Arc<AtomicU32>,
@@ -132,7 +132,7 @@ pub struct Names<'a> {
     pub params: &'a [Value],
 }
 
-impl Names<'_> {
+impl CatalogContext<'_> {
     /// Substitutes parameters in an expression that is evaluated during planning, before the rest of the plan gets
     /// them.
     fn with_params(&self, expr: Expr) -> DfResult<Expr> {
@@ -141,7 +141,7 @@ impl Names<'_> {
             let at = placeholder.id.strip_prefix('$').and_then(|number| number.parse::<usize>().ok());
             match at.and_then(|at| self.params.get(at.checked_sub(1)?)) {
                 Some(value) => Ok(Transformed::yes(Expr::Literal(scalar_of(value).map_err(wrap)?, None))),
-                None => Err(wrap(no_value())),
+                None => Err(wrap(missing_parameter())),
             }
         })?;
         Ok(replaced.data)
@@ -158,25 +158,26 @@ impl Names<'_> {
 }
 
 /// Creates a table whose rows are generated as they are read.
-fn streamed(rows: impl PartitionStream + 'static) -> DfResult<Arc<dyn TableSource>> {
+fn streaming_table(rows: impl PartitionStream + 'static) -> DfResult<Arc<dyn TableSource>> {
     let schema = Arc::clone(rows.schema());
     Ok(provider_as_source(Arc::new(StreamingTable::try_new(schema, vec![Arc::new(rows)])?)))
 }
 
-impl ContextProvider for Names<'_> {
+impl ContextProvider for CatalogContext<'_> {
     fn get_table_source(&self, name: TableReference) -> DfResult<Arc<dyn TableSource>> {
         let is_whole = name.schema() == Some(WHOLE_TABLE);
         let in_schema = name.schema().unwrap_or(PUBLIC);
         if let Some(columns) = self.schema.system_columns(in_schema, name.table()) {
-            return streamed(SystemRows::new(Arc::clone(&self.schema), columns, (in_schema, name.table())));
+            return streaming_table(SystemRows::new(Arc::clone(&self.schema), columns, (in_schema, name.table())));
         }
         let qualified = name.schema().is_some_and(|schema| schema != "public" && !is_whole);
         let table = if qualified { None } else { self.schema.table(name.table()) };
         let table = table.ok_or_else(|| wrap(self.no_such_table(name.table())))?;
-        let columns: Vec<usize> = if is_whole { (0..table.columns.len()).collect() } else { table.visible().collect() };
+        let columns: Vec<usize> =
+            if is_whole { (0..table.columns.len()).collect() } else { table.visible_positions().collect() };
         let arrow = Arc::new(table_schema(&table).project(&columns)?);
         let (schema, scans) = (self.schema.clone(), self.scans.clone());
-        Ok(provider_as_source(Arc::new(TableOfCluster { table, columns, arrow, schema, scans })))
+        Ok(provider_as_source(Arc::new(ClusterTable { table, columns, arrow, schema, scans })))
     }
 
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> DfResult<Arc<dyn TableSource>> {
@@ -185,7 +186,7 @@ impl ContextProvider for Names<'_> {
             return Err(wrap(Error::new(Code::NoSuchFunction, message)));
         }
         let args = args.into_iter().map(|arg| self.with_params(arg)).collect::<DfResult<Vec<_>>>()?;
-        streamed(Series::called(self.state, &args)?)
+        streaming_table(Series::from_args(self.state, &args)?)
     }
 
     fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> DfResult<Arc<dyn TableSource>> {
@@ -197,7 +198,7 @@ impl ContextProvider for Names<'_> {
     }
 
     fn get_type_planner(&self) -> Option<Arc<dyn TypePlanner>> {
-        Some(Arc::new(Types))
+        Some(Arc::new(CastTypePlanner))
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
@@ -247,7 +248,7 @@ pub fn tables_of(plan: &LogicalPlan) -> DfResult<Vec<TableId>> {
     plan.apply_deep(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
-            && let Some(known) = provider.downcast_ref::<TableOfCluster>()
+            && let Some(known) = provider.downcast_ref::<ClusterTable>()
         {
             tables.insert(known.table.id);
         }

@@ -19,7 +19,7 @@ const KEYS_MAX: usize = 4096;
 
 /// The index ranges and buckets that a scan must read.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Access {
+pub struct AccessPath {
     /// The number of the index; 0 is the primary one.
     pub index: u32,
     /// The ranges of the index; empty when the predicates contradict one another.
@@ -30,7 +30,7 @@ pub struct Access {
     pub rows_max: Option<usize>,
 }
 
-impl Access {
+impl AccessPath {
     /// Returns a full scan of the primary index.
     pub fn full() -> Self {
         Self { index: 0, ranges: vec![KeyRange::default()], buckets: None, rows_max: None }
@@ -54,11 +54,11 @@ pub fn is_usable(table: &Table, predicate: &Expr) -> bool {
 }
 
 /// Chooses the narrowest access path for a conjunction of predicates.
-pub fn access(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> Access {
+pub fn choose_access_path(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> AccessPath {
     let mut known = BTreeMap::new();
     predicates.iter().for_each(|predicate| collect(table, predicate, &mut known));
     if known.is_empty() {
-        return Access::full();
+        return AccessPath::full();
     }
     let mut access = best_index(table, &known);
     if known.values().any(Constraint::is_empty) {
@@ -66,7 +66,7 @@ pub fn access(table: &Table, schema: &dyn Schema, predicates: &[Expr]) -> Access
     }
     if let Distribution::Sharded { key, tier } = &table.distribution {
         let count = schema.bucket_count(tier).unwrap_or(1);
-        access.buckets = buckets(table, key, &known, count).or_else(|| tiers(table, key, &known));
+        access.buckets = buckets(table, key, &known, count).or_else(|| buckets_of_tiers(table, key, &known));
         for range in &mut access.ranges {
             range.bucket = bucket_of_range(table, access.index, key, range, count);
         }
@@ -233,10 +233,10 @@ fn literal(table: &Table, column: usize, expr: &Expr) -> Option<Value> {
 }
 
 /// Chooses the index that the constraints restrict most, and its ranges.
-fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> Access {
+fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> AccessPath {
     let primary = (0, &table.primary_key, true);
     let secondary = table.indexes.iter().map(|index| (index.id, &index.columns, index.unique));
-    let mut best = (Access::full(), 0);
+    let mut best = (AccessPath::full(), 0);
     for (index, columns, unique) in std::iter::once(primary).chain(secondary) {
         let (ranges, pinned, tail) = ranges(columns, known);
         let is_lookup = pinned == columns.len();
@@ -244,7 +244,7 @@ fn best_index(table: &Table, known: &BTreeMap<usize, Constraint>) -> Access {
         let score = usize::from(is_lookup && unique) * 1000 + pinned * 10 + usize::from(tail);
         if score > best.1 {
             let rows_max = (is_lookup && unique).then_some(ranges.len());
-            best = (Access { index, ranges, buckets: None, rows_max }, score);
+            best = (AccessPath { index, ranges, buckets: None, rows_max }, score);
         }
     }
     best.0
@@ -282,10 +282,10 @@ fn ranges(columns: &[usize], known: &BTreeMap<usize, Constraint>) -> (Vec<KeyRan
     (ranges, pinned, has_tail)
 }
 
-type Ends = (Option<(Value, bool)>, Option<(Value, bool)>);
+type ColumnBounds = (Option<(Value, bool)>, Option<(Value, bool)>);
 
 /// Returns the bounds of a column: those of its comparisons, or its least and greatest listed value.
-fn extent(constraint: &Constraint) -> Ends {
+fn extent(constraint: &Constraint) -> ColumnBounds {
     match constraint.values.as_deref() {
         Some([first, .., last]) => (Some((first.clone(), true)), Some((last.clone(), true))),
         Some([only]) => (Some((only.clone(), true)), Some((only.clone(), true))),
@@ -306,11 +306,11 @@ fn buckets(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>, co
     }
     let found: Option<BTreeSet<BucketId>> =
         keys.into_iter().map(|key| sharding::bucket_of_key(table, count, &key).ok()).collect();
-    Some(merge(found?))
+    Some(merge_buckets(found?))
 }
 
 /// Returns the buckets of the tiers that the table's rules allow; None if their column is unrestricted.
-fn tiers(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>) -> Option<Vec<BucketRange>> {
+fn buckets_of_tiers(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>) -> Option<Vec<BucketRange>> {
     use std::ops::Bound::{Excluded, Included, Unbounded};
     let tiering = table.location.present.as_ref().filter(|tiering| !tiering.rules.is_empty())?;
     let Constraint { values, lower, upper } = known.get(key.get(tiering.part)?)?.clone();
@@ -328,7 +328,7 @@ fn tiers(table: &Table, key: &[usize], known: &BTreeMap<usize, Constraint>) -> O
 }
 
 /// Merges adjacent buckets into ranges.
-pub fn merge(buckets: BTreeSet<BucketId>) -> Vec<BucketRange> {
+pub fn merge_buckets(buckets: BTreeSet<BucketId>) -> Vec<BucketRange> {
     let mut ranges: Vec<BucketRange> = Vec::new();
     for bucket in buckets {
         match ranges.last_mut() {

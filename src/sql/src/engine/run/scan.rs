@@ -3,12 +3,12 @@
 //! For a sharded table it reads the buckets that its site lists; for a global table it reads all rows. The next slice
 //! of tuples is requested while the current one is decoded and processed.
 
-use crate::cluster::{Bound, BucketRange, Columnar, KeyRange, Moment, Scan, ScanRequest, TupleBatch};
+use crate::cluster::{Bound, BucketRange, CachedColumns, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
 use crate::engine::errors::wrap;
 use crate::engine::run::decode::Decoder;
-use crate::engine::run::lookups::{self, Keys, LOOKUP_ROWS};
-use crate::engine::run::ranges::{Access, index_columns, merge};
-use crate::engine::run::site::Site;
+use crate::engine::run::lookups::{self, LOOKUP_COST_IN_ROWS, LookupKeys};
+use crate::engine::run::ranges::{AccessPath, index_columns, merge_buckets};
+use crate::engine::run::site::ExecutionSite;
 use crate::engine::types::table_schema;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -53,12 +53,12 @@ pub struct ScanExec {
     pub id: u32,
     /// Positions of the table's columns that are read.
     pub projection: Vec<usize>,
-    pub access: Access,
+    pub access: AccessPath,
     pub fetch: Option<usize>,
     /// The estimated number of rows in the whole table.
     pub table_rows: Option<u64>,
     /// The keys to look up, if this scan is the probe side of a join.
-    keys: Option<Arc<Keys>>,
+    keys: Option<Arc<LookupKeys>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -68,7 +68,7 @@ impl ScanExec {
         table: Arc<Table>,
         id: u32,
         projection: Vec<usize>,
-        access: Access,
+        access: AccessPath,
         fetch: Option<usize>,
     ) -> DfResult<Self> {
         let schema: SchemaRef = Arc::new(table_schema(&table).project(&projection)?);
@@ -92,17 +92,17 @@ impl ScanExec {
     }
 
     /// Sets the estimated number of rows in the table.
-    pub fn of_rows(self, table_rows: Option<u64>) -> Self {
+    pub fn with_table_rows(self, table_rows: Option<u64>) -> Self {
         Self { table_rows, ..self }
     }
 
     /// Makes the scan the probe side of a lookup join, with new metrics.
-    pub fn by_keys(self, keys: Arc<Keys>) -> Self {
+    pub fn with_lookup_keys(self, keys: Arc<LookupKeys>) -> Self {
         Self { keys: Some(keys), metrics: ExecutionPlanMetricsSet::new(), ..self }
     }
 
     /// Estimates the number of rows that this scan reads in the whole cluster.
-    pub fn rows(&self) -> Option<u64> {
+    pub fn estimated_rows(&self) -> Option<u64> {
         let table_rows = self.table_rows?;
         let by_key = match self.access.rows_max {
             Some(rows) => Some(rows as u64),
@@ -153,24 +153,24 @@ impl ScanExec {
     }
 
     /// Returns the number of storage scans, which must all use one read view.
-    pub fn scans(&self) -> usize {
+    pub fn storage_scan_count(&self) -> usize {
         if self.is_split(self.access.index, &self.access.ranges) { self.access.ranges.len() } else { 1 }
     }
 
     /// Chooses the requests of a join's probe side: lookups of the keys, or a full scan if that is cheaper.
-    fn choose(
+    fn choose_requests(
         &self,
-        keys: Arc<Keys>,
+        keys: Arc<LookupKeys>,
         buckets: Vec<BucketRange>,
-        site: &Arc<Site>,
-        read_view: &Arc<Moment>,
+        site: &Arc<ExecutionSite>,
+        read_view: &Arc<ReadView>,
         partition: usize,
     ) -> BoxFuture<'static, Result<VecDeque<ScanRequest>>> {
         let (scan, site, read_view) = (self.clone(), site.clone(), read_view.clone());
         let lookups = MetricBuilder::new(&self.metrics).counter(LOOKUPS, partition);
         async move {
             if let Some(ranges) = keys.ranges()
-                && (keys.is_unique || scan.is_worth_it(&keys, &ranges, &buckets, &site, &read_view).await?)
+                && (keys.is_unique || scan.is_lookup_cheaper(&keys, &ranges, &buckets, &site, &read_view).await?)
             {
                 let requests = scan.requests(keys.index, &ranges, &buckets);
                 lookups.add(requests.iter().map(|request| request.ranges.len()).sum());
@@ -182,13 +182,13 @@ impl ScanExec {
     }
 
     /// Whether looking up the keys is cheaper than a full scan, judging by a sample of them.
-    async fn is_worth_it(
+    async fn is_lookup_cheaper(
         &self,
-        keys: &Keys,
+        keys: &LookupKeys,
         ranges: &[KeyRange],
         buckets: &[BucketRange],
-        site: &Site,
-        read_view: &Arc<Moment>,
+        site: &ExecutionSite,
+        read_view: &Arc<ReadView>,
     ) -> Result<bool> {
         let step = ranges.len().div_ceil(SAMPLE_KEYS).max(1);
         let sample: Vec<KeyRange> = ranges.iter().step_by(step).cloned().collect();
@@ -201,7 +201,7 @@ impl ScanExec {
             }
         }
         let looked_up = ranges.len() as u64 * (1 + rows / count);
-        Ok(rows < SAMPLE_ROWS_MAX as u64 && looked_up.saturating_mul(LOOKUP_ROWS) <= keys.rows)
+        Ok(rows < SAMPLE_ROWS_MAX as u64 && looked_up.saturating_mul(LOOKUP_COST_IN_ROWS) <= keys.rows)
     }
 }
 
@@ -217,7 +217,7 @@ fn first_key(range: &KeyRange) -> &[Value] {
 
 /// Returns the buckets of the ranges, sorted and merged; None unless each range has a bucket.
 fn buckets_of(ranges: &[KeyRange]) -> Option<Vec<BucketRange>> {
-    ranges.iter().map(|range| range.bucket).collect::<Option<_>>().map(merge)
+    ranges.iter().map(|range| range.bucket).collect::<Option<_>>().map(merge_buckets)
 }
 
 impl DisplayAs for ScanExec {
@@ -226,7 +226,7 @@ impl DisplayAs for ScanExec {
         write!(f, "Scan {} ({kind})", self.table.name)?;
         let names = self.projection.iter().map(|at| self.table.columns[*at].name.as_str()).collect::<Vec<_>>();
         write!(f, ": columns=[{}]", names.join(", "))?;
-        if self.access != Access::full() {
+        if self.access != AccessPath::full() {
             write!(f, ", index={}", index_name(&self.table, self.access.index))?;
             write_ranges(f, &self.table, &self.access)?;
         }
@@ -244,7 +244,7 @@ impl DisplayAs for ScanExec {
                 None => write!(f, ", may look up by {index}")?,
             }
         }
-        match self.rows() {
+        match self.estimated_rows() {
             Some(rows) => write!(f, ", rows~{rows}"),
             None => Ok(()),
         }
@@ -266,7 +266,7 @@ fn index_name(table: &Table, index: u32) -> &str {
     table.indexes.iter().find(|i| i.id == index).map_or("primary key", |i| i.name.as_str())
 }
 
-fn write_ranges(f: &mut fmt::Formatter<'_>, table: &Table, access: &Access) -> fmt::Result {
+fn write_ranges(f: &mut fmt::Formatter<'_>, table: &Table, access: &AccessPath) -> fmt::Result {
     let columns: Vec<&str> =
         index_columns(table, access.index).iter().map(|at| table.columns[*at].name.as_str()).collect();
     let shown = access.ranges.iter().filter_map(|range| show_range(&columns, range)).collect::<Vec<_>>();
@@ -343,7 +343,7 @@ impl ExecutionPlan for ScanExec {
     /// The statistics are never exact, or DataFusion would compute count(*) from them.
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
         let schema = self.schema();
-        let Some(rows) = self.rows() else { return Ok(Arc::new(Statistics::new_unknown(&schema))) };
+        let Some(rows) = self.estimated_rows() else { return Ok(Arc::new(Statistics::new_unknown(&schema))) };
         let bytes = rows.saturating_mul(VALUE_BYTES).saturating_mul(schema.fields().len().max(1) as u64);
         Ok(Arc::new(Statistics {
             num_rows: Precision::Inexact(rows as usize),
@@ -353,19 +353,19 @@ impl ExecutionPlan for ScanExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let site = Site::of(&context)?;
+        let site = ExecutionSite::of(&context)?;
         let buckets = site.buckets.get(&self.id).map_or(&[][..], Vec::as_slice);
-        let moment = site.moment.clone().ok_or_else(|| wrap(Error::internal("a scan has no read view")))?;
+        let moment = site.read_view.clone().ok_or_else(|| wrap(Error::internal("a scan has no read view")))?;
         let (requests, choice) = match &self.keys {
             Some(keys) => {
-                (VecDeque::new(), Some(self.choose(keys.clone(), buckets.to_vec(), &site, &moment, partition)))
+                (VecDeque::new(), Some(self.choose_requests(keys.clone(), buckets.to_vec(), &site, &moment, partition)))
             }
             None => (self.requests(self.access.index, &self.access.ranges, buckets), None),
         };
         let stream = ScanStream {
             requests,
             choice,
-            moment,
+            read_view: moment,
             decoder: Decoder::new(&self.table, &self.projection, self.schema()),
             rows_left: self.fetch.unwrap_or(usize::MAX),
             counted: 0,
@@ -386,8 +386,8 @@ struct ScanStream {
     requests: VecDeque<ScanRequest>,
     /// The pending choice of requests, made when the stream is first polled.
     choice: Option<BoxFuture<'static, Result<VecDeque<ScanRequest>>>>,
-    site: Arc<Site>,
-    moment: Arc<Moment>,
+    site: Arc<ExecutionSite>,
+    read_view: Arc<ReadView>,
     decoder: Decoder,
     rows_left: usize,
     /// Rows that the storage only counted, and that are yet to be returned.
@@ -401,7 +401,7 @@ impl ScanStream {
     /// Requests the first slice of the next request; false if none is left.
     fn open_next(&mut self) -> bool {
         let Some(request) = self.requests.pop_front() else { return false };
-        let (site, moment) = (self.site.clone(), self.moment.clone());
+        let (site, moment) = (self.site.clone(), self.read_view.clone());
         self.pending = Some(
             async move {
                 let scan = site.cluster.scan(request, moment).await?;
@@ -413,7 +413,7 @@ impl ScanStream {
     }
 
     /// Returns the next batch of counted rows, which has no columns.
-    fn give_counted(&mut self) -> DfResult<RecordBatch> {
+    fn next_counted_batch(&mut self) -> DfResult<RecordBatch> {
         let rows = self.counted.min(COUNTED_ROWS_MAX).min(self.rows_left);
         self.counted -= rows;
         self.rows_left -= rows;
@@ -423,7 +423,7 @@ impl ScanStream {
 
     fn decode(&mut self, slice: &TupleBatch) -> DfResult<RecordBatch> {
         let timer = self.metrics.elapsed_compute().timer();
-        if let Some(Columnar::Whole(columns)) = &slice.columnar {
+        if let Some(CachedColumns::Complete(columns)) = &slice.columnar {
             self.columnar_rows.add(columns.rows);
         }
         let batch = self.decoder.decode(slice).map_err(wrap)?;
@@ -448,7 +448,7 @@ impl Stream for ScanStream {
                 (this.pending, this.requests, this.counted) = (None, VecDeque::new(), 0);
             }
             if this.counted > 0 {
-                let batch = this.give_counted();
+                let batch = this.next_counted_batch();
                 return this.metrics.record_poll(Poll::Ready(Some(batch)));
             }
             if let Some(choice) = &mut this.choice {

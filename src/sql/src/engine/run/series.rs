@@ -2,7 +2,7 @@
 //! read.
 
 pub use crate::engine::functions::series::NAME;
-use crate::engine::functions::series::{Range, as_type, between, type_between, wrong};
+use crate::engine::functions::series::{SeriesRange, as_type, invalid_series_arguments, series_range, series_type};
 use crate::engine::plan::meaning;
 use datafusion::arrow::array::Int64Array;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -21,32 +21,32 @@ use std::sync::Arc;
 pub struct Series {
     schema: SchemaRef,
     /// The values of the series; None if it is empty.
-    range: Option<Range>,
+    range: Option<SeriesRange>,
 }
 
 impl Series {
     /// Creates the series from the constant arguments of a call.
     ///
     /// Errors: `WrongType`, `Argument` for a step of 0.
-    pub fn called(state: &SessionState, args: &[Expr]) -> DfResult<Self> {
-        let values = args.iter().map(|arg| value(state, arg)).collect::<DfResult<Vec<_>>>()?;
+    pub fn from_args(state: &SessionState, args: &[Expr]) -> DfResult<Self> {
+        let values = args.iter().map(|arg| evaluate_constant(state, arg)).collect::<DfResult<Vec<_>>>()?;
         let types: Vec<DataType> = values.iter().map(ScalarValue::data_type).collect();
-        let ty = type_between(&types.iter().collect::<Vec<_>>()).ok_or_else(wrong)?;
-        Ok(Self { schema: Arc::new(Schema::new(vec![Field::new(NAME, ty, false)])), range: between(&values)? })
+        let ty = series_type(&types.iter().collect::<Vec<_>>()).ok_or_else(invalid_series_arguments)?;
+        Ok(Self { schema: Arc::new(Schema::new(vec![Field::new(NAME, ty, false)])), range: series_range(&values)? })
     }
 }
 
 /// Evaluates a constant argument.
-fn value(state: &SessionState, arg: &Expr) -> DfResult<ScalarValue> {
+fn evaluate_constant(state: &SessionState, arg: &Expr) -> DfResult<ScalarValue> {
     if arg.any_column_refs() || arg.contains_outer() {
-        return Err(wrong());
+        return Err(invalid_series_arguments());
     }
     let row = RecordBatch::try_new_with_options(
         Arc::new(Schema::empty()),
         Vec::new(),
         &RecordBatchOptions::new().with_row_count(Some(1)),
     )?;
-    match state.create_physical_expr(meaning::of_constant(arg.clone())?, &DFSchema::empty())?.evaluate(&row)? {
+    match state.create_physical_expr(meaning::apply_to_constant(arg.clone())?, &DFSchema::empty())?.evaluate(&row)? {
         ColumnarValue::Scalar(value) => Ok(value),
         ColumnarValue::Array(array) => ScalarValue::try_from_array(&array, 0),
     }
@@ -59,7 +59,7 @@ impl PartitionStream for Series {
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let (schema, rows) = (self.schema.clone(), context.session_config().batch_size());
-        let mut numbers = self.range.into_iter().flat_map(Range::numbers);
+        let mut numbers = self.range.into_iter().flat_map(SeriesRange::numbers);
         let batches = std::iter::from_fn(move || {
             let batch = Int64Array::from_iter_values(numbers.by_ref().take(rows));
             let is_over = batch.is_empty();

@@ -1,8 +1,8 @@
 //! The execution context of a plan in this process, which its leaves get from DataFusion's task context.
 
-use crate::cluster::{BucketRange, Cluster, Moment, Schema};
+use crate::cluster::{BucketRange, Cluster, ReadView, Schema};
 use crate::engine::errors::wrap;
-use crate::engine::run::moments::{self, SharedMoments};
+use crate::engine::run::moments::{self, SharedReadViews};
 use crate::stop::Stop;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 /// The context in which a plan runs: the router's for a whole query, or a storage's for one fragment.
-pub struct Site {
+pub struct ExecutionSite {
     pub cluster: Arc<dyn Cluster>,
     pub schema: Arc<dyn Schema>,
     pub deadline: Instant,
@@ -23,28 +23,28 @@ pub struct Site {
     /// The buckets that each scan of a sharded table reads here, by scan id.
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
     /// The rows that the router broadcast, by id.
-    pub shipped: BTreeMap<u32, Arc<Vec<RecordBatch>>>,
+    pub broadcasts: BTreeMap<u32, Arc<Vec<RecordBatch>>>,
     /// Whether fragments must return their plans with metrics.
     pub analyze: bool,
     /// The read view that all scans of this plan use; None for a plan that scans nothing here.
-    pub moment: Option<Arc<Moment>>,
+    pub read_view: Option<Arc<ReadView>>,
     /// Set if the query has several parts, which must use one read view on each replicaset.
-    pub shared: Option<Arc<SharedMoments>>,
+    pub shared_read_views: Option<Arc<SharedReadViews>>,
     /// Set if a broadcast input turned out too large. The query is then planned again without broadcasting.
-    pub shipping_failed: Arc<AtomicBool>,
+    pub broadcast_failed: Arc<AtomicBool>,
     /// Set when the query is cancelled or finished.
     pub stop: Stop,
 }
 
-impl std::fmt::Debug for Site {
+impl std::fmt::Debug for ExecutionSite {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Site").field("buckets", &self.buckets).finish_non_exhaustive()
     }
 }
 
-impl Site {
-    pub fn of(context: &TaskContext) -> DfResult<Arc<Site>> {
-        let site = context.session_config().get_extension::<Site>();
+impl ExecutionSite {
+    pub fn of(context: &TaskContext) -> DfResult<Arc<ExecutionSite>> {
+        let site = context.session_config().get_extension::<ExecutionSite>();
         site.ok_or_else(|| wrap(Error::internal("a plan has no execution site")))
     }
 
@@ -60,24 +60,24 @@ impl Site {
             deadline: self.deadline,
             memory_bytes_max: self.memory_bytes_max,
             buckets,
-            shipped,
+            broadcasts: shipped,
             analyze: self.analyze,
-            moment: None,
-            shared: self.shared.clone(),
-            shipping_failed: self.shipping_failed.clone(),
+            read_view: None,
+            shared_read_views: self.shared_read_views.clone(),
+            broadcast_failed: self.broadcast_failed.clone(),
             stop: self.stop.clone(),
         }
     }
 
     /// Returns a copy of the site with a read view opened for `plan`.
-    pub fn at_moment(&self, plan: &Arc<dyn ExecutionPlan>) -> Self {
+    pub fn with_read_view(&self, plan: &Arc<dyn ExecutionPlan>) -> Self {
         let moment = moments::begin(self, plan);
-        Self { moment, ..self.for_fragment(self.buckets.clone(), self.shipped.clone()) }
+        Self { read_view: moment, ..self.for_fragment(self.buckets.clone(), self.broadcasts.clone()) }
     }
 }
 
 /// Returns a copy of the task context with another site.
-pub fn at_site(context: &TaskContext, site: Site) -> Arc<TaskContext> {
+pub fn context_with_site(context: &TaskContext, site: ExecutionSite) -> Arc<TaskContext> {
     let config = context.session_config().clone().with_extension(Arc::new(site));
     Arc::new(TaskContext::new(
         context.task_id(),

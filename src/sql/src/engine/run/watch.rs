@@ -5,8 +5,8 @@
 //! the join condition is wrapped in a check for cancellation and timeout. A join without a condition gets TRUE.
 
 use crate::engine::errors::wrap;
-use crate::engine::run::gather::change_here;
-use crate::engine::run::site::Site;
+use crate::engine::run::gather::transform_local_nodes;
+use crate::engine::run::site::ExecutionSite;
 use crate::stop::Stop;
 use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
@@ -26,48 +26,48 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// Adds cancellation checks to the joins that run at this site. Skips the fragments of gathers.
-pub fn joins(plan: Arc<dyn ExecutionPlan>, site: &Site) -> DfResult<Arc<dyn ExecutionPlan>> {
-    change_here(plan, &mut |node| {
+pub fn make_joins_cancellable(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
+    transform_local_nodes(plan, &mut |node| {
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
             // Such a join returns every matching pair, so it soon fills a batch.
-            if join.filter().is_none() && shows_pairs(*join.join_type()) {
+            if join.filter().is_none() && returns_pairs(*join.join_type()) {
                 return Ok(node);
             }
             let anything = || JoinFilter::new(lit(true), Vec::new(), Arc::new(Schema::empty()));
             let filter = join.filter().cloned().unwrap_or_else(anything);
-            return join.builder().with_filter(Some(watched(&filter, site))).build_exec();
+            return join.builder().with_filter(Some(cancellable_filter(&filter, site))).build_exec();
         }
         if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>()
             && let Some(filter) = join.filter()
         {
             let builder = NestedLoopJoinExecBuilder::new(join.left().clone(), join.right().clone(), *join.join_type());
             let builder = builder.with_projection_ref(join.projection().clone());
-            return Ok(Arc::new(builder.with_filter(Some(watched(filter, site))).build()?));
+            return Ok(Arc::new(builder.with_filter(Some(cancellable_filter(filter, site))).build()?));
         }
         Ok(node)
     })
 }
 
-fn shows_pairs(kind: JoinType) -> bool {
+fn returns_pairs(kind: JoinType) -> bool {
     matches!(kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full)
 }
 
-fn watched(filter: &JoinFilter, site: &Site) -> JoinFilter {
+fn cancellable_filter(filter: &JoinFilter, site: &ExecutionSite) -> JoinFilter {
     let condition = filter.expression().clone();
-    let watched = Watched { condition, stop: site.stop.clone(), deadline: site.deadline };
+    let watched = CancellableCondition { condition, stop: site.stop.clone(), deadline: site.deadline };
     JoinFilter::new(Arc::new(watched), filter.column_indices().to_vec(), filter.schema().clone())
 }
 
 /// A join condition that fails once the query is cancelled or has timed out.
 #[derive(Debug)]
-struct Watched {
+struct CancellableCondition {
     condition: Arc<dyn PhysicalExpr>,
     stop: Stop,
     deadline: Instant,
 }
 
-impl Watched {
-    fn look(&self) -> DfResult<()> {
+impl CancellableCondition {
+    fn check_cancelled(&self) -> DfResult<()> {
         if self.stop.is_set() {
             return Err(wrap(Error::new(Code::Cancelled, "the client is no longer waiting for the query")));
         }
@@ -78,38 +78,38 @@ impl Watched {
     }
 }
 
-impl fmt::Display for Watched {
+impl fmt::Display for CancellableCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.condition.fmt(f)
     }
 }
 
-impl PartialEq for Watched {
+impl PartialEq for CancellableCondition {
     fn eq(&self, other: &Self) -> bool {
         self.condition.eq(&other.condition)
     }
 }
 
-impl Eq for Watched {}
+impl Eq for CancellableCondition {}
 
-impl Hash for Watched {
+impl Hash for CancellableCondition {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.condition.hash(state);
     }
 }
 
-impl PhysicalExpr for Watched {
+impl PhysicalExpr for CancellableCondition {
     fn return_field(&self, schema: &Schema) -> DfResult<FieldRef> {
         self.condition.return_field(schema)
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> DfResult<ColumnarValue> {
-        self.look()?;
+        self.check_cancelled()?;
         self.condition.evaluate(batch)
     }
 
     fn evaluate_selection(&self, batch: &RecordBatch, selection: &BooleanArray) -> DfResult<ColumnarValue> {
-        self.look()?;
+        self.check_cancelled()?;
         self.condition.evaluate_selection(batch, selection)
     }
 

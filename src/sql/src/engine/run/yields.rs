@@ -17,11 +17,11 @@ const NESTED_MAX: usize = 32;
 
 /// Removes the nodes that are nested too deeply. Runs after the rule that inserts them.
 #[derive(Debug)]
-pub struct YieldsApart;
+pub struct LimitYieldNesting;
 
-impl PhysicalOptimizerRule for YieldsApart {
+impl PhysicalOptimizerRule for LimitYieldNesting {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> DfResult<Arc<dyn ExecutionPlan>> {
-        apart(plan, 0)
+        remove_deep_yields(plan, 0)
     }
 
     fn name(&self) -> &str {
@@ -33,14 +33,14 @@ impl PhysicalOptimizerRule for YieldsApart {
     }
 }
 
-fn apart(plan: Arc<dyn ExecutionPlan>, mut above: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
+fn remove_deep_yields(plan: Arc<dyn ExecutionPlan>, mut above: usize) -> DfResult<Arc<dyn ExecutionPlan>> {
     if plan.is::<CooperativeExec>()
         && let Some(below) = plan.children().first().copied().filter(|below| !below.children().is_empty())
     {
         if above == NESTED_MAX {
-            return apart(below.clone(), above);
+            return remove_deep_yields(below.clone(), above);
         }
         above += 1;
     }
-    with_new_inputs(plan, &mut |input| apart(input, above))
+    with_new_inputs(plan, &mut |input| remove_deep_yields(input, above))
 }

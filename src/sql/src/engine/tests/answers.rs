@@ -1,6 +1,6 @@
 //! Queries give the same result on any number of replicasets, from any node, and in DataFusion alone.
 
-use crate::engine::tests::{Fixture, input, shown};
+use crate::engine::tests::{Fixture, input, rows_as_strings};
 use model::{Code, Value};
 
 /// One statement per line. The results of those marked `-- ordered` are compared in order.
@@ -13,12 +13,12 @@ fn is_ordered(sql: &str) -> bool {
 #[test]
 fn results_do_not_depend_on_sharding() {
     let oracle = Fixture::oracle();
-    let clusters: Vec<Fixture> = (1..=3).map(Fixture::filled).collect();
+    let clusters: Vec<Fixture> = (1..=3).map(Fixture::with_data).collect();
     let mut failures = Vec::new();
     for sql in QUERIES.lines().filter(|line| !line.trim().is_empty() && !line.starts_with("--")) {
         let sorted = |result: model::Result<crate::engine::tests::QueryOutput>| {
             result.map(|output| {
-                let mut rows = shown(&output);
+                let mut rows = rows_as_strings(&output);
                 if !is_ordered(sql) {
                     rows.sort();
                 }
@@ -60,17 +60,17 @@ fn brief(rows: &model::Result<Vec<Vec<String>>>) -> String {
 fn an_oversized_broadcast_falls_back_to_a_join_on_the_router() {
     let sql = "SELECT count(*), max(length(i.big)) FROM line l \
                JOIN (SELECT id, repeat(name, 10000) AS big FROM item) i ON l.item_id = i.id";
-    let cluster = Fixture::filled(2);
+    let cluster = Fixture::with_data(2);
     assert!(cluster.explain(sql).iter().any(|line| line.contains("Rows sent along")));
-    assert_eq!(shown(&cluster.run(sql).unwrap()), shown(&Fixture::oracle().run(sql).unwrap()));
+    assert_eq!(rows_as_strings(&cluster.run(sql).unwrap()), rows_as_strings(&Fixture::oracle().run(sql).unwrap()));
 }
 
 #[test]
 fn parameters_are_substituted() {
-    let cluster = Fixture::filled(2);
+    let cluster = Fixture::with_data(2);
     let mut query = input("SELECT name FROM item WHERE id = $1 AND price > $2");
     query.params = vec![Value::Integer(5), Value::Decimal(model::Decimal::new(-1, 0))];
-    assert_eq!(shown(&cluster.run_at(0, query).unwrap()).len(), 1);
+    assert_eq!(rows_as_strings(&cluster.run_at(0, query).unwrap()).len(), 1);
     let error = cluster.run_at(0, input("SELECT name FROM item WHERE id = $1")).unwrap_err();
     assert_eq!(error.code, Code::Argument, "{error}");
     // The arguments of a series are evaluated before the other parameters are substituted.
@@ -78,12 +78,12 @@ fn parameters_are_substituted() {
     let error = cluster.run_at(0, series.clone()).unwrap_err();
     assert_eq!(error.code, Code::Argument, "{error}");
     series.params = [7, 4, 1].map(Value::Integer).to_vec();
-    assert_eq!(shown(&cluster.run_at(0, series).unwrap()).concat(), ["8", "9"]);
+    assert_eq!(rows_as_strings(&cluster.run_at(0, series).unwrap()).concat(), ["8", "9"]);
 }
 
 #[test]
 fn columns_have_the_names_and_types_that_users_expect() {
-    let cluster = Fixture::filled(2);
+    let cluster = Fixture::with_data(2);
     let columns = |sql: &str| {
         let shown = |(name, ty): (String, String)| format!("{name} {ty}");
         cluster.run(sql).unwrap().columns.into_iter().map(shown).collect::<Vec<_>>().join(", ")
@@ -107,7 +107,7 @@ fn columns_have_the_names_and_types_that_users_expect() {
 #[test]
 fn rows_are_encoded_as_messagepack() {
     use model::msgpack::Reader;
-    let cluster = Fixture::filled(2);
+    let cluster = Fixture::with_data(2);
     let output =
         cluster.run("SELECT code, good, kind FROM tag WHERE word = 'w00' OR word = 'w09' ORDER BY word").unwrap();
     let bytes = crate::engine::encode::rows_to_msgpack(&output).unwrap();

@@ -1,6 +1,6 @@
 //! Oversized statements give a result or a clear error, and never overflow the stack of a query thread.
 
-use crate::engine::tests::{Fixture, input, shown, threads};
+use crate::engine::tests::{Fixture, input, rows_as_strings, threads};
 use crate::front::statement::Statement;
 use crate::front::{TextLimits, parse_with};
 use model::{Code, Result};
@@ -24,7 +24,7 @@ impl Fixture {
 
 impl Fixture {
     /// Waits until the engine has released all memory. Tasks stop shortly after their query.
-    fn assert_over(&self) {
+    fn assert_memory_released(&self) {
         let deadline = Instant::now() + Duration::from_secs(20);
         while self.engine.memory_bytes() > 0 {
             assert!(Instant::now() < deadline, "memory was not released");
@@ -44,28 +44,28 @@ fn assert_bounded(result: Result<usize>, rows: usize) {
 
 #[test]
 fn a_query_with_ten_thousand_ors_runs() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let ors: Vec<String> = (1..=10_000).map(|n| format!("id = {n}")).collect();
     assert_eq!(fixture.run_text(format!("SELECT id FROM item WHERE {}", ors.join(" OR "))).unwrap(), 240);
 }
 
 #[test]
 fn a_long_or_over_different_columns_runs() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let ors: Vec<String> = (1..=2000).map(|n| format!("(id = {n} AND price < {})", 1000 - n)).collect();
     assert!(fixture.run_text(format!("SELECT id FROM item WHERE {}", ors.join(" OR "))).unwrap() > 0);
 }
 
 #[test]
 fn a_long_in_list_runs() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let list: Vec<String> = (1..=50_000).map(|n| n.to_string()).collect();
     assert_eq!(fixture.run_text(format!("SELECT id FROM item WHERE id IN ({})", list.join(", "))).unwrap(), 240);
 }
 
 #[test]
 fn deeply_nested_parentheses_run_or_fail_cleanly() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     for depth in [20, 40, 120, 500] {
         let sql = format!("SELECT id FROM item WHERE {}id = 7{}", "(".repeat(depth), ")".repeat(depth));
         assert_bounded(fixture.run_text(sql), 1);
@@ -74,7 +74,7 @@ fn deeply_nested_parentheses_run_or_fail_cleanly() {
 
 #[test]
 fn deep_arithmetic_runs_or_fails_cleanly() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     for length in [500, 1000, 2000, 4000] {
         let began = Instant::now();
         assert_bounded(
@@ -87,7 +87,7 @@ fn deep_arithmetic_runs_or_fails_cleanly() {
 
 #[test]
 fn nested_queries_and_long_unions_run_or_fail_cleanly() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     for depth in [5, 12, 18] {
         let nested = |sql: String, _| format!("SELECT id FROM ({sql}) s WHERE id > 0");
         assert_bounded(fixture.run_text((0..depth).fold("SELECT id FROM item".to_owned(), nested)), 240);
@@ -103,7 +103,7 @@ fn nested_queries_and_long_unions_run_or_fail_cleanly() {
 
 #[test]
 fn row_and_memory_limits_are_enforced() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let mut few = input("SELECT a.id FROM item a, item b");
     few.limits.rows_max = 1000;
     assert_eq!(fixture.run_at(0, few).unwrap_err().code, Code::LimitExceeded);
@@ -117,7 +117,7 @@ fn row_and_memory_limits_are_enforced() {
     wide.limits.rows_max = usize::MAX;
     let error = fixture.run_at(0, wide).unwrap_err();
     assert_eq!(error.code, Code::LimitExceeded, "{error}");
-    fixture.assert_over();
+    fixture.assert_memory_released();
 }
 
 /// Joins that examine some 10^9 pairs and return none, or each row once: on the router, on the storages, and among rows
@@ -137,20 +137,20 @@ const ENDLESS: [&str; 4] = [
 #[test]
 fn a_join_without_matches_times_out() {
     for replicasets in [1, 2] {
-        let fixture = Fixture::filled(replicasets);
+        let fixture = Fixture::with_data(replicasets);
         for sql in ENDLESS {
             let mut endless = input(sql);
             endless.limits.deadline = Instant::now() + Duration::from_millis(100);
-            let error = fixture.run_at(0, endless).map(|output| shown(&output)).expect_err(sql);
+            let error = fixture.run_at(0, endless).map(|output| rows_as_strings(&output)).expect_err(sql);
             assert_eq!(error.code, Code::Timeout, "{sql}: {error}");
-            fixture.assert_over();
+            fixture.assert_memory_released();
         }
     }
 }
 
 #[test]
 fn a_join_without_matches_can_be_cancelled() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let endless = input(ENDLESS[0]);
     let (engine, cluster, stop) = (fixture.engine.clone(), fixture.cluster.node(0), endless.stop.clone());
     let query = threads().spawn(async move { engine.query(cluster, endless).await });
@@ -159,13 +159,13 @@ fn a_join_without_matches_can_be_cancelled() {
     }
     stop.set();
     assert_eq!(threads().block_on(query).unwrap().unwrap_err().code, Code::Cancelled);
-    fixture.assert_over();
+    fixture.assert_memory_released();
 }
 
 #[test]
 fn errors_have_codes_and_hints() {
-    let fixture = Fixture::filled(2);
-    let error = |sql: &str| fixture.run(sql).map(|output| shown(&output)).unwrap_err();
+    let fixture = Fixture::with_data(2);
+    let error = |sql: &str| fixture.run(sql).map(|output| rows_as_strings(&output)).unwrap_err();
     let mut wrong = Vec::new();
     for (sql, code) in [
         ("SELECT * FROM itm", Code::NoSuchTable),
@@ -189,7 +189,7 @@ fn errors_have_codes_and_hints() {
         match fixture.run(sql) {
             Err(error) if error.code == code && !error.message.contains("DataFusion") => {}
             Err(error) => wrong.push(format!("{sql}: {:?} {error}", error.code)),
-            Ok(output) => wrong.push(format!("{sql}: {:?}", shown(&output).first())),
+            Ok(output) => wrong.push(format!("{sql}: {:?}", rows_as_strings(&output).first())),
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

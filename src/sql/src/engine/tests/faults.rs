@@ -1,6 +1,6 @@
 //! Queries whose storages hang, disconnect, send garbage or fail, and queries that their callers abandon.
 
-use crate::cluster::{Cluster, Frames, Moment, RowChange, Scan, ScanRequest, Schema};
+use crate::cluster::{Cluster, FragmentFrames, ReadView, RowChange, Scan, ScanRequest, Schema};
 use crate::engine::tests::{Fixture, input, threads};
 use crate::stop::Stop;
 use async_trait::async_trait;
@@ -14,10 +14,10 @@ use tokio::sync::Notify;
 #[derive(Clone, Copy)]
 enum Fault {
     Silent,
-    BreaksOff,
-    Nonsense,
+    Disconnects,
+    SendsGarbage,
     Refuses,
-    BreaksOffLate,
+    DisconnectsLate,
 }
 
 /// A node of a healthy cluster, with faulty connections to the others.
@@ -30,7 +30,7 @@ struct Faulty {
 
 /// A faulty stream of frames, counted in `open` until it is dropped.
 struct FaultyFrames {
-    inner: Option<Box<dyn Frames>>,
+    inner: Option<Box<dyn FragmentFrames>>,
     fault: Fault,
     open: Arc<AtomicUsize>,
     waiting: Arc<Notify>,
@@ -45,7 +45,7 @@ impl Drop for FaultyFrames {
 }
 
 #[async_trait]
-impl Frames for FaultyFrames {
+impl FragmentFrames for FaultyFrames {
     async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         self.taken += 1;
         match (self.fault, &mut self.inner) {
@@ -53,10 +53,10 @@ impl Frames for FaultyFrames {
                 self.waiting.notify_one();
                 std::future::pending().await
             }
-            (Fault::BreaksOff, _) => Ok(None),
-            (Fault::Nonsense, _) => Ok(Some(vec![1; 40])),
-            (Fault::BreaksOffLate, Some(inner)) if self.taken == 1 => inner.next().await,
-            (Fault::BreaksOffLate, _) => Ok(None),
+            (Fault::Disconnects, _) => Ok(None),
+            (Fault::SendsGarbage, _) => Ok(Some(vec![1; 40])),
+            (Fault::DisconnectsLate, Some(inner)) if self.taken == 1 => inner.next().await,
+            (Fault::DisconnectsLate, _) => Ok(None),
             (Fault::Refuses, _) => Err(Error::new(Code::WrongBucket, "the bucket moved")),
         }
     }
@@ -74,13 +74,18 @@ impl Cluster for Faulty {
         self.inner.is_master_of(replicaset)
     }
 
-    async fn scan(&self, request: ScanRequest, moment: Arc<Moment>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         self.inner.scan(request, moment).await
     }
 
-    async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn Frames>> {
+    async fn fragment(
+        &self,
+        to: &ReplicasetName,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<Box<dyn FragmentFrames>> {
         let inner = match self.fault {
-            Fault::BreaksOffLate => Some(self.inner.fragment(to, request, deadline).await?),
+            Fault::DisconnectsLate => Some(self.inner.fragment(to, request, deadline).await?),
             _ => None,
         };
         self.open.fetch_add(1, Ordering::SeqCst);
@@ -105,22 +110,22 @@ impl Cluster for Faulty {
     }
 }
 
-struct Scene {
+struct FaultyFixture {
     fixture: Fixture,
     cluster: Arc<dyn Cluster>,
     open: Arc<AtomicUsize>,
     waiting: Arc<Notify>,
 }
 
-fn scene(fault: Fault) -> Scene {
-    let fixture = Fixture::filled(2);
+fn scene(fault: Fault) -> FaultyFixture {
+    let fixture = Fixture::with_data(2);
     let (open, waiting) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
     let inner = fixture.cluster.node(0);
     let cluster = Arc::new(Faulty { inner, fault, open: open.clone(), waiting: waiting.clone() });
-    Scene { fixture, cluster, open, waiting }
+    FaultyFixture { fixture, cluster, open, waiting }
 }
 
-impl Scene {
+impl FaultyFixture {
     fn run(&self, sql: &str, time: Duration) -> Result<usize> {
         let mut input = input(sql);
         input.limits.deadline = Instant::now() + time;
@@ -173,9 +178,9 @@ fn an_abandoned_query_is_cancelled() {
 #[test]
 fn a_failed_fragment_gives_an_error_not_a_partial_result() {
     for (fault, code) in [
-        (Fault::BreaksOff, Code::Unreachable),
-        (Fault::BreaksOffLate, Code::Unreachable),
-        (Fault::Nonsense, Code::Argument),
+        (Fault::Disconnects, Code::Unreachable),
+        (Fault::DisconnectsLate, Code::Unreachable),
+        (Fault::SendsGarbage, Code::Argument),
         (Fault::Refuses, Code::WrongBucket),
     ] {
         let scene = scene(fault);
@@ -189,7 +194,7 @@ fn a_failed_fragment_gives_an_error_not_a_partial_result() {
 
 #[test]
 fn a_fragment_planned_on_another_schema_is_rejected() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let other = Fixture::new(2);
     let mut tables = crate::engine::tests::tables();
     tables.reverse();
@@ -206,10 +211,15 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
         fn is_master_of(&self, _: &ReplicasetName) -> bool {
             false
         }
-        async fn scan(&self, request: ScanRequest, moment: Arc<Moment>) -> Result<Box<dyn Scan>> {
+        async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {
             self.0.scan(request, moment).await
         }
-        async fn fragment(&self, to: &ReplicasetName, request: Vec<u8>, by: Instant) -> Result<Box<dyn Frames>> {
+        async fn fragment(
+            &self,
+            to: &ReplicasetName,
+            request: Vec<u8>,
+            by: Instant,
+        ) -> Result<Box<dyn FragmentFrames>> {
             self.1.fragment(to, request, by).await
         }
         async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
@@ -236,7 +246,7 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
 fn arbitrary_bytes_are_rejected_as_a_request() {
     use proptest::prelude::*;
     use proptest::test_runner::{Config, TestRunner};
-    let fixture = Fixture::filled(1);
+    let fixture = Fixture::with_data(1);
     let mut runner = TestRunner::new(Config { failure_persistence: None, ..Config::default() });
     runner
         .run(&proptest::collection::vec(any::<u8>(), 0..200), |bytes| {

@@ -9,7 +9,7 @@ mod plans;
 mod random;
 mod speed;
 
-use crate::cluster::{Cluster, Frames};
+use crate::cluster::{Cluster, FragmentFrames};
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, runtime};
 use crate::stop::Stop;
 use crate::testing::{MemoryCluster, TableBuilder};
@@ -41,13 +41,16 @@ impl Fixture {
         let storage = engine.clone();
         let runner = move |cluster: Arc<dyn Cluster>, request: Vec<u8>| {
             let engine = storage.clone();
-            async move { Ok(Box::new(engine.run_fragment(cluster, request, Stop::default()).await?) as Box<dyn Frames>) }.boxed()
+            async move {
+                Ok(Box::new(engine.run_fragment(cluster, request, Stop::default()).await?) as Box<dyn FragmentFrames>)
+            }
+            .boxed()
         };
         Self { cluster: MemoryCluster::new(replicasets).with_runner(Arc::new(runner)), engine }
     }
 
     /// Creates a cluster with the tables of `tables`.
-    pub fn filled(replicasets: usize) -> Self {
+    pub fn with_data(replicasets: usize) -> Self {
         let fixture = Self::new(replicasets);
         tables().into_iter().for_each(|(table, rows)| fixture.cluster.create(table, rows));
         fixture
@@ -95,7 +98,7 @@ pub fn input(sql: &str) -> QueryInput {
     QueryInput { query: parse(sql), params: Vec::new(), limits: limits(), stop: Stop::default() }
 }
 
-pub fn shown(output: &QueryOutput) -> Vec<Vec<String>> {
+pub fn rows_as_strings(output: &QueryOutput) -> Vec<Vec<String>> {
     let options = FormatOptions::new().with_null("NULL");
     let mut rows = Vec::new();
     for batch in &output.batches {

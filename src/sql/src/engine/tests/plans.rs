@@ -27,7 +27,7 @@ fn distributed_plans_match_the_golden_scripts() {
     for script in ["scans", "aggregates", "joins", "sets"] {
         let path =
             format!("{}/tests/scripts/plans/{script}", std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs this"));
-        goldenscript::run(&mut Explainer { fixture: Fixture::filled(2) }, path).unwrap();
+        goldenscript::run(&mut Explainer { fixture: Fixture::with_data(2) }, path).unwrap();
     }
 }
 
@@ -39,7 +39,7 @@ fn analyzed(fixture: &Fixture, sql: &'static str) -> Vec<String> {
 
 #[test]
 fn explain_analyze_reports_each_replicaset() {
-    let lines = analyzed(&Fixture::filled(2), "SELECT kind, count(*) FROM item GROUP BY kind");
+    let lines = analyzed(&Fixture::with_data(2), "SELECT kind, count(*) FROM item GROUP BY kind");
     let has = |what: &str| lines.iter().any(|line| line.contains(what));
     assert!(lines[0].starts_with("Query: rows=8, time="), "{lines:#?}");
     assert!(has("Gather 1, r1 (here): rows=8, time="), "{lines:#?}");
@@ -49,7 +49,7 @@ fn explain_analyze_reports_each_replicaset() {
 
 #[test]
 fn a_join_uses_lookups_only_for_few_selective_keys() {
-    let fixture = Fixture::filled(2);
+    let fixture = Fixture::with_data(2);
     let looked_up = |sql| -> Vec<String> {
         let lines = analyzed(&fixture, sql);
         let lookups = |line: &String| Some(line.split_once("lookups=")?.1.split(',').next()?.to_owned());
@@ -67,7 +67,7 @@ fn a_join_uses_lookups_only_for_few_selective_keys() {
 
 #[test]
 fn a_fragment_is_sent_only_to_the_owners_of_its_buckets() {
-    let fixture = Fixture::filled(3);
+    let fixture = Fixture::with_data(3);
     let fragments_of = |sql: &str| {
         let before = fixture.cluster.fragments();
         fixture.run(sql).unwrap();

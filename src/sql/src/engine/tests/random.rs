@@ -1,6 +1,6 @@
 //! Random queries: the result does not depend on the number of replicasets, or on whether tables are sharded.
 
-use crate::engine::tests::{Fixture, input, shown};
+use crate::engine::tests::{Fixture, input, rows_as_strings};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -88,10 +88,11 @@ fn y_column(join: u8, at: &[prop::sample::Index; 5], columns: &[&'static str]) -
 #[test]
 fn results_of_random_queries_do_not_depend_on_sharding() {
     let oracle = Fixture::oracle();
-    let clusters: Vec<Fixture> = (1..=3).map(Fixture::filled).collect();
+    let clusters: Vec<Fixture> = (1..=3).map(Fixture::with_data).collect();
     let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
     let answer = |fixture: &Fixture, sql: &str| {
-        let mut rows = shown(&fixture.run_at(0, input(sql)).map_err(|error| format!("{:?} {error}", error.code))?);
+        let mut rows =
+            rows_as_strings(&fixture.run_at(0, input(sql)).map_err(|error| format!("{:?} {error}", error.code))?);
         rows.sort();
         Ok::<_, String>(rows)
     };

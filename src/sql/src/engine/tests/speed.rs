@@ -1,7 +1,7 @@
 //! Benchmark of scans: a million stored tuples from memory, decoded and aggregated on one thread. Run with
 //! `cargo test --release -p picodata-sql speed -- --ignored --nocapture`.
 
-use crate::cluster::{Cluster, Frames, Moment, RowChange, Scan, ScanRequest, Schema, TupleBatch};
+use crate::cluster::{Cluster, FragmentFrames, ReadView, RowChange, Scan, ScanRequest, Schema, TupleBatch};
 use crate::engine::tests::{Fixture, input, threads};
 use crate::testing::{MemoryCluster, TIER, TableBuilder, encode_tuple};
 use async_trait::async_trait;
@@ -44,11 +44,11 @@ impl Cluster for Prepared {
         true
     }
 
-    async fn scan(&self, _: ScanRequest, _: Arc<Moment>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, _: ScanRequest, _: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         Ok(Box::new(Slices { slices: self.slices.clone(), at: 0 }))
     }
 
-    async fn fragment(&self, _: &ReplicasetName, _: Vec<u8>, _: Instant) -> Result<Box<dyn Frames>> {
+    async fn fragment(&self, _: &ReplicasetName, _: Vec<u8>, _: Instant) -> Result<Box<dyn FragmentFrames>> {
         unreachable!("the only replicaset is here")
     }
 
@@ -133,7 +133,7 @@ fn speed_of_a_million_tuples() {
 #[test]
 #[ignore = "a measurement"]
 fn speed_of_planning() {
-    let fixture = Fixture::filled(3);
+    let fixture = Fixture::with_data(3);
     for sql in [
         "SELECT price FROM item WHERE id = 17",
         "SELECT kind, count(*) FROM item GROUP BY kind",

@@ -5,8 +5,8 @@
 
 use crate::front::change::literal_rows::{self, NUMBER};
 use crate::front::change::select::{query_of, target};
-use crate::front::change::{Changer, coerced, quoted};
-use crate::front::names::Names;
+use crate::front::change::{DmlExecution, coerce_to_column, quoted};
+use crate::front::names::NameResolver;
 use crate::syntax::Name;
 use crate::syntax::literal;
 use model::{Code, Error, Result, Table, Value};
@@ -44,7 +44,7 @@ impl Arbiter {
     /// The key of exactly these columns, in any order.
     ///
     /// Errors: `NoSuchColumn`; `InvalidStatement` when no key of the table is unique in them.
-    pub fn named(table: &Table, names: &Names<'_>, target: &[Name]) -> Result<Self> {
+    pub fn named(table: &Table, names: &NameResolver<'_>, target: &[Name]) -> Result<Self> {
         let columns = names.columns(table, target)?;
         let has_them = |arbiter: &Self| {
             arbiter.columns.len() == columns.len() && columns.iter().all(|at| arbiter.columns.contains(at))
@@ -78,7 +78,7 @@ impl Arbiter {
     }
 }
 
-impl Changer<'_> {
+impl DmlExecution<'_> {
     /// For each row, returns the existing row with the same key, if any.
     pub(super) async fn rows_by(
         &self,
@@ -97,7 +97,7 @@ impl Changer<'_> {
             let width = table.columns.len() + 1;
             for mut row in self.rows(lookup(table, arbiter, chunk)?, width).await? {
                 let values = row.split_off(1);
-                let old = values.into_iter().enumerate().map(|(at, value)| coerced(table, at, value));
+                let old = values.into_iter().enumerate().map(|(at, value)| coerce_to_column(table, at, value));
                 let Some(Value::Integer(number)) = row.first() else {
                     return Err(Error::internal("a row came back without its number"));
                 };

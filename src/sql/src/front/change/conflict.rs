@@ -8,8 +8,8 @@ use crate::front::change::arbiter::Arbiter;
 use crate::front::change::defaults::check_assigned;
 use crate::front::change::literal_rows::{self, NUMBER};
 use crate::front::change::select::{columns_read, computed_defaults, not_in_primary_key};
-use crate::front::change::{Changer, coerced, null_violation, quoted};
-use crate::front::names::Names;
+use crate::front::change::{DmlExecution, coerce_to_column, null_violation, quoted};
+use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::Assignment;
 use crate::syntax::Name;
@@ -32,7 +32,7 @@ struct Pair {
     excluded: Vec<Value>,
 }
 
-impl Changer<'_> {
+impl DmlExecution<'_> {
     /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
     pub(super) async fn insert_absent(
         &self,
@@ -63,7 +63,7 @@ impl Changer<'_> {
     pub(super) async fn update_or_insert(
         &self,
         table: &Arc<Table>,
-        names: &Names<'_>,
+        names: &NameResolver<'_>,
         qualifier: &str,
         arbiter: &Arbiter,
         (assignments, selection): (&[Assignment], Option<&Expr>),
@@ -158,7 +158,7 @@ fn updated(table: &Table, old: &[Value], set: &[usize], read: &[usize], new: Vec
     let mut row = old.to_vec();
     let mut assigned = Vec::with_capacity(set.len());
     for (column, value) in set.iter().zip(new) {
-        let value = coerced(table, *column, value)?;
+        let value = coerce_to_column(table, *column, value)?;
         if value.is_null() && !table.columns[*column].nullable {
             return Err(null_violation(table, *column));
         }

@@ -1,15 +1,15 @@
 //! Fills in column defaults: constants, expressions evaluated for each row, and sequence values.
 
-use crate::front::change::{Changer, coerced, null_violation};
-use model::program::Surroundings;
+use crate::front::change::{DmlExecution, coerce_to_column, null_violation};
+use model::program::EvalContext;
 use model::{Code, Error, Generated, Result, Table, Value};
 
 /// The inputs of a computed default: the statement's start time and random bytes.
-struct Moment<'a> {
-    changer: &'a Changer<'a>,
+struct DefaultInputs<'a> {
+    changer: &'a DmlExecution<'a>,
 }
 
-impl Surroundings for Moment<'_> {
+impl EvalContext for DefaultInputs<'_> {
     fn column(&self, _: usize) -> Result<Value> {
         Err(Error::internal("a default reads a column"))
     }
@@ -28,15 +28,15 @@ impl Surroundings for Moment<'_> {
 }
 
 /// A complete row, as the input of CHECK constraints.
-struct Complete<'a>(&'a [Value]);
+struct CompleteRow<'a>(&'a [Value]);
 
-impl Surroundings for Complete<'_> {
+impl EvalContext for CompleteRow<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         self.0.get(position).cloned().ok_or_else(|| Error::internal("a row is shorter than its table"))
     }
 }
 
-impl Changer<'_> {
+impl DmlExecution<'_> {
     /// The default of a column, for `count` rows.
     ///
     /// Errors: those of the expression; those of `Cluster::next_sequence_values`.
@@ -45,12 +45,12 @@ impl Changer<'_> {
         match &column.generated {
             None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),
             Some(Generated::Computed(program)) => {
-                let inputs = Moment { changer: self };
-                (0..count).map(|_| coerced(table, position, program.evaluate(&inputs)?)).collect()
+                let inputs = DefaultInputs { changer: self };
+                (0..count).map(|_| coerce_to_column(table, position, program.evaluate(&inputs)?)).collect()
             }
             Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
-                let numbers = self.cluster.numbers(sequence, count, self.deadline).await?;
-                numbers.into_iter().map(|number| coerced(table, position, Value::Integer(number))).collect()
+                let numbers = self.cluster.next_sequence_values(sequence, count, self.deadline).await?;
+                numbers.into_iter().map(|number| coerce_to_column(table, position, Value::Integer(number))).collect()
             }
         }
     }
@@ -76,7 +76,7 @@ impl Changer<'_> {
             let mut missing: Vec<&mut Vec<Value>> =
                 with_given.filter(|(_, given)| is_missing(given)).map(|(row, _)| row).collect();
             if missing.len() < given.len() && column.is_always_generated() && !self.overrides {
-                return Err(always(table, position));
+                return Err(generated_always_error(table, position));
             }
             let values = self.defaults(table, position, missing.len()).await?;
             missing.iter_mut().zip(values).for_each(|(row, value)| row[position] = value);
@@ -84,7 +84,7 @@ impl Changer<'_> {
         for (row, given) in rows.iter_mut().zip(given) {
             for (column, value) in columns.iter().zip(given) {
                 if let Some(value) = value {
-                    row[*column] = coerced(table, *column, value)?;
+                    row[*column] = coerce_to_column(table, *column, value)?;
                 }
             }
             let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.nullable);
@@ -92,15 +92,15 @@ impl Changer<'_> {
                 return Err(null_violation(table, column));
             }
             // Check here, because each storage checks only its own rows and the others would still write theirs.
-            if table.is_checked() {
-                table.check_row(&Complete(row))?;
+            if table.needs_row_checks() {
+                table.check_row(&CompleteRow(row))?;
             }
         }
         Ok(rows)
     }
 }
 
-fn always(table: &Table, position: usize) -> Error {
+fn generated_always_error(table: &Table, position: usize) -> Error {
     let name = &table.columns[position].name;
     let message = format!("column \"{name}\" of table \"{}\" is GENERATED ALWAYS AS IDENTITY", table.name);
     Error::new(Code::InvalidStatement, message)
@@ -111,7 +111,7 @@ fn always(table: &Table, position: usize) -> Error {
 pub(super) fn check_assigned(table: &Table, assigned: impl Iterator<Item = usize>) -> Result<()> {
     for position in assigned {
         if table.columns[position].is_always_generated() {
-            return Err(always(table, position));
+            return Err(generated_always_error(table, position));
         }
     }
     Ok(())

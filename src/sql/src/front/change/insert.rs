@@ -3,8 +3,8 @@
 use crate::cluster::{RowChange, Schema};
 use crate::front::change::arbiter::Arbiter;
 use crate::front::change::returning::Returning;
-use crate::front::change::{Changer, Plan};
-use crate::front::names::Names;
+use crate::front::change::{DmlExecution, WritePlan};
+use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
@@ -13,7 +13,7 @@ use sqlparser::ast::{Expr, Query, SetExpr};
 use std::sync::Arc;
 
 /// A resolved INSERT: its table, its target columns and the source of its rows.
-pub(in crate::front) struct Inserted {
+pub(in crate::front) struct ResolvedInsert {
     pub table: Arc<Table>,
     pub columns: Vec<usize>,
     pub rows: InsertRows,
@@ -31,24 +31,24 @@ pub(in crate::front) enum InsertRows {
     },
 }
 
-impl Changer<'_> {
-    pub(super) async fn plan_insert(&self, insert: &Insert) -> Result<Plan> {
+impl DmlExecution<'_> {
+    pub(super) async fn plan_insert(&self, insert: &Insert) -> Result<WritePlan> {
         let schema = self.cluster.schema();
-        let inserted = self.inserted(insert, &*schema)?;
+        let inserted = self.resolve_insert(insert, &*schema)?;
         let table = inserted.table;
         let qualifier = insert.alias.as_ref().unwrap_or(&insert.table).text.clone();
         let returning = insert.returning.as_deref();
         let returning = returning.map(|items| Returning::new(items, &table, &qualifier, self.params)).transpose()?;
-        let given = self.given(insert, inserted.columns.len(), inserted.rows).await?;
+        let given = self.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
         let rows = self.complete(&table, &inserted.columns, given).await?;
-        let arbiters = arbiters(insert, &table, &Names { schema: &*schema, text: self.text })?;
+        let arbiters = arbiters(insert, &table, &NameResolver { schema: &*schema, text: self.text })?;
         let looks_for_keys = arbiters.iter().any(|arbiter| !arbiter.is_primary);
         if looks_for_keys || matches!(insert.on_conflict, OnConflict::Update { .. }) {
             self.catch_up(&table).await?;
         }
         let changed = match &insert.on_conflict {
             OnConflict::Update { assignments, selection } => {
-                let names = Names { schema: &*schema, text: self.text };
+                let names = NameResolver { schema: &*schema, text: self.text };
                 let [arbiter] = &arbiters[..] else { return Err(Error::internal("DO UPDATE of several keys")) };
                 let update = (&assignments[..], selection.as_deref());
                 self.update_or_insert(&table, &names, &qualifier, arbiter, update, rows).await?
@@ -61,14 +61,14 @@ impl Changer<'_> {
         };
         let (changes, rows): (Vec<_>, Vec<_>) = changed.into_iter().unzip();
         let returned = match returning {
-            Some(returning) => Some(self.returned(&returning, &rows).await?),
+            Some(returning) => Some(self.compute_returning(&returning, &rows).await?),
             None => None,
         };
-        Ok(Plan { table, changes, moved: None, returned, looked_for_keys: looks_for_keys })
+        Ok(WritePlan { table, changes, moved: None, returned, looked_for_keys: looks_for_keys })
     }
 
     /// Evaluates the rows that the statement supplies, for `width` columns.
-    pub(in crate::front) async fn given(
+    pub(in crate::front) async fn evaluate_rows(
         &self,
         insert: &Insert,
         width: usize,
@@ -79,7 +79,7 @@ impl Changer<'_> {
             InsertRows::Query { query, defaults } => {
                 // Without a list of columns, those at the end may be missing.
                 let least = if insert.columns.is_some() { width } else { 1 };
-                let rows = self.rows_within(query, least..=width).await?;
+                let rows = self.rows_of_widths(query, least..=width).await?;
                 let mut given: Vec<GivenRow> =
                     rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect();
                 for (row, place) in defaults {
@@ -90,21 +90,21 @@ impl Changer<'_> {
         })
     }
 
-    pub(in crate::front) fn inserted(&self, insert: &Insert, schema: &dyn Schema) -> Result<Inserted> {
-        let names = Names { schema, text: self.text };
-        self.inserted_into(names.table(&insert.table)?, insert, &names)
+    pub(in crate::front) fn resolve_insert(&self, insert: &Insert, schema: &dyn Schema) -> Result<ResolvedInsert> {
+        let names = NameResolver { schema, text: self.text };
+        self.resolve_insert_into(names.table(&insert.table)?, insert, &names)
     }
 
-    pub(in crate::front) fn inserted_into(
+    pub(in crate::front) fn resolve_insert_into(
         &self,
         table: Arc<Table>,
         insert: &Insert,
-        names: &Names<'_>,
-    ) -> Result<Inserted> {
+        names: &NameResolver<'_>,
+    ) -> Result<ResolvedInsert> {
         arbiters(insert, &table, names)?;
         let mut columns = match &insert.columns {
             Some(names_of_columns) => names.columns(&table, names_of_columns)?,
-            None => table.visible().collect(),
+            None => table.visible_positions().collect(),
         };
         let rows = match &insert.source {
             InsertSource::Defaults => {
@@ -123,7 +123,7 @@ impl Changer<'_> {
                 self.values(&table, &columns, values)?
             }
         };
-        Ok(Inserted { table, columns, rows })
+        Ok(ResolvedInsert { table, columns, rows })
     }
 
     fn values(&self, table: &Table, columns: &[usize], values: &[Vec<Option<Expr>>]) -> Result<InsertRows> {
@@ -161,7 +161,7 @@ impl Changer<'_> {
 /// The unique keys that ON CONFLICT applies to.
 ///
 /// Errors: `NoSuchColumn`, `InvalidStatement`; `Unsupported` for DO REPLACE of a key that is not the primary one.
-fn arbiters(insert: &Insert, table: &Table, names: &Names<'_>) -> Result<Vec<Arbiter>> {
+fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<Vec<Arbiter>> {
     let named = insert.conflict_target.as_deref().map(|target| Arbiter::named(table, names, target)).transpose()?;
     match (&insert.on_conflict, named) {
         (OnConflict::Replace, Some(Arbiter { is_primary: false, .. })) => {

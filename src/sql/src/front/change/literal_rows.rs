@@ -30,8 +30,8 @@ pub(super) fn relation<'r>(
     let mut query = template(&text)?;
     let outer = only_from(&mut query.body)?;
     let inner = only_from(&mut subquery(outer)?.body)?;
-    let SetExpr::Values(values) = &mut *subquery(inner)?.body else { return Err(not_as_made()) };
-    let pattern = values.rows.pop().ok_or_else(not_as_made)?;
+    let SetExpr::Values(values) = &mut *subquery(inner)?.body else { return Err(bad_template()) };
+    let pattern = values.rows.pop().ok_or_else(bad_template)?;
     let mut push = |number: usize, row: &mut dyn Iterator<Item = &Value>| {
         let mut parens = pattern.clone();
         parens.content = std::iter::once(Value::Integer(number as i64)).map(|n| literal::expression(&n)).collect();
@@ -51,19 +51,19 @@ pub(super) fn relation<'r>(
 
 fn only_from(body: &mut SetExpr) -> Result<&mut TableWithJoins> {
     match body {
-        SetExpr::Select(select) => select.from.first_mut().ok_or_else(not_as_made),
-        _ => Err(not_as_made()),
+        SetExpr::Select(select) => select.from.first_mut().ok_or_else(bad_template),
+        _ => Err(bad_template()),
     }
 }
 
 fn subquery(from: &mut TableWithJoins) -> Result<&mut sqlparser::ast::Query> {
     match &mut from.relation {
         TableFactor::Derived { subquery, .. } => Ok(subquery),
-        _ => Err(not_as_made()),
+        _ => Err(bad_template()),
     }
 }
 
-fn not_as_made() -> Error {
+fn bad_template() -> Error {
     Error::internal("a query template has an unexpected structure")
 }
 

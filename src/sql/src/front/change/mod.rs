@@ -24,7 +24,7 @@ mod select;
 pub(super) use insert::InsertRows;
 
 use crate::cluster::{Cluster, RowChange};
-use crate::front::change::moved::Moved;
+use crate::front::change::moved::KeyChanges;
 use crate::front::execute::RowSet;
 use crate::front::numbers;
 use crate::front::parse::parse;
@@ -33,8 +33,8 @@ use crate::front::statement::Statement;
 use crate::front::views;
 use crate::stop::Stop;
 use crate::syntax::literal;
-use crud::cell::Cell;
-use crud::report::IN_PART;
+use crud::cell::ColumnCodec;
+use crud::report::PARTLY_APPLIED_PREFIX;
 use model::{Code, ColumnType, Error, Result, Table, Value, text};
 use sqlparser::ast::{Expr, Ident, Query};
 use std::ops::RangeInclusive;
@@ -44,7 +44,7 @@ use std::time::Instant;
 
 /// Limits on DML statements.
 #[derive(Clone, Copy, Debug)]
-pub struct ChangeLimits {
+pub struct DmlLimits {
     /// The maximum number of rows that one statement may change.
     pub rows_max: usize,
     /// The maximum number of rows in one write. Up to this size, a statement is atomic on each replicaset.
@@ -53,7 +53,7 @@ pub struct ChangeLimits {
     pub retries_max: u32,
 }
 
-impl Default for ChangeLimits {
+impl Default for DmlLimits {
     fn default() -> Self {
         Self { rows_max: 1_000_000, batch_rows_max: 50_000, retries_max: 10 }
     }
@@ -63,12 +63,12 @@ impl Default for ChangeLimits {
 const DUPLICATES_MAX: u32 = 3;
 
 /// One execution of a statement that changes rows.
-pub struct Changer<'a> {
+pub struct DmlExecution<'a> {
     pub engine: &'a dyn QueryEngine,
     pub cluster: &'a Arc<dyn Cluster>,
     pub text: &'a str,
     pub params: &'a [Value],
-    pub limits: ChangeLimits,
+    pub limits: DmlLimits,
     pub deadline: Instant,
     /// When the statement began, in microseconds since 1970-01-01 UTC.
     pub now_us: i64,
@@ -83,7 +83,7 @@ pub struct Changer<'a> {
 pub type RowCheck<'a> = &'a (dyn Fn(&RowSet) -> Result<()> + Sync);
 
 /// The result of a DML statement.
-pub struct Changed {
+pub struct DmlResult {
     /// Rows changed.
     pub count: u64,
     /// The rows of RETURNING.
@@ -91,23 +91,28 @@ pub struct Changed {
 }
 
 /// The computed changes of a statement, ready to be written.
-struct Plan {
+struct WritePlan {
     table: Arc<Table>,
     changes: Vec<RowChange>,
     /// Used instead of `changes` when the primary key changes.
-    moved: Option<Moved>,
+    moved: Option<KeyChanges>,
     returned: Option<RowSet>,
     /// Whether the keys of the new rows were looked up in secondary unique indexes.
     looked_for_keys: bool,
 }
 
-impl Changer<'_> {
+impl DmlExecution<'_> {
     /// Executes the statement. `began_writing` is set before the first write, after which a retry is no longer safe.
     /// `check` may reject the rows of RETURNING before that.
     ///
     /// Errors: name and type errors before anything is written; `DuplicateKey` and the like from the storages;
     /// `Unknown`, with the row count, when only some of the rows were written.
-    pub async fn run(&self, statement: &Statement, began_writing: &AtomicBool, check: RowCheck<'_>) -> Result<Changed> {
+    pub async fn run(
+        &self,
+        statement: &Statement,
+        began_writing: &AtomicBool,
+        check: RowCheck<'_>,
+    ) -> Result<DmlResult> {
         let mut attempt = 0;
         loop {
             let plan = self.plan(statement).await?;
@@ -122,21 +127,21 @@ impl Changer<'_> {
                 // Another row may have taken the key since the lookup.
                 Err(error)
                     if error.code == Code::DuplicateKey
-                        && !error.message.starts_with(IN_PART)
+                        && !error.message.starts_with(PARTLY_APPLIED_PREFIX)
                         && plan.looked_for_keys
                         && attempt < DUPLICATES_MAX =>
                 {
                     attempt += 1;
                 }
-                result => return result.map(|count| Changed { count, returned: plan.returned }),
+                result => return result.map(|count| DmlResult { count, returned: plan.returned }),
             }
         }
     }
 
-    async fn plan(&self, statement: &Statement) -> Result<Plan> {
+    async fn plan(&self, statement: &Statement) -> Result<WritePlan> {
         match statement {
             Statement::Insert(insert) => self.plan_insert(insert).await,
-            Statement::Update(_) | Statement::Delete(_) => self.plan_selected(statement).await,
+            Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement).await,
             other => Err(Error::internal(format!("{} changes no rows", other.kind()))),
         }
     }
@@ -159,14 +164,14 @@ impl Changer<'_> {
 
     /// All rows of a query of `width` columns.
     async fn rows(&self, query: Box<Query>, width: usize) -> Result<Vec<Vec<Value>>> {
-        self.rows_within(query, width..=width).await
+        self.rows_of_widths(query, width..=width).await
     }
 
     /// All rows of a query whose number of columns is in `widths`.
-    async fn rows_within(&self, mut query: Box<Query>, widths: RangeInclusive<usize>) -> Result<Vec<Vec<Value>>> {
+    async fn rows_of_widths(&self, mut query: Box<Query>, widths: RangeInclusive<usize>) -> Result<Vec<Vec<Value>>> {
         let schema = self.cluster.schema();
         views::expand(&mut query, &*schema)?;
-        numbers::settle(&mut query, &*schema, self.cluster, self.deadline).await?;
+        numbers::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
         let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
         let found = stream.columns().len();
         if !widths.contains(&found) {
@@ -188,7 +193,7 @@ impl Changer<'_> {
         let mut changed = 0;
         let mut changes = changes.into_iter();
         let mut is_first = true;
-        let rows_max = if self.cluster.takes_one_write() { usize::MAX } else { self.limits.batch_rows_max };
+        let rows_max = if self.cluster.requires_single_write() { usize::MAX } else { self.limits.batch_rows_max };
         loop {
             let batch: Vec<RowChange> = changes.by_ref().take(rows_max).collect();
             if batch.is_empty() {
@@ -197,7 +202,7 @@ impl Changer<'_> {
             match self.cluster.write(table, batch, self.deadline).await {
                 Ok(count) => changed += count,
                 Err(error) if is_first => return Err(error),
-                Err(error) => return Err(in_part(changed, error)),
+                Err(error) => return Err(partial_write_error(changed, error)),
             }
             is_first = false;
         }
@@ -205,19 +210,19 @@ impl Changer<'_> {
 }
 
 /// Wraps an error that occurred after some rows were changed. The result is never retryable.
-fn in_part(changed: u64, error: Error) -> Error {
-    let message = format!("{IN_PART}. {changed} rows were changed, then: {}", error.message);
+fn partial_write_error(changed: u64, error: Error) -> Error {
+    let message = format!("{PARTLY_APPLIED_PREFIX}. {changed} rows were changed, then: {}", error.message);
     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
     Error { code, message, ..error }
 }
 
-pub(in crate::front) fn coerced(table: &Table, column: usize, value: Value) -> Result<Value> {
+pub(in crate::front) fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Value> {
     let column = &table.columns[column];
-    let checked = text::assigned(value, column.ty).and_then(|value| {
+    let checked = text::assignment_cast(value, column.ty).and_then(|value| {
         if column.ty == ColumnType::Json && !value.is_null() {
             let mut stored = Vec::new();
             value.write_stored(&mut stored);
-            Cell::new(column.ty).check_stored(&stored)?;
+            ColumnCodec::new(column.ty).check_stored(&stored)?;
         }
         Ok(value)
     });

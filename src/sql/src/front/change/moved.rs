@@ -1,7 +1,7 @@
 //! UPDATE of the primary key: a row is deleted under the old key and inserted under the new one.
 
 use crate::cluster::RowChange;
-use crate::front::change::Changer;
+use crate::front::change::DmlExecution;
 use model::{Code, Error, Result, Table, Value};
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ const ROWS_MAX: usize = 1_000;
 
 /// The rows whose primary key changes.
 #[derive(Default)]
-pub(super) struct Moved {
+pub(super) struct KeyChanges {
     /// Deletions, then insertions, of rows that keep their buckets: one transaction on each replicaset.
     in_place: (Vec<RowChange>, Vec<RowChange>),
     /// Rows that change buckets, each with its deletion and its insertion.
-    away: Vec<(RowChange, RowChange)>,
+    across_buckets: Vec<(RowChange, RowChange)>,
 }
 
-impl Moved {
+impl KeyChanges {
     /// Adds an `Update`, which must carry the old value of every column.
     pub fn push(&mut self, table: &Table, change: RowChange) -> Result<()> {
         let RowChange::Update { key, expected, set } = change else {
@@ -37,18 +37,18 @@ impl Moved {
             self.in_place.0.push(old);
             self.in_place.1.push(new);
         } else {
-            self.away.push((old, new));
+            self.across_buckets.push((old, new));
         }
         Ok(())
     }
 }
 
-impl Changer<'_> {
+impl DmlExecution<'_> {
     /// Writes the rows under their new keys and deletes them under the old ones; returns how many there are.
     ///
     /// Errors: as `run`.
-    pub(super) async fn move_rows(&self, table: &Arc<Table>, moved: Moved) -> Result<u64> {
-        if moved.away.len() > ROWS_MAX {
+    pub(super) async fn move_rows(&self, table: &Arc<Table>, moved: KeyChanges) -> Result<u64> {
+        if moved.across_buckets.len() > ROWS_MAX {
             let message = format!("one UPDATE moves at most {ROWS_MAX} rows to other buckets");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("change them in several statements"));
         }
@@ -57,11 +57,11 @@ impl Changer<'_> {
         if count > 0 {
             self.write(table, old.into_iter().chain(new).collect()).await?;
         }
-        for (old, new) in moved.away {
+        for (old, new) in moved.across_buckets {
             match self.cluster.move_row(table, old, new, self.deadline).await {
                 Ok(()) => count += 1,
                 Err(error) if count == 0 => return Err(error),
-                Err(error) => return Err(super::in_part(count, error)),
+                Err(error) => return Err(super::partial_write_error(count, error)),
             }
         }
         Ok(count)

@@ -3,12 +3,12 @@
 //! Plain columns are copied from the changed rows. If the list has any other expression, the engine computes the whole
 //! list over the rows as literals.
 
-use crate::front::change::Changer;
+use crate::front::change::DmlExecution;
 use crate::front::change::literal_rows::{self, column};
 use crate::front::change::select::{columns_read, query_of_items};
 use crate::front::execute::RowSet;
 use crate::front::params::substitute;
-use crate::front::point::shown_type;
+use crate::front::point::result_type_name;
 use crate::front::queries::ResultColumn;
 use crate::front::views;
 use crate::syntax::fold;
@@ -68,7 +68,7 @@ impl Returning {
 
     fn add_all(&mut self) {
         let column = |at: usize| Output::Column { at, name: self.table.columns[at].name.clone() };
-        self.outputs.extend(self.table.visible().map(column));
+        self.outputs.extend(self.table.visible_positions().map(column));
     }
 
     fn add_computed(&mut self, item: &SelectItem, params: &[Value]) {
@@ -123,7 +123,7 @@ impl Returning {
     fn plain_column(&self, output: &Output) -> Option<ResultColumn> {
         match output {
             Output::Column { at, name } => {
-                Some(ResultColumn { name: name.clone(), ty: shown_type(self.table.columns[*at].ty) })
+                Some(ResultColumn { name: name.clone(), ty: result_type_name(self.table.columns[*at].ty) })
             }
             Output::Computed(_) => None,
         }
@@ -142,11 +142,11 @@ impl Returning {
     }
 }
 
-impl Changer<'_> {
+impl DmlExecution<'_> {
     /// Computes the RETURNING result for these complete rows of the table.
     ///
     /// Errors: name, type and evaluation errors in the list.
-    pub(super) async fn returned(&self, returning: &Returning, rows: &[Vec<Value>]) -> Result<RowSet> {
+    pub(super) async fn compute_returning(&self, returning: &Returning, rows: &[Vec<Value>]) -> Result<RowSet> {
         if let Some(columns) = returning.plain_columns() {
             let mut set = RowSet { columns, rows: Vec::new(), count: rows.len() };
             rows.iter().for_each(|row| returning.write_plain(row, &mut set.rows));

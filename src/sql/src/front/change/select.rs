@@ -2,12 +2,12 @@
 
 use crate::cluster::{RowChange, Schema, WHOLE_TABLE};
 use crate::front::change::defaults::check_assigned;
-use crate::front::change::moved::Moved;
+use crate::front::change::moved::KeyChanges;
 use crate::front::change::returning::Returning;
 use crate::front::change::{
-    ChangeLimits, Changer, Plan, coerced, default_expression, null_violation, quoted, template,
+    DmlExecution, DmlLimits, WritePlan, coerce_to_column, default_expression, null_violation, quoted, template,
 };
-use crate::front::names::Names;
+use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
 use crate::front::views;
@@ -23,7 +23,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// The query of an UPDATE or DELETE, and the layout of its result rows.
-pub(in crate::front) struct Selected {
+pub(in crate::front) struct TargetRowsQuery {
     pub table: Arc<Table>,
     pub query: Box<Query>,
     /// The table's name in the statement, and WHERE, with values in place of parameters.
@@ -43,7 +43,7 @@ pub(in crate::front) struct Selected {
 }
 
 /// The clauses that UPDATE and DELETE have in common.
-struct Parts<'s> {
+struct DmlClauses<'s> {
     with: Option<&'s With>,
     table: &'s Name,
     alias: Option<&'s Name>,
@@ -53,19 +53,21 @@ struct Parts<'s> {
     returning: Option<&'s [SelectItem]>,
 }
 
-impl<'s> Parts<'s> {
+impl<'s> DmlClauses<'s> {
     fn of(statement: &'s Statement) -> Result<Self> {
         match statement {
-            Statement::Update(Update { with, table, alias, assignments, from, selection, returning }) => Ok(Parts {
-                with: with.as_ref(),
-                table,
-                alias: alias.as_ref(),
-                assignments,
-                others: from,
-                selection: selection.as_ref(),
-                returning: returning.as_deref(),
-            }),
-            Statement::Delete(Delete { with, table, alias, using, selection, returning }) => Ok(Parts {
+            Statement::Update(Update { with, table, alias, assignments, from, selection, returning }) => {
+                Ok(DmlClauses {
+                    with: with.as_ref(),
+                    table,
+                    alias: alias.as_ref(),
+                    assignments,
+                    others: from,
+                    selection: selection.as_ref(),
+                    returning: returning.as_deref(),
+                })
+            }
+            Statement::Delete(Delete { with, table, alias, using, selection, returning }) => Ok(DmlClauses {
                 with: with.as_ref(),
                 table,
                 alias: alias.as_ref(),
@@ -79,16 +81,16 @@ impl<'s> Parts<'s> {
     }
 }
 
-impl Changer<'_> {
-    pub(super) async fn plan_selected(&self, statement: &Statement) -> Result<Plan> {
+impl DmlExecution<'_> {
+    pub(super) async fn plan_update_or_delete(&self, statement: &Statement) -> Result<WritePlan> {
         let schema = self.cluster.schema();
-        let selected = self.selected(statement, &*schema)?;
+        let selected = self.target_rows_query(statement, &*schema)?;
         self.catch_up(&selected.table).await?;
         let mut rows = match selected.moves {
             // Each row takes a deletion and an insertion, and all of them must fit in one batch.
             true => {
-                let limits = ChangeLimits { rows_max: self.limits.batch_rows_max / 2, ..self.limits };
-                Changer { limits, ..*self }.rows(selected.query.clone(), selected.width()).await?
+                let limits = DmlLimits { rows_max: self.limits.batch_rows_max / 2, ..self.limits };
+                DmlExecution { limits, ..*self }.rows(selected.query.clone(), selected.width()).await?
             }
             false => self.rows(selected.query.clone(), selected.width()).await?,
         };
@@ -102,7 +104,7 @@ impl Changer<'_> {
             rows.iter_mut().zip(values).for_each(|(row, value)| row[at] = value);
         }
         let (mut changes, mut after) = (Vec::with_capacity(rows.len()), Vec::new());
-        let mut moved = selected.moves.then(Moved::default);
+        let mut moved = selected.moves.then(KeyChanges::default);
         for row in rows {
             let change = selected.change(row)?;
             if selected.returning.is_some() {
@@ -114,16 +116,20 @@ impl Changer<'_> {
             }
         }
         let returned = match &selected.returning {
-            Some(returning) => Some(self.returned(returning, &after).await?),
+            Some(returning) => Some(self.compute_returning(returning, &after).await?),
             None => None,
         };
-        Ok(Plan { table: selected.table, changes, moved, returned, looked_for_keys: false })
+        Ok(WritePlan { table: selected.table, changes, moved, returned, looked_for_keys: false })
     }
 
     /// Builds the query that finds the rows that an UPDATE or a DELETE changes.
-    pub(in crate::front) fn selected(&self, statement: &Statement, schema: &dyn Schema) -> Result<Selected> {
-        let names = Names { schema, text: self.text };
-        let parts = Parts::of(statement)?;
+    pub(in crate::front) fn target_rows_query(
+        &self,
+        statement: &Statement,
+        schema: &dyn Schema,
+    ) -> Result<TargetRowsQuery> {
+        let names = NameResolver { schema, text: self.text };
+        let parts = DmlClauses::of(statement)?;
         let table = names.table(parts.table)?;
         let targets: Vec<Name> = parts.assignments.iter().map(|(name, _)| name.clone()).collect();
         let set = names.columns(&table, &targets)?;
@@ -171,11 +177,11 @@ impl Changer<'_> {
         substitute(&mut query.with, self.params);
         let set = matches!(statement, Statement::Update(_)).then_some(set);
         let (qualifier, is_joined) = (qualifier.text.clone(), !parts.others.is_empty());
-        Ok(Selected { table, query, qualifier, selection, read, set, defaults, is_joined, moves, returning })
+        Ok(TargetRowsQuery { table, query, qualifier, selection, read, set, defaults, is_joined, moves, returning })
     }
 }
 
-impl Selected {
+impl TargetRowsQuery {
     fn width(&self) -> usize {
         self.table.primary_key.len() + self.read.len() + self.set.as_ref().map_or(0, Vec::len)
     }
@@ -195,7 +201,7 @@ impl Selected {
         let mut values = row.into_iter();
         let mut take = |column: usize| -> Result<Value> {
             let value = values.next().ok_or_else(|| Error::internal("a row of the query is too short"))?;
-            coerced(&self.table, column, value)
+            coerce_to_column(&self.table, column, value)
         };
         let key = self.table.primary_key.iter().map(|column| take(*column)).collect::<Result<Vec<_>>>()?;
         let expected = self.read.iter().map(|at| Ok((*at, take(*at)?))).collect::<Result<Vec<_>>>()?;
@@ -243,7 +249,7 @@ pub(super) fn not_in_primary_key(table: &Table, set: &[usize], targets: &[Name],
 /// then an extra value is compared, which is harmless.
 pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Expr>) -> Vec<usize> {
     struct Names<'t>(&'t Table, BTreeSet<usize>);
-    impl walk::Read for Names<'_> {
+    impl walk::ReadingVisitor for Names<'_> {
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
             let name = match expr {
                 Expr::Identifier(ident) => Some(ident),

@@ -4,22 +4,22 @@
 //! and strings of the right type), values are copied from the parameters to the key as bytes.
 
 use crate::front::params::wrong_count;
-use crate::front::point::{Action, Exact, Filter, PointPlan, Source, write_exact};
+use crate::front::point::{ExactMatch, Filter, PointAction, PointPlan, ValueSource, write_exact};
 use crud::selection::Operator;
 use crud::wire::{self, Verb};
 use crud::{RowWriter, compare, update};
 use model::msgpack::{self, Reader};
-use model::text::{self, is_read_in_statements};
+use model::text::{self, is_parsed_only_in_sql};
 use model::{BucketId, Code, ColumnType, Error, Result};
 use std::cmp::Ordering;
 
 /// The result of binding parameters to a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum BindOutcome {
     /// The plan is bound. If it has no items, the statement affects no rows.
     Ready,
     /// Some value needs a type conversion, so the engine must run the statement.
-    Engine,
+    NeedsEngine,
 }
 
 /// The buffers for one execution of a plan. They are reused, to avoid allocations.
@@ -89,27 +89,27 @@ impl PointPlan {
     ///
     /// Errors: `Argument` for a wrong number of parameters or broken bytes; in an INSERT or UPDATE `NullViolation`,
     /// `WrongType`, `ValueOutOfRange` for values that their columns do not take.
-    pub fn bind(&self, params: &[u8], writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<Outcome> {
+    pub fn bind(&self, params: &[u8], writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<BindOutcome> {
         bound.items.clear();
         bound.ends.clear();
         bound.operations.clear();
         bound.filters.clear();
         bound.read_params(params, self.params_count)?;
         match &self.action {
-            Action::Select(select) => {
-                if self.filters(&select.filters, params, bound) == Exact::Unclear {
-                    return Ok(Outcome::Engine);
+            PointAction::Select(select) => {
+                if self.filters(&select.filters, params, bound) == ExactMatch::NeedsEngine {
+                    return Ok(BindOutcome::NeedsEngine);
                 }
                 self.keys(&select.keys, params, writer, bound)
             }
-            Action::Delete { keys } => self.keys(keys, params, writer, bound),
-            Action::Insert { rows, .. } => {
+            PointAction::Delete { keys } => self.keys(keys, params, writer, bound),
+            PointAction::Insert { rows, .. } => {
                 let columns = &self.layout.table.columns;
-                let is_read = |(value, column): (&Source, &usize)| {
+                let is_read = |(value, column): (&ValueSource, &usize)| {
                     is_converted(source(value, params, bound), columns[*column].ty)
                 };
                 if rows.iter().any(|row| row.iter().zip(&self.layout.visible).any(is_read)) {
-                    return Ok(Outcome::Engine);
+                    return Ok(BindOutcome::NeedsEngine);
                 }
                 rows.iter().try_for_each(|row| insert_row(row, params, writer, bound))?;
                 if rows.len() > 1 {
@@ -117,9 +117,9 @@ impl PointPlan {
                     // theirs.
                     (0..bound.len()).try_for_each(|at| self.layout.verify(bound.item(at).0))?;
                 }
-                Ok(Outcome::Ready)
+                Ok(BindOutcome::Ready)
             }
-            Action::Update { key, assignments } => {
+            PointAction::Update { key, assignments } => {
                 let mut user = std::mem::take(&mut bound.scratch);
                 user.clear();
                 msgpack::write_array_len(&mut user, assignments.len());
@@ -142,7 +142,7 @@ impl PointPlan {
                 let check =
                     is_plain.then(|| update::translate(&self.layout, &mut Reader::new(&user), &mut bound.operations));
                 bound.scratch = user;
-                let Some(check) = check else { return Ok(Outcome::Engine) };
+                let Some(check) = check else { return Ok(BindOutcome::NeedsEngine) };
                 bound.check = check?;
                 self.keys(std::slice::from_ref(key), params, writer, bound)
             }
@@ -154,10 +154,10 @@ impl PointPlan {
         let table = &*self.layout.table;
         let (item, _) = bound.item(at);
         match &self.action {
-            Action::Select(_) => wire::write_op_head(out, Verb::Get, 0, table, 1),
-            Action::Delete { .. } => wire::write_op_head(out, Verb::Delete, 0, table, 1),
-            Action::Insert { verb, .. } => wire::write_op_head(out, *verb, wire::FLAG_NO_RETURN, table, 1),
-            Action::Update { .. } => {
+            PointAction::Select(_) => wire::write_op_head(out, Verb::Get, 0, table, 1),
+            PointAction::Delete { .. } => wire::write_op_head(out, Verb::Delete, 0, table, 1),
+            PointAction::Insert { verb, .. } => wire::write_op_head(out, *verb, wire::FLAG_NO_RETURN, table, 1),
+            PointAction::Update { .. } => {
                 let flags = if bound.check { wire::FLAG_CHECK } else { 0 };
                 wire::write_op_head(out, Verb::Update, flags, table, 2);
             }
@@ -170,7 +170,7 @@ impl PointPlan {
     ///
     /// Errors: `Argument` or `Corrupted` when the tuple is not one of the table.
     pub fn write_row(&self, bound: &BoundPlan, tuple: &[u8], out: &mut Vec<u8>) -> Result<bool> {
-        let Action::Select(select) = &self.action else { return Ok(false) };
+        let PointAction::Select(select) = &self.action else { return Ok(false) };
         let mut values = Reader::new(&bound.filters);
         for filter in &select.filters {
             let value = values.raw()?;
@@ -184,51 +184,57 @@ impl PointPlan {
         Ok(true)
     }
 
-    fn filters(&self, filters: &[Filter], params: &[u8], bound: &mut BoundPlan) -> Exact {
+    fn filters(&self, filters: &[Filter], params: &[u8], bound: &mut BoundPlan) -> ExactMatch {
         for filter in filters {
             match &filter.value {
-                Source::Constant(bytes) => bound.filters.extend_from_slice(bytes),
-                Source::Param(at) => {
+                ValueSource::Constant(bytes) => bound.filters.extend_from_slice(bytes),
+                ValueSource::Param(at) => {
                     let value = bound.param(params, *at);
                     // A value that equals no stored value may still be less than some, so the engine decides.
-                    if write_exact(filter.ty, value, &mut bound.filters) != Exact::Is {
-                        return Exact::Unclear;
+                    if write_exact(filter.ty, value, &mut bound.filters) != ExactMatch::Equal {
+                        return ExactMatch::NeedsEngine;
                     }
                 }
             }
         }
-        Exact::Is
+        ExactMatch::Equal
     }
 
     /// Appends the keys, each once. A key that no row can have is left out.
     fn keys(
         &self,
-        keys: &[Vec<Source>],
+        keys: &[Vec<ValueSource>],
         params: &[u8],
         writer: &RowWriter<'_>,
         bound: &mut BoundPlan,
-    ) -> Result<Outcome> {
+    ) -> Result<BindOutcome> {
         for key in keys {
             match self.key(key, params, writer, bound)? {
-                Exact::Is | Exact::Never => {}
-                Exact::Unclear => return Ok(Outcome::Engine),
+                ExactMatch::Equal | ExactMatch::Never => {}
+                ExactMatch::NeedsEngine => return Ok(BindOutcome::NeedsEngine),
             }
         }
-        Ok(Outcome::Ready)
+        Ok(BindOutcome::Ready)
     }
 
-    fn key(&self, key: &[Source], params: &[u8], writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<Exact> {
+    fn key(
+        &self,
+        key: &[ValueSource],
+        params: &[u8],
+        writer: &RowWriter<'_>,
+        bound: &mut BoundPlan,
+    ) -> Result<ExactMatch> {
         let table = &self.layout.table;
         bound.scratch.clear();
         bound.parts.clear();
         for (part, position) in key.iter().zip(&table.primary_key) {
             bound.parts.push(bound.scratch.len());
             match part {
-                Source::Constant(bytes) => bound.scratch.extend_from_slice(bytes),
-                Source::Param(at) => {
+                ValueSource::Constant(bytes) => bound.scratch.extend_from_slice(bytes),
+                ValueSource::Param(at) => {
                     let value = bound.param(params, *at);
                     match write_exact(table.columns[*position].ty, value, &mut bound.scratch) {
-                        Exact::Is => {}
+                        ExactMatch::Equal => {}
                         other => return Ok(other),
                     }
                 }
@@ -242,7 +248,7 @@ impl PointPlan {
         } else {
             bound.ends.push((bound.items.len(), bucket));
         }
-        Ok(Exact::Is)
+        Ok(ExactMatch::Equal)
     }
 
     /// Appends the primary index's key of the parts in the scratch; returns the bucket.
@@ -263,19 +269,19 @@ impl PointPlan {
     }
 }
 
-fn source<'a>(source: &'a Source, params: &'a [u8], bound: &BoundPlan) -> &'a [u8] {
+fn source<'a>(source: &'a ValueSource, params: &'a [u8], bound: &BoundPlan) -> &'a [u8] {
     match source {
-        Source::Param(at) => bound.param(params, *at),
-        Source::Constant(bytes) => bytes,
+        ValueSource::Param(at) => bound.param(params, *at),
+        ValueSource::Constant(bytes) => bytes,
     }
 }
 
-fn insert_row(row: &[Source], params: &[u8], writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<()> {
+fn insert_row(row: &[ValueSource], params: &[u8], writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<()> {
     let mut given = std::mem::take(&mut bound.scratch);
     given.clear();
     msgpack::write_array_len(&mut given, row.len());
     for (value, column) in row.iter().zip(&writer.layout.visible) {
-        write_given(source(value, params, bound), writer.layout.cells[*column].ty, &mut given)?;
+        write_given(source(value, params, bound), writer.layout.codecs[*column].ty, &mut given)?;
     }
     let bucket = writer.row(&mut Reader::new(&given), &mut bound.items);
     bound.scratch = given;
@@ -287,7 +293,7 @@ fn insert_row(row: &[Source], params: &[u8], writer: &RowWriter<'_>, bound: &mut
 /// process escapes.
 fn write_given(raw: &[u8], ty: ColumnType, out: &mut Vec<u8>) -> Result<()> {
     match ty {
-        ColumnType::Varbinary if is_text(raw) => Reader::new(raw).value()?.coerce(ty)?.write_shown(out),
+        ColumnType::Varbinary if is_text(raw) => Reader::new(raw).value()?.coerce(ty)?.write_external(out),
         _ => out.extend_from_slice(raw),
     }
     Ok(())
@@ -296,7 +302,7 @@ fn write_given(raw: &[u8], ty: ColumnType, out: &mut Vec<u8>) -> Result<()> {
 /// Whether SQL would convert the value for a column of this type, by parsing a string or formatting another value as
 /// one.
 fn is_converted(raw: &[u8], ty: ColumnType) -> bool {
-    if is_text(raw) { is_read_in_statements(ty) } else { text::is_text(ty) && *raw != [0xc0] }
+    if is_text(raw) { is_parsed_only_in_sql(ty) } else { text::is_text(ty) && *raw != [0xc0] }
 }
 
 fn is_text(raw: &[u8]) -> bool {

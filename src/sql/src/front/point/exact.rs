@@ -8,52 +8,52 @@ use model::{ColumnType, Comparand, Value};
 
 /// Whether a value has an exactly equal stored form in a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exact {
+pub enum ExactMatch {
     /// The value's stored form was appended.
-    Is,
+    Equal,
     /// No value of the column is equal to it.
     Never,
     /// The engine decides.
-    Unclear,
+    NeedsEngine,
 }
 
 /// Appends the stored form of the MessagePack value `raw` for a column of type `ty` when it has one that is equal.
-pub fn write_exact(ty: ColumnType, raw: &[u8], out: &mut Vec<u8>) -> Exact {
+pub fn write_exact(ty: ColumnType, raw: &[u8], out: &mut Vec<u8>) -> ExactMatch {
     use ColumnType as T;
     match (ty, raw.first()) {
         // Fast paths for the two most common cases: nothing is decoded into a `Value`.
         (T::BigInt | T::Integer, Some(0x00..=0x7f | 0xe0..=0xff)) if raw.len() == 1 => {
             out.push(raw[0]);
-            Exact::Is
+            ExactMatch::Equal
         }
         (T::Text, Some(0xa0..=0xbf | 0xd9..=0xdb)) => match Reader::new(raw).str() {
             Ok(text) => {
                 msgpack::write_str(out, text);
-                Exact::Is
+                ExactMatch::Equal
             }
-            Err(_) => Exact::Unclear,
+            Err(_) => ExactMatch::NeedsEngine,
         },
         _ => match Reader::new(raw).value() {
             Ok(value) => write_exact_value(ty, value, out),
-            Err(_) => Exact::Unclear,
+            Err(_) => ExactMatch::NeedsEngine,
         },
     }
 }
 
-fn write_exact_value(ty: ColumnType, value: Value, out: &mut Vec<u8>) -> Exact {
+fn write_exact_value(ty: ColumnType, value: Value, out: &mut Vec<u8>) -> ExactMatch {
     if value.is_null() {
-        return Exact::Never;
+        return ExactMatch::Never;
     }
     if !is_compared_exactly(ty, &value) {
-        return Exact::Unclear;
+        return ExactMatch::NeedsEngine;
     }
     match Comparand::new(value, ty) {
         Ok(Comparand { value, side }) if side.is_eq() => {
             value.write_stored(out);
-            Exact::Is
+            ExactMatch::Equal
         }
-        Ok(_) => Exact::Never,
-        Err(_) => Exact::Unclear,
+        Ok(_) => ExactMatch::Never,
+        Err(_) => ExactMatch::NeedsEngine,
     }
 }
 
@@ -77,9 +77,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn exact(ty: ColumnType, value: &Value) -> (Exact, Option<Value>) {
+    fn exact(ty: ColumnType, value: &Value) -> (ExactMatch, Option<Value>) {
         let (mut raw, mut out) = (Vec::new(), Vec::new());
-        value.write_shown(&mut raw);
+        value.write_external(&mut raw);
         let exact = write_exact(ty, &raw, &mut out);
         (exact, (!out.is_empty()).then(|| Value::read_stored(&mut Reader::new(&out), ty).unwrap()))
     }
@@ -88,20 +88,27 @@ mod tests {
     fn a_comparison_never_rounds() {
         let decimal = |text: &str| Value::Decimal(text.parse().unwrap());
         let money = ColumnType::Decimal { precision: 6, scale: 2 };
-        assert_eq!(exact(ColumnType::Integer, &Value::Double(1.5)).0, Exact::Never);
-        assert_eq!(exact(ColumnType::Integer, &Value::Double(2.0)), (Exact::Is, Some(Value::Integer(2))));
-        assert_eq!(exact(ColumnType::BigInt, &Value::Double(1e17)).0, Exact::Unclear, "equal to several integers");
-        assert_eq!(exact(ColumnType::Integer, &Value::Integer(1 << 40)).0, Exact::Never);
-        assert_eq!(exact(ColumnType::Integer, &decimal("3.00")), (Exact::Is, Some(Value::Integer(3))));
-        assert_eq!(exact(money, &decimal("1.005")).0, Exact::Never);
-        assert_eq!(exact(money, &Value::Integer(7)), (Exact::Is, Some(decimal("7.00"))));
-        assert_eq!(exact(ColumnType::Varchar { length: 2 }, &Value::Text("ab ".into())).0, Exact::Never);
-        assert_eq!(exact(ColumnType::Text, &Value::Integer(5)).0, Exact::Unclear);
-        assert_eq!(exact(ColumnType::Integer, &Value::Text("5".into())).0, Exact::Unclear);
-        assert_eq!(exact(ColumnType::BigInt, &Value::Null).0, Exact::Never);
-        assert_eq!(exact(ColumnType::Date, &Value::Text("1970-01-02".into())), (Exact::Is, Some(Value::Date(1))));
-        assert_eq!(exact(ColumnType::Date, &Value::Text("soon".into())).0, Exact::Unclear);
-        assert_eq!(exact(ColumnType::Double, &Value::Double(-0.0)), (Exact::Is, Some(Value::Double(0.0))));
+        assert_eq!(exact(ColumnType::Integer, &Value::Double(1.5)).0, ExactMatch::Never);
+        assert_eq!(exact(ColumnType::Integer, &Value::Double(2.0)), (ExactMatch::Equal, Some(Value::Integer(2))));
+        assert_eq!(
+            exact(ColumnType::BigInt, &Value::Double(1e17)).0,
+            ExactMatch::NeedsEngine,
+            "equal to several integers"
+        );
+        assert_eq!(exact(ColumnType::Integer, &Value::Integer(1 << 40)).0, ExactMatch::Never);
+        assert_eq!(exact(ColumnType::Integer, &decimal("3.00")), (ExactMatch::Equal, Some(Value::Integer(3))));
+        assert_eq!(exact(money, &decimal("1.005")).0, ExactMatch::Never);
+        assert_eq!(exact(money, &Value::Integer(7)), (ExactMatch::Equal, Some(decimal("7.00"))));
+        assert_eq!(exact(ColumnType::Varchar { length: 2 }, &Value::Text("ab ".into())).0, ExactMatch::Never);
+        assert_eq!(exact(ColumnType::Text, &Value::Integer(5)).0, ExactMatch::NeedsEngine);
+        assert_eq!(exact(ColumnType::Integer, &Value::Text("5".into())).0, ExactMatch::NeedsEngine);
+        assert_eq!(exact(ColumnType::BigInt, &Value::Null).0, ExactMatch::Never);
+        assert_eq!(
+            exact(ColumnType::Date, &Value::Text("1970-01-02".into())),
+            (ExactMatch::Equal, Some(Value::Date(1)))
+        );
+        assert_eq!(exact(ColumnType::Date, &Value::Text("soon".into())).0, ExactMatch::NeedsEngine);
+        assert_eq!(exact(ColumnType::Double, &Value::Double(-0.0)), (ExactMatch::Equal, Some(Value::Double(0.0))));
     }
 
     proptest! {
@@ -113,7 +120,7 @@ mod tests {
                 (ColumnType::Text, Value::Text(text)),
                 (ColumnType::Double, Value::Double(if double.is_finite() { double } else { 1.0 })),
             ] {
-                prop_assert_eq!(exact(ty, &value), (Exact::Is, Some(value)));
+                prop_assert_eq!(exact(ty, &value), (ExactMatch::Equal, Some(value)));
             }
         }
 

@@ -12,10 +12,10 @@ mod recognise;
 #[cfg(test)]
 mod tests;
 
-pub use bind::{BoundPlan, Outcome};
-pub use exact::{Exact, write_exact};
+pub use bind::{BindOutcome, BoundPlan};
+pub use exact::{ExactMatch, write_exact};
 pub use recognise::recognise;
-pub(super) use recognise::{metadata, shown_type};
+pub(super) use recognise::{metadata, result_type_name};
 
 use crud::request::Projection;
 use crud::wire::Verb;
@@ -33,30 +33,30 @@ pub const ROWS_MAX: usize = 1000;
 pub struct PointPlan {
     pub layout: Arc<Layout>,
     pub params_count: usize,
-    pub action: Action,
+    pub action: PointAction,
 }
 
 #[derive(Debug)]
-pub enum Action {
+pub enum PointAction {
     Select(Select),
     /// `Verb::Insert`, `InsertOrSkip` or `Replace` of whole rows.
     Insert {
         verb: Verb,
-        rows: Vec<Vec<Source>>,
+        rows: Vec<Vec<ValueSource>>,
     },
     Update {
-        key: Vec<Source>,
+        key: Vec<ValueSource>,
         assignments: Vec<Assignment>,
     },
     Delete {
-        keys: Vec<Vec<Source>>,
+        keys: Vec<Vec<ValueSource>>,
     },
 }
 
 #[derive(Debug)]
 pub struct Select {
     /// The keys, each a whole primary key.
-    pub keys: Vec<Vec<Source>>,
+    pub keys: Vec<Vec<ValueSource>>,
     pub filters: Vec<Filter>,
     /// The columns of the result; None for all in their order.
     pub projection: Option<Projection>,
@@ -66,7 +66,7 @@ pub struct Select {
 
 /// The source of a value: a parameter or a constant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum ValueSource {
     /// The parameter at this index, from 0.
     Param(usize),
     /// MessagePack: in a key or a filter as the column stores it, elsewhere as users write it.
@@ -79,7 +79,7 @@ pub struct Filter {
     pub column: usize,
     pub ty: ColumnType,
     pub operator: Operator,
-    pub value: Source,
+    pub value: ValueSource,
 }
 
 /// `column = value`, or `column = column + value` (`-`).
@@ -88,18 +88,18 @@ pub struct Assignment {
     pub column: usize,
     /// `=`, `+` or `-`, as in Tarantool's update operations.
     pub operator: &'static str,
-    pub value: Source,
+    pub value: ValueSource,
 }
 
 impl PointPlan {
     pub fn is_write(&self) -> bool {
-        !matches!(self.action, Action::Select(_))
+        !matches!(self.action, PointAction::Select(_))
     }
 
     /// MessagePack of `[{name=, type=}, ...]`; None for a statement that returns a count.
     pub fn metadata(&self) -> Option<&[u8]> {
         match &self.action {
-            Action::Select(select) => Some(&select.metadata),
+            PointAction::Select(select) => Some(&select.metadata),
             _ => None,
         }
     }

@@ -6,7 +6,7 @@
 use crate::cluster::Schema;
 use crate::front::parse::Parsed;
 use crate::front::point::{
-    Action, Assignment, Exact, Filter, KEYS_MAX, PointPlan, ROWS_MAX, Select, Source, write_exact,
+    Assignment, ExactMatch, Filter, KEYS_MAX, PointAction, PointPlan, ROWS_MAX, Select, ValueSource, write_exact,
 };
 use crate::front::statement::{Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::syntax::literal;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// Returns the plan of a point statement; None for any other statement.
 pub fn recognise(parsed: &Parsed, schema: &dyn Schema) -> Option<PointPlan> {
-    if parsed.names_asker {
+    if parsed.uses_current_user {
         return None;
     }
     let (table, action) = match &parsed.statement {
@@ -79,9 +79,9 @@ fn param(expr: &Expr) -> Option<usize> {
 }
 
 /// A value to compare a column with. `Some(None)`: no row can be equal to it.
-fn compared(expr: &Expr, ty: ColumnType) -> Option<Option<Source>> {
+fn comparison_value(expr: &Expr, ty: ColumnType) -> Option<Option<ValueSource>> {
     if let Some(at) = param(expr) {
-        return Some(Some(Source::Param(at)));
+        return Some(Some(ValueSource::Param(at)));
     }
     let value = literal::constant(expr)?.ok()?;
     // Typed literals have no form of their own in MessagePack.
@@ -90,36 +90,36 @@ fn compared(expr: &Expr, ty: ColumnType) -> Option<Option<Source>> {
         return None;
     }
     let (mut raw, mut stored) = (Vec::new(), Vec::new());
-    value.write_shown(&mut raw);
+    value.write_external(&mut raw);
     match write_exact(ty, &raw, &mut stored) {
-        Exact::Is => Some(Some(Source::Constant(stored))),
-        Exact::Never => Some(None),
-        Exact::Unclear => None,
+        ExactMatch::Equal => Some(Some(ValueSource::Constant(stored))),
+        ExactMatch::Never => Some(None),
+        ExactMatch::NeedsEngine => None,
     }
 }
 
 /// A value to put into a column; None instead of an expression stands for DEFAULT.
-fn assigned(expr: Option<&Expr>, table: &Table, column: usize) -> Option<Source> {
+fn assigned_value(expr: Option<&Expr>, table: &Table, column: usize) -> Option<ValueSource> {
     let column = &table.columns[column];
     let value = match expr {
         None if column.generated.is_some() => return None,
         None => column.default.clone().unwrap_or(Value::Null),
         Some(expr) => match param(expr) {
-            Some(at) => return Some(Source::Param(at)),
-            None => text::assigned(literal::constant(expr)?.ok()?, column.ty).ok()?,
+            Some(at) => return Some(ValueSource::Param(at)),
+            None => text::assignment_cast(literal::constant(expr)?.ok()?, column.ty).ok()?,
         },
     };
     if value.is_null() && !column.nullable {
         return None;
     }
     let mut raw = Vec::new();
-    value.write_shown(&mut raw);
-    Some(Source::Constant(raw))
+    value.write_external(&mut raw);
+    Some(ValueSource::Constant(raw))
 }
 
 /// A WHERE clause that fixes the primary key, split into keys and other filters.
 struct Condition {
-    keys: Vec<Vec<Source>>,
+    keys: Vec<Vec<ValueSource>>,
     filters: Vec<Filter>,
     /// Whether the condition fixes one key, by equality.
     is_single: bool,
@@ -127,7 +127,7 @@ struct Condition {
 
 fn condition(scope: &Scope, selection: Option<&Expr>) -> Option<Condition> {
     let primary_key = &scope.table.primary_key;
-    let mut fixed: Vec<Option<Option<Source>>> = vec![None; primary_key.len()];
+    let mut fixed: Vec<Option<Option<ValueSource>>> = vec![None; primary_key.len()];
     let (mut list, mut filters) = (None, Vec::new());
     let mut conjuncts = vec![selection?];
     while let Some(expr) = conjuncts.pop() {
@@ -144,7 +144,7 @@ fn condition(scope: &Scope, selection: Option<&Expr>) -> Option<Condition> {
                 let place = primary_key.iter().position(|p| *p == column);
                 match place {
                     Some(place) if operator == Operator::Equal && fixed[place].is_none() => {
-                        fixed[place] = Some(compared(value, scope.ty(column))?);
+                        fixed[place] = Some(comparison_value(value, scope.ty(column))?);
                     }
                     _ => filters.push(filter(scope, column, operator, value)?),
                 }
@@ -155,14 +155,14 @@ fn condition(scope: &Scope, selection: Option<&Expr>) -> Option<Condition> {
     let keys = match list {
         Some(items) if items.len() <= KEYS_MAX && fixed[0].is_none() => {
             let ty = scope.ty(primary_key[0]);
-            let keys: Option<Vec<_>> = items.iter().map(|item| compared(item, ty)).collect();
+            let keys: Option<Vec<_>> = items.iter().map(|item| comparison_value(item, ty)).collect();
             keys?.into_iter().flatten().map(|key| vec![key]).collect()
         }
         Some(_) => return None,
         None => {
             let parts: Option<Vec<_>> = fixed.into_iter().collect();
             // One part that equals nothing leaves no key.
-            parts?.into_iter().collect::<Option<Vec<Source>>>().into_iter().collect()
+            parts?.into_iter().collect::<Option<Vec<ValueSource>>>().into_iter().collect()
         }
     };
     Some(Condition { is_single: list.is_none(), keys, filters })
@@ -194,11 +194,11 @@ fn filter(scope: &Scope, column: usize, operator: Operator, value: &Expr) -> Opt
     // Ordering comparisons of other types are left to the engine.
     let is_simple =
         ty.is_integer() || matches!(ty, ColumnType::Text | ColumnType::Varchar { .. } | ColumnType::Boolean);
-    let value = compared(value, ty).filter(|_| is_simple)??;
+    let value = comparison_value(value, ty).filter(|_| is_simple)??;
     Some(Filter { column, ty, operator, value })
 }
 
-fn select(query: &ast::Query, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> {
+fn select(query: &ast::Query, schema: &dyn Schema) -> Option<(Arc<Table>, PointAction)> {
     let select = plain_select(query)?;
     let [from] = &select.from[..] else { return None };
     if !from.joins.is_empty() {
@@ -218,7 +218,7 @@ fn select(query: &ast::Query, schema: &dyn Schema) -> Option<(Arc<Table>, Action
     }
     let (projection, metadata) = projection(&scope, &select.projection)?;
     let select = Select { keys: condition.keys, filters: condition.filters, projection, metadata };
-    Some((scope.table, Action::Select(select)))
+    Some((scope.table, PointAction::Select(select)))
 }
 
 fn scope_of(relation: &TableFactor, schema: &dyn Schema) -> Option<Scope> {
@@ -257,7 +257,7 @@ fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>
             && options.opt_replace.is_none()
             && options.opt_rename.is_none()
             && options.opt_alias.is_none();
-        let visible: Vec<_> = scope.table.visible().map(|at| (all[at].name.as_str(), all[at].ty)).collect();
+        let visible: Vec<_> = scope.table.visible_positions().map(|at| (all[at].name.as_str(), all[at].ty)).collect();
         let metadata = metadata(visible.into_iter());
         return is_plain.then_some((None, metadata));
     }
@@ -286,14 +286,14 @@ pub(crate) fn metadata<'n>(columns: impl ExactSizeIterator<Item = (&'n str, Colu
         msgpack::write_str(&mut out, "name");
         msgpack::write_str(&mut out, name);
         msgpack::write_str(&mut out, "type");
-        msgpack::write_str(&mut out, &shown_type(ty));
+        msgpack::write_str(&mut out, &result_type_name(ty));
     }
     out
 }
 
 /// The name of a type in result metadata. Lengths and precisions are omitted, as the engine omits them: a statement's
 /// metadata must not depend on its execution path.
-pub(crate) fn shown_type(ty: ColumnType) -> String {
+pub(crate) fn result_type_name(ty: ColumnType) -> String {
     match ty {
         ColumnType::Char { .. } | ColumnType::Varchar { .. } => ColumnType::Text.to_string(),
         ColumnType::Decimal { .. } => "decimal".to_owned(),
@@ -302,7 +302,7 @@ pub(crate) fn shown_type(ty: ColumnType) -> String {
     }
 }
 
-fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> {
+fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, PointAction)> {
     let InsertSource::Values(values) = &insert.source else { return None };
     let table = schema.table(&insert.table.text).filter(|table| !table.is_internal())?;
     if insert.returning.is_some() || table.has_hidden_key() {
@@ -310,7 +310,7 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> 
     }
     let columns: Vec<usize> = match &insert.columns {
         // Those at the end may be missing.
-        None => table.visible().take(values.first().map_or(0, Vec::len)).collect(),
+        None => table.visible_positions().take(values.first().map_or(0, Vec::len)).collect(),
         Some(names) => names.iter().map(|name| table.column_position(&name.text)).collect::<Option<_>>()?,
     };
     let mut place_of: Vec<Option<usize>> = vec![None; table.columns.len()];
@@ -332,10 +332,10 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> 
             return None;
         }
         let value = |(column, place): (usize, &Option<usize>)| {
-            assigned(place.and_then(|place| row[place].as_ref()), &table, column)
+            assigned_value(place.and_then(|place| row[place].as_ref()), &table, column)
         };
-        let visible = table.visible().map(|column| (column, &place_of[column]));
-        rows.push(visible.map(value).collect::<Option<Vec<Source>>>()?);
+        let visible = table.visible_positions().map(|column| (column, &place_of[column]));
+        rows.push(visible.map(value).collect::<Option<Vec<ValueSource>>>()?);
     }
     let verb = match insert.on_conflict {
         OnConflict::Fail => Verb::Insert,
@@ -343,7 +343,7 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> 
         OnConflict::Replace => Verb::Replace,
         OnConflict::Update { .. } => return None,
     };
-    Some((table, Action::Insert { verb, rows }))
+    Some((table, PointAction::Insert { verb, rows }))
 }
 
 /// Whether ON CONFLICT names no columns or just those of the primary key.
@@ -354,7 +354,7 @@ fn targets_primary_key(table: &Table, target: Option<&[Name]>) -> bool {
     positions.iter().all(is_key) && table.primary_key.iter().all(|p| positions.contains(&Some(*p)))
 }
 
-fn update(update: &Update, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> {
+fn update(update: &Update, schema: &dyn Schema) -> Option<(Arc<Table>, PointAction)> {
     let scope = Scope::new(schema, &update.table, update.alias.as_ref())?;
     let mut condition = condition(&scope, update.selection.as_ref())?;
     let is_plain = update.with.is_none() && update.from.is_empty() && update.returning.is_none();
@@ -373,11 +373,11 @@ fn update(update: &Update, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> 
     }
     // No row can have this key; the engine path reports that nothing changed.
     let key = condition.keys.pop()?;
-    Some((scope.table, Action::Update { key, assignments }))
+    Some((scope.table, PointAction::Update { key, assignments }))
 }
 
 fn assignment(scope: &Scope, column: usize, value: Option<&Expr>) -> Option<Assignment> {
-    if let Some(value) = assigned(value, &scope.table, column) {
+    if let Some(value) = assigned_value(value, &scope.table, column) {
         return Some(Assignment { column, operator: "=", value });
     }
     let Some(Expr::BinaryOp { left, op, right }) = value else { return None };
@@ -392,20 +392,20 @@ fn assignment(scope: &Scope, column: usize, value: Option<&Expr>) -> Option<Assi
         _ => return None,
     };
     let value = match (param(right), literal::constant(right)) {
-        (Some(at), _) => Source::Param(at),
+        (Some(at), _) => ValueSource::Param(at),
         (None, Some(Ok(Value::Integer(integer)))) => {
             let mut raw = Vec::new();
             msgpack::write_int(&mut raw, integer);
-            Source::Constant(raw)
+            ValueSource::Constant(raw)
         }
         _ => return None,
     };
     Some(Assignment { column, operator, value })
 }
 
-fn delete(delete: &Delete, schema: &dyn Schema) -> Option<(Arc<Table>, Action)> {
+fn delete(delete: &Delete, schema: &dyn Schema) -> Option<(Arc<Table>, PointAction)> {
     let scope = Scope::new(schema, &delete.table, delete.alias.as_ref())?;
     let condition = condition(&scope, delete.selection.as_ref())?;
     let is_plain = delete.with.is_none() && delete.using.is_empty() && delete.returning.is_none();
-    (is_plain && condition.filters.is_empty()).then_some((scope.table, Action::Delete { keys: condition.keys }))
+    (is_plain && condition.filters.is_empty()).then_some((scope.table, PointAction::Delete { keys: condition.keys }))
 }

@@ -6,7 +6,9 @@ use crate::front::parse;
 use crud::RowWriter;
 use crud::wire::Op;
 use model::msgpack::Reader;
-use model::{AccessChange, Code, InstanceName, Need, ReplicasetName, Table, TableId, Target, TierName, Value};
+use model::{
+    AccessChange, Code, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Table, TableId, TierName, Value,
+};
 
 #[derive(Debug)]
 struct Tables(Vec<Arc<Table>>);
@@ -21,10 +23,10 @@ impl Schema for Tables {
     fn table_names(&self) -> Vec<String> {
         self.0.iter().map(|table| table.name.clone()).collect()
     }
-    fn judge(&self, _: &[Need]) -> model::Result<()> {
+    fn authorize(&self, _: &[RequiredRights]) -> model::Result<()> {
         unreachable!("the caller authorizes a point plan")
     }
-    fn require_ownership(&self, _: &Target) -> model::Result<()> {
+    fn require_ownership(&self, _: &PrivilegeTarget) -> model::Result<()> {
         unreachable!("the schema is not changed")
     }
     fn check_access_change(&self, _: &AccessChange) -> model::Result<()> {
@@ -33,7 +35,7 @@ impl Schema for Tables {
     fn owner_of_routine(&self, _: &str) -> String {
         unreachable!("there are no routines")
     }
-    fn owned_by(&self, _: &str) -> Vec<Target> {
+    fn owned_by(&self, _: &str) -> Vec<PrivilegeTarget> {
         unreachable!("there are no roles")
     }
     fn password_length_min(&self) -> usize {
@@ -82,9 +84,9 @@ fn plan(text: &str) -> Option<PointPlan> {
 fn bound(text: &str, params: &[Value]) -> Result<String, Code> {
     let plan = plan(text).unwrap_or_else(|| panic!("{text} is not a point statement"));
     let (mut raw, mut bound) = (Vec::new(), BoundPlan::default());
-    Value::Array(params.to_vec()).write_shown(&mut raw);
+    Value::Array(params.to_vec()).write_external(&mut raw);
     let outcome = plan.bind(&raw, &RowWriter::new(&plan.layout, 3000), &mut bound).map_err(|error| error.code)?;
-    if outcome == Outcome::Engine {
+    if outcome == BindOutcome::NeedsEngine {
         return Ok("engine".into());
     }
     let show = |at| {
@@ -221,8 +223,8 @@ fn updates_become_tarantool_update_operations() {
 fn rows_are_filtered_and_projected() {
     let plan = plan("SELECT d AS day, id FROM t WHERE id = 1 AND m > ? AND name = 'ab'").unwrap();
     let (mut raw, mut bound) = (Vec::new(), BoundPlan::default());
-    Value::Array(vec![Value::Integer(5)]).write_shown(&mut raw);
-    assert_eq!(plan.bind(&raw, &RowWriter::new(&plan.layout, 3000), &mut bound).unwrap(), Outcome::Ready);
+    Value::Array(vec![Value::Integer(5)]).write_external(&mut raw);
+    assert_eq!(plan.bind(&raw, &RowWriter::new(&plan.layout, 3000), &mut bound).unwrap(), BindOutcome::Ready);
     let row = |m: Value, name: &str| {
         let tuple =
             [Value::Integer(17), Value::Integer(1), Value::Text(name.into()), Value::Integer(0), Value::Date(0), m];

@@ -77,14 +77,14 @@ impl Raise {
         let mut message = String::new();
         for (at, text) in texts.iter().enumerate() {
             message.push_str(text);
-            message.extend(values.get(at).map(shown));
+            message.extend(values.get(at).map(display_text));
         }
         message
     }
 }
 
 /// Formats a value as a string, without quotes.
-pub fn shown(value: &Value) -> String {
+pub fn display_text(value: &Value) -> String {
     match value {
         Value::Text(text) => text.clone(),
         other => other.to_string(),

@@ -2,11 +2,11 @@
 //! not at a call.
 
 use crate::front::execute::Execution;
-use crate::front::program::of_variables;
+use crate::front::program::compile_over_variables;
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::routine::body::Step;
-use crate::front::routine::run::selecting;
+use crate::front::routine::run::select_expression;
 use crate::front::statement::Statement;
 use crate::front::submit;
 use model::routine::Routine;
@@ -21,7 +21,7 @@ impl Execution<'_> {
     pub(in crate::front) async fn check_body(&self, routine: &Routine) -> Result<()> {
         let procedure = Procedure::compile(Arc::new(routine.clone()), &*self.cluster.schema())?;
         if let Some(script) = procedure.script {
-            return script.refusal.map_or(Ok(()), Err);
+            return script.creation_error.map_or(Ok(()), Err);
         }
         let types: Vec<ColumnType> = procedure.body.variables.iter().map(|variable| variable.ty).collect();
         let params: Vec<Value> = types.iter().map(|ty| sample(*ty)).collect();
@@ -50,13 +50,13 @@ impl Execution<'_> {
                 }
             }
         }
-        for expr in exprs.into_iter().filter(|expr| of_variables(expr, &types).is_none()) {
-            statements.push(Statement::Query(selecting(expr.clone())?));
+        for expr in exprs.into_iter().filter(|expr| compile_over_variables(expr, &types).is_none()) {
+            statements.push(Statement::Query(select_expression(expr.clone())?));
         }
         for statement in &statements {
             // Planning may evaluate subqueries, so skip statements that the creator has no privileges for.
             let needs = rights::needs(statement, &*self.cluster.schema())?;
-            match self.cluster.judge(&needs) {
+            match self.cluster.authorize(&needs) {
                 Err(error) if error.code == Code::AccessDenied => continue,
                 authorized => authorized?,
             }
@@ -65,7 +65,7 @@ impl Execution<'_> {
                 continue;
             }
             match inner.explain(statement, false).await {
-                Err(error) if is_of_the_text(error.code) => return Err(error),
+                Err(error) if is_static_error(error.code) => return Err(error),
                 _ => {}
             }
         }
@@ -74,7 +74,7 @@ impl Execution<'_> {
 }
 
 /// Whether an error means that the statement is invalid for any values.
-fn is_of_the_text(code: Code) -> bool {
+fn is_static_error(code: Code) -> bool {
     matches!(
         code,
         Code::Syntax

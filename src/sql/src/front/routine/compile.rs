@@ -3,13 +3,13 @@
 
 use crate::cluster::Schema;
 use crate::front::ddl_column::nextval_of;
-use crate::front::names::{Names, Relation};
-use crate::front::program::{Part, Scope, check_casts, compile, condition};
+use crate::front::names::{NameResolver, Relation};
+use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
 use crate::front::rights;
 use crate::front::routine::body::{self, Body, IntoTarget};
-use crate::front::routine::run::selecting;
-use crate::front::routine::script::{Action, Keyed, ROW, Script, Step, Taken, Target};
-use crate::front::routine::{arranged, function, metadata, procedure, read, tasks, wrong_width};
+use crate::front::routine::run::select_expression;
+use crate::front::routine::script::{Action, KeyLookup, ROW, RowDestination, Script, Step, Target};
+use crate::front::routine::{function, metadata, order_arguments, procedure, read, tasks, wrong_width};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
 use crate::front::submit;
 use crate::syntax::{Name, fold, plain_select};
@@ -175,7 +175,7 @@ impl<'a> Compiler<'a> {
                     frame.ends.push(end);
                 }
                 body::Step::ReturnQuery(query) => {
-                    let taken = frame.returned.clone().map_or(Taken::Nothing, Taken::Returned);
+                    let taken = frame.returned.clone().map_or(RowDestination::Discard, RowDestination::Returned);
                     self.rights(&Statement::Query(query.clone()))?;
                     self.select(query, taken, frame)?;
                 }
@@ -185,19 +185,19 @@ impl<'a> Compiler<'a> {
     }
 
     fn program(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<Program> {
-        let expr = self.with_numbers(expr, frame)?;
+        let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
         let (program, _) = compile(&expr, scope(row, &types))?;
-        Ok(self.moved(program, frame))
+        Ok(self.relocate(program, frame))
     }
 
     fn condition(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<Program> {
         let types = self.types(frame);
         let mut expr = expr.clone();
-        function::expand(&mut expr, self.schema, &mut function::Budget::default())?;
+        function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
         function::inline(&mut expr)?;
         let program = condition(&expr, scope(row, &types))?;
-        Ok(self.moved(program, frame))
+        Ok(self.relocate(program, frame))
     }
 
     /// The types of the body's variables, followed by those of the script's.
@@ -206,8 +206,8 @@ impl<'a> Compiler<'a> {
     }
 
     /// Relocates the program's variables to their positions in the script.
-    fn moved(&mut self, mut program: Program, frame: &Frame<'_>) -> Program {
-        self.script.refusal = self.script.refusal.take().or_else(|| check_casts(&program).err());
+    fn relocate(&mut self, mut program: Program, frame: &Frame<'_>) -> Program {
+        self.script.creation_error = self.script.creation_error.take().or_else(|| check_casts(&program).err());
         for step in &mut program.steps {
             match step {
                 Instruction::Column(position) if *position < ROW && *position < frame.types.len() => {
@@ -223,10 +223,10 @@ impl<'a> Compiler<'a> {
     }
 
     /// Inlines functions, and replaces each `nextval` with a variable that is filled before the script starts.
-    fn with_numbers(&mut self, expr: &Expr, frame: &Frame<'_>) -> Result<Expr> {
+    fn expand_calls(&mut self, expr: &Expr, frame: &Frame<'_>) -> Result<Expr> {
         let mut expr = expr.clone();
-        function::expand(&mut expr, self.schema, &mut function::Budget::default())?;
-        walk::change(&mut expr, &mut Numbers { compiler: self, variables: frame.types.len() })?;
+        function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
+        walk::change(&mut expr, &mut NextvalReplacer { compiler: self, variables: frame.types.len() })?;
         function::inline(&mut expr)?;
         Ok(expr)
     }
@@ -234,13 +234,13 @@ impl<'a> Compiler<'a> {
     fn number(&mut self, sequence: Sequence) -> usize {
         let variable = self.script.variables.len();
         self.script.variables.push(ColumnType::BigInt);
-        self.script.numbers.push((variable, sequence));
+        self.script.sequences.push((variable, sequence));
         variable
     }
 
     /// Records the privileges needed by an expression outside any statement.
     fn expression_rights(&mut self, expr: &Expr) -> Result<()> {
-        self.rights(&Statement::Query(selecting(expr.clone())?))
+        self.rights(&Statement::Query(select_expression(expr.clone())?))
     }
 
     fn rights(&mut self, statement: &Statement) -> Result<()> {
@@ -263,10 +263,10 @@ impl<'a> Compiler<'a> {
         let action = match statement {
             Statement::Query(query) => {
                 let taken = match into {
-                    None => Taken::Nothing,
+                    None => RowDestination::Discard,
                     Some(IntoTarget { variables, is_strict }) => {
                         let variables = variables.iter().map(|at| frame.offset + at).collect();
-                        Taken::Into { variables, is_strict: *is_strict }
+                        RowDestination::Into { variables, is_strict: *is_strict }
                     }
                 };
                 return self.select(query, taken, frame);
@@ -283,7 +283,7 @@ impl<'a> Compiler<'a> {
                 let row = self.row(&update.table, update.alias.as_ref())?;
                 require_sharded(&row.target.layout.table)?;
                 let assignments = self.assignments(&row, &update.assignments, frame)?;
-                Action::Update { row: self.keyed(&row, update.selection.as_ref(), frame)?, assignments }
+                Action::Update { row: self.key_lookup(&row, update.selection.as_ref(), frame)?, assignments }
             }
             Statement::Delete(delete) => {
                 if delete.with.is_some() || !delete.using.is_empty() || delete.returning.is_some() {
@@ -291,7 +291,7 @@ impl<'a> Compiler<'a> {
                 }
                 let row = self.row(&delete.table, delete.alias.as_ref())?;
                 require_sharded(&row.target.layout.table)?;
-                Action::Delete { row: self.keyed(&row, delete.selection.as_ref(), frame)? }
+                Action::Delete { row: self.key_lookup(&row, delete.selection.as_ref(), frame)? }
             }
             other => return Err(not_on_keys(format!("{} is not a single-key statement", other.kind()))),
         };
@@ -301,7 +301,7 @@ impl<'a> Compiler<'a> {
 
     fn call(&mut self, call: &Call, frame: &Frame<'_>) -> Result<()> {
         let routine = procedure(&call.name, "", self.schema)?;
-        let arguments = arranged(&routine, &call.arguments)?;
+        let arguments = order_arguments(&routine, &call.arguments)?;
         let mut values = Vec::with_capacity(arguments.len());
         for (argument, parameter) in arguments.iter().zip(&routine.parameters) {
             values.push(match argument {
@@ -318,7 +318,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn table(&self, name: &Name) -> Result<Arc<Table>> {
-        Names { schema: self.schema, text: "" }.table(name)
+        NameResolver { schema: self.schema, text: "" }.table(name)
     }
 
     fn target(&self, table: Arc<Table>) -> Result<Target> {
@@ -337,13 +337,15 @@ impl<'a> Compiler<'a> {
 
     fn row(&self, table: &Name, alias: Option<&Name>) -> Result<Row> {
         let found = self.table(table)?;
-        let columns =
-            found.visible().map(|at| (found.columns[at].name.clone(), ROW + at, found.columns[at].ty)).collect();
+        let columns = found
+            .visible_positions()
+            .map(|at| (found.columns[at].name.clone(), ROW + at, found.columns[at].ty))
+            .collect();
         Ok(Row { target: self.target(found)?, qualifier: alias.unwrap_or(table).text.clone(), columns })
     }
 
     /// Extracts the primary key from a WHERE clause, and compiles the clause as a condition on the row.
-    fn keyed(&mut self, row: &Row, selection: Option<&Expr>, frame: &Frame<'_>) -> Result<Keyed> {
+    fn key_lookup(&mut self, row: &Row, selection: Option<&Expr>, frame: &Frame<'_>) -> Result<KeyLookup> {
         let table = &row.target.layout.table;
         let mut key: Vec<Option<Program>> = vec![None; table.primary_key.len()];
         let mut others: Option<Expr> = None;
@@ -391,7 +393,7 @@ impl<'a> Compiler<'a> {
             return Err(not_on_keys(message));
         };
         let condition = others.map(|others| self.condition(&others, Some(row), frame)).transpose()?;
-        Ok(Keyed { target: row.target.clone(), key, condition })
+        Ok(KeyLookup { target: row.target.clone(), key, condition })
     }
 
     fn assignments(
@@ -427,7 +429,7 @@ impl<'a> Compiler<'a> {
         let definition = &table.columns[position];
         Ok(match &definition.generated {
             None => constant(definition.default.clone().unwrap_or(Value::Null)),
-            Some(Generated::Computed(program)) => self.moved(program.clone(), frame),
+            Some(Generated::Computed(program)) => self.relocate(program.clone(), frame),
             Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
                 let number = self.number(sequence.clone());
                 column(number)
@@ -468,7 +470,7 @@ impl<'a> Compiler<'a> {
         };
         let columns: Vec<usize> = match &insert.columns {
             Some(names) => names.iter().map(|name| table.require_column(&name.text)).collect::<Result<_>>()?,
-            None => table.visible().take(given.first().map_or(0, |row| row.len())).collect(),
+            None => table.visible_positions().take(given.first().map_or(0, |row| row.len())).collect(),
         };
         if given.iter().any(|row| row.len() != columns.len()) {
             let message = format!(
@@ -498,7 +500,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Compiles a SELECT of one row by its key, or a SELECT without FROM.
-    fn select(&mut self, query: &Query, into: Taken, frame: &Frame<'_>) -> Result<()> {
+    fn select(&mut self, query: &Query, into: RowDestination, frame: &Frame<'_>) -> Result<()> {
         let found = frame.offset + frame.routine.parameters.len();
         let select = plain_select(query)
             .filter(|_| query.limit_clause.is_none())
@@ -530,15 +532,15 @@ impl<'a> Compiler<'a> {
             }
         }
         let wanted = match &into {
-            Taken::Into { variables, .. } => variables.len(),
-            Taken::Returned(types) => types.len(),
-            Taken::Nothing => items.len(),
+            RowDestination::Into { variables, .. } => variables.len(),
+            RowDestination::Returned(types) => types.len(),
+            RowDestination::Discard => items.len(),
         };
         if wanted != items.len() {
             return Err(wrong_width(items.len(), wanted));
         }
         let row = match &row {
-            Some(row) => Some(self.keyed(row, select.selection.as_ref(), frame)?),
+            Some(row) => Some(self.key_lookup(row, select.selection.as_ref(), frame)?),
             None if select.selection.is_some() => return Err(not_on_keys("WHERE without a table")),
             None => None,
         };
@@ -560,7 +562,7 @@ fn scope<'s>(row: Option<&'s Row>, types: &'s [ColumnType]) -> Scope<'s> {
         table: row.map_or("", |row| &row.qualifier),
         columns: row.map_or(&[], |row| &row.columns),
         variables: types,
-        part: Part::Procedure,
+        context: ExprContext::Procedure,
     }
 }
 
@@ -587,13 +589,13 @@ impl Row {
     }
 }
 
-struct Numbers<'c, 'a> {
+struct NextvalReplacer<'c, 'a> {
     compiler: &'c mut Compiler<'a>,
     /// The number of the body's variables. Higher placeholders refer to the script's own variables.
     variables: usize,
 }
 
-impl walk::Change for Numbers<'_, '_> {
+impl walk::RewritingVisitor for NextvalReplacer<'_, '_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(name) = nextval_of(expr) {
             let sequence = self.compiler.schema.sequence(&name);

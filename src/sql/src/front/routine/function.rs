@@ -8,17 +8,19 @@ use crate::cluster::Schema;
 use crate::front::change::{quoted, template};
 use crate::front::execute::Execution;
 use crate::front::routine::body::{Body, Step};
-use crate::front::routine::{arranged, calls_itself, names, parse, wrong_width};
+use crate::front::routine::{calls_itself, names, order_arguments, parse, wrong_width};
 use crate::front::statement::Statement;
 use crate::front::{numbers, rights, views};
 use crate::functions;
-use crate::syntax::call::{self, AS_NUMERIC, Contents, FunctionCall, ONLY_ROW, TRIM_PADDING, builtin, expression_of};
-use crate::syntax::parts::{alias, alone, column, derived, select};
+use crate::syntax::call::{
+    self, AS_NUMERIC, ExprContents, FunctionCall, ONLY_ROW, TRIM_PADDING, builtin, expression_of,
+};
+use crate::syntax::parts::{alias, column, derived, select, without_joins};
 use crate::syntax::{Name, PUBLIC, fold, literal};
-use generics::walk::{self, Change};
+use generics::walk::{self, RewritingVisitor};
 use model::routine::{CALL_DEPTH_MAX, Language, Returns, Routine, RoutineKind};
 use model::types::DECIMAL_PRECISION_MAX;
-use model::{Code, ColumnType, Error, Need, Result, Target, Value};
+use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Value};
 use sqlparser::ast::{
     self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, Select, SelectItem,
     SetExpr, TableAlias, TableAliasColumnDef, TableFactor, ValueWithSpan,
@@ -32,13 +34,13 @@ const INEXACT_SCALE: u8 = 10;
 const INLINED_PARTS_MAX: usize = 100_000;
 
 /// The number of calls, and bytes of function bodies, that a statement may still expand, including inside views.
-pub(in crate::front) struct Budget {
+pub(in crate::front) struct ExpansionBudget {
     calls: usize,
     /// Each body is parsed as often as it is called.
     bytes: usize,
 }
 
-impl Default for Budget {
+impl Default for ExpansionBudget {
     fn default() -> Self {
         Self { calls: 1_000, bytes: 4 << 20 }
     }
@@ -47,7 +49,11 @@ impl Default for Budget {
 /// Attaches the queries of functions to their calls.
 ///
 /// Errors: `NoSuchFunction`, `Argument`, `LimitExceeded`.
-pub(in crate::front) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema, budget: &mut Budget) -> Result<()> {
+pub(in crate::front) fn expand(
+    tree: &mut impl walk::Tree,
+    schema: &dyn Schema,
+    budget: &mut ExpansionBudget,
+) -> Result<()> {
     walk::change(tree, &mut Expansion { schema, budget, depth: 0 })
 }
 
@@ -59,22 +65,22 @@ pub(super) fn inline(expr: &mut Expr) -> Result<()> {
     struct Inliner {
         parts_left: usize,
     }
-    impl Change for Inliner {
+    impl RewritingVisitor for Inliner {
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
             let Some(FunctionCall { name, body, arguments }) = FunctionCall::take_from(expr) else { return Ok(()) };
             let unsupported = |what: &str, hint: &str| {
                 let message = format!("function \"{name}\" {what}: this is not supported in a procedure that writes");
                 Error::new(Code::Unsupported, message).with_hint(hint)
             };
-            let value = expression_of(&body).filter(|value| !Contents::of(value, &|_| false).has_subquery);
+            let value = expression_of(&body).filter(|value| !ExprContents::of(value, &|_| false).has_subquery);
             let mut value = value.cloned().ok_or_else(|| unsupported("reads rows", "SELECT the row INTO variables"))?;
             let mut is_read = vec![false; arguments.len()];
-            call::fill(&mut value, &mut |at| {
+            call::substitute_parameters(&mut value, &mut |at| {
                 let argument = &arguments[at];
-                if std::mem::replace(&mut is_read[at], true) && Contents::of(argument, &|_| false).is_volatile {
+                if std::mem::replace(&mut is_read[at], true) && ExprContents::of(argument, &|_| false).is_volatile {
                     return Err(unsupported("reads a volatile argument twice", "assign the argument to a variable"));
                 }
-                self.parts_left = self.parts_left.checked_sub(parts_of(argument)).ok_or_else(|| {
+                self.parts_left = self.parts_left.checked_sub(node_count(argument)).ok_or_else(|| {
                     Error::new(Code::LimitExceeded, "the arguments of functions are too long, or read too often")
                 })?;
                 Ok(argument.clone())
@@ -87,19 +93,19 @@ pub(super) fn inline(expr: &mut Expr) -> Result<()> {
 }
 
 /// The functions that a query calls, not those in their bodies.
-pub(in crate::front) fn called(query: &Query, schema: &dyn Schema) -> Result<BTreeSet<Called>> {
-    struct Finder<'a>(&'a dyn Schema, BTreeSet<Called>);
-    impl Change for Finder<'_> {
+pub(in crate::front) fn called_functions(query: &Query, schema: &dyn Schema) -> Result<BTreeSet<CalledFunction>> {
+    struct Finder<'a>(&'a dyn Schema, BTreeSet<CalledFunction>);
+    impl RewritingVisitor for Finder<'_> {
         fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
             if let Some((routine, _)) = call_in(expr, self.0) {
-                self.1.insert(Called { name: routine.name.clone(), in_from: false });
+                self.1.insert(CalledFunction { name: routine.name.clone(), in_from: false });
             }
             Ok(())
         }
 
         fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
             if let Some((routine, ..)) = call_in_from(factor, self.0) {
-                self.1.insert(Called { name: routine.name.clone(), in_from: true });
+                self.1.insert(CalledFunction { name: routine.name.clone(), in_from: true });
             }
             Ok(())
         }
@@ -112,7 +118,7 @@ pub(in crate::front) fn called(query: &Query, schema: &dyn Schema) -> Result<BTr
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::front) struct Called {
+pub(in crate::front) struct CalledFunction {
     pub name: String,
     pub in_from: bool,
 }
@@ -173,12 +179,12 @@ fn check_name(expr: &Expr) -> Result<()> {
 
 struct Expansion<'a> {
     schema: &'a dyn Schema,
-    budget: &'a mut Budget,
+    budget: &'a mut ExpansionBudget,
     /// The number of enclosing function calls.
     depth: usize,
 }
 
-impl Change for Expansion<'_> {
+impl RewritingVisitor for Expansion<'_> {
     /// Names the output column of a call after the function.
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
@@ -197,7 +203,7 @@ impl Change for Expansion<'_> {
             let message = format!("function \"{}\" returns rows, but a single value is needed here", routine.name);
             return Err(Error::new(Code::InvalidStatement, message).with_hint("put it into FROM"));
         };
-        *expr = converted(self.call(&routine, arguments)?.into_expr(), ty)?;
+        *expr = convert_to_type(self.call(&routine, arguments)?.into_expr(), ty)?;
         Ok(())
     }
 
@@ -229,15 +235,15 @@ impl Expansion<'_> {
             (Some(calls), Some(bytes)) => (self.budget.calls, self.budget.bytes) = (calls, bytes),
             _ => return limit("the functions that a statement calls are too many, or too long together".into()),
         }
-        let given = given(routine, arguments)?;
+        let given = positional_arguments(routine, arguments)?;
         let mut arguments = Vec::with_capacity(routine.parameters.len());
-        for (argument, parameter) in arranged(routine, &given)?.into_iter().zip(&routine.parameters) {
+        for (argument, parameter) in order_arguments(routine, &given)?.into_iter().zip(&routine.parameters) {
             let value = match (argument, &parameter.default) {
                 (Some(argument), _) => argument.clone(),
                 (None, Some(default)) => literal::expression(default),
                 (None, None) => return Err(Error::internal("a parameter has no value")),
             };
-            arguments.push(converted(value, parameter.ty)?);
+            arguments.push(convert_to_type(value, parameter.ty)?);
         }
         let mut body = definition(routine, self.schema)?;
         self.depth += 1;
@@ -252,7 +258,7 @@ impl Expansion<'_> {
     }
 }
 
-fn given(routine: &Routine, arguments: &[FunctionArg]) -> Result<Vec<(Option<Name>, Expr)>> {
+fn positional_arguments(routine: &Routine, arguments: &[FunctionArg]) -> Result<Vec<(Option<Name>, Expr)>> {
     let one = |argument: &FunctionArg| match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some((None, value.clone())),
         _ => None,
@@ -272,7 +278,7 @@ fn given(routine: &Routine, arguments: &[FunctionArg]) -> Result<Vec<(Option<Nam
 fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
     /// The number of parameters. The only other placeholder in a body is that of CURRENT_USER.
     struct Parameters(usize);
-    impl Change for Parameters {
+    impl RewritingVisitor for Parameters {
         fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
             let ast::Value::Placeholder(name) = &value.value else { return Ok(()) };
             let at = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
@@ -293,7 +299,7 @@ fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
     {
         walk::change(query, &mut Parameters(routine.parameters.len()))?;
         let hides_rows = routine.as_owner && matches!(routine.returns, Returns::Rows(_));
-        return if hides_rows { views::behind_barrier(query.clone()) } else { Ok(query.clone()) };
+        return if hides_rows { views::with_security_barrier(query.clone()) } else { Ok(query.clone()) };
     }
     let error = Error::new(Code::Unsupported, "a function that is anything but one query is not supported");
     Err(error.with_hint("write CREATE PROCEDURE, or one SELECT"))
@@ -301,7 +307,7 @@ fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
 
 /// Converts an argument or a result to its declared type. As in PostgreSQL, the declared length and scale neither
 /// truncate nor round it.
-fn converted(value: Expr, ty: ColumnType) -> Result<Expr> {
+fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
     let quoted_literal = match literal::constant(&value) {
         Some(Ok(Value::Text(text))) => Some(text),
         _ => None,
@@ -342,7 +348,7 @@ pub(super) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
 /// The query of a function that returns a value, with exactly one row: NULL if it has none, an error if it has several.
 /// No condition of the caller is pushed below the aggregate, so it is a security barrier too.
 fn as_one_row(mut body: Box<Query>) -> Result<Box<Query>> {
-    let is_plain = |value: &Expr| !Contents::of(value, &|_| false).returns_rows;
+    let is_plain = |value: &Expr| !ExprContents::of(value, &|_| false).returns_rows;
     if expression_of(&body).is_some_and(is_plain) {
         return Ok(body);
     }
@@ -364,16 +370,16 @@ fn with_columns(query: Query, columns: &[(String, ColumnType)]) -> Result<Box<Qu
     let (mut items, mut inner) = (Vec::with_capacity(columns.len()), alias("f"));
     for (at, (name, ty)) in columns.iter().enumerate() {
         let own = format!("c{at}");
-        items.push(SelectItem::ExprWithAlias { expr: converted(column("f", &own), *ty)?, alias: quoted(name) });
+        items.push(SelectItem::ExprWithAlias { expr: convert_to_type(column("f", &own), *ty)?, alias: quoted(name) });
         inner.columns.push(TableAliasColumnDef { name: quoted(&own), data_type: None });
     }
-    Ok(Box::new(select(items, vec![alone(derived(query, inner, false))], None)))
+    Ok(Box::new(select(items, vec![without_joins(derived(query, inner, false))], None)))
 }
 
 /// The number of nodes in an expression.
-fn parts_of(expr: &Expr) -> usize {
+fn node_count(expr: &Expr) -> usize {
     struct Counter(usize);
-    impl walk::Read for Counter {
+    impl walk::ReadingVisitor for Counter {
         fn enter_expr(&mut self, _: &Expr) -> Result<()> {
             self.0 += 1;
             Ok(())
@@ -402,7 +408,7 @@ impl Execution<'_> {
         let schema = self.cluster.schema();
         let query = definition(routine, &*schema)?;
         if let Some(expr) = expression_of(&query)
-            && Contents::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
+            && ExprContents::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
         {
             let message = "an aggregate or a window function in a function without FROM is not supported";
             return Err(Error::new(Code::Unsupported, message));
@@ -410,15 +416,15 @@ impl Execution<'_> {
         let needs = rights::needs(&Statement::Query(query), &*schema)?;
         check_calls(routine, &needs, &*schema)?;
         // Planning may compute subqueries.
-        self.cluster.judge(&needs)?;
+        self.cluster.authorize(&needs)?;
         let samples = routine.parameters.iter().map(|parameter| {
             let sample = literal::expression(&super::check::sample(parameter.ty));
             FunctionArg::Unnamed(FunctionArgExpr::Expr(sample))
         });
-        let mut budget = Budget::default();
+        let mut budget = ExpansionBudget::default();
         let mut expansion = Expansion { schema: &*schema, budget: &mut budget, depth: 0 };
         let FunctionCall { name, mut body, arguments } = expansion.call(routine, &samples.collect::<Vec<_>>())?;
-        numbers::assume(&mut body, &*schema)?;
+        numbers::stub_nextval(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();
         let columns = match &routine.returns {
@@ -431,18 +437,18 @@ impl Execution<'_> {
         }
         let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
         let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
-        let probe = views::without_rows(&select(items, vec![alone(call.into_table(alias("f")))], None))?;
+        let probe = views::without_rows(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
         engine.query(self.cluster, self.input(probe)).await?;
         Ok(Routine { needs, ..routine.clone() })
     }
 }
 
 /// Rejects a function that calls itself, directly or indirectly. The schema may hold the version that it replaces.
-fn check_calls(routine: &Routine, needs: &[Need], schema: &dyn Schema) -> Result<()> {
-    let names = |needs: &[Need]| -> Vec<String> {
+fn check_calls(routine: &Routine, needs: &[RequiredRights], schema: &dyn Schema) -> Result<()> {
+    let names = |needs: &[RequiredRights]| -> Vec<String> {
         needs
             .iter()
-            .filter_map(|need| if let Target::Routine(name) = &need.on { Some(name.clone()) } else { None })
+            .filter_map(|need| if let PrivilegeTarget::Routine(name) = &need.on { Some(name.clone()) } else { None })
             .collect()
     };
     let (mut left, mut seen) = (names(needs), HashSet::new());

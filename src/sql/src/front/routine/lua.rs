@@ -1,8 +1,8 @@
 //! Validates and calls Lua procedures. The `module` crate runs their bodies.
 
-use crate::front::execute::{Answer, Execution, RowSet};
+use crate::front::execute::{Execution, RowSet, StatementResult};
 use crate::front::queries::ResultColumn;
-use crate::front::routine::{arranged, metadata, passed, wrong_width};
+use crate::front::routine::{coerce_argument, metadata, order_arguments, wrong_width};
 use crate::syntax::Name;
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Parameter, Returns, Routine};
@@ -37,29 +37,34 @@ impl Execution<'_> {
     }
 
     /// Runs a Lua procedure that was authorized at this definitions version.
-    pub(super) async fn lua(&self, routine: &Arc<Routine>, arguments: Vec<Value>, definitions: u64) -> Result<Answer> {
+    pub(super) async fn lua(
+        &self,
+        routine: &Arc<Routine>,
+        arguments: Vec<Value>,
+        definitions: u64,
+    ) -> Result<StatementResult> {
         let owner = || self.cluster.schema().owner_of_routine(&routine.name);
-        let acting = if routine.as_owner { self.cluster.asked_by(&owner())? } else { None };
-        self.within.began_writing.store(true, Ordering::Relaxed);
+        let acting = if routine.as_owner { self.cluster.as_role(&owner())? } else { None };
+        self.context.began_writing.store(true, Ordering::Relaxed);
         let cluster = acting.as_ref().unwrap_or(self.cluster);
-        answer(routine, &cluster.run_lua((routine, definitions), arguments, self.deadline).await?)
+        decode_result(routine, &cluster.run_lua((routine, definitions), arguments, self.deadline).await?)
     }
 }
 
 /// Matches positional values to the procedure's parameters, fills in defaults and converts them.
 ///
 /// Errors: `Argument`, and conversion errors for values of the wrong type.
-pub fn given(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value>> {
+pub fn bind_arguments(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value>> {
     let arguments: Vec<(Option<Name>, Value)> = values.into_iter().map(|value| (None, value)).collect();
-    let arguments = arranged(routine, &arguments)?.into_iter().zip(&routine.parameters);
+    let arguments = order_arguments(routine, &arguments)?.into_iter().zip(&routine.parameters);
     let value = |given: Option<&Value>, parameter: &Parameter| given.or(parameter.default.as_ref()).cloned();
-    arguments.map(|(given, p)| passed(value(given, p).unwrap_or(Value::Null), p)).collect()
+    arguments.map(|(given, p)| coerce_argument(value(given, p).unwrap_or(Value::Null), p)).collect()
 }
 
 /// Converts the output of `Cluster::run_lua` to a result with the procedure's declared types.
 ///
 /// Errors: rows that do not match those types.
-pub fn answer(routine: &Routine, returned: &[u8]) -> Result<Answer> {
+pub fn decode_result(routine: &Routine, returned: &[u8]) -> Result<StatementResult> {
     let of_one = [(routine.name.clone(), ColumnType::Json)];
     let columns = if let Returns::Rows(columns) = &routine.returns { columns } else { &of_one[..] };
     let mut reader = Reader::new(returned);
@@ -71,11 +76,12 @@ pub fn answer(routine: &Routine, returned: &[u8]) -> Result<Answer> {
         }
         write_array_len(&mut rows, width);
         for (name, ty) in columns {
-            let value = crud::cell::Cell::new(*ty).read(&mut reader).and_then(|value| text::assigned(value, *ty));
+            let value =
+                crud::cell::ColumnCodec::new(*ty).read(&mut reader).and_then(|value| text::assignment_cast(value, *ty));
             value
-                .map_err(|error| error.about(format_args!("column \"{name}\" of the result")))?
+                .map_err(|error| error.with_subject(format_args!("column \"{name}\" of the result")))?
                 .write_result(&mut rows);
         }
     }
-    Ok(Answer::Rows(RowSet { columns: ResultColumn::read_all(&metadata(columns))?, rows, count }))
+    Ok(StatementResult::Rows(RowSet { columns: ResultColumn::read_all(&metadata(columns))?, rows, count }))
 }

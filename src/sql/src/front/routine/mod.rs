@@ -18,7 +18,7 @@ mod script;
 mod tasks;
 mod typed;
 
-pub use script::{Given, Script, Site};
+pub use script::{Script, ScriptInput, ScriptStorage};
 
 use crate::cluster::Schema;
 use crate::front::point;
@@ -58,7 +58,7 @@ impl Procedure {
         let script = match compile::script(&routine, schema) {
             _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
             // A single statement is atomic by itself: the rows that it returns are checked before it writes.
-            Err(_) | Ok(Script { refusal: Some(_), .. }) if counts.writes == 0 || is_single => None,
+            Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
             result => Some(result?),
         };
         Ok(Procedure { routine, body, script, transaction, is_single })
@@ -79,14 +79,14 @@ fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     };
     let mut body = parse::parse_body(&routine.body, routine.language, &routine.parameters).map_err(in_routine)?;
     if routine.language == Language::Sql && matches!(routine.returns, Returns::Rows(_)) {
-        answer_with_last(&mut body);
+        return_last_query(&mut body);
     }
     names::bind(&mut body, &routine.name, schema).map_err(in_routine)?;
     Ok(body)
 }
 
 /// Makes the last query return its rows, as LANGUAGE sql requires.
-fn answer_with_last(body: &mut Body) {
+fn return_last_query(body: &mut Body) {
     if let Some(step) = body.steps.last_mut()
         && let Step::Statement { statement, into: None } = step
         && let Statement::Query(query) = &**statement
@@ -199,7 +199,10 @@ impl Counts {
 /// Orders the arguments of a call by parameter; None where the default applies.
 ///
 /// Errors: `Argument`.
-pub(super) fn arranged<'a, T>(routine: &Routine, arguments: &'a [(Option<Name>, T)]) -> Result<Vec<Option<&'a T>>> {
+pub(super) fn order_arguments<'a, T>(
+    routine: &Routine,
+    arguments: &'a [(Option<Name>, T)],
+) -> Result<Vec<Option<&'a T>>> {
     let wrong = |message: String| {
         let parameters = routine.parameters.iter().map(|parameter| format!("{} {}", parameter.name, parameter.ty));
         let hint = format!("the signature is {}({})", routine.name, parameters.collect::<Vec<_>>().join(", "));
@@ -231,8 +234,8 @@ pub(super) fn arranged<'a, T>(routine: &Routine, arguments: &'a [(Option<Name>, 
 }
 
 /// Converts an argument to its parameter's type.
-fn passed(value: Value, parameter: &Parameter) -> Result<Value> {
-    kept(value, parameter.ty).map_err(|mut error| {
+fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Value> {
+    coerce_variable(value, parameter.ty).map_err(|mut error| {
         error.message = format!("parameter \"{}\": {}", parameter.name, error.message);
         error
     })
@@ -244,8 +247,8 @@ fn wrong_width(found: usize, wanted: usize) -> Error {
 }
 
 /// Converts a value to a variable's type. CHAR padding is removed.
-fn kept(value: Value, ty: ColumnType) -> Result<Value> {
-    text::assigned(value, ty).map(|value| unpadded(value, ty))
+fn coerce_variable(value: Value, ty: ColumnType) -> Result<Value> {
+    text::assignment_cast(value, ty).map(|value| unpadded(value, ty))
 }
 
 fn unpadded(value: Value, ty: ColumnType) -> Value {

@@ -7,7 +7,7 @@ use crate::cluster::Schema;
 use crate::front::routine::body::{Body, Step, Variable};
 use crate::front::statement::{Assignment, Insert, InsertSource, OnConflict, Statement};
 use crate::syntax::{PUBLIC, fold};
-use generics::walk::{self, Change};
+use generics::walk::{self, RewritingVisitor};
 use model::routine::Returns;
 use model::{Code, Error, Result};
 use sqlparser::ast::{self, Expr, ObjectNamePart, Query, Select, SelectItem, TableAlias, TableFactor};
@@ -17,24 +17,24 @@ use std::collections::HashSet;
 ///
 /// Errors: `InvalidStatement` for a name that could also be a column.
 pub(super) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<()> {
-    let names = Names { routine: name, variables: &body.variables, schema };
+    let names = VariableBinder { routine: name, variables: &body.variables, schema };
     let mut left: Vec<&mut Vec<Step>> = vec![&mut body.steps];
     while let Some(steps) = left.pop() {
         for step in steps {
             match step {
                 Step::Statement { statement, .. } => names.statement(statement)?,
-                Step::Assign { value, .. } => names.alone(value)?,
+                Step::Assign { value, .. } => names.bind_standalone(value)?,
                 Step::If { branches, otherwise } => {
                     for (condition, steps) in branches {
-                        names.alone(condition)?;
+                        names.bind_standalone(condition)?;
                         left.push(steps);
                     }
                     left.push(otherwise);
                 }
                 Step::Raise(raise) => {
-                    raise.arguments.iter_mut().chain(&mut raise.hint).try_for_each(|e| names.alone(e))?
+                    raise.arguments.iter_mut().chain(&mut raise.hint).try_for_each(|e| names.bind_standalone(e))?
                 }
-                Step::ReturnQuery(query) => names.alone(&mut **query)?,
+                Step::ReturnQuery(query) => names.bind_standalone(&mut **query)?,
                 Step::Return => {}
             }
         }
@@ -42,22 +42,22 @@ pub(super) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<(
     let mut initials: Vec<Option<Expr>> = body.variables.iter().map(|variable| variable.initial.clone()).collect();
     for (at, initial) in initials.iter_mut().enumerate() {
         // A variable's initial value sees those that are declared before it.
-        Names { variables: &body.variables[..at], ..names }.alone(initial)?;
+        VariableBinder { variables: &body.variables[..at], ..names }.bind_standalone(initial)?;
     }
     body.variables.iter_mut().zip(initials).for_each(|(variable, initial)| variable.initial = initial);
     Ok(())
 }
 
 #[derive(Clone, Copy)]
-struct Names<'a> {
+struct VariableBinder<'a> {
     routine: &'a str,
     variables: &'a [Variable],
     schema: &'a dyn Schema,
 }
 
-impl Names<'_> {
+impl VariableBinder<'_> {
     /// Binds variables in a query or expression that sees no columns from outside itself.
-    fn alone(&self, tree: &mut impl walk::Tree) -> Result<()> {
+    fn bind_standalone(&self, tree: &mut impl walk::Tree) -> Result<()> {
         let mut columns = self.columns();
         columns.of(tree)?;
         walk::change(tree, &mut Placeholders { names: self, columns: &columns.names })
@@ -69,7 +69,7 @@ impl Names<'_> {
 
     fn statement(&self, statement: &mut Statement) -> Result<()> {
         match statement {
-            Statement::Query(query) => self.alone(&mut **query),
+            Statement::Query(query) => self.bind_standalone(&mut **query),
             Statement::Insert(insert) => self.insert(insert),
             Statement::Update(update) => {
                 let mut columns = self.columns();
@@ -100,7 +100,7 @@ impl Names<'_> {
                 walk::change(&mut delete.selection, &mut visitor)?;
                 walk::change(&mut delete.returning, &mut visitor)
             }
-            Statement::Call(call) => call.arguments.iter_mut().try_for_each(|(_, value)| self.alone(value)),
+            Statement::Call(call) => call.arguments.iter_mut().try_for_each(|(_, value)| self.bind_standalone(value)),
             other => Err(Error::internal(format!("{} is in a body", other.kind()))),
         }
     }
@@ -109,9 +109,9 @@ impl Names<'_> {
     fn insert(&self, insert: &mut Insert) -> Result<()> {
         match &mut insert.source {
             InsertSource::Defaults => {}
-            InsertSource::Query(query) => self.alone(&mut **query)?,
+            InsertSource::Query(query) => self.bind_standalone(&mut **query)?,
             InsertSource::Values(rows) => {
-                rows.iter_mut().flatten().flatten().try_for_each(|value| self.alone(value))?;
+                rows.iter_mut().flatten().flatten().try_for_each(|value| self.bind_standalone(value))?;
             }
         }
         let mut columns = self.columns();
@@ -146,7 +146,7 @@ impl Columns<'_> {
 
     fn table(&mut self, name: &str, alias: Option<&str>) {
         if let Some(table) = self.schema.table(name) {
-            self.names.extend(table.visible().map(|at| table.columns[at].name.clone()));
+            self.names.extend(table.visible_positions().map(|at| table.columns[at].name.clone()));
         }
         if let Some(view) = self.schema.view(name) {
             self.names.extend(view.columns.iter().map(|(_, outer)| outer.clone()));
@@ -172,7 +172,7 @@ impl Columns<'_> {
     }
 }
 
-impl Change for Columns<'_> {
+impl RewritingVisitor for Columns<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         query.with.iter().flat_map(|with| &with.cte_tables).for_each(|cte| self.alias(&cte.alias));
         Ok(())
@@ -208,11 +208,11 @@ impl Change for Columns<'_> {
 }
 
 struct Placeholders<'a> {
-    names: &'a Names<'a>,
+    names: &'a VariableBinder<'a>,
     columns: &'a HashSet<String>,
 }
 
-impl Change for Placeholders<'_> {
+impl RewritingVisitor for Placeholders<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let (name, is_qualified) = match &*expr {
             Expr::Identifier(name) => (fold(name).text, false),

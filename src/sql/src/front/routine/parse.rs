@@ -3,7 +3,7 @@
 //! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported PL/pgSQL construct
 //! is rejected with an error that names it.
 
-use crate::front::asker::{self, ASKER};
+use crate::front::asker::{self, CURRENT_USER};
 use crate::front::parse::{parse_tokens, word_is};
 use crate::front::routine::body::{Body, FOUND, IntoTarget, Raise, Step, Variable, has_returning};
 use crate::front::scan::{TextLimits, scan};
@@ -35,12 +35,14 @@ pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> R
     }
     let variable = |name: &str, ty| Variable { name: name.to_owned(), ty, initial: None };
     let given = parameters.iter().map(|parameter| variable(&parameter.name, parameter.ty));
-    let mut body = Parse {
+    let mut body = BodyParser {
         text,
         tokens: scanned.tokens,
         at: 0,
-        asker: parameters.len() + 1,
-        variables: given.chain([variable(FOUND, ColumnType::Boolean), variable(ASKER, ColumnType::Text)]).collect(),
+        current_user: parameters.len() + 1,
+        variables: given
+            .chain([variable(FOUND, ColumnType::Boolean), variable(CURRENT_USER, ColumnType::Text)])
+            .collect(),
         steps: 0,
     };
     let steps = match language {
@@ -51,17 +53,17 @@ pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> R
     Ok(Body { variables: body.variables, steps })
 }
 
-struct Parse<'a> {
+struct BodyParser<'a> {
     text: &'a str,
     tokens: Vec<TokenWithSpan>,
     at: usize,
     variables: Vec<Variable>,
     /// The index of the variable that holds CURRENT_USER.
-    asker: usize,
+    current_user: usize,
     steps: usize,
 }
 
-impl Parse<'_> {
+impl BodyParser<'_> {
     fn is(&self, word: &str) -> bool {
         word_is(self.tokens.get(self.at), word)
     }
@@ -80,7 +82,7 @@ impl Parse<'_> {
         self.tokens.get(self.at).map_or(&Token::EOF, |token| &token.token)
     }
 
-    fn place(&self) -> Option<Position> {
+    fn position(&self) -> Option<Position> {
         let token = self.tokens.get(self.at).filter(|token| token.token != Token::EOF);
         token.and_then(|token| Position::of(token.span.start)).or_else(|| Some(Position::end(self.text)))
     }
@@ -90,11 +92,11 @@ impl Parse<'_> {
             Token::EOF => "the end of the body".to_owned(),
             token => format!("\"{token}\""),
         };
-        syntax(format!("expected {what}, found {found}"), self.text, self.place())
+        syntax(format!("expected {what}, found {found}"), self.text, self.position())
     }
 
     fn unsupported(&self, what: &str) -> Error {
-        error_at(Code::Unsupported, format!("{what} is not supported in a procedure"), self.text, self.place())
+        error_at(Code::Unsupported, format!("{what} is not supported in a procedure"), self.text, self.position())
     }
 
     fn end_statement(&mut self) -> Result<()> {
@@ -144,7 +146,7 @@ impl Parse<'_> {
         let name = fold(&word.into_ident(sqlparser::tokenizer::Span::empty())).text;
         if self.variables.iter().any(|known| known.name == name) {
             let what = format!("\"{name}\" is declared twice, or is a parameter");
-            return Err(error_at(Code::InvalidStatement, what, self.text, self.place()));
+            return Err(error_at(Code::InvalidStatement, what, self.text, self.position()));
         }
         self.at += 1;
         for refused in ["constant", "cursor", "alias"] {
@@ -153,7 +155,7 @@ impl Parse<'_> {
             }
         }
         let is_start = |token: &Token| matches!(token, Token::Assignment | Token::Eq);
-        let (from, place) = (self.at, self.place());
+        let (from, place) = (self.at, self.position());
         while !matches!(self.token(), Token::SemiColon | Token::EOF) && !self.is("default") && !is_start(self.token()) {
             if self.is("not") {
                 return Err(self.unsupported("NOT NULL of a variable"));
@@ -184,7 +186,7 @@ impl Parse<'_> {
     /// Parses statements up to one of these words, which is not consumed, or to the end of the body. Open IFs are kept
     /// on an explicit stack, so that a body cannot overflow the thread's stack.
     fn statements(&mut self, closing: &[&str]) -> Result<Vec<Step>> {
-        let mut open: Vec<Open> = Vec::new();
+        let mut open: Vec<OpenIf> = Vec::new();
         let mut steps = Vec::new();
         loop {
             while *self.token() == Token::SemiColon {
@@ -200,7 +202,7 @@ impl Parse<'_> {
             }
             if self.take("if") {
                 let condition = self.condition()?;
-                open.push(Open {
+                open.push(OpenIf {
                     before: std::mem::take(&mut steps),
                     branches: Vec::new(),
                     condition: Some(condition),
@@ -221,7 +223,7 @@ impl Parse<'_> {
                     self.require("end")?;
                     self.require("if")?;
                     self.end_statement()?;
-                    let Some(Open { before, branches, .. }) = open.pop() else { continue };
+                    let Some(OpenIf { before, branches, .. }) = open.pop() else { continue };
                     let otherwise = std::mem::replace(&mut steps, before);
                     steps.push(Step::If { branches, otherwise });
                 }
@@ -310,7 +312,7 @@ impl Parse<'_> {
                 .unsupported("RETURN with a value")
                 .with_hint("declare RETURNS TABLE and use RETURN QUERY"));
         }
-        let place = self.place();
+        let place = self.position();
         match self.sql_of(self.at)? {
             Statement::Query(query) => Ok(Step::ReturnQuery(query)),
             other => Err(syntax(format!("RETURN QUERY takes a query, not {}", other.kind()), self.text, place)),
@@ -337,7 +339,7 @@ impl Parse<'_> {
                 (_, None) => {}
             }
         }
-        let place = self.place();
+        let place = self.position();
         let mut arguments = Vec::new();
         while *self.token() == Token::Comma {
             self.at += 1;
@@ -417,13 +419,13 @@ impl Parse<'_> {
             let error = error_at(Code::Unsupported, what, self.text, Position::of(word.span.start));
             return Err(error.with_hint("write CURRENT_USER: the owner with SECURITY DEFINER, otherwise the caller"));
         }
-        asker::take(&mut tokens, self.asker);
+        asker::replace_with_parameter(&mut tokens, self.current_user);
         parse_tokens(self.text, tokens, false, false)
     }
 
     /// Parses an SQL statement with an optional INTO.
     fn sql(&mut self) -> Result<Step> {
-        let (start, place) = (self.at, self.place());
+        let (start, place) = (self.at, self.position());
         let into = self.into()?;
         let statement = self.sql_of(start)?;
         match &statement {
@@ -453,7 +455,7 @@ impl Parse<'_> {
         self.parsed(tokens)
     }
 
-    /// Removes `INTO [STRICT] name, ...` from the next statement and returns it.
+    /// Removes `INTO [MUST_NOT_YIELD] name, ...` from the next statement and returns it.
     fn into(&mut self) -> Result<Option<IntoTarget>> {
         let start = self.at;
         let is_target = |tokens: &[TokenWithSpan], at: usize| {
@@ -492,7 +494,7 @@ impl Parse<'_> {
 }
 
 /// An IF whose END has not come yet.
-struct Open {
+struct OpenIf {
     /// The steps before it.
     before: Vec<Step>,
     branches: Vec<(Expr, Vec<Step>)>,

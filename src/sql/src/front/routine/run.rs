@@ -2,21 +2,22 @@
 
 use crate::cluster::Cluster;
 use crate::front::change::template;
-use crate::front::execute::{Answer, Execution, RowSet};
+use crate::front::execute::{Execution, RowSet, StatementResult};
 use crate::front::params::substitute;
-use crate::front::program::of_variables;
+use crate::front::program::compile_over_variables;
 use crate::front::queries::ResultColumn;
-use crate::front::routine::body::{Body, IntoTarget, Raise, Step, has_returning, shown};
+use crate::front::routine::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{
-    Given, Procedure, Script, arranged, kept, metadata, passed, procedure, tasks, wrong_width,
+    Procedure, Script, ScriptInput, coerce_argument, coerce_variable, metadata, order_arguments, procedure, tasks,
+    wrong_width,
 };
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submit::submission;
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
-use model::program::Surroundings;
+use model::program::EvalContext;
 use model::routine::{Language, Returns, Routine};
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
@@ -26,39 +27,44 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 impl Execution<'_> {
     /// CALL
-    pub(in crate::front) async fn call(&self, call: &Call) -> Result<Answer> {
+    pub(in crate::front) async fn call(&self, call: &Call) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let routine = procedure(&call.name, self.text, &*schema)?;
         let mut arguments = Vec::with_capacity(routine.parameters.len());
-        for (argument, parameter) in arranged(&routine, &call.arguments)?.into_iter().zip(&routine.parameters) {
+        for (argument, parameter) in order_arguments(&routine, &call.arguments)?.into_iter().zip(&routine.parameters) {
             let value = match argument {
                 Some(expr) => self.value(expr, self.params).await?,
                 None => parameter.default.clone().unwrap_or(Value::Null),
             };
-            arguments.push(passed(value, parameter)?);
+            arguments.push(coerce_argument(value, parameter)?);
         }
         if routine.language == Language::Lua {
-            return self.lua(&routine, arguments, schema.definitions()).await;
+            return self.lua(&routine, arguments, schema.definitions_version()).await;
         }
         let procedure = self.executor.procedure(&routine, &*schema)?;
-        self.run_procedure(&procedure, arguments, schema.definitions()).await
+        self.run_procedure(&procedure, arguments, schema.definitions_version()).await
     }
 
     /// DO
-    pub(in crate::front) async fn block(&self, block: &Arc<Routine>) -> Result<Answer> {
+    pub(in crate::front) async fn block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let procedure = Procedure::compile(Arc::clone(block), &*schema)?;
-        self.run_procedure(&procedure, Vec::new(), schema.definitions()).await
+        self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
     }
 
     /// `BEGIN ... END` as a block. Its rows have to be on one replicaset, also when it is a single INSERT.
-    pub(in crate::front) async fn atomic_block(&self, block: &Arc<Routine>) -> Result<Answer> {
+    pub(in crate::front) async fn atomic_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let procedure = Procedure { is_single: false, ..Procedure::compile(Arc::clone(block), &*schema)? };
-        self.run_procedure(&procedure, Vec::new(), schema.definitions()).await
+        self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
     }
 
-    async fn run_procedure(&self, procedure: &Procedure, arguments: Vec<Value>, definitions: u64) -> Result<Answer> {
+    async fn run_procedure(
+        &self,
+        procedure: &Procedure,
+        arguments: Vec<Value>,
+        definitions: u64,
+    ) -> Result<StatementResult> {
         let routine = &procedure.routine;
         let Some(script) = &procedure.script else { return self.body(routine, procedure, arguments).await };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
@@ -78,31 +84,31 @@ impl Execution<'_> {
         script: &Script,
         arguments: Vec<Value>,
         definitions: u64,
-    ) -> Result<Answer> {
+    ) -> Result<StatementResult> {
         for (role, needs) in &script.needs {
-            let owner = role.as_ref().map(|role| self.cluster.asked_by(role)).transpose()?.flatten();
-            owner.as_ref().unwrap_or(self.cluster).judge(needs)?;
+            let owner = role.as_ref().map(|role| self.cluster.as_role(role)).transpose()?.flatten();
+            owner.as_ref().unwrap_or(self.cluster).authorize(needs)?;
         }
         let (user, now_us) = (self.cluster.user(), now_us());
-        let mut given = Given { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };
+        let mut given = ScriptInput { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };
         for _ in 0..script.uuids() {
             given.uuids.extend(self.cluster.random()?);
         }
-        for (_, sequence) in &script.numbers {
-            given.numbers.extend(self.cluster.numbers(sequence, 1, self.deadline).await?);
+        for (_, sequence) in &script.sequences {
+            given.numbers.extend(self.cluster.next_sequence_values(sequence, 1, self.deadline).await?);
         }
         // From here on only the router may retry, not the executor.
-        self.within.began_writing.store(true, Ordering::Relaxed);
-        self.cluster.run_script((routine, definitions), given, self.deadline).await.map(Answer::Written)
+        self.context.began_writing.store(true, Ordering::Relaxed);
+        self.cluster.run_script((routine, definitions), given, self.deadline).await.map(StatementResult::Encoded)
     }
 
     /// Interprets a body on this instance.
-    async fn body(&self, routine: &Routine, procedure: &Procedure, mut values: Vec<Value>) -> Result<Answer> {
+    async fn body(&self, routine: &Routine, procedure: &Procedure, mut values: Vec<Value>) -> Result<StatementResult> {
         let owner = || self.cluster.schema().owner_of_routine(&routine.name);
-        let cluster = if routine.as_owner { self.cluster.asked_by(&owner())? } else { None };
+        let cluster = if routine.as_owner { self.cluster.as_role(&owner())? } else { None };
         let cluster = cluster.unwrap_or_else(|| Arc::clone(self.cluster));
         values.extend([Value::Boolean(false), Value::Text(cluster.user())]);
-        let mut run = Run {
+        let mut run = Interpreter {
             execution: self,
             cluster,
             routine,
@@ -115,16 +121,16 @@ impl Execution<'_> {
         };
         run.begin(&procedure.body).await?;
         if let Some(statements) = &procedure.transaction {
-            return run.transaction(statements).await.map(Answer::Count);
+            return run.transaction(statements).await.map(StatementResult::Count);
         }
         run.steps(&procedure.body.steps).await?;
         Ok(match &routine.returns {
-            Returns::Rows(columns) => Answer::Rows(RowSet {
+            Returns::Rows(columns) => StatementResult::Rows(RowSet {
                 columns: ResultColumn::read_all(&metadata(columns))?,
                 rows: run.rows,
                 count: run.count,
             }),
-            _ => Answer::Count(run.changed),
+            _ => StatementResult::Count(run.changed),
         })
     }
 
@@ -135,9 +141,9 @@ impl Execution<'_> {
         if let Some(value) = literal::constant(&expr) {
             return value;
         }
-        let query = selecting(expr)?;
-        let row = match self.rows(self.bound(&query).await?).await? {
-            Answer::Rows(set) if set.count == 1 => first_row(&set)?,
+        let query = select_expression(expr)?;
+        let row = match self.rows(self.bind_query(&query).await?).await? {
+            StatementResult::Rows(set) if set.count == 1 => first_row(&set)?,
             _ => Vec::new(),
         };
         only(row)
@@ -149,7 +155,7 @@ fn only(row: Vec<Value>) -> Result<Value> {
 }
 
 /// `SELECT expr`
-pub(super) fn selecting(expr: Expr) -> Result<Box<Query>> {
+pub(super) fn select_expression(expr: Expr) -> Result<Box<Query>> {
     let mut query = template("SELECT 1")?;
     if let SetExpr::Select(select) = &mut *query.body {
         select.projection = vec![SelectItem::UnnamedExpr(expr)];
@@ -170,7 +176,7 @@ fn first_row(set: &RowSet) -> Result<Vec<Value>> {
 }
 
 /// The state of a body that is being interpreted.
-struct Run<'a> {
+struct Interpreter<'a> {
     execution: &'a Execution<'a>,
     /// The cluster as the effective user: the owner with SECURITY DEFINER, otherwise the caller.
     cluster: Arc<dyn Cluster>,
@@ -184,7 +190,7 @@ struct Run<'a> {
     count: usize,
 }
 
-impl Surroundings for Run<'_> {
+impl EvalContext for Interpreter<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         self.values.get(position).cloned().ok_or_else(|| Error::internal("a body reads a variable that does not exist"))
     }
@@ -202,14 +208,14 @@ impl Surroundings for Run<'_> {
     }
 }
 
-impl Run<'_> {
+impl Interpreter<'_> {
     async fn begin(&mut self, body: &Body) -> Result<()> {
         for variable in &body.variables[self.values.len()..] {
             let value = match &variable.initial {
                 Some(initial) => self.value(initial).await?,
                 None => Value::Null,
             };
-            self.values.push(kept(value, variable.ty)?);
+            self.values.push(coerce_variable(value, variable.ty)?);
         }
         Ok(())
     }
@@ -221,7 +227,7 @@ impl Run<'_> {
             cluster: &self.cluster,
             text: &self.routine.body,
             params: &self.values,
-            within: self.execution.within,
+            context: self.execution.context,
             deadline: self.execution.deadline,
         }
     }
@@ -240,27 +246,27 @@ impl Run<'_> {
                 None => Ok(statement.clone()),
             };
             let transaction = Statement::Transaction(statements.iter().map(typed).collect::<Result<_>>()?);
-            Ok(self.inner().statement(&transaction).await?.changed())
+            Ok(self.inner().statement(&transaction).await?.changed_rows())
         })
     }
 
     /// Evaluates an expression: locally if it compiles to a program, otherwise in the engine.
     fn value<'s>(&'s self, expr: &'s Expr) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
-            if let Some(program) = of_variables(expr, &self.types) {
+            if let Some(program) = compile_over_variables(expr, &self.types) {
                 return program.evaluate(self);
             }
             // Run it as a statement, so that its privileges are checked.
-            let query = self.typed(&Statement::Query(selecting(expr.clone())?))?;
+            let query = self.typed(&Statement::Query(select_expression(expr.clone())?))?;
             match self.inner().statement(&query).await? {
-                Answer::Rows(set) if set.count == 1 => only(first_row(&set)?),
+                StatementResult::Rows(set) if set.count == 1 => only(first_row(&set)?),
                 _ => only(Vec::new()),
             }
         })
     }
 
     fn assign(&mut self, to: usize, value: Value) -> Result<()> {
-        self.values[to] = kept(value, self.types[to])?;
+        self.values[to] = coerce_variable(value, self.types[to])?;
         Ok(())
     }
 
@@ -291,9 +297,9 @@ impl Run<'_> {
                     Step::ReturnQuery(query) => {
                         let query = self.typed(&Statement::Query(query.clone()))?;
                         let answer = self.inner().statement(&query).await?;
-                        let is_found = matches!(&answer, Answer::Rows(set) if set.count > 0);
+                        let is_found = matches!(&answer, StatementResult::Rows(set) if set.count > 0);
                         self.values[self.routine.parameters.len()] = Value::Boolean(is_found);
-                        self.answer(&answer)?;
+                        self.append_rows(&answer)?;
                     }
                 }
             }
@@ -310,7 +316,7 @@ impl Run<'_> {
         Ok(match &raise.hint {
             Some(hint) => match self.value(hint).await? {
                 Value::Null => error,
-                hint => error.with_hint(shown(&hint)),
+                hint => error.with_hint(display_text(&hint)),
             },
             None => error,
         })
@@ -330,8 +336,8 @@ impl Run<'_> {
         let typed = self.typed(statement)?;
         let answer = self.inner().checked_statement(&typed, &check).await?;
         let found = match &answer {
-            Answer::Rows(set) => set.count as u64,
-            other => other.changed(),
+            StatementResult::Rows(set) => set.count as u64,
+            other => other.changed_rows(),
         };
         if !matches!(statement, Statement::Query(_)) {
             self.changed += found;
@@ -340,13 +346,13 @@ impl Run<'_> {
             self.values[self.routine.parameters.len()] = Value::Boolean(found > 0);
         }
         match (into, &answer) {
-            (Some(into), Answer::Rows(set)) => {
+            (Some(into), StatementResult::Rows(set)) => {
                 let row = self.row_for(into, set)?;
                 into.variables.iter().zip(row).for_each(|(variable, value)| self.values[*variable] = value);
                 Ok(())
             }
             (Some(_), _) => Err(Error::internal("INTO of a statement without rows")),
-            (None, _) if is_answer => self.answer(&answer),
+            (None, _) if is_answer => self.append_rows(&answer),
             (None, _) => Ok(()),
         }
     }
@@ -362,7 +368,7 @@ impl Run<'_> {
             return Err(wrong_width(set.columns.len(), variables.len()));
         }
         let row = if set.count == 0 { vec![Value::Null; variables.len()] } else { first_row(set)? };
-        variables.iter().zip(row).map(|(variable, value)| kept(value, self.types[*variable])).collect()
+        variables.iter().zip(row).map(|(variable, value)| coerce_variable(value, self.types[*variable])).collect()
     }
 
     /// Checks the target of a task's `RETURNING id` in advance. The ids are known only after the tasks are stored, so
@@ -384,8 +390,8 @@ impl Run<'_> {
     }
 
     /// Adds rows to the result.
-    fn answer(&mut self, answer: &Answer) -> Result<()> {
-        let (Answer::Rows(set), Returns::Rows(_)) = (answer, &self.routine.returns) else { return Ok(()) };
+    fn append_rows(&mut self, answer: &StatementResult) -> Result<()> {
+        let (StatementResult::Rows(set), Returns::Rows(_)) = (answer, &self.routine.returns) else { return Ok(()) };
         let mut rows = std::mem::take(&mut self.rows);
         self.declared_rows(set, &mut rows)?;
         (self.rows, self.count) = (rows, self.count + set.count);
@@ -402,7 +408,7 @@ impl Run<'_> {
         for _ in 0..set.count {
             msgpack::write_array_len(out, reader.array_len()?);
             for (_, ty) in columns {
-                text::assigned(reader.value()?, *ty)?.write_result(out);
+                text::assignment_cast(reader.value()?, *ty)?.write_result(out);
             }
         }
         Ok(())
@@ -413,7 +419,8 @@ impl Run<'_> {
 fn holds(condition: Value) -> Result<bool> {
     let truth = match condition {
         Value::Null | Value::Boolean(_) => condition,
-        other => text::read(&shown(&other), ColumnType::Boolean).map_err(|error| error.about("the condition of IF"))?,
+        other => text::read(&display_text(&other), ColumnType::Boolean)
+            .map_err(|error| error.with_subject("the condition of IF"))?,
     };
     Ok(truth == Value::Boolean(true))
 }

@@ -3,14 +3,14 @@
 //! Each statement finds one row by its full primary key, or inserts rows. Jumps only go forward, so a script always
 //! terminates. The procedures that it calls are inlined.
 
-use crate::front::change::coerced;
-use crate::front::routine::body::{Raise, shown};
-use crate::front::routine::{kept, unpadded};
+use crate::front::change::coerce_to_column;
+use crate::front::routine::body::{Raise, display_text};
+use crate::front::routine::{coerce_variable, unpadded};
 use crud::wire::{self, Verb};
 use crud::{Layout, RowWriter, update};
 use model::msgpack::{self, Reader};
-use model::program::Surroundings;
-use model::{BucketId, Code, ColumnType, Durability, Error, Need, Program, Result, Sequence, Value, text};
+use model::program::EvalContext;
+use model::{BucketId, Code, ColumnType, Durability, Error, Program, RequiredRights, Result, Sequence, Value, text};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -26,9 +26,9 @@ const LONG_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub struct Script {
     /// The privileges that its statements need, each for a role or, if None, for the caller.
-    pub needs: Vec<(Option<String>, Vec<Need>)>,
+    pub needs: Vec<(Option<String>, Vec<RequiredRights>)>,
     /// Variables that receive the next value of a sequence before the script starts.
-    pub numbers: Vec<(usize, Sequence)>,
+    pub sequences: Vec<(usize, Sequence)>,
     pub(super) parameters: usize,
     /// The types of the variables: parameters, FOUND, CURRENT_USER, declared variables, and those of called procedures.
     pub(super) variables: Vec<ColumnType>,
@@ -39,7 +39,7 @@ pub struct Script {
     pub(super) returns: Option<Vec<u8>>,
     /// An error that prevents creating the procedure. An already stored procedure runs, and fails only if it reaches
     /// the faulty step.
-    pub(super) refusal: Option<Error>,
+    pub(super) creation_error: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -70,9 +70,9 @@ pub(super) enum Step {
 
 #[derive(Debug)]
 pub(super) enum Action {
-    Select { row: Option<Keyed>, items: Vec<Program>, into: Taken },
-    Update { row: Keyed, assignments: Vec<(usize, Program)> },
-    Delete { row: Keyed },
+    Select { row: Option<KeyLookup>, items: Vec<Program>, into: RowDestination },
+    Update { row: KeyLookup, assignments: Vec<(usize, Program)> },
+    Delete { row: KeyLookup },
     Insert { target: Target, verb: Verb, rows: Vec<Vec<Program>> },
 }
 
@@ -85,7 +85,7 @@ pub(super) struct Target {
 
 /// A row by its primary key, and a condition on it.
 #[derive(Debug)]
-pub(super) struct Keyed {
+pub(super) struct KeyLookup {
     pub target: Target,
     pub key: Vec<Program>,
     pub condition: Option<Program>,
@@ -93,7 +93,7 @@ pub(super) struct Keyed {
 
 /// The destination of a SELECT's row.
 #[derive(Debug)]
-pub(super) enum Taken {
+pub(super) enum RowDestination {
     /// The row is assigned to variables; with `is_strict`, a missing row is an error.
     Into {
         variables: Vec<usize>,
@@ -101,11 +101,11 @@ pub(super) enum Taken {
     },
     /// The row is added to the result, with these types.
     Returned(Vec<ColumnType>),
-    Nothing,
+    Discard,
 }
 
 /// The storage on which a script runs.
-pub trait Site {
+pub trait ScriptStorage {
     /// Runs a `crud::wire` operation in the script's transaction, and appends the elements of its response.
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()>;
 }
@@ -113,7 +113,7 @@ pub trait Site {
 /// The inputs of a script. They are fixed in advance, so that retries and the search for its first bucket see the same
 /// values.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Given {
+pub struct ScriptInput {
     /// Values of the parameters, of their types.
     pub arguments: Vec<Value>,
     pub user: String,
@@ -125,7 +125,7 @@ pub struct Given {
     pub numbers: Vec<i64>,
 }
 
-impl Given {
+impl ScriptInput {
     /// Writes five values.
     pub fn write(&self, out: &mut Vec<u8>) {
         msgpack::write_array_len(out, self.arguments.len());
@@ -140,14 +140,15 @@ impl Given {
     /// Reads what `write` wrote, for this script.
     ///
     /// Errors: `Argument`.
-    pub fn read(reader: &mut Reader<'_>, script: &Script) -> Result<Given> {
+    pub fn read(reader: &mut Reader<'_>, script: &Script) -> Result<ScriptInput> {
         let count = reader.array_len()?;
         let types = script.variables.iter().take(count);
         // Older builds send dates and times as strings.
-        let arguments = types.map(|ty| kept(Value::read_stored(reader, *ty)?, *ty)).collect::<Result<_>>()?;
+        let arguments =
+            types.map(|ty| coerce_variable(Value::read_stored(reader, *ty)?, *ty)).collect::<Result<_>>()?;
         let (user, now_us, uuids) = (reader.str()?.to_owned(), reader.int()?, reader.bin()?.to_vec());
         let numbers = (0..reader.array_len()?).map(|_| reader.int()).collect::<Result<_>>()?;
-        Ok(Given { arguments, user, now_us, uuids, numbers })
+        Ok(ScriptInput { arguments, user, now_us, uuids, numbers })
     }
 }
 
@@ -178,14 +179,14 @@ impl Script {
     ///
     /// Errors: those of its statements, after which the caller must roll back; `SchemaChanged` when the inputs were
     /// prepared for another version of the procedure.
-    pub fn run(&self, given: &Given, site: &mut dyn Site, out: &mut Vec<u8>) -> Result<()> {
+    pub fn run(&self, given: &ScriptInput, site: &mut dyn ScriptStorage, out: &mut Vec<u8>) -> Result<()> {
         let fits = given.arguments.len() == self.parameters
             && given.uuids.len() == self.uuids * 16
-            && given.numbers.len() == self.numbers.len();
+            && given.numbers.len() == self.sequences.len();
         if !fits {
             return Err(Error::new(Code::SchemaChanged, "the procedure was replaced while it was called"));
         }
-        let mut run = Run {
+        let mut run = ScriptRun {
             script: self,
             given,
             site,
@@ -198,11 +199,11 @@ impl Script {
         run.values = vec![Value::Null; self.variables.len()];
         run.values[..self.parameters].clone_from_slice(&given.arguments);
         run.values[self.parameters + 1] = Value::Text(given.user.clone());
-        for ((variable, _), number) in self.numbers.iter().zip(&given.numbers) {
+        for ((variable, _), number) in self.sequences.iter().zip(&given.numbers) {
             run.values[*variable] = Value::Integer(*number);
         }
         run.steps()?;
-        let Run { rows, count, changed, .. } = run;
+        let ScriptRun { rows, count, changed, .. } = run;
         match &self.returns {
             Some(metadata) => {
                 msgpack::write_map_len(out, 2);
@@ -222,10 +223,10 @@ impl Script {
     }
 }
 
-struct Run<'a> {
+struct ScriptRun<'a> {
     script: &'a Script,
-    given: &'a Given,
-    site: &'a mut dyn Site,
+    given: &'a ScriptInput,
+    site: &'a mut dyn ScriptStorage,
     values: Vec<Value>,
     /// The number of UUIDs used so far.
     uuids: std::cell::Cell<usize>,
@@ -236,7 +237,7 @@ struct Run<'a> {
 }
 
 /// A row that a statement names.
-struct Found {
+struct FoundRow {
     /// The key and the row, as they are stored.
     key: Vec<u8>,
     bucket: BucketId,
@@ -247,11 +248,11 @@ struct Found {
 struct Frame<'a> {
     values: &'a [Value],
     row: Option<(&'a Layout, &'a [u8])>,
-    given: &'a Given,
+    given: &'a ScriptInput,
     uuids: &'a std::cell::Cell<usize>,
 }
 
-impl Surroundings for Frame<'_> {
+impl EvalContext for Frame<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         let missing = || Error::internal("a procedure reads a column that does not exist");
         let Some(column) = position.checked_sub(ROW) else {
@@ -259,7 +260,7 @@ impl Surroundings for Frame<'_> {
         };
         let (layout, tuple) = self.row.ok_or_else(missing)?;
         let bytes = layout.column(tuple, column).ok_or_else(missing)?;
-        let ty = layout.cells[column].ty;
+        let ty = layout.codecs[column].ty;
         Value::read_stored(&mut Reader::new(bytes), ty).map(|value| unpadded(value, ty))
     }
 
@@ -278,13 +279,13 @@ impl Surroundings for Frame<'_> {
     }
 }
 
-impl Run<'_> {
+impl ScriptRun<'_> {
     fn value(&self, program: &Program, row: Option<(&Layout, &[u8])>) -> Result<Value> {
         program.evaluate(&Frame { values: &self.values, row, given: self.given, uuids: &self.uuids })
     }
 
     fn assign(&mut self, to: usize, value: Value) -> Result<()> {
-        self.values[to] = kept(value, self.script.variables[to])?;
+        self.values[to] = coerce_variable(value, self.script.variables[to])?;
         if !matches!(&self.values[to], Value::Text(text) if text.len() > LONG_BYTES) {
             return Ok(());
         }
@@ -321,7 +322,7 @@ impl Run<'_> {
                     let error = Error::new(Code::Procedure, Raise::message(texts, &values));
                     return Err(match hint.as_ref().map(|hint| self.value(hint, None)).transpose()? {
                         None | Some(Value::Null) => error,
-                        Some(hint) => error.with_hint(shown(&hint)),
+                        Some(hint) => error.with_hint(display_text(&hint)),
                     });
                 }
                 Step::Statement { found, action } => {
@@ -352,14 +353,14 @@ impl Run<'_> {
     }
 
     /// Appends the key of a row; returns its bucket, or None when no row can have the key.
-    fn key(&self, row: &Keyed, out: &mut Vec<u8>) -> Result<Option<BucketId>> {
+    fn key(&self, row: &KeyLookup, out: &mut Vec<u8>) -> Result<Option<BucketId>> {
         let mut parts = Vec::with_capacity(32);
         msgpack::write_array_len(&mut parts, row.key.len());
         for part in &row.key {
             match self.value(part, None)? {
                 // Nothing is equal to NULL.
                 Value::Null => return Ok(None),
-                value => value.write_shown(&mut parts),
+                value => value.write_external(&mut parts),
             }
         }
         RowWriter::new(&row.target.layout, row.target.buckets).key(&mut Reader::new(&parts), out)
@@ -374,7 +375,7 @@ impl Run<'_> {
     }
 
     /// Returns the stored row with its key and bucket, if it exists and satisfies the condition.
-    fn find(&mut self, row: &Keyed) -> Result<Option<Found>> {
+    fn find(&mut self, row: &KeyLookup) -> Result<Option<FoundRow>> {
         let mut key = Vec::with_capacity(32);
         let Some(bucket) = self.key(row, &mut key)? else { return Ok(None) };
         let mut operation = Vec::with_capacity(48);
@@ -385,12 +386,12 @@ impl Run<'_> {
             None => true,
             Some(condition) => self.value(condition, Some((&row.target.layout, &tuple)))? == Value::Boolean(true),
         };
-        Ok(holds.then_some(Found { key, bucket, tuple }))
+        Ok(holds.then_some(FoundRow { key, bucket, tuple }))
     }
 
-    fn select(&mut self, row: Option<&Keyed>, items: &[Program], into: &Taken) -> Result<bool> {
+    fn select(&mut self, row: Option<&KeyLookup>, items: &[Program], into: &RowDestination) -> Result<bool> {
         let found = match row {
-            Some(row) => self.find(row)?.map(|Found { tuple, .. }| Some((&*row.target.layout, tuple))),
+            Some(row) => self.find(row)?.map(|FoundRow { tuple, .. }| Some((&*row.target.layout, tuple))),
             None => Some(None),
         };
         let values: Option<Vec<Value>> = match &found {
@@ -402,29 +403,29 @@ impl Run<'_> {
         };
         let is_found = values.is_some();
         match (into, values) {
-            (Taken::Into { is_strict: true, .. }, None) => {
+            (RowDestination::Into { is_strict: true, .. }, None) => {
                 return Err(Error::new(Code::Procedure, "SELECT INTO STRICT found no row"));
             }
-            (Taken::Into { variables, .. }, values) => {
+            (RowDestination::Into { variables, .. }, values) => {
                 let values = values.unwrap_or_else(|| vec![Value::Null; variables.len()]);
                 for (variable, value) in variables.iter().zip(values) {
                     self.assign(*variable, value)?;
                 }
             }
-            (Taken::Returned(types), Some(values)) => {
+            (RowDestination::Returned(types), Some(values)) => {
                 msgpack::write_array_len(&mut self.rows, types.len());
                 for (ty, value) in types.iter().zip(values) {
-                    text::assigned(value, *ty)?.write_result(&mut self.rows);
+                    text::assignment_cast(value, *ty)?.write_result(&mut self.rows);
                 }
                 self.count += 1;
             }
-            (Taken::Returned(_) | Taken::Nothing, _) => {}
+            (RowDestination::Returned(_) | RowDestination::Discard, _) => {}
         }
         Ok(is_found)
     }
 
-    fn update(&mut self, row: &Keyed, assignments: &[(usize, Program)]) -> Result<bool> {
-        let Some(Found { key, bucket, tuple }) = self.find(row)? else { return Ok(false) };
+    fn update(&mut self, row: &KeyLookup, assignments: &[(usize, Program)]) -> Result<bool> {
+        let Some(FoundRow { key, bucket, tuple }) = self.find(row)? else { return Ok(false) };
         let layout = &row.target.layout;
         let mut wanted = Vec::new();
         msgpack::write_array_len(&mut wanted, assignments.len());
@@ -433,7 +434,7 @@ impl Run<'_> {
             msgpack::write_array_len(&mut wanted, 3);
             msgpack::write_str(&mut wanted, "=");
             msgpack::write_str(&mut wanted, &layout.table.columns[*column].name);
-            coerced(&layout.table, *column, value)?.write_shown(&mut wanted);
+            coerce_to_column(&layout.table, *column, value)?.write_external(&mut wanted);
         }
         let mut operations = Vec::new();
         let checks = update::translate(layout, &mut Reader::new(&wanted), &mut operations)?;
@@ -446,8 +447,8 @@ impl Run<'_> {
         Ok(true)
     }
 
-    fn delete(&mut self, row: &Keyed) -> Result<bool> {
-        let Some(Found { key, bucket, .. }) = self.find(row)? else { return Ok(false) };
+    fn delete(&mut self, row: &KeyLookup) -> Result<bool> {
+        let Some(FoundRow { key, bucket, .. }) = self.find(row)? else { return Ok(false) };
         let mut operation = Vec::with_capacity(48);
         wire::write_op_head(&mut operation, Verb::Delete, wire::FLAG_NO_RETURN, &row.target.layout.table, 1);
         operation.extend_from_slice(&key);
@@ -457,7 +458,7 @@ impl Run<'_> {
 
     fn insert(&mut self, target: &Target, verb: Verb, row: &[Program]) -> Result<u64> {
         let table = &target.layout.table;
-        let value = |(at, program)| coerced(table, at, self.value(program, None)?);
+        let value = |(at, program)| coerce_to_column(table, at, self.value(program, None)?);
         let values: Vec<Value> = row.iter().enumerate().map(value).collect::<Result<_>>()?;
         let mut operation = Vec::with_capacity(64);
         wire::write_op_head(&mut operation, verb, wire::FLAG_NO_RETURN, table, 1);

@@ -5,12 +5,12 @@
 use crate::cluster::Schema;
 use crate::front::parse::Parsed;
 use crate::front::point::recognise;
-use crate::front::program::{of_variables, variable};
+use crate::front::program::{compile_over_variables, variable};
 use crate::front::routine::body::{Body, Step};
 use crate::front::routine::typed::walk_statement;
 use crate::front::statement::Statement;
 use crate::front::submit::submission;
-use generics::walk::{self, Change};
+use generics::walk::{self, RewritingVisitor};
 use model::routine::{Returns, Routine};
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{Expr, Query};
@@ -37,7 +37,7 @@ pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) ->
     }
     let types: Vec<ColumnType> = body.variables.iter().map(|variable| variable.ty).collect();
     let mut initials = body.variables.iter().filter_map(|variable| variable.initial.as_ref());
-    if let Some(initial) = initials.find(|initial| of_variables(initial, &types).is_none()) {
+    if let Some(initial) = initials.find(|initial| compile_over_variables(initial, &types).is_none()) {
         return Err(unsupported(&format!("\"{initial}\" as the value of a variable")));
     }
     let statement = |step: &Step| match step {
@@ -66,7 +66,7 @@ fn check(statement: &Statement, found: usize, params_count: usize, schema: &dyn 
     if submission(statement, schema).is_some() {
         return if reads.has_query { Err(unsupported("a query in the INSERT of the task")) } else { Ok(()) };
     }
-    let parsed = Parsed { statement: statement.clone(), params_count, names_asker: false };
+    let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user: false };
     match recognise(&parsed, schema) {
         Some(_) => Ok(()),
         None => Err(unsupported(&format!("this {}, which BEGIN ... COMMIT does not take", statement.kind()))),
@@ -80,7 +80,7 @@ struct Reads {
     has_query: bool,
 }
 
-impl Change for Reads {
+impl RewritingVisitor for Reads {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
         self.has_query = true;
         Ok(())

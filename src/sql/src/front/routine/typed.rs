@@ -7,13 +7,13 @@ use crate::front::program::variable;
 use crate::front::routine::function::cast;
 use crate::front::statement::{InsertSource, OnConflict, Statement};
 use crate::syntax::literal;
-use generics::walk::{self, Change};
+use generics::walk::{self, RewritingVisitor};
 use model::{ColumnType, Result, Value, text};
 use sqlparser::ast::{BinaryOperator, Expr};
 
 /// The statement with a CAST around each variable whose value would lose its type.
 pub(super) fn with_types(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
-    let (mut statement, mut casts) = (statement.clone(), Casts { types, values, places: Vec::new() });
+    let (mut statement, mut casts) = (statement.clone(), Casts { types, values, usages: Vec::new() });
     // A variable that is assigned as it is takes the type of its target.
     let assigned = walk_statement(&mut statement, &mut casts)?;
     let mut computed = assigned.into_iter().filter(|value| variable(value).is_none());
@@ -22,7 +22,10 @@ pub(super) fn with_types(statement: &Statement, types: &[ColumnType], values: &[
 }
 
 /// Walks the expressions of a statement, but returns those that are assigned to a column or a parameter.
-pub(super) fn walk_statement<'s>(statement: &'s mut Statement, changer: &mut dyn Change) -> Result<Vec<&'s mut Expr>> {
+pub(super) fn walk_statement<'s>(
+    statement: &'s mut Statement,
+    changer: &mut dyn RewritingVisitor,
+) -> Result<Vec<&'s mut Expr>> {
     let mut assigned: Vec<&mut Expr> = Vec::new();
     match statement {
         Statement::Query(query) => walk::change(query, changer)?,
@@ -59,7 +62,7 @@ pub(super) fn walk_statement<'s>(statement: &'s mut Statement, changer: &mut dyn
 
 /// The way in which an expression uses its operands.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum Usage {
     Arithmetic,
     Comparison,
     /// A comparison with a literal that ends in a space, which a CHAR ignores.
@@ -75,44 +78,44 @@ struct Casts<'a> {
     types: &'a [ColumnType],
     values: &'a [Value],
     /// The usage contexts of the enclosing expressions.
-    places: Vec<Place>,
+    usages: Vec<Usage>,
 }
 
-impl Change for Casts<'_> {
+impl RewritingVisitor for Casts<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         use BinaryOperator as B;
         let place = match expr {
-            Expr::Nested(_) => self.places.last().copied().unwrap_or(Place::Other),
+            Expr::Nested(_) => self.usages.last().copied().unwrap_or(Usage::Other),
             Expr::BinaryOp { left, op: B::Eq | B::NotEq, right } if is_padded(left) || is_padded(right) => {
-                Place::PaddedComparison
+                Usage::PaddedComparison
             }
-            Expr::InList { list, .. } if list.iter().any(is_padded) => Place::PaddedComparison,
+            Expr::InList { list, .. } if list.iter().any(is_padded) => Usage::PaddedComparison,
             Expr::BinaryOp { op: B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq, .. }
             | Expr::IsDistinctFrom(..)
             | Expr::IsNotDistinctFrom(..)
             | Expr::Between { .. }
-            | Expr::InList { .. } => Place::Comparison,
+            | Expr::InList { .. } => Usage::Comparison,
             Expr::BinaryOp { op: B::Plus | B::Minus | B::Multiply | B::Divide | B::Modulo, .. }
             | Expr::BinaryOp { op: B::PGBitwiseShiftLeft | B::PGBitwiseShiftRight, .. }
-            | Expr::UnaryOp { .. } => Place::Arithmetic,
-            _ => Place::Other,
+            | Expr::UnaryOp { .. } => Usage::Arithmetic,
+            _ => Usage::Other,
         };
-        self.places.push(place);
+        self.usages.push(place);
         Ok(())
     }
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.places.pop();
+        self.usages.pop();
         let Some((ty, value)) = variable(expr).and_then(|at| self.types.get(at).zip(self.values.get(at))) else {
             return Ok(());
         };
-        let place = self.places.last().copied();
+        let place = self.usages.last().copied();
         let is_lost = match ty {
-            ColumnType::Char { .. } if place == Some(Place::PaddedComparison) => true,
+            ColumnType::Char { .. } if place == Some(Usage::PaddedComparison) => true,
             // A string, even a NULL one, is compared with values of any type, as a quoted literal is.
-            ty if text::is_text(*ty) => value.is_null() && place != Some(Place::Comparison),
+            ty if text::is_text(*ty) => value.is_null() && place != Some(Usage::Comparison),
             ColumnType::Json | ColumnType::Uuid | ColumnType::Real => true,
-            ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Place::Arithmetic),
+            ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Usage::Arithmetic),
             _ => value.is_null(),
         };
         if is_lost {

@@ -9,7 +9,7 @@ pub enum Field {
     /// BC or AD, and whether with periods.
     Era(bool),
     /// AM or PM, and whether with periods.
-    Half(bool),
+    Meridiem(bool),
     Century,
     Year(u32),
     YearWithComma,
@@ -43,23 +43,23 @@ pub enum Field {
     OffsetHours,
     OffsetMinutes,
     /// FX: the rest of the input must match the template exactly.
-    Exactly,
+    FixedFormat,
 }
 
 /// The letter case of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Case {
-    Capitals,
+pub enum LetterCase {
+    Upper,
     Capitalised,
-    Small,
+    Lower,
 }
 
-impl Case {
-    pub fn of(self, name: &str) -> String {
+impl LetterCase {
+    pub fn apply(self, name: &str) -> String {
         match self {
-            Case::Capitals => name.to_uppercase(),
-            Case::Capitalised => name.to_owned(),
-            Case::Small => name.to_lowercase(),
+            LetterCase::Upper => name.to_uppercase(),
+            LetterCase::Capitalised => name.to_owned(),
+            LetterCase::Lower => name.to_lowercase(),
         }
     }
 }
@@ -70,17 +70,17 @@ pub struct Pattern {
     pub field: Field,
     /// The pattern's name in messages.
     pub name: &'static str,
-    pub case: Case,
+    pub case: LetterCase,
     /// FM: no padding with zeros or spaces.
-    pub is_plain: bool,
+    pub is_fill_mode: bool,
     /// TM: names are not padded with spaces.
     pub is_translated: bool,
     /// The suffix TH or th.
-    pub ordinal: Option<Case>,
+    pub ordinal: Option<LetterCase>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum TimeTemplatePart {
     Pattern(Pattern),
     /// A literal character, and whether it was quoted.
     Text(char, bool),
@@ -89,9 +89,9 @@ pub enum Part {
 /// All patterns. Among those with a common prefix, the longest comes first.
 const PATTERNS: [(&str, Field); 54] = [
     ("A.D.", Field::Era(true)),
-    ("A.M.", Field::Half(true)),
+    ("A.M.", Field::Meridiem(true)),
     ("AD", Field::Era(false)),
-    ("AM", Field::Half(false)),
+    ("AM", Field::Meridiem(false)),
     ("B.C.", Field::Era(true)),
     ("BC", Field::Era(false)),
     ("CC", Field::Century),
@@ -106,7 +106,7 @@ const PATTERNS: [(&str, Field); 54] = [
     ("FF4", Field::Fraction(4)),
     ("FF5", Field::Fraction(5)),
     ("FF6", Field::Fraction(6)),
-    ("FX", Field::Exactly),
+    ("FX", Field::FixedFormat),
     ("HH24", Field::Hour24),
     ("HH12", Field::Hour12),
     ("HH", Field::Hour12),
@@ -124,8 +124,8 @@ const PATTERNS: [(&str, Field); 54] = [
     ("MON", Field::ShortMonthName),
     ("MS", Field::Fraction(3)),
     ("OF", Field::Offset),
-    ("P.M.", Field::Half(true)),
-    ("PM", Field::Half(false)),
+    ("P.M.", Field::Meridiem(true)),
+    ("PM", Field::Meridiem(false)),
     ("Q", Field::Quarter),
     ("RM", Field::RomanMonth),
     ("SSSSS", Field::SecondOfDay),
@@ -145,7 +145,7 @@ const PATTERNS: [(&str, Field); 54] = [
 ];
 
 /// Parses a template.
-pub fn parse(template: &str) -> Vec<Part> {
+pub fn parse(template: &str) -> Vec<TimeTemplatePart> {
     let (mut parts, mut rest) = (Vec::new(), template);
     while !rest.is_empty() {
         let [plain, translated] = ["FM", "TM"].map(|word| without_word(rest, word));
@@ -156,13 +156,13 @@ pub fn parse(template: &str) -> Vec<Part> {
         };
         rest = &tail[name.len()..];
         let ordinal =
-            [("TH", Case::Capitals), ("th", Case::Small)].into_iter().find(|(word, _)| rest.starts_with(word));
+            [("TH", LetterCase::Upper), ("th", LetterCase::Lower)].into_iter().find(|(word, _)| rest.starts_with(word));
         rest = &rest[ordinal.map_or(0, |(word, _)| word.len())..];
-        parts.push(Part::Pattern(Pattern {
+        parts.push(TimeTemplatePart::Pattern(Pattern {
             field,
             name,
             case,
-            is_plain: plain.is_some(),
+            is_fill_mode: plain.is_some(),
             is_translated: translated.is_some(),
             ordinal: ordinal.map(|(_, case)| case),
         }));
@@ -175,16 +175,16 @@ fn without_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     text.strip_prefix(word).or_else(|| text.strip_prefix(word.to_lowercase().as_str()))
 }
 
-fn pattern_at(text: &str) -> Option<(&'static str, Field, Case)> {
+fn pattern_at(text: &str) -> Option<(&'static str, Field, LetterCase)> {
     PATTERNS.iter().find_map(|(name, field)| {
         let written = text.get(..name.len()).filter(|written| written.eq_ignore_ascii_case(name))?;
         let is_name = matches!(field, Field::DayName | Field::ShortDayName | Field::MonthName | Field::ShortMonthName);
         let case = if written == *name {
-            Case::Capitals
+            LetterCase::Upper
         } else if written.bytes().all(|byte| !byte.is_ascii_uppercase()) {
-            Case::Small
+            LetterCase::Lower
         } else if is_name && written[1..].bytes().all(|byte| byte.is_ascii_lowercase()) {
-            Case::Capitalised
+            LetterCase::Capitalised
         } else {
             return None;
         };
@@ -193,26 +193,28 @@ fn pattern_at(text: &str) -> Option<(&'static str, Field, Case)> {
 }
 
 /// Consumes a quoted text or one character. Inside quotes a backslash escapes any character; outside, only a quote.
-fn take_text<'a>(text: &'a str, parts: &mut Vec<Part>) -> &'a str {
+fn take_text<'a>(text: &'a str, parts: &mut Vec<TimeTemplatePart>) -> &'a str {
     let mut chars = text.chars();
     match chars.next() {
         Some('"') => {
             while let Some(c) = chars.next() {
                 match c {
                     '"' => break,
-                    '\\' => parts.push(Part::Text(chars.next().unwrap_or(c), true)),
-                    c => parts.push(Part::Text(c, true)),
+                    '\\' => parts.push(TimeTemplatePart::Text(chars.next().unwrap_or(c), true)),
+                    c => parts.push(TimeTemplatePart::Text(c, true)),
                 }
             }
         }
-        Some('\\') if chars.as_str().starts_with('"') => parts.extend(chars.next().map(|c| Part::Text(c, false))),
-        c => parts.extend(c.map(|c| Part::Text(c, false))),
+        Some('\\') if chars.as_str().starts_with('"') => {
+            parts.extend(chars.next().map(|c| TimeTemplatePart::Text(c, false)))
+        }
+        c => parts.extend(c.map(|c| TimeTemplatePart::Text(c, false))),
     }
     chars.as_str()
 }
 
 /// Returns the ordinal suffix of a number.
-pub fn ordinal(digits: &str, case: Case) -> &'static str {
+pub fn ordinal(digits: &str, case: LetterCase) -> &'static str {
     let mut last = digits.bytes().rev();
     let (ones, tens) = (last.next(), last.next());
     let endings = match ones {
@@ -222,7 +224,7 @@ pub fn ordinal(digits: &str, case: Case) -> &'static str {
         Some(b'3') => ["RD", "rd"],
         _ => ["TH", "th"],
     };
-    endings[usize::from(case == Case::Small)]
+    endings[usize::from(case == LetterCase::Lower)]
 }
 
 pub const MONTHS: [&str; 12] = [

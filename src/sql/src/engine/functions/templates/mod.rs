@@ -32,11 +32,11 @@ use datafusion::arrow::datatypes::{
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use datafusion::scalar::ScalarValue;
-use fields::Part;
+use fields::TimeTemplatePart;
 use model::{ColumnType, Value};
-use numbers::Template;
+use numbers::NumberTemplate;
 use std::sync::Arc;
-use write_time::Shown;
+use write_time::TimeParts;
 
 /// `to_date` and `to_timestamp` with a template. DataFusion's functions of these names take strftime patterns.
 pub const TO_DATE: &str = "date_by_template";
@@ -56,14 +56,14 @@ const SCALE_DEFAULT: u8 = 10;
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let day = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::Date32));
     vec![
-        Function::new("to_char", written_types, text, to_char).udf(),
+        Function::new("to_char", to_char_types, text, to_char).udf(),
         Function::new(TO_DATE, two_texts, day, to_date).udf(),
-        Function::new(TO_TIMESTAMP, text_or_seconds, moment_type, to_timestamp).udf(),
+        Function::new(TO_TIMESTAMP, text_or_seconds, timestamp_type, to_timestamp).udf(),
         Function::new("to_number", two_texts, number_type, to_number).udf(),
     ]
 }
 
-fn written_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
+fn to_char_types(types: &[DataType]) -> DfResult<Vec<DataType>> {
     let [value, template] = types else { return wrong_types("to_char") };
     let value = match value {
         DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
@@ -98,7 +98,7 @@ fn text_or_seconds(types: &[DataType]) -> DfResult<Vec<DataType>> {
 }
 
 /// Returns the result type of `to_timestamp`. A string without a template gives a timestamp without a zone.
-fn moment_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+fn timestamp_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     Ok(nullable(match args.arg_fields {
         [value] if is_text(value.data_type()) => arrow_type(ColumnType::Timestamp),
         [value] if value.data_type().is_temporal() => value.data_type().clone(),
@@ -107,19 +107,19 @@ fn moment_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 }
 
 /// Parses the templates of a column, caching the last one: most rows have the same.
-struct Templates<'a, T> {
+struct TemplateCache<'a, T> {
     texts: &'a StringViewArray,
     parse: fn(&str) -> model::Result<T>,
     last: Option<(&'a str, T)>,
 }
 
-impl<'a, T> Templates<'a, T> {
+impl<'a, T> TemplateCache<'a, T> {
     fn new(column: &'a ArrayRef, parse: fn(&str) -> model::Result<T>) -> Self {
         Self { texts: column.as_string_view(), parse, last: None }
     }
 
     /// Errors: those of `parse`.
-    fn of(&mut self, row: usize) -> DfResult<&T> {
+    fn for_row(&mut self, row: usize) -> DfResult<&T> {
         let text = self.texts.value(row);
         let known = self.last.take().filter(|(last, _)| *last == text);
         let known = known.map_or_else(|| (self.parse)(text).map(|parsed| (text, parsed)).map_err(wrap), Ok)?;
@@ -127,7 +127,7 @@ impl<'a, T> Templates<'a, T> {
     }
 }
 
-fn fields_of(template: &str) -> model::Result<Vec<Part>> {
+fn fields_of(template: &str) -> model::Result<Vec<TimeTemplatePart>> {
     Ok(fields::parse(template))
 }
 
@@ -135,9 +135,9 @@ fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let value = &args[0];
     let ty = value.data_type();
     if ty.is_numeric() {
-        let mut templates = Templates::new(&args[1], Template::parse);
+        let mut templates = TemplateCache::new(&args[1], NumberTemplate::parse);
         return each_row(args, |row, texts| {
-            let template = templates.of(row)?;
+            let template = templates.for_row(row)?;
             let shown = match ty {
                 DataType::Float32 => {
                     write_number::float(template, value.as_primitive::<Float32Type>().value(row).into(), REAL_DIGITS)
@@ -153,28 +153,28 @@ fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
             };
             let shown = shown.map_err(wrap)?;
             texts.reserve(shown.len())?;
-            texts.made.append_value(shown);
+            texts.builder.append_value(shown);
             Ok(())
         });
     }
-    let mut templates = Templates::new(&args[1], fields_of);
+    let mut templates = TemplateCache::new(&args[1], fields_of);
     each_row(args, |row, texts| {
-        let template = templates.of(row)?;
+        let template = templates.for_row(row)?;
         let shown = match ty {
             DataType::Timestamp(_, zone) => {
                 let micros = value.as_primitive::<TimestampMicrosecondType>().value(row);
-                Shown::moment(micros, if zone.is_some() { "UTC" } else { "" })
+                TimeParts::timestamp(micros, if zone.is_some() { "UTC" } else { "" })
             }
-            DataType::Time64(_) => Shown::interval(0, 0, value.as_primitive::<Time64MicrosecondType>().value(row)),
+            DataType::Time64(_) => TimeParts::interval(0, 0, value.as_primitive::<Time64MicrosecondType>().value(row)),
             _ => {
                 let by = value.as_primitive::<IntervalMonthDayNanoType>().value(row);
-                Shown::interval(by.months.into(), by.days.into(), by.nanoseconds / NANOS_PER_MICRO)
+                TimeParts::interval(by.months.into(), by.days.into(), by.nanoseconds / NANOS_PER_MICRO)
             }
         };
-        let shown = shown.written(template).map_err(wrap)?;
+        let shown = shown.format(template).map_err(wrap)?;
         texts.reserve(shown.len())?;
         // An empty template gives NULL, as in PostgreSQL.
-        texts.made.append_option(Some(shown).filter(|_| !template.is_empty()));
+        texts.builder.append_option(Some(shown).filter(|_| !template.is_empty()));
         Ok(())
     })
 }
@@ -186,11 +186,11 @@ fn read_each<T>(args: &[ArrayRef], mut make: impl FnMut(usize) -> DfResult<T>) -
 }
 
 fn to_date(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let (texts, mut templates) = (args[0].as_string_view(), Templates::new(&args[1], fields_of));
+    let (texts, mut templates) = (args[0].as_string_view(), TemplateCache::new(&args[1], fields_of));
     let days = read_each(args, |row| {
-        let parsed_time = read_time::read(texts.value(row), templates.of(row)?).map_err(wrap)?;
+        let parsed_time = read_time::read(texts.value(row), templates.for_row(row)?).map_err(wrap)?;
         // The time must be valid, although it is not used.
-        let days = parsed_time.moment().and_then(|_| parsed_time.date()).map_err(wrap)?;
+        let days = parsed_time.timestamp().and_then(|_| parsed_time.date()).map_err(wrap)?;
         i32::try_from(days).map_err(|_| out_of_range())
     })?;
     Ok(Arc::new(Date32Array::from(days)))
@@ -212,10 +212,10 @@ fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayR
             }
         })?
     } else {
-        let (texts, mut templates) = (args[0].as_string_view(), Templates::new(&args[1], fields_of));
+        let (texts, mut templates) = (args[0].as_string_view(), TemplateCache::new(&args[1], fields_of));
         read_each(args, |row| {
-            read_time::read(texts.value(row), templates.of(row)?)
-                .and_then(|parsed_time| parsed_time.moment())
+            read_time::read(texts.value(row), templates.for_row(row)?)
+                .and_then(|parsed_time| parsed_time.timestamp())
                 .map_err(wrap)
         })?
     };
@@ -226,7 +226,7 @@ fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayR
 fn number_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let scale = match args.scalar_arguments.get(1).copied().flatten() {
         Some(ScalarValue::Utf8View(Some(template)) | ScalarValue::Utf8(Some(template))) => {
-            let template = Template::parse(template).map_err(wrap)?;
+            let template = NumberTemplate::parse(template).map_err(wrap)?;
             u8::try_from(template.fraction + template.shift).unwrap_or(u8::MAX).min(DIGITS_MAX)
         }
         _ => SCALE_DEFAULT,
@@ -236,10 +236,10 @@ fn number_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 
 fn to_number(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let DataType::Decimal128(precision, scale) = call.return_type() else { return wrong_types("to_number") };
-    let (texts, mut templates) = (args[0].as_string_view(), Templates::new(&args[1], Template::parse));
+    let (texts, mut templates) = (args[0].as_string_view(), TemplateCache::new(&args[1], NumberTemplate::parse));
     let ty = ColumnType::Decimal { precision: *precision, scale: scale.unsigned_abs() };
     let numbers = read_each(args, |row| {
-        let number = read_number::read(texts.value(row), templates.of(row)?).map_err(wrap)?;
+        let number = read_number::read(texts.value(row), templates.for_row(row)?).map_err(wrap)?;
         match Value::Decimal(number).coerce(ty).map_err(wrap)? {
             Value::Decimal(number) => Ok(number.unscaled),
             _ => Err(out_of_range()),

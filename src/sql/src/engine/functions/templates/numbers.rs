@@ -1,10 +1,10 @@
 //! Parses templates of numbers: `FM9,999.00`.
 
-use crate::engine::functions::templates::fields::Case;
+use crate::engine::functions::templates::fields::LetterCase;
 use model::{Code, Error, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum NumberTemplatePart {
     /// A digit: true for 0, false for 9.
     Digit(bool),
     Point,
@@ -16,29 +16,29 @@ pub enum Part {
     Plus,
     /// SG: a plus or a minus.
     Sign,
-    Ordinal(Case),
-    Roman(Case),
+    Ordinal(LetterCase),
+    Roman(LetterCase),
     Text(char),
 }
 
 /// The position of a number's sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SignPosition {
     /// Before the first digit, and only if negative.
-    Usual,
+    Default,
     /// S before or after the digits.
     Before,
-    Behind,
+    After,
     /// PR: angle brackets around a negative number.
     Around,
     /// At a separate pattern: MI or SG.
-    Apart,
+    Separate,
 }
 
 #[derive(Clone, Debug)]
-pub struct Template {
-    pub parts: Vec<Part>,
-    pub place: Place,
+pub struct NumberTemplate {
+    pub parts: Vec<NumberTemplatePart>,
+    pub sign_position: SignPosition,
     /// The number of digits before and after the point.
     pub whole: usize,
     pub fraction: usize,
@@ -47,7 +47,7 @@ pub struct Template {
     /// The number of digits up to the last 0 of the template.
     pub zeros_to: usize,
     /// FM: no padding with spaces or zeros.
-    pub is_plain: bool,
+    pub is_fill_mode: bool,
     /// V: the number of digits by which the point moves to the right.
     pub shift: usize,
     pub is_shifted: bool,
@@ -63,21 +63,21 @@ const DIGITS_MAX: usize = 1_000;
 const WORDS: [&str; 18] =
     [",", ".", "0", "9", "B", "C", "D", "EEEE", "FM", "G", "L", "MI", "PL", "PR", "RN", "SG", "SP", "TH"];
 
-fn wrong(message: &str) -> Error {
+fn invalid_template(message: &str) -> Error {
     Error::new(Code::InvalidStatement, message)
 }
 
-impl Template {
+impl NumberTemplate {
     /// Errors: `InvalidStatement` for incompatible patterns.
     pub fn parse(template: &str) -> Result<Self> {
         let mut new = Self {
             parts: Vec::new(),
-            place: Place::Usual,
+            sign_position: SignPosition::Default,
             whole: 0,
             fraction: 0,
             zeros_from: None,
             zeros_to: 0,
-            is_plain: false,
+            is_fill_mode: false,
             shift: 0,
             is_shifted: false,
             has_point: false,
@@ -93,15 +93,15 @@ impl Template {
                 rest = new.text(rest, first);
                 continue;
             };
-            let case = if rest.starts_with(word) { Case::Capitals } else { Case::Small };
+            let case = if rest.starts_with(word) { LetterCase::Upper } else { LetterCase::Lower };
             rest = &rest[word.len()..];
             if new.is_scientific {
-                return Err(wrong("EEEE must be the last pattern of a template"));
+                return Err(invalid_template("EEEE must be the last pattern of a template"));
             }
             new.word(word, case, &mut sign_at)?;
         }
         if let Some(at) = sign_at {
-            new.place = if at < new.whole { Place::Before } else { Place::Behind };
+            new.sign_position = if at < new.whole { SignPosition::Before } else { SignPosition::After };
         }
         Ok(new)
     }
@@ -112,24 +112,24 @@ impl Template {
             '"' => {
                 let mut chars = tail.chars();
                 while let Some(c) = chars.next().filter(|c| *c != '"') {
-                    self.parts.push(Part::Text(if c == '\\' { chars.next().unwrap_or(c) } else { c }));
+                    self.parts.push(NumberTemplatePart::Text(if c == '\\' { chars.next().unwrap_or(c) } else { c }));
                 }
                 chars.as_str()
             }
             '\\' if tail.starts_with('"') => {
-                self.parts.push(Part::Text('"'));
+                self.parts.push(NumberTemplatePart::Text('"'));
                 &tail[1..]
             }
             c => {
-                self.parts.push(Part::Text(c));
+                self.parts.push(NumberTemplatePart::Text(c));
                 tail
             }
         }
     }
 
     fn digit(&mut self, is_zero: bool) -> Result<()> {
-        if self.place == Place::Around {
-            return Err(wrong("PR must follow all digits of a template"));
+        if self.sign_position == SignPosition::Around {
+            return Err(invalid_template("PR must follow all digits of a template"));
         }
         if self.whole + self.fraction == DIGITS_MAX {
             let message = format!("a number template can have at most {DIGITS_MAX} digits");
@@ -143,69 +143,78 @@ impl Template {
         if is_zero {
             self.zeros_to = self.whole + self.fraction;
         }
-        self.parts.push(Part::Digit(is_zero));
+        self.parts.push(NumberTemplatePart::Digit(is_zero));
         Ok(())
     }
 
-    fn word(&mut self, word: &str, case: Case, sign_at: &mut Option<usize>) -> Result<()> {
+    fn word(&mut self, word: &str, case: LetterCase, sign_at: &mut Option<usize>) -> Result<()> {
         let part = match word {
             "0" | "9" => return self.digit(word == "0"),
             "." | "D" => {
                 if self.has_point || self.is_shifted {
-                    return Err(wrong("a number template can have only one decimal point or V"));
+                    return Err(invalid_template("a number template can have only one decimal point or V"));
                 }
                 self.has_point = true;
-                Part::Point
+                NumberTemplatePart::Point
             }
-            "," | "G" => Part::Group,
-            "L" => Part::Currency,
+            "," | "G" => NumberTemplatePart::Group,
+            "L" => NumberTemplatePart::Currency,
             "FM" => {
-                self.is_plain = true;
+                self.is_fill_mode = true;
                 return Ok(());
             }
             "S" => {
-                if self.place != Place::Usual || sign_at.is_some() || self.parts.contains(&Part::Plus) {
-                    return Err(wrong("a number template can have only one sign pattern"));
+                if self.sign_position != SignPosition::Default
+                    || sign_at.is_some()
+                    || self.parts.contains(&NumberTemplatePart::Plus)
+                {
+                    return Err(invalid_template("a number template can have only one sign pattern"));
                 }
                 *sign_at = Some(if self.has_point { usize::MAX } else { self.whole });
                 return Ok(());
             }
             "MI" | "PL" | "SG" => {
-                if sign_at.is_some() || self.place == Place::Around {
-                    return Err(wrong("a number template can have only one sign pattern"));
+                if sign_at.is_some() || self.sign_position == SignPosition::Around {
+                    return Err(invalid_template("a number template can have only one sign pattern"));
                 }
                 if word != "PL" {
-                    self.place = Place::Apart;
+                    self.sign_position = SignPosition::Separate;
                 }
                 match word {
-                    "MI" => Part::Minus,
-                    "PL" => Part::Plus,
-                    _ => Part::Sign,
+                    "MI" => NumberTemplatePart::Minus,
+                    "PL" => NumberTemplatePart::Plus,
+                    _ => NumberTemplatePart::Sign,
                 }
             }
             "PR" => {
-                if sign_at.is_some() || self.place != Place::Usual || self.parts.contains(&Part::Plus) {
-                    return Err(wrong("a number template can have only one sign pattern"));
+                if sign_at.is_some()
+                    || self.sign_position != SignPosition::Default
+                    || self.parts.contains(&NumberTemplatePart::Plus)
+                {
+                    return Err(invalid_template("a number template can have only one sign pattern"));
                 }
-                self.place = Place::Around;
+                self.sign_position = SignPosition::Around;
                 return Ok(());
             }
-            "TH" => Part::Ordinal(case),
+            "TH" => NumberTemplatePart::Ordinal(case),
             "RN" => {
                 self.is_roman = true;
-                Part::Roman(case)
+                NumberTemplatePart::Roman(case)
             }
             "V" => {
                 if self.has_point {
-                    return Err(wrong("a number template can have only one decimal point or V"));
+                    return Err(invalid_template("a number template can have only one decimal point or V"));
                 }
                 self.is_shifted = true;
                 return Ok(());
             }
             "EEEE" => {
-                let is_alone = self.place == Place::Usual && sign_at.is_none() && !self.is_plain && !self.is_roman;
-                if !is_alone || self.is_shifted || self.parts.contains(&Part::Plus) {
-                    return Err(wrong("EEEE can be combined only with digits and a decimal point"));
+                let is_alone = self.sign_position == SignPosition::Default
+                    && sign_at.is_none()
+                    && !self.is_fill_mode
+                    && !self.is_roman;
+                if !is_alone || self.is_shifted || self.parts.contains(&NumberTemplatePart::Plus) {
+                    return Err(invalid_template("EEEE can be combined only with digits and a decimal point"));
                 }
                 self.is_scientific = true;
                 return Ok(());

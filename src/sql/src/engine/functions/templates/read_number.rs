@@ -1,6 +1,6 @@
 //! Parses numbers by a template, for `to_number`.
 
-use crate::engine::functions::templates::numbers::{Part, Place, Template};
+use crate::engine::functions::templates::numbers::{NumberTemplate, NumberTemplatePart, SignPosition};
 use model::{Code, Decimal, Error, Result};
 
 struct Reader<'a> {
@@ -9,34 +9,36 @@ struct Reader<'a> {
     /// The number of digits after the point.
     scale: usize,
     /// Whether the point has been read.
-    is_behind: bool,
+    is_after_point: bool,
     is_negative: bool,
 }
 
 /// Whether a character may be part of a number.
-fn is_of_number(c: char) -> bool {
+fn is_number_char(c: char) -> bool {
     c.is_ascii_digit() || matches!(c, '.' | ',' | '+' | '-')
 }
 
 /// Parses a number, with the scale that it has in the string.
 ///
 /// Errors: `ValueOutOfRange`; `Unsupported` for output-only templates.
-pub fn read(text: &str, template: &Template) -> Result<Decimal> {
+pub fn read(text: &str, template: &NumberTemplate) -> Result<Decimal> {
     if template.is_roman || template.is_scientific {
         return Err(Error::new(Code::Unsupported, "RN and EEEE are not supported for input"));
     }
-    let mut reader = Reader { rest: text, digits: String::new(), scale: 0, is_behind: false, is_negative: false };
+    let mut reader = Reader { rest: text, digits: String::new(), scale: 0, is_after_point: false, is_negative: false };
     for part in &template.parts {
         match part {
-            Part::Digit(_) | Part::Point => reader.next(template, *part != Part::Point),
-            Part::Group => reader.skip_if(|c| c == ','),
-            Part::Minus | Part::Plus | Part::Sign => reader.sign(),
-            Part::Currency | Part::Text(_) => reader.skip_if(|c| !is_of_number(c)),
-            Part::Ordinal(_) => (0..2).for_each(|_| reader.skip_if(|c| !is_of_number(c))),
-            Part::Roman(_) => {}
+            NumberTemplatePart::Digit(_) | NumberTemplatePart::Point => {
+                reader.next(template, *part != NumberTemplatePart::Point)
+            }
+            NumberTemplatePart::Group => reader.skip_if(|c| c == ','),
+            NumberTemplatePart::Minus | NumberTemplatePart::Plus | NumberTemplatePart::Sign => reader.sign(),
+            NumberTemplatePart::Currency | NumberTemplatePart::Text(_) => reader.skip_if(|c| !is_number_char(c)),
+            NumberTemplatePart::Ordinal(_) => (0..2).for_each(|_| reader.skip_if(|c| !is_number_char(c))),
+            NumberTemplatePart::Roman(_) => {}
         }
     }
-    if template.place == Place::Behind {
+    if template.sign_position == SignPosition::After {
         reader.sign();
     }
     let unscaled = reader.digits.parse::<i128>().map_err(|_| {
@@ -55,13 +57,13 @@ impl Reader<'_> {
 
     fn sign(&mut self) {
         self.is_negative |= self.rest.starts_with('-');
-        self.skip_if(|c| matches!(c, '+' | '-') || !is_of_number(c));
+        self.skip_if(|c| matches!(c, '+' | '-') || !is_number_char(c));
     }
 
     /// Reads the next digit or the point; either pattern accepts both. Other characters are skipped.
-    fn next(&mut self, template: &Template, is_digit: bool) {
+    fn next(&mut self, template: &NumberTemplate, is_digit: bool) {
         self.skip_if(|c| c == ' ');
-        if is_digit && self.digits.is_empty() && !self.is_behind {
+        if is_digit && self.digits.is_empty() && !self.is_after_point {
             while let Some(sign) = self.rest.chars().next().filter(|c| matches!(c, '+' | '-' | '<')) {
                 self.is_negative |= sign != '+';
                 self.rest = self.rest[1..].trim_start();
@@ -69,14 +71,14 @@ impl Reader<'_> {
         }
         match self.rest.chars().next() {
             Some(digit) if digit.is_ascii_digit() => {
-                if !self.is_behind || self.scale < template.fraction {
+                if !self.is_after_point || self.scale < template.fraction {
                     self.digits.push(digit);
-                    self.scale += usize::from(self.is_behind);
+                    self.scale += usize::from(self.is_after_point);
                 }
                 self.rest = &self.rest[1..];
             }
-            Some('.') if template.has_point && !self.is_behind => {
-                self.is_behind = true;
+            Some('.') if template.has_point && !self.is_after_point => {
+                self.is_after_point = true;
                 self.rest = &self.rest[1..];
             }
             // A trailing sign is read at its place in the template.

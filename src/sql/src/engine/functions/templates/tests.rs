@@ -1,15 +1,15 @@
 //! Tests of templates. The expected values are those of PostgreSQL 15.
 
 use crate::engine::functions::templates::fields::parse;
-use crate::engine::functions::templates::numbers::Template;
-use crate::engine::functions::templates::write_time::Shown;
+use crate::engine::functions::templates::numbers::NumberTemplate;
+use crate::engine::functions::templates::write_time::TimeParts;
 use crate::engine::functions::templates::{read_number, read_time, write_number};
 use model::Decimal;
 use model::temporal::{format_timestamp, parse_timestamp};
 
 #[test]
 fn times_are_written_by_their_templates() {
-    let at = Shown::moment(parse_timestamp("2024-02-03 13:05:06.789").unwrap(), "UTC");
+    let at = TimeParts::timestamp(parse_timestamp("2024-02-03 13:05:06.789").unwrap(), "UTC");
     for (template, text) in [
         ("YYYY-MM-DD HH24:MI:SS.MS", "2024-02-03 13:05:06.789"),
         ("yyyy-mm-dd hh24:mi", "2024-02-03 13:05"),
@@ -26,20 +26,20 @@ fn times_are_written_by_their_templates() {
         ("TZ tz TZH:TZM OF BC a.d.", "UTC utc +00:00 +00 AD a.d."),
         ("T Yyyy Mi", "T 4024 M4"),
     ] {
-        assert_eq!(at.written(&parse(template)).unwrap(), text, "{template}");
+        assert_eq!(at.format(&parse(template)).unwrap(), text, "{template}");
     }
 }
 
 #[test]
 fn intervals_are_formatted_but_reject_calendar_patterns() {
-    let by = Shown::interval(15, 4, 97_506_789_000);
+    let by = TimeParts::interval(15, 4, 97_506_789_000);
     for (template, text) in
         [("HH24:MI:SS", "27:05:06"), ("DD HH12:MI", "04 03:05"), ("Y MM DD", "1 03 04"), ("FMDD", "4"), ("MS", "789")]
     {
-        assert_eq!(by.written(&parse(template)).unwrap(), text, "{template}");
+        assert_eq!(by.format(&parse(template)).unwrap(), text, "{template}");
     }
     for template in ["Day", "Mon", "AD", "IW", "TZ", "J", "D"] {
-        assert!(by.written(&parse(template)).is_err(), "{template}");
+        assert!(by.format(&parse(template)).is_err(), "{template}");
     }
 }
 
@@ -71,7 +71,7 @@ fn times_are_read_by_their_templates() {
         ("7 Mar 2024", "FMDD Mon YYYY", Some("2024-03-07 00:00:00")),
         ("2024-01-01 25:00", "YYYY-MM-DD HH24:MI", None),
     ] {
-        let read = read_time::read(text, &parse(template)).and_then(|found| found.moment());
+        let read = read_time::read(text, &parse(template)).and_then(|found| found.timestamp());
         let shown = read.ok().map(|micros| format_timestamp(micros, false));
         assert_eq!(shown.as_deref(), expected, "{text} by {template}");
     }
@@ -111,14 +111,14 @@ fn numbers_are_written_by_their_templates() {
         ("99.99", "99.9", " ##.#"),
         ("7", "\"no. \"9", "no.  7"),
     ] {
-        let (Decimal { unscaled, scale }, parsed) = (number(value), Template::parse(template).unwrap());
+        let (Decimal { unscaled, scale }, parsed) = (number(value), NumberTemplate::parse(template).unwrap());
         assert_eq!(write_number::decimal(&parsed, unscaled, scale.into()).unwrap(), text, "{value} by {template}");
     }
 }
 
 #[test]
 fn doubles_show_no_more_digits_than_they_have() {
-    let shown = |value, template| write_number::float(&Template::parse(template).unwrap(), value, 15).unwrap();
+    let shown = |value, template| write_number::float(&NumberTemplate::parse(template).unwrap(), value, 15).unwrap();
     assert_eq!(shown(0.1, "9.99999999999999999999"), "  .10000000000000");
     assert_eq!(shown(1234.5, "9.99EEEE"), " 1.23e+03");
     assert_eq!(shown(-2.5, "FM9"), "-2");
@@ -140,7 +140,7 @@ fn numbers_are_read_by_their_templates() {
         ("12th", "99th", Some("12")),
         ("+5", "SG9", Some("5")),
     ] {
-        let read = read_number::read(text, &Template::parse(template).unwrap());
+        let read = read_number::read(text, &NumberTemplate::parse(template).unwrap());
         assert_eq!(read.ok(), value.map(number), "{text} by {template}");
     }
 }
@@ -148,6 +148,6 @@ fn numbers_are_read_by_their_templates() {
 #[test]
 fn invalid_number_templates_are_rejected() {
     for template in ["9.9.9", "9V9.9", "S9S", "SMI9", "9PR9", "9EEEE9", "FM9EEEE", &"9".repeat(2000)] {
-        assert!(Template::parse(template).is_err(), "{template}");
+        assert!(NumberTemplate::parse(template).is_err(), "{template}");
     }
 }

@@ -1,13 +1,13 @@
 //! Formats numbers by a template, for `to_char`.
 
 use crate::engine::functions::templates::fields::ordinal;
-use crate::engine::functions::templates::numbers::{Part, Place, Template};
+use crate::engine::functions::templates::numbers::{NumberTemplate, NumberTemplatePart, SignPosition};
 use model::{Code, Error, Result};
 
 const ROMAN_WIDTH: usize = 15;
 
 /// Formats the exact number `unscaled / 10^scale`.
-pub fn decimal(template: &Template, unscaled: i128, scale: u32) -> Result<String> {
+pub fn decimal(template: &NumberTemplate, unscaled: i128, scale: u32) -> Result<String> {
     let digits = unscaled.unsigned_abs().to_string();
     if template.is_scientific {
         return Ok(scientific(unscaled < 0, &digits, scale, template.fraction));
@@ -15,11 +15,11 @@ pub fn decimal(template: &Template, unscaled: i128, scale: u32) -> Result<String
     let digits = rounded(&digits, scale as usize, template.shift, template.fraction);
     let (whole, fraction) = digits.split_at(digits.len() - template.fraction);
     let is_negative = unscaled < 0 && digits.bytes().any(|digit| digit != b'0');
-    Ok(template.written(is_negative, whole, fraction))
+    Ok(template.format(is_negative, whole, fraction))
 }
 
 /// Formats a float with `precision` significant digits.
-pub fn float(template: &Template, value: f64, precision: usize) -> Result<String> {
+pub fn float(template: &NumberTemplate, value: f64, precision: usize) -> Result<String> {
     if !value.is_finite() {
         let message = format!("{value} cannot be formatted with a number template");
         return Err(Error::new(Code::ValueOutOfRange, message));
@@ -37,7 +37,7 @@ pub fn float(template: &Template, value: f64, precision: usize) -> Result<String
     let kept = if template.is_roman { 0 } else { template.fraction.min(precision.saturating_sub(whole)) };
     let shown = format!("{:.*}", kept, value.abs());
     let (whole, fraction) = shown.split_once('.').unwrap_or((&shown, ""));
-    Ok(template.written(value.is_sign_negative(), whole, fraction))
+    Ok(template.format(value.is_sign_negative(), whole, fraction))
 }
 
 fn signed(exponent: i32) -> String {
@@ -52,14 +52,14 @@ fn rounded(digits: &str, scale: usize, shift: usize, fraction: usize) -> String 
     let digits = format!("{digits:0>width$}{}", "0".repeat(missing));
     let (kept, dropped) = digits.split_at(digits.len() - dropped);
     let kept = match dropped.starts_with(|digit| digit >= '5') {
-        true => one_more(kept),
+        true => increment(kept),
         false => kept.to_owned(),
     };
     let zeros = kept.bytes().take(kept.len() - fraction - 1).take_while(|digit| *digit == b'0').count();
     kept[zeros..].to_owned()
 }
 
-fn one_more(digits: &str) -> String {
+fn increment(digits: &str) -> String {
     let nines = digits.len() - digits.trim_end_matches('9').len();
     let (start, _) = digits.split_at(digits.len() - nines);
     let start = match start.char_indices().next_back() {
@@ -81,16 +81,16 @@ fn scientific(is_negative: bool, digits: &str, scale: u32, fraction: usize) -> S
     format!("{}{whole}{point}{fraction}e{}", if is_negative { '-' } else { ' ' }, signed(exponent))
 }
 
-impl Template {
+impl NumberTemplate {
     /// Formats a number from its sign and its digits before and after the point. `fraction` has the template's length.
-    fn written(&self, is_negative: bool, whole: &str, fraction: &str) -> String {
+    fn format(&self, is_negative: bool, whole: &str, fraction: &str) -> String {
         let is_too_long = whole.len() > self.whole && !self.is_roman;
         let hashes = "#".repeat(self.whole.max(self.fraction));
         let (whole, fraction) = match is_too_long {
             true => (&hashes[..self.whole], &hashes[..fraction.len().min(hashes.len())]),
             false => (whole, fraction),
         };
-        let kept = match self.is_plain && !is_too_long {
+        let kept = match self.is_fill_mode && !is_too_long {
             true => {
                 fraction.trim_end_matches('0').len().max(self.zeros_to.saturating_sub(self.whole)).min(fraction.len())
             }
@@ -114,7 +114,7 @@ impl Template {
 }
 
 struct Writer<'a> {
-    template: &'a Template,
+    template: &'a NumberTemplate,
     out: String,
     is_negative: bool,
     has_sign: bool,
@@ -135,30 +135,30 @@ impl Writer<'_> {
         if std::mem::replace(&mut self.has_sign, true) {
             return;
         }
-        let filled = |sign| if self.template.is_plain { None } else { Some(sign) };
-        let sign = match (self.template.place, self.is_negative) {
-            (Place::Usual, true) => Some('-'),
-            (Place::Usual, false) => filled(' '),
-            (Place::Before, is_negative) => Some(if is_negative { '-' } else { '+' }),
-            (Place::Around, true) => Some('<'),
-            (Place::Around, false) => filled(' '),
-            (Place::Behind | Place::Apart, _) => None,
+        let filled = |sign| if self.template.is_fill_mode { None } else { Some(sign) };
+        let sign = match (self.template.sign_position, self.is_negative) {
+            (SignPosition::Default, true) => Some('-'),
+            (SignPosition::Default, false) => filled(' '),
+            (SignPosition::Before, is_negative) => Some(if is_negative { '-' } else { '+' }),
+            (SignPosition::Around, true) => Some('<'),
+            (SignPosition::Around, false) => filled(' '),
+            (SignPosition::After | SignPosition::Separate, _) => None,
         };
         self.out.extend(sign);
     }
 
     /// Writes the sign after the last digit.
     fn end(&mut self) {
-        match (self.template.place, self.is_negative) {
-            (Place::Behind, is_negative) => self.out.push(if is_negative { '-' } else { '+' }),
-            (Place::Around, true) => self.out.push('>'),
-            (Place::Around, false) if !self.template.is_plain => self.out.push(' '),
+        match (self.template.sign_position, self.is_negative) {
+            (SignPosition::After, is_negative) => self.out.push(if is_negative { '-' } else { '+' }),
+            (SignPosition::Around, true) => self.out.push('>'),
+            (SignPosition::Around, false) if !self.template.is_fill_mode => self.out.push(' '),
             _ => {}
         }
     }
 
     fn fill(&mut self) {
-        if !self.template.is_plain {
+        if !self.template.is_fill_mode {
             self.out.push(' ');
         }
     }
@@ -184,7 +184,7 @@ impl Writer<'_> {
             }
         } else if self.whole == "0" && template.zeros_from.is_none() && template.fraction > 0 {
             // A lone 0 before the point is shown only if no other digit is.
-            match template.is_plain && self.fraction.is_empty() {
+            match template.is_fill_mode && self.fraction.is_empty() {
                 true => {
                     self.sign();
                     self.out.push('0');
@@ -201,33 +201,35 @@ impl Writer<'_> {
         }
     }
 
-    fn part(&mut self, part: Part, is_too_long: bool) {
+    fn part(&mut self, part: NumberTemplatePart, is_too_long: bool) {
         let template = self.template;
         match part {
-            Part::Digit(_) => self.digit(),
+            NumberTemplatePart::Digit(_) => self.digit(),
             // A point without following digits is omitted.
-            Part::Point if self.has_fraction || is_too_long => {
+            NumberTemplatePart::Point if self.has_fraction || is_too_long => {
                 self.sign();
                 self.out.push('.');
             }
-            Part::Point => {}
-            Part::Group if self.has_begun => self.out.push(','),
-            Part::Group => self.fill(),
-            Part::Currency => self.out.push(' '),
-            Part::Minus if self.is_negative => self.out.push('-'),
-            Part::Plus if !self.is_negative => self.out.push('+'),
-            Part::Minus | Part::Plus => self.fill(),
-            Part::Sign => self.out.push(if self.is_negative { '-' } else { '+' }),
-            Part::Ordinal(case) if !self.is_negative && !is_too_long && !template.has_point && !template.is_roman => {
+            NumberTemplatePart::Point => {}
+            NumberTemplatePart::Group if self.has_begun => self.out.push(','),
+            NumberTemplatePart::Group => self.fill(),
+            NumberTemplatePart::Currency => self.out.push(' '),
+            NumberTemplatePart::Minus if self.is_negative => self.out.push('-'),
+            NumberTemplatePart::Plus if !self.is_negative => self.out.push('+'),
+            NumberTemplatePart::Minus | NumberTemplatePart::Plus => self.fill(),
+            NumberTemplatePart::Sign => self.out.push(if self.is_negative { '-' } else { '+' }),
+            NumberTemplatePart::Ordinal(case)
+                if !self.is_negative && !is_too_long && !template.has_point && !template.is_roman =>
+            {
                 self.out.push_str(ordinal(self.whole, case));
             }
-            Part::Ordinal(_) => {}
-            Part::Roman(case) => {
-                let width = if template.is_plain { 0 } else { ROMAN_WIDTH };
+            NumberTemplatePart::Ordinal(_) => {}
+            NumberTemplatePart::Roman(case) => {
+                let width = if template.is_fill_mode { 0 } else { ROMAN_WIDTH };
                 let roman = roman(if self.is_negative { "" } else { self.whole });
-                self.out.push_str(&format!("{:>width$}", case.of(&roman)));
+                self.out.push_str(&format!("{:>width$}", case.apply(&roman)));
             }
-            Part::Text(c) => self.out.push(c),
+            NumberTemplatePart::Text(c) => self.out.push(c),
         }
     }
 }

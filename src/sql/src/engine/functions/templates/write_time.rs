@@ -1,6 +1,8 @@
 //! Formats dates, times and intervals by a template, for `to_char`.
 
-use crate::engine::functions::templates::fields::{DAYS, Field, MONTHS, Part, Pattern, ROMAN_MONTHS, ordinal};
+use crate::engine::functions::templates::fields::{
+    DAYS, Field, MONTHS, Pattern, ROMAN_MONTHS, TimeTemplatePart, ordinal,
+};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
 use model::{Code, Error, Result};
 
@@ -10,7 +12,7 @@ const DAYS_PER_MONTH: i64 = 30;
 
 /// The fields of a timestamp or an interval. All of them may be negative.
 #[derive(Clone, Copy, Debug)]
-pub struct Shown {
+pub struct TimeParts {
     year: i64,
     month: i64,
     day: i64,
@@ -22,9 +24,9 @@ pub struct Shown {
     zone: &'static str,
 }
 
-impl Shown {
+impl TimeParts {
     /// Splits a timestamp, in microseconds since 1970, into fields.
-    pub fn moment(micros: i64, zone: &'static str) -> Self {
+    pub fn timestamp(micros: i64, zone: &'static str) -> Self {
         let days = micros.div_euclid(MICROS_PER_DAY);
         let (year, month, day) = civil_from_days(days);
         Self { year, month, day, micros: micros.rem_euclid(MICROS_PER_DAY), days: Some(days), zone }
@@ -43,7 +45,7 @@ impl Shown {
     }
 
     /// Returns the year as displayed: BC years are positive, and there is no year 0.
-    fn counted_year(&self) -> i64 {
+    fn displayed_year(&self) -> i64 {
         if self.days.is_some() && self.year <= 0 { 1 - self.year } else { self.year }
     }
 
@@ -70,10 +72,10 @@ impl Shown {
         let hour = self.second() / 3600;
         Ok(Some(match pattern.field {
             Field::Century => (self.century(), 2),
-            Field::Year(digits) => (last(self.counted_year(), digits), digits as usize),
+            Field::Year(digits) => (last_digits(self.displayed_year(), digits), digits as usize),
             Field::IsoYear(digits) => {
                 let (year, _) = iso_week(self.days(pattern)?);
-                (last(if year <= 0 { 1 - year } else { year }, digits), digits as usize)
+                (last_digits(if year <= 0 { 1 - year } else { year }, digits), digits as usize)
             }
             Field::Quarter if self.month == 0 => return Ok(None),
             Field::Quarter => ((self.month - 1) / 3 + 1, 0),
@@ -105,7 +107,7 @@ impl Shown {
                 self.days(pattern)?;
                 (pick(self.year > 0, dots, ["AD", "A.D.", "BC", "B.C."]), 0)
             }
-            Field::Half(dots) => {
+            Field::Meridiem(dots) => {
                 let is_morning = self.second() / 3600 % 24 < 12;
                 (pick(is_morning, dots, ["AM", "A.M.", "PM", "P.M."]), 0)
             }
@@ -123,22 +125,22 @@ impl Shown {
             Field::ShortDayName => (&DAYS[weekday(self.days(pattern)?) as usize][..3], 0),
             _ => return Ok(()),
         };
-        let is_filled = !(pattern.is_plain || pattern.is_translated && pattern.field != Field::RomanMonth);
-        out.push_str(&format!("{:<1$}", pattern.case.of(name), if is_filled { width } else { 0 }));
+        let is_filled = !(pattern.is_fill_mode || pattern.is_translated && pattern.field != Field::RomanMonth);
+        out.push_str(&format!("{:<1$}", pattern.case.apply(name), if is_filled { width } else { 0 }));
         Ok(())
     }
 
     fn write(&self, pattern: &Pattern, out: &mut String) -> Result<()> {
         let begin = out.len();
-        let fill = |width: usize| if pattern.is_plain { 0 } else { width };
+        let fill = |width: usize| if pattern.is_fill_mode { 0 } else { width };
         match pattern.field {
             Field::Zone => {
                 self.days(pattern)?;
-                out.push_str(&pattern.case.of(self.zone));
+                out.push_str(&pattern.case.apply(self.zone));
             }
             Field::Offset => {
                 self.days(pattern)?;
-                out.push_str(if pattern.is_plain { "+0" } else { "+00" });
+                out.push_str(if pattern.is_fill_mode { "+0" } else { "+00" });
             }
             Field::OffsetHours => {
                 self.days(pattern)?;
@@ -149,7 +151,7 @@ impl Shown {
                 out.push_str("00");
             }
             Field::YearWithComma => {
-                let year = self.counted_year();
+                let year = self.displayed_year();
                 out.push_str(&format!("{},{:03}", year / 1000, year % 1000));
             }
             Field::Fraction(digits) => {
@@ -178,12 +180,12 @@ impl Shown {
     /// Formats the value by a template.
     ///
     /// Errors: `InvalidStatement` for a pattern that is invalid for an interval.
-    pub fn written(&self, parts: &[Part]) -> Result<String> {
+    pub fn format(&self, parts: &[TimeTemplatePart]) -> Result<String> {
         let mut out = String::new();
         for part in parts {
             match part {
-                Part::Pattern(pattern) => self.write(pattern, &mut out)?,
-                Part::Text(c, _) => out.push(*c),
+                TimeTemplatePart::Pattern(pattern) => self.write(pattern, &mut out)?,
+                TimeTemplatePart::Text(c, _) => out.push(*c),
             }
         }
         Ok(out)
@@ -195,7 +197,7 @@ fn pick(is_first: bool, dots: bool, names: [&'static str; 4]) -> &'static str {
 }
 
 /// Returns the last digits of a year, or the whole year for four digits.
-fn last(year: i64, digits: u32) -> i64 {
+fn last_digits(year: i64, digits: u32) -> i64 {
     if digits < 4 { year % 10_i64.pow(digits) } else { year }
 }
 

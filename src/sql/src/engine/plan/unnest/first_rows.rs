@@ -1,7 +1,7 @@
 //! Decorrelates DISTINCT ON that contains subqueries or outer columns. DataFusion cannot rebuild the node with other
 //! expressions, so they are moved to a projection below it, where they are handled like any others.
 
-use crate::engine::plan::unnest::push::{Domain, Pushed};
+use crate::engine::plan::unnest::push::{DecorrelatedPlan, Domain};
 use crate::engine::plan::unnest::{Unnester, column_exprs};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Limit, LogicalPlan, Projection, Sort, SortExpr};
@@ -9,14 +9,14 @@ use datafusion::prelude::ident;
 use std::sync::Arc;
 
 /// A DISTINCT ON that reads only the columns of a projection.
-struct Split {
+struct SplitDistinctOn {
     projection: LogicalPlan,
     keys: Vec<Expr>,
     outputs: Vec<Expr>,
     order: Option<Vec<SortExpr>>,
 }
 
-impl Split {
+impl SplitDistinctOn {
     fn above(self, input: LogicalPlan) -> DfResult<LogicalPlan> {
         let on = DistinctOn::try_new(self.keys, self.outputs, self.order, Arc::new(input))?;
         Ok(LogicalPlan::Distinct(Distinct::On(on)))
@@ -32,7 +32,7 @@ impl Unnester {
     }
 
     /// Applies DISTINCT ON separately to each combination of outer values.
-    pub(super) fn push_distinct_on(&mut self, on: &DistinctOn, domain: &Domain) -> DfResult<Pushed> {
+    pub(super) fn push_distinct_on(&mut self, on: &DistinctOn, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         let mut split = self.split(on)?;
         let (input, keys) = self.push(&split.projection, domain)?;
         split.keys.splice(0..0, column_exprs(&keys));
@@ -49,7 +49,7 @@ impl Unnester {
         let mut split = self.split(on)?;
         let mut order = Vec::new();
         for key in split.order.iter().flatten() {
-            let name = self.name("column");
+            let name = self.new_name("column");
             split.outputs.push(key.expr.clone().alias(&name));
             order.push(key.with_expr(ident(name)));
         }
@@ -59,12 +59,12 @@ impl Unnester {
         Projection::try_new(column_exprs(&on.schema.columns()), Arc::new(limited)).map(LogicalPlan::Projection)
     }
 
-    fn split(&mut self, on: &DistinctOn) -> DfResult<Split> {
+    fn split(&mut self, on: &DistinctOn) -> DfResult<SplitDistinctOn> {
         let mut computed: Vec<(Expr, String)> = Vec::new();
         let mut column = |expr: &Expr| {
             let expr = expr.clone().unalias();
             let at = computed.iter().position(|(known, _)| *known == expr).unwrap_or_else(|| {
-                computed.push((expr, self.name("column")));
+                computed.push((expr, self.new_name("column")));
                 computed.len() - 1
             });
             ident(&computed[at].1)
@@ -76,6 +76,6 @@ impl Unnester {
             on.sort_expr.as_ref().map(|order| order.iter().map(|key| key.with_expr(column(&key.expr))).collect());
         let exprs = computed.into_iter().map(|(expr, name)| expr.alias(name)).collect();
         let projection = LogicalPlan::Projection(Projection::try_new(exprs, on.input.clone())?);
-        Ok(Split { projection, keys, outputs, order })
+        Ok(SplitDistinctOn { projection, keys, outputs, order })
     }
 }

@@ -13,7 +13,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// A column of an outer query.
-pub type Outer = (FieldRef, Column);
+pub type OuterColumn = (FieldRef, Column);
 
 /// Returns the subquery of an EXISTS, IN, ANY, ALL or scalar subquery expression.
 pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
@@ -56,7 +56,7 @@ pub fn lateral_of(join: &Join) -> Option<&Subquery> {
 }
 
 /// Returns the distinct outer columns that `plan` references.
-pub fn free(plan: &LogicalPlan) -> DfResult<Vec<Outer>> {
+pub fn outer_columns_of(plan: &LogicalPlan) -> DfResult<Vec<OuterColumn>> {
     let mut found = Vec::new();
     collect(plan, &mut found)?;
     Ok(found)
@@ -67,21 +67,21 @@ pub fn read_by_subqueries(expr: &Expr) -> DfResult<Vec<Column>> {
     let mut read = Vec::new();
     expr.apply(&mut |part| {
         if let Some(subquery) = subquery_of(part) {
-            read.extend(free(&subquery.subquery)?.into_iter().map(|(_, column)| column));
+            read.extend(outer_columns_of(&subquery.subquery)?.into_iter().map(|(_, column)| column));
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(read)
 }
 
-fn collect(plan: &LogicalPlan, found: &mut Vec<Outer>) -> DfResult<()> {
+fn collect(plan: &LogicalPlan, found: &mut Vec<OuterColumn>) -> DfResult<()> {
     let here = merge_schema(&plan.inputs());
     plan.apply_exprs(&mut |expr| {
         expr.apply(&mut |part| {
             if let Expr::OuterReferenceColumn(field, column) = part {
                 add(found, (field.clone(), column.clone()));
             } else if let Some(subquery) = subquery_of(part) {
-                let inner = free(&subquery.subquery)?;
+                let inner = outer_columns_of(&subquery.subquery)?;
                 inner.into_iter().filter(|(_, column)| !here.has_column(column)).for_each(|outer| add(found, outer));
             }
             Ok(TreeNodeRecursion::Continue)
@@ -90,7 +90,7 @@ fn collect(plan: &LogicalPlan, found: &mut Vec<Outer>) -> DfResult<()> {
     match plan {
         LogicalPlan::Join(join) if lateral_of(join).is_some() => {
             collect(&join.left, found)?;
-            let right = free(&join.right)?;
+            let right = outer_columns_of(&join.right)?;
             let beside = right.into_iter().filter(|(_, column)| !join.left.schema().has_column(column));
             beside.for_each(|outer| add(found, outer));
             Ok(())
@@ -99,14 +99,17 @@ fn collect(plan: &LogicalPlan, found: &mut Vec<Outer>) -> DfResult<()> {
     }
 }
 
-fn add(found: &mut Vec<Outer>, outer: Outer) {
+fn add(found: &mut Vec<OuterColumn>, outer: OuterColumn) {
     if !found.iter().any(|(_, column)| *column == outer.1) {
         found.push(outer);
     }
 }
 
 /// Renames the outer references of a plan for which `rename` returns a column, at all levels that see the same column.
-pub fn rename_free(plan: LogicalPlan, rename: &dyn Fn(&Column) -> Option<Outer>) -> DfResult<LogicalPlan> {
+pub fn rename_outer_columns(
+    plan: LogicalPlan,
+    rename: &dyn Fn(&Column) -> Option<OuterColumn>,
+) -> DfResult<LogicalPlan> {
     let renamed = plan.transform_up(&mut |node| {
         let here = merge_schema(&node.inputs());
         let names = NamePreserver::new(&node);
@@ -120,7 +123,11 @@ pub fn rename_free(plan: LogicalPlan, rename: &dyn Fn(&Column) -> Option<Outer>)
     Ok(renamed.data)
 }
 
-fn rename_part(part: Expr, here: &DFSchema, rename: &dyn Fn(&Column) -> Option<Outer>) -> DfResult<Transformed<Expr>> {
+fn rename_part(
+    part: Expr,
+    here: &DFSchema,
+    rename: &dyn Fn(&Column) -> Option<OuterColumn>,
+) -> DfResult<Transformed<Expr>> {
     if let Expr::OuterReferenceColumn(_, column) = &part {
         return Ok(match rename(column) {
             Some((field, column)) => Transformed::yes(Expr::OuterReferenceColumn(field, column)),
@@ -130,6 +137,6 @@ fn rename_part(part: Expr, here: &DFSchema, rename: &dyn Fn(&Column) -> Option<O
     let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
     let inner = subquery.subquery.as_ref().clone();
     let beyond = |column: &Column| if here.has_column(column) { None } else { rename(column) };
-    let inner = rename_free(inner, &beyond)?;
+    let inner = rename_outer_columns(inner, &beyond)?;
     Ok(Transformed::yes(with_subquery(part, inner)))
 }

@@ -3,7 +3,7 @@
 //! An aggregate without GROUP BY returns a row even for empty input, and so does an empty grouping set, such as the
 //! total of a ROLLUP. These rows come from an outer join of the domain with the groups.
 
-use crate::engine::plan::unnest::push::{Domain, Pushed};
+use crate::engine::plan::unnest::push::{DecorrelatedPlan, Domain};
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys};
 use datafusion::common::{Column, JoinType};
 use datafusion::error::Result as DfResult;
@@ -15,11 +15,11 @@ use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 
 impl Unnester {
-    pub(super) fn push_aggregate(&mut self, aggregate: &Aggregate, domain: &Domain) -> DfResult<Pushed> {
+    pub(super) fn push_aggregate(&mut self, aggregate: &Aggregate, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         let (input, keys) = self.push(&aggregate.input, domain)?;
         let inside = |exprs: &[Expr]| -> DfResult<Vec<Expr>> {
             let named = |expr: &Expr| {
-                let moved = domain.inside(expr.clone(), &keys, aggregate.input.schema())?;
+                let moved = domain.substitute_keys(expr.clone(), &keys, aggregate.input.schema())?;
                 if moved == *expr { Ok(moved) } else { moved.alias_if_changed(expr.schema_name().to_string()) }
             };
             exprs.iter().map(named).collect()
@@ -29,7 +29,7 @@ impl Unnester {
             |groups: &[Expr]| -> DfResult<Vec<Expr>> { Ok([column_exprs(&keys), inside(groups)?].concat()) };
         let sets = match &aggregate.group_expr[..] {
             [] => return self.total((input, keys), calls, domain),
-            [Expr::GroupingSet(sets)] => expanded(sets)?,
+            [Expr::GroupingSet(sets)] => expand_sets(sets)?,
             groups => {
                 let grouped = Aggregate::try_new(Arc::new(input), with_keys(groups)?, calls)?;
                 return Ok((LogicalPlan::Aggregate(grouped), keys));
@@ -59,15 +59,20 @@ impl Unnester {
             row.extend(column_exprs(&total_keys));
             parts.extend(std::iter::repeat_n((total, row), empty.len()));
         }
-        self.united(parts, &columns, domain)
+        self.union_of(parts, &columns, domain)
     }
 
     /// Builds one row for each combination of the domain, with aggregates over all its rows.
-    fn total(&mut self, (input, keys): Pushed, calls: Vec<Expr>, domain: &Domain) -> DfResult<Pushed> {
-        let is_count: Vec<bool> = calls.iter().map(counts).collect();
+    fn total(
+        &mut self,
+        (input, keys): DecorrelatedPlan,
+        calls: Vec<Expr>,
+        domain: &Domain,
+    ) -> DfResult<DecorrelatedPlan> {
+        let is_count: Vec<bool> = calls.iter().map(is_zero_when_empty).collect();
         let grouped = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), column_exprs(&keys), calls)?);
         let columns = grouped.schema().columns().split_off(keys.len());
-        let (domain, outer_keys) = self.instance(domain)?;
+        let (domain, outer_keys) = self.copy_domain(domain)?;
         let same = same_keys(&outer_keys, &keys, domain.schema(), grouped.schema())?;
         let joined = LogicalPlanBuilder::from(domain).join_on(grouped, JoinType::Left, same)?;
         let values = columns.into_iter().zip(is_count).map(|(column, is_count)| {
@@ -83,15 +88,15 @@ impl Unnester {
 
     /// Builds the union of several plans. Each comes with its expressions for `columns`, followed by those for the
     /// keys.
-    fn united(
+    fn union_of(
         &mut self,
         parts: Vec<(LogicalPlan, Vec<Expr>)>,
         columns: &[Column],
         domain: &Domain,
-    ) -> DfResult<Pushed> {
+    ) -> DfResult<DecorrelatedPlan> {
         // A union drops qualifiers, without which two columns may have the same name.
-        let mut names: Vec<String> = columns.iter().map(|_| self.name("column")).collect();
-        names.extend(domain.outer.iter().map(|_| self.name("key")));
+        let mut names: Vec<String> = columns.iter().map(|_| self.new_name("column")).collect();
+        names.extend(domain.outer.iter().map(|_| self.new_name("key")));
         let mut inputs = Vec::with_capacity(parts.len());
         for (plan, row) in parts {
             let row = row.into_iter().zip(&names).map(|(value, name)| value.alias(name));
@@ -111,7 +116,7 @@ impl Unnester {
 }
 
 /// Expands a ROLLUP or CUBE into grouping sets.
-fn expanded(sets: &GroupingSet) -> DfResult<Vec<Vec<Expr>>> {
+fn expand_sets(sets: &GroupingSet) -> DfResult<Vec<Vec<Expr>>> {
     Ok(match sets {
         GroupingSet::Rollup(keys) => (0..=keys.len()).rev().map(|count| keys[..count].to_vec()).collect(),
         GroupingSet::Cube(keys) => powerset(keys)?.into_iter().map(|set| set.into_iter().cloned().collect()).collect(),
@@ -134,6 +139,6 @@ fn grouping_of_total(expr: &Expr) -> Option<Expr> {
 }
 
 /// Whether an aggregate returns 0, and not NULL, for empty input.
-pub fn counts(expr: &Expr) -> bool {
+pub fn is_zero_when_empty(expr: &Expr) -> bool {
     call_of(expr).is_some_and(|call| matches!(call.func.name(), "count" | "regr_count" | "approx_distinct"))
 }

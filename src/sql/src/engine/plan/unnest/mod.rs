@@ -39,13 +39,13 @@ use datafusion::logical_expr::{
 };
 use datafusion::scalar::ScalarValue;
 pub use easy::has_subquery;
-pub use free::{Outer, free, lateral_of, read_by_subqueries, subquery_of, with_subquery};
+pub use free::{OuterColumn, lateral_of, outer_columns_of, read_by_subqueries, subquery_of, with_subquery};
 use generics::Tree;
 use model::{Code, Error};
 use needed::Input;
-pub use needed::Reads;
-use push::{Domain, Pushed};
-pub use refresh::refreshed;
+pub use needed::ShortCircuit;
+use push::{DecorrelatedPlan, Domain};
+pub use refresh::refresh_outer_types;
 use std::sync::Arc;
 
 /// Rewrites the correlated subqueries of an unoptimised plan as joins.
@@ -56,12 +56,12 @@ pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());
         Ok(is_lateral || node.expressions().iter().any(easy::has_subquery))
     })?;
-    if has_some { Unnester { names: 0 }.plan(plan) } else { Ok(plan) }
+    if has_some { Unnester { name_count: 0 }.plan(plan) } else { Ok(plan) }
 }
 
 struct Unnester {
     /// The number of names generated so far.
-    names: usize,
+    name_count: usize,
 }
 
 fn unsupported(plan: &LogicalPlan) -> DataFusionError {
@@ -81,7 +81,7 @@ fn column_exprs(columns: &[Column]) -> Vec<Expr> {
 }
 
 /// Returns a column of one side of a join with its type and nullability.
-fn typed(column: &Column, schema: &DFSchema) -> DfResult<(Expr, DataType, bool)> {
+fn column_with_type(column: &Column, schema: &DFSchema) -> DfResult<(Expr, DataType, bool)> {
     let field = schema.field_from_column(column)?;
     Ok((Expr::Column(column.clone()), field.data_type().clone(), field.is_nullable()))
 }
@@ -98,8 +98,8 @@ fn same_keys(
 ) -> DfResult<Vec<Expr>> {
     let mut same = Vec::with_capacity(left.len());
     for (left, right) in left.iter().zip(right) {
-        let (l, ty, l_nullable) = typed(left, left_schema)?;
-        let (r, _, r_nullable) = typed(right, right_schema)?;
+        let (l, ty, l_nullable) = column_with_type(left, left_schema)?;
+        let (r, _, r_nullable) = column_with_type(right, right_schema)?;
         same.extend(same_values(l, r, l_nullable || r_nullable, &ty));
     }
     Ok(same)
@@ -123,7 +123,7 @@ pub fn same_values(l: Expr, r: Expr, is_nullable: bool, ty: &DataType) -> Vec<Ex
 
 /// Recomputes a node's nullability after the subqueries of its inputs have become joins. DataFusion considers a scalar
 /// subquery non-nullable if its column is, but it gives NULL when it finds no row.
-fn with_nulls(node: LogicalPlan) -> DfResult<LogicalPlan> {
+fn recompute_nullability(node: LogicalPlan) -> DfResult<LogicalPlan> {
     match node {
         LogicalPlan::Projection(_)
         | LogicalPlan::Window(_)
@@ -144,9 +144,9 @@ fn with_nulls(node: LogicalPlan) -> DfResult<LogicalPlan> {
 
 impl Unnester {
     /// Generates a name that no user column has.
-    fn name(&mut self, what: &str) -> String {
-        self.names += 1;
-        format!("__{what}_{}", self.names)
+    fn new_name(&mut self, what: &str) -> String {
+        self.name_count += 1;
+        format!("__{what}_{}", self.name_count)
     }
 
     fn plan(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
@@ -158,7 +158,7 @@ impl Unnester {
             }
             node => Ok(Transformed::no(node)),
         })?;
-        Ok(plan.data.transform_up(&mut |node| self.node(with_nulls(node)?))?.data)
+        Ok(plan.data.transform_up(&mut |node| self.node(recompute_nullability(node)?))?.data)
     }
 
     fn node(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
@@ -169,7 +169,7 @@ impl Unnester {
             LogicalPlan::Filter(filter) => self.filter(filter).map(Transformed::yes),
             LogicalPlan::Join(join) => self.join(join).map(Transformed::yes),
             LogicalPlan::Distinct(Distinct::On(on)) => self.distinct_on(&on).map(Transformed::yes),
-            node => self.other(node),
+            node => self.single_input_node(node),
         }
     }
 
@@ -177,13 +177,13 @@ impl Unnester {
     fn filter(&mut self, filter: Filter) -> DfResult<LogicalPlan> {
         let (mut hard, mut easy) = (Vec::new(), Vec::new());
         for expr in split_conjunction_owned(filter.predicate) {
-            if let Some(membership) = easy::stands_alone(&expr) {
+            if let Some(membership) = easy::as_uncorrelated_in(&expr) {
                 let inner = self.plan(membership.subquery.subquery.as_ref().clone())?;
                 let columns = column_exprs(&inner.schema().columns());
                 // DataFusion's rule requires a projection, which VALUES, for example, is not.
                 let inner = LogicalPlanBuilder::from(inner).project(columns)?.build()?;
                 easy.push(with_subquery(expr, inner));
-            } else if easy::has_subquery(&expr) && !easy::is_conjunct(&expr) {
+            } else if easy::has_subquery(&expr) && !easy::is_simple_conjunct(&expr) {
                 hard.push(expr);
             } else {
                 easy.push(expr);
@@ -208,8 +208,9 @@ impl Unnester {
     }
 
     /// Rewrites a node with one input, which gets columns for the node's subqueries.
-    fn other(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
-        let is_easy = matches!(node, LogicalPlan::Projection(_)) && node.expressions().iter().all(easy::is_projected);
+    fn single_input_node(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+        let is_easy = matches!(node, LogicalPlan::Projection(_))
+            && node.expressions().iter().all(easy::has_only_simple_subqueries);
         let [input] = node.inputs()[..] else {
             return Ok(Transformed::no(node));
         };
@@ -244,7 +245,8 @@ impl Unnester {
         let (mut left, mut right) = (join.left.as_ref().clone(), join.right.as_ref().clone());
         let condition = condition.transform_up(&mut |part| {
             let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-            let mut seen: Vec<Column> = free(&subquery.subquery)?.into_iter().map(|(_, column)| column).collect();
+            let mut seen: Vec<Column> =
+                outer_columns_of(&subquery.subquery)?.into_iter().map(|(_, column)| column).collect();
             if let Expr::InSubquery(membership) = &part {
                 seen.extend(membership.expr.column_refs().into_iter().cloned());
             }
@@ -281,7 +283,7 @@ impl Unnester {
             return Err(unsupported(&whole));
         }
         let left = join.left.as_ref().clone();
-        let (inner, mut keys, outer) = self.dependent(&left, &subquery.subquery)?;
+        let (inner, mut keys, outer) = self.dependent_join(&left, &subquery.subquery)?;
         let mut right = inner;
         if let LogicalPlan::SubqueryAlias(alias) = &*join.right {
             right = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(right), alias.alias.clone())?);
@@ -309,20 +311,20 @@ impl Unnester {
 
     /// Plans a subquery for all combinations of outer values in `input`. Returns the plan, its key columns, and the
     /// outer columns that they correspond to.
-    fn dependent(
+    fn dependent_join(
         &mut self,
         input: &LogicalPlan,
         plan: &LogicalPlan,
     ) -> DfResult<(LogicalPlan, Vec<Column>, Vec<Column>)> {
-        let outer = free(plan)?;
+        let outer = outer_columns_of(plan)?;
         let columns: Vec<Column> = outer.iter().map(|(_, column)| column.clone()).collect();
         if columns.is_empty() {
             return Ok((self.plan(plan.clone())?, Vec::new(), columns));
         }
-        let values = LogicalPlanBuilder::from(needed::source(input, &columns).clone());
+        let values = LogicalPlanBuilder::from(needed::domain_source(input, &columns).clone());
         let values = values.project(column_exprs(&columns))?.build()?;
         let domain = Domain { outer, plan: LogicalPlan::Distinct(Distinct::All(Arc::new(values))) };
-        let (pushed, keys): Pushed = self.push(plan, &domain)?;
+        let (pushed, keys): DecorrelatedPlan = self.push(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))
     }
 }

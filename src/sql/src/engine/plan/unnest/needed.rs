@@ -3,7 +3,7 @@
 
 use crate::engine::plan::calls::is_volatile;
 use crate::engine::plan::guards::may_fail;
-use crate::engine::plan::unnest::{Unnester, free, has_subquery, subquery_of};
+use crate::engine::plan::unnest::{Unnester, has_subquery, outer_columns_of, subquery_of};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType};
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 /// The rule by which an expression decides whether to evaluate its next operand.
 #[derive(Clone, Copy)]
-pub enum Reads {
-    Always,
+pub enum ShortCircuit {
+    Never,
     /// AND and OR: unless the first operand has this value.
     Unless(bool),
     /// `coalesce`: while all operands are NULL.
@@ -25,14 +25,14 @@ pub enum Reads {
     ByBranch(usize),
 }
 
-impl Reads {
+impl ShortCircuit {
     pub fn of(expr: &Expr) -> Self {
         match expr {
             Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => Self::Unless(false),
             Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => Self::Unless(true),
             Expr::ScalarFunction(call) if call.func.name() == "coalesce" => Self::WhileNull,
             Expr::Case(case) if case.expr.is_none() => Self::ByBranch(case.when_then_expr.len()),
-            _ => Self::Always,
+            _ => Self::Never,
         }
     }
 
@@ -40,7 +40,7 @@ impl Reads {
     pub fn conditions(self, before: &[Expr]) -> Vec<Expr> {
         let is_not = |expr: &Expr, value: bool| binary_expr(expr.clone(), Operator::IsDistinctFrom, lit(value));
         match self {
-            Self::Always => Vec::new(),
+            Self::Never => Vec::new(),
             Self::Unless(value) => before.iter().map(|first| is_not(first, value)).collect(),
             Self::WhileNull => before.iter().cloned().map(Expr::is_null).collect(),
             Self::ByBranch(branches) => {
@@ -70,7 +70,7 @@ impl Input {
 impl Unnester {
     /// Replaces the subqueries of an expression. Its value is used only for rows where all of `needed` hold.
     pub(super) fn expression(&mut self, expr: Expr, input: &mut Input, needed: &[Expr]) -> DfResult<Expr> {
-        let (reads, mut before) = (Reads::of(&expr), Vec::new());
+        let (reads, mut before) = (ShortCircuit::of(&expr), Vec::new());
         let changed = expr.map_children(&mut |operand| {
             let operand = match has_subquery(&operand) {
                 true => self.expression(operand, input, &[needed, &reads.conditions(&before)].concat())?,
@@ -84,7 +84,7 @@ impl Unnester {
         if let Some((_, value)) = input.joined.iter().find(|(known, _)| *known == expr) {
             return Ok(value.clone());
         }
-        let rows = needing(&subquery.subquery, &input.plan, needed)?;
+        let rows = rows_needing_subquery(&subquery.subquery, &input.plan, needed)?;
         let is_shared = rows.is_none() && !is_volatile(&subquery.subquery);
         let value = self.subquery(expr.clone(), &rows.unwrap_or_else(|| input.plan.clone()), &mut input.plan)?;
         if is_shared {
@@ -96,41 +96,45 @@ impl Unnester {
 
 /// Returns the rows of `input` for which a subquery must be computed; None for all. Conditions that may fail are left
 /// out: as filters they could be pushed down to rows for which the query never evaluates them.
-fn needing(subquery: &LogicalPlan, input: &LogicalPlan, needed: &[Expr]) -> DfResult<Option<LogicalPlan>> {
+fn rows_needing_subquery(
+    subquery: &LogicalPlan,
+    input: &LogicalPlan,
+    needed: &[Expr],
+) -> DfResult<Option<LogicalPlan>> {
     let schema = input.schema();
     let is_usable = |condition: &&Expr| {
         let is_boolean = condition.get_type(schema).is_ok_and(|ty| ty == DataType::Boolean);
         is_boolean && !condition.is_volatile() && !may_fail(condition, schema)
     };
     let Some(condition) = conjunction(needed.iter().filter(is_usable).cloned()) else { return Ok(None) };
-    if !has_failing(subquery)? {
+    if !has_fallible_expr(subquery)? {
         return Ok(None);
     }
-    let mut read: Vec<Column> = free(subquery)?.into_iter().map(|(_, column)| column).collect();
+    let mut read: Vec<Column> = outer_columns_of(subquery)?.into_iter().map(|(_, column)| column).collect();
     read.extend(condition.column_refs().into_iter().cloned());
-    Ok(Some(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(source(input, &read).clone()))?)))
+    Ok(Some(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(domain_source(input, &read).clone()))?)))
 }
 
 /// Returns the smallest subplan that has the same combinations of values in these columns. In particular it skips the
 /// subqueries that were joined earlier; otherwise each further subquery would at least double the plan.
-pub(super) fn source<'p>(plan: &'p LogicalPlan, columns: &[Column]) -> &'p LogicalPlan {
+pub(super) fn domain_source<'p>(plan: &'p LogicalPlan, columns: &[Column]) -> &'p LogicalPlan {
     match plan {
         LogicalPlan::Join(join)
             if join.join_type == JoinType::Left
                 && columns.iter().all(|column| join.left.schema().has_column(column)) =>
         {
-            source(&join.left, columns)
+            domain_source(&join.left, columns)
         }
         LogicalPlan::Projection(list)
             if columns.iter().all(|column| list.expr.iter().any(|expr| expr.try_as_col() == Some(column))) =>
         {
-            source(&list.input, columns)
+            domain_source(&list.input, columns)
         }
         _ => plan,
     }
 }
 
-fn has_failing(plan: &LogicalPlan) -> DfResult<bool> {
+fn has_fallible_expr(plan: &LogicalPlan) -> DfResult<bool> {
     let search = plan.apply_deep(&mut |node| {
         let schema = merge_schema(&node.inputs());
         let is_found = node.expressions().iter().any(|expr| may_fail(expr, &schema));

@@ -10,7 +10,7 @@ use datafusion::logical_expr::expr::{InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, lit, when};
 
 /// A decorrelated subquery: its plan, its value column, and the keys that join it to the outer columns.
-struct Answer {
+struct SubqueryResult {
     plan: LogicalPlan,
     value: Column,
     keys: Vec<Column>,
@@ -32,7 +32,7 @@ impl Unnester {
             }
             Expr::ScalarSubquery(subquery) => self.scalar(&subquery.subquery, outer_rows, input),
             Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                let found = self.within(*expr, &subquery.subquery, outer_rows, input)?;
+                let found = self.in_subquery(*expr, &subquery.subquery, outer_rows, input)?;
                 Ok(if negated { Expr::Not(Box::new(found)) } else { found })
             }
             Expr::SetComparison(comparison) => self.quantified(comparison, outer_rows, input),
@@ -40,22 +40,22 @@ impl Unnester {
         }
     }
 
-    fn answer(&mut self, outer_rows: &LogicalPlan, plan: &LogicalPlan) -> DfResult<Answer> {
+    fn subquery_result(&mut self, outer_rows: &LogicalPlan, plan: &LogicalPlan) -> DfResult<SubqueryResult> {
         let Some(value) = plan.schema().columns().into_iter().next() else { return Err(unsupported(plan)) };
-        let (inner, keys, outer) = self.dependent(outer_rows, plan)?;
-        let name = self.name("value");
+        let (inner, keys, outer) = self.dependent_join(outer_rows, plan)?;
+        let name = self.new_name("value");
         let mut exprs = vec![Expr::Column(value).alias(&name)];
-        let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
+        let names: Vec<String> = keys.iter().map(|_| self.new_name("key")).collect();
         exprs.extend(column_exprs(&keys).into_iter().zip(&names).map(|(key, name)| key.alias(name)));
         let plan = LogicalPlanBuilder::from(inner).project(exprs)?.build()?;
         let keys = names.into_iter().map(Column::new_unqualified).collect();
-        Ok(Answer { plan, value: Column::new_unqualified(name), keys, outer })
+        Ok(SubqueryResult { plan, value: Column::new_unqualified(name), keys, outer })
     }
 
     /// Joins a marker column that is non-NULL for the outer rows for which the subquery has rows.
     fn exists(&mut self, plan: &LogicalPlan, outer_rows: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let (inner, keys, outer) = self.dependent(outer_rows, plan)?;
-        let (mark, names) = (self.name("mark"), keys.iter().map(|_| self.name("key")).collect::<Vec<_>>());
+        let (inner, keys, outer) = self.dependent_join(outer_rows, plan)?;
+        let (mark, names) = (self.new_name("mark"), keys.iter().map(|_| self.new_name("key")).collect::<Vec<_>>());
         let named = column_exprs(&keys).into_iter().zip(&names).map(|(key, name)| key.alias(name));
         let found = if keys.is_empty() {
             LogicalPlanBuilder::from(inner).limit(0, Some(1))?.project([lit(true).alias(&mark)])?
@@ -65,37 +65,37 @@ impl Unnester {
             )?
         };
         let keys: Vec<Column> = names.iter().map(Column::new_unqualified).collect();
-        beside(input, found.build()?, Vec::new(), &outer, &keys)?;
+        left_join_on_keys(input, found.build()?, Vec::new(), &outer, &keys)?;
         Ok(Expr::Column(Column::new_unqualified(mark)))
     }
 
     fn scalar(&mut self, plan: &LogicalPlan, outer_rows: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
-        let Answer { plan: inner, value, keys, outer } = self.answer(outer_rows, plan)?;
+        let SubqueryResult { plan: inner, value, keys, outer } = self.subquery_result(outer_rows, plan)?;
         if gives_one_row(plan) {
-            beside(input, inner, Vec::new(), &outer, &keys)?;
+            left_join_on_keys(input, inner, Vec::new(), &outer, &keys)?;
             return Ok(Expr::Column(value));
         }
-        let (first, rows) = (self.name("first"), self.name("rows"));
+        let (first, rows) = (self.new_name("first"), self.new_name("rows"));
         let aggregates = [first_value(Expr::Column(value), Vec::new()).alias(&first), count(lit(1_i64)).alias(&rows)];
         let inner = LogicalPlanBuilder::from(inner).aggregate(column_exprs(&keys), aggregates)?.build()?;
-        beside(input, inner, Vec::new(), &outer, &keys)?;
+        left_join_on_keys(input, inner, Vec::new(), &outer, &keys)?;
         let column = |name: String| Expr::Column(Column::new_unqualified(name));
         Ok(only_row(column(first), column(rows)))
     }
 
     /// Rewrites `x IN (subquery)`. Counts detect an empty subquery and NULLs in it; a join with its distinct values
     /// detects a match.
-    fn within(
+    fn in_subquery(
         &mut self,
         x: Expr,
         plan: &LogicalPlan,
         outer_rows: &LogicalPlan,
         input: &mut LogicalPlan,
     ) -> DfResult<Expr> {
-        let Answer { plan: inner, value, keys, outer } = self.answer(outer_rows, plan)?;
+        let SubqueryResult { plan: inner, value, keys, outer } = self.subquery_result(outer_rows, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
-        let (mark, same) = (self.name("mark"), self.name("same"));
-        let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
+        let (mark, same) = (self.new_name("mark"), self.new_name("same"));
+        let names: Vec<String> = keys.iter().map(|_| self.new_name("key")).collect();
         let mut exprs = vec![Expr::Column(value.clone()).alias(&same)];
         exprs.extend(column_exprs(&keys).into_iter().zip(&names).map(|(key, name)| key.alias(name)));
         let distinct =
@@ -104,7 +104,7 @@ impl Unnester {
         let marked = distinct.project(columns.into_iter().chain([lit(true).alias(&mark)]))?.build()?;
         let keys: Vec<Column> = names.into_iter().map(Column::new_unqualified).collect();
         let conditions = vec![x.clone().eq(Expr::Column(Column::new_unqualified(same)))];
-        beside(input, marked, conditions, &outer, &keys)?;
+        left_join_on_keys(input, marked, conditions, &outer, &keys)?;
         let found = Expr::Column(Column::new_unqualified(mark)).is_not_null();
         when(rows.clone().eq(lit(0_i64)), lit(false))
             .when(found, lit(true))
@@ -121,7 +121,7 @@ impl Unnester {
         outer: &[Column],
         input: &mut LogicalPlan,
     ) -> DfResult<[Expr; 2]> {
-        let (rows, values) = (self.name("rows"), self.name("values"));
+        let (rows, values) = (self.new_name("rows"), self.new_name("values"));
         let aggregates = vec![count(lit(1_i64)).alias(&rows), count(Expr::Column(value.clone())).alias(&values)];
         self.aggregates(inner, aggregates, keys, outer, input)?;
         Ok([rows, values].map(|name| coalesce(vec![Expr::Column(Column::new_unqualified(name)), lit(0_i64)])))
@@ -136,13 +136,13 @@ impl Unnester {
         input: &mut LogicalPlan,
     ) -> DfResult<()> {
         let grouped = LogicalPlanBuilder::from(inner.clone()).aggregate(column_exprs(keys), aggregates.clone())?;
-        let names: Vec<String> = keys.iter().map(|_| self.name("key")).collect();
+        let names: Vec<String> = keys.iter().map(|_| self.new_name("key")).collect();
         let named = column_exprs(keys).into_iter().zip(&names).map(|(key, name)| key.alias(name));
         let values =
             aggregates.iter().map(|expr| Expr::Column(Column::new_unqualified(expr.schema_name().to_string())));
         let grouped = grouped.project(named.chain(values).collect::<Vec<_>>())?.build()?;
         let keys: Vec<Column> = names.into_iter().map(Column::new_unqualified).collect();
-        beside(input, grouped, Vec::new(), outer, &keys)
+        left_join_on_keys(input, grouped, Vec::new(), outer, &keys)
     }
 
     /// Rewrites `x op ANY | ALL (subquery)`. `= ANY` is IN; the others follow from the least and the greatest value.
@@ -156,15 +156,15 @@ impl Unnester {
         let SetComparison { expr: x, subquery, op, quantifier } = comparison;
         let (x, plan, is_any) = (*x, &subquery.subquery, quantifier == SetQuantifier::Any);
         match (op, is_any) {
-            (O::Eq, true) => return self.within(x, plan, outer_rows, input),
+            (O::Eq, true) => return self.in_subquery(x, plan, outer_rows, input),
             (O::NotEq, false) => {
-                return self.within(x, plan, outer_rows, input).map(|found| Expr::Not(Box::new(found)));
+                return self.in_subquery(x, plan, outer_rows, input).map(|found| Expr::Not(Box::new(found)));
             }
             _ => {}
         }
-        let Answer { plan: inner, value, keys, outer } = self.answer(outer_rows, plan)?;
+        let SubqueryResult { plan: inner, value, keys, outer } = self.subquery_result(outer_rows, plan)?;
         let [rows, values] = self.counts(&inner, &value, &keys, &outer, input)?;
-        let (least, greatest) = (self.name("least"), self.name("greatest"));
+        let (least, greatest) = (self.new_name("least"), self.new_name("greatest"));
         let aggregates =
             vec![min(Expr::Column(value.clone())).alias(&least), max(Expr::Column(value)).alias(&greatest)];
         self.aggregates(&inner, aggregates, &keys, &outer, input)?;
@@ -188,7 +188,7 @@ impl Unnester {
 }
 
 /// Left-joins `with` to `input` on the keys and on `conditions`.
-fn beside(
+fn left_join_on_keys(
     input: &mut LogicalPlan,
     with: LogicalPlan,
     mut conditions: Vec<Expr>,

@@ -6,7 +6,9 @@
 //! below is correlated, and is joined there.
 
 use crate::engine::functions::ranks::row_number;
-use crate::engine::plan::unnest::free::{Outer, free, lateral_of, rename_free, subquery_of, with_subquery};
+use crate::engine::plan::unnest::free::{
+    OuterColumn, lateral_of, outer_columns_of, rename_outer_columns, subquery_of, with_subquery,
+};
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys, unsupported};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -25,25 +27,25 @@ use std::sync::Arc;
 
 /// Outer columns, and a plan of their distinct values.
 pub struct Domain {
-    pub outer: Vec<Outer>,
+    pub outer: Vec<OuterColumn>,
     /// Its columns are those of `outer`, in this order.
     pub plan: LogicalPlan,
 }
 
 /// An uncorrelated plan, and its columns that hold the outer values.
-pub type Pushed = (LogicalPlan, Vec<Column>);
+pub type DecorrelatedPlan = (LogicalPlan, Vec<Column>);
 
 impl Domain {
     fn position(&self, column: &Column) -> Option<usize> {
         self.outer.iter().position(|(_, known)| known == column)
     }
 
-    fn is_seen_by(&self, plan: &LogicalPlan) -> DfResult<bool> {
-        Ok(free(plan)?.iter().any(|(_, column)| self.position(column).is_some()))
+    fn is_referenced_by(&self, plan: &LogicalPlan) -> DfResult<bool> {
+        Ok(outer_columns_of(plan)?.iter().any(|(_, column)| self.position(column).is_some()))
     }
 
     /// Whether a node's own expressions reference the domain.
-    fn is_seen_at(&self, node: &LogicalPlan) -> DfResult<bool> {
+    fn is_referenced_at(&self, node: &LogicalPlan) -> DfResult<bool> {
         let here = merge_schema(&node.inputs());
         let mut seen = false;
         node.apply_exprs(&mut |expr| {
@@ -51,7 +53,7 @@ impl Domain {
                 seen |= match part {
                     Expr::OuterReferenceColumn(_, column) => self.position(column).is_some(),
                     part => match subquery_of(part) {
-                        Some(subquery) => free(&subquery.subquery)?
+                        Some(subquery) => outer_columns_of(&subquery.subquery)?
                             .iter()
                             .any(|(_, column)| !here.has_column(column) && self.position(column).is_some()),
                         None => false,
@@ -64,7 +66,7 @@ impl Domain {
     }
 
     /// Replaces the outer columns with the keys in an expression and its subqueries.
-    pub(super) fn inside(&self, expr: Expr, keys: &[Column], here: &DFSchema) -> DfResult<Expr> {
+    pub(super) fn substitute_keys(&self, expr: Expr, keys: &[Column], here: &DFSchema) -> DfResult<Expr> {
         let replaced = expr.transform_up(&mut |part| {
             if let Expr::OuterReferenceColumn(_, column) = &part {
                 return Ok(match self.position(column) {
@@ -74,7 +76,7 @@ impl Domain {
             }
             let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
             let inner = subquery.subquery.as_ref().clone();
-            let inner = rename_free(inner, &|column| {
+            let inner = rename_outer_columns(inner, &|column| {
                 if here.has_column(column) { None } else { self.renamed(column, keys) }
             })?;
             Ok(Transformed::yes(with_subquery(part, inner)))
@@ -82,17 +84,17 @@ impl Domain {
         Ok(replaced.data)
     }
 
-    fn renamed(&self, column: &Column, keys: &[Column]) -> Option<Outer> {
+    fn renamed(&self, column: &Column, keys: &[Column]) -> Option<OuterColumn> {
         self.position(column).map(|at| (self.outer[at].0.clone(), keys[at].clone()))
     }
 
     /// Returns a node's expressions with the outer columns replaced by the keys, under their old names.
-    fn exprs_inside(&self, node: &LogicalPlan, keys: &[Column]) -> DfResult<Vec<Expr>> {
+    fn exprs_with_keys(&self, node: &LogicalPlan, keys: &[Column]) -> DfResult<Vec<Expr>> {
         let here = merge_schema(&node.inputs());
         let names = NamePreserver::new(node);
         let inside = |expr: Expr| {
             let name = names.save(&expr);
-            self.inside(expr, keys, &here).map(|expr| name.restore(expr))
+            self.substitute_keys(expr, keys, &here).map(|expr| name.restore(expr))
         };
         node.expressions().into_iter().map(inside).collect()
     }
@@ -100,17 +102,17 @@ impl Domain {
 
 impl Unnester {
     /// Returns a copy of the domain with new column names.
-    pub(super) fn instance(&mut self, domain: &Domain) -> DfResult<Pushed> {
-        let names: Vec<String> = domain.outer.iter().map(|_| self.name("key")).collect();
+    pub(super) fn copy_domain(&mut self, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+        let names: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let columns = domain.plan.schema().columns();
         let exprs = columns.into_iter().zip(&names).map(|(column, name)| Expr::Column(column).alias(name));
         let plan = LogicalPlanBuilder::from(domain.plan.clone()).project(exprs)?.build()?;
         Ok((plan, names.into_iter().map(Column::new_unqualified).collect()))
     }
 
-    pub(super) fn push(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<Pushed> {
-        if !domain.is_seen_by(plan)? {
-            let (left, keys) = self.instance(domain)?;
+    pub(super) fn push(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+        if !domain.is_referenced_by(plan)? {
+            let (left, keys) = self.copy_domain(domain)?;
             let is_one_row = matches!(plan, LogicalPlan::EmptyRelation(empty) if empty.produce_one_row);
             let plan =
                 if is_one_row { left } else { LogicalPlanBuilder::from(left).cross_join(plan.clone())?.build()? };
@@ -119,12 +121,12 @@ impl Unnester {
         match plan {
             LogicalPlan::Filter(_) => {
                 let (input, keys) = self.push_input(plan, domain)?;
-                let exprs = domain.exprs_inside(plan, &keys)?;
+                let exprs = domain.exprs_with_keys(plan, &keys)?;
                 Ok((plan.with_new_exprs(exprs, vec![input])?, keys))
             }
             LogicalPlan::Projection(_) => {
                 let (input, keys) = self.push_input(plan, domain)?;
-                let mut exprs = domain.exprs_inside(plan, &keys)?;
+                let mut exprs = domain.exprs_with_keys(plan, &keys)?;
                 exprs.extend(column_exprs(&keys));
                 Ok((plan.with_new_exprs(exprs, vec![input])?, keys))
             }
@@ -156,7 +158,7 @@ impl Unnester {
         }
     }
 
-    fn push_input(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<Pushed> {
+    fn push_input(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         match plan.inputs()[..] {
             [input] => self.push(input, domain),
             _ => Err(unsupported(plan)),
@@ -164,7 +166,7 @@ impl Unnester {
     }
 
     /// Applies LIMIT to each combination of outer values, by numbering the rows within it.
-    fn push_limit(&mut self, limit: &Limit, domain: &Domain) -> DfResult<Pushed> {
+    fn push_limit(&mut self, limit: &Limit, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         // A projection above the sort gives the same rows.
         if let LogicalPlan::Projection(projection) = &*limit.input {
             let below = LogicalPlan::Limit(Limit { input: projection.input.clone(), ..limit.clone() });
@@ -183,7 +185,7 @@ impl Unnester {
         let here = input.schema().clone();
         let (input, keys) = self.push(input, domain)?;
         let columns = input.schema().columns();
-        let inside = |expr: Expr| domain.inside(expr, &keys, &here);
+        let inside = |expr: Expr| domain.substitute_keys(expr, &keys, &here);
         let order = order
             .into_iter()
             .map(|key| Ok(SortExpr { expr: inside(key.expr)?, ..key }))
@@ -192,7 +194,7 @@ impl Unnester {
         if !order.is_empty() {
             number = number.order_by(order);
         }
-        let name = self.name("row");
+        let name = self.new_name("row");
         let number = number.build()?.alias(&name);
         let number_column = Expr::Column(Column::new_unqualified(&name));
         let whole =
@@ -207,9 +209,9 @@ impl Unnester {
         Ok((plan.project(column_exprs(&columns))?.build()?, keys))
     }
 
-    fn push_window(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<Pushed> {
+    fn push_window(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         let (input, keys) = self.push_input(plan, domain)?;
-        let partitioned = domain.exprs_inside(plan, &keys)?.into_iter().map(|expr| {
+        let partitioned = domain.exprs_with_keys(plan, &keys)?.into_iter().map(|expr| {
             let name = expr.schema_name().to_string();
             let expr = expr.transform_up(&mut |part| match part {
                 Expr::WindowFunction(mut window) => {
@@ -224,18 +226,18 @@ impl Unnester {
         Ok((plan.with_new_exprs(exprs, vec![input])?, keys))
     }
 
-    fn push_join(&mut self, plan: &LogicalPlan, join: &Join, domain: &Domain) -> DfResult<Pushed> {
+    fn push_join(&mut self, plan: &LogicalPlan, join: &Join, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         use JoinType as J;
-        let (sees_left, sees_right) = (domain.is_seen_by(&join.left)?, domain.is_seen_by(&join.right)?);
-        let sees_here = domain.is_seen_at(plan)?;
+        let (sees_left, sees_right) = (domain.is_referenced_by(&join.left)?, domain.is_referenced_by(&join.right)?);
+        let sees_here = domain.is_referenced_at(plan)?;
         if lateral_of(join).is_some() {
             // The right side is handled when the lateral join is rewritten. It references the keys like any column of
             // the left side.
             let (left, keys) = self.push(&join.left, domain)?;
-            let right = rename_free(join.right.as_ref().clone(), &|column| {
+            let right = rename_outer_columns(join.right.as_ref().clone(), &|column| {
                 if join.left.schema().has_column(column) { None } else { domain.renamed(column, &keys) }
             })?;
-            let exprs = domain.exprs_inside(plan, &keys)?;
+            let exprs = domain.exprs_with_keys(plan, &keys)?;
             return Ok((plan.with_new_exprs(exprs, vec![left, right])?, keys));
         }
         let keeps_left = matches!(join.join_type, J::Left | J::LeftSemi | J::LeftAnti | J::LeftMark);
@@ -244,18 +246,18 @@ impl Unnester {
         // Pushing into one side is enough if the join never returns an unmatched row of the other side.
         if !sees_right && (is_inner || keeps_left) {
             let (left, keys) = self.push(&join.left, domain)?;
-            let exprs = domain.exprs_inside(plan, &keys)?;
+            let exprs = domain.exprs_with_keys(plan, &keys)?;
             return Ok((plan.with_new_exprs(exprs, vec![left, join.right.as_ref().clone()])?, keys));
         }
         if !sees_left && (keeps_right || is_inner && !sees_here) {
             let (right, keys) = self.push(&join.right, domain)?;
-            let exprs = domain.exprs_inside(plan, &keys)?;
+            let exprs = domain.exprs_with_keys(plan, &keys)?;
             return Ok((plan.with_new_exprs(exprs, vec![join.left.as_ref().clone(), right])?, keys));
         }
         self.push_both(plan, join, domain)
     }
 
-    fn push_both(&mut self, plan: &LogicalPlan, join: &Join, domain: &Domain) -> DfResult<Pushed> {
+    fn push_both(&mut self, plan: &LogicalPlan, join: &Join, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         use JoinType as J;
         if join.null_aware {
             return Err(unsupported(plan));
@@ -263,7 +265,7 @@ impl Unnester {
         let (left, left_keys) = self.push(&join.left, domain)?;
         let (right, right_keys) = self.push(&join.right, domain)?;
         let exprs =
-            domain.exprs_inside(plan, if matches!(join.join_type, J::Right) { &right_keys } else { &left_keys })?;
+            domain.exprs_with_keys(plan, if matches!(join.join_type, J::Right) { &right_keys } else { &left_keys })?;
         let LogicalPlan::Join(joined) = plan.with_new_exprs(exprs, vec![left, right])? else {
             return Err(unsupported(plan));
         };
@@ -283,7 +285,7 @@ impl Unnester {
         Ok(match join.join_type {
             J::Right | J::RightSemi | J::RightAnti | J::RightMark => (joined, right_keys),
             J::Full => {
-                let names: Vec<String> = left_keys.iter().map(|_| self.name("key")).collect();
+                let names: Vec<String> = left_keys.iter().map(|_| self.new_name("key")).collect();
                 let either =
                     left_keys.into_iter().zip(right_keys).zip(&names).map(|((left, right), name)| {
                         coalesce(vec![Expr::Column(left), Expr::Column(right)]).alias(name)
@@ -296,8 +298,8 @@ impl Unnester {
         })
     }
 
-    fn push_union(&mut self, union: &Union, domain: &Domain) -> DfResult<Pushed> {
-        let names: Vec<String> = domain.outer.iter().map(|_| self.name("key")).collect();
+    fn push_union(&mut self, union: &Union, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+        let names: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let mut inputs = Vec::with_capacity(union.inputs.len());
         for input in &union.inputs {
             let (pushed, keys) = self.push(input, domain)?;
@@ -312,20 +314,19 @@ impl Unnester {
     }
     /// Rewrites correlated VALUES as a union with one copy of the domain for each row.
     /// Rows of VALUES are correlated one by one.
-    fn push_values(&mut self, values: &Values, domain: &Domain) -> DfResult<Pushed> {
+    fn push_values(&mut self, values: &Values, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         let names = values.schema.columns();
         let mut inputs = Vec::with_capacity(values.values.len());
         for row in &values.values {
-            let (input, keys) = self.instance(domain)?;
-            let cells = row
-                .iter()
-                .zip(&names)
-                .map(|(cell, name)| Ok(domain.inside(cell.clone(), &keys, &DFSchema::empty())?.alias(&name.name)));
+            let (input, keys) = self.copy_domain(domain)?;
+            let cells = row.iter().zip(&names).map(|(cell, name)| {
+                Ok(domain.substitute_keys(cell.clone(), &keys, &DFSchema::empty())?.alias(&name.name))
+            });
             let mut exprs = cells.collect::<DfResult<Vec<_>>>()?;
             exprs.extend(column_exprs(&keys));
             inputs.push((LogicalPlanBuilder::from(input).project(exprs)?.build()?, keys));
         }
-        let out: Vec<String> = domain.outer.iter().map(|_| self.name("key")).collect();
+        let out: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let renamed = inputs.into_iter().map(|(input, keys)| {
             let keys = column_exprs(&keys).into_iter().zip(&out).map(|(key, name)| key.alias(name));
             let exprs: Vec<Expr> = column_exprs(&names).into_iter().chain(keys).collect();

@@ -205,7 +205,7 @@ def measure_queries(folder):
         load_big(router)
         rows = []
         for text in QUERIES:
-            answer = router.sql(text)  # Plans are cached from here on.
+            result = router.sql(text)  # Plans are cached from here on.
             with Pinger([router, *storages]) as pinger:
                 cpu = Cpu([router, *storages])
                 median_ms, theirs_ms = median_ms_of(router, text, QUERY_RUNS), postgresql[text]
@@ -214,7 +214,7 @@ def measure_queries(folder):
             with BusyProcesses():
                 slowed = median_ms_of(router, text, NEIGHBOUR_RUNS) / median_ms
             figures = (median_ms, theirs_ms, median_ms / theirs_ms, all_us / 1000, tx_us / 1000, gap_ms, slowed)
-            rows.append((text, len(answer), *figures))
+            rows.append((text, len(result), *figures))
             print(
                 f"{median_ms:8.1f} ms, PostgreSQL {theirs_ms:8.1f}, gap {gap_ms:6.1f} ms, neighbours {slowed:5.1f} x"
                 f"  {text[:70]}",

@@ -16,7 +16,7 @@ import time
 import uuid
 
 from harness import PASSWORD, Cluster, lua, wait_until
-from placing import BY_TENANT, wait_rest
+from placement import BY_TENANT, wait_settled
 
 from bench import machine, table
 
@@ -73,7 +73,7 @@ class Picodata:
         self.case, self.router = case, cluster.start().master_of("default_1")
         self.router.call("set_setting", "move_buckets_max", min(100, case.buckets // 2))
         self.weigh(case.before)
-        wait_rest(self.router)
+        wait_settled(self.router)
         self.router.sql(BY_TENANT)
 
     def weigh(self, weights):

@@ -15,7 +15,7 @@ import tempfile
 import time
 
 from harness import PASSWORD, Cluster, Instance, wait_until
-from programs import Client, deploy, keys_on, order, run, submit
+from programs import Client, deploy, keys_on, run, submit, task_spec
 
 from bench import KEY, Cpu, load, load_calls, machine, table
 
@@ -87,7 +87,7 @@ def result(process):
 
 
 def fill(db, count, task="bench.add", **options):
-    load_calls(db, "task.submit", order(task, KEY, **options), requests=count, **LOAD)
+    load_calls(db, "task.submit", task_spec(task, KEY, **options), requests=count, **LOAD)
 
 
 def drain(db, keys):

@@ -31,9 +31,9 @@ def timed(execute, runs):
     times = []
     for _ in range(1 + runs):
         started = time.monotonic()
-        answer = execute()
+        result = execute()
         times.append((time.monotonic() - started) * 1000)
-    return answer, statistics.median(times[1:]), times[0]
+    return result, statistics.median(times[1:]), times[0]
 
 
 def measure_picodata(folder, data, scale, queries, runs):

@@ -36,13 +36,13 @@ import network
 import tarantool
 from harness import Cluster, wait_until
 from linearizability import READ, WRITE, Operation, is_linearizable
-from placing import start_with_tier
+from placement import start_with_tier
 from power import Power
 
 # Error codes after which the outcome of a request is unknown.
 UNKNOWN = {20202}
 # A run with fewer acknowledged operations per second proves nothing.
-FLOOR = 50
+OPERATIONS_PER_S_MIN = 50
 REGISTERS = 12
 # After this many operations a register is replaced by a new one, so that its history is quick to check.
 REGISTER_OPERATIONS_MAX = 300
@@ -130,7 +130,7 @@ class Client(threading.Thread):
     def __init__(self, chaos, number):
         super().__init__(daemon=True)
         self.chaos, self.number = chaos, number
-        self.dice = random.Random(f"{chaos.seed}/{number}")
+        self.rng = random.Random(f"{chaos.seed}/{number}")
         self.instance = self.connection = None
 
     def run(self):
@@ -141,7 +141,7 @@ class Client(threading.Thread):
         """Calls a function and returns its result; raises OutcomeUnknown or Refused."""
         try:
             if self.connection is None:
-                self.instance = self.dice.choice(self.chaos.cluster.instances)
+                self.instance = self.rng.choice(self.chaos.cluster.instances)
                 self.connection = self.instance.connect(timeout_s=CALL_TIMEOUT_S)
         except (tarantool.error.Error, OSError) as error:
             time.sleep(0.01)
@@ -149,7 +149,7 @@ class Client(threading.Thread):
         stopping = self.chaos.stopping
         try:
             return self.request(function, args)
-        except (Unknown, Refused) as failure:
+        except (OutcomeUnknown, Refused) as failure:
             stopping = stopping or self.chaos.stopping
             if self.EXPECTS_SUCCESS and stopping not in (None, self.instance):
                 self.chaos.report.errors_from_stops.append((stopping.name, function, str(failure.__cause__)))
@@ -157,20 +157,22 @@ class Client(threading.Thread):
 
     def request(self, function, args):
         try:
-            answer = self.connection.call(f"picodata.{function}", args)
-            return answer[0] if len(answer) else None
+            result = self.connection.call(f"picodata.{function}", args)
+            return result[0] if len(result) else None
         except tarantool.error.DatabaseError as error:
             if isinstance(error, tarantool.error.NetworkError):
-                self.leave()
-                raise Unknown from error
+                self.disconnect()
+                raise OutcomeUnknown from error
             code = error.args[0] if error.args else None
             # An error raised by Tarantool itself also leaves the outcome unknown.
-            raise (Unknown if code in UNKNOWN or not isinstance(code, int) or code < 20000 else Refused) from error
+            raise (
+                OutcomeUnknown if code in UNKNOWN or not isinstance(code, int) or code < 20000 else Refused
+            ) from error
         except (tarantool.error.Error, OSError) as error:
-            self.leave()
-            raise Unknown from error
+            self.disconnect()
+            raise OutcomeUnknown from error
 
-    def leave(self):
+    def disconnect(self):
         connection, self.connection = self.connection, None
         try:
             if connection is not None:
@@ -183,7 +185,7 @@ class Client(threading.Thread):
             setattr(self.chaos.report, outcome, getattr(self.chaos.report, outcome) + 1)
 
 
-class Unknown(Exception):
+class OutcomeUnknown(Exception):
     pass
 
 
@@ -197,9 +199,9 @@ class RegisterClient(Client):
     EXPECTS_SUCCESS = True
 
     def work(self):
-        slot = self.dice.randrange(REGISTERS)
+        slot = self.rng.randrange(REGISTERS)
         key, value = self.chaos.register(slot), next(self.chaos.values)
-        is_read = self.dice.random() < 0.5
+        is_read = self.rng.random() < 0.5
         begin = time.monotonic()
         try:
             if is_read:
@@ -208,7 +210,7 @@ class RegisterClient(Client):
             else:
                 self.call("crud.replace", "registers", [key, value])
                 operation = Operation(WRITE, value, begin, time.monotonic())
-        except Unknown:
+        except OutcomeUnknown:
             self.count("unknown")
             if is_read:
                 return
@@ -218,7 +220,7 @@ class RegisterClient(Client):
             return
         else:
             self.count("acknowledged")
-        self.chaos.note(slot, key, operation)
+        self.chaos.record(slot, key, operation)
 
 
 class SetClient(Client):
@@ -240,7 +242,7 @@ class SetClient(Client):
         self.sent.add(key)
         try:
             self.call("crud.insert_object", self.TABLE, self.row(key))
-        except Unknown:
+        except OutcomeUnknown:
             self.count("unknown")
         except Refused:
             self.count("refused")
@@ -261,11 +263,11 @@ class CountClient(Client):
         writers = [client for client in self.chaos.clients if type(client) is SetClient]
         least = sum(len(writer.acknowledged) for writer in writers)
         try:
-            if self.dice.random() < 0.5:
+            if self.rng.random() < 0.5:
                 ((count,),) = self.call("sql", f"SELECT count(*) FROM {SetClient.TABLE}")["rows"]
             else:
                 count = self.call("crud.len", SetClient.TABLE)
-        except (Unknown, Refused):
+        except (OutcomeUnknown, Refused):
             return
         most = sum(len(writer.sent) for writer in writers)
         self.count("counts")
@@ -292,7 +294,7 @@ class LargeClient(SetClient):
     ROWS_MAX = 100
 
     def row(self, key):
-        return {"id": key, "v": self.number, "body": "x" * self.dice.randrange(LARGE_BYTES_MAX)}
+        return {"id": key, "v": self.number, "body": "x" * self.rng.randrange(LARGE_BYTES_MAX)}
 
     def work(self):
         super().work()
@@ -300,7 +302,7 @@ class LargeClient(SetClient):
             oldest = min(self.acknowledged)
             # From now on the key may be either present or absent.
             self.acknowledged.discard(oldest)
-            with contextlib.suppress(Unknown, Refused):
+            with contextlib.suppress(OutcomeUnknown, Refused):
                 self.call("crud.delete", self.TABLE, oldest)
 
 
@@ -315,12 +317,12 @@ class SchemaClient(Client):
     )
 
     def work(self):
-        table = self.dice.choice([GlobalClient.TABLE, DiskClient.TABLE, LargeClient.TABLE])
+        table = self.rng.choice([GlobalClient.TABLE, DiskClient.TABLE, LargeClient.TABLE])
         for change in self.CHANGES:
             self.chaos.is_over.wait(SCHEMA_PAUSE_S)
             try:
                 self.call("sql", change.format(table))
-            except Unknown:
+            except OutcomeUnknown:
                 self.count("unknown")
             except Refused:
                 self.count("refused")
@@ -334,17 +336,17 @@ class BankClient(Client):
     EXPECTS_SUCCESS = True
 
     def work(self):
-        branch = self.dice.randrange(4)
-        accounts = self.dice.sample(range(ACCOUNTS), 2)
+        branch = self.rng.randrange(4)
+        accounts = self.rng.sample(range(ACCOUNTS), 2)
         try:
-            if self.dice.random() < 0.3:
+            if self.rng.random() < 0.3:
                 rows = self.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
                 if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
                     self.chaos.report.wrong_sums.append((branch, [row[2] for row in rows]))
             else:
                 keys = [[branch, account] for account in accounts]
-                self.call("call", "accounts", keys[0], "write", "transfer", [*keys, self.dice.randint(1, 9)])
-        except Unknown:
+                self.call("call", "accounts", keys[0], "write", "transfer", [*keys, self.rng.randint(1, 9)])
+        except OutcomeUnknown:
             self.count("unknown")
         except Refused:
             self.count("refused")
@@ -364,12 +366,12 @@ class Mover(Client):
     )
 
     def work(self):
-        tier = self.dice.choice(["default", "eu"])
-        change = self.dice.choice(self.CHANGES).format(tier=tier, key=self.dice.choice([5, 100, 500_000]))
-        weight = (f"{tier}_{self.dice.randint(1, 2)}", self.dice.randint(0, 3))
+        tier = self.rng.choice(["default", "eu"])
+        change = self.rng.choice(self.CHANGES).format(tier=tier, key=self.rng.choice([5, 100, 500_000]))
+        weight = (f"{tier}_{self.rng.randint(1, 2)}", self.rng.randint(0, 3))
         for function, args in [("sql", [f"ALTER TABLE {change}"]), ("set_weight", weight)]:
-            self.chaos.is_over.wait(self.dice.uniform(0, 1))
-            with contextlib.suppress(Unknown, Refused):
+            self.chaos.is_over.wait(self.rng.uniform(0, 1))
+            with contextlib.suppress(OutcomeUnknown, Refused):
                 self.call(function, *args)
                 self.count("changes_of_tier" if function == "sql" else "changes_of_weight")
 
@@ -379,7 +381,7 @@ class Chaos:
 
     def __init__(self, cluster, net=None, seed=1, is_heavy=False):
         self.cluster, self.net, self.seed, self.is_heavy = cluster, net, seed, is_heavy
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         self.report = Report()
         self.lock = threading.Lock()
         self.is_over = threading.Event()
@@ -392,20 +394,20 @@ class Chaos:
         self.has_tiers = any("tier" in instance.config for instance in cluster)
 
     def prepare(self):
-        asked = self.cluster[0]
-        asked.sql("CREATE TABLE registers (id INT PRIMARY KEY, v INT)")
-        asked.sql("CREATE TABLE numbers (id INT PRIMARY KEY, v INT)")
-        asked.sql(
+        gateway = self.cluster[0]
+        gateway.sql("CREATE TABLE registers (id INT PRIMARY KEY, v INT)")
+        gateway.sql("CREATE TABLE numbers (id INT PRIMARY KEY, v INT)")
+        gateway.sql(
             "CREATE TABLE accounts (branch INT, id INT, amount INT, PRIMARY KEY (branch, id)) DISTRIBUTED BY (branch)"
         )
         if self.is_heavy:
-            asked.sql("CREATE TABLE on_disk (id INT PRIMARY KEY, v INT) USING vinyl")
-            asked.sql("CREATE TABLE large (id INT PRIMARY KEY, v INT, body TEXT)")
-            asked.sql("CREATE TABLE everywhere (id INT PRIMARY KEY, v INT, body TEXT) DISTRIBUTED GLOBALLY")
+            gateway.sql("CREATE TABLE on_disk (id INT PRIMARY KEY, v INT) USING vinyl")
+            gateway.sql("CREATE TABLE large (id INT PRIMARY KEY, v INT, body TEXT)")
+            gateway.sql("CREATE TABLE everywhere (id INT PRIMARY KEY, v INT, body TEXT) DISTRIBUTED GLOBALLY")
             for n in range(GLOBAL_ROWS):
-                asked.call("crud.insert", "everywhere", [-1 - n, n, "x" * LARGE_BYTES_MAX])
+                gateway.call("crud.insert", "everywhere", [-1 - n, n, "x" * LARGE_BYTES_MAX])
         rows = [[branch, account, BALANCE] for branch in range(4) for account in range(ACCOUNTS)]
-        asked.call("crud.insert_many", "accounts", rows)
+        gateway.call("crud.insert_many", "accounts", rows)
         for instance in self.cluster:
             instance.eval(TRANSFER)
         self.cluster.wait_in_sync(SETTLE_S)
@@ -414,7 +416,7 @@ class Chaos:
         with self.lock:
             return slot + REGISTERS * self.generation[slot]
 
-    def note(self, slot, key, operation):
+    def record(self, slot, key, operation):
         with self.lock:
             history = self.histories[key]
             history.append(operation)
@@ -435,20 +437,20 @@ class Chaos:
         for thread in threads:
             thread.start()
         for kind in faults:
-            time.sleep(self.dice.uniform(0.5, 2.0))
-            self.strike(kind)
+            time.sleep(self.rng.uniform(0.5, 2.0))
+            self.inject_fault(kind)
         self.is_over.set()
         for thread in threads:
             thread.join(2 * CALL_TIMEOUT_S)
         self.cluster.wait_whole(SETTLE_S)
         self.cluster.wait_in_sync(SETTLE_S)
-        self.judge(threads)
+        self.check_results(threads)
         return self.report
 
-    def strike(self, kind=None):
+    def inject_fault(self, kind=None):
         """Injects one fault and waits for the cluster to recover."""
         possible = [k for k in KINDS if self.net or k != "partitions"]
-        name = self.dice.choice(KINDS[kind] if kind else [name for k in possible for name in KINDS[k]])
+        name = self.rng.choice(KINDS[kind] if kind else [name for k in possible for name in KINDS[k]])
         self.report.faults[name] += 1
         getattr(self, name)()
         self.settle()
@@ -461,53 +463,53 @@ class Chaos:
 
     def master(self):
         status = self.cluster.running()[0].status()
-        return self.cluster.by_name(self.dice.choice([r["master"] for r in status["replicasets"] if r["master"]]))
+        return self.cluster.by_name(self.rng.choice([r["master"] for r in status["replicasets"] if r["master"]]))
 
-    def hold(self):
-        time.sleep(self.dice.uniform(0.5, 3.0))
+    def sleep_during_fault(self):
+        time.sleep(self.rng.uniform(0.5, 3.0))
 
     def kill_master(self):
         self.kill(self.master())
 
     def kill_any(self):
-        self.kill(self.dice.choice(self.cluster.instances))
+        self.kill(self.rng.choice(self.cluster.instances))
 
     def kill_leader(self):
         self.kill(self.cluster.leader())
 
     def kill(self, victim):
         victim.kill()
-        self.hold()
+        self.sleep_during_fault()
         victim.start()
 
     def lose_power(self):
         """Simulates a power loss on a random instance, which loses its latest WAL writes."""
-        victim = self.dice.choice(self.cluster.instances)
+        victim = self.rng.choice(self.cluster.instances)
         power = Power(victim)
-        time.sleep(self.dice.uniform(0.05, 0.5))
+        time.sleep(self.rng.uniform(0.05, 0.5))
         victim.kill()
-        self.hold()
+        self.sleep_during_fault()
         power.lose()
         victim.start()
 
     def stop(self):
-        victim = self.dice.choice(self.cluster.instances)
+        victim = self.rng.choice(self.cluster.instances)
         self.stop_in_order(victim)
         victim.start()
 
     def stop_in_order(self, victim):
         self.stopping = victim
         victim.stop()
-        self.hold()
+        self.sleep_during_fault()
         self.stopping = None
 
     def wipe(self):
         """An instance loses its folder and starts with only itself in `peers`, as if to bootstrap; it must be
         refused."""
-        victim = self.dice.choice(self.cluster.instances)
+        victim = self.rng.choice(self.cluster.instances)
         victim.kill()
         shutil.rmtree(victim.config["data_dir"])
-        self.hold()
+        self.sleep_during_fault()
         peers, victim.config["peers"] = victim.config["peers"], [victim.address]
         logged = len(victim.log())
         assert victim.start().exit_code(SETTLE_S) == 1
@@ -517,8 +519,8 @@ class Chaos:
 
     def replace_itself(self, victim):
         """Restarts an instance that has lost its data with `replaces`, as the guide describes."""
-        asked = self.cluster.running()[0]
-        wait_until(lambda: asked.state_of(victim) != "Online", f"{victim.name} to be missed", SETTLE_S)
+        gateway = self.cluster.running()[0]
+        wait_until(lambda: gateway.state_of(victim) != "Online", f"{victim.name} to be missed", SETTLE_S)
         shutil.rmtree(victim.config["data_dir"])
         victim.config["replaces"] = victim.name
         victim.start()
@@ -526,13 +528,13 @@ class Chaos:
 
     def restore(self):
         """An instance restarts from a copy of its folder that lacks the writes of the last seconds."""
-        victim = self.dice.choice(self.cluster.instances)
+        victim = self.rng.choice(self.cluster.instances)
         folder, copy = victim.config["data_dir"], victim.folder / "copy"
         self.stop_in_order(victim)
         shutil.copytree(folder, copy)
         victim.start()
         self.settle()
-        self.hold()
+        self.sleep_during_fault()
         victim.kill()
         shutil.rmtree(folder)
         copy.rename(folder)
@@ -545,14 +547,14 @@ class Chaos:
             self.replace_itself(victim)
 
     def hand_over(self):
-        asked = self.cluster[0]
-        asked.call("switchover", self.dice.choice(asked.status()["replicasets"])["name"])
+        gateway = self.cluster[0]
+        gateway.call("switchover", self.rng.choice(gateway.status()["replicasets"])["name"])
 
     def exchange(self):
         """Expels an instance and starts a new one on its host."""
-        victim, asked = self.dice.sample(self.cluster.instances, 2)
+        victim, gateway = self.rng.sample(self.cluster.instances, 2)
         # Under faults the outcome can be unknown; repeating the expel is harmless.
-        wait_until(lambda: asked.call("expel", victim.name) or True, "the expulsion", SETTLE_S)
+        wait_until(lambda: gateway.call("expel", victim.name) or True, "the expulsion", SETTLE_S)
         victim.exit_code(SETTLE_S)
         new = self.cluster.replace(victim).start()
         self.cluster.wait_whole(SETTLE_S)
@@ -561,7 +563,7 @@ class Chaos:
     def pause_master(self):
         victim = self.master()
         victim.pause()
-        self.hold()
+        self.sleep_during_fault()
         victim.resume()
 
     def hosts(self, *instances):
@@ -573,8 +575,8 @@ class Chaos:
             for a, b in itertools.product(group, others):
                 self.net.cut(a, b)
         else:
-            self.net.part(group, others)
-        self.hold()
+            self.net.partition(group, others)
+        self.sleep_during_fault()
         self.net.heal()
 
     def part_master(self):
@@ -584,28 +586,28 @@ class Chaos:
         self.part(self.hosts(self.master()), one_way=True)
 
     def part_minority(self):
-        self.part(self.hosts(*self.dice.sample(self.cluster.instances, 2)))
+        self.part(self.hosts(*self.rng.sample(self.cluster.instances, 2)))
 
     def part_from_raft(self):
         """Partitions a replicaset from all others; its members still reach each other and their clients."""
         status = self.cluster[0].status()
-        name = self.dice.choice(status["replicasets"])["name"]
+        name = self.rng.choice(status["replicasets"])["name"]
         present = [i for i in status["instances"] if i["state"] != "Expelled"]
         members = [self.cluster.by_name(i["name"]) for i in present if i["replicaset"] == name]
         self.part(self.hosts(*members))
 
-    def judge(self, threads):
+    def check_results(self, threads):
         for key, history in self.histories.items():
             self.report.registers += 1
             if not is_linearizable(history):
                 self.report.broken_registers.append((key, history))
-        asked = self.cluster[0]
+        gateway = self.cluster[0]
         by_table = collections.defaultdict(list)
         for thread in threads:
             if isinstance(thread, SetClient):
                 by_table[thread.TABLE].append(thread)
         for table, sets in by_table.items():
-            counts = collections.Counter(row[0] for row in asked.sql(f"SELECT id FROM {table} WHERE id >= 0"))
+            counts = collections.Counter(row[0] for row in gateway.sql(f"SELECT id FROM {table} WHERE id >= 0"))
             found = set(counts)
             self.report.invented += [(table, key, "twice") for key, count in counts.items() if count > 1]
             acknowledged = set().union(*(thread.acknowledged for thread in sets))
@@ -613,28 +615,28 @@ class Chaos:
             self.report.lost += [(table, key) for key in sorted(acknowledged - found)]
             self.report.invented += [(table, key) for key in sorted(found - sent)]
         if self.is_heavy:
-            self.judge_followers()
+            self.check_global_rows()
         if self.has_tiers:
-            self.judge_leftovers()
+            self.check_no_stale_rows()
         for branch in range(4):
-            rows = asked.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
+            rows = gateway.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
             if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
                 self.report.wrong_sums.append((branch, [row[2] for row in rows]))
 
-    def judge_leftovers(self):
+    def check_no_stale_rows(self):
         """Checks that all moves finish and that no stale copy of a row remains."""
-        asked = self.cluster[0]
-        for replicaset in asked.status()["replicasets"]:
-            asked.call("set_weight", replicaset["name"], 1)
-        wait_until(lambda: all(item["name"].startswith("load") for item in asked.status()["work"]), "rest", SETTLE_S)
+        gateway = self.cluster[0]
+        for replicaset in gateway.status()["replicasets"]:
+            gateway.call("set_weight", replicaset["name"], 1)
+        wait_until(lambda: all(item["name"].startswith("load") for item in gateway.status()["work"]), "rest", SETTLE_S)
         for table in ("registers", "numbers", "accounts"):
-            ((rows,),) = asked.sql(f"SELECT count(*) FROM {table}")
+            ((rows,),) = gateway.sql(f"SELECT count(*) FROM {table}")
             count = f"return box.space.{table}:len()"
             wait_until(
                 lambda n=rows, c=count: sum(i.eval(c)[0] for i in self.cluster) == 2 * n, f"two copies of {table}"
             )
 
-    def judge_followers(self):
+    def check_global_rows(self):
         """Checks that no instance is stuck: DDL works, and every instance reaches the same global rows."""
         self.cluster[0].sql("CREATE TABLE made_at_the_end (id INT PRIMARY KEY)")
         rows = self.cluster[0].sql("SELECT count(*), sum(id) FROM everywhere")
@@ -654,19 +656,19 @@ def main():
     parser.add_argument("--tiers", action="store_true", help="rows move within and between two tiers")
     options = parser.parse_args()
     began = time.monotonic()
-    reason = network.why_not()
+    reason = network.unavailable_reason()
     if reason and "partitions" in (options.faults or []):
         parser.error(f"no partitions: {reason}")
     print(f"seed {options.seed}" + (f"; no partitions: {reason}" if reason else ""))
     with kept_on_failure("picodata-chaos-") as folder:
         random.Random(options.seed).shuffle(options.faults or [])
-        faults = options.faults or until(options.minutes * 60)
+        faults = options.faults or random_faults(options.minutes * 60)
         report = run(folder, faults, options.seed, not reason, options.heavy, options.tiers)
         print(report)
         if report.violations():
             sys.exit(1)
-    if report.acknowledged < FLOOR * (time.monotonic() - began):
-        print(f"void: fewer than {FLOOR} operations a second were acknowledged")
+    if report.acknowledged < OPERATIONS_PER_S_MIN * (time.monotonic() - began):
+        print(f"void: fewer than {OPERATIONS_PER_S_MIN} operations a second were acknowledged")
         sys.exit(2)
 
 
@@ -682,7 +684,7 @@ def kept_on_failure(prefix):
     shutil.rmtree(folder)
 
 
-def until(seconds):
+def random_faults(seconds):
     """Yields None, meaning a random fault, until `seconds` have passed."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
@@ -698,7 +700,7 @@ def parse_faults(text):
 
 
 @contextlib.contextmanager
-def started(folder, with_network, has_tiers, **config):
+def running_cluster(folder, with_network, has_tiers, **config):
     """Starts two replicasets of three, or two tiers of two pairs each. Yields the cluster and its network."""
     size, factor = (8, 2) if has_tiers else (6, 3)
     with contextlib.ExitStack() as stack:
@@ -713,7 +715,7 @@ def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False):
     """Runs a complete chaos test in a folder and returns its report."""
     # Tarantool keeps a 16 MiB slab for each size class that large rows have ever used.
     memory = {"memtx_memory": 3 << 30} if is_heavy else {}
-    with started(folder, with_network, has_tiers, **memory) as (cluster, net):
+    with running_cluster(folder, with_network, has_tiers, **memory) as (cluster, net):
         chaos = Chaos(cluster, net, seed, is_heavy)
         chaos.prepare()
         return chaos.run(faults)

@@ -53,15 +53,15 @@ return names
 
 
 class Mutator:
-    def __init__(self, statements, dice):
-        self.dice = dice
+    def __init__(self, statements, rng):
+        self.rng = rng
         self.words = [WORD.findall(text) for text in statements]
 
     def mutant(self, text):
         words = WORD.findall(text)
-        for _ in range(self.dice.randint(1, 3)):
+        for _ in range(self.rng.randint(1, 3)):
             if words:
-                words = self.dice.choice(
+                words = self.rng.choice(
                     [
                         self.leave_out,
                         self.double,
@@ -75,74 +75,74 @@ class Mutator:
                 )(words)
         return "".join(words)[: 1 << 16]
 
-    def place(self, words):
-        return self.dice.randrange(len(words))
+    def random_index(self, words):
+        return self.rng.randrange(len(words))
 
     def leave_out(self, words):
-        at = self.place(words)
-        return words[:at] + words[at + self.dice.randint(1, 3) :]
+        at = self.random_index(words)
+        return words[:at] + words[at + self.rng.randint(1, 3) :]
 
     def double(self, words):
-        at, length = self.place(words), self.dice.randint(1, 12)
-        return words[:at] + words[at : at + length] * self.dice.choice([2, 2, 2, 200]) + words[at + length :]
+        at, length = self.random_index(words), self.rng.randint(1, 12)
+        return words[:at] + words[at : at + length] * self.rng.choice([2, 2, 2, 200]) + words[at + length :]
 
     def swap(self, words):
-        a, b = self.place(words), self.place(words)
+        a, b = self.random_index(words), self.random_index(words)
         words = list(words)
         words[a], words[b] = words[b], words[a]
         return words
 
     def take(self, words):
-        at, other = self.place(words), self.dice.choice(self.words)
-        return words[:at] + [self.dice.choice(other)] + words[at:]
+        at, other = self.random_index(words), self.rng.choice(self.words)
+        return words[:at] + [self.rng.choice(other)] + words[at:]
 
     def splice(self, words):
-        at, other = self.place(words), self.dice.choice(self.words)
-        return words[:at] + other[self.place(other) :]
+        at, other = self.random_index(words), self.rng.choice(self.words)
+        return words[:at] + other[self.random_index(other) :]
 
     def replace(self, words):
-        at, other = self.place(words), self.dice.choice(self.words)
-        return words[:at] + [self.dice.choice(other)] + words[at + 1 :]
+        at, other = self.random_index(words), self.rng.choice(self.words)
+        return words[:at] + [self.rng.choice(other)] + words[at + 1 :]
 
     def nest(self, words):
-        at, length, deep = self.place(words), self.dice.randint(1, 8), self.dice.choice([1, 3, 30, 3000])
-        opening, closing = self.dice.choice(
+        at, length, deep = self.random_index(words), self.rng.randint(1, 8), self.rng.choice([1, 3, 30, 3000])
+        opening, closing = self.rng.choice(
             [("(", ")"), ("NOT (", ")"), ("(SELECT ", ")"), ("CASE WHEN ", " THEN 1 END"), ("-", "")]
         )
         return words[:at] + [opening * deep] + words[at : at + length] + [closing * deep] + words[at + length :]
 
     def extreme(self, words):
         numbers = [at for at, word in enumerate(words) if word[:1].isdigit() or word[:1] == "'"]
-        at = self.dice.choice(numbers) if numbers else self.place(words)
-        return words[:at] + [self.dice.choice(EXTREMES)] + words[at + 1 :]
+        at = self.rng.choice(numbers) if numbers else self.random_index(words)
+        return words[:at] + [self.rng.choice(EXTREMES)] + words[at + 1 :]
 
 
 class Fuzz:
     def __init__(self, cluster, seed):
-        self.cluster, self.dice = cluster, random.Random(seed)
+        self.cluster, self.rng = cluster, random.Random(seed)
         self.files = [slt.parse(path) for path in sorted((ROOT / "test" / "sql").glob("*.slt"))]
-        self.mutator = Mutator([record.sql for file in self.files for record in file], self.dice)
+        self.mutator = Mutator([record.sql for file in self.files for record in file], self.rng)
         self.connections = {}
         self.run_count, self.answered, self.found = 0, 0, {}
 
     def run(self, seconds):
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
-            for record in self.dice.choice(self.files):
-                self.ask(record.sql)
+            for record in self.rng.choice(self.files):
+                self.execute(record.sql)
                 for _ in range(MUTANTS):
-                    self.ask(self.mutator.mutant(record.sql))
+                    self.execute(self.mutator.mutant(record.sql))
                 if time.monotonic() > deadline:
                     break
             self.clean()
 
-    def ask(self, text):
+    def execute(self, text):
         words = text.encode("utf-8", "surrogatepass")
-        if self.dice.random() < 0.02:
-            at = self.dice.randrange(len(words) + 1)
-            words = words[:at] + self.dice.choice([b"\xff", b"\xc3", b"\xed\xa0\x80", b"\x00"]) + words[at:]
-        params = [self.dice.choice(PARAMETERS) for _ in range(self.dice.choice([0, 0, 0, 1, 2]))]
-        instance = self.dice.choice(self.cluster.instances)
+        if self.rng.random() < 0.02:
+            at = self.rng.randrange(len(words) + 1)
+            words = words[:at] + self.rng.choice([b"\xff", b"\xc3", b"\xed\xa0\x80", b"\x00"]) + words[at:]
+        params = [self.rng.choice(PARAMETERS) for _ in range(self.rng.choice([0, 0, 0, 1, 2]))]
+        instance = self.rng.choice(self.cluster.instances)
         self.run_count += 1
         try:
             if instance.name not in self.connections:
@@ -150,15 +150,15 @@ class Fuzz:
             self.connections[instance.name].call("picodata.sql", (words, params, {"timeout": TIMEOUT_S}))
             self.answered += 1
         except tarantool.error.NetworkError as error:
-            self.lose(instance, words, error)
+            self.record_lost_instance(instance, words, error)
         except tarantool.error.DatabaseError as error:
             code, message = error.args[:2]
             if code not in OURS or code == INTERNAL:
-                self.note(f"{code}: {message.decode('utf-8', 'replace')}", words)
+                self.record_finding(f"{code}: {message.decode('utf-8', 'replace')}", words)
         except msgpack.exceptions.BufferFull:
             self.answered += 1  # The result exceeds the client's buffer, but was read completely.
         except OSError as error:
-            self.lose(instance, words, error)
+            self.record_lost_instance(instance, words, error)
 
     @staticmethod
     def connect(instance):
@@ -174,16 +174,16 @@ class Fuzz:
             fetch_schema=False,
         )
 
-    def lose(self, instance, words, error):
+    def record_lost_instance(self, instance, words, error):
         """Records that an instance exited or did not respond, and restarts it if it exited."""
         self.connections.pop(instance.name, None)
         state = "does not answer" if instance.is_running() else f"ended with {instance.process.poll()}"
-        self.note(f"{instance.name} {state}: {error!r}", words)
+        self.record_finding(f"{instance.name} {state}: {error!r}", words)
         if not instance.is_running():
             instance.start()
             self.cluster.wait_whole()
 
-    def note(self, what, words):
+    def record_finding(self, what, words):
         # Group findings regardless of names and numbers, which differ between mutants.
         kind = re.sub(r"[\"'`].*?[\"'`]|\d+", "_", what)[:160]
         if kind not in self.found:
@@ -191,12 +191,12 @@ class Fuzz:
             print(f"found: {what[:400]}\n  by: {words[:1000]!r}", flush=True)
 
     def clean(self):
-        asked = self.cluster[0]
-        for name in asked.eval(TABLES)[0]:
+        gateway = self.cluster[0]
+        for name in gateway.eval(TABLES)[0]:
             try:
-                asked.sql(f'DROP TABLE IF EXISTS "{name}" CASCADE')
+                gateway.sql(f'DROP TABLE IF EXISTS "{name}" CASCADE')
             except tarantool.error.DatabaseError as error:
-                self.note(f"table {name} stays: {error}", b"")
+                self.record_finding(f"table {name} stays: {error}", b"")
 
 
 def main():

@@ -85,10 +85,10 @@ def wait_until(condition, what, timeout_s=WAIT_S):
     last = None
     while True:
         try:
-            answer = condition()
-            if answer:
-                return answer
-            last = f"it answered {answer!r}"
+            result = condition()
+            if result:
+                return result
+            last = f"it answered {result!r}"
         except (tarantool.error.Error, OSError, KeyError, IndexError) as error:
             last = f"it raised {error!r}"
         if time.monotonic() > deadline:
@@ -209,16 +209,16 @@ class Instance:
     def call(self, function, *args):
         """Calls a function by its name under `picodata` and returns its result."""
         try:
-            answer = self.connection.call(f"picodata.{function}", args)
+            result = self.connection.call(f"picodata.{function}", args)
         except (tarantool.error.NetworkError, OSError):
             self.disconnect()
             raise
-        return answer[0] if len(answer) else None
+        return result[0] if len(result) else None
 
     def sql(self, text, *params):
         """Runs a statement and returns its rows as lists, or the number of rows changed."""
-        answer = self.call("sql", text, list(params))
-        return answer["rows"] if "rows" in answer else answer["row_count"]
+        result = self.call("sql", text, list(params))
+        return result["rows"] if "rows" in result else result["row_count"]
 
     def eval(self, code, *args):
         return list(self.connection.eval(code, args))

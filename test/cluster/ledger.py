@@ -11,9 +11,9 @@ import itertools
 import time
 
 import network
-from chaos import KINDS, SETTLE_S, Chaos, Client, Refused, Unknown, kept_on_failure, started
+from chaos import KINDS, SETTLE_S, Chaos, Client, OutcomeUnknown, Refused, kept_on_failure, running_cluster
 from harness import wait_until
-from programs import CRASH, deploy, order, wait_idle
+from programs import CRASH, deploy, task_spec, wait_idle
 
 ACCOUNTS, CLIENTS = 1000, 6
 FAULTS = ["kill_master", "kill_leader", "pause_master", "hand_over", "move", "set_tier", "upgrade", "crash", "hang"]
@@ -54,18 +54,18 @@ def accounts_of(n):
 
 class Payer(Client):
     def work(self):
-        self.submit(self.dice.choices(["pay", "compute", "once"], [7, 2, 1])[0])
+        self.submit(self.rng.choices(["pay", "compute", "once"], [7, 2, 1])[0])
         time.sleep(CLIENTS / self.chaos.rate)
 
     def submit(self, handler):
         n = next(self.chaos.values)
         account, other = accounts_of(n)
-        task = order(f"ledger.{handler}", account, n, other, table="balances", idempotency_key=str(n))
+        task = task_spec(f"ledger.{handler}", account, n, other, table="balances", idempotency_key=str(n))
         while n not in self.chaos.submitted:
             try:
                 self.call("task.submit", task)
                 self.chaos.submitted[n] = handler
-            except Unknown:
+            except OutcomeUnknown:
                 self.count("unknown")
             except Refused:
                 self.count("refused")
@@ -83,8 +83,8 @@ class Ledger(Chaos):
 
     def move(self):
         """Starts a move without waiting for it, so that the next fault hits the moving buckets."""
-        asked, weight = self.cluster[0], [1, 3][self.report.faults["move"] % 2]
-        asked.call("set_weight", asked.status()["replicasets"][0]["name"], weight)
+        gateway, weight = self.cluster[0], [1, 3][self.report.faults["move"] % 2]
+        gateway.call("set_weight", gateway.status()["replicasets"][0]["name"], weight)
 
     def set_tier(self):
         text = f"ALTER TABLE balances, entries SET TIER {['default', 'eu'][self.report.faults['set_tier'] % 2]}"
@@ -106,7 +106,7 @@ class Ledger(Chaos):
             payer.start()
         try:
             while len(self.submitted) < tasks:
-                for name in self.dice.sample(faults, len(faults)):
+                for name in self.rng.sample(faults, len(faults)):
                     self.report.faults[name] += 1
                     getattr(self, name)()
                     self.cluster.wait_whole(SETTLE_S)
@@ -142,7 +142,10 @@ class Ledger(Chaos):
 
 
 def run(folder, tasks, seed, rate):
-    with started(folder, not network.why_not(), has_tiers=True, memtx_memory=1 << 30) as (cluster, net):
+    with running_cluster(folder, not network.unavailable_reason(), has_tiers=True, memtx_memory=1 << 30) as (
+        cluster,
+        net,
+    ):
         return Ledger(cluster, net, seed, folder, rate).run(tasks)
 
 

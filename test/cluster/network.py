@@ -12,7 +12,7 @@ import subprocess
 _NET = f"10.{200 + os.getpid() % 50}.{os.getpid() // 50 % 250}"
 
 
-def why_not():
+def unavailable_reason():
     """Returns why network namespaces are unavailable on this machine, or None if they work."""
     if os.geteuid() != 0:
         return "network namespaces need root"
@@ -26,11 +26,11 @@ def why_not():
     return None
 
 
-def why_no_firewall():
+def no_firewall_reason():
     """Returns why a firewall in a namespace is unavailable on this machine, or None if it works."""
     if shutil.which("nft") is None:
         return "a firewall needs the command nft (Debian package nftables)"
-    reason = why_not()
+    reason = unavailable_reason()
     if reason:
         return reason
     probe = ["unshare", "--net", "nft", "add", "table", "ip", "probe"]
@@ -81,7 +81,7 @@ class Network:
             _ip("route", "add", "blackhole", f"{self.address(receiver)}/32", namespace=self.namespaces[sender])
             self.cuts.add((sender, receiver))
 
-    def part(self, group, others):
+    def partition(self, group, others):
         """Drops all packets between two groups of hosts, in both directions."""
         for a in group:
             for b in others:

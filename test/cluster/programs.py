@@ -54,8 +54,8 @@ class Client:
         return self.connection.call(f"picodata.{function}", args)[0]
 
     def sql(self, text, *params):
-        answer = self.call("sql", text, list(params))
-        return answer.get("rows", answer.get("row_count"))
+        result = self.call("sql", text, list(params))
+        return result.get("rows", result.get("row_count"))
 
 
 def user(instance, name, *grants):
@@ -67,23 +67,23 @@ def user(instance, name, *grants):
 
 def submit(instance, task, key=None, *args, table="t", **options):
     """Submits a task and returns its id."""
-    return instance.call("task.submit", order(task, key, *args, table=table, **options))["id"]
+    return instance.call("task.submit", task_spec(task, key, *args, table=table, **options))["id"]
 
 
 def run(instance, task, key=None, *args, table="t", **options):
-    return instance.call("task.run", order(task, key, *args, table=table, **options), {"timeout": 30})
+    return instance.call("task.run", task_spec(task, key, *args, table=table, **options), {"timeout": 30})
 
 
-def order(task, key=None, *args, table="t", **options):
+def task_spec(task, key=None, *args, table="t", **options):
     return {"task": task, "args": args, **({} if key is None else {"table": table, "key": key}), **options}
 
 
-def ended(instance, task_id):
+def wait_finished(instance, task_id):
     """Waits until a task has finished and returns it, retrying through cluster faults."""
     return wait_until(lambda: instance.call("task.wait", task_id, {"timeout": 5}), "the end of a task", 60)
 
 
-def in_state(instance, task_id, state):
+def wait_for_state(instance, task_id, state):
     return wait_until(lambda: (task := instance.call("task.get", task_id))["state"] == state and task, state)
 
 

@@ -62,37 +62,37 @@ class Bench:
         if leads and self.cluster.master_of(name) is not leader:
             leader.call("switchover", name, leader.name)
         master = self.cluster.master_of(name)
-        asked = next(i for i in self.cluster if replicaset_of[i.name] != name and i is not leader)
+        gateway = next(i for i in self.cluster if replicaset_of[i.name] != name and i is not leader)
         found = master.eval(
             """
             for id = 0, 999 do
                 if box.space.t:get({require('picodata').bucket_id('t', id), id}) ~= nil then return id end
             end"""
         )
-        return master, found[0], asked
+        return master, found[0], gateway
 
     def measure(self, fault, end, leads):
         """Returns the milliseconds from the fault to the first successful write."""
-        master, key, asked = self.pick(leads)
-        asked.eval(LOAD, key)
-        wait_until(lambda: asked.eval("return #_G.acknowledged > 20")[0], "writes before the fault")
+        master, key, gateway = self.pick(leads)
+        gateway.eval(LOAD, key)
+        wait_until(lambda: gateway.eval("return #_G.acknowledged > 20")[0], "writes before the fault")
         began = fault(master)
-        first = wait_until(lambda: self.first_after(asked, began), "writes after the fault")
-        asked.eval("_G.is_loaded = false")
+        first = wait_until(lambda: self.first_after(gateway, began), "writes after the fault")
+        gateway.eval("_G.is_loaded = false")
         end(master)
         self.wait_in_sync()
         return (first - began) * 1e3
 
     @staticmethod
-    def first_after(asked, began):
+    def first_after(gateway, began):
         code = """
             local began, first = ...
             for _, ack in ipairs(_G.acknowledged) do
                 if ack[1] > began and (first == nil or ack[2] < first) then first = ack[2] end
             end
             return first"""
-        answer = asked.eval(code, began)
-        return answer[0] if answer else None
+        result = gateway.eval(code, began)
+        return result[0] if result else None
 
     def kill(self, leads=False):
         def kill(master):
@@ -112,39 +112,39 @@ class Bench:
     def part(self, leads=False):
         def cut(master):
             host = self.cluster.instances.index(master)
-            self.net.part([host], [h for h in range(len(self.cluster)) if h != host])
+            self.net.partition([host], [h for h in range(len(self.cluster)) if h != host])
             return time.monotonic()
 
         return self.measure(cut, lambda master: self.net.heal(), leads)
 
     def switch_over(self):
         """Returns the longest write pause during a switchover, and the errors of failed writes."""
-        master, key, asked = self.pick()
-        name = next(r["name"] for r in asked.status()["replicasets"] if r["master"] == master.name)
-        asked.eval(LOAD, key)
-        wait_until(lambda: asked.eval("return #_G.acknowledged > 20")[0], "writes before")
-        asked.call("switchover", name)
-        written = asked.eval("return #_G.acknowledged")[0]
-        wait_until(lambda: asked.eval("return #_G.acknowledged")[0] > written + 20, "writes after")
-        asked.eval("_G.is_loaded = false")
-        acks = sorted(ack[1] for ack in asked.eval("return _G.acknowledged")[0])
-        failed = [error for _, error in asked.eval("return _G.failed")[0]]
+        master, key, gateway = self.pick()
+        name = next(r["name"] for r in gateway.status()["replicasets"] if r["master"] == master.name)
+        gateway.eval(LOAD, key)
+        wait_until(lambda: gateway.eval("return #_G.acknowledged > 20")[0], "writes before")
+        gateway.call("switchover", name)
+        written = gateway.eval("return #_G.acknowledged")[0]
+        wait_until(lambda: gateway.eval("return #_G.acknowledged")[0] > written + 20, "writes after")
+        gateway.eval("_G.is_loaded = false")
+        acks = sorted(ack[1] for ack in gateway.eval("return _G.acknowledged")[0])
+        failed = [error for _, error in gateway.eval("return _G.failed")[0]]
         self.wait_in_sync()
         return max(b - a for a, b in itertools.pairwise(acks)) * 1e3, failed
 
     def kill_leader(self):
         """Kills the Raft leader. Returns the longest write pause in another replicaset, and the errors of failed
         writes."""
-        _, key, asked = self.pick()
-        asked.eval(LOAD, key)
-        wait_until(lambda: asked.eval("return #_G.acknowledged > 20")[0], "writes before the fault")
+        _, key, gateway = self.pick()
+        gateway.eval(LOAD, key)
+        wait_until(lambda: gateway.eval("return #_G.acknowledged > 20")[0], "writes before the fault")
         leader = self.cluster.leader()
         leader.kill()
-        wait_until(lambda: asked.status()["leader"] not in (None, leader.name), "another leader")
+        wait_until(lambda: gateway.status()["leader"] not in (None, leader.name), "another leader")
         time.sleep(0.5)
-        asked.eval("_G.is_loaded = false")
-        acks = sorted(ack[1] for ack in asked.eval("return _G.acknowledged")[0])
-        failed = [error for _, error in asked.eval("return _G.failed")[0]]
+        gateway.eval("_G.is_loaded = false")
+        acks = sorted(ack[1] for ack in gateway.eval("return _G.acknowledged")[0])
+        failed = [error for _, error in gateway.eval("return _G.failed")[0]]
         leader.start()
         self.wait_in_sync()
         return max(b - a for a, b in itertools.pairwise(acks)) * 1e3, failed
@@ -159,12 +159,12 @@ def rejoin(folder):
     other writes in milliseconds before, during and after its process start; and the number of failed writes."""
     cluster = Cluster(folder, 3, replication_factor=3, memtx_memory=512 << 20).start()
     try:
-        asked = cluster[0]
-        asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+        gateway = cluster[0]
+        gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
         for start in range(0, BULK_ROWS, CHUNK_ROWS):
-            asked.call("crud.insert_many", "t", [[i, 0] for i in range(start, start + CHUNK_ROWS)])
-        name = asked.status()["replicasets"][0]["name"]
-        wait_until(lambda: len(asked.status()["replicasets"][0]["in_sync"]) == 3, "all to be in sync")
+            gateway.call("crud.insert_many", "t", [[i, 0] for i in range(start, start + CHUNK_ROWS)])
+        name = gateway.status()["replicasets"][0]["name"]
+        wait_until(lambda: len(gateway.status()["replicasets"][0]["in_sync"]) == 3, "all to be in sync")
         old = cluster.master_of(name)
         others = [i for i in cluster if i is not old]
         for other in others:
@@ -177,19 +177,19 @@ def rejoin(folder):
         )
         old.kill()
         wait_until(lambda: others[0].status()["replicasets"][0]["master"] in {i.name for i in others}, "a master")
-        asked = others[0]
-        wait_until(lambda: asked.in_sync(name) == {i.name for i in others}, "the others to be in sync")
-        asked.eval(LOAD, 2)
-        wait_until(lambda: asked.eval("return #_G.acknowledged")[0] > 20, "the first writes")
+        gateway = others[0]
+        wait_until(lambda: gateway.in_sync(name) == {i.name for i in others}, "the others to be in sync")
+        gateway.eval(LOAD, 2)
+        wait_until(lambda: gateway.eval("return #_G.acknowledged")[0] > 20, "the first writes")
         rested = time.monotonic()
-        wait_until(lambda: asked.eval("return #_G.acknowledged")[0] >= WRITES_AT_REST, "writes at rest", SETTLE_S)
+        wait_until(lambda: gateway.eval("return #_G.acknowledged")[0] >= WRITES_AT_REST, "writes at rest", SETTLE_S)
         began = time.monotonic()
         old.start()
-        in_sync = lambda: old.name in asked.status()["replicasets"][0]["in_sync"]  # noqa: E731
+        in_sync = lambda: old.name in gateway.status()["replicasets"][0]["in_sync"]  # noqa: E731
         wait_until(in_sync, "the old master to be in sync", SETTLE_S)
         ended = time.monotonic()
-        asked.eval("_G.is_loaded = false")
-        writes, failed = asked.eval("return _G.acknowledged")[0], asked.eval("return #_G.failed")[0]
+        gateway.eval("_G.is_loaded = false")
+        writes, failed = gateway.eval("return _G.acknowledged")[0], gateway.eval("return #_G.failed")[0]
         running = began + PROCESS_START_S
 
         def taken_ms(since, until):
@@ -218,7 +218,7 @@ def main():
         "--rejoins", type=int, default=5, help="how many times an old master with a million rows rejoins"
     )
     options = parser.parse_args()
-    reason = network.why_not()
+    reason = network.unavailable_reason()
     net = None if reason else network.Network(6)
     cluster = None
     with tempfile.TemporaryDirectory(prefix="picodata-recovery-") as folder:

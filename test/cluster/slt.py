@@ -137,7 +137,7 @@ def compare(record, rows):
     return None
 
 
-def tables_made(records):
+def created_tables(records):
     """Returns the names in the file's CREATE TABLE statements, for cleaning up afterwards."""
     matches = (
         re.match(r"\s*CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(\"[^\"]+\"|\w+)", r.sql, re.IGNORECASE)
@@ -149,8 +149,8 @@ def tables_made(records):
 def complete(path, execute):
     """Fills the empty expectations of a file with results; `execute` returns the rows of a record."""
     lines = path.read_text().split("\n")
-    answers = [(record, execute(record)) for record in parse(path, "postgresql")]
-    for record, rows in reversed(answers):
+    results = [(record, execute(record)) for record in parse(path, "postgresql")]
+    for record, rows in reversed(results):
         end = record.line + record.sql.count("\n") + 1
         if record.kind == "query" and lines[end : end + 1] != ["----"]:
             lines[end:end] = ["----", *(" ".join(show(cell) for cell in row) for row in rows)]

@@ -55,8 +55,8 @@ def test_connector_execute_runs_picodata_sql(cluster):
     cluster[0].sql("CREATE TABLE executed (id INT PRIMARY KEY, d DOUBLE, t TEXT)")
     admin = cluster[1].connect()
     assert admin.execute("INSERT INTO executed VALUES (?, ?, ?), (2, 0.5, 'b')", [1, 3.0, "a"]).affected_row_count == 2
-    answer = admin.execute("SELECT d, t FROM executed ORDER BY id")
-    assert list(answer) == [[3.0, "a"], [0.5, "b"]] and isinstance(answer[0][0], float)
+    result = admin.execute("SELECT d, t FROM executed ORDER BY id")
+    assert list(result) == [[3.0, "a"], [0.5, "b"]] and isinstance(result[0][0], float)
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         admin.execute("SELECT x FROM executed")
     assert raised.value.args[0] == 20102

@@ -214,9 +214,9 @@ def test_delayed_logins_do_not_take_all_message_slots(audited):
     with socket.create_connection((first.host, first.port), 30) as client:
         client.recv(128, socket.MSG_WAITALL)
         client.sendall((msgpack.packb(len(request)) + request) * (free + delayed + surplus))
-        answers = b""
-        while answers.count(b"too many log-ins") < surplus:
-            answers += (part := client.recv(65536))
+        results = b""
+        while results.count(b"too many log-ins") < surplus:
+            results += (part := client.recv(65536))
             assert part
 
 

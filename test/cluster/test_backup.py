@@ -38,9 +38,9 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop
         rounds = writer.rounds
         wait_until(lambda since=rounds: writer.rounds > since + 20, "rows that earlier copies lack")
         folder = tmp_path / "b" / instance.name
-        answer = instance.call("backup", str(folder))
-        assert answer["folder"] == str(folder)
-        assert answer["bytes"] == sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
+        result = instance.call("backup", str(folder))
+        assert result["folder"] == str(folder)
+        assert result["bytes"] == sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
         assert folder.stat().st_mode & 0o077 == 0
     writer.finish()
 
@@ -55,7 +55,7 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop
     copy.start()
 
     def have_same_rows():
-        homes = {i["name"]: i["replicaset"] for asked in copy for i in asked.status()["instances"]}
+        homes = {i["name"]: i["replicaset"] for gateway in copy for i in gateway.status()["instances"]}
         return len({(homes[i.name], *i.eval("return box.space.t:len()")) for i in copy}) == 2
 
     wait_until(have_same_rows, "replicas to have the rows of their masters")
@@ -81,6 +81,6 @@ def test_an_invalid_backup_folder_is_refused(workshop, tmp_path):
     assert (tmp_path / "file").read_text() == "mine"
     assert "Not a directory" in refused(instance, str(tmp_path / "file" / "below"))
     assert "writing" in refused(instance, "/proc/backup")
-    answer = instance.call("backup", str(tmp_path / "Sicherung vom 1. März"))
-    assert answer["bytes"] > 0
+    result = instance.call("backup", str(tmp_path / "Sicherung vom 1. März"))
+    assert result["bytes"] > 0
     wait_until(lambda: instance.eval("return box.backup.start() ~= nil, box.backup.stop()")[0], "free files")

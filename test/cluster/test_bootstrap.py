@@ -193,8 +193,8 @@ def change_address(instance):
     return instance
 
 
-def knows_address(asked, moved):
-    return {i["name"]: i["address"] for i in asked.status()["instances"]}[moved.name] == moved.address
+def knows_address(gateway, moved):
+    return {i["name"]: i["address"] for i in gateway.status()["instances"]}[moved.name] == moved.address
 
 
 @pytest.mark.parametrize("size", [2, 3])

@@ -5,14 +5,14 @@ import os
 import ledger
 import network
 import pytest
-from chaos import FLOOR, run, until
+from chaos import OPERATIONS_PER_S_MIN, random_faults, run
 
 SECONDS = float(os.environ.get("CHAOS_SECONDS", "45"))
 
 
 def check(report, seconds):
     print(report)
-    assert report.acknowledged > FLOOR * seconds, "too little was done under these faults"
+    assert report.acknowledged > OPERATIONS_PER_S_MIN * seconds, "too little was done under these faults"
     assert report.lost == [] and report.invented == []
     assert report.wrong_sums == []
     assert report.counts and report.wrong_counts == []
@@ -21,18 +21,20 @@ def check(report, seconds):
 
 
 def test_nothing_acknowledged_is_lost_when_instances_die_and_stop(tmp_path):
-    check(run(tmp_path, until(SECONDS), seed=1, with_network=False), SECONDS)
+    check(run(tmp_path, random_faults(SECONDS), seed=1, with_network=False), SECONDS)
 
 
 def test_nothing_acknowledged_is_lost_in_network_partitions(tmp_path):
-    reason = network.why_not()
+    reason = network.unavailable_reason()
     if reason:
         pytest.skip(reason)
-    check(run(tmp_path, until(SECONDS), seed=2, with_network=True), SECONDS)
+    check(run(tmp_path, random_faults(SECONDS), seed=2, with_network=True), SECONDS)
 
 
 def test_no_row_is_lost_duplicated_or_misplaced_while_weights_tiers_and_rules_change(tmp_path):
-    report = run(tmp_path, until(SECONDS), seed=3, with_network=not network.why_not(), has_tiers=True)
+    report = run(
+        tmp_path, random_faults(SECONDS), seed=3, with_network=not network.unavailable_reason(), has_tiers=True
+    )
     check(report, SECONDS)
     assert report.changes_of_tier and report.changes_of_weight
 

@@ -77,16 +77,16 @@ def test_a_replica_behind_the_retained_wal_copies_its_master(workshop):
     cluster = start_cluster(workshop, 3)
     name = cluster[0].status()["replicasets"][0]["name"]
     master = cluster.master_of(name)
-    away, heir = (instance for instance in cluster if instance is not master)
+    away, successor = (instance for instance in cluster if instance is not master)
     away.stop()
     for _ in range(2):
         write(master, 34, keys=10)
-        wait_until(lambda: log_mib(heir) < 32, "a snapshot")
-    master.call("switchover", name, heir.name)
+        wait_until(lambda: log_mib(successor) < 32, "a snapshot")
+    master.call("switchover", name, successor.name)
     away.start()
     cluster.wait_whole()
     cluster.wait_in_sync()
     # From 3.3 on, Tarantool keeps the log on every member until all members have read it.
     assert ("cannot follow its master" in away.log()) == (TARANTOOL < (3, 3))
     rows = "return box.space.t:select()"
-    assert away.eval(rows) == heir.eval(rows)
+    assert away.eval(rows) == successor.eval(rows)

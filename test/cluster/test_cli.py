@@ -73,7 +73,7 @@ def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "line, complaint",
+    "line, message",
     [
         ("switchover default_1 DB --dry-run", "no option --dry-run"),
         ("set min_in_sync 2 DB --dry-run", "no option --dry-run"),
@@ -93,9 +93,9 @@ def test_every_command_has_help_and_refuses_unknown_flags(tmp_path):
         ("demo strat", 'does not take "strat"'),
     ],
 )
-def test_an_invalid_command_line_is_a_usage_error(shop, line, complaint):
+def test_an_invalid_command_line_is_a_usage_error(shop, line, message):
     status, out, err = run(*line.replace("DB", address(shop[0])).split())
-    assert (status, out) == (2, "") and complaint in err and PASSWORD not in err, err
+    assert (status, out) == (2, "") and message in err and PASSWORD not in err, err
 
 
 def test_an_address_may_be_only_a_port_or_precede_the_arguments(shop):

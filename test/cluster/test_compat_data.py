@@ -2,10 +2,10 @@
 
 from decimal import Decimal
 
-import kept
 import pytest
+import stored_format_1 as stored
 from harness import TARANTOOL, wait_until
-from kept import ROWS, TABLES
+from stored_format_1 import ROWS, TABLES
 from tarantool.error import DatabaseError
 
 pytestmark = pytest.mark.skipif(
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    with kept.cluster(tmp_path_factory.mktemp("kept")) as cluster:
+    with stored.cluster(tmp_path_factory.mktemp("kept")) as cluster:
         cluster.start()
         if TARANTOOL >= (3, 0):
             # Tarantool's system spaces have the schema of 2.6.0, on which later versions refuse DDL.
@@ -43,14 +43,14 @@ def test_topology_and_settings_are_preserved(cluster):
 
 @pytest.mark.parametrize("table", TABLES)
 def test_rows_of_every_type_are_preserved(cluster, table):
-    wanted = {values[0]: values for values in map(kept.row, range(ROWS))}
+    wanted = {values[0]: values for values in map(stored.row, range(ROWS))}
     if table == "every_type":
         wanted[5][12] = "changed"
     for instance in cluster:
         got = {values[0]: values for values in instance.sql(f"SELECT * FROM {table}")}
         assert got.keys() == wanted.keys()
         for key, values in wanted.items():
-            differing = [pair for pair in zip(got[key][:20], values, strict=True) if not kept.is_same(*pair)]
+            differing = [pair for pair in zip(got[key][:20], values, strict=True) if not stored.is_same(*pair)]
             assert not differing, f"row {key} on {instance.name}"
     assert len(cluster[0].call("crud.get", table, 17)["rows"]) == 1
 
@@ -64,7 +64,7 @@ def test_rows_of_every_type_are_preserved(cluster, table):
     ],
 )
 def test_indexes_find_their_rows(cluster, table, index, column):
-    found = cluster[0].call("crud.select", table, [["=", index, [kept.row(17)[column]]]])["rows"]
+    found = cluster[0].call("crud.select", table, [["=", index, [stored.row(17)[column]]]])["rows"]
     assert [values[0] for values in found] == [17]
 
 

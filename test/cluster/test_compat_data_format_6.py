@@ -8,16 +8,16 @@ import hashlib
 import time
 from decimal import Decimal
 
-import kept_format_6 as kept
 import pytest
+import stored_format_6 as stored
 from harness import TARANTOOL, wait_until
-from kept_format_6 import ROWS
 from programs import refusal
+from stored_format_6 import ROWS
 
 
 @pytest.fixture(scope="module")
 def db(tmp_path_factory):
-    with kept.database(tmp_path_factory.mktemp("kept")) as db:
+    with stored.database(tmp_path_factory.mktemp("kept")) as db:
         if TARANTOOL >= (2, 11):
             # Tarantool's system spaces have the schema of 2.6.0, on which later versions refuse DDL.
             for replicaset in db.call("picodata.status")["replicasets"]:
@@ -42,8 +42,8 @@ def wait_for(function, wanted, what):
     wait_until(is_reached, what)
 
 
-def fields(answer, *names):
-    return [answer.get(name) for name in names]
+def fields(result, *names):
+    return [result.get(name) for name in names]
 
 
 def utc(seconds):
@@ -60,9 +60,11 @@ def test_tiers_rules_and_settings_are_preserved(db):
     assert (status["cluster"], status["format"] >= 6) == ("kept", True), "cluster and format"
     assert status.get("differs") or [] == [], "what differs from the catalog"
     assert {r["name"]: r["buckets"] for r in status["replicasets"]} == db.made["buckets"], "buckets"
-    assert {r["name"]: r["weight"] for r in status["replicasets"] if r["tier"] == "default"} == kept.WEIGHTS, "weights"
+    assert {r["name"]: r["weight"] for r in status["replicasets"] if r["tier"] == "default"} == stored.WEIGHTS, (
+        "weights"
+    )
     settings = {s["name"]: s["value"] for s in db.call("picodata.settings")}
-    for name, value in kept.SETTINGS.items():
+    for name, value in stored.SETTINGS.items():
         assert settings.get(name) == value, f"the setting {name}"
     assert_rows(
         db,
@@ -105,7 +107,7 @@ def test_tiers_rules_and_settings_are_preserved(db):
 
 
 def test_tables_and_comments_are_preserved(db):
-    for table, wanted in kept.plain_rows().items():
+    for table, wanted in stored.plain_rows().items():
         assert_rows(db, f"SELECT * FROM {table}", wanted)
     for table, key in (
         ("customers", ["AT", 17]),
@@ -120,10 +122,10 @@ def test_tables_and_comments_are_preserved(db):
         "a renamed index"
     )
     assert_rows(
-        db, "SELECT * FROM totals", [[name, 100 * sum(range(at, ROWS, 4))] for at, name in enumerate(kept.COUNTRIES)]
+        db, "SELECT * FROM totals", [[name, 100 * sum(range(at, ROWS, 4))] for at, name in enumerate(stored.COUNTRIES)]
     )
-    for table in kept.CONVERTED_TABLES:
-        assert db.sql(f"SELECT * FROM {table} ORDER BY id") == [kept.converted_row(k) for k in range(ROWS)], (
+    for table in stored.CONVERTED_TABLES:
+        assert db.sql(f"SELECT * FROM {table} ORDER BY id") == [stored.converted_row(k) for k in range(ROWS)], (
             f"rows of {table}"
         )
         assert [c["type"] for c in db.call("picodata.sql", f"SELECT * FROM {table} LIMIT 1")["metadata"]] == [
@@ -136,7 +138,7 @@ def test_tables_and_comments_are_preserved(db):
         ], f"types of {table}"
         for k in (17, ROWS - 1):
             assert db.call("picodata.crud.select", table, [["=", f"{table}_n", k * 10]])["rows"] == [
-                kept.converted_row(k)
+                stored.converted_row(k)
             ], f"the index of {table}"
     assert_rows(
         db,
@@ -157,15 +159,15 @@ def test_tables_and_comments_are_preserved(db):
 
 
 def test_users_and_privileges_are_preserved(db):
-    for user, password in kept.PASSWORDS.items():
-        assert [db.logs_in(user, password) for _ in kept.NAMES] == [True] * 4, f"{user} logs in"
+    for user, password in stored.PASSWORDS.items():
+        assert [db.logs_in(user, password) for _ in stored.NAMES] == [True] * 4, f"{user} logs in"
     for user, password in (
-        ("admin", kept.PASSWORD_OPTION),
+        ("admin", stored.PASSWORD_OPTION),
         ("worker", "first password"),
         ("locked", "locked out for now"),
         ("scram", "not for this protocol"),
         ("gone", "has left for good"),
-        ("old_name", kept.PASSWORDS["Renamed User"]),
+        ("old_name", stored.PASSWORDS["Renamed User"]),
     ):
         assert not db.logs_in(user, password), f"{user} with {password!r} logs in"
     ours = (
@@ -174,7 +176,7 @@ def test_users_and_privileges_are_preserved(db):
     assert_rows(
         db,
         f"SELECT name, can_log_in, audit FROM _pico_user WHERE name IN {ours}",
-        [[name, True, "write" if name == "app" else ""] for name in [*kept.PASSWORDS, "scram"] if name != "admin"]
+        [[name, True, "write" if name == "app" else ""] for name in [*stored.PASSWORDS, "scram"] if name != "admin"]
         + [[name, False, ""] for name in ("locked", "reader", "clerk")],
     )
     assert_rows(
@@ -275,12 +277,12 @@ def test_roles_are_preserved(db):
     assert db.sql("SELECT * FROM goods ORDER BY id") == [[k, 100 * k + 1, "red"] for k in (1, 2, 3)], (
         "what they did, once"
     )
-    assert status["config"] == {**kept.CONFIG_SET, "currency": "EUR", "api_key": "***"}, (
+    assert status["config"] == {**stored.CONFIG_SET, "currency": "EUR", "api_key": "***"}, (
         "the configuration as it is shown"
     )
-    assert db.call("shop.config") == {**kept.CONFIG_SET, "currency": "EUR"}, "the configuration"
+    assert db.call("shop.config") == {**stored.CONFIG_SET, "currency": "EUR"}, "the configuration"
     leak = refusal("PROCEDURE", db.call, "shop.leak")
-    assert ("refused: ***" in leak, kept.API_KEY in leak) == (True, False), "a secret in an error"
+    assert ("refused: ***" in leak, stored.API_KEY in leak) == (True, False), "a secret in an error"
     wait_for(
         lambda: db.call("picodata.role.call", "shop.started_with", [], {"on": "all"}),
         {"i1": 7, "i2": 7},
@@ -291,10 +293,10 @@ def test_roles_are_preserved(db):
         [True],
         "a role that has one place",
     )
-    for name in kept.NAMES:
+    for name in stored.NAMES:
         assert [
             db.call("picodata.role.call", f"shop.{function}", [], {"on": name}) for function in ("version", "logo")
-        ] == ["1.1.0", hashlib.md5(kept.LOGO).hexdigest()], f"code and files on {name}"
+        ] == ["1.1.0", hashlib.md5(stored.LOGO).hexdigest()], f"code and files on {name}"
     assert db.call("shop.price", 1000, user="app") == 1070, "a function that was granted"
     refusal("ACCESS_DENIED", db.call, "shop.config", user="app")
     failure = db.call("picodata.role.status", "mailer").get("failure", {})
@@ -311,9 +313,9 @@ def test_tasks_and_queues_are_preserved(db):
         db,
         "SELECT idempotency_key, id, state FROM _pico_task WHERE idempotency_key NOT LIKE '%@%'"
         " AND idempotency_key NOT IN ('forgotten', 'by sql')",
-        [[name, db.made["ids"][name], state] for name, (_, _, state) in kept.TASKS.items()],
+        [[name, db.made["ids"][name], state] for name, (_, _, state) in stored.TASKS.items()],
     )
-    for name, (user, given, state) in kept.TASKS.items():
+    for name, (user, given, state) in stored.TASKS.items():
         got = db.task("get", db.made["ids"][name], user=user)
         assert fields(got, "state", "task", "table", "key", "args", "idempotency_key") == [
             state,
@@ -331,7 +333,7 @@ def test_tasks_and_queues_are_preserved(db):
         "lost": {"semantics": "at_most_once"},
         "failed once": {"error": "the disk is full", "attempt": 1},
         "far": {
-            "run_at": kept.FAR,
+            "run_at": stored.FAR,
             "priority": -5,
             "attempts": 4,
             "semantics": "at_most_once",
@@ -347,7 +349,7 @@ def test_tasks_and_queues_are_preserved(db):
         "what others see of a task"
     )
     assert db.sql("SELECT state, args, run_at FROM _pico_task WHERE idempotency_key = 'by sql'") == [
-        ["waiting", "[17]", kept.FAR]
+        ["waiting", "[17]", stored.FAR]
     ], "a task from SQL"
     assert db.sql("SELECT state, count(*) FROM _pico_task WHERE queue = 'narrow' GROUP BY state") == [["waiting", 2]], (
         "a follow-up that waits for room"
@@ -390,7 +392,7 @@ def test_schedules_continue_and_fire_once_per_period(db):
             0,
             f"each period of {name} has fired once",
         )
-    if time.time() > db.made["time"] + kept.DAY_S + 3600:
+    if time.time() > db.made["time"] + stored.DAY_S + 3600:
         wait_for(lambda: db.counter("nightly") in (1, 2), True, "the last of the nights that were missed")
     else:
         assert db.counter("nightly") in (0, 1), "no night was missed"
@@ -429,7 +431,7 @@ def test_users_can_write_and_change_the_schema(db):
         0,
         True,
     ], "a new user"
-    for table in kept.CONVERTED_TABLES:
+    for table in stored.CONVERTED_TABLES:
         assert db.sql(f"UPDATE {table} SET n = n + 1 WHERE id IN (1, {ROWS - 1}) RETURNING n % 10") == [[1], [1]], (
             f"a change of {table}"
         )
@@ -443,7 +445,7 @@ def test_a_paused_relocation_resumes(db):
     db.call("picodata.balance", "on", user="operator")
     wait_for(lambda: db.rows_by_tier("on_its_way"), [0, ROWS], "the paused move ends")
     wait_for(lambda: [w for w in db.call("picodata.status")["work"] if "on_its_way" in w["name"]], [], "its clean-up")
-    assert_rows(db, "SELECT * FROM on_its_way", kept.plain_rows()["on_its_way"])
+    assert_rows(db, "SELECT * FROM on_its_way", stored.plain_rows()["on_its_way"])
     assert db.sql("ALTER TABLE readings DROP RULE early WAIT APPLIED GLOBALLY") == 0, "a rule is dropped"
     assert db.rows_by_tier("readings") == [ROWS, 0], "and its rows come back"
     assert db.call("picodata.switchover", "eu_1", user="operator") in ("i3", "i4"), "a switchover"
@@ -451,17 +453,17 @@ def test_a_paused_relocation_resumes(db):
 
 def test_tasks_resume_and_take_effect_once(db):
     for name in ("done", "far", "far in eu", "far without a key", "cancelled"):
-        again = db.task("submit", kept.task_of(name), user=kept.TASKS[name][0])
-        assert fields(again, "id", "state") == [db.made["ids"][name], kept.TASKS[name][2]], (
+        again = db.task("submit", stored.task_of(name), user=stored.TASKS[name][0])
+        assert fields(again, "id", "state") == [db.made["ids"][name], stored.TASKS[name][2]], (
             f"the key of {name} is remembered"
         )
-    refusal("IDEMPOTENCY_MISMATCH", db.task, "submit", {**kept.task_of("done"), "args": [12]})
-    refusal("QUEUE_FULL", db.task, "submit", kept.counting("narrow", queue="narrow"))
+    refusal("IDEMPOTENCY_MISMATCH", db.task, "submit", {**stored.task_of("done"), "args": [12]})
+    refusal("QUEUE_FULL", db.task, "submit", stored.counting("narrow", queue="narrow"))
     refusal("CONFIG", db.call, "picodata.role.configure", "shop", {"percent": 100})
     db.call("picodata.role.configure", "shop", {"open": True})
     for name, result in (
         ("far", {"counted": 13}),
-        ("far without a key", kept.EVERY_VALUE),
+        ("far without a key", stored.EVERY_VALUE),
         ("far on its way", [5]),
         ("far in eu", None),
         ("dead", "open now"),
@@ -490,7 +492,7 @@ def test_tasks_resume_and_take_effect_once(db):
         "a task that waited for a worker"
     )
     db.task("finish", claimed[0]["token"], 7, user="worker")
-    for name in kept.PAUSED:
+    for name in stored.PAUSED:
         db.task("resume", name, user="operator")
     wanted = {
         "done": 11,
@@ -519,17 +521,17 @@ def test_tasks_resume_and_take_effect_once(db):
 
 
 def test_roles_can_be_rolled_back_and_upgraded(db):
-    changed = {**kept.shop("1.2.0"), "migrations/001_tables.sql": "CREATE TABLE other (id INT PRIMARY KEY);"}
+    changed = {**stored.shop("1.2.0"), "migrations/001_tables.sql": "CREATE TABLE other (id INT PRIMARY KEY);"}
     refusal("ALREADY_EXISTS", db.call, "picodata.role.deploy", changed)
     refusal("IN_USE", db.call, "picodata.role.drop", "mailer")
-    assert fields(db.call("picodata.role.deploy", kept.RETIRED), "state") == ["healthy"], (
+    assert fields(db.call("picodata.role.deploy", stored.RETIRED), "state") == ["healthy"], (
         "the migrations of a dropped role"
     )
     assert fields(db.call("picodata.role.rollback", "shop", {"down": True}), "version") == ["1.0.0"], "a rollback"
     assert db.call("shop.version") == "1.0.0", "has the older code"
-    assert fields(db.call("shop.config"), "percent", "api_key") == [3, kept.API_KEY], "and its configuration"
+    assert fields(db.call("shop.config"), "percent", "api_key") == [3, stored.API_KEY], "and its configuration"
     assert db.sql("SELECT * FROM goods ORDER BY id") == [[k, 100 * k] for k in (1, 2, 3)], "and has run the way down"
-    assert fields(db.call("picodata.role.deploy", kept.shop("1.2.0"), {"settle": 0}), "version") == ["1.2.0"], (
+    assert fields(db.call("picodata.role.deploy", stored.shop("1.2.0"), {"settle": 0}), "version") == ["1.2.0"], (
         "an upgrade"
     )
     assert db.sql("SELECT * FROM goods ORDER BY id") == [[k, 100 * k + 1, "red"] for k in (1, 2, 3)], "runs it up again"

@@ -235,7 +235,7 @@ def test_results_keep_their_fields(one, tmp_path):
     ended = one.call("task.get", task["id"]) | one.call("task.get", done["id"])
     one.call("balance", "off")
     wait_until(lambda: not one.status()["moves"], "the end of all moves, which a backup needs")
-    answers = {
+    results = {
         "sql": one.call("sql", "SELECT 1 AS a") | one.call("sql", "BEGIN; DELETE FROM t WHERE id = 1; COMMIT"),
         "crud.*_many": one.call("crud.insert_many", "t", [[2, 0], [2, 0]], {"return_errors": True}),
         "role.status": one.call("role.status", "failing"),
@@ -249,8 +249,8 @@ def test_results_keep_their_fields(one, tmp_path):
     }
     one.call("balance", "on")
     fields = [(function.removeprefix("picodata."), path) for function, path in SURFACE["answer field"]]
-    assert {function for function, _ in fields} - set(answers) == {"recover"}
-    missing = {f"{name}:{path}" for name, path in fields if name in answers and lacks(answers[name], path)}
+    assert {function for function, _ in fields} - set(results) == {"recover"}
+    missing = {f"{name}:{path}" for name, path in fields if name in results and lacks(results[name], path)}
     assert missing <= set(CONDITIONAL.split())
 
 

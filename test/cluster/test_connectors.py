@@ -29,8 +29,8 @@ def code_of(function, *args):
 
 def test_execute_supports_every_kind_of_statement(one):
     def execute(text):
-        [answer] = one.eval(EXECUTE, msgpack.packb({SQL_TEXT: text}).hex())
-        return msgpack.unpackb(bytes.fromhex(answer), strict_map_key=False)
+        [result] = one.eval(EXECUTE, msgpack.packb({SQL_TEXT: text}).hex())
+        return msgpack.unpackb(bytes.fromhex(result), strict_map_key=False)
 
     assert execute("CREATE TABLE executed (id INT PRIMARY KEY)") == {SQL_INFO: {0: 0}}
     inserts = "INSERT INTO executed VALUES (1); INSERT INTO executed VALUES (2);"

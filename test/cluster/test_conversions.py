@@ -27,8 +27,8 @@ def test_a_type_change_loses_no_write_and_corrupts_no_read(cluster, kind):
         connection = instance.connect()
 
         def action(n):
-            answer = retrying(lambda: connection.call(f"picodata.{function}", arguments(n)))
-            assert rows is None or answer[0]["rows"] == rows
+            result = retrying(lambda: connection.call(f"picodata.{function}", arguments(n)))
+            assert rows is None or result[0]["rows"] == rows
 
         return Worker(action)
 

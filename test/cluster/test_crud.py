@@ -270,9 +270,9 @@ def test_call_runs_on_the_master_that_owns_the_key(cluster, table):
         instance.eval("function where_am_i(greeting) return greeting .. ' from ' .. box.info.uuid end")
     masters = set()
     for key in range(40):
-        answers = {instance.call("call", table, key, "write", "where_am_i", ["hello"]) for instance in cluster}
-        assert len(answers) == 1, answers
-        masters |= answers
+        results = {instance.call("call", table, key, "write", "where_am_i", ["hello"]) for instance in cluster}
+        assert len(results) == 1, results
+        masters |= results
     assert len(masters) == 2
     code, message = error_of(cluster[0].call, "call", table, 1, "write", "no_such_procedure", [])
     assert "no_such_procedure" in message
@@ -367,10 +367,10 @@ def test_writes_continue_when_a_replica_dies(workshop):
     masters = {r["master"] for r in cluster[0].status()["replicasets"]}
     replica = next(i for i in cluster if i.name not in masters and i is not cluster.leader())
     replica.kill()
-    asked = next(i for i in cluster if i.is_running())
+    gateway = next(i for i in cluster if i.is_running())
     for i in range(100):
-        asked.call("crud.replace", "t", [i, i], {"timeout": 30})
-    assert asked.call("crud.count", "t", []) == 100
+        gateway.call("crud.replace", "t", [i, i], {"timeout": 30})
+    assert gateway.call("crud.count", "t", []) == 100
     replica.start()
     cluster.wait_whole()
     assert replica.call("crud.count", "t", []) == 100

@@ -53,17 +53,17 @@ class Write(threading.Thread):
 @pytest.mark.parametrize("through", ["master", "replica"])
 def test_a_local_write_does_not_wait_for_the_replica(pair, through):
     master, replica = pair
-    asked = master if through == "master" else replica
+    gateway = master if through == "master" else replica
     follow = stop_following(replica)
-    waits = [Write(asked, "safe", [key, key]) for key in range(3)]
+    waits = [Write(gateway, "safe", [key, key]) for key in range(3)]
     for key in range(100):
-        asked.call("crud.insert", "fast", [key, key])
-    asked.sql("INSERT INTO fast VALUES (100, 1), (101, 1)")
-    asked.call("crud.update", "fast", 0, [["=", "v", 7]])
-    assert asked.sql("SELECT v FROM fast WHERE id = 0") == [[7]]
-    assert asked.call("crud.count", "fast", []) == 102
-    assert asked.sql("UPDATE fast SET v = 7 WHERE v = 1") == 3
-    assert asked.sql("SELECT count(*), min(v) FROM fast") == [[102, 2]]
+        gateway.call("crud.insert", "fast", [key, key])
+    gateway.sql("INSERT INTO fast VALUES (100, 1), (101, 1)")
+    gateway.call("crud.update", "fast", 0, [["=", "v", 7]])
+    assert gateway.sql("SELECT v FROM fast WHERE id = 0") == [[7]]
+    assert gateway.call("crud.count", "fast", []) == 102
+    assert gateway.sql("UPDATE fast SET v = 7 WHERE v = 1") == 3
+    assert gateway.sql("SELECT count(*), min(v) FROM fast") == [[102, 2]]
     assert replica.eval("return box.space.fast:count()")[0] == 0
     assert all(write.is_alive() for write in waits), "the others wait"
     follow()

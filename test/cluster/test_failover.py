@@ -53,24 +53,24 @@ def write_unreplicated_row(master, replicas, key, value):
 def test_an_unacknowledged_write_never_overwrites_a_later_acknowledged_one(cluster):
     rows = [[i, 0] for i in range(1, ROWS)]
     cluster[0].call("crud.insert_many", "t", rows)
-    name, a, b, asked = cluster.pick()
+    name, a, b, gateway = cluster.pick()
     key, old_uuid = key_of(a, name), uuid(a)
     write_unreplicated_row(a, [b], key, 1)
     a.kill()
-    wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
-    asked.call("crud.replace", "t", [key, 2])
+    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
+    gateway.call("crud.replace", "t", [key, 2])
     a.start()
-    wait_until(lambda: asked.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
+    wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
     assert uuid(a) != old_uuid, "its data was thrown away"
     b.kill()
-    wait_until(lambda: asked.replicaset(name)["master"] == a.name, "the old master to be master again")
-    assert asked.call("crud.get", "t", key)["rows"] == [[key, 2]]
+    wait_until(lambda: gateway.replicaset(name)["master"] == a.name, "the old master to be master again")
+    assert gateway.call("crud.get", "t", key)["rows"] == [[key, 2]]
     b.start()
-    wait_until(lambda: asked.in_sync(name) == {a.name, b.name}, "both to be in sync again")
-    assert asked.call("crud.get", "t", key)["rows"] == [[key, 2]]
+    wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "both to be in sync again")
+    assert gateway.call("crud.get", "t", key)["rows"] == [[key, 2]]
     counts = [i.eval("return box.space.t:count()")[0] for i in (a, b)]
     assert counts[0] == counts[1]
-    voters = [i["name"] for i in asked.status()["instances"] if i["voter"]]
+    voters = [i["name"] for i in gateway.status()["instances"] if i["voter"]]
     assert len(voters) == 3, voters
 
 
@@ -121,26 +121,26 @@ def test_an_old_master_detects_divergence_before_recovering_its_rows(workshop, c
 
 def test_an_old_master_that_has_not_diverged_keeps_its_data(cluster):
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
-    name, a, b, asked = cluster.pick()
+    name, a, b, gateway = cluster.pick()
     before = uuid(a)
     a.kill()
-    wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
+    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
     a.start()
-    wait_until(lambda: asked.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
+    wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
     assert uuid(a) == before
 
 
 def test_a_paused_master_that_diverged_rejoins_without_data(cluster):
     """The process is not restarted, so it resumes believing that it is still the master."""
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
-    name, a, b, asked = cluster.pick()
+    name, a, b, gateway = cluster.pick()
     key, pid = key_of(a, name), a.process.pid
     write_unreplicated_row(a, [b], key, 1)
     a.pause()
-    wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
-    asked.call("crud.replace", "t", [key, 2])
+    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
+    gateway.call("crud.replace", "t", [key, 2])
     a.resume()
-    wait_until(lambda: asked.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
+    wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
     assert a.process.pid == pid and a.is_running()
     # It had reported itself ready, so it may have been made a voter without knowing it.
     assert "rejoins without data" in a.log() and "restarts first" in a.log()
@@ -151,12 +151,12 @@ def test_a_paused_master_that_diverged_rejoins_without_data(cluster):
 def test_a_diverged_instance_copies_all_rows_again(workshop):
     """The decision record on failover has the timing; this test checks only that the copy completes."""
     cluster = workshop.cluster(3, replication_factor=3, memtx_memory=256 << 20).start()
-    asked = cluster[0]
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    gateway = cluster[0]
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
     for start in range(0, BULK, 10_000):
-        asked.call("crud.insert_many", "t", [[i, 0] for i in range(start, start + 10_000)])
-    name = asked.status()["replicasets"][0]["name"]
+        gateway.call("crud.insert_many", "t", [[i, 0] for i in range(start, start + 10_000)])
+    name = gateway.status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
     others = [i for i in cluster if i is not old]
     write_unreplicated_row(old, others, 1, 1)
@@ -171,19 +171,19 @@ def test_a_diverged_instance_copies_all_rows_again(workshop):
 
 
 def test_a_replica_with_a_replication_conflict_leaves_the_in_sync_set_and_rejoins(cluster):
-    name, master, replica, asked = cluster.pick()
+    name, master, replica, gateway = cluster.pick()
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
     key = key_of(master, name)
-    asked.call("crud.delete", "t", key)
-    stored = [asked.call("bucket_id", "t", key), key, 7]
+    gateway.call("crud.delete", "t", key)
+    stored = [gateway.call("bucket_id", "t", key), key, 7]
     # A row that only the replica has, which conflicts with one that the master writes.
     replica.eval("local row = ... box.cfg{read_only = false} box.space.t:insert(row) box.cfg{read_only = true}", stored)
     before = uuid(replica)
-    asked.call("crud.insert", "t", [key, 1])
+    gateway.call("crud.insert", "t", [key, 1])
     # The master responded, so it knows the new in-sync set; other instances may learn it later.
     assert master.in_sync(name) == {master.name}, "the write did not wait for it any longer"
     wait_until(lambda: uuid(replica) != before, "the replica to begin anew")
-    wait_until(lambda: asked.in_sync(name) == {master.name, replica.name}, "the replica to be in sync again")
+    wait_until(lambda: gateway.in_sync(name) == {master.name, replica.name}, "the replica to be in sync again")
     assert "begun again" in replica.log()
     assert replica.eval("return box.space.t:get(...)", stored[:2])[0][2] == 1
 
@@ -192,11 +192,11 @@ def test_an_instance_whose_copy_fails_tries_again(workshop):
     """The master that the instance was assigned to copy dies before the copy begins."""
     failpoint = workshop.folder / "failpoint"
     cluster = workshop.cluster(3, replication_factor=3, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
-    asked = cluster[0]
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    gateway = cluster[0]
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
-    asked.call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
-    name = asked.status()["replicasets"][0]["name"]
+    gateway.call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
+    name = gateway.status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
     others = [i for i in cluster if i is not old]
     write_unreplicated_row(old, others, 1, 1)
@@ -221,14 +221,14 @@ def test_an_instance_whose_copy_fails_tries_again(workshop):
 def expel_the_leader(cluster):
     """Makes the Raft leader a master, expels it, and returns another instance."""
     leader = cluster.leader()
-    asked = next(i for i in cluster.running() if i is not leader)
-    home = next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == leader.name)
-    if asked.replicaset(home)["master"] != leader.name:
-        asked.call("switchover", home, leader.name)
-    asked.call("expel", leader.name)
+    gateway = next(i for i in cluster.running() if i is not leader)
+    home = next(i["replicaset"] for i in gateway.status()["instances"] if i["name"] == leader.name)
+    if gateway.replicaset(home)["master"] != leader.name:
+        gateway.call("switchover", home, leader.name)
+    gateway.call("expel", leader.name)
     leader.exit_code()
-    wait_until(lambda: asked.replicaset(home)["master"] not in (None, leader.name), "another master")
-    return asked
+    wait_until(lambda: gateway.replicaset(home)["master"] not in (None, leader.name), "another master")
+    return gateway
 
 
 def test_the_raft_leader_can_be_expelled_while_it_is_a_master(workshop):
@@ -249,18 +249,18 @@ def test_a_new_master_hides_rows_that_other_in_sync_members_may_lack(workshop):
     cluster[0].call("set_setting", "ack_timeout_ms", 300)
     name = cluster[0].status()["replicasets"][0]["name"]
     old = cluster.master_of(name)
-    heir, other = [i for i in cluster if i is not old]
+    successor, other = [i for i in cluster if i is not old]
     write_unreplicated_row(old, [other], 1, 1)
-    wait_until(lambda: heir.eval("return box.space.t:count()")[0] == 1, "one of them to have the row")
+    wait_until(lambda: successor.eval("return box.space.t:count()")[0] == 1, "one of them to have the row")
     old.kill()
-    wait_until(lambda: heir.replicaset(name)["master"] == heir.name, "another master")
-    for ask in (lambda: heir.call("crud.get", "t", 1), lambda: heir.sql("SELECT v FROM t")):
+    wait_until(lambda: successor.replicaset(name)["master"] == successor.name, "another master")
+    for ask in (lambda: successor.call("crud.get", "t", 1), lambda: successor.sql("SELECT v FROM t")):
         with pytest.raises(tarantool.error.DatabaseError) as raised:
             ask()
         assert raised.value.args[0] == TIMEOUT, "the old master is in sync still, and nobody knows what it has"
-    heir.call("set_setting", "min_in_sync", 1)
-    wait_until(lambda: heir.in_sync(name) == {heir.name, other.name}, "the others to be in sync")
-    assert heir.sql("SELECT v FROM t") == [[1]]
+    successor.call("set_setting", "min_in_sync", 1)
+    wait_until(lambda: successor.in_sync(name) == {successor.name, other.name}, "the others to be in sync")
+    assert successor.sql("SELECT v FROM t") == [[1]]
 
 
 def test_a_connected_replica_that_stops_acknowledging_leaves_the_in_sync_set(workshop):
@@ -316,15 +316,15 @@ def test_a_leader_that_was_paused_does_not_mark_others_offline(workshop):
 def test_a_write_waits_until_min_in_sync_members_have_it(cluster):
     """The only replica is the diverged old master, which leaves the in-sync set while it rejoins without data."""
     cluster[0].call("crud.insert_many", "t", [[i, 0] for i in range(1, ROWS)])
-    name, a, b, asked = cluster.pick()
+    name, a, b, gateway = cluster.pick()
     key = key_of(a, name)
-    asked.call("set_setting", "min_in_sync", 2)
-    asked.call("set_setting", "ack_timeout_ms", 60_000)
+    gateway.call("set_setting", "min_in_sync", 2)
+    gateway.call("set_setting", "ack_timeout_ms", 60_000)
     write_unreplicated_row(a, [b], key, 1)
     a.kill()
-    wait_until(lambda: asked.replicaset(name)["master"] == b.name, "the replica to be master")
+    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        writing = pool.submit(asked.connect(timeout_s=90).call, "picodata.crud.replace", ("t", [key, 2]))
+        writing = pool.submit(gateway.connect(timeout_s=90).call, "picodata.crud.replace", ("t", [key, 2]))
         row = f"local row = box.space.t:get{{require('picodata').bucket_id('t', {key}), {key}}} return row[#row]"
         wait_until(lambda: b.eval(row) == [2], "the write to be in the log of its master")
         a.start()
@@ -350,7 +350,7 @@ READ_LOOP = """
 
 def test_a_master_behind_a_rejecting_firewall_keeps_its_lease(workshop):
     """It is alive and serves reads until its lease expires; the next master must accept no write before then."""
-    reason = network.why_no_firewall()
+    reason = network.no_firewall_reason()
     if reason:
         pytest.skip(reason)
     net = network.Network(3)

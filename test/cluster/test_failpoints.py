@@ -75,13 +75,13 @@ class Scenario:
         """Waits for a condition or for the failpoint: the condition may never hold once a process has died."""
         wait_until(lambda: self.is_reached() or condition(), what, timeout_s)
 
-    def anybody(self):
+    def any_instance(self):
         return next(iter(self.cluster.running()))
 
     def record(self, name):
-        return next(r for r in self.anybody().status()["replicasets"] if r["name"] == name)
+        return next(r for r in self.any_instance().status()["replicasets"] if r["name"] == name)
 
-    def wait_for_the_dying(self):
+    def wait_for_crash(self):
         """Waits for the process that claimed the failpoint file to exit."""
         for taken in self.file.parent.glob(f"{self.file.name}.*"):
             for instance in self.cluster:
@@ -89,20 +89,20 @@ class Scenario:
                     instance.process.wait(SETTLE_S)
             taken.unlink()
 
-    def start_the_dead(self):
+    def restart_stopped(self):
         for instance in self.cluster:
             if not instance.is_running():
                 instance.disconnect()
                 instance.start()
 
     def revive(self):
-        self.start_the_dead()
+        self.restart_stopped()
         self.cluster.wait_whole(SETTLE_S)
         wait_until(self.are_in_sync, "all to be in sync", SETTLE_S)
 
     def revive_or_reach(self):
         """The failpoint may be reached during the restart, in which case the cluster does not recover yet."""
-        self.start_the_dead()
+        self.restart_stopped()
         wait_until(
             lambda: self.is_reached() or (self.cluster.is_whole() and self.are_in_sync()),
             "all to be back, or the point to be reached",
@@ -110,11 +110,11 @@ class Scenario:
         )
 
     def are_in_sync(self):
-        return all(len(r["in_sync"]) == 2 for r in self.anybody().status()["replicasets"])
+        return all(len(r["in_sync"]) == 2 for r in self.any_instance().status()["replicasets"])
 
     def pair(self):
         """Returns a replicaset's name, master and replica, alternating between the replicasets."""
-        status = self.anybody().status()
+        status = self.any_instance().status()
         names = sorted(r["name"] for r in status["replicasets"])
         name = names[next(self.turn) % len(names)]
         master = self.cluster.by_name(self.record(name)["master"])
@@ -123,18 +123,18 @@ class Scenario:
 
     def switch_over(self):
         name, _, _ = self.pair()
-        self.anybody().call("switchover", name)
+        self.any_instance().call("switchover", name)
 
     def pause_a_master(self):
         name, master, replica = self.pair()
         master.pause()
         try:
-            wait_until(lambda: self.as_seen(replica, name) == replica.name, "another master")
+            wait_until(lambda: self.master_seen_by(replica, name) == replica.name, "another master")
         finally:
             master.resume()
 
     @staticmethod
-    def as_seen(instance, name):
+    def master_seen_by(instance, name):
         return next(r["master"] for r in instance.status()["replicasets"] if r["name"] == name)
 
     def kill_the_leader(self):
@@ -150,16 +150,16 @@ class Scenario:
         self.wait_or_reach(self.are_in_sync, "the replica to be in sync", 10)
 
     def change_schema(self):
-        asked = self.anybody()
+        gateway = self.any_instance()
         name = f"x{next(self.turn)}"
-        asked.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
-        asked.sql(f"INSERT INTO {name} VALUES (1, 1), (2, 2)")
-        asked.sql(f"CREATE INDEX i ON {name} (v)")
-        asked.sql(f"ALTER TABLE {name} ALTER v TYPE TEXT")
-        asked.sql(f"TRUNCATE TABLE {name}")
-        asked.sql(f"DROP TABLE {name}")
+        gateway.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
+        gateway.sql(f"INSERT INTO {name} VALUES (1, 1), (2, 2)")
+        gateway.sql(f"CREATE INDEX i ON {name} (v)")
+        gateway.sql(f"ALTER TABLE {name} ALTER v TYPE TEXT")
+        gateway.sql(f"TRUNCATE TABLE {name}")
+        gateway.sql(f"DROP TABLE {name}")
 
-    def make_a_global_table_without_one(self):
+    def create_global_table_while_replica_is_down(self):
         """The stopped replica gets the rows through the Raft log, possibly before replication creates the table."""
         _, master, replica = self.pair()
         replica.kill()
@@ -173,20 +173,20 @@ class Scenario:
         master.sql(f"DROP TABLE {table}")
 
     def change_a_setting(self):
-        self.anybody().call("set_setting", "sql_timeout_s", 30 + next(self.turn) % 10)
+        self.any_instance().call("set_setting", "sql_timeout_s", 30 + next(self.turn) % 10)
 
     def change_rights(self):
         name = f"role{next(self.turn)}"
-        self.anybody().sql(f"CREATE ROLE {name}")
-        self.anybody().sql(f"GRANT SELECT ON t TO {name}")
-        self.anybody().sql(f"DROP ROLE {name}")
+        self.any_instance().sql(f"CREATE ROLE {name}")
+        self.any_instance().sql(f"GRANT SELECT ON t TO {name}")
+        self.any_instance().sql(f"DROP ROLE {name}")
 
     def fill_the_log(self):
-        asked = self.anybody()
+        gateway = self.any_instance()
         for i in range(BIG_ROWS):
-            asked.call("crud.replace", "big", [i % 3, "x" * BIG_BYTES])
+            gateway.call("crud.replace", "big", [i % 3, "x" * BIG_BYTES])
 
-    def leave_one_behind(self):
+    def force_raft_snapshot(self):
         leader = self.cluster.leader()
         behind = next(i for i in self.cluster if i is not leader)
         behind.kill()
@@ -197,11 +197,11 @@ class Scenario:
             behind.start()
         self.wait_or_reach(self.are_in_sync, "the one that was behind to be in sync", 10)
 
-    def write_a_tail_without_note(self):
+    def diverge_master_without_followed_file(self):
         """Without `picodata.followed`, the old master detects its divergence only from its rows."""
-        self.write_a_tail(is_noted=False)
+        self.diverge_master(is_noted=False)
 
-    def write_a_tail(self, is_noted=True):
+    def diverge_master(self, is_noted=True):
         """Kills a master that has an unreplicated row; on restart it discards its data."""
         name, master, replica = self.pair()
         replica.eval("box.cfg{replication = {}}")
@@ -219,13 +219,13 @@ class Scenario:
         self.wait_or_reach(self.are_in_sync, "the old master to be in sync", 20)
 
     def move_buckets(self):
-        names = sorted(r["name"] for r in self.anybody().status()["replicasets"])
+        names = sorted(r["name"] for r in self.any_instance().status()["replicasets"])
         for weight in (0, 1):
-            self.anybody().call("set_weight", names[0], weight)
+            self.any_instance().call("set_weight", names[0], weight)
             self.wait_or_reach(self.are_moved, "the buckets to be where they belong", 20)
 
     def are_moved(self):
-        status = self.anybody().status()
+        status = self.any_instance().status()
         wanted = {r["name"]: r["weight"] for r in status["replicasets"]}
         is_even = all((r["buckets"] > 0) == (wanted[r["name"]] > 0) for r in status["replicasets"])
         return not status["moves"] and is_even
@@ -234,26 +234,26 @@ class Scenario:
 TRIGGERS = {
     "access": Scenario.change_rights,
     "ack": Scenario.restart_a_replica,
-    "anew": Scenario.write_a_tail_without_note,
+    "anew": Scenario.diverge_master_without_followed_file,
     "apply": Scenario.change_a_setting,
     "compact": Scenario.fill_the_log,
-    "copy": Scenario.write_a_tail,
+    "copy": Scenario.diverge_master,
     "depose": Scenario.pause_a_master,
-    "early": Scenario.write_a_tail,
+    "early": Scenario.diverge_master,
     "fence": Scenario.switch_over,
     "follow": Scenario.switch_over,
     "governor": Scenario.kill_the_leader,
-    "held": Scenario.make_a_global_table_without_one,
-    "history": Scenario.write_a_tail,
-    "join": Scenario.write_a_tail,
+    "held": Scenario.create_global_table_while_replica_is_down,
+    "history": Scenario.diverge_master,
+    "join": Scenario.diverge_master,
     "lead": Scenario.switch_over,
     "move": Scenario.move_buckets,
     "raft": Scenario.change_a_setting,
     "schema": Scenario.change_schema,
-    "snapshot": Scenario.leave_one_behind,
+    "snapshot": Scenario.force_raft_snapshot,
     "start": Scenario.restart_a_replica,
-    "start.cleared": Scenario.write_a_tail,
-    "start.copy_cleared": Scenario.write_a_tail,
+    "start.cleared": Scenario.diverge_master,
+    "start.copy_cleared": Scenario.diverge_master,
     "truncate": Scenario.change_schema,
 }
 
@@ -304,11 +304,11 @@ def test_no_acknowledged_write_is_lost_after_a_crash_at_a_failpoint(scenario, wr
     is_reached = scenario.is_reached()
     scenario.file.unlink(missing_ok=True)
     assert is_reached, f"{point} is not reached by {trigger.__name__}"
-    scenario.wait_for_the_dying()
+    scenario.wait_for_crash()
     scenario.revive()
     before = len(writer.acknowledged)
     wait_until(lambda: len(writer.acknowledged) > before + 5, "writes after", SETTLE_S)
     writer.end()
-    found = {row[0] for row in scenario.anybody().sql("SELECT id FROM t WHERE id >= ?", scenario.first)}
+    found = {row[0] for row in scenario.any_instance().sql("SELECT id FROM t WHERE id >= ?", scenario.first)}
     assert [key for key in writer.acknowledged if key not in found] == []
     scenario.change_schema()

@@ -39,12 +39,12 @@ def test_a_schema_change_that_times_out_is_rolled_back_everywhere(cluster):
 
 
 def test_statements_succeed_across_a_failover(cluster):
-    _, master, _, asked = cluster.pick()
+    _, master, _, gateway = cluster.pick()
     master.kill()
     # Both statements wait for the new master: the old one cannot have run any part of them.
-    assert asked.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
-    assert asked.sql("UPDATE t SET v = v + 1") == ROWS
-    assert asked.sql("SELECT sum(v) FROM t") == [[ROWS * (ROWS - 1) // 2 + ROWS]]
+    assert gateway.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
+    assert gateway.sql("UPDATE t SET v = v + 1") == ROWS
+    assert gateway.sql("SELECT sum(v) FROM t") == [[ROWS * (ROWS - 1) // 2 + ROWS]]
 
 
 def test_an_instance_shuts_down_cleanly_with_running_queries(cluster):
@@ -74,15 +74,15 @@ def test_an_instance_shuts_down_cleanly_with_running_queries(cluster):
 def test_a_partly_applied_write_is_reported_as_unknown(workshop):
     """One of three replicasets times out after the others have written their rows."""
     cluster = workshop.cluster(3).start().wait_balanced()
-    asked, dead, other = cluster
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    gateway, dead, other = cluster
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     dead.kill()
 
     def refused(*call):
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            asked.call(*call, {"timeout": 1})
+            gateway.call(*call, {"timeout": 1})
         code, message = raised.value.args[:2]
-        written = sum(i.eval("return #box.space.t:select({}, {iterator = 'ALL'})")[0] for i in (asked, other)) - sum(
+        written = sum(i.eval("return #box.space.t:select({}, {iterator = 'ALL'})")[0] for i in (gateway, other)) - sum(
             counts
         )
         counts.append(written)
@@ -105,14 +105,14 @@ def test_requests_to_a_hung_master_end_after_the_failover(workshop):
     cluster.wait_in_sync()
     name = cluster[0].status()["replicasets"][0]["name"]
     master = cluster.master_of(name)
-    asked = next(i for i in cluster if i is not master)
+    gateway = next(i for i in cluster if i is not master)
     requests = [
         ("picodata.sql", ("SELECT count(*) FROM t",)),
         ("picodata.sql", ("SELECT v FROM t WHERE id = 1",)),
         ("picodata.crud.get", ("t", 1)),
         ("picodata.crud.replace", ("t", [2, 2])),
     ]
-    connections = [asked.connect(timeout_s=60) for _ in requests]
+    connections = [gateway.connect(timeout_s=60) for _ in requests]
 
     def send(connection, request):
         try:
@@ -122,7 +122,7 @@ def test_requests_to_a_hung_master_end_after_the_failover(workshop):
 
     master.pause()
     with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
-        answers = list(pool.map(send, connections, requests))
-    assert answers == [None, None, None, UNKNOWN]
+        results = list(pool.map(send, connections, requests))
+    assert results == [None, None, None, UNKNOWN]
     master.resume()
     cluster.wait_whole()

@@ -251,8 +251,8 @@ def test_a_write_whose_response_is_lost_is_reported_as_sent(tmp_path, server):
         wait_until(lambda: (tmp_path / "lost").exists() or client.poll() is not None, "the client to lose its server")
         if client.poll() is None:
             server(port)
-        _, complaint = client.communicate(timeout=60)
+        _, stderr = client.communicate(timeout=60)
     finally:
         client.kill()
-    assert client.returncode == 0, complaint
+    assert client.returncode == 0, stderr
     assert not os.path.exists(tmp_path / "core")

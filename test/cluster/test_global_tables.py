@@ -84,8 +84,8 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
     """Replicas get the index by replication, either before or after its Raft entry."""
     cluster = workshop.cluster(4, replication_factor=2).start()
     cluster.wait_in_sync()
-    asked = cluster[0]
-    asked.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
+    gateway = cluster[0]
+    gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     is_over, written, lock = threading.Event(), [0], threading.Lock()
 
     def write(number):
@@ -105,10 +105,10 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
         writer.start()
     rounds, end = 0, time.monotonic() + SECONDS
     while time.monotonic() < end:
-        asked.sql("DELETE FROM g")
+        gateway.sql("DELETE FROM g")
         try:
-            asked.sql(f"CREATE {unique} INDEX gv ON g (v)")
-            asked.sql("DROP INDEX gv")
+            gateway.sql(f"CREATE {unique} INDEX gv ON g (v)")
+            gateway.sql("DROP INDEX gv")
         except tarantool.error.DatabaseError as error:
             assert "Duplicate key" in error.args[1], error
         rounds += 1
@@ -116,7 +116,7 @@ def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(
     for writer in writers:
         writer.join()
     assert rounds > 3 and written[0] > 100, (rounds, written)
-    asked.sql("INSERT INTO g VALUES (-1, -1)")
+    gateway.sql("INSERT INTO g VALUES (-1, -1)")
     wait_until(lambda: all((-1, -1) in rows_of(i) for i in cluster), "the last row everywhere")
     rows = [rows_of(i) for i in cluster]
     assert all(other == rows[0] for other in rows), [len(other) for other in rows]

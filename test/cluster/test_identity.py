@@ -32,8 +32,8 @@ def lose_folder(instance):
     shutil.rmtree(instance.config["data_dir"])
 
 
-def entry(asked, instance):
-    return {i["name"]: i for i in asked.status()["instances"]}[instance.name]
+def entry(gateway, instance):
+    return {i["name"]: i for i in gateway.status()["instances"]}[instance.name]
 
 
 def bootstrap_second_cluster(cluster):
@@ -46,20 +46,20 @@ def bootstrap_second_cluster(cluster):
     wait_until(lambda: founder.status()["replicasets"][0]["buckets"], "a second cluster")
 
 
-def assert_rows_are_refused(asked):
+def assert_rows_are_refused(gateway):
     with pytest.raises(tarantool.error.DatabaseError):
-        asked.call("sql", "SELECT count(*) FROM t", [], {"timeout": 1})
+        gateway.call("sql", "SELECT count(*) FROM t", [], {"timeout": 1})
 
 
 def test_the_first_instance_without_its_folder_is_refused_and_its_buckets_are_unserved(workshop):
     cluster = start_with_single_peer(workshop, 3)
-    founder, asked = cluster[0], cluster[1]
+    founder, gateway = cluster[0], cluster[1]
     lose_folder(founder)
     assert founder.start().exit_code() == 1
     assert NAME_TAKEN in founder.log()
-    wait_until(lambda: asked.status()["unserved_buckets"] == 1000, "its buckets to count as not served")
-    assert asked.status()["unserved"] == ["1000 buckets of default_1 are not served: its master i1 is offline"]
-    assert_rows_are_refused(asked)
+    wait_until(lambda: gateway.status()["unserved_buckets"] == 1000, "its buckets to count as not served")
+    assert gateway.status()["unserved"] == ["1000 buckets of default_1 are not served: its master i1 is offline"]
+    assert_rows_are_refused(gateway)
 
 
 def test_an_empty_second_cluster_is_dropped_when_the_original_one_connects(workshop):
@@ -125,15 +125,15 @@ def test_an_instance_with_replaces_never_bootstraps_a_cluster(workshop):
 
 def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(workshop):
     cluster = start_with_single_peer(workshop, 3)
-    asked, dead = cluster[0], cluster[2]
+    gateway, dead = cluster[0], cluster[2]
     key = dead.eval("return box.space.t:select()[1][2]")[0]
     dead.kill()
-    wait_until(lambda: asked.state_of(dead) == "Offline", "it to be missed")
-    other = cluster.add(listen=dead.address, peers=[asked.address]).start()
-    wait_until(lambda: asked.state_of(other) == "Online", "the newcomer")
-    message = refusal("TIMEOUT", asked.call, "crud.get", "t", key, {"timeout": 0.5})
+    wait_until(lambda: gateway.state_of(dead) == "Offline", "it to be missed")
+    other = cluster.add(listen=dead.address, peers=[gateway.address]).start()
+    wait_until(lambda: gateway.state_of(other) == "Online", "the newcomer")
+    message = refusal("TIMEOUT", gateway.call, "crud.get", "t", key, {"timeout": 0.5})
     assert "is not the one in the catalog" in message or "has no master" in message
-    assert asked.state_of(dead) == "Offline"
+    assert gateway.state_of(dead) == "Offline"
 
 
 def test_peer_functions_refuse_a_caller_without_a_handshake(cluster):
@@ -147,9 +147,9 @@ def test_joining_with_the_address_of_a_running_member_is_refused(cluster, worksh
     """Also when the script runs longer than the check's timeout before it calls `picodata.start`."""
     monkeypatch.setattr(harness, "START", "while os.clock() < 1 do end " + harness.START)
     options = {"cluster": "test", "peers": cluster.peers, "advertise": cluster[1].address}
-    newcomer = workshop.instance(name="new", **options)
-    assert newcomer.start().exit_code() == 1
-    assert CONFIG in newcomer.log() and f'instance "{cluster[1].name}" runs at that address' in newcomer.log()
+    joiner = workshop.instance(name="new", **options)
+    assert joiner.start().exit_code() == 1
+    assert CONFIG in joiner.log() and f'instance "{cluster[1].name}" runs at that address' in joiner.log()
     assert len(cluster[0].status()["instances"]) == len(cluster)
 
 

@@ -67,17 +67,17 @@ def is_linearizable_by_brute_force(history):
 
 
 def test_the_checker_agrees_with_brute_force():
-    dice = random.Random(7)
+    rng = random.Random(7)
     verdicts = set()
     for _ in range(400):
         history = []
-        for number in range(dice.randint(1, 5)):
-            begin = dice.randint(0, 12)
-            end = math.inf if dice.random() < 0.15 else begin + dice.randint(0, 6)
-            kind = dice.choice([READ, READ, WRITE])
+        for number in range(rng.randint(1, 5)):
+            begin = rng.randint(0, 12)
+            end = math.inf if rng.random() < 0.15 else begin + rng.randint(0, 6)
+            kind = rng.choice([READ, READ, WRITE])
             if kind == READ and end == math.inf:
                 continue
-            value = dice.choice([None, 0, 1, 2]) if kind == READ else number % 3
+            value = rng.choice([None, 0, 1, 2]) if kind == READ else number % 3
             history.append(Operation(kind, value, begin + number / 100, end + number / 100))
         expected = is_linearizable_by_brute_force(history)
         assert is_linearizable(history) == expected, history

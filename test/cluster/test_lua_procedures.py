@@ -98,7 +98,7 @@ def test_a_procedure_returns_rows_or_json(bank):
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "words"),
     [
         ("for bank = 1, 8 do picodata.crud.update('accounts', {bank, 10}, {{'=', 'balance', 1}}) end", "ON TABLE"),
         ("picodata.crud.update('accounts', {b, 10}, {{'=', 'balance', 1}}) require('fiber').sleep(0.01)", "waited"),
@@ -111,7 +111,7 @@ def test_a_procedure_returns_rows_or_json(bank):
         ("picodata.set_setting('sql_timeout_s', 1)", "cannot be called within"),
     ],
 )
-def test_an_operation_not_allowed_in_atomic_fails_and_writes_nothing(bank, body, said):
+def test_an_operation_not_allowed_in_atomic_fails_and_writes_nothing(bank, body, words):
     before = [balances(bank[0], number) for number in range(1, 9)]
     # Also when the function catches the error.
     for inner in (body, f"pcall(function() {body} end)"):
@@ -120,7 +120,7 @@ def test_an_operation_not_allowed_in_atomic_fails_and_writes_nothing(bank, body,
         try:
             bank[0].sql("CALL t(1)")
         except Exception as failure:
-            assert said in str(failure), failure
+            assert words in str(failure), failure
         else:
             assert inner != body
         assert [balances(bank[0], number) for number in range(1, 9)] == before
@@ -229,7 +229,7 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "words"),
     [
         ("CREATE PROCEDURE bad() LANGUAGE lua AS $$ return + $$", "bad:1:"),
         ('CREATE PROCEDURE bad("end" INT) LANGUAGE lua AS $$ $$', "is not a valid Lua variable name"),
@@ -242,8 +242,8 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
         ("CREATE PROCEDURE bad() LANGUAGE plpgsql AS $$ BEGIN CALL lua_pay(1,1,1,1); DELETE FROM rates; END $$", "Lua"),
     ],
 )
-def test_an_invalid_lua_procedure_definition_is_refused(bank, text, said):
-    assert said in " ".join(str(part) for part in error(bank[0], text))
+def test_an_invalid_lua_procedure_definition_is_refused(bank, text, words):
+    assert words in " ".join(str(part) for part in error(bank[0], text))
     assert "no procedure" in error(bank[0], "CALL bad()")[1]
 
 

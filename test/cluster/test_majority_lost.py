@@ -38,12 +38,12 @@ def cluster(workshop, failpoint):
     """Two replicasets of two, all members in sync, with rows in both; three of the four vote."""
     env = {"PICODATA_FAILPOINTS": str(failpoint)}
     cluster = workshop.cluster(4, replication_factor=2, env=env).start().wait_balanced()
-    asked = cluster[0]
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
-    asked.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
-    wait_until(lambda: all(len(r["in_sync"]) == 2 for r in asked.status()["replicasets"]), "all to be in sync")
-    asked.call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
-    asked.sql("INSERT INTO g VALUES (1, 10), (2, 20)")
+    gateway = cluster[0]
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
+    wait_until(lambda: all(len(r["in_sync"]) == 2 for r in gateway.status()["replicasets"]), "all to be in sync")
+    gateway.call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
+    gateway.sql("INSERT INTO g VALUES (1, 10), (2, 20)")
     wait_until(lambda: len(voters(cluster)) == 3, "three voters")
     return cluster
 
@@ -120,14 +120,14 @@ def test_recovery_keeps_every_acknowledged_row_and_expels_the_lost_instances(clu
     survivors = lose(cluster, lost)
     plan = recover(survivors, lost)
     assert plan["behind"] == [] and plan["gone"] == [] and "no row is lost" in plan["summary"]
-    asked = survivors[0]
+    gateway = survivors[0]
     for instance in survivors:
         wait_until(lambda i=instance: i.status()["leader"] is not None, "a leader")
-    wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[ROWS]], "all rows to be read")
-    assert asked.sql("SELECT sum(v) FROM g") == [[30]]
-    wait_until(lambda: asked.sql("UPDATE t SET v = v + 1") == ROWS, "all rows to be written")
-    asked.sql("CREATE TABLE u (id INT PRIMARY KEY)")
-    states = {i["name"]: i["state"] for i in asked.status()["instances"]}
+    wait_until(lambda: gateway.sql("SELECT count(*) FROM t") == [[ROWS]], "all rows to be read")
+    assert gateway.sql("SELECT sum(v) FROM g") == [[30]]
+    wait_until(lambda: gateway.sql("UPDATE t SET v = v + 1") == ROWS, "all rows to be written")
+    gateway.sql("CREATE TABLE u (id INT PRIMARY KEY)")
+    states = {i["name"]: i["state"] for i in gateway.status()["instances"]}
     assert {name for name, state in states.items() if state == "Expelled"} == lost
     back = cluster.by_name(sorted(lost)[0])
     back.start()
@@ -147,18 +147,18 @@ def test_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(cluster):
     survivors = lose(cluster, lost)
     plan = recover(survivors, lost)
     assert plan["gone"] == [gone] and "with all rows" in plan["summary"]
-    asked = survivors[0]
-    wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
-    asked.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
-    assert asked.sql("SELECT count(*) FROM t") == [[ROWS]]
+    gateway = survivors[0]
+    wait_until(lambda: gateway.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
+    gateway.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
+    assert gateway.sql("SELECT count(*) FROM t") == [[ROWS]]
 
 
 def test_unsafe_recovery_requests_are_refused(cluster):
-    asked = cluster[0]
+    gateway = cluster[0]
     lost = one_voter_of_each(cluster)
-    code, message = refused(asked, "recover", {"lost": sorted(lost - {asked.name})})
+    code, message = refused(gateway, "recover", {"lost": sorted(lost - {gateway.name})})
     assert code == ARGUMENT and "majority" in message
-    assert refused(asked, "recover", {"lose": ["i2"]})[0] == ARGUMENT
+    assert refused(gateway, "recover", {"lose": ["i2"]})[0] == ARGUMENT
     survivors = lose(cluster, lost)
     one, other = survivors
     code, message = refused(one, "recover", {"lost": sorted(lost | {other.name})})
@@ -186,40 +186,40 @@ def test_a_crash_during_recovery_applies_all_of_it_or_none(cluster, failpoint, p
     if point == "recover.writing":
         wait_until(lambda: code_of(dead, "recover", {"lost": [dead.name]}) == ARGUMENT, "it to be asked")
         recover(survivors, lost)
-    asked = next(i for i in survivors if i is not dead)
-    wait_until(lambda: asked.status()["leader"] is not None, "a leader")
-    wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[ROWS]], "all rows to be read")
+    gateway = next(i for i in survivors if i is not dead)
+    wait_until(lambda: gateway.status()["leader"] is not None, "a leader")
+    wait_until(lambda: gateway.sql("SELECT count(*) FROM t") == [[ROWS]], "all rows to be read")
 
 
 def test_with_a_majority_recovery_promotes_a_replica_that_is_behind(cluster):
     replicaset_of = replicasets_by_instance(cluster)
-    asked = cluster[0]
-    name = next(r for r in sorted(set(replicaset_of.values())) if replicaset_of[asked.name] != r)
+    gateway = cluster[0]
+    name = next(r for r in sorted(set(replicaset_of.values())) if replicaset_of[gateway.name] != r)
     master = cluster.master_of(name)
     replica = next(i for i in cluster if replicaset_of[i.name] == name and i is not master)
     kept = replica.eval("return box.space.t:count()")[0]
     replica.kill()
-    wait_until(lambda: asked.in_sync(name) == {master.name}, "the replica to be counted out")
+    wait_until(lambda: gateway.in_sync(name) == {master.name}, "the replica to be counted out")
     wait_until(lambda: replica.name not in voters(cluster), "another to vote in its place")
-    asked.call("crud.insert_many", "t", [[i, i] for i in range(ROWS, 2 * ROWS)])
+    gateway.call("crud.insert_many", "t", [[i, i] for i in range(ROWS, 2 * ROWS)])
     master.kill()
     wait_until(lambda: cluster[0].status()["leader"] in replicaset_of.keys() - {master.name, replica.name}, "a leader")
-    wait_until(lambda: states(asked)[master.name] == "Offline", "the master to be missed")
+    wait_until(lambda: states(gateway)[master.name] == "Offline", "the master to be missed")
     replica.start()
-    wait_until(lambda: states(asked)[replica.name] == "Online", "the replica to be back")
-    assert code_of(asked, "crud.count", "t") in UNAVAILABLE | {TIMEOUT}
+    wait_until(lambda: states(gateway)[replica.name] == "Online", "the replica to be back")
+    assert code_of(gateway, "crud.count", "t") in UNAVAILABLE | {TIMEOUT}
     lost = {"lost": [master.name]}
-    plan = asked.call("recover", lost)
+    plan = gateway.call("recover", lost)
     assert plan["behind"] == [name] and plan["gone"] == []
     assert "may lose its last acknowledged writes" in plan["summary"] and "Catalog changes" not in plan["summary"]
-    assert refused(asked, "recover", {**lost, "confirm": "yes"})[0] == CONFLICT
-    assert refused(asked, "recover", {"lost": [replica.name]})[0] == ARGUMENT, "it answers"
-    asked.call("recover", {**lost, "confirm": plan["confirm"]})
-    wait_until(lambda: asked.in_sync(name) == {replica.name}, "the replica to be master")
+    assert refused(gateway, "recover", {**lost, "confirm": "yes"})[0] == CONFLICT
+    assert refused(gateway, "recover", {"lost": [replica.name]})[0] == ARGUMENT, "it answers"
+    gateway.call("recover", {**lost, "confirm": plan["confirm"]})
+    wait_until(lambda: gateway.in_sync(name) == {replica.name}, "the replica to be master")
     assert replica.eval("return box.space.t:count()")[0] == kept
-    assert asked.call("crud.replace_many", "t", [[i, i] for i in range(2 * ROWS)])
-    assert asked.sql("SELECT count(*) FROM t") == [[2 * ROWS]]
-    assert states(asked)[master.name] == "Expelled"
+    assert gateway.call("crud.replace_many", "t", [[i, i] for i in range(2 * ROWS)])
+    assert gateway.sql("SELECT count(*) FROM t") == [[2 * ROWS]]
+    assert states(gateway)[master.name] == "Expelled"
     master.start()
     assert master.exit_code() != 0
     assert "was expelled" in master.log()
@@ -227,22 +227,22 @@ def test_with_a_majority_recovery_promotes_a_replica_that_is_behind(cluster):
 
 def test_with_a_majority_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(workshop):
     cluster = workshop.cluster(4).start().wait_balanced()
-    asked = cluster[0]
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
-    asked.call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
+    gateway = cluster[0]
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    gateway.call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
     wait_until(lambda: len(voters(cluster)) == 3, "three voters")
     leader = cluster.leader()
-    gone = next(i for i in cluster if i not in (asked, leader))
+    gone = next(i for i in cluster if i not in (gateway, leader))
     kept = ROWS - gone.eval("return box.space.t:count()")[0]
     gone.kill()
-    wait_until(lambda: states(asked)[gone.name] == "Offline", "it to be missed")
-    plan = asked.call("recover", {"lost": [gone.name]})
+    wait_until(lambda: states(gateway)[gone.name] == "Offline", "it to be missed")
+    plan = gateway.call("recover", {"lost": [gone.name]})
     assert plan["gone"] == [replicasets_by_instance(cluster)[gone.name]] and plan["behind"] == []
-    asked.call("recover", {"lost": [gone.name], "confirm": plan["confirm"]})
-    wait_until(lambda: asked.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
-    asked.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
-    assert asked.sql("SELECT count(*) FROM t") == [[ROWS]]
-    code, message = refused(asked, "recover", {"lost": [gone.name]})
+    gateway.call("recover", {"lost": [gone.name], "confirm": plan["confirm"]})
+    wait_until(lambda: gateway.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
+    gateway.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
+    assert gateway.sql("SELECT count(*) FROM t") == [[ROWS]]
+    code, message = refused(gateway, "recover", {"lost": [gone.name]})
     assert code == ARGUMENT and "expelled already" in message
 
 

@@ -31,11 +31,11 @@ FLYWAY = [
 
 @pytest.mark.parametrize("texts", [ALEMBIC, FLYWAY], ids=["Alembic", "Flyway"])
 def test_history_tables_of_migration_tools_work(cluster, texts):
-    answers = [cluster[number % len(cluster)].sql(text) for number, text in enumerate(texts)]
+    results = [cluster[number % len(cluster)].sql(text) for number, text in enumerate(texts)]
     if texts is ALEMBIC:
-        assert answers == [0, 1, 1, [["27c6a30d7c24"]], 1]
+        assert results == [0, 1, 1, [["27c6a30d7c24"]], 1]
     else:
-        assert answers[0] == [[False]] and answers[-1][0][:2] == [1, "1"]
+        assert results[0] == [[False]] and results[-1][0][:2] == [1, "1"]
 
 
 def test_django_migrations_run_except_for_cross_replicaset_constraints(cluster):
@@ -108,7 +108,7 @@ def test_widening_an_identity_column_widens_its_sequence(cluster):
     assert admin.sql("SELECT id FROM grown ORDER BY n") == [[32767], [32768]]
 
 
-def test_an_index_can_not_take_the_name_of_the_primary_key(cluster):
+def test_an_index_cannot_take_the_name_of_the_primary_key(cluster):
     admin = cluster[0]
     admin.sql("CREATE TABLE named (id INT PRIMARY KEY, a INT, b INT)")
     admin.sql("CREATE INDEX a ON named (a)")

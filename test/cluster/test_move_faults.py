@@ -3,12 +3,12 @@
 import os
 import random
 
-import placing
+import placement
 import ports
 import pytest
 import tarantool
 from harness import wait_until
-from placing import is_spread
+from placement import is_balanced
 from programs import refusal
 from relay import Relay
 from workers import Worker, retrying
@@ -58,8 +58,8 @@ class Load:
 
     def count(self, _):
         query = ("SELECT count(*), count(DISTINCT id) FROM t", [])
-        answer = retrying(lambda: self.counter.call("picodata.sql", query))[0]
-        assert answer["rows"] == [[KEYS, KEYS]], answer["rows"]
+        result = retrying(lambda: self.counter.call("picodata.sql", query))[0]
+        assert result["rows"] == [[KEYS, KEYS]], result["rows"]
 
     def write(self, round_number):
         key = round_number * 6007 % KEYS
@@ -102,7 +102,7 @@ def test_slices_whose_responses_are_lost_are_resent(workshop, engine):
         for relay in relays:
             relay.losing = True
         cluster.add().start()
-        wait_until(lambda: load.failed() or is_spread(cluster[0]), "equal shares", timeout_s=120)
+        wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
         for relay in relays:
             relay.losing = False
         load.finish()
@@ -127,7 +127,7 @@ def test_a_move_restarts_after_its_destination_fails(workshop, fault):
                 lambda: load.failed() or late.eval("return box.space.t and box.space.t:count() or 0")[0] > 100,
                 "rows to arrive",
             )
-            if is_spread(cluster[0]):
+            if is_balanced(cluster[0]):
                 break
             if fault == "kill":
                 late.kill()
@@ -138,7 +138,7 @@ def test_a_move_restarts_after_its_destination_fails(workshop, fault):
                 wait_until(lambda: cluster[0].state_of(late) != "Online", "the others to notice")
                 late.resume()
             cluster.wait_whole()
-        wait_until(lambda: load.failed() or is_spread(cluster[0]), "equal shares", timeout_s=120)
+        wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
         load.finish()
     load.check(cluster)
 
@@ -146,9 +146,9 @@ def test_a_move_restarts_after_its_destination_fails(workshop, fault):
 def test_an_expel_completes_although_one_destination_is_down(workshop):
     cluster = workshop.cluster(4, bucket_count=120).start().wait_balanced()
     db, leaver = cluster[0], cluster[2]
-    db.sql(placing.PLAIN)
-    placing.fill(db, 6000, 2000)
-    wait_until(lambda: is_spread(db, 4), "rest")
+    db.sql(placement.PLAIN)
+    placement.fill(db, 6000, 2000)
+    wait_until(lambda: is_balanced(db, 4), "rest")
     db.call("balance", 1)
     db.call("expel", leaver.name)
 
@@ -170,6 +170,6 @@ def test_an_expel_completes_although_one_destination_is_down(workshop):
     refusal("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
 
     dead.start()
-    wait_until(lambda: is_spread(db, 3), "the partial copy to be deleted, and rest", 60)
+    wait_until(lambda: is_balanced(db, 3), "the partial copy to be deleted, and rest", 60)
     assert db.sql("SELECT count(*), count(DISTINCT id) FROM t") == [[6000, 6000]]
     assert sum(i.eval("return box.space.t:len()")[0] for i in cluster.running()) == 6000

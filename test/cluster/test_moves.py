@@ -4,7 +4,7 @@ import time
 
 import pytest
 from harness import wait_until
-from placing import is_spread
+from placement import is_balanced
 from workers import Worker, retrying
 
 KEYS = 2000
@@ -25,8 +25,8 @@ def test_a_new_replicaset_receives_its_share_under_load(workshop):
         assert len(rows) == 1 and rows[0][0] == key and rows[0][1] >= least, (key, rows, least)
 
     def count(_):
-        answer = retrying(lambda: counter.call("picodata.sql", ("SELECT count(*), count(DISTINCT id) FROM t", [])))[0]
-        assert answer["rows"] == [[KEYS, KEYS]], answer["rows"]
+        result = retrying(lambda: counter.call("picodata.sql", ("SELECT count(*), count(DISTINCT id) FROM t", [])))[0]
+        assert result["rows"] == [[KEYS, KEYS]], result["rows"]
 
     def write(round_number):
         key = round_number * 6007 % KEYS
@@ -79,15 +79,15 @@ def test_large_statements_succeed_while_buckets_move(workshop, statement):
 
     def change(_):
         began = time.monotonic()
-        answer = connection.call("picodata.sql", (statement, []))[0]
+        result = connection.call("picodata.sql", (statement, []))[0]
         slowest[0] = max(slowest[0], time.monotonic() - began)
-        assert answer["row_count"] == rows
+        assert result["row_count"] == rows
 
     worker = Worker(change)
     worker.start()
     wait_until(lambda: worker.failure or worker.rounds > 2, "changes before the move")
     cluster.add().start()
-    wait_until(lambda: worker.failure or is_spread(first), "equal shares", timeout_s=90)
+    wait_until(lambda: worker.failure or is_balanced(first), "equal shares", timeout_s=90)
     worker.finish()
     print(f"{worker.rounds} changes, the slowest took {slowest[0]:.2f} s")
     for instance in cluster:
@@ -130,7 +130,7 @@ def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(workshop):
 
     wait_until(lambda: failed() or all(w.rounds > 2 for w in workers), "work before the move")
     cluster.add().start()
-    wait_until(lambda: failed() or is_spread(first), "equal shares", timeout_s=90)
+    wait_until(lambda: failed() or is_balanced(first), "equal shares", timeout_s=90)
     # Stop in reverse order: the truncating worker waits for rows from the writer.
     for worker in reversed(workers):
         worker.finish()

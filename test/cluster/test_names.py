@@ -34,7 +34,7 @@ def test_unprintable_characters_are_refused(db, statement):
 
 
 @pytest.mark.parametrize(
-    ("statement", "said"),
+    ("statement", "words"),
     [
         ("ALTER TABLE t RENAME TO _user", "taken by a space"),
         ("CREATE TABLE _vindex (id INT PRIMARY KEY)", "taken by a space"),
@@ -43,8 +43,8 @@ def test_unprintable_characters_are_refused(db, statement):
         ('CREATE INDEX "primary" ON t (v)', "already"),
     ],
 )
-def test_names_reserved_or_used_by_tarantool_are_refused(db, statement, said):
-    with pytest.raises(tarantool.error.DatabaseError, match=said):
+def test_names_reserved_or_used_by_tarantool_are_refused(db, statement, words):
+    with pytest.raises(tarantool.error.DatabaseError, match=words):
         db.sql(statement)
 
 
@@ -54,7 +54,7 @@ def test_other_unicode_names_are_accepted(db):
     assert db.eval("return box.space[...] ~= nil", name) == [True]
 
 
-def test_a_table_that_a_master_can_not_rename_blocks_nothing(workshop):
+def test_a_table_that_a_master_cannot_rename_blocks_nothing(workshop):
     cluster = workshop.pairs()
     name, master, replica, other = cluster.pick()
     other.sql("CREATE TABLE kept (id INT PRIMARY KEY)")

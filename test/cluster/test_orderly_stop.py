@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import wait_until
-from programs import Client, deploy, ended, in_state, keys_on, notes, refusal, submit
+from programs import Client, deploy, keys_on, notes, refusal, submit, wait_finished, wait_for_state
 from workers import Worker
 
 # `hold` blocks until the test inserts the row `id` into the table gate.
@@ -130,12 +130,12 @@ def test_procedures_that_ignore_errors_are_interrupted(workshop):
 def test_an_at_most_once_compute_finishes_before_its_instance_stops(cluster):
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, semantics="at_most_once")
-    worker = cluster.by_name(in_state(cluster[0], task, "running")["worker"])
+    worker = cluster.by_name(wait_for_state(cluster[0], task, "running")["worker"])
     db = other_than(cluster, worker)
     begin_stop(worker)
     wait_until(lambda: db.replicaset("default_1")["master"] not in (None, worker.name), "another master")
     db.sql("INSERT INTO gate VALUES (?)", key)
-    assert (ended(db, task)["result"], worker.exit_code()) == (worker.name, 0)
+    assert (wait_finished(db, task)["result"], worker.exit_code()) == (worker.name, 0)
 
 
 def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
@@ -152,7 +152,7 @@ def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
     begin_stop(master)
     wait_until(lambda: "has taken over as master" in master.log()[logged:], "the handover")
     db.sql("INSERT INTO gate VALUES (?)", key)
-    assert (ended(db, task)["result"], master.exit_code()) == (True, 0)
+    assert (wait_finished(db, task)["result"], master.exit_code()) == (True, 0)
     restart_stopped(cluster)
     db.call("role.drop", "m")
 
@@ -162,13 +162,13 @@ def test_a_compute_that_outlasts_the_drain_is_retried_without_using_an_attempt(c
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, attempts=1)
     for _ in range(3):
-        worker = cluster.by_name(in_state(cluster[0], task, "running")["worker"])
+        worker = cluster.by_name(wait_for_state(cluster[0], task, "running")["worker"])
         wait_until(lambda worker=worker: key in notes(worker, "w"), "the compute")
         worker.stop()
         assert "was interrupted" in other_than(cluster, worker).call("task.get", task)["error"]
         restart_stopped(cluster)
     cluster[0].sql("INSERT INTO gate VALUES (?)", key)
-    assert ended(cluster[0], task)["state"] == "done"
+    assert wait_finished(cluster[0], task)["state"] == "done"
 
 
 def test_clients_of_other_instances_see_no_error(cluster):
@@ -212,7 +212,7 @@ def test_a_whole_cluster_restart_is_not_counted_as_a_task_crash(workshop):
     master.call("set_labels", worker.name, {"kind": "compute"})
     deploy(master, "w", ROLE, "2", place={"labels": {"kind": "compute"}})
     task = submit(master, "w.export", keys_on(master, "default_1", 1)[0], 1)
-    in_state(master, task, "running")
+    wait_for_state(master, task, "running")
     master.stop()
     worker.stop()
     cluster.start()

@@ -26,10 +26,10 @@ def lose_power(power):
     power.instance.start()
 
 
-def fill(asked, first):
-    asked.call("crud.insert_many", "t", [[key, key] for key in range(first, first + ROWS)])
+def fill(gateway, first):
+    gateway.call("crud.insert_many", "t", [[key, key] for key in range(first, first + ROWS)])
     for key in range(3):
-        asked.call("set_setting", "sql_rows_max", 1000 + first + key)
+        gateway.call("set_setting", "sql_rows_max", 1000 + first + key)
 
 
 def rows_max(instance):
@@ -66,15 +66,15 @@ def test_an_instance_that_lost_the_end_of_its_wal_recovers_it_from_others(cluste
         masters = {r["master"] for r in leader.status()["replicasets"]}
     is_fit = lambda i: (i is leader) == leads and (i.name in masters) == (role == "master")  # noqa: E731
     victim = next(i for i in cluster if is_fit(i))
-    asked = next(i for i in cluster if i is not victim)
+    gateway = next(i for i in cluster if i is not victim)
     power = Power(victim)
-    fill(asked, ROWS)
+    fill(gateway, ROWS)
     lose_power(power)
     assert_all_rows(cluster, 2 * ROWS)
     # The replicaset can switch masters and accept writes again.
-    home = next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == victim.name)
-    asked.call("switchover", home)
-    fill(asked, 2 * ROWS)
+    home = next(i["replicaset"] for i in gateway.status()["instances"] if i["name"] == victim.name)
+    gateway.call("switchover", home)
+    fill(gateway, 2 * ROWS)
     assert_all_rows(cluster, 3 * ROWS)
 
 
@@ -122,19 +122,19 @@ def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(workshop):
     cluster = workshop.cluster(6, replication_factor=2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
-    name, master, replica, asked = cluster.pick()
+    name, master, replica, gateway = cluster.pick()
     power = Power(replica)
-    asked.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
+    gateway.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
     for end in (lambda i: i.pause(), lambda i: i.kill()):
         end(master)
         end(replica)
     assert power.lose() > 0
     replica.config["wal_mode"] = "fsync"
     replica.start()
-    wait_until(lambda: asked.in_sync(name) == {master.name}, "nobody to count on what the replica has")
+    wait_until(lambda: gateway.in_sync(name) == {master.name}, "nobody to count on what the replica has")
     master.start()
     cluster.wait_whole()
-    assert asked.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
+    assert gateway.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
 
 
 def test_the_only_voter_can_restart_behind_its_learner(workshop):

@@ -129,7 +129,7 @@ def test_a_procedure_returns_the_rows_of_returning(db):
     assert db.sql("SELECT id FROM result WHERE id IN (20, 21)") == [[21]]
 
 
-def test_a_variable_can_not_be_read_before_it_is_declared(db):
+def test_a_variable_cannot_be_read_before_it_is_declared(db):
     for steps in ["NULL;", "DELETE FROM result WHERE id = a; DELETE FROM result WHERE id = b;"]:
         assert error(db, f"DO $$ DECLARE a INT := b; b INT := 0; BEGIN {steps} END $$")[0] == 20102
 

@@ -218,8 +218,8 @@ def test_sql_functions_can_be_used_in_queries(bank):
         assert [(row[0], Decimal(str(row[1]))) for row in rows] == [("ann", 15), ("bob", 16), ("eve", 16)]
         assert instance.sql("SELECT * FROM of_bank(5) ORDER BY account") == [[10, 20], [11, 22]]
         assert instance.sql("SELECT sum(twice(account)) FROM owners GROUP BY twice(home) ORDER BY 1") == [[20], [42]]
-    answer = admin.connect().call("picodata.sql", ("SELECT twice(1), 1",))[0]
-    assert answer["metadata"][0] == {"name": "twice", "type": "bigint"}
+    result = admin.connect().call("picodata.sql", ("SELECT twice(1), 1",))[0]
+    assert result["metadata"][0] == {"name": "twice", "type": "bigint"}
     assert admin.sql("SELECT worth(5, id) FROM accounts WHERE bank = 6 ORDER BY id") == [[15], [16]]
     admin.sql("INSERT INTO owners VALUES ('joe', twice(3), 0)")
     admin.sql("UPDATE owners SET account = twice(account) WHERE name = 'ann'")
@@ -415,15 +415,15 @@ def test_recursive_routines_and_empty_names_are_refused(bank):
 def test_calls_succeed_during_concurrent_ddl(bank):
     """Instances apply a change at different times; a call authorized under other definitions is authorized again."""
     is_over = threading.Event()
-    answers = []
+    results = []
 
     def call(instance, number):
         connection = instance.connect()
         while not is_over.is_set():
             try:
-                answers.append(sql(connection, "CALL pay(?, 10, 11, 0)", number))
+                results.append(sql(connection, "CALL pay(?, 10, 11, 0)", number))
             except tarantool.error.DatabaseError as problem:
-                answers.append(problem.args)
+                results.append(problem.args)
 
     bank[0].sql(PAY.format(""))
     threads = [threading.Thread(target=call, args=(instance, n)) for n, instance in enumerate(bank, start=1)]
@@ -439,4 +439,4 @@ def test_calls_succeed_during_concurrent_ddl(bank):
         is_over.set()
         for thread in threads:
             thread.join()
-    assert len(answers) > len(bank) and all(answer == 2 for answer in answers), [a for a in answers if a != 2][:3]
+    assert len(results) > len(bank) and all(result == 2 for result in results), [a for a in results if a != 2][:3]

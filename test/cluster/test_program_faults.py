@@ -9,7 +9,19 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import tarantool
 from harness import wait_until
-from programs import CRASH, Client, deploy, ended, in_state, keys_on, notes, refusal, run, submit, wait_idle
+from programs import (
+    CRASH,
+    Client,
+    deploy,
+    keys_on,
+    notes,
+    refusal,
+    run,
+    submit,
+    wait_finished,
+    wait_for_state,
+    wait_idle,
+)
 from workers import Worker
 
 WHO = "function role.functions.who() return {me(), VERSION} end\n"
@@ -224,7 +236,7 @@ def test_tokens_idempotency_keys_computes_and_schedules_survive_a_failover_or_mo
     done, slow = run(db, "w.add", key, idempotency_key="k"), submit(db, "w.slow", key)
     later, _ = submit(db, "w.add", key, delay=1000), submit(db, "w.outside", key)
     token = db.call("task.claim")[0]["token"]
-    in_state(db, slow, "running")
+    wait_for_state(db, slow, "running")
     text = """SELECT extract(epoch FROM CAST(substr(idempotency_key, 3) AS TIMESTAMPTZ))
         FROM _pico_task WHERE task = 'w.tick'"""
     wait_until(lambda: db.sql(text), "a period at the old master")
@@ -237,7 +249,7 @@ def test_tokens_idempotency_keys_computes_and_schedules_survive_a_failover_or_mo
     assert db.call("task.finish", token)["state"] == "done"
     db.eval("rawset(_G, 'go', true)")
     db.call("task.retry", later)
-    assert [ended(db, task)["state"] for task in (slow, later)] == ["done", "done"]
+    assert [wait_finished(db, task)["state"] for task in (slow, later)] == ["done", "done"]
     assert (total(db), notes(db, "w")) == (4, ["computed"])
     now = time.time()
     wait_until(lambda: max(db.sql(text))[0] > now, "a period at the new master")
@@ -261,7 +273,7 @@ def test_only_the_task_that_crashes_its_instance_is_marked_dead(workshop, part):
     tasks = [submit(db, "w.a", key, n == 20) for n, key in enumerate(keys_on(db, name, 40))]
     with restarting(cluster) as statuses:
         db.call("task.resume", "default")
-        tasks = [ended(db, task) for task in tasks]
+        tasks = [wait_finished(db, task) for task in tasks]
         assert total(db) == 39
     assert collections.Counter(task["state"] for task in tasks) == {"done": 39, "dead": 1}
     assert "ended or hung its process" in tasks[20]["error"] and 1 < len(statuses) <= 3
@@ -289,7 +301,7 @@ def test_follow_up_tasks_are_delivered_even_when_they_fill_the_task_memory(works
         db.call("task.pause", queue)
     causes = [submit(db, "w.cause", attempts=1) for _ in range(18)]
     db.call("task.resume", "default")
-    ended(db, causes[12])
+    wait_finished(db, causes[12])
     db.call("task.set_queue", "narrow", {"waiting_max": 100})
     db.call("task.resume", "narrow")
     wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups", 60)
@@ -319,7 +331,7 @@ def test_a_singleton_role_moves_with_its_computes_and_upgrades_at_its_new_placem
     wait_until(lambda: db.eval("return rawget(_G, 'computing') ~= nil")[0], "the computation")
     db.call("set_labels", other.name, {"kind": "old"})
     db.call("set_labels", db.name, {"kind": "new"})
-    assert ended(db, task)["result"] == other.name
+    assert wait_finished(db, task)["result"] == other.name
     assert db.eval("return computing:status()")[0] == "dead"
     code += " function role.start() assert(me() == 'i1') end"
     deploy(db, "r", code, "2", place={"copies": "one", "labels": {"kind": "new"}})

@@ -84,9 +84,9 @@ def test_nagles_algorithm_is_enabled_only_on_the_replication_connection(workshop
 
 
 def test_replicas_have_every_acknowledged_row(cluster):
-    asked = cluster[0]
+    gateway = cluster[0]
     for key in range(100):
-        asked.call("crud.insert", "t", [key, key])
+        gateway.call("crud.insert", "t", [key, key])
         rows = sum(i.eval("return box.space.t:count()")[0] for i in cluster)
         assert rows == 2 * (key + 1), "both members of a replicaset have the row when it is acknowledged"
 
@@ -111,8 +111,8 @@ def test_no_instance_replicates_from_a_replica(cluster):
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def test_no_acknowledged_write_is_lost_with_its_master(cluster, fault):
-    name, master, replica, asked = cluster.pick()
-    writers = [Writer(asked, number, 8) for number in range(8)]
+    name, master, replica, gateway = cluster.pick()
+    writers = [Writer(gateway, number, 8) for number in range(8)]
     for writer in writers:
         writer.start()
 
@@ -121,14 +121,14 @@ def test_no_acknowledged_write_is_lost_with_its_master(cluster, fault):
 
     wait_until(lambda: written() > WRITES_BEFORE, "writes before the fault")
     master.kill() if fault == "kill" else master.pause()
-    wait_until(lambda: asked.replicaset(name)["master"] == replica.name, "the replica to be master")
+    wait_until(lambda: gateway.replicaset(name)["master"] == replica.name, "the replica to be master")
     before = written()
     wait_until(lambda: written() > before + WRITES_AFTER, "writes after it")
     for writer in writers:
         writer.done.set()
     for writer in writers:
         writer.join()
-    found = {row[0] for row in asked.sql("SELECT id FROM t")}
+    found = {row[0] for row in gateway.sql("SELECT id FROM t")}
     lost = [key for writer in writers for key in writer.acknowledged if key not in found]
     assert lost == []
 
@@ -139,12 +139,12 @@ def bucket_of(instance, key):
 
 def test_an_under_replicated_write_is_unknown_and_other_buckets_stay_readable(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
-    asked = cluster[0]
-    name = asked.status()["replicasets"][0]["name"]
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+    gateway = cluster[0]
+    name = gateway.status()["replicasets"][0]["name"]
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
-    asked.call("set_setting", "min_in_sync", 3)
-    asked.call("set_setting", "ack_timeout_ms", 200)
+    gateway.call("set_setting", "min_in_sync", 3)
+    gateway.call("set_setting", "ack_timeout_ms", 200)
     master = cluster.master_of(name)
     replica = next(i for i in cluster if i is not master and i is not cluster.leader())
     replica.pause()

@@ -32,17 +32,17 @@ def restore(instance, folder):
     return instance.start()
 
 
-def replicaset_of(asked, instance):
-    return next(i["replicaset"] for i in asked.status()["instances"] if i["name"] == instance.name)
+def replicaset_of(gateway, instance):
+    return next(i["replicaset"] for i in gateway.status()["instances"] if i["name"] == instance.name)
 
 
-def set_weight(asked, replicaset, weight):
+def set_weight(gateway, replicaset, weight):
     """Sets a weight and waits for the moves. Returns the change in the replicaset's bucket count."""
-    before = asked.replicaset(replicaset)["buckets"]
-    asked.call("set_weight", replicaset, weight)
+    before = gateway.replicaset(replicaset)["buckets"]
+    gateway.call("set_weight", replicaset, weight)
 
     def gained():
-        return not asked.status()["work"] and asked.replicaset(replicaset)["buckets"] - before
+        return not gateway.status()["work"] and gateway.replicaset(replicaset)["buckets"] - before
 
     return wait_until(gained, "buckets to move")
 
@@ -53,16 +53,16 @@ def local_keys(instance):
 
 def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_the_loss(workshop, tmp_path):
     cluster = start_and_fill(workshop, 1)
-    asked, restored = cluster[0], cluster[2]
-    name, kept = replicaset_of(asked, restored), local_keys(restored)
+    gateway, restored = cluster[0], cluster[2]
+    name, kept = replicaset_of(gateway, restored), local_keys(restored)
     back_up(restored, tmp_path / "copy")
-    gained = set_weight(asked, name, 4)
+    gained = set_weight(gateway, name, 4)
     lost = local_keys(restored) - kept
     assert kept <= local_keys(restored) and lost
     restore(restored, tmp_path / "copy")
-    wait_until(lambda: "after the backup" in asked.status()["unserved"][0], "status to tell")
-    assert asked.status()["unserved_buckets"] == gained
-    for instance in (asked, restored):
+    wait_until(lambda: "after the backup" in gateway.status()["unserved"][0], "status to tell")
+    assert gateway.status()["unserved_buckets"] == gained
+    for instance in (gateway, restored):
         assert "lacks the rows" in refusal("CORRUPTED", instance.sql, "SELECT count(*) FROM t")
         refusal("CORRUPTED", instance.call, "crud.len", "t")
         refusal("CORRUPTED", instance.call, "crud.get", "t", min(lost))
@@ -70,26 +70,26 @@ def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_th
         assert instance.call("crud.get", "t", min(kept))["rows"] == [[min(kept)]]
 
     # The buckets must not move to other replicasets either, which would serve them empty.
-    asked.call("set_weight", name, 0)
-    wait_until(lambda: any("since a restore" in item["why"] for item in asked.status()["work"]), "moves to wait")
-    assert asked.status()["unserved_buckets"] == gained
+    gateway.call("set_weight", name, 0)
+    wait_until(lambda: any("since a restore" in item["why"] for item in gateway.status()["work"]), "moves to wait")
+    assert gateway.status()["unserved_buckets"] == gained
 
-    refusal("ARGUMENT", asked.call, "recover", {"missing": True})
+    refusal("ARGUMENT", gateway.call, "recover", {"missing": True})
     refusal("CONFLICT", restored.call, "recover", {"missing": True, "confirm": "yes"})
     plan = restored.call("recover", {"missing": True})
     restored.call("recover", {"missing": True, "confirm": plan["confirm"]})
-    wait_until(lambda: asked.replicaset(name)["buckets"] == 0, "the moves to go on")
-    assert asked.status()["unserved_buckets"] == 0
-    assert asked.sql("SELECT count(*) FROM t") == [[ROWS - len(lost)]]
+    wait_until(lambda: gateway.replicaset(name)["buckets"] == 0, "the moves to go on")
+    assert gateway.status()["unserved_buckets"] == 0
+    assert gateway.sql("SELECT count(*) FROM t") == [[ROWS - len(lost)]]
 
 
 def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(workshop, tmp_path):
     cluster = start_and_fill(workshop, 1)
-    asked, restored = cluster[0], cluster[2]
-    name = replicaset_of(asked, restored)
-    set_weight(asked, name, 4)
+    gateway, restored = cluster[0], cluster[2]
+    name = replicaset_of(gateway, restored)
+    set_weight(gateway, name, 4)
     back_up(restored, tmp_path / "copy")
-    assert set_weight(asked, name, 1) < 0
+    assert set_weight(gateway, name, 1) < 0
     restore(restored, tmp_path / "copy")
     wait_until(lambda: "they are hidden" in restored.log(), "it to find those rows")
     for instance in cluster.wait_whole():
@@ -101,12 +101,12 @@ def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(worksh
 def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tmp_path):
     cluster = start_and_fill(workshop, 3)
     restored = cluster.master_of("default_1")
-    asked = next(i for i in cluster if i is not restored)
+    gateway = next(i for i in cluster if i is not restored)
     back_up(restored, tmp_path / "copy")
     for first in (ROWS, 2 * ROWS):
         # The second time, the backup has a Raft id that the instance no longer uses.
-        asked.call("crud.insert_many", "t", [[n] for n in range(first, first + ROWS)])
-        asked.call("set_setting", "replace_after_s", first)
+        gateway.call("crud.insert_many", "t", [[n] for n in range(first, first + ROWS)])
+        gateway.call("set_setting", "replace_after_s", first)
         restore(restored, tmp_path / "copy")
         wait_until(lambda n=first + ROWS: len(local_keys(restored)) == n, "it to get all rows")
         cluster.wait_whole().wait_in_sync()
@@ -115,11 +115,11 @@ def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tm
 
 def test_a_backup_from_before_a_replacement_is_refused(workshop, tmp_path):
     cluster = start_and_fill(workshop, 3)
-    asked, restored = cluster[0], cluster[2]
+    gateway, restored = cluster[0], cluster[2]
     back_up(restored, tmp_path / "copy")
     restored.kill()
     shutil.rmtree(restored.config["data_dir"])
-    wait_until(lambda: asked.state_of(restored) == "Offline", "it to be missed")
+    wait_until(lambda: gateway.state_of(restored) == "Offline", "it to be missed")
     restored.config["replaces"] = restored.name
     restored.start()
     cluster.wait_whole()

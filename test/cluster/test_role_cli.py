@@ -129,7 +129,7 @@ def test_the_rust_example_runs_as_a_task(cluster):
     assert programs.run(cluster[0], "native.a", None, "some text")["result"] == [zlib.adler32(b"some text")]
 
 
-def follow(text, db, folder):
+def run_examples(text, db, folder):
     """Runs the examples of a page: writes each file, named in its first line, and runs each command. In the expected
     output `...` matches anything."""
     env = {**environment(), "DB": address(db)}
@@ -150,18 +150,20 @@ def follow(text, db, folder):
 
 
 def test_the_readme_example_deploys_and_calls_a_function(cluster, tmp_path):
-    follow((ROOT / "README.md").read_text().split("## Run your own code")[1].split("\n## ")[0], cluster[0], tmp_path)
+    run_examples(
+        (ROOT / "README.md").read_text().split("## Run your own code")[1].split("\n## ")[0], cluster[0], tmp_path
+    )
 
 
 def test_the_tutorial_works_under_load(workshop, tmp_path):
     db, other, *_ = workshop.pairs()
     beginning, changes = (ROOT / "docs/tutorial.md").read_text().split("## Upgrade")
-    follow(beginning, db, tmp_path)
+    run_examples(beginning, db, tmp_path)
     connection, numbers = other.connect(), itertools.count(1000)
     buyer = Worker(lambda _: connection.call("api.order", ("bob", next(numbers), "mill", 100)))
     buyer.start()
     try:
-        follow(changes, db, tmp_path)
+        run_examples(changes, db, tmp_path)
     finally:
         buyer.finish()
     sums = [[-100 * buyer.rounds], [100 * buyer.rounds]]

@@ -7,7 +7,7 @@ import msgpack
 import pytest
 import tarantool
 from harness import wait_until
-from programs import CODES, deploy, ended, notes, refusal, run, submit, user
+from programs import CODES, deploy, notes, refusal, run, submit, user, wait_finished
 
 NUMBERS = itertools.count(1)
 
@@ -321,9 +321,9 @@ def raw_call(instance, function, args):
     connection = instance.connect()
     request = msgpack.packb({0: 10, 1: 1}) + b"\x82\x22" + msgpack.packb(function) + b"\x21" + args
     connection._socket.sendall(b"\xce" + len(request).to_bytes(4, "big") + request)
-    answer = msgpack.Unpacker(strict_map_key=False)
-    answer.feed(connection._read_response())
-    return next(answer)[0] & 0x7FFF
+    result = msgpack.Unpacker(strict_map_key=False)
+    result.feed(connection._read_response())
+    return next(result)[0] & 0x7FFF
 
 
 @pytest.mark.parametrize("level", [b"\x91", b"\x81\x01"])
@@ -356,7 +356,7 @@ def test_methods_of_a_task_can_be_called_with_a_colon(db):
     role.tasks.never = {compute = function(task) task:give_up('no') end}"""
     deploy(db, "colon", code)
     assert run(db, "colon.write", 20)["result"] == 5
-    given_up = ended(db, submit(db, "colon.never"))
+    given_up = wait_finished(db, submit(db, "colon.never"))
     assert (given_up["state"], given_up["attempt"]) == ("dead", 1) and given_up["error"].endswith("no")
     later = submit(db, "colon.later")
     assert wait_until(lambda: db.call("task.get", later).get("error"), "the first attempt").endswith("not yet")

@@ -110,17 +110,17 @@ class Client:
         self.possible = [found]
 
 
-def cause_fault(cluster, net, chance):
+def cause_fault(cluster, net, rng):
     """Takes a random instance down until the others mark it offline, then brings it back."""
-    host = chance.randrange(len(cluster))
+    host = rng.randrange(len(cluster))
     victim, witness = cluster[host], cluster[host - 1]
     others = set(range(len(cluster))) - {host}
-    begin, end = chance.choice(
+    begin, end = rng.choice(
         [
             (victim.kill, victim.start),
             (victim.stop, victim.start),
             (victim.pause, victim.resume),
-            (lambda: net.part([host], others), net.heal),
+            (lambda: net.partition([host], others), net.heal),
         ]
     )
     begin()
@@ -128,16 +128,16 @@ def cause_fault(cluster, net, chance):
     end()
 
 
-@pytest.mark.skipif(network.why_not() is not None, reason=str(network.why_not()))
+@pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
 def test_each_change_is_applied_on_all_instances_or_on_none(workshop):
     with contextlib.closing(network.Network(4)) as net:
-        cluster, chance = workshop.pairs(network=net), random.Random(SEED)
+        cluster, rng = workshop.pairs(network=net), random.Random(SEED)
         clients = [Client(cluster, number) for number in range(len(KINDS))]
         for _ in range(ROUNDS):
             for client in clients:
                 client.start()
             wait_until(lambda: sum(client.worker.rounds for client in clients) > 10, "changes")
-            cause_fault(cluster, net, chance)
+            cause_fault(cluster, net, rng)
             for client in clients:
                 client.worker.done.set()
             for client in clients:

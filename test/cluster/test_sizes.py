@@ -31,9 +31,9 @@ def pair(shared_workshop):
 class Bystander:
     """A concurrent client that writes small rows to the same master and must see no error."""
 
-    def __init__(self, asked, key):
+    def __init__(self, gateway, key):
         self.slowest_s = 0
-        connection = asked.connect(timeout_s=30)
+        connection = gateway.connect(timeout_s=30)
 
         def write(_):
             began = time.monotonic()
@@ -52,9 +52,9 @@ class Bystander:
 
 
 def test_a_batch_larger_than_a_message_reaches_another_master(pair):
-    asked, other, remote_keys = pair
-    with Bystander(asked, remote_keys[-1]):
-        asked.call(
+    gateway, other, remote_keys = pair
+    with Bystander(gateway, remote_keys[-1]):
+        gateway.call(
             "crud.replace_many", "t", [[key, LARGE] for key in remote_keys[:150]], {"noreturn": True, "timeout": 60}
         )
     expected = [[150, 150 * len(LARGE)]]
@@ -62,34 +62,34 @@ def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     # The batch is one transaction on that master, so the refused row rolls back the others.
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         rows = [[key, LARGE] for key in [*range(1_000_000, 1_000_300), remote_keys[0]]]
-        asked.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60, "rollback_on_error": True})
+        gateway.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60, "rollback_on_error": True})
     assert "of 301 rows were not written" in raised.value.args[1]
     left = other.eval("local n = 0 for _, t in box.space.t:pairs() do if t[2] >= 1e6 then n = n + 1 end end return n")
     assert left == [0]
-    asked.sql("DELETE FROM t WHERE id >= 1000000")
+    gateway.sql("DELETE FROM t WHERE id >= 1000000")
     # The batch exceeds the master's transaction limit, so no row is written on either master.
     rows = [[key, LARGE] for key in range(2_000_000, 2_000_600)]
     with pytest.raises(tarantool.error.DatabaseError) as raised:
-        asked.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60})
+        gateway.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60})
     assert raised.value.args[0] == LIMIT_EXCEEDED and "takes 256 MiB" in raised.value.args[1]
-    assert asked.sql("SELECT count(*) FROM t") == [[400]]
-    assert asked.sql("UPDATE t SET x = ''") == 400
+    assert gateway.sql("SELECT count(*) FROM t") == [[400]]
+    assert gateway.sql("UPDATE t SET x = ''") == 400
 
 
 def test_a_statement_can_change_more_data_than_fits_in_a_message(pair):
-    asked, other, remote_keys = pair
-    with Bystander(asked, remote_keys[-1]):
-        assert asked.sql("UPDATE t SET x = repeat('x', 940000) WHERE id < 350") == 350
+    gateway, other, remote_keys = pair
+    with Bystander(gateway, remote_keys[-1]):
+        assert gateway.sql("UPDATE t SET x = repeat('x', 940000) WHERE id < 350") == 350
     assert other.sql("SELECT count(*) FROM t WHERE length(x) = 940000") == [[350]]
-    assert asked.sql("UPDATE t SET x = ''") == 400
+    assert gateway.sql("UPDATE t SET x = ''") == 400
 
 
 def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
-    asked, _, remote_keys = pair
+    gateway, _, remote_keys = pair
     keys = remote_keys[:150]
     for start in range(0, len(keys), 50):
         rows = [[key, LARGE] for key in keys[start : start + 50]]
-        asked.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": 30})
+        gateway.call("crud.replace_many", "t", rows, {"noreturn": True, "timeout": 30})
     # Request every key twice in one event loop turn, so that the responses exceed one frame.
     code = """
         local fiber, keys, left, bytes, failure = require('fiber'), ..., 0, 0, nil
@@ -106,42 +106,42 @@ def test_responses_with_many_large_rows_do_not_break_the_connection(pair):
         while left > 0 do fiber.sleep(0.01) end
         return bytes, failure
     """
-    with Bystander(asked, remote_keys[-1]):
-        assert asked.eval(code, keys) == [2 * len(keys) * len(LARGE), None]
-    asked.sql("UPDATE t SET x = ''")
+    with Bystander(gateway, remote_keys[-1]):
+        assert gateway.eval(code, keys) == [2 * len(keys) * len(LARGE), None]
+    gateway.sql("UPDATE t SET x = ''")
 
 
 def test_a_large_function_argument_is_delivered_and_an_oversized_result_is_refused(pair):
-    asked, other, remote_keys = pair
-    for instance in (asked, other):
+    gateway, other, remote_keys = pair
+    for instance in (gateway, other):
         instance.eval("function measure(text) return #text end function make(n) return ('x'):rep(n) end")
     arguments = [remote_keys[0], "read", "measure", ["x" * 150_000_000], {"timeout": 30}]
-    with Bystander(asked, remote_keys[-1]):
-        assert asked.call("call", "t", *arguments) == 150_000_000
+    with Bystander(gateway, remote_keys[-1]):
+        assert gateway.call("call", "t", *arguments) == 150_000_000
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            asked.call("call", "t", remote_keys[0], "read", "make", [270_000_000], {"timeout": 30})
+            gateway.call("call", "t", remote_keys[0], "read", "make", [270_000_000], {"timeout": 30})
         assert raised.value.args[0] == LIMIT_EXCEEDED and "258 MiB" in raised.value.args[1], raised.value
 
 
 @pytest.mark.parametrize("shift", [0, 1])
 def test_a_long_error_message_is_delivered_without_affecting_others(pair, shift):
-    asked, other, remote_keys = pair
-    for instance in (asked, other):
+    gateway, other, remote_keys = pair
+    for instance in (gateway, other):
         instance.eval("function boom(n) error(('x'):rep(n) .. ('ошибка '):rep(60)) end")
-    with Bystander(asked, remote_keys[-1]), pytest.raises(tarantool.error.DatabaseError) as raised:
-        asked.call("call", "t", remote_keys[0], "read", "boom", [shift], {"timeout": 5})
+    with Bystander(gateway, remote_keys[-1]), pytest.raises(tarantool.error.DatabaseError) as raised:
+        gateway.call("call", "t", remote_keys[0], "read", "boom", [shift], {"timeout": 5})
     assert raised.value.args[0] == PROCEDURE and "ошибка ошибка" in raised.value.args[1]
 
 
 def test_a_long_check_condition_appears_in_the_error_on_every_instance(pair):
-    asked, other, _ = pair
+    gateway, other, _ = pair
     states = ", ".join(f"'состояние заказа номер {n}'" for n in range(30))
-    asked.sql(f"CREATE TABLE o (id INT PRIMARY KEY, s TEXT, CHECK (s IN ({states}))) DISTRIBUTED GLOBALLY")
-    for instance in (asked, other):
+    gateway.sql(f"CREATE TABLE o (id INT PRIMARY KEY, s TEXT, CHECK (s IN ({states}))) DISTRIBUTED GLOBALLY")
+    for instance in (gateway, other):
         with pytest.raises(tarantool.error.DatabaseError) as raised:
             instance.sql("INSERT INTO o VALUES (1, 'нет')")
         assert raised.value.args[0] == CHECK_VIOLATION and "состояние заказа номер 1'" in raised.value.args[1]
-    asked.sql("DROP TABLE o")
+    gateway.sql("DROP TABLE o")
 
 
 def transaction(texts):
@@ -172,22 +172,22 @@ LIMITS = {
 
 @pytest.mark.parametrize("what", LIMITS)
 def test_a_request_above_a_limit_is_refused_and_changes_nothing(pair, what):
-    asked, _, remote_keys = pair
+    gateway, _, remote_keys = pair
     call, largest = LIMITS[what]
-    asked.sql("CREATE TABLE IF NOT EXISTS g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")
-    asked.call("crud.replace", "t", [remote_keys[1], LARGE], {"noreturn": True})
-    with Bystander(asked, remote_keys[-1]):
-        asked.call(*call(remote_keys, largest))
-        before = asked.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'")
+    gateway.sql("CREATE TABLE IF NOT EXISTS g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")
+    gateway.call("crud.replace", "t", [remote_keys[1], LARGE], {"noreturn": True})
+    with Bystander(gateway, remote_keys[-1]):
+        gateway.call(*call(remote_keys, largest))
+        before = gateway.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'")
         for size in (largest + max(1, largest // 100), 10 * largest):
             arguments, began = call(remote_keys, size), time.monotonic()
             with pytest.raises(tarantool.error.DatabaseError) as raised:
-                asked.call(*arguments)
+                gateway.call(*arguments)
             print(f"{what}: {time.monotonic() - began:.2f} s, {raised.value.args}"[:300])
             assert raised.value.args[0] == LIMIT_EXCEEDED, raised.value
-        assert asked.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'") == before
-    asked.sql("DELETE FROM t WHERE id >= 400")
-    asked.sql("UPDATE t SET x = ''")
+        assert gateway.sql("SELECT count(*), sum(length(x)), max(id) FROM t WHERE x <> 'small'") == before
+    gateway.sql("DELETE FROM t WHERE id >= 400")
+    gateway.sql("UPDATE t SET x = ''")
 
 
 def large_tenants(workshop, size_bytes, env=None):

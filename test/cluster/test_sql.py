@@ -98,8 +98,8 @@ def test_positional_and_numbered_parameters_are_bound_and_counted(shop):
 
 
 def test_metadata_has_column_names_and_types(shop):
-    answer = shop[2].call("sql", "SELECT id, total, customer AS c FROM orders WHERE id = 1", [])
-    assert answer["metadata"] == [
+    result = shop[2].call("sql", "SELECT id, total, customer AS c FROM orders WHERE id = 1", [])
+    assert result["metadata"] == [
         {"name": "id", "type": "integer"},
         {"name": "total", "type": "decimal"},
         {"name": "c", "type": "integer"},

@@ -48,12 +48,12 @@ def test_a_transaction_is_atomic(cluster, table):
         " INSERT INTO account VALUES (1, ?, 7) ON CONFLICT DO NOTHING; COMMIT"
     )
     for number, instance in enumerate(cluster):
-        answer = instance.call("sql", move, [10, 10, f"extra {number}"])
-        assert answer["row_count"] == 3, answer
-        kinds = [("rows" in result, result.get("row_count")) for result in answer["results"]]
+        response = instance.call("sql", move, [10, 10, f"extra {number}"])
+        assert response["row_count"] == 3, response
+        kinds = [("rows" in result, result.get("row_count")) for result in response["results"]]
         assert kinds == [(False, 1), (False, 1), (True, None), (False, 1)]
         # The SELECT sees the earlier statements of its transaction.
-        assert answer["results"][2]["rows"] == [[90 - 10 * number]]
+        assert response["results"][2]["rows"] == [[90 - 10 * number]]
     before = cluster[1].sql("SELECT * FROM account ORDER BY owner, name")
     code, message = error_of(cluster[1], move, 1000, 1000, "never")
     assert code == 20112 and "account_n_check" in message
@@ -154,8 +154,8 @@ def test_identity_values_are_unique_across_the_cluster(cluster, table):
         try:
             for _ in range(40):
                 text = "INSERT INTO ticket (who) VALUES (?) RETURNING id"
-                answer = connection.call("picodata.sql", (text, [number]))[0]
-                found.append(answer["rows"][0][0])
+                result = connection.call("picodata.sql", (text, [number]))[0]
+                found.append(result["rows"][0][0])
                 connection.call("picodata.sql", ("INSERT INTO trace VALUES (?), (?)", [number, number]))
         except Exception as error:  # noqa: BLE001 - whatever it is, the test reports it
             errors.append(error)
@@ -191,17 +191,17 @@ def test_concurrent_statements_stay_correct_during_schema_changes(cluster, table
                     ("SELECT * FROM busy WHERE id = 7", []),
                 ):
                     try:
-                        answer = connection.call("picodata.sql", (text, params))[0]
+                        result = connection.call("picodata.sql", (text, params))[0]
                     except tarantool.error.DatabaseError as error:
                         # SCHEMA_CHANGED means that the statement had no effect and can be retried.
                         if error.args[0] != 20306:
                             raise
                         continue
                     if "count" in text:
-                        assert answer["rows"] == [[200, 200, 1]], answer
+                        assert result["rows"] == [[200, 200, 1]], result
                     elif "SELECT *" in text:
-                        columns = [column["name"] for column in answer["metadata"]]
-                        row = dict(zip(columns, answer["rows"][0], strict=True))
+                        columns = [column["name"] for column in result["metadata"]]
+                        row = dict(zip(columns, result["rows"][0], strict=True))
                         assert (row["id"], row["n"]) == (7, 1), row
                         assert row.get("added", 5) == 5 and row.get("gone") is None, row
                 wrote.append(key)

@@ -19,19 +19,19 @@ FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 def run(record, instance):
     """Runs a record on an instance. Returns a description of the mismatch, or None."""
     try:
-        answer = instance.call("sql", record.sql, [])
+        result = instance.call("sql", record.sql, [])
     except tarantool.error.DatabaseError as error:
         if record.kind != "error":
             return f"refused with {error.args[0]}: {error.args[1]}"
         pattern = record.expected[0]
-        said = f"{CODES.get(error.args[0])}: {error.args[1]}"
-        return None if re.search(pattern, said) else f"the error says {said!r}, not {pattern!r}"
+        output = f"{CODES.get(error.args[0])}: {error.args[1]}"
+        return None if re.search(pattern, output) else f"the error says {output!r}, not {pattern!r}"
     if record.kind == "error":
         return "no error was raised"
     if record.kind == "count":
-        found = answer.get("row_count")
+        found = result.get("row_count")
         return None if found == int(record.expected[0]) else f"{found} rows changed, not {record.expected[0]}"
-    return slt.compare(record, answer["rows"]) if record.kind == "query" else None
+    return slt.compare(record, result["rows"]) if record.kind == "query" else None
 
 
 def catch_up(instance, previous):
@@ -55,7 +55,7 @@ def test_file(cluster, path):
             if reason:
                 wrong.append(f"{record} on {instance.name}\n{record.sql}\n{reason}")
     finally:
-        for table in slt.tables_made(records):
+        for table in slt.created_tables(records):
             cluster[0].sql(f"DROP TABLE IF EXISTS {table} CASCADE")
     assert not wrong, f"{len(wrong)} of {len(records)} records:\n\n" + "\n\n".join(wrong[:20])
 
@@ -64,14 +64,14 @@ def run_on_postgresql(record, connection):
     """Runs a record on PostgreSQL. Returns a description of the mismatch, or None. Error messages are not
     compared."""
     try:
-        answer = postgres.run(connection, record.sql)
+        result = postgres.run(connection, record.sql)
     except postgres.psycopg.Error as error:
         return None if record.kind == "error" else f"refused: {error}"
     if record.kind == "error":
         return "no error was raised"
     if record.kind == "count":
-        return None if answer == int(record.expected[0]) else f"{answer} rows changed, not {record.expected[0]}"
-    return slt.compare(record, answer) if record.kind == "query" else None
+        return None if result == int(record.expected[0]) else f"{result} rows changed, not {record.expected[0]}"
+    return slt.compare(record, result) if record.kind == "query" else None
 
 
 @pytest.mark.parametrize("path", [p for p in FILES if slt.parse(p, "postgresql")], ids=lambda p: p.stem)

@@ -84,7 +84,7 @@ def test_external_sigurg_signals_do_not_affect_a_query(loaded):
         a.process.send_signal(signal.SIGURG)
         query.join(0.001)
     assert query.outcome() is None
-    assert query.answer["rows"] == [[ROWS * ROWS - 1]]
+    assert query.result["rows"] == [[ROWS * ROWS - 1]]
 
 
 def error_of(instance, text, options, params=()):
@@ -99,12 +99,12 @@ class BackgroundQuery(threading.Thread):
     def __init__(self, instance, text, options=None):
         super().__init__(daemon=True)
         self.connection = instance.connect(timeout_s=120)
-        self.words, self.error, self.answer = (text, [], options or {"timeout": 100}), None, None
+        self.words, self.error, self.result = (text, [], options or {"timeout": 100}), None, None
         self.start()
 
     def run(self):
         try:
-            self.answer = self.connection.call("picodata.sql", self.words)[0]
+            self.result = self.connection.call("picodata.sql", self.words)[0]
         except tarantool.error.DatabaseError as error:
             self.error = error.args[0]
         except (tarantool.error.Error, OSError):
@@ -126,9 +126,9 @@ def assert_nothing_open(cluster):
 
     def nothing():
         seen.update(cluster.running()[0].call("queries"))
-        said = {i["name"]: i for i in seen["instances"]}
+        output = {i["name"]: i for i in seen["instances"]}
         closed = {"fragments": 0, "scans": 0, "moments": 0, "memory_bytes": 0}
-        return not seen["queries"] and all(closed.items() <= said[i.name].items() for i in cluster.running())
+        return not seen["queries"] and all(closed.items() <= output[i.name].items() for i in cluster.running())
 
     try:
         wait_until(nothing, "nothing to be open anywhere")
@@ -273,7 +273,7 @@ def test_queries_above_sql_concurrent_max_wait_for_a_slot(loaded):
         assert loaded[0].call("cancel", listed(loaded[0], MANY_ROWS)[0])
         assert first.outcome() == CANCELLED
         assert second.outcome() is None
-        assert second.answer["rows"] == [[ROWS + 1]]
+        assert second.result["rows"] == [[ROWS + 1]]
     finally:
         loaded[0].call("set_setting", "sql_concurrent_max", None)
     assert_nothing_open(loaded)
@@ -301,10 +301,10 @@ def private_cluster(workshop):
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
 def test_a_query_with_a_hung_storage_fails_at_its_deadline(private_cluster, text):
-    cluster, asked, victim = private_cluster
+    cluster, gateway, victim = private_cluster
     victim.pause()
     try:
-        assert error_of(asked, text, {"timeout": 1}) in (TIMEOUT, UNREACHABLE, NO_MASTER)
+        assert error_of(gateway, text, {"timeout": 1}) in (TIMEOUT, UNREACHABLE, NO_MASTER)
     finally:
         victim.resume()
     cluster.wait_whole()
@@ -313,17 +313,17 @@ def test_a_query_with_a_hung_storage_fails_at_its_deadline(private_cluster, text
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
 def test_a_query_fails_when_a_storage_crashes(private_cluster, text):
-    cluster, asked, victim = private_cluster
-    query = BackgroundQuery(asked, text, {"timeout": 5})
-    wait_until(lambda: listed(asked, text), "the query to be listed")
+    cluster, gateway, victim = private_cluster
+    query = BackgroundQuery(gateway, text, {"timeout": 5})
+    wait_until(lambda: listed(gateway, text), "the query to be listed")
     victim.kill()
     assert query.outcome() is not None
     assert_nothing_open(cluster)
 
 
 def test_a_router_crash_leaves_nothing_open_on_the_storages(private_cluster):
-    cluster, asked, victim = private_cluster
+    cluster, gateway, victim = private_cluster
     BackgroundQuery(victim, AT_STORAGES, {"timeout": 3})
-    wait_until(lambda: listed(asked, AT_STORAGES), "the query to be listed")
+    wait_until(lambda: listed(gateway, AT_STORAGES), "the query to be listed")
     victim.kill()
     assert_nothing_open(cluster)

@@ -90,33 +90,33 @@ def test_a_new_master_gives_replicas_time_to_acknowledge_before_removing_them(lo
 
 
 def test_a_switchover_is_not_seen_by_clients(cluster):
-    name, master, replica, asked = cluster.pick()
+    name, master, replica, gateway = cluster.pick()
     uuids = [i.eval("return box.info.uuid")[0] for i in (master, replica)]
-    writers = Writers(asked)
+    writers = Writers(gateway)
     writers.more()
-    assert asked.call("switchover", name) == replica.name
+    assert gateway.call("switchover", name) == replica.name
     writers.more()
-    assert asked.call("switchover", name, master.name) == master.name
+    assert gateway.call("switchover", name, master.name) == master.name
     writers.more()
-    assert asked.call("switchover", name, master.name) == master.name, "it is the master already"
+    assert gateway.call("switchover", name, master.name) == master.name, "it is the master already"
     assert writers.end() == []
     assert [i.eval("return box.info.uuid")[0] for i in (master, replica)] == uuids, "nothing was left behind"
 
 
 def test_a_switchover_without_a_valid_target_is_refused(cluster):
-    name, master, replica, asked = cluster.pick()
+    name, master, replica, gateway = cluster.pick()
 
     def refused(*args):
         with pytest.raises(tarantool.error.DatabaseError) as raised:
-            asked.call("switchover", *args)
+            gateway.call("switchover", *args)
         return raised.value.args[0]
 
     assert refused("nowhere") == NO_SUCH_REPLICASET
-    assert refused(name, asked.name) == ARGUMENT
+    assert refused(name, gateway.name) == ARGUMENT
     assert refused(7) == ARGUMENT
     replica.kill()
     wait_until(
-        lambda: next(i for i in asked.status()["instances"] if i["name"] == replica.name)["state"] == "Offline",
+        lambda: next(i for i in gateway.status()["instances"] if i["name"] == replica.name)["state"] == "Offline",
         "the replica to be offline",
     )
     assert refused(name) == CONFLICT
@@ -125,20 +125,20 @@ def test_a_switchover_without_a_valid_target_is_refused(cluster):
 
 @pytest.mark.parametrize("with_leader", [False, True])
 def test_a_master_that_shuts_down_hands_over_first(cluster, with_leader):
-    name, master, replica, asked = cluster.pick(with_leader)
-    writers = Writers(asked)
+    name, master, replica, gateway = cluster.pick(with_leader)
+    writers = Writers(gateway)
     writers.more()
     master.stop()
     writers.more()
     assert writers.end() == []
-    assert next(r for r in asked.status()["replicasets"] if r["name"] == name)["master"] == replica.name
+    assert next(r for r in gateway.status()["replicasets"] if r["name"] == name)["master"] == replica.name
     assert master.exit_code() == 0
 
 
 def test_an_old_master_that_commits_after_the_switchover_rejoins_without_that_row(workshop):
     cluster = workshop.pairs()
-    name, old, new, asked = cluster.pick()
-    asked.call("switchover", name, new.name)
+    name, old, new, gateway = cluster.pick()
+    gateway.call("switchover", name, new.name)
     cluster.wait_in_sync()
     # An index build that began before the switchover commits in the same way, whenever it finishes.
     old.eval("box.cfg{read_only = false} box.space.t:replace{1, -1, 0} box.cfg{read_only = true}")

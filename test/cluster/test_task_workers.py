@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 import pytest
 from harness import wait_until
-from programs import Client, deploy, ended, in_state, notes, refusal, run, submit, user
+from programs import Client, deploy, notes, refusal, run, submit, user, wait_finished, wait_for_state
 
 ROLE = """
 local function store(tx, result) tx.upsert('t', {tx.key, result}, {{'+', 'v', result}}) end
@@ -74,7 +74,7 @@ def test_cancel_stops_a_compute_before_the_next_task_of_its_key_begins(cluster, 
     second = submit(db, "w.lua", key, "note(task.id) fiber.sleep(0.1) note(task.id)", queue=queue)
     wait_until(lambda: first in notes(cluster[3], "w"), "the compute")
     assert db.call("task.cancel", first)["state"] == "cancelled"
-    assert ended(db, second)["state"] == "done"
+    assert wait_finished(db, second)["state"] == "done"
     steps = notes(cluster[3], "w")
     assert steps[steps.index(second) :] == [second, second]
 
@@ -84,9 +84,9 @@ def test_an_upgrade_that_interrupts_a_compute_uses_no_attempt(db):
     db.call("set_setting", "role_drain_s", 1)
     deploy(db, "renewed", code)
     task = submit(db, "renewed.long", attempts=1)
-    in_state(db, task, "running")
+    wait_for_state(db, task, "running")
     deploy(db, "renewed", code, "2")
-    assert ended(db, task)["result"] == "2"
+    assert wait_finished(db, task)["result"] == "2"
 
 
 def test_extend_without_a_duration_reuses_the_last_lease_length(db, queue):
@@ -143,10 +143,10 @@ def test_a_late_finish_is_accepted_unless_the_task_was_claimed_again(db, queue):
     (first,) = claim(db, queue, lease=0.05)
     (second,) = claim(db, queue, lease=0.05, wait=30)
     refusal("STALE_TOKEN", db.call, "task.finish", first["token"])
-    in_state(db, task, "waiting")
+    wait_for_state(db, task, "waiting")
     assert db.call("task.extend", second["token"], 60)["state"] == "running" and claim(db, queue) == []
     db.call("task.extend", second["token"], 0.01)
-    in_state(db, task, "waiting")
+    wait_for_state(db, task, "waiting")
     assert db.call("task.finish", second["token"], 7)["result"] == 7 and claim(db, queue) == []
 
 
@@ -167,8 +167,8 @@ def test_fail_and_cancel_invalidate_the_token(db, key, queue):
 def test_an_at_most_once_task_is_never_claimed_twice(db, queue):
     task = submit(db, "w.plain", queue=queue, semantics="at_most_once")
     claim(db, queue, lease=0.05, worker="press-3")
-    assert (ended(db, task)["state"], claim(db, queue)) == ("lost", [])
-    assert "press-3" in ended(db, task)["error"]
+    assert (wait_finished(db, task)["state"], claim(db, queue)) == ("lost", [])
+    assert "press-3" in wait_finished(db, task)["error"]
     db.call("task.retry", task)
     assert len(claim(db, queue)) == 1
 
@@ -269,7 +269,7 @@ def test_a_roles_schedule_can_be_paused_and_run_manually(db):
     assert progress(db, "halted.a", "paused, next_run_at") == [True, None]
     fired = periods(db, "halted.a")
     task = wait_until(lambda: db.call("schedule.run", "halted.a"), "the last period to end")["id"]
-    assert ended(db, task)["state"] == "done"
+    assert wait_finished(db, task)["state"] == "done"
     run(db, "w.tick", delay=0.2)
     assert (len(periods(db, "halted.a")), progress(db, "halted.a", "last_task")) == (len(fired) + 1, [task])
     db.call("schedule.resume", "halted.a")

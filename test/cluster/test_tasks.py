@@ -7,7 +7,7 @@ from decimal import Decimal
 
 import pytest
 from harness import wait_until
-from programs import deploy, ended, in_state, keys_on, notes, order, refusal, run, submit, user
+from programs import deploy, keys_on, notes, refusal, run, submit, task_spec, user, wait_finished, wait_for_state
 
 ROLE = """
 local function add(tx, amount) tx.upsert('t', {tx.key, amount}, {{'+', 'v', amount}}) end
@@ -107,7 +107,7 @@ def test_a_failing_handler_changes_nothing_and_does_not_affect_other_tasks(db, k
     db.call("task.pause", queue)
     tasks = [submit(db, "w.lua", key, body, attempts=1, queue=queue) for body in ("", code, "")]
     db.call("task.resume", queue)
-    tasks = [ended(db, task) for task in tasks]
+    tasks = [wait_finished(db, task) for task in tasks]
     assert [task["state"] for task in tasks] == ["done", "dead", "done"]
     assert FAILING_HANDLERS[code] in tasks[1]["error"]
     assert value(db, key) == 2 and db.sql("SELECT v FROM rates") == [[7]]
@@ -117,7 +117,7 @@ def test_a_keyless_task_cannot_access_sharded_rows_and_tx_expires_with_its_handl
     assert "`table` and `key`" in run(db, "w.lua", None, "tx.get('t', 1)", attempts=1)["error"]
     run(db, "w.lua", None, "rawset(outside, 'kept', tx)")
     late = [i.eval("return rawget(_G, 'kept') and tostring(select(2, pcall(kept.get, 't', 1)))")[0] for i in cluster]
-    assert any("outside of the handler" in (answer or "") for answer in late)
+    assert any("outside of the handler" in (result or "") for result in late)
 
 
 @pytest.mark.parametrize("code", ["pcall(tx.give_up, 'poor')", "return nil, 'poor'", "return false, 'poor'"])
@@ -130,7 +130,7 @@ def test_a_failure_reported_without_raising_rolls_back_the_effects(db, key, code
 def test_task_arguments_submitted_through_sql_keep_all_digits(db):
     args = "[[0.1,1234567890123456.78,18446744073709551615]]"
     ((task,),) = db.sql("INSERT INTO _pico_task (task, args) VALUES ('w.echo', ?) RETURNING id", args)
-    assert ended(db, task)["result"] == [0.1, Decimal("1234567890123456.78"), 2**64 - 1]
+    assert wait_finished(db, task)["result"] == [0.1, Decimal("1234567890123456.78"), 2**64 - 1]
     assert db.sql("SELECT args, result FROM _pico_task WHERE id = ?", task) == [[args, args[1:-1]]]
 
 
@@ -144,7 +144,7 @@ def test_the_handler_controls_retries(db, key):
     assert (dead["state"], dead["attempt"]) == ("dead", 1) and "poor" in dead["error"]
     run(db, "w.add", key, 9)
     db.call("task.retry", dead["id"])
-    assert ended(db, dead["id"])["state"] == "done"
+    assert wait_finished(db, dead["id"])["state"] == "done"
     refusal("IN_USE", db.call, "task.retry", dead["id"])
     assert db.call("task.cancel", dead["id"])["state"] == "done"
 
@@ -174,7 +174,7 @@ def test_cancel_and_retry_accept_lists_of_tasks(db, key):
     assert [task["state"] for task in db.call("task.cancel", tasks)] == ["cancelled"] * 5
     *retried, unknown = db.call("task.retry", [*tasks, "0" * 32])
     assert ([task["id"] for task in retried], unknown["code"]) == (tasks, "NO_SUCH_TASK")
-    assert [ended(db, task)["result"] for task in tasks] == list(range(5))
+    assert [wait_finished(db, task)["result"] for task in tasks] == list(range(5))
     assert db.call("task.cancel", []) == []
     refusal("ARGUMENT", db.call, "task.cancel", [tasks[0], 7])
     refusal("LIMIT_EXCEEDED", db.call, "task.cancel", tasks * 201)
@@ -188,13 +188,13 @@ def test_follow_ups_of_one_transaction_reach_an_ordered_queue_in_order(db, key):
     return ids"""
     for target in (near, far):
         tasks = run(db, "w.lua", cause, code % target)["result"]
-        assert [ended(db, task)["result"] for task in tasks] == list(range(1, 31))
+        assert [wait_finished(db, task)["result"] for task in tasks] == list(range(1, 31))
     rows = ", ".join([f"('w.add', 't', '[{far}]', '[1]', 'steps')"] * 30)
     insert = (
         f"INSERT INTO _pico_task (task, on_table, key, args, queue) VALUES ('w.echo', 't', '[{cause}]', '[1]', 'steps')"
     )
     tasks = db.sql(f"{insert}, {rows} RETURNING id")[1:]
-    assert [ended(db, task)["result"] for (task,) in tasks] == list(range(31, 61))
+    assert [wait_finished(db, task)["result"] for (task,) in tasks] == list(range(31, 61))
 
 
 def test_tasks_can_be_delayed_expire_and_be_cancelled(db, key):
@@ -213,7 +213,7 @@ def test_tasks_can_be_delayed_expire_and_be_cancelled(db, key):
 def test_the_same_idempotency_key_returns_the_same_task(cluster, db, key):
     tasks = [run(instance, "w.add", key, 5, idempotency_key="a") for instance in cluster]
     assert all(task == tasks[0] for task in tasks) and value(db, key) == 5
-    again = db.call("task.submit", order("w.add", [key], 5.0, idempotency_key="a"))
+    again = db.call("task.submit", task_spec("w.add", [key], 5.0, idempotency_key="a"))
     assert again == {"id": tasks[0]["id"], "state": "done", "result": 5}
     refusal("IDEMPOTENCY_MISMATCH", submit, db, "w.add", key, 6, idempotency_key="a")
     refusal("IDEMPOTENCY_MISMATCH", submit, db, "w.echo", key, 5, idempotency_key="a")
@@ -234,9 +234,11 @@ def test_follow_ups_are_created_only_if_the_submitting_task_commits(db, key):
     for target in targets:
         follow_up = f"tx.submit{{task = 'w.add', table = 't', key = {target}, args = {{100}}}}"
         assert run(db, "w.lua", cause, follow_up + " error('no')", attempts=1)["state"] == "dead"
-        ids = {run(db, "w.then_submit", cause, order("w.add", target, 1, idempotency_key="k"))["result"] for _ in "ab"}
-        assert len(ids) == 1 and ended(db, ids.pop())["result"] == 1
-        run(db, "w.then_submit", cause, order("w.add", target, 2, idempotency_key="k"))
+        ids = {
+            run(db, "w.then_submit", cause, task_spec("w.add", target, 1, idempotency_key="k"))["result"] for _ in "ab"
+        }
+        assert len(ids) == 1 and wait_finished(db, ids.pop())["result"] == 1
+        run(db, "w.then_submit", cause, task_spec("w.add", target, 2, idempotency_key="k"))
         text = "SELECT state, substr(error, 1, 20) FROM _pico_task WHERE CAST(key AS TEXT) = ? ORDER BY 1"
         expected = [["dead", "IDEMPOTENCY_MISMATCH"], ["done", None]]
         wait_until(lambda t=target, text=text, rows=expected: db.sql(text, f"[{t}]") == rows, "the mismatch")
@@ -250,10 +252,10 @@ def test_a_full_queue_refuses_tasks_and_lets_follow_ups_wait(db, key):
     assert "limit of 2" in refusal("QUEUE_FULL", submit, db, "w.add", target, 1, queue="small")
     assert submit(db, "w.add", target, 1, queue="small", idempotency_key="a") == first
     assert "resumed" in db.call("task.get", first)["waits_for"]
-    late = run(db, "w.then_submit", cause, order("w.add", target, 10, queue="small"))["result"]
+    late = run(db, "w.then_submit", cause, task_spec("w.add", target, 10, queue="small"))["result"]
     assert db.sql("SELECT state FROM _pico_task WHERE id = ?", late) == [["waiting"]]
     db.call("task.resume", "small")
-    assert ended(db, late)["result"] == 12
+    assert wait_finished(db, late)["result"] == 12
     assert db.sql("SELECT waiting_max, paused FROM _pico_queue WHERE name = 'small'") == [[2, False]]
 
 
@@ -279,7 +281,7 @@ def test_higher_priority_runs_first_and_an_ordered_queue_keeps_the_order_per_key
     db.call("task.pause", "ranked")
     tasks = [submit(db, "w.note", key, rank, queue="ranked", priority=rank) for rank in (0, -5, 9, 1)]
     db.call("task.resume", "ranked")
-    ended(db, tasks[1])
+    wait_finished(db, tasks[1])
     assert [rank for instance in cluster for rank in notes(instance, "w")] == [9, 1, 0, -5]
     db.call("task.set_queue", "line", {"ordered": True})
     head = submit(db, "w.lua", key, "tx.retry(1000)", queue="line")
@@ -287,13 +289,13 @@ def test_higher_priority_runs_first_and_an_ordered_queue_keeps_the_order_per_key
     assert run(db, "w.echo", key + 1, queue="line")["state"] == "done"
     assert head in db.call("task.get", tasks[5])["waits_for"]
     db.call("task.cancel", head)
-    assert [ended(db, task)["result"] for task in tasks] == list(range(1, 21))
+    assert [wait_finished(db, task)["result"] for task in tasks] == list(range(1, 21))
 
 
 def test_sql_can_submit_tasks_alone_and_in_transactions(db, key):
     own, near, far = keys_on_both_replicasets(db, key)
     insert = "INSERT INTO _pico_task (task, on_table, key, args) VALUES ('w.add', 't', ?, '[5]')"
-    assert ended(db, db.sql(insert + " RETURNING id", f"[{far}]")[0][0])["result"] == 5
+    assert wait_finished(db, db.sql(insert + " RETURNING id", f"[{far}]")[0][0])["result"] == 5
     both = f"BEGIN; {insert}; {insert}; INSERT INTO t VALUES (?, 0); COMMIT"
     assert db.sql(both, near, far, own) == 3
     refusal("DUPLICATE_KEY", db.sql, both, near, far, own)
@@ -340,11 +342,11 @@ def test_a_task_waits_for_a_version_with_its_handler(db):
     task = submit(db, "gone.a", delay=1000)
     deploy(db, "gone", version="2")
     db.call("task.retry", task)
-    assert "a healthy version with the handler gone.a" in in_state(db, task, "waiting")["waits_for"]
+    assert "a healthy version with the handler gone.a" in wait_for_state(db, task, "waiting")["waits_for"]
     assert "1 tasks" in refusal("IN_USE", db.call, "role.drop", "gone")
     db.call("role.drop", "gone", {"force": True})
     deploy(db, "gone", "function role.tasks.a() return VERSION end", "3")
-    assert (ended(db, task)["result"], ended(db, task)["attempt"]) == ("3", 1)
+    assert (wait_finished(db, task)["result"], wait_finished(db, task)["attempt"]) == ("3", 1)
 
 
 BAD = [
@@ -390,7 +392,7 @@ def test_handlers_wait_for_role_start_and_every_instance_has_the_configuration(c
     task = submit(db, "late.started", semantics="at_most_once")
     assert "healthy version" in db.call("task.get", task)["waits_for"]
     db.call("role.configure", "late", {"n": 2})
-    assert ended(db, task)["result"] == 2
+    assert wait_finished(db, task)["result"] == 2
     assert [db.call("role.call", "late.given", [], {"on": instance.name}) for instance in cluster] == [2] * 4
 
 

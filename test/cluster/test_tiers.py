@@ -8,8 +8,21 @@ import postgres
 import pytest
 import tarantool
 from harness import wait_until
-from placing import MIB, PLAIN, Loop, add_tier, fill, held_bytes, join, start_with_tier, stored, wait_rest, why, work
-from programs import Client, deploy, ended, refusal, run, submit, user
+from placement import (
+    MIB,
+    PLAIN,
+    Loop,
+    add_tier,
+    fill,
+    join,
+    local_bytes,
+    local_rows,
+    pending_work,
+    start_with_tier,
+    wait_for_reason,
+    wait_settled,
+)
+from programs import Client, deploy, refusal, run, submit, user, wait_finished
 
 COUNTRIES = ["AT", "DE", "FR", "US"]
 WAIT = " WAIT APPLIED GLOBALLY"
@@ -39,12 +52,12 @@ def test_a_rule_keeps_rows_in_its_tier_and_queries_skip_other_tiers(tiers):
     for name in ("a", "b", "c"):
         customers(db, name)
     plan = "\n".join(line for (line,) in db.sql(f"EXPLAIN ALTER TABLE a, b {GERMANS}"))
-    assert "from default_1 to eu_2" in plan and stored(tiers[2], "a") == []
+    assert "from default_1 to eu_2" in plan and local_rows(tiers[2], "a") == []
     warnings = db.call("sql", f"ALTER TABLE a, b {GERMANS}{WAIT}")["warnings"]
     assert len(warnings) == 2 and warnings[0].startswith("a is separated from c")
     db.sql("UPDATE a SET country = 'DE', id = 900 WHERE country = 'US' AND id = 1")
-    wait_rest(db)
-    assert [{row[2] for row in stored(i, "a")} for i in tiers] == [{"FR", "US"}] * 2 + [{"AT", "DE"}] * 2
+    wait_settled(db)
+    assert [{row[2] for row in local_rows(i, "a")} for i in tiers] == [{"FR", "US"}] * 2 + [{"AT", "DE"}] * 2
     assert db.sql("SELECT * FROM _pico_rule WHERE table_name = 'a'") == [
         ["a", "germans", "country IN ('AT', 'DE')", "eu"]
     ]
@@ -84,12 +97,12 @@ def test_no_request_fails_and_no_row_is_missed_during_relocations(tiers, engine)
         for change in ROUND_TRIP * 2:
             db.sql(f"ALTER TABLE {name} {change}{WAIT}")
     assert db.sql(f"SELECT v, count(*) FROM {name} WHERE id < 0 GROUP BY v") == [[12, 3 * writing.count]]
-    assert stored(tiers[2], name) == stored(tiers[3], name) == []
+    assert local_rows(tiers[2], name) == local_rows(tiers[3], name) == []
     db.sql(f"DROP TABLE {name}")
 
 
 def test_random_queries_during_relocations_match_postgresql(tiers, server):
-    db, mover, dice, peer = tiers[0], Client(tiers[3]), random.Random(1), server.connect("moving")
+    db, mover, rng, peer = tiers[0], Client(tiers[3]), random.Random(1), server.connect("moving")
     rows = customers(db, "m")
     peer.execute("CREATE TABLE m (id INT, v INT, country TEXT)")
     peer.cursor().executemany("INSERT INTO m VALUES (%s, %s, %s)", rows)
@@ -100,21 +113,21 @@ def test_random_queries_during_relocations_match_postgresql(tiers, server):
         mover.sql(f"ALTER TABLE m {ROUND_TRIP[number % len(ROUND_TRIP)]}{WAIT}")
 
     def condition():
-        column, values = dice.choice([("id", range(500)), ("v", range(7)), ("country", [*COUNTRIES, "E"])])
-        form = dice.choice(["= {!r}", "> {!r}", "<= {!r}", "<> {!r}", "IN ({!r}, {!r})", "BETWEEN {!r} AND {!r}"])
-        return f"{column} {form.format(*sorted(dice.sample(values, 2)))}"
+        column, values = rng.choice([("id", range(500)), ("v", range(7)), ("country", [*COUNTRIES, "E"])])
+        form = rng.choice(["= {!r}", "> {!r}", "<= {!r}", "<> {!r}", "IN ({!r}, {!r})", "BETWEEN {!r} AND {!r}"])
+        return f"{column} {form.format(*sorted(rng.sample(values, 2)))}"
 
     with Loop(move) as moving:
         for _ in itertools.takewhile(lambda n: n < 1000 or moving.is_alive() and moving.count < 7, itertools.count()):
-            where = f"{condition()} {dice.choice(['AND', 'AND', 'OR'])} {condition()}"
-            change = f"UPDATE m SET v = (v + 1) % 7 WHERE id = {dice.randrange(500)}"
+            where = f"{condition()} {rng.choice(['AND', 'AND', 'OR'])} {condition()}"
+            change = f"UPDATE m SET v = (v + 1) % 7 WHERE id = {rng.randrange(500)}"
             assert db.sql(change) == postgres.run(peer, change)
             text = f"SELECT * FROM m WHERE {where} ORDER BY country, id"
             assert list(map(tuple, db.sql(text))) == postgres.run(peer, text), text
     db.sql("DROP TABLE m")
     for tier in ("default", "eu"):
         db.call("set_weight", f"{tier}_1", 1)
-    wait_rest(db)
+    wait_settled(db)
 
 
 def test_a_relocation_completes_after_a_master_crash_at_any_step(workshop):
@@ -131,12 +144,14 @@ def test_a_relocation_completes_after_a_master_crash_at_any_step(workshop):
         db.sql(f"ALTER TABLE t SET TIER {tier}")
         (dead,) = wait_until(lambda: [i for i in cluster if not i.is_running()], "a master to die")
         wait_until(lambda d=db, key=deleted: d.call("crud.delete", "t", key), "a write")
-        wait_until(lambda d=db: all(name.startswith("copies") for name in work(d)), "the rows to arrive without it")
+        wait_until(
+            lambda d=db: all(name.startswith("copies") for name in pending_work(d)), "the rows to arrive without it"
+        )
         dead.disconnect()
         dead.start()
-        wait_rest(cluster.wait_whole()[0])
+        wait_settled(cluster.wait_whole()[0])
         wanted = [3000 - deleted if instance.config.get("tier", "default") == tier else 0 for instance in cluster]
-        assert [len(stored(instance, "t")) for instance in cluster] == wanted
+        assert [len(local_rows(instance, "t")) for instance in cluster] == wanted
 
 
 def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled(tiers):
@@ -145,15 +160,15 @@ def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled
     fill(db, 20_000, 1000)
     db.call("balance", 1)
     assert "continues" in refusal("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
-    item = wait_until(lambda: (item := work(db)["t to tier eu"])["ends_in_s"] and item, "an estimate")
+    item = wait_until(lambda: (item := pending_work(db)["t to tier eu"])["ends_in_s"] and item, "an estimate")
     assert 0 < item["bytes_done"] < item["bytes_total"] < 21 * MIB and item["why"] == "ALTER TABLE t SET TIER eu"
     db.call("balance", "off")
     for text in ["ALTER TABLE t SET TIER default", "DROP TABLE t", "TRUNCATE t", "DROP TIER eu"]:
         refusal("IN_USE", db.sql, text)
-    assert held_bytes(tiers[2]) > 0 and db.call("crud.len", "t") == 20_000
+    assert local_bytes(tiers[2]) > 0 and db.call("crud.len", "t") == 20_000
     db.sql(f"ALTER TABLE t CANCEL MOVE{WAIT}")
     db.call("balance", "on")
-    assert (held_bytes(tiers[2]), db.sql("SELECT count(*) FROM t")) == (0, [[20_000]])
+    assert (local_bytes(tiers[2]), db.sql("SELECT count(*) FROM t")) == (0, [[20_000]])
     db.sql("DROP TABLE t")
 
 
@@ -174,11 +189,11 @@ def test_tasks_tokens_idempotency_keys_and_schedules_relocate_with_their_rows(ti
     token = db.call("task.claim")[0]["token"]
     wait_until(lambda: db.sql(periods), "a period")
     db.sql(f"ALTER TABLE w {GERMANS}{WAIT}")
-    assert stored(tiers[0], "_pico_task_row") == stored(tiers[1], "_pico_task_row") == []
+    assert local_rows(tiers[0], "_pico_task_row") == local_rows(tiers[1], "_pico_task_row") == []
     assert run(db, "w.add", key, **place, idempotency_key="k") == done
     assert db.call("task.finish", token)["state"] == "done"
     db.call("task.retry", later)
-    assert ended(db, later)["state"] == run(db, "w.relay", ["US", 0], **place)["state"] == "done"
+    assert wait_finished(db, later)["state"] == run(db, "w.relay", ["US", 0], **place)["state"] == "done"
     db.sql("""BEGIN; UPDATE w SET v = v + 1 WHERE country = 'DE' AND id = 0;
         INSERT INTO _pico_task (task, on_table, key) VALUES ('w.add', 'w', '["DE", 0]'); COMMIT""")
     now = time.time()
@@ -210,7 +225,7 @@ def test_a_rule_relocates_exactly_the_rows_that_match_its_condition(tiers, ty):
     db.sql(f"INSERT INTO typed VALUES {', '.join(f'({value}, {n})' for n, value in enumerate(values))}")
     for condition, taken in [("k IN ({1}, {4})", [1, 4]), ("k > {1} AND k <= {3}", [2, 3])]:
         db.sql(f"ALTER TABLE typed ADD RULE r WHERE {condition.format(*values)} IN TIER eu{WAIT}")
-        assert sorted(row[1] for instance in tiers[2:] for row in stored(instance, "typed")) == taken
+        assert sorted(row[1] for instance in tiers[2:] for row in local_rows(instance, "typed")) == taken
         for n, value in enumerate(values):
             assert db.sql(f"SELECT n FROM typed WHERE k = {value} AND n = {n}") == [[n]]
             for sign, meets in [("=", [n]), ("<", range(n)), (">=", range(n, len(values)))]:
@@ -230,7 +245,7 @@ def test_tasks_relocate_with_their_table_after_it_is_renamed(tiers):
     db.sql(f"ALTER TABLE n SET TIER eu{WAIT}")
     db.sql(f"ALTER TABLE renamed SET TIER default{WAIT}")
     db.call("task.retry", task)
-    assert ended(db, task)["result"] == 7
+    assert wait_finished(db, task)["result"] == 7
     db.sql("DROP TABLE n")
     db.sql("DROP TABLE renamed")
 
@@ -269,13 +284,13 @@ def test_invalid_tier_statements_name_the_cause_and_change_nothing(tiers):
     db.sql("CREATE TABLE k (id INT PRIMARY KEY, v INT); CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
     db.sql("ALTER TABLE k ADD rule TEXT; ALTER TABLE k DROP rule")
     db.sql("ALTER TABLE k OWNER TO owner")
-    answer = owner.call("sql", f"ALTER TABLE k ADD RULE low WHERE id >= -5 AND id < 10 IN TIER eu{WAIT}")
-    assert "each value is one bucket" in answer["warnings"][-1]
-    wait_rest(db)
+    result = owner.call("sql", f"ALTER TABLE k ADD RULE low WHERE id >= -5 AND id < 10 IN TIER eu{WAIT}")
+    assert "each value is one bucket" in result["warnings"][-1]
+    wait_settled(db)
     db.call("set_labels", "i1", {"disk": "ssd"})
     db.sql("CREATE TIER typo WITH (inside = 'regoin=eu')")
     db.sql("CREATE TIER both_ WITH (inside = 'region=eu, disk=ssd')")
-    why(db, "tier typo", "regoin")
+    wait_for_reason(db, "tier typo", "regoin")
     version = db.sql("SELECT * FROM _pico_tier, _pico_rule, _pico_table")
     for text, code, words in BAD:
         assert words in refusal(code, db.sql, text), text
@@ -308,7 +323,7 @@ def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(w
         with pytest.raises(tarantool.error.DatabaseError, match='rule "plus"'):
             db.call("sql", text, [], {"timeout": 1})
     db.sql("INSERT INTO t VALUES (-1, '')")
-    assert db.sql("SELECT * FROM t WHERE id < 0") == stored(db, "t") == [[-1, ""]]
+    assert db.sql("SELECT * FROM t WHERE id < 0") == local_rows(db, "t") == [[-1, ""]]
     inside.start()
     cluster.wait_whole()
     db.sql(f"ALTER TABLE t DROP RULE plus{WAIT}")
@@ -334,11 +349,11 @@ def test_a_cluster_recovers_from_losing_whole_tiers_that_held_the_majority(works
     plan = db.call("recover", names)
     assert "DROP RULE high is cancelled" in plan["summary"]
     db.call("recover", {**names, "confirm": plan["confirm"]})
-    why(db, "balance eu", "start an instance in its tier")
+    wait_for_reason(db, "balance eu", "start an instance in its tier")
     wait_until(lambda: db.call("sql", "ALTER TABLE t ADD IF NOT EXISTS v INT"), "the move to be over")
     db.sql("DROP TIER idle")
     assert 'rule "high"' in refusal("TIMEOUT", db.call, "crud.replace", "t", [51, ""], {"timeout": 0.3})
     new = join(cluster, tier="eu")
-    wait_rest(db)
+    wait_settled(db)
     db.sql("INSERT INTO t VALUES (51, '', 1)")
-    assert (db.sql("SELECT count(*) FROM t"), stored(new, "t")) == ([[51]], [[51, "", 1]])
+    assert (db.sql("SELECT count(*) FROM t"), local_rows(new, "t")) == ([[51]], [[51, "", 1]])

@@ -30,11 +30,11 @@ def forget_truncation(master):
 
 def test_rows_written_after_a_truncate_are_kept(cluster):
     for round_number in range(30):
-        asked, other = cluster[round_number % 4], cluster[(round_number + 1) % 4]
-        fill(asked)
-        asked.sql("TRUNCATE t")
+        gateway, other = cluster[round_number % 4], cluster[(round_number + 1) % 4]
+        fill(gateway)
+        gateway.sql("TRUNCATE t")
         other.call("crud.insert_many", "t", [[i, round_number] for i in range(20)])
-        assert asked.sql("SELECT count(*), min(v), max(v) FROM t") == [[20, round_number, round_number]]
+        assert gateway.sql("SELECT count(*), min(v), max(v) FROM t") == [[20, round_number, round_number]]
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
@@ -62,14 +62,14 @@ def test_a_restarted_master_applies_a_missed_truncate_before_it_serves(workshop,
 
 def test_a_promoted_replica_applies_a_missed_truncate_before_it_serves(cluster):
     _, master, replica, _ = cluster.pick()
-    asked = cluster.leader()
-    fill(asked)
-    asked.sql("TRUNCATE t")
-    fill(asked)
+    gateway = cluster.leader()
+    fill(gateway)
+    gateway.sql("TRUNCATE t")
+    fill(gateway)
     elsewhere = ROWS - master.eval("return box.space.t:count()")[0]
     forget_truncation(master)
     # A later acknowledged write proves that the deletion of the mark is in the replica's WAL, not merely applied.
-    fill(asked)
+    fill(gateway)
     assert replica.eval("return box.space._pico_truncations:count(box.space.t.id)") == [0]
     # Restart the replica, which may have cached the mark.
     replica.kill()
@@ -77,7 +77,7 @@ def test_a_promoted_replica_applies_a_missed_truncate_before_it_serves(cluster):
     cluster.wait_whole()
     cluster.wait_in_sync()
     master.kill()
-    assert asked.sql("SELECT count(*) FROM t") == [[elsewhere]]
+    assert gateway.sql("SELECT count(*) FROM t") == [[elsewhere]]
     master.start()
     cluster.wait_whole()
     cluster.wait_in_sync()
@@ -100,16 +100,16 @@ def test_a_truncate_is_atomic_when_a_master_dies_during_it(cluster):
     rng = random.Random(seed)
     for _ in range(ROUNDS):
         _, master, _, _ = cluster.pick()
-        asked = cluster.leader()
-        fill(asked)
+        gateway = cluster.leader()
+        fill(gateway)
         outcome = []
-        thread = threading.Thread(target=truncate, args=(asked.connect(timeout_s=60), outcome))
+        thread = threading.Thread(target=truncate, args=(gateway.connect(timeout_s=60), outcome))
         thread.start()
         # The delay randomizes the time of the crash; it does not wait for anything.
         time.sleep(rng.random() * 0.02)
         master.kill()
         thread.join()
-        left = asked.sql("SELECT count(*) FROM t")[0][0]
+        left = gateway.sql("SELECT count(*) FROM t")[0][0]
         allowed = {None: [0], UNKNOWN: [0, ROWS], SCHEMA_ABORTED: [ROWS]}[outcome[0]]
         assert left in allowed, (outcome, left)
         master.start()
@@ -129,18 +129,18 @@ def test_a_count_concurrent_with_truncate_or_drop_sees_all_rows_or_none(workshop
             instance.call(
                 "crud.insert_many", "t", [[key, 1] for key in range(first, first + 20_000)], {"noreturn": True}
             )
-        answers, connection = [], instance.connect(timeout_s=60)
+        results, connection = [], instance.connect(timeout_s=60)
 
-        def count(answers=answers, connection=connection):
-            while not answers or answers[-1] == rows:
+        def count(results=results, connection=connection):
+            while not results or results[-1] == rows:
                 try:
-                    answers.append(connection.call("picodata.crud.count", ("t", [[">=", "v", 0]]))[0])
+                    results.append(connection.call("picodata.crud.count", ("t", [[">=", "v", 0]]))[0])
                 except tarantool.error.DatabaseError as error:
-                    answers.append(error.args[0])
+                    results.append(error.args[0])
 
         counting = threading.Thread(target=count)
         counting.start()
-        wait_until(lambda answers=answers: len(answers) > 3, "some counts")
+        wait_until(lambda results=results: len(results) > 3, "some counts")
         instance.sql(change)
         counting.join()
-        assert answers[-1] in ([0] if change.startswith("TRUNCATE") else [NO_SUCH_TABLE, SCHEMA_CHANGED]), set(answers)
+        assert results[-1] in ([0] if change.startswith("TRUNCATE") else [NO_SUCH_TABLE, SCHEMA_CHANGED]), set(results)

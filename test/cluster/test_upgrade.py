@@ -8,7 +8,7 @@ import dataclasses
 import pathlib
 import threading
 
-import placing
+import placement
 import programs
 import pytest
 import tarantool
@@ -129,9 +129,9 @@ def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
     assert f"the data in data_dir has format {FORMAT}" in second.log() or f"its version is {FORMAT}" in second.log()
     assert files == {path: path.read_bytes() for path in (second.folder / "data").iterdir() if path.is_file()}
 
-    newcomer = cluster.add(env=old.env).start()
-    assert newcomer.exit_code() == 1
-    assert f'the build of instance "i3" reads format {old.format}, and this cluster writes {FORMAT}' in newcomer.log()
+    joiner = cluster.add(env=old.env).start()
+    assert joiner.exit_code() == 1
+    assert f'the build of instance "i3" reads format {old.format}, and this cluster writes {FORMAT}' in joiner.log()
     second.env = {}
     second.start()
     cluster.wait_on(second, lambda i: i.sql("SELECT id FROM t") == [[1]], "the rows")
@@ -230,6 +230,6 @@ def test_weights_survive_an_upgrade_and_tiers_need_all_instances_upgraded(worksh
         restart_with(cluster, instance, {}, [])
     wait_until(lambda: db.call("plan")["moves"] == [] == db.status()["work"], "the new format, and rest")
     assert shares() == [(1, 1000), (2, 2000), (0, 0)]
-    placing.add_tier(cluster, "eu", 1, env={})
+    placement.add_tier(cluster, "eu", 1, env={})
     db.sql("ALTER TABLE t SET TIER eu WAIT APPLIED GLOBALLY")
-    assert len(placing.stored(cluster[3], "t")) == 30_000
+    assert len(placement.local_rows(cluster[3], "t")) == 30_000

@@ -27,8 +27,8 @@ def login(instance, user, password=PASSWORD):
 
 
 def sql(connection, text, *params):
-    answer = connection.call("picodata.sql", (text, list(params)))[0]
-    return answer.get("rows", answer.get("row_count"))
+    result = connection.call("picodata.sql", (text, list(params)))[0]
+    return result.get("rows", result.get("row_count"))
 
 
 def refused(connection, text, *params):
@@ -292,7 +292,7 @@ def test_every_function_authorizes_its_caller(shop):
             assert (code != ACCESS_DENIED) == (user in may[check]), (user, instance.name, function, code)
 
 
-@pytest.mark.skipif(network.why_not() is not None, reason=str(network.why_not()))
+@pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
 def test_no_call_that_starts_after_a_revoke_succeeds(workshop):
     """Also through an instance that is partitioned from the Raft leader but can reach the masters."""
     net = network.Network(5)
@@ -328,7 +328,7 @@ def test_no_call_that_starts_after_a_revoke_succeeds(workshop):
             reader.start()
         for number in range(REVOCATIONS):
             if number == 10:
-                net.part([hosts[partitioned]], [hosts[leader]])
+                net.partition([hosts[partitioned]], [hosts[leader]])
             leader.sql("GRANT SELECT ON t TO app")
             granted = time.monotonic()
             wait_until(lambda since=granted: min(successes.values()) > since, "successes")

@@ -6,7 +6,7 @@ import re
 import pytest
 import tarantool
 from harness import wait_until
-from placing import is_spread
+from placement import is_balanced
 
 ROWS = 12_000
 TOTALS = "SELECT count(*), sum(v), max(s), count(DISTINCT v) FROM t"
@@ -47,13 +47,13 @@ def cluster(workshop):
 
 
 def test_a_table_scanned_twice_gets_a_columnar_copy(cluster):
-    answers = [cluster[0].sql(TOTALS)]
+    results = [cluster[0].sql(TOTALS)]
     assert columnar_bytes(cluster) == [0, 0] and triggers(cluster) == [0, 0]
-    answers.append(cluster[0].sql(TOTALS))
+    results.append(cluster[0].sql(TOTALS))
     assert triggers(cluster) == [1, 1]
     wait_until_copied(cluster)
-    answers.append(cluster[0].sql(TOTALS))
-    assert answers == [[[ROWS, sum(id % 100 for id in range(ROWS)), "s9999", 100]]] * 3
+    results.append(cluster[0].sql(TOTALS))
+    assert results == [[[ROWS, sum(id % 100 for id in range(ROWS)), "s9999", 100]]] * 3
     # Other columns are added on demand, and a write invalidates only the chunk that contains its row.
     before = columnar_bytes(cluster)
     for _ in range(2):
@@ -97,11 +97,11 @@ class Model:
     """The expected rows, with methods that apply the same change to them and to the cluster."""
 
     def __init__(self, cluster, seed):
-        self.cluster, self.chance = cluster, random.Random(seed)
+        self.cluster, self.rng = cluster, random.Random(seed)
         self.rows = {id: [id, id % 100, f"s{id}"] for id in range(ROWS)}
 
     def ids(self, count):
-        return self.chance.sample(sorted(self.rows), min(count, len(self.rows)))
+        return self.rng.sample(sorted(self.rows), min(count, len(self.rows)))
 
     def crud(self):
         for id in self.ids(20):
@@ -118,7 +118,7 @@ class Model:
         self.rows.update({row[0]: row for row in rows})
 
     def statement(self):
-        low = self.chance.randrange(ROWS)
+        low = self.rng.randrange(ROWS)
         self.cluster[0].sql("UPDATE t SET v = v + 1, s = 'updated' WHERE id BETWEEN ? AND ? + 50", low, low)
         for id in range(low, low + 51):
             if id in self.rows:
@@ -164,7 +164,7 @@ class Model:
                     self.rows[id][1] = 5
 
     def truncated(self):
-        if self.chance.random() < 0.5:
+        if self.rng.random() < 0.5:
             self.cluster[0].sql("TRUNCATE TABLE t")
         else:
             for instance in self.cluster:
@@ -174,8 +174,8 @@ class Model:
             self.appended()
 
     def check(self):
-        for asked in self.cluster:
-            found = asked.sql("SELECT id, v, s FROM t")
+        for gateway in self.cluster:
+            found = gateway.sql("SELECT id, v, s FROM t")
             assert len(found) == len(self.rows)
             assert sorted(found) == [self.rows[id] for id in sorted(self.rows)]
 
@@ -186,7 +186,7 @@ def test_results_stay_correct_after_every_kind_of_write(cluster, seed):
     model.check()
     for _ in range(25):
         kinds = [model.crud, model.appended, model.statement, model.refused, model.raw, model.truncated]
-        model.chance.choices(kinds, [4, 3, 4, 2, 4, 2])[0]()
+        model.rng.choices(kinds, [4, 3, 4, 2, 4, 2])[0]()
         model.check()
     model.check()
     wait_until_copied(cluster, "SELECT id, v, s FROM t", len(model.rows))
@@ -230,7 +230,7 @@ def test_a_copy_stays_correct_while_buckets_move(workshop):
         return cluster.is_whole()
 
     wait_until(is_whole, "the newcomer")
-    wait_until(lambda: is_spread(cluster[0]), "equal shares")
+    wait_until(lambda: is_balanced(cluster[0]), "equal shares")
 
     for _ in range(40):
         assert cluster[0].sql(TOTALS) == expected
@@ -243,11 +243,11 @@ def test_a_global_table_has_a_copy_on_each_instance_that_reads_it(workshop):
     for first in range(0, ROWS, 3000):
         cluster[0].call("crud.insert_many", "t", [[id, 1] for id in range(first, first + 3000)])
     query = "SELECT sum(v) FROM t"
-    for asked in cluster:
-        wait_until(lambda asked=asked: asked.sql(query) == [[ROWS]], "the rows to arrive")
-        wait_until(lambda asked=asked: read_from_copies([asked], query) == ROWS, "the copy of one instance")
+    for gateway in cluster:
+        wait_until(lambda gateway=gateway: gateway.sql(query) == [[ROWS]], "the rows to arrive")
+        wait_until(lambda gateway=gateway: read_from_copies([gateway], query) == ROWS, "the copy of one instance")
     # The change arrives through Raft, also on the replica, which accepts no other writes.
     cluster[0].call("crud.update", "t", 5, [["=", "v", 100]])
-    for asked in cluster:
-        wait_until(lambda asked=asked: asked.sql(query) == [[ROWS + 99]], "the change to arrive")
-        assert [asked.sql(query) for _ in range(3)] == [[[ROWS + 99]]] * 3
+    for gateway in cluster:
+        wait_until(lambda gateway=gateway: gateway.sql(query) == [[ROWS + 99]], "the change to arrive")
+        assert [gateway.sql(query) for _ in range(3)] == [[[ROWS + 99]]] * 3

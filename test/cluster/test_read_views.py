@@ -77,19 +77,19 @@ QUERIES = [
 def test_a_query_sees_a_constant_total_during_transfers(bank, query):
     expected = [[2 * ACCOUNTS * BALANCE, 2 * ACCOUNTS]]
     before = transfers(bank)
-    answers = []
+    results = []
 
     def run_queries(instance):
         connection = instance.connect(timeout_s=60)
         for _ in range(5):
-            answers.append(connection.call("picodata.sql", (query,))[0]["rows"])
+            results.append(connection.call("picodata.sql", (query,))[0]["rows"])
 
     threads = [threading.Thread(target=run_queries, args=(instance,)) for instance in bank]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
-    assert answers == [expected] * 10
+    assert results == [expected] * 10
     assert all(after > count for after, count in zip(transfers(bank), before, strict=True)), "nobody wrote meanwhile"
 
 
@@ -182,16 +182,18 @@ HALVES = """
 def test_successive_range_scans_share_one_read_view(workshop):
     """The primary key does not begin with the sharding key, so each range may have rows in any bucket."""
     cluster = workshop.cluster(1).start()
-    asked = cluster[0]
-    asked.sql("CREATE TABLE purse (half INT, id INT, balance BIGINT, PRIMARY KEY (half, id)) DISTRIBUTED BY (id)")
-    asked.call("crud.insert_many", "purse", [[half, i, BALANCE] for half in (1, 2) for i in range(200)])
-    asked.eval(HALVES)
+    gateway = cluster[0]
+    gateway.sql("CREATE TABLE purse (half INT, id INT, balance BIGINT, PRIMARY KEY (half, id)) DISTRIBUTED BY (id)")
+    gateway.call("crud.insert_many", "purse", [[half, i, BALANCE] for half in (1, 2) for i in range(200)])
+    gateway.eval(HALVES)
     try:
         for _ in range(100):
-            assert asked.sql("SELECT sum(balance), count(*) FROM purse WHERE half IN (1, 2)") == [[400 * BALANCE, 400]]
+            assert gateway.sql("SELECT sum(balance), count(*) FROM purse WHERE half IN (1, 2)") == [
+                [400 * BALANCE, 400]
+            ]
         wait_until(lambda: transfers(cluster)[0] > 1000, "money to have moved meanwhile")
     finally:
-        asked.eval("transfers.running = false")
+        gateway.eval("transfers.running = false")
 
 
 def test_a_lookup_of_several_keys_never_sees_half_a_transaction(workshop):

@@ -19,25 +19,25 @@ def refused(instance, code, function, *args):
 
 def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(workshop):
     cluster = workshop.cluster(3, replication_factor=3).start()
-    asked = cluster[1]
-    asked.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
-    leader = asked.status()["leader"]
+    gateway = cluster[1]
+    gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
+    leader = gateway.status()["leader"]
     for text, params in [
         ("INSERT INTO g VALUES (2, ?)", ["x" * 3_000_000]),
         ("INSERT INTO g VALUES (2, ?)", ["x" * 1_048_500]),
         (f"INSERT INTO g VALUES {', '.join(f'({n}, ?)' for n in range(1500))}", [KIB] * 1500),
         (f"CREATE VIEW w AS SELECT '{'x' * 1_048_400}' AS x", []),
     ]:
-        assert "log" in refused(asked, LIMIT_EXCEEDED, "sql", text, params), text
-    refused(asked, LIMIT_EXCEEDED, "crud.insert_many", "g", [[n, KIB] for n in range(1500)])
-    asked.sql("INSERT INTO g VALUES (1, 'a')")
-    refused(asked, LIMIT_EXCEEDED, "sql", "UPDATE g SET v = repeat('x', 2000000)")
+        assert "log" in refused(gateway, LIMIT_EXCEEDED, "sql", text, params), text
+    refused(gateway, LIMIT_EXCEEDED, "crud.insert_many", "g", [[n, KIB] for n in range(1500)])
+    gateway.sql("INSERT INTO g VALUES (1, 'a')")
+    refused(gateway, LIMIT_EXCEEDED, "sql", "UPDATE g SET v = repeat('x', 2000000)")
     assert all(i.status()["leader"] == leader for i in cluster)
     for instance in cluster:
         wait_until(lambda i=instance: i.sql("SELECT * FROM g") == [[1, "a"]], "the row everywhere")
     # A write just under the limit succeeds.
-    asked.sql("INSERT INTO g VALUES (2, ?)", "x" * 1_000_000)
-    assert asked.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 1], [2, 1_000_000]]
+    gateway.sql("INSERT INTO g VALUES (2, ?)", "x" * 1_000_000)
+    assert gateway.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 1], [2, 1_000_000]]
 
 
 def fill(instance):
@@ -57,26 +57,26 @@ def fill(instance):
 
 def test_an_instance_with_full_memory_refuses_rows_and_keeps_serving(workshop):
     cluster = workshop.cluster(4, replication_factor=2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
-    asked = cluster[1]
-    asked.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
-    asked.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
+    gateway = cluster[1]
+    gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
+    gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
     cluster.wait_in_sync()
-    inserted = fill(asked)
+    inserted = fill(gateway)
     assert inserted > 10_000
-    wait_until(lambda: any(i["memory_full"] for i in asked.status()["instances"]), "status to say that one is full")
-    wait_until(lambda: any("refuses writes" in item["why"] for item in asked.status()["work"]), "work to say so")
-    leader = asked.status()["leader"]
+    wait_until(lambda: any(i["memory_full"] for i in gateway.status()["instances"]), "status to say that one is full")
+    wait_until(lambda: any("refuses writes" in item["why"] for item in gateway.status()["work"]), "work to say so")
+    leader = gateway.status()["leader"]
     # Every instance must store a global row, so a large one is refused while any of them is full.
     for _ in range(3):
-        refused(asked, STORAGE, "sql", "INSERT INTO g VALUES (1, ?)", ["x" * 100_000])
-    asked.sql("INSERT INTO g VALUES (2, 'a')")
-    asked.call("set_setting", "sql_rows_max", 999_999)
-    assert asked.sql("SELECT count(*) FROM t") == [[inserted]]
+        refused(gateway, STORAGE, "sql", "INSERT INTO g VALUES (1, ?)", ["x" * 100_000])
+    gateway.sql("INSERT INTO g VALUES (2, 'a')")
+    gateway.call("set_setting", "sql_rows_max", 999_999)
+    assert gateway.sql("SELECT count(*) FROM t") == [[inserted]]
     assert all(i.status()["leader"] == leader for i in cluster)
-    assert asked.sql("DELETE FROM t WHERE id < 3000") > 0
-    assert asked.sql("INSERT INTO t VALUES (-1, 'a')") == 1
-    asked.sql("TRUNCATE t")
-    asked.sql("INSERT INTO g VALUES (1, ?)", "x" * 10_000)
+    assert gateway.sql("DELETE FROM t WHERE id < 3000") > 0
+    assert gateway.sql("INSERT INTO t VALUES (-1, 'a')") == 1
+    gateway.sql("TRUNCATE t")
+    gateway.sql("INSERT INTO g VALUES (1, ?)", "x" * 10_000)
     # Tarantool frees truncated rows gradually.
-    wait_until(lambda: fill(asked) > 10_000, "room for rows")
-    assert asked.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 10_000], [2, 1]]
+    wait_until(lambda: fill(gateway) > 10_000, "room for rows")
+    assert gateway.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 10_000], [2, 1]]

@@ -2,7 +2,7 @@
 
 import pytest
 from harness import wait_until
-from placing import PLAIN, Loop, add_tier, fill, join, stored, wait_rest, why
+from placement import PLAIN, Loop, add_tier, fill, join, local_rows, wait_for_reason, wait_settled
 from programs import refusal
 
 
@@ -22,7 +22,7 @@ def test_six_instances_in_three_zones_form_three_cross_zone_replicasets(workshop
     cluster = start_and_fill(workshop.cluster(1, replication_factor=2, failure_domain={"region": "eu", "zone": "a"}))
     for zone in "abbcc":
         join(cluster, failure_domain={"region": "eu", "zone": zone})
-        wait_rest(cluster[0])
+        wait_settled(cluster[0])
     zones = [
         {cluster.by_name(name).config["failure_domain"]["zone"] for name in pair}
         for pair in in_sync_members(cluster[0])
@@ -35,7 +35,7 @@ def test_changing_the_replication_factor_never_drops_below_the_smaller_value(wor
     cluster = start_and_fill(workshop.cluster(1, replication_factor=3))
     db = cluster[0]
     join(cluster), join(cluster)
-    wait_rest(db)
+    wait_settled(db)
     connection = db.connect()
 
     def check(number):
@@ -47,16 +47,16 @@ def test_changing_the_replication_factor_never_drops_below_the_smaller_value(wor
             db.sql(f"ALTER TIER default SET (replication_factor = {factor}) WAIT APPLIED GLOBALLY")
             assert [len(members) for members in in_sync_members(db)] == [factor]
     cluster[2].disconnect()
-    assert len(stored(cluster[2], "t")) == 500 + writer.count
+    assert len(local_rows(cluster[2], "t")) == 500 + writer.count
     db.sql("ALTER TIER default SET (replication_factor = 4)")
-    why(db, "copies of default_1", "no spare")
+    wait_for_reason(db, "copies of default_1", "no spare")
 
 
 @pytest.fixture
 def pair_and_spare(workshop):
     cluster = start_and_fill(workshop.cluster(1, replication_factor=2))
     join(cluster), join(cluster)
-    wait_rest(cluster[0])
+    wait_settled(cluster[0])
     wait_until(lambda: all(i["voter"] for i in cluster[0].status()["instances"]), "three voters")
     return cluster
 
@@ -64,12 +64,12 @@ def pair_and_spare(workshop):
 def test_a_spare_replaces_a_member_that_stays_offline(pair_and_spare):
     db, member, _ = pair_and_spare
     member.kill()
-    why(db, "copies of default_1", "i2 is offline")
+    wait_for_reason(db, "copies of default_1", "i2 is offline")
     db.call("set_setting", "replace_after_s", 2)
     wait_until(lambda: in_sync_members(db) == [["i1", "i3"]], "the spare to be in sync", 60)
     member.start()
-    wait_until(lambda: db.state_of(member) == "Online" and stored(member, "t") == [], "i2 to be the spare", 60)
-    wait_rest(db)
+    wait_until(lambda: db.state_of(member) == "Online" and local_rows(member, "t") == [], "i2 to be the spare", 60)
+    wait_settled(db)
 
 
 def test_an_expelled_member_leaves_only_after_the_spare_is_in_sync(pair_and_spare):
@@ -94,14 +94,14 @@ def test_the_replaces_option_accepts_only_a_dead_instance(pair_and_spare):
         assert refused.exit_code() != 0 and words in refused.log()
     member.kill()
     new = join(cluster, replaces="i2")
-    wait_rest(db)
+    wait_settled(db)
     assert (in_sync_members(db), db.state_of(member)) == ([["i1", new.name]], "Expelled")
 
 
 def test_the_last_copy_is_neither_expelled_nor_replaced(workshop):
     cluster = start_and_fill(workshop.cluster(3))
     db = cluster[0]
-    wait_rest(db)
+    wait_settled(db)
     cluster[2].kill()
     wait_until(lambda: db.state_of(cluster[2]) == "Offline", "i3 to be missed")
     assert "picodata recover i3" in refusal("ARGUMENT", db.call, "expel", ["i2", "i3"])
@@ -109,19 +109,19 @@ def test_the_last_copy_is_neither_expelled_nor_replaced(workshop):
     assert refused.exit_code() != 0 and "picodata recover i3" in refused.log()
     # The other instances can still be expelled.
     db.call("expel", "i2")
-    wait_until(lambda: stored(cluster[1], "t") == [] if cluster[1].is_running() else True, "i2 to be emptied")
+    wait_until(lambda: local_rows(cluster[1], "t") == [] if cluster[1].is_running() else True, "i2 to be emptied")
 
 
 def test_several_instances_can_be_expelled_together_and_an_expel_can_be_cancelled(workshop):
     cluster = start_and_fill(workshop.cluster(3))
     db = cluster[0]
-    wait_rest(db)
+    wait_settled(db)
     db.call("balance", "off")
     db.call("expel", ["i2", "i3"])
-    why(db, "expel i2", "paused")
+    wait_for_reason(db, "expel i2", "paused")
     db.call("expel", "i2", {"cancel": True})
     db.call("balance", "on")
-    wait_rest(db)
+    wait_settled(db)
     assert in_sync_members(db) == [["i1"], ["i2"]] and db.sql("SELECT count(*) FROM t") == [[500]]
     assert "has left" in refusal("ARGUMENT", db.call, "expel", "i3", {"cancel": True})
 
@@ -133,7 +133,7 @@ def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_opt
         join(cluster, failure_domain={"host": host})
 
     def hosts():
-        wait_rest(db)
+        wait_settled(db)
         return sorted(cluster.by_name(r["master"]).config["failure_domain"]["host"] for r in db.status()["replicasets"])
 
     assert hosts() == ["a", "b"]
@@ -145,7 +145,7 @@ def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_opt
     db.sql("ALTER TIER default SET (masters = 'host=b')")
     assert hosts() == ["b", "b"]
     db.call("switchover", "default_1")
-    why(db, "master of default_1", "a switchover chose i1")
+    wait_for_reason(db, "master of default_1", "a switchover chose i1")
 
 
 def test_a_witness_votes_and_min_in_sync_is_capped_by_the_replication_factor(workshop):
@@ -158,4 +158,4 @@ def test_a_witness_votes_and_min_in_sync_is_capped_by_the_replication_factor(wor
     witness.sql("ALTER TIER default SET (min_in_sync = 1)")
     cluster.master_of("default_1").kill()
     wait_until(lambda: witness.call("crud.replace", "t", [-1, ""]), "a write with one copy")
-    assert (witness.sql("SELECT count(*) FROM t"), stored(witness, "t")) == ([[502]], [])
+    assert (witness.sql("SELECT count(*) FROM t"), local_rows(witness, "t")) == ([[502]], [])

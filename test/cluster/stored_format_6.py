@@ -297,12 +297,12 @@ class Database:
 
     def call(self, function, *args, user="admin"):
         with contextlib.closing(next(self._instances).connect(user, PASSWORDS[user], timeout_s=120)) as connection:
-            answer = connection.call(function, args)
-        return answer[0] if len(answer) else None
+            result = connection.call(function, args)
+        return result[0] if len(result) else None
 
     def sql(self, text, *params, user="admin"):
-        answer = self.call("picodata.sql", text, params, user=user)
-        return answer.get("rows", answer.get("row_count"))
+        result = self.call("picodata.sql", text, params, user=user)
+        return result.get("rows", result.get("row_count"))
 
     def task(self, function, *args, user="admin"):
         return self.call(f"picodata.task.{function}", *args, user=user)

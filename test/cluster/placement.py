@@ -25,27 +25,27 @@ def fill(db, rows, row_bytes, tenant=None):
     db.eval(FILL, "t", 1, rows, row_bytes, tenant)
 
 
-def work(db):
+def pending_work(db):
     return {item["name"]: item for item in db.status()["work"]}
 
 
-def why(db, name, words):
+def wait_for_reason(db, name, words):
     """Waits until the pending work item `name` has these words in its reason."""
-    return wait_until(lambda: words in work(db)[name]["why"], f"'{name}' to say '{words}'", 60)
+    return wait_until(lambda: words in pending_work(db)[name]["why"], f"'{name}' to say '{words}'", 60)
 
 
-def wait_rest(db, timeout_s=90):
+def wait_settled(db, timeout_s=90):
     """Waits until the cluster has no pending work."""
 
     def is_at_rest():
-        if left := work(db):
+        if left := pending_work(db):
             raise KeyError(left)
         return True
 
     wait_until(is_at_rest, "all work to end", timeout_s)
 
 
-def is_spread(db, replicasets=3):
+def is_balanced(db, replicasets=3):
     """Whether this many replicasets own buckets, their sizes are within 10% of each other, and no work is
     pending."""
     status = db.status()
@@ -65,7 +65,7 @@ def add_tier(cluster, name, size, options="bucket_count = 70", **config):
     """Creates a tier, starts its instances and returns them."""
     cluster[0].sql(f"CREATE TIER {name} WITH ({options})")
     instances = [join(cluster, tier=name, **config) for _ in range(size)]
-    wait_rest(cluster[0])
+    wait_settled(cluster[0])
     cluster.wait_whole()
     return instances
 
@@ -81,16 +81,16 @@ def start_with_tier(cluster, size):
     for instance in others:
         instance.config["tier"] = "eu"
         instance.start()
-    wait_rest(cluster.wait_whole()[0])
+    wait_settled(cluster.wait_whole()[0])
     return cluster
 
 
-def stored(instance, table):
+def local_rows(instance, table):
     """Returns the rows in an instance's local space, including those hidden from queries."""
     return [row[1:] for row in instance.eval("return box.space[...]:select()", table)[0]]
 
 
-def held_bytes(instance):
+def local_bytes(instance):
     return instance.eval("return box.space.t:bsize()")[0]
 
 

@@ -54,12 +54,12 @@ build: deps ## build the module into build/
 	@mkdir -p $(BUILD)/picodata $(BUILD)/floor/picodata
 	@place() { cmp -s $$1 $$2 || ln -f $$1 $$2 2>/dev/null || install -m 755 $$1 $$2; }; \
 	place $(RELEASE)/libpicodata_core.so $(BUILD)/picodata/core.so; \
-	for door in picodata.so $(PACKAGES:%=picodata/%.so); do \
-		place $(RELEASE)/libpicodata_doors.so $(BUILD)/$$door; \
+	for library in picodata.so $(PACKAGES:%=picodata/%.so); do \
+		place $(RELEASE)/libpicodata_trampolines.so $(BUILD)/$$library; \
 	done; \
 	place $(RELEASE)/libchecksum.so $(BUILD)/checksum.so; \
 	place $(RELEASE)/libpicodata_floor.so $(BUILD)/floor/picodata/core.so; \
-	place $(RELEASE)/libpicodata_doors.so $(BUILD)/floor/picodata/peer.so
+	place $(RELEASE)/libpicodata_trampolines.so $(BUILD)/floor/picodata/peer.so
 
 first-build: old-build-f16df73 ## build the first release, for the upgrade tests
 

@@ -5,47 +5,34 @@
 //! buckets. Two instances at the same version have equal states, which `State::digest` verifies.
 
 pub mod access;
-mod alter;
 mod apply;
-mod batch;
 mod display;
-mod mastership;
-mod membership;
 pub mod op;
 pub mod placement;
 pub mod programs;
-mod recovery;
-pub mod relocation;
-mod routines;
 pub mod schema;
-pub mod sequences;
 pub mod settings;
 mod shared;
-mod staffing;
 pub mod state;
 pub mod system;
-pub mod tiers;
 pub mod topology;
-mod upkeep;
-mod views;
-mod work;
 
 pub use access::{Access, Identity};
 pub use apply::{Change, Outcome};
 pub use op::{Entry, Guard, Op, StatePart};
+pub use placement::operations::PlacementOp;
+pub use placement::relocation::Relocation;
 pub use placement::{Move, MoveId, Placement};
-pub use recovery::RecoveryLosses;
-pub use relocation::Relocation;
+pub use schema::sequences::{SequenceState, Sequences};
+pub use schema::work::{RowWork, TableWork};
 pub use schema::{PendingChange, Schema, SchemaId};
-pub use sequences::{SequenceState, Sequences};
 pub use settings::{Setting, Settings};
 pub use shared::Shared;
 pub use state::{Cluster, State};
+pub use topology::recovery::RecoveryLosses;
 pub use topology::{
     Instance, InstanceState, JoinTarget, JoiningInstance, Replicaset, ReplicasetState, Tier, TierSpec, Topology,
 };
-pub use upkeep::PlacementOp;
-pub use work::{RowWork, TableWork};
 
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,11 @@
 //! Catalog operations, the guards under which they apply, and their encoding as Raft log entries.
 
 use crate::placement::MoveId;
+use crate::placement::operations::PlacementOp;
 use crate::programs::ProgramChange;
 use crate::schema::SchemaId;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, JoiningInstance, TierSpec};
-use crate::upkeep::PlacementOp;
 use model::access::ADMIN;
 use model::{
     AccessChange, Code, Error, Format, InstanceName, PlacementChange, RaftId, ReplicasetName, Result, RoleId,

@@ -5,7 +5,7 @@ use crate::op::{decode, encode};
 use crate::placement::Placement;
 use crate::programs::Programs;
 use crate::schema::Schema;
-use crate::sequences::Sequences;
+use crate::schema::sequences::Sequences;
 use crate::settings::Settings;
 use crate::shared::Shared;
 use crate::topology::Topology;

@@ -8,12 +8,12 @@
 
 mod codec;
 mod config;
-mod handout;
 mod log;
 mod logger;
 mod membership;
 mod message;
 mod node;
+mod output;
 mod reads;
 mod ready;
 mod rng;

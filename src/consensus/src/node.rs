@@ -1,11 +1,11 @@
 //! The Raft node and its inputs. Its output is built in `output.rs`.
 
 use crate::config::Config;
-use crate::handout::OutstandingReady;
 use crate::log::Log;
 use crate::logger::logger;
 use crate::membership::Membership;
 use crate::message::{self, Receiver};
+use crate::output::OutstandingReady;
 use crate::reads::Reads;
 use crate::ready::{CommittedEntry, LogPosition};
 use crate::rng::Rng;

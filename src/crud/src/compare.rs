@@ -1,6 +1,6 @@
 //! Compares stored values in the order of Tarantool's indexes: null first, then by value.
 
-use crate::cell::{decimal_of, double, integer};
+use crate::column_codec::{decimal_of, double, integer};
 use model::ColumnType;
 use model::msgpack::Reader;
 use std::cmp::Ordering;
@@ -84,7 +84,7 @@ pub fn field_of(tuple: &[u8], field: usize) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cell::ColumnCodec;
+    use crate::column_codec::ColumnCodec;
     use crate::value_tests::{any_type, sent_value};
     use model::Value;
     use proptest::prelude::*;

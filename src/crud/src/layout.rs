@@ -1,6 +1,6 @@
 //! A `model::Table` compiled for the data path. It is computed once per version of the definition, not per request.
 
-use crate::cell::ColumnCodec;
+use crate::column_codec::ColumnCodec;
 use crate::compare::field_of;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;

@@ -4,19 +4,19 @@
 //! for the master that owns a bucket, tracks which buckets an instance serves, and runs a batch of operations as one
 //! transaction. The crate `module` supplies box, fibers and connections; the tests supply an in-memory store.
 
-pub mod answer;
 pub mod batch;
-pub mod cell;
 pub mod chunks;
+pub mod column_codec;
 pub mod compare;
 pub mod conditions;
 pub mod guard;
 pub mod json;
 pub mod layout;
-pub mod moment;
+pub mod read_view;
 pub mod rebucket;
 pub mod report;
 pub mod request;
+pub mod result_set;
 pub mod retry;
 pub mod row;
 pub mod scan;

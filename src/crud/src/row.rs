@@ -4,7 +4,7 @@
 //! it is reserved and filled in at the end, so that a row is traversed once. Like every integer it is stored in the
 //! shortest encoding: Tarantool compares keys by their bytes, so another encoding would be a different key.
 
-use crate::cell::double;
+use crate::column_codec::double;
 use crate::layout::Layout;
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, TierBuckets, Tiering, Value};
@@ -348,7 +348,7 @@ pub fn bucket_of_stored(bytes: &[u8]) -> Result<BucketId> {
     }
     let mut reader = Reader::new(bytes);
     reader.array_len()?;
-    let bucket = crate::cell::integer(reader.raw()?).and_then(|bucket| BucketId::try_from(bucket).ok());
+    let bucket = crate::column_codec::integer(reader.raw()?).and_then(|bucket| BucketId::try_from(bucket).ok());
     bucket.ok_or_else(|| Error::new(Code::Argument, "a stored tuple must begin with its bucket"))
 }
 

@@ -3,7 +3,7 @@
 //! Arguments are coerced to the column's type here, so that Tarantool never turns a decimal into a double. Operations
 //! whose result may not fit, such as a SMALLINT overflow, are flagged for a check on the storage.
 
-use crate::cell::ColumnCodec;
+use crate::column_codec::ColumnCodec;
 use crate::layout::Layout;
 use crate::row::{check_nan, null_violation, write_column};
 use model::msgpack::{self, Reader};

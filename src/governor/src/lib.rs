@@ -9,7 +9,7 @@ pub mod action;
 mod arrangement;
 mod balance;
 pub mod leader;
-pub mod outlook;
+pub mod placement_plan;
 mod rules;
 pub mod survey;
 pub mod view;

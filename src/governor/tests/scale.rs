@@ -3,7 +3,7 @@
 mod world;
 
 use catalog::Op;
-use governor::outlook::PlacementPlan;
+use governor::placement_plan::PlacementPlan;
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use sharding::BucketRange;

@@ -1,5 +1,5 @@
 //! The single list of endpoints: the functions that users call as `picodata.<name>` from Lua and over IPROTO, and the
-//! RPCs between instances. The trampolines in the crate `doors`, the Lua table and the documentation are checked
+//! RPCs between instances. The trampolines in the crate `trampolines`, the Lua table and the documentation are checked
 //! against it.
 //!
 //! All fail with `NotReady` until the instance is a member, except those that are needed to start it.
@@ -8,11 +8,11 @@ use crate::access;
 use crate::admin;
 use crate::crud;
 use crate::governor;
-use crate::host::door::{self, AccessCheck, Handler};
 use crate::host::drain::Work;
+use crate::host::endpoint::{self, AccessCheck, Handler};
 use crate::moving;
 use crate::node;
-use crate::outlook;
+use crate::placement;
 use crate::query;
 use crate::replication;
 use crate::roles;
@@ -96,7 +96,7 @@ const USER_FUNCTIONS: &[(&str, Handler, AccessCheck)] = &[
 const PEER_RPCS: &[(&str, Handler)] = &[
     (node::identity::DISCOVER_RPC, start::admission::serve_discover),
     (start::JOIN_RPC, start::admission::serve_join),
-    (start::standing::MEMBERSHIP_RPC, start::standing::serve),
+    (start::membership::MEMBERSHIP_RPC, start::membership::serve),
     (admin::recover::LOG_END_RPC, admin::recover::serve_log),
     (governor::report::REPORT_RPC, governor::report::serve),
     (governor::SCHEMA_RPC, governor::serve_apply_schema),
@@ -115,13 +115,13 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (query::scripts::SCRIPT_RPC, query::scripts::serve),
     (query::lua::LUA_RPC, query::lua::serve),
     (query::estimates::ROW_COUNTS_RPC, query::estimates::serve),
-    (query::moments::END_RPC, query::moments::serve_end),
+    (query::read_views::END_RPC, query::read_views::serve_end),
     (moving::PULL_RPC, moving::serve_pull),
     (moving::RELEASE_RPC, moving::serve_release),
-    (moving::meter::SIZE_REPORT_RPC, moving::meter::serve),
+    (moving::size_sampler::SIZE_REPORT_RPC, moving::size_sampler::serve),
     (moving::relocation::receiver::RELOCATE_RPC, moving::relocation::receiver::serve),
     (moving::relocation::estimate::ESTIMATE_RPC, moving::relocation::estimate::serve),
-    (outlook::PLACEMENT_PLAN_RPC, outlook::serve),
+    (placement::PLACEMENT_PLAN_RPC, placement::serve),
     (storage::batch::BATCH_RPC, storage::batch::serve),
     (storage::select::SELECT_RPC, storage::select::serve),
     (storage::procedure::PROCEDURE_RPC, storage::procedure::serve),
@@ -137,7 +137,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (node::propose::PROPOSE_RPC, node::propose::serve),
     (node::schema_change::CATCH_UP_RPC, node::schema_change::serve_catch_up),
     (node::schema_change::APPLIED_RPC, node::schema_change::serve_applied),
-    (node::awake::AWAKE_RPC, node::awake::serve),
+    (node::announcement::AWAKE_RPC, node::announcement::serve),
     (node::table_exists::TABLE_EXISTS_RPC, node::table_exists::serve),
 ];
 
@@ -163,13 +163,21 @@ const DRAINED: &[(&str, Work)] = &[
 ];
 
 /// The RPCs for processes that cannot identify themselves as members yet. Their requests name the cluster.
-const STARTUP_RPCS: [&str; 4] =
-    [node::identity::DISCOVER_RPC, start::JOIN_RPC, start::standing::MEMBERSHIP_RPC, replication::history::HISTORY_RPC];
+const STARTUP_RPCS: [&str; 4] = [
+    node::identity::DISCOVER_RPC,
+    start::JOIN_RPC,
+    start::membership::MEMBERSHIP_RPC,
+    replication::history::HISTORY_RPC,
+];
 
 /// Registers all endpoints.
 pub fn register_all() {
-    USER_FUNCTIONS.iter().for_each(|(name, handler, admits)| door::register_with_check(name, *handler, Some(*admits)));
-    PEER_RPCS.iter().for_each(|(name, handler)| door::register(name, *handler));
-    DRAINED.iter().for_each(|(name, work)| door::set_work(name, *work));
-    door::set_peer_check(|name| if STARTUP_RPCS.contains(&name) { Ok(()) } else { node::identity::check_accepted() });
+    USER_FUNCTIONS
+        .iter()
+        .for_each(|(name, handler, admits)| endpoint::register_with_check(name, *handler, Some(*admits)));
+    PEER_RPCS.iter().for_each(|(name, handler)| endpoint::register(name, *handler));
+    DRAINED.iter().for_each(|(name, work)| endpoint::set_work(name, *work));
+    endpoint::set_peer_check(
+        |name| if STARTUP_RPCS.contains(&name) { Ok(()) } else { node::identity::check_accepted() },
+    );
 }

@@ -39,7 +39,7 @@ mod mastership;
 mod moving;
 mod net;
 mod node;
-mod outlook;
+mod placement;
 mod query;
 mod replication;
 mod roles;
@@ -78,10 +78,10 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"atomic", crud::atomic::atomic),
                 (c"call_in_task", crud::atomic::call_in_task),
                 (c"check_outside_of_task", crud::atomic::check_outside_of_task),
-                (c"group", host::sandbox::group),
-                (c"task", host::sandbox::task),
-                (c"give_way", host::sandbox::give_way),
-                (c"check_stack", host::sandbox::check_stack),
+                (c"group", host::lua::sandbox::group),
+                (c"task", host::lua::sandbox::task),
+                (c"give_way", host::lua::sandbox::give_way),
+                (c"check_stack", host::lua::sandbox::check_stack),
                 (c"supervise", roles::fibers::supervise),
                 (c"group_state", roles::fibers::group_state),
                 (c"caller", roles::fibers::caller),

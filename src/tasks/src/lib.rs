@@ -14,9 +14,9 @@
 //!
 //! Times are microseconds since 1970 on the master's clock.
 
-pub mod agenda;
 mod cron;
 mod details;
+pub mod encoding;
 mod id;
 mod outbox;
 pub mod payload;
@@ -24,18 +24,18 @@ mod queue;
 pub mod request;
 pub mod rules;
 pub mod schedule;
-pub mod shown;
 mod submission;
 pub mod table;
 mod task;
+pub mod task_index;
 
-pub use agenda::TaskIndex;
 pub use details::{FailedAttempt, TaskDetails};
 pub use id::{TaskId, TaskToken};
 pub use queue::{DEFAULT_QUEUE, QUEUES_MAX, Queue, QueueChange};
 pub use schedule::Schedule;
 pub use submission::{KeyLocation, Submission, TaskPolicy};
 pub use task::{Task, TaskState, Worker};
+pub use task_index::TaskIndex;
 
 pub const MS: i64 = 1_000;
 pub const SECOND: i64 = 1_000 * MS;

@@ -1,7 +1,7 @@
 //! Endpoints that test the bridge between fibers and worker threads.
 
 use crate::bridge;
-use crate::host::{Call, Deadline, door, fiber};
+use crate::host::{Call, Deadline, endpoint, fiber};
 use model::{Code, Result};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 const NIL: &[u8] = &[0xc0];
 
 pub fn register() {
-    door::register("floor.bridge_run", run);
-    door::register("floor.bridge_tx", on_tx);
-    door::register("floor.bridge_crowd", many_fibers);
-    door::register("floor.bridge_shut_down", shut_down);
+    endpoint::register("floor.bridge_run", run);
+    endpoint::register("floor.bridge_tx", on_tx);
+    endpoint::register("floor.bridge_crowd", many_fibers);
+    endpoint::register("floor.bridge_shut_down", shut_down);
 }
 
 fn code_of<T>(result: Result<T>) -> Option<Code> {

@@ -2,7 +2,9 @@
 //! error.
 
 use crate::host::txn::Savepoint;
-use crate::host::{Call, Deadline, Event, IteratorKind, Space, Transaction, WaitOutcome, Waiter, door, fiber, inbox};
+use crate::host::{
+    Call, Deadline, Event, IteratorKind, Space, Transaction, WaitOutcome, Waiter, endpoint, fiber, inbox,
+};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,20 +14,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const NIL: &[u8] = &[0xc0];
 
 pub fn register() {
-    door::register("picodata.peer.procedure", |call| {
+    endpoint::register("picodata.peer.procedure", |call| {
         let args = call.copy_args();
         fiber::sleep_zero();
         call.reply(&args)
     });
-    door::register("picodata.peer.join", |_| {
+    endpoint::register("picodata.peer.join", |_| {
         Err(Error::new(Code::WrongBucket, "bucket 7 moved").with_hint("ask again"))
     });
-    door::register("floor.panic", |_| panic!("on purpose"));
-    door::register("floor.spaces", spaces);
-    door::register("floor.transactions", transactions);
-    door::register("floor.fibers", fibers);
-    door::register("floor.waits", waits);
-    door::register("floor.inbox", threads_post);
+    endpoint::register("floor.panic", |_| panic!("on purpose"));
+    endpoint::register("floor.spaces", spaces);
+    endpoint::register("floor.transactions", transactions);
+    endpoint::register("floor.fibers", fibers);
+    endpoint::register("floor.waits", waits);
+    endpoint::register("floor.inbox", threads_post);
 }
 
 /// A tuple `[id, "v"]`; ids below 128.

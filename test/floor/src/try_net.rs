@@ -1,6 +1,6 @@
 //! Endpoints that let a test script use the connections.
 
-use crate::host::{Call, Deadline, door, fiber};
+use crate::host::{Call, Deadline, endpoint, fiber};
 use crate::net::{CallError, DiscoveryServer, LinkEvent, Passwords, Pool, Priority, SERVICE_USER, protocol};
 use model::msgpack::{self, Reader};
 use model::{Code, Durability, Error, Result};
@@ -22,30 +22,30 @@ thread_local! {
 }
 
 pub fn register() {
-    door::register("floor.call", |call| {
+    endpoint::register("floor.call", |call| {
         call_peer(call, |pool, address, what, argument, deadline| {
             let args = [&[0x91], argument].concat();
             pool.peer(address).map_err(CallError::not_sent)?.call(what, &args, Priority::Normal, deadline)
         })
     });
-    door::register("floor.operate", |call| {
+    endpoint::register("floor.operate", |call| {
         call_peer(call, |pool, address, _, argument, deadline| {
             let peer = pool.peer(address).map_err(CallError::not_sent)?.expecting("");
             peer.call_batched(argument, Durability::Replicated, deadline)
         })
     });
-    door::register("floor.send", |call| {
+    endpoint::register("floor.send", |call| {
         call_peer(call, |pool, address, what, argument, _| {
             let args = [&[0x91], argument].concat();
             pool.peer(address).map_err(CallError::not_sent)?.send(what, &args).map(|()| NIL.to_vec())
         })
     });
-    door::register("floor.events", |call| reply_numbers(call, &EVENTS.get()));
-    door::register("floor.batches", |call| reply_numbers(call, &[BATCHES.get()]));
-    door::register("floor.serve", serve);
-    door::register("floor.stop", stop);
-    door::register("picodata.peer.batch", batch);
-    door::register(protocol::LOG_END_PROCEDURE, |call| {
+    endpoint::register("floor.events", |call| reply_numbers(call, &EVENTS.get()));
+    endpoint::register("floor.batches", |call| reply_numbers(call, &[BATCHES.get()]));
+    endpoint::register("floor.serve", serve);
+    endpoint::register("floor.stop", stop);
+    endpoint::register("picodata.peer.batch", batch);
+    endpoint::register(protocol::LOG_END_PROCEDURE, |call| {
         let mut out = Vec::new();
         protocol::write_log_end([0; 3], &mut out);
         call.reply(&out)

@@ -5,7 +5,7 @@ use crate::{Finding, Source};
 use std::collections::BTreeSet;
 
 const LIST: &str = "src/module/src/functions.rs";
-const TRAMPOLINES: &str = "src/doors/src/lib.rs";
+const TRAMPOLINES: &str = "src/trampolines/src/lib.rs";
 const FACADE: &str = "lua/picodata/facade.lua";
 const PACKAGE: &str = "picodata.";
 const PEERS: &str = "picodata.peer.";
@@ -24,9 +24,9 @@ fn last(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
 }
 
-/// The names in the `doors!` lists.
+/// The names in the `trampolines!` lists.
 fn symbols(text: &str) -> BTreeSet<&str> {
-    let lists = text.split("\ndoors! {").skip(1).filter_map(|rest| rest.split('}').next());
+    let lists = text.split("\ntrampolines! {").skip(1).filter_map(|rest| rest.split('}').next());
     lists.flat_map(str::split_whitespace).collect()
 }
 
@@ -72,7 +72,7 @@ mod tests {
         let mut sources = [
             source(LIST, "(\"picodata.start\", a),\n(\"picodata.crud.get\", a),\n(\"picodata.sql\", b),"),
             source("src/module/src/a.rs", "const DOOR: &str = \"picodata.peer.join\";"),
-            source(TRAMPOLINES, "\ndoors! {\n    sql join\n}\n\ndoors! {\n    get\n}\n"),
+            source(TRAMPOLINES, "\ntrampolines! {\n    sql join\n}\n\ntrampolines! {\n    get\n}\n"),
             source(FACADE, "\n    {'start', ''},\n    {'sql', ''},\n    {'crud.get', ''},"),
             source("docs/a.md", "`start{}`, `sql(text)` and `get`"),
         ];

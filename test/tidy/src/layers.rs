@@ -17,7 +17,7 @@ const LAYERS: [&str; 22] = [
     "query",
     "crud",
     "schema",
-    "outlook",
+    "placement",
     "moving",
     "router",
     "storage",

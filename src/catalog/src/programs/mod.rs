@@ -6,14 +6,14 @@ pub mod config;
 pub mod history;
 mod manifest;
 pub mod migration;
-mod place;
 mod role;
+mod role_placement;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use manifest::{Handler, HandlerKind, Manifest};
-pub use place::{Copies, Labels, LeaseWindow, RolePlacement, SingletonLease};
 pub use role::{Release, Role, RoleChange, RoleError, Rollout, RolloutFailure, RolloutStage};
+pub use role_placement::{Copies, Labels, LeaseWindow, RolePlacement, SingletonLease};
 
 use crate::apply::{Change, Changes, conflict};
 use crate::shared::Shared;

@@ -3,7 +3,7 @@
 
 use super::{propose, propose_for};
 use crate::arrangement::Arrangement;
-use crate::outlook::WorkStatus;
+use crate::placement_plan::WorkStatus;
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Op, StatePart};
 

@@ -7,12 +7,12 @@ pub(crate) mod expulsion;
 mod format;
 mod in_sync;
 mod liveness;
+pub(crate) mod master_placement;
 mod masters;
 mod memory;
+mod replica_placement;
 mod replication;
 mod schema;
-pub(crate) mod seating;
-mod staffing;
 mod voters;
 
 use crate::{Step, View};
@@ -35,7 +35,7 @@ pub(crate) const URGENT: &[(&str, Rule)] = &[
 
 /// These rules evaluate whole tiers, and no report from an instance makes them urgent.
 pub(crate) const PLACING: &[(&str, Rule)] =
-    &[("staffing", staffing::steps), ("seating", seating::steps), ("balancing", balancing::steps)];
+    &[("staffing", replica_placement::steps), ("seating", master_placement::steps), ("balancing", balancing::steps)];
 
 /// A proposal that applies only if `part` is unchanged since planning.
 fn propose(view: &View<'_>, op: Op, part: StatePart) -> Step {

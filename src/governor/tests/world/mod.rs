@@ -2,7 +2,7 @@
 #![allow(dead_code)] // Each test file uses only a part.
 
 use catalog::{Entry, InstanceState, JoiningInstance, Op, Outcome, State, TierSpec};
-use governor::outlook::PlacementPlan;
+use governor::placement_plan::PlacementPlan;
 use governor::survey::{SizeReport, SizeSurvey, SurveyReason};
 use governor::{
     Action, CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, SchemaReport, Step, Upstream, View,

@@ -1,11 +1,12 @@
 //! Writes the statements of audited users (`ALTER USER ... SET audit`) to the audit file.
 
-use crate::host::{audit, door, session};
+use crate::host::{audit, endpoint, session};
 use catalog::State;
 use model::msgpack::Reader;
 use model::options::{entries, items};
 use model::{AuditScope, RoleId};
-use sql::front::{TextLimits, secrets};
+use sql::front::TextLimits;
+use sql::front::parse::secrets;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
@@ -30,7 +31,7 @@ pub fn on_change(state: &State) {
     let users: HashMap<RoleId, AuditScope> = users.map(|role| (role.id, role.audited)).collect();
     let is_wanted = audit::is_open() && !users.is_empty();
     AUDITED.replace(users);
-    door::set_observer(is_wanted.then_some(observe));
+    endpoint::set_observer(is_wanted.then_some(observe));
 }
 
 fn observe(function: &'static str, args: &[u8]) {

@@ -5,7 +5,7 @@
 //! such instances have applied it or their leases have expired. Otherwise the instance catches up through the leader
 //! or, if that is unreachable, fetches the privileges from the masters.
 
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, clock};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
@@ -145,7 +145,7 @@ fn fetch_from_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<
     };
     let tasks = masters.filter(|master| *master != node.me.name).map(ask).collect();
     let answers: Vec<Option<Access>> =
-        side_by_side::run("pico_access", FIBERS_MAX, tasks)?.into_iter().filter_map(Result::ok).collect();
+        concurrently::run("pico_access", FIBERS_MAX, tasks)?.into_iter().filter_map(Result::ok).collect();
     if answers.is_empty() {
         return Ok(None);
     }

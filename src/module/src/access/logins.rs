@@ -5,7 +5,8 @@
 
 use crate::access::latest;
 use crate::host::lua::bytes_arg;
-use crate::host::{Deadline, WorkSignal, audit, door, fiber, session, setup, space};
+use crate::host::lua::setup;
+use crate::host::{Deadline, WorkSignal, audit, endpoint, fiber, session, space};
 use crate::node::{self, Node};
 use catalog::State;
 use catalog::access::LOGINS_MAX;
@@ -114,7 +115,7 @@ fn users_and_functions(state: &State) -> Vec<u8> {
     write_users(state, &mut args);
     let of_roles = state.programs.functions();
     let mut granted = if is_shared { [BOX_INFO].into() } else { of_roles.clone() };
-    granted.extend(door::names().into_iter().filter(|name| door::is_for_users(name)));
+    granted.extend(endpoint::names().into_iter().filter(|name| endpoint::is_for_users(name)));
     for names in [granted, of_roles, state.programs.native_functions()] {
         write_array_len(&mut args, names.len());
         names.iter().for_each(|name| write_str(&mut args, name));

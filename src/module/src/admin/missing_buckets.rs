@@ -4,7 +4,7 @@
 use crate::host::{audit, space};
 use crate::node::Node;
 use crate::router;
-use crate::storage::{self, holdings};
+use crate::storage::{self, bucket_audit};
 use model::{Code, Error, Result};
 use serde::Serialize;
 
@@ -35,7 +35,7 @@ pub fn accept_loss(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
     match confirmed {
         None => {}
         Some(confirmed) if confirmed == plan.confirm => {
-            holdings::accept_missing(&state, me)?;
+            bucket_audit::accept_missing(&state, me)?;
             log::warn!("{}", plan.summary);
             audit::record_for_client("recover", &[("message", plan.summary.as_str().into())]);
             router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;

@@ -2,8 +2,8 @@
 
 use crate::host::{Call, Deadline};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
-use crate::outlook;
-use crate::outlook::plan::Plan;
+use crate::placement;
+use crate::placement::plan::Plan;
 use catalog::topology::WEIGHT_MAX;
 use catalog::{Op, PlacementOp, Setting};
 use crud::request::Args;
@@ -102,7 +102,7 @@ fn propose_or_plan(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<
     let version = node.propose(op, deadline)?.version;
     // An expelled instance may exit before the next placement report.
     if node.record().is_some_and(|me| me.stays()) {
-        outlook::await_report(version);
+        placement::await_report(version);
     }
     encode(&version)
 }

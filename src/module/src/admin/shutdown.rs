@@ -9,7 +9,8 @@
 
 use crate::admin::topology;
 use crate::host::drain::{self, Phase};
-use crate::host::{Deadline, WaitOutcome, clock, fiber, setup, supervisor};
+use crate::host::lua::{setup, watchdog};
+use crate::host::{Deadline, WaitOutcome, clock, fiber};
 use crate::local::notes;
 use crate::node::{self, Node};
 use crate::query::fragments;
@@ -79,7 +80,7 @@ pub fn run() -> Result<()> {
     if let Err(error) = roles::shut_down(deadline.max(Deadline::after_ms(ROLES_MS))) {
         log::warn!("stopping: {error}");
     }
-    supervisor::close_all();
+    watchdog::close_all();
     drain::await_running(Deadline::after(STEP), || true);
     hand_raft_over(node);
     stopping::flush(node, notified, Deadline::after(STEP));

@@ -1,10 +1,10 @@
 //! `picodata.status()`: this instance's view of the cluster.
 
 use crate::host::Call;
-use crate::moving::troubles;
+use crate::moving::stalls;
 use crate::node::progress::{self, Lag};
 use crate::node::{self, Node};
-use crate::outlook::{self, PlacementReport};
+use crate::placement::{self, PlacementReport};
 use catalog::{Instance, InstanceState, Move, Replicaset, State};
 use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_map_len, write_nil, write_str, write_uint};
@@ -18,7 +18,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
-    let report = outlook::latest_report(state);
+    let report = placement::latest_report(state);
     let raft = node.raft.status();
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
@@ -129,7 +129,7 @@ fn write_move(m: &Move, out: &mut Vec<u8>) {
     number(out, "first_bucket", m.buckets.first.into());
     number(out, "last_bucket", m.buckets.last.into());
     text(out, "phase", Some(phase));
-    text(out, "trouble", troubles::reason(m.id).as_deref());
+    text(out, "trouble", stalls::reason(m.id).as_deref());
 }
 
 fn write_instance(node: &Node, state: &State, instance: &Instance, raft: &consensus::Status, out: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! The tokio runtime. It is created on first use, which must be after `box.cfg`, because threads do not survive a fork.
 
-use crate::host::processor;
+use crate::host::cpu_yield;
 use model::{Code, Error, Result};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -65,10 +65,10 @@ fn start() -> Result<Runtime> {
         .on_thread_start(|| {
             block_signals();
             lower_priority();
-            processor::unpark();
+            cpu_yield::unpark();
         })
-        .on_thread_unpark(processor::unpark)
-        .on_thread_park(processor::park)
+        .on_thread_unpark(cpu_yield::unpark)
+        .on_thread_park(cpu_yield::park)
         .enable_time()
         .build()
         .map_err(|error| Error::new(Code::Storage, format!("worker threads cannot be started: {error}")))

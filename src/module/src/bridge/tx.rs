@@ -1,7 +1,7 @@
 //! Runs a closure on the tx thread for a worker thread, which awaits its result.
 
 use super::{fibers, threads};
-use crate::host::processor;
+use crate::host::cpu_yield;
 use crate::host::{guard, inbox};
 use model::Result;
 use tokio::sync::{Semaphore, oneshot};
@@ -50,6 +50,6 @@ async fn send_to_tx<T: Send + 'static>(
         return Err(threads::stopped_error());
     }
     // The tx thread may be waiting for this processor.
-    processor::yield_if_due();
+    cpu_yield::yield_if_due();
     receiver.await.unwrap_or_else(|_| Err(threads::stopped_error()))
 }

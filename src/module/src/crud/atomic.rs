@@ -2,7 +2,7 @@
 //! handler of a task runs in the same way, restricted to one bucket.
 
 use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
-use crate::host::{door, fiber, txn};
+use crate::host::{endpoint, fiber, txn};
 use crate::storage;
 use crud::batch::StepRunner;
 use model::{BucketId, Code, Engine, Error, Result, Rights, Table};
@@ -73,7 +73,7 @@ fn set(fiber: usize, running: Option<Rc<OpenTransaction>>) {
             None => all.remove(&fiber),
         };
         COUNT.set(all.len());
-        door::set_restriction((!all.is_empty()).then_some(check_function_allowed));
+        endpoint::set_restriction((!all.is_empty()).then_some(check_function_allowed));
     });
 }
 
@@ -95,7 +95,7 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
         // A task's handler is already one transaction.
         Some(running) if running.task.is_some() => return body().map_err(|error| running.abort(error)),
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
-        None => door::check_no_transaction("picodata.atomic")?,
+        None => endpoint::check_no_transaction("picodata.atomic")?,
     }
     let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {
@@ -232,7 +232,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
 
 /// Errors: `InvalidStatement` when the running fiber has a transaction and this function is not allowed in it.
 fn check_function_allowed(function: &str) -> Result<()> {
-    let Some(running) = running() else { return door::check_no_transaction(function) };
+    let Some(running) = running() else { return endpoint::check_no_transaction(function) };
     if FUNCTIONS.contains(&function) {
         return Ok(());
     }

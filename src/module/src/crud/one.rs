@@ -4,8 +4,8 @@ use super::{ResultShape, atomic, read_options, retry_on_schema_change, rights_fo
 use crate::host::{Call, Deadline};
 use crate::router::execute::{Reply, Request};
 use crate::router::{self, TableRoute, global};
-use crud::answer::write_result;
 use crud::request::Args;
+use crud::result_set::write_result;
 use crud::update;
 use crud::wire::{FLAG_CHECK, FLAG_NO_RETURN, Verb, write_op_head};
 use model::msgpack::Reader;

@@ -5,10 +5,10 @@ use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
 use crate::storage::{self, BoxWalk};
 use crud::Selection;
-use crud::answer::{self, write_result};
 use crud::batch::Tables;
 use crud::conditions::read_index;
 use crud::request::Args;
+use crud::result_set::{self, write_result};
 use crud::scan::FoundRows;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Rights};
@@ -137,6 +137,6 @@ pub fn cut_rows(call: &mut Call<'_>) -> Result<()> {
         (args.required("the rows")?, args.optional()?, args.required("the names of columns")?);
     args.end()?;
     let mut out = Vec::new();
-    answer::cut_rows(rows, metadata, fields, &mut out)?;
+    result_set::cut_rows(rows, metadata, fields, &mut out)?;
     call.reply(&out)
 }

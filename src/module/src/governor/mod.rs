@@ -10,7 +10,7 @@ mod steps;
 use crate::host::{Deadline, Event, clock, failpoint, fiber};
 use crate::node::progress::{self, Build, Lag};
 use crate::node::{self, Node};
-use crate::outlook::PlacementPlanner;
+use crate::placement::PlacementPlanner;
 use catalog::State;
 use governor::survey::SurveyReason;
 use governor::{Leader, RaftMembership};

@@ -3,11 +3,11 @@
 //! The leader long-polls for it. A response that would repeat the last one is delayed until something changes or
 //! `PING_MS` passes. So changes reach the leader at once, and silence means that the tx thread is stuck.
 
-use crate::host::setup;
+use crate::host::lua::setup;
 use crate::host::{Call, Deadline, clock};
 use crate::node::progress;
 use crate::node::{self, Node};
-use crate::outlook;
+use crate::placement;
 use crate::replication::acks;
 use crate::replication::history;
 use crate::replication::lease;
@@ -170,7 +170,7 @@ pub fn args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8
     write_uint(&mut args, stamp_ns);
     write_uint(&mut args, lease_ms);
     write_bin(&mut args, behind);
-    write_bin(&mut args, &outlook::encoded_report());
+    write_bin(&mut args, &placement::encoded_report());
     args
 }
 
@@ -197,7 +197,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         progress::store_lags(decode(reader.bin()?)?);
     }
     if count > 4 {
-        outlook::receive_report(reader.bin()?);
+        placement::receive_report(reader.bin()?);
     }
     watch_leader(node);
     let mut bytes = encode(&report(node)?)?;

@@ -65,16 +65,16 @@ fn invoke_all(
     args: &[u8],
     deadline: Deadline,
 ) -> Result<()> {
-    let tasks: Vec<crate::host::side_by_side::Task<Result<()>>> = names
+    let tasks: Vec<crate::host::concurrently::Task<Result<()>>> = names
         .iter()
         .map(|name| {
             let (name, args) = (name.clone(), args.to_vec());
             let task = move || node.invoke(&name, rpc, &args, deadline);
-            Box::new(task) as crate::host::side_by_side::Task<Result<()>>
+            Box::new(task) as crate::host::concurrently::Task<Result<()>>
         })
         .collect();
     let fibers_max = tasks.len();
-    crate::host::side_by_side::run("pico_ask", fibers_max, tasks)?.into_iter().collect()
+    crate::host::concurrently::run("pico_ask", fibers_max, tasks)?.into_iter().collect()
 }
 
 /// `picodata.peer.apply_schema(id[, version])`: a master applies the pending change, and a replica waits for it to

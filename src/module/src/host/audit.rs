@@ -1,7 +1,8 @@
 //! The audit file: JSON lines that record who did what. A dedicated thread writes them, so requests never wait for it.
 //! Lines that do not fit in the queue or cannot be written are dropped, and the next line reports their number.
 
-use super::{fiber, session, setup};
+use super::lua::setup;
+use super::{fiber, session};
 use model::msgpack::Reader;
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};

@@ -8,7 +8,7 @@
 //! that are read are used only for prefetches.
 
 use super::layout::TREES;
-use super::peek::{CheckedMemory, DirectMemory, MemoryReader};
+use super::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
 use super::space::{IteratorKind, Space};
 use std::sync::atomic::{AtomicUsize, Ordering};
 

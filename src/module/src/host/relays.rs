@@ -6,7 +6,7 @@
 //! or if the check fails, it returns nothing and callers fall back to Lua.
 
 use super::layout;
-use super::peek::{CheckedMemory, DirectMemory, MemoryReader};
+use super::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
 use super::symbols;
 use std::cell::Cell;
 

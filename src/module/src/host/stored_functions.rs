@@ -8,7 +8,7 @@
 //! All stored Lua functions share one method table. `install` replaces its `call` method with one that checks the depth
 //! first, and replies with the original MessagePack when a role's result has binary data.
 
-use super::peek::{CheckedMemory, MemoryReader};
+use super::raw_memory::{CheckedMemory, MemoryReader};
 use super::{error, guard, reply, symbols, version};
 use model::nested;
 use std::cell::Cell;

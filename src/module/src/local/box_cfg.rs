@@ -1,7 +1,8 @@
 //! Opens Tarantool's log and storage with `box.cfg`, and changes its dynamic options.
 
 use super::notes::{self, SpaceSpec};
-use crate::host::{door, processor, setup};
+use crate::host::lua::setup;
+use crate::host::{cpu_yield, endpoint};
 use crate::net::follower;
 use boot::config::WalMode;
 use boot::{Address, Config};
@@ -75,7 +76,7 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
     options.uint("replication_connect_quorum", 0);
     options.bool("read_only", !is_first);
     // This reads all of the instance's files in one call, which must not starve other processes on the machine.
-    processor::with_periodic_yield(|| call("open", &options.finish()))
+    cpu_yield::with_periodic_yield(|| call("open", &options.finish()))
 }
 
 /// Starts accepting clients. Users and functions must already exist.
@@ -136,14 +137,14 @@ pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> R
         write_str(&mut spec, password);
     }
     write_str(&mut spec, "functions");
-    let names: Vec<&str> = door::names().into_iter().filter(|name| *name != "picodata.start").collect();
+    let names: Vec<&str> = endpoint::names().into_iter().filter(|name| *name != "picodata.start").collect();
     write_array_len(&mut spec, names.len());
     for name in names {
         write_map_len(&mut spec, 2);
         write_str(&mut spec, "name");
         write_str(&mut spec, name);
         write_str(&mut spec, "peer");
-        write_bool(&mut spec, name.starts_with(door::PEER_PREFIX));
+        write_bool(&mut spec, name.starts_with(endpoint::PEER_PREFIX));
     }
     write_str(&mut spec, "spaces");
     let spaces = local.iter().chain([&notes::LOCAL]).map(|space| (space, true)).chain([(&notes::REPLICATED, false)]);

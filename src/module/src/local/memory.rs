@@ -8,7 +8,8 @@
 //! memory, or 2 MiB, has been written.
 
 use super::notes;
-use crate::host::{clock, setup};
+use crate::host::clock;
+use crate::host::lua::setup;
 use model::{Code, Error, Result};
 use serde::Deserialize;
 use std::cell::{Cell, RefCell};

@@ -2,9 +2,9 @@
 //! under a new identity.
 
 pub mod box_cfg;
+pub mod disk_full;
 pub mod folder;
 pub mod format;
-pub mod full;
 pub mod memory;
 pub mod notes;
 pub mod restart;

@@ -1,12 +1,12 @@
 //! The destination of a bucket move. One fiber per move deletes leftover rows, pulls and stores slices, proposes the
 //! change of owner, and opens the buckets for writes.
 
-use super::troubles::{self, Subject};
+use super::stalls::{self, Subject};
 use super::{PULL_RPC, RELEASE_RPC, check_tenure, delete_rows, intake, my_tenure, view};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
 use crate::node::{Node, Recipient};
-use crate::storage::{self, holdings};
+use crate::storage::{self, bucket_audit};
 use catalog::{Entry, Move, Op, State};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result};
@@ -95,7 +95,7 @@ impl Worker {
             DestinationCommand::Store { number } => Ok(machine.on_stored(number)),
             DestinationCommand::ProposeFinish { source, destination } => {
                 check_tenure(self.node, &self.me)?;
-                holdings::record_receipts([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
+                bucket_audit::record_receipts([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
                 failpoint::reach("move.finishing");
                 self.propose(Op::MoveFinish { id: self.record.id, source, destination })
             }
@@ -115,7 +115,7 @@ impl Worker {
     /// transfers the bucket again.
     fn wait_stalled(&self, error: Error) {
         let hint = format!("run this version of the module on the instances of {} too", self.record.from);
-        troubles::record(Subject::Move(self.record.id), &error.with_hint(hint));
+        stalls::record(Subject::Move(self.record.id), &error.with_hint(hint));
         let is_over = |state: &State| {
             let record = state.placement.moves.get(&self.record.id);
             record.is_none_or(|record| record.phase != MovePhase::Copying).then_some(())
@@ -138,7 +138,7 @@ impl Worker {
                 let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
                 return Ok(machine.on_interrupted(number));
             }
-            troubles::clear(Subject::Move(self.record.id));
+            stalls::clear(Subject::Move(self.record.id));
             failpoint::reach("move.stored");
         }
         Ok(next)
@@ -181,7 +181,7 @@ impl Worker {
             if !is_needed || is_final || fiber::is_cancelled() {
                 return Err(error);
             }
-            troubles::record(Subject::Move(self.record.id), &error);
+            stalls::record(Subject::Move(self.record.id), &error);
             let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
         }
     }

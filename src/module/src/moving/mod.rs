@@ -7,17 +7,17 @@
 mod copy;
 mod destination;
 mod intake;
-pub mod meter;
 mod payload;
 pub mod relocation;
+pub mod size_sampler;
 mod source;
+pub mod stalls;
 mod sweep;
 mod throttle;
-pub mod troubles;
 
 use crate::host::{Call, fiber};
 use crate::node::{self, Node};
-use crate::storage::holdings;
+use crate::storage::bucket_audit;
 use catalog::{Move, MoveId, State};
 use model::{Code, Epoch, Error, Result};
 use sharding::moves::{MoveView, Tenure};
@@ -66,14 +66,14 @@ fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Res
         false => Err(Error::new(Code::Conflict, "the move is over")),
     };
     is_wanted()?;
-    holdings::record_receipts([(record.buckets, Receipt::Deleted(epoch))])?;
+    bucket_audit::record_receipts([(record.buckets, Receipt::Deleted(epoch))])?;
     sweep::delete(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
 }
 
 /// Starts and updates the work on moves after a catalog change. Called on Raft's fiber; does not wait.
 pub fn on_change(node: &'static Node, state: &Arc<State>) {
-    troubles::remove_finished(state);
-    meter::on_change(state);
+    stalls::remove_finished(state);
+    size_sampler::on_change(state);
     let Some(me) = my_tenure(node, state) else {
         source::forget_all();
         return;

@@ -3,7 +3,7 @@
 
 use super::copy::MoveCopy;
 use super::payload::Granularity;
-use super::troubles::{self, Subject};
+use super::stalls::{self, Subject};
 use super::{check_tenure, delete_rows, sweep, throttle, view};
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber};
 use crate::net::protocol;
@@ -165,7 +165,7 @@ impl OutgoingMove {
         let (reply, new_bytes) =
             answer.map_err(|error| if error.code == Code::LimitExceeded { self.refuse(error) } else { error })?;
         throttle::spend(&state, new_bytes);
-        troubles::clear(Subject::Move(self.record.id));
+        stalls::clear(Subject::Move(self.record.id));
         Ok(reply)
     }
 
@@ -181,7 +181,7 @@ impl OutgoingMove {
     fn refuse(&self, error: Error) -> Error {
         let error =
             error.with_hint(format!("run this version of the module on the instances of {} too", self.record.to));
-        troubles::record(Subject::Move(self.record.id), &error);
+        stalls::record(Subject::Move(self.record.id), &error);
         self.refused.replace(Some((Deadline::after_ms(REFUSED_MS), error.clone())));
         error
     }

@@ -8,7 +8,7 @@
 //!
 //! Over a long distance a row would wait for most of a round trip, so this is done only between nearby instances.
 
-use crate::host::{clock, lua as host_lua, turn};
+use crate::host::{clock, event_loop, lua as host_lua};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::c_int;
@@ -62,7 +62,7 @@ struct Following {
 pub fn follow(ports: BTreeSet<u16>) {
     let following = FOLLOWING.with(|cell| {
         *cell.get_or_init(|| {
-            turn::on_each_turn(acknowledge);
+            event_loop::on_each_turn(acknowledge);
             Box::leak(Box::default())
         })
     });

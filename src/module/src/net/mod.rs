@@ -7,22 +7,22 @@
 //!
 //! `discovery_server` is the server side before `box.cfg`, when Tarantool's own server is not listening yet.
 
+pub mod discovery_server;
 pub mod error;
+mod exit_watch;
 mod expiry;
 pub mod follower;
 mod handshake;
-mod lifeline;
 mod link;
-pub mod mini_server;
 pub mod peer;
 pub mod pool;
 pub mod protocol;
 mod socket;
 
+pub use discovery_server::{DiscoveryServer, Passwords};
 pub use error::{CallError, RequestStatus};
 pub use handshake::Verifier;
 pub use link::ARGS_BYTES_MAX;
-pub use mini_server::{DiscoveryServer, Passwords};
 pub use peer::InstancePeer;
 pub use pool::{LinkEvent, Pool};
 pub use socket::{Listener, Socket};

@@ -5,8 +5,8 @@
 
 use super::Priority;
 use super::error::CallError;
+use super::exit_watch::ExitWatch;
 use super::handshake::{self, Connection};
-use super::lifeline::ExitWatch;
 use super::link::Link;
 use super::pool::{LinkEvent, Shared};
 use crate::host::clock::Deadline;

@@ -2,26 +2,26 @@
 //!
 //! It is created once by `start` and lives as long as the process. Only the tx thread uses it.
 
-pub mod awake;
-mod facts;
+pub mod announcement;
 pub mod identity;
+mod local_status;
 pub mod names;
+pub mod offline;
 pub mod progress;
 pub mod propose;
 pub mod raft;
 pub mod schema_change;
 pub mod sequences;
-pub mod silence;
 pub mod table_exists;
 
-use crate::host::{Deadline, Event, FiberMutex, WorkSignal, door};
+use crate::host::{Deadline, Event, FiberMutex, WorkSignal, endpoint};
 use crate::net::{CallError, InstancePeer, Pool, Priority};
+use crate::node::offline::OnlineInstances;
 use crate::node::raft::{PublishedCatalog, RaftRuntime};
-use crate::node::silence::OnlineInstances;
 use boot::{Address, Config, Member};
 use catalog::{Entry, Instance, InstanceState, Op, State};
-pub use facts::{LocalStatus, SchemaInspection};
 pub use identity::Recipient;
+pub use local_status::{LocalStatus, SchemaInspection};
 use model::{Code, Error, InstanceName, RaftId, Result};
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
@@ -200,7 +200,7 @@ impl Node {
     /// Like `invoke`, but returns the result.
     pub fn request(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
         if *name == self.me.name {
-            let endpoint = door::find(rpc).ok_or_else(|| door::not_registered_error(rpc))?;
+            let endpoint = endpoint::find(rpc).ok_or_else(|| endpoint::not_registered_error(rpc))?;
             return endpoint.run(args);
         }
         self.peer(name)?.call(rpc, args, Priority::Normal, deadline).map_err(CallError::for_read)

@@ -4,7 +4,7 @@
 //! log and sends the list of lagging instances with its next report request. So any instance can show the lag of all.
 
 use crate::host::clock;
-use crate::local::{format, full, memory};
+use crate::local::{disk_full, format, memory};
 use crate::node::{Node, SchemaInspection};
 use model::{Format, InstanceName, Result};
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ pub fn progress(node: &Node) -> Progress {
     Progress {
         applied: node.raft.applied(),
         error: error(node),
-        full: full::is_full(),
+        full: disk_full::is_full(),
         memory_bytes: Some(node.config.memtx_memory_bytes),
         lacks_memory: memory::is_full() || !node.status.lacks_memory_until.get().has_passed(),
         missing_buckets: node.status.missing_buckets.get(),

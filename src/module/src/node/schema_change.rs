@@ -1,7 +1,7 @@
 //! Runs a schema change for its caller: proposes it, waits for the governor to carry it out, and returns once every
 //! online instance has applied it.
 
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
@@ -154,7 +154,7 @@ pub fn wait_everywhere(node: &'static Node, all: &ClusterWait, index: u64, deadl
             })
             .collect();
         let late: Vec<(InstanceName, Error)> =
-            side_by_side::run("pico_everywhere", FIBERS_MAX, tasks)?.into_iter().flatten().collect();
+            concurrently::run("pico_everywhere", FIBERS_MAX, tasks)?.into_iter().flatten().collect();
         let included = included();
         let late: Vec<(InstanceName, Error)> = late.into_iter().filter(|(name, _)| included.contains(name)).collect();
         let Some((_, error)) = late.last() else { return Ok(()) };

@@ -2,7 +2,7 @@
 //! connections.
 
 use super::admission::Admission;
-use super::{bodies, fragments, lua, moments, scans, schema, scripts};
+use super::{fragments, lua, lua_calls, read_views, scans, schema, scripts};
 use crate::access::{self, Caller};
 use crate::bridge;
 use crate::host::Deadline;
@@ -151,7 +151,7 @@ impl Cluster for ModuleCluster {
         let (routine, definitions, role) = (Arc::clone(of.0), of.1, self.role());
         let client = self.client.clone();
         let run = move || lua::run(&routine, definitions, &given, role, Deadline::at(deadline));
-        bodies::run(move || audit::for_client(client, run)).await
+        lua_calls::run(move || audit::for_client(client, run)).await
     }
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
@@ -179,17 +179,17 @@ impl Cluster for ModuleCluster {
 
     fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
         let is_wanted = || self.fragment.as_ref().is_none_or(fragments::is_known);
-        moments::begin(tables, scans, query, is_wanted)
+        read_views::begin(tables, scans, query, is_wanted)
     }
 
     fn query_key(&self) -> QueryKey {
         let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
-        QueryKey { router, number: moments::next_query() }
+        QueryKey { router, number: read_views::next_query() }
     }
 
     fn end_query(&self, query: &QueryKey, replicasets: Vec<ReplicasetName>) {
         let others = replicasets.into_iter().filter(|replicaset| !self.is_master_of(replicaset));
-        moments::end_everywhere(query, others.collect());
+        read_views::end_everywhere(query, others.collect());
     }
 
     async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {

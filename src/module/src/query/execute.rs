@@ -1,8 +1,8 @@
 //! Handles IPROTO's native SQL request, the `execute` of connectors. Tarantool 2.11 and later allow overriding its
-//! handler (`override_execute` in `host/setup.lua`). This module translates the request and response bodies to and from
+//! handler (`override_execute` in `host/lua/setup.lua`). This module translates the request and response bodies to and from
 //! `picodata.sql`.
 
-use crate::host::door;
+use crate::host::endpoint;
 use crate::host::lua::{bytes_arg, return_bytes};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str, write_uint};
 use model::{Code, Error, Result};
@@ -28,7 +28,7 @@ pub unsafe extern "C-unwind" fn execute(l: *mut lua_State) -> c_int {
     unsafe {
         return_bytes(l, || {
             let body = bytes_arg(l, 1).ok_or_else(|| Error::internal("execute was called without its body"))?;
-            let sql = door::find("picodata.sql").ok_or_else(|| door::not_registered_error("picodata.sql"))?;
+            let sql = endpoint::find("picodata.sql").ok_or_else(|| endpoint::not_registered_error("picodata.sql"))?;
             reply(&sql.run(&arguments(body)?)?)
         })
     }

@@ -4,7 +4,7 @@
 //! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline.
 
 use super::cluster::{ModuleCluster, UnsettledReads};
-use super::{Sql, moments, schema};
+use super::{Sql, read_views, schema};
 use crate::bridge;
 use crate::host::{Call, Deadline, fiber, inbox};
 use crate::net::CallError;
@@ -92,7 +92,7 @@ pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> 
     let to = to.clone();
     let address = bridge::on_tx(move || master_of(&to)).await?;
     let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
-    let key = Key { router, number: moments::next_query() };
+    let key = Key { router, number: read_views::next_query() };
     // From here on, dropping `frames` cancels the fragment, even while the storage works on the first response.
     let mut frames = RemoteFrames { address: address.clone(), deadline, key, is_over: false, ready: VecDeque::new() };
     let mut args = Vec::with_capacity(request.len() + 64);

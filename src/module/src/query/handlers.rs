@@ -3,7 +3,7 @@
 use super::arguments::Arguments;
 use super::{point, point_plan, schema, scripts};
 use crate::crud::atomic;
-use crate::host::script::LuaError;
+use crate::host::lua::script::LuaError;
 use crate::host::{Deadline, clock, random, session};
 use crate::node::{self, TIMEOUT_DEFAULT, sequences};
 use crate::router;
@@ -50,7 +50,7 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
     let (answers, mut out) = (step(&plan.layout, &operation)?, Vec::new());
     let mut answers = Reader::new(&answers);
     answers.array_len().and_then(|_| answers.array_len())?;
-    sql::front::transaction::read_result(plan, &bound, &mut answers)?.write(&mut out);
+    sql::front::exec::transaction::read_result(plan, &bound, &mut answers)?.write(&mut out);
     Ok(out)
 }
 

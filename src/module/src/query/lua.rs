@@ -1,7 +1,7 @@
 //! Calls Lua procedures: routes each call to the master chosen by its ON TABLE clause, and serves `picodata.peer.lua`.
 
 use super::scripts::{routine_of, schema_at_version};
-use super::{bodies, schema};
+use super::{lua_calls, schema};
 use crate::access;
 use crate::host::{Call, Deadline, audit};
 use crate::router::{self, execute::RemoteFunction};
@@ -73,7 +73,7 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
     let count = if params == [0x80] { 0 } else { reader.array_len()? };
     let values = (0..count).map(|_| reader.value()).collect::<Result<Vec<_>>>()?;
     let given = sql::front::routine::lua::bind_arguments(routine, values)?;
-    let returned = match bodies::run_here(|| run(routine, state.schema.version, &given, role, deadline)) {
+    let returned = match lua_calls::run_here(|| run(routine, state.schema.version, &given, role, deadline)) {
         Err(error) if error.code == Code::SchemaChanged => return Ok(None),
         returned => returned?,
     };

@@ -2,8 +2,8 @@
 
 use crate::host::Deadline;
 use crate::node::{self, Node};
-use crate::outlook;
-use crate::outlook::plan::Plan;
+use crate::placement;
+use crate::placement::plan::Plan;
 use crate::router;
 use catalog::{Op, State};
 use model::{Code, Error, PlacementChange, Result, RoleId};
@@ -23,7 +23,7 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
         node.wait_for(deadline, "another schema change", |state| state.schema.pending.is_none().then_some(()))?;
     }
     let before = node.state();
-    let after = outlook::state_after(&before, op.clone())?;
+    let after = placement::state_after(&before, op.clone())?;
     let warnings = warnings(&before, &after, change);
     if statement.is_dry_run {
         let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
@@ -42,7 +42,7 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
             Deadline::after_ms(((deadline.left_s() * 1e3) as u64).saturating_sub(MARGIN_MS)),
         )?;
     }
-    outlook::await_report(node.state().version);
+    placement::await_report(node.state().version);
     Ok(warnings)
 }
 

@@ -3,10 +3,10 @@
 //! A statement's id is its instance and a number, such as `i1-17`. Point statements are not registered: that would take
 //! longer than running them.
 
-use super::{Sql, fragments, moments, scans};
+use super::{Sql, fragments, read_views, scans};
 use crate::access;
 use crate::bridge::threads;
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, session};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
@@ -168,7 +168,7 @@ pub(super) fn list_all(user_filter: Option<u32>) -> Result<Vec<InstanceResponse>
             (name, answer)
         }));
     }
-    side_by_side::run("pico_queries", FIBERS_MAX, tasks)
+    concurrently::run("pico_queries", FIBERS_MAX, tasks)
 }
 
 /// Appends the queries in an instance's response to `queries`. Returns their number and the instance's statistics.
@@ -210,7 +210,7 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
             // Users created outside picodata act as `admin`.
             write_str(&mut out, node.state().access.roles.get(&entry.user).map_or("admin", |role| &role.name));
             write_str(&mut out, "text");
-            write_str(&mut out, &sql::front::secrets::mask_passwords(&entry.text));
+            write_str(&mut out, &sql::front::parse::secrets::mask_passwords(&entry.text));
             write_str(&mut out, "seconds");
             write_double(&mut out, entry.began.elapsed().as_secs_f64());
             write_str(&mut out, "seconds_left");
@@ -223,7 +223,7 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
     let numbers = [
         ("fragments", fragments::count()),
         ("scans", scans::count()),
-        ("moments", moments::count()),
+        ("moments", read_views::count()),
         ("memory_bytes", Sql::get()?.engine.memory_bytes()),
         ("columnar_bytes", columns::bytes()),
     ];

@@ -6,9 +6,10 @@
 
 use crate::bridge;
 use crate::host::inbox;
-use crate::storage::{self, moments, scan::ScanCursor};
+use crate::storage::scan::ScanCursor;
+use crate::storage::{self, read_views};
 use async_trait::async_trait;
-use crud::moment::ReadView;
+use crud::read_view::ReadView;
 use model::{Engine, Error, Result};
 use sql::cluster::{self, Scan, ScanRequest, TupleBatch};
 use std::cell::{Cell, RefCell};
@@ -59,11 +60,11 @@ fn register(cursor: ScanCursor) -> CursorHandle {
 
 /// Returns the query's read view, creating and registering it if necessary.
 fn watch(view: &cluster::ReadView) -> Result<Rc<RefCell<ReadView>>> {
-    if let Some(watched) = moments::find(view.number) {
+    if let Some(watched) = read_views::find(view.number) {
         return Ok(watched);
     }
-    let fresh = moments::create();
-    moments::watch(storage::get()?, view.number, &fresh, &view.tables)?;
+    let fresh = read_views::create();
+    read_views::watch(storage::get()?, view.number, &fresh, &view.tables)?;
     Ok(fresh)
 }
 
@@ -78,19 +79,19 @@ fn open_and_read(
     view: &cluster::ReadView,
 ) -> Result<(Option<TupleBatch>, Option<CursorHandle>)> {
     let storage = storage::get()?;
-    let known = moments::find(view.number);
-    let own = known.clone().unwrap_or_else(moments::create);
+    let known = read_views::find(view.number);
+    let own = known.clone().unwrap_or_else(read_views::create);
     let mut cursor = storage.open_scan(request, Rc::clone(&own))?;
     let (slice, has_more) = cursor.next_slice()?;
     if known.is_none() && (has_more || view.scans > 1) {
-        moments::watch(storage, view.number, &own, &view.tables)?;
+        read_views::watch(storage, view.number, &own, &view.tables)?;
     }
     Ok((Some(slice), has_more.then(|| register(cursor))))
 }
 
 /// Ends a read view. May be called on any thread.
 pub fn end_read_view(number: u64) {
-    inbox::post(move || moments::end(number));
+    inbox::post(move || read_views::end(number));
 }
 
 struct OpenScan {

@@ -12,8 +12,8 @@
 //! A write that is not acknowledged in time, or before another master takes over, is still in this master's WAL, so its
 //! outcome is unknown.
 
-use crate::host::setup;
-use crate::host::{Deadline, Event, Waiter, clock, failpoint, fiber, relays, turn};
+use crate::host::lua::setup;
+use crate::host::{Deadline, Event, Waiter, clock, event_loop, failpoint, fiber, relays};
 use crate::local::notes;
 use crate::node::Node;
 use crate::replication::history;
@@ -154,7 +154,7 @@ pub fn settle() -> Result<()> {
 fn acks() -> &'static Acks {
     ACKS.with(|cell| {
         *cell.get_or_init(|| {
-            turn::on_each_turn(wake_acknowledged);
+            event_loop::on_each_turn(wake_acknowledged);
             Box::leak(Box::new(Acks {
                 rules: RefCell::default(),
                 waiting: RefCell::default(),

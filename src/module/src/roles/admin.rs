@@ -4,7 +4,8 @@
 use super::loaded::{KIND, LoadedRole};
 use super::package::Package;
 use super::status;
-use crate::host::{Call, Deadline, clock, sandbox};
+use crate::host::lua::sandbox;
+use crate::host::{Call, Deadline, clock};
 use crate::node::{self, Node, propose};
 use crate::query;
 use crate::router;

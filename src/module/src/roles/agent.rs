@@ -6,8 +6,9 @@
 
 use super::loaded::{KIND, LoadedRole, role_error};
 use super::package::Package;
-use super::seat::{self, Lease};
-use crate::host::{Deadline, WorkSignal, fiber, sandbox};
+use super::singleton::{self, Lease};
+use crate::host::lua::sandbox;
+use crate::host::{Deadline, WorkSignal, fiber};
 use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::router;
 use catalog::programs::{ProgramChange, Release, Role, RoleChange, RoleError, Rollout};
@@ -138,7 +139,7 @@ impl Agent {
             let (state, gone) = (self.node.state(), Role::default());
             let role = state.programs.roles.get(&self.name).map_or(&gone, |role| role);
             if self.applied_version.get() > 0 || self.may_begin(&state, role) {
-                seat::ensure_renewing(self);
+                singleton::ensure_renewing(self);
                 self.reconcile(&state, role);
             }
             // Release ports only now, so that a new version can take over those of the version that it replaces.

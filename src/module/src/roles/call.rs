@@ -4,7 +4,7 @@ use super::LoadedRole;
 use crate::access;
 use crate::crud;
 use crate::host::audit::{self, Client};
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, context, random, stored_functions};
 use crate::node::{self, Node};
 use crate::query;
@@ -233,7 +233,7 @@ fn call_on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Dea
         };
         Box::new(move || send(node, to, &request, deadline))
     };
-    let results = side_by_side::run("pico_role_call", FIBERS_MAX, holders.iter().map(task).collect())?;
+    let results = concurrently::run("pico_role_call", FIBERS_MAX, holders.iter().map(task).collect())?;
     let results: Vec<_> = holders.iter().zip(results).filter(|(_, result)| *result != Err(offline())).collect();
     let mut out = Vec::new();
     write_map_len(&mut out, results.len());

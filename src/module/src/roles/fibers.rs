@@ -1,9 +1,9 @@
 //! Functions that a sandbox calls to supervise the fibers that its code starts, and to query the state of their role.
 
 use super::loaded::LoadedRole;
+use crate::host::lua::script::{self, LuaError};
+use crate::host::lua::watchdog::{self, ProgramGroup};
 use crate::host::lua::{return_bytes, uint_arg};
-use crate::host::script::{self, LuaError};
-use crate::host::supervisor::{self, ProgramGroup};
 use crate::host::{context, fiber, guard};
 use crate::node;
 use model::{Code, Error};
@@ -35,7 +35,7 @@ unsafe fn run_body(l: *mut lua_State, key: ProgramGroup, group: ProgramGroup, is
     // SAFETY: guaranteed by the caller.
     let body =
         || unsafe { script::protected_call(l, 0) }.inspect_err(|raised| original = Some(raised.error.to_string()));
-    let Err(LuaError { error, .. }) = supervisor::run(Some(group), body) else { return true };
+    let Err(LuaError { error, .. }) = watchdog::run(Some(group), body) else { return true };
     drop(connection);
     let scrub = |text: &str| role.as_ref().map_or_else(|| text.to_owned(), |role| role.scrub(text));
     let is_interrupted = matches!(error.code, Code::LimitExceeded | Code::Cancelled);

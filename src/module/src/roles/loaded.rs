@@ -2,9 +2,10 @@
 
 use super::package::Package;
 use crate::host::context::CallContext;
-use crate::host::script::{Arg, COMMON, LuaError, Script};
-use crate::host::supervisor::{self, ProgramGroup};
-use crate::host::{Deadline, audit, drain, fiber, sandbox};
+use crate::host::lua::sandbox;
+use crate::host::lua::script::{Arg, COMMON, LuaError, Script};
+use crate::host::lua::watchdog::{self, ProgramGroup};
+use crate::host::{Deadline, audit, drain, fiber};
 use crate::storage::programs::{sanitize_result, with_program_name};
 use catalog::programs::config::Config;
 use catalog::programs::{Manifest, Release, RoleError};
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use tasks::{Task, shown};
+use tasks::{Task, encoding};
 
 static LUA: Script =
     Script { name: c"=picodata.runtime", source: include_str!("runtime.lua"), uses: &[&COMMON, &sandbox::LUA] };
@@ -167,7 +168,7 @@ impl LoadedRole {
         let (key, name, client) = (Arg::Number(self.group.0), member(name).to_owned(), audit::client());
         let call = move || LUA.call(entry, &[key, name.as_str().into(), Arg::Bytes(&input)]);
         let program = move || audit::for_client(client, || context.enter(call));
-        supervisor::run_on_new_fiber(group, until, program).map_err(|raised| self.scrubbed(raised))
+        watchdog::run_on_new_fiber(group, until, program).map_err(|raised| self.scrubbed(raised))
     }
 
     /// Removes the configuration's secrets from a string.
@@ -320,7 +321,7 @@ impl LoadedRole {
             (group, context_of(task)),
             c"compute",
             &task.name,
-            shown::encode_assignment(task, None),
+            encoding::encode_assignment(task, None),
             deadline,
         )
     }
@@ -338,13 +339,13 @@ impl LoadedRole {
             member(&task.name).into(),
             id.as_str().into(),
             Arg::Number(task.attempt.into()),
-            shown::key(task).map_or(Arg::Nil, Arg::Bytes),
+            encoding::key(task).map_or(Arg::Nil, Arg::Bytes),
             task.idempotency_key.as_deref().map_or(Arg::Nil, Arg::from),
             task.args.as_ref().map_or(Arg::Nil, |args| Arg::Bytes(args)),
             computed.map_or(Arg::Nil, Arg::Bytes),
         ];
         let handle = || context_of(task).enter(|| LUA.call(c"handle", &args));
-        supervisor::run(Some(self.group), handle).map_err(|raised| self.scrubbed(raised))
+        watchdog::run(Some(self.group), handle).map_err(|raised| self.scrubbed(raised))
     }
 }
 

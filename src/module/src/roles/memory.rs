@@ -2,13 +2,14 @@
 //! one, the largest first. A role is reloaded; a procedure loses its globals, its fibers and its running calls.
 
 use super::agent::Agent;
-use crate::host::lua_memory::{self, is_above_percent};
-use crate::host::supervisor::ProgramGroup;
-use crate::host::{Deadline, fiber, sandbox, script, turn};
+use crate::host::lua::memory_limit::{self, is_above_percent};
+use crate::host::lua::watchdog::ProgramGroup;
+use crate::host::lua::{sandbox, script};
+use crate::host::{Deadline, event_loop, fiber};
 use crate::storage::programs;
 use model::Result;
 
-pub use lua_memory::{check, is_over_limit};
+pub use crate::host::lua::memory_limit::{check, is_over_limit};
 
 /// The pause when no reset has helped.
 const PAUSE_S: f64 = 5.0;
@@ -17,15 +18,15 @@ const PAUSE_S: f64 = 5.0;
 const PROCEDURE_BYTES_MIN: usize = 1 << 20;
 
 pub(super) fn start() -> Result<()> {
-    let shortage = lua_memory::start()?;
-    turn::on_each_turn(|| _ = is_over_limit());
+    let shortage = memory_limit::start()?;
+    event_loop::on_each_turn(|| _ = is_over_limit());
     fiber::spawn("pico_lua_memory", move || {
         while !fiber::is_cancelled() {
             shortage.wait();
             if is_over_limit() && free_memory() != Ok(true) {
                 fiber::sleep(PAUSE_S);
             }
-            lua_memory::notify();
+            memory_limit::notify();
             super::notify();
         }
     })
@@ -35,19 +36,19 @@ pub(super) fn start() -> Result<()> {
 /// Frees Lua memory; returns whether enough is free now.
 fn free_memory() -> Result<bool> {
     // Aim for 90% of the limit: just below it, all time would be spent collecting garbage.
-    let collect = || lua_memory::inspect(sandbox::collect).map(|bytes| bytes < lua_memory::limit() / 10 * 9);
+    let collect = || memory_limit::inspect(sandbox::collect).map(|bytes| bytes < memory_limit::limit() / 10 * 9);
     // Far above the limit there may be no time to collect first.
     let is_urgent = is_above_percent(150);
     if !is_urgent && collect()? {
         return Ok(true);
     }
     let mut is_collected = !is_urgent;
-    for (group, bytes) in lua_memory::inspect(sandbox::by_size)? {
+    for (group, bytes) in memory_limit::inspect(sandbox::by_size)? {
         let agent = super::agents().into_iter().find(|agent| agent.loaded().any(|loaded| loaded.group == group));
         if agent.is_none() && bytes < PROCEDURE_BYTES_MIN {
             continue;
         }
-        if !is_collected && bytes < lua_memory::limit() / 2 && collect()? {
+        if !is_collected && bytes < memory_limit::limit() / 2 && collect()? {
             return Ok(true);
         }
         match agent {

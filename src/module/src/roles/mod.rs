@@ -19,13 +19,14 @@ pub mod memory;
 mod migrate;
 mod migration_files;
 mod package;
-mod seat;
+mod singleton;
 pub mod status;
 mod steps;
 mod undo;
 
 use crate::access::logins;
-use crate::host::{Call, Deadline, Event, fiber, lua_memory, supervisor};
+use crate::host::lua::{memory_limit, watchdog};
+use crate::host::{Call, Deadline, Event, fiber};
 use crate::node::schema_change::{self, ClusterWait};
 use crate::node::{self, Node};
 use crate::storage::programs;
@@ -71,8 +72,8 @@ pub fn on_change(node: &'static Node, state: &State) {
     if NOTIFIED_VERSION.replace(state.version) == state.version {
         return;
     }
-    supervisor::set_busy_max_ms(state.settings.count(Setting::LuaBusyMaxMs) as u64);
-    lua_memory::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
+    watchdog::set_busy_max_ms(state.settings.count(Setting::LuaBusyMaxMs) as u64);
+    memory_limit::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
     programs::on_change(state);
     for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_STOPPING.get()) {
         if let Err(error) = start_agent(node, name) {

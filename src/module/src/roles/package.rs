@@ -2,8 +2,9 @@
 //! manifest and migrations.
 
 use super::steps::LocatedStatement;
-use crate::host::script::{Arg, COMMON, Script};
-use crate::host::{clock, supervisor};
+use crate::host::clock;
+use crate::host::lua::script::{Arg, COMMON, Script};
+use crate::host::lua::watchdog;
 use boot::yaml;
 use catalog::programs::history::recorded_name;
 use catalog::programs::{Archive, FILES_BYTES_MAX, Manifest, Programs};
@@ -139,6 +140,6 @@ fn read_manifest(bytes: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn read(function: &CStr, text: &[u8]) -> Result<Vec<u8>> {
-    let read = supervisor::run(None, || LUA.call(function, &[Arg::Bytes(text)]));
+    let read = watchdog::run(None, || LUA.call(function, &[Arg::Bytes(text)]));
     read.map_err(|raised| Error { code: Code::Config, ..raised.error })
 }

@@ -3,7 +3,7 @@
 
 use super::execute::run_on_master;
 use super::{ReplicasetRoute, Router, TableRoute, global};
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, fiber};
 use crud::Layout;
 use crud::report::WriteReport;
@@ -145,7 +145,7 @@ impl Router {
                 changes,
             })
         };
-        side_by_side::run("pico_write", TARGETS_MAX, parts.into_values().map(task).collect())
+        concurrently::run("pico_write", TARGETS_MAX, parts.into_values().map(task).collect())
             .map_err(AttemptFailure::NoAnswer)
     }
 }

@@ -3,7 +3,7 @@
 use super::execute::Request;
 use super::{Router, TableRoute, global};
 use crate::host::Deadline;
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crud::wire::{self, Verb};
 use model::{Code, Error, Result, Table, Value};
 use std::rc::Rc;
@@ -26,7 +26,7 @@ impl Router {
             let route = Rc::clone(&route);
             Box::new(move || self.get_row(&route, &key, deadline))
         };
-        side_by_side::run("pico_rows", KEYS_MAX, keys.into_iter().map(task).collect())?.into_iter().collect()
+        concurrently::run("pico_rows", KEYS_MAX, keys.into_iter().map(task).collect())?.into_iter().collect()
     }
 
     fn get_row(&self, route: &TableRoute, key: &[Value], deadline: Deadline) -> Result<Option<Vec<Value>>> {

@@ -4,7 +4,7 @@
 use super::execute::{master_of, run_on_master};
 use super::{Master, ReplicasetRoute, Router, TableRoute, peer};
 use crate::host::Deadline;
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::node;
 use crate::storage::{self, select};
 use catalog::op::BATCHES;
@@ -123,7 +123,7 @@ impl Router {
                 (positions, outcome)
             })
         };
-        side_by_side::run("pico_scatter", TARGETS_MAX, parts.into_iter().map(task).collect())
+        concurrently::run("pico_scatter", TARGETS_MAX, parts.into_iter().map(task).collect())
     }
 
     /// Selects or counts rows on all replicasets that may have some. A global table is read locally.
@@ -160,7 +160,7 @@ impl Router {
                     Box::new(move || select_at(&target, &layout, &selection, &ranges, count_only, deadline))
                 };
             let tasks = targets.into_iter().map(task).collect();
-            let answers = side_by_side::run("pico_scatter", TARGETS_MAX, tasks).map_err(AttemptFailure::NoAnswer)?;
+            let answers = concurrently::run("pico_scatter", TARGETS_MAX, tasks).map_err(AttemptFailure::NoAnswer)?;
             answers.into_iter().collect()
         })?;
         let count = answers.iter().map(|found| found.count).sum();

@@ -7,7 +7,7 @@
 //! i2 to i1   the response to the first call: all requests of i2 have arrived at i1
 //! ```
 
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, fiber};
 use crate::net::InstancePeer;
 use crate::node::{self, Node};
@@ -64,7 +64,7 @@ fn notify(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> 
             node.invoke(&name, STOPPING_RPC, &args, deadline).ok().map(|()| name)
         })
     };
-    let notified = side_by_side::run("pico_stopping", FIBERS_MAX, names.into_iter().map(notify_one).collect());
+    let notified = concurrently::run("pico_stopping", FIBERS_MAX, names.into_iter().map(notify_one).collect());
     notified.into_iter().flatten().flatten().collect()
 }
 

@@ -3,8 +3,8 @@
 
 use super::execute::master_of;
 use super::{Master, ReplicasetRoute, Router, TableRoute, peer};
-use crate::host::side_by_side::{self, Task};
-use crate::host::{Deadline, Event, door, fiber};
+use crate::host::concurrently::{self, Task};
+use crate::host::{Deadline, Event, endpoint, fiber};
 use crate::node::{self, schema_change};
 use crud::retry::AttemptFailure;
 use model::msgpack::write_array_len;
@@ -99,7 +99,8 @@ pub fn call_master(
 ) -> Result<Vec<u8>, AttemptFailure> {
     match master_of(target)? {
         Master::Local => {
-            let door = door::find(name).ok_or_else(|| AttemptFailure::NotSent(door::not_registered_error(name)))?;
+            let door =
+                endpoint::find(name).ok_or_else(|| AttemptFailure::NotSent(endpoint::not_registered_error(name)))?;
             door.run(args).map_err(|error| AttemptFailure::Refused(error, 0))
         }
         Master::Remote(peer) => peer::call(peer, name, args, deadline),
@@ -174,6 +175,6 @@ impl Router {
         let ask = |request: Request| -> Task<_> {
             Box::new(move || self.task_request(model::access::ADMIN, &request, deadline))
         };
-        side_by_side::run("pico_requests", FIBERS_MAX, requests.into_iter().map(ask).collect())
+        concurrently::run("pico_requests", FIBERS_MAX, requests.into_iter().map(ask).collect())
     }
 }

@@ -5,7 +5,7 @@
 
 use super::join::{JoinRequest, JoinResponse};
 use super::passwords;
-use super::waiting::WaitLog;
+use super::wait_log::WaitLog;
 use crate::host::{Deadline, Event, fiber};
 use crate::local::format;
 use crate::net::{CallError, DiscoveryServer, Pool, SERVICE_USER};

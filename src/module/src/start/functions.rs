@@ -2,8 +2,8 @@
 //! reader of the command line's YAML configuration files.
 
 use crate::host::Call;
+use crate::host::lua::setup;
 use crate::host::lua::{bytes_arg, return_bytes};
-use crate::host::setup;
 use boot::config::KEYS;
 use boot::yaml::{self, Variables};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str};

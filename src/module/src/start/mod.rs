@@ -6,12 +6,12 @@
 pub mod admission;
 mod assembly;
 mod discover;
-mod early;
+mod divergence;
 pub mod functions;
 pub mod join;
+pub mod membership;
 mod second_cluster;
-pub mod standing;
-mod waiting;
+mod wait_log;
 
 use crate::access::password;
 use crate::host::{Deadline, audit, clock, failpoint, fiber};
@@ -19,7 +19,7 @@ use crate::local::folder::DataFolder;
 use crate::local::{box_cfg, format, notes, restart, uuid};
 use crate::net::{Listener, Passwords};
 use crate::node::raft::disk;
-use crate::node::{LocalIdentity, Node, awake};
+use crate::node::{LocalIdentity, Node, announcement};
 use crate::replication::copying;
 use crate::replication::history;
 use boot::config::WalMode;
@@ -28,8 +28,8 @@ use boot::{Config, Identity};
 use catalog::{Entry, InstanceState, JoiningInstance, Op, State, TierSpec};
 use discover::DiscoveryOutcome;
 pub use discover::JOIN_RPC;
+use membership::expelled_error;
 use model::{Code, Error, Result};
-use standing::expelled_error;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -109,7 +109,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         JoinStage::Member { .. } if folder.has_storage()? && !identity.is_making_storage => {
             // Check the address now: Tarantool would report a conflict only after loading all data.
             drop(Listener::bind(&config.listen.to_string(), Deadline::after(BIND_TIMEOUT))?);
-            if let Some(new_identity) = early::new_identity_if_diverged(&config, folder, &identity) {
+            if let Some(new_identity) = divergence::new_identity_if_diverged(&config, folder, &identity) {
                 return run(config, folder, new_identity);
             }
             identity
@@ -167,7 +167,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         log::warn!("this build of Tarantool has an unknown relay layout; acknowledgements are polled through Lua");
     }
     let node = assembly::assemble(config, me, bootstrap, joined_in)?;
-    let _notes = waiting::BackgroundWaitLog::start(node)?;
+    let _notes = wait_log::BackgroundWaitLog::start(node)?;
     let is_founder = bootstrap && node.state().cluster.is_none();
     if is_founder {
         node.raft.campaign();
@@ -178,12 +178,12 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     failpoint::reach("start.assembled");
     let state = node.state();
     let known = state.topology.instances.values().filter_map(|instance| instance.address.parse().ok());
-    awake::announce_start(node, &known.chain(others).collect());
+    announcement::announce_start(node, &known.chain(others).collect());
     go_online(node, is_founder, matches!(origin, StorageOrigin::Empty | StorageOrigin::Copied)).map_err(|error| {
         match error.code {
             Code::NoLeader => Error::new(
                 Code::NoLeader,
-                format!("this instance could not reach a majority of the voters: {}", waiting::describe_wait(node)),
+                format!("this instance could not reach a majority of the voters: {}", wait_log::describe_wait(node)),
             )
             .with_hint("start the others, then this one again"),
             _ => error,

@@ -2,7 +2,7 @@
 
 use super::{BoxStore, Storage};
 use crate::host::Call;
-use crate::host::side_by_side::{self, Task};
+use crate::host::concurrently::{self, Task};
 use crud::batch::{Batch, BatchResponses, RESPONSES_BYTES_MAX, StepRunner, response_full_error};
 use crud::wire;
 use model::msgpack::{self, Reader};
@@ -112,6 +112,6 @@ impl Storage {
                 answer
             })
         };
-        side_by_side::run("pico_batch", CONCURRENCY_MAX, operations.into_iter().map(task).collect())
+        concurrently::run("pico_batch", CONCURRENCY_MAX, operations.into_iter().map(task).collect())
     }
 }

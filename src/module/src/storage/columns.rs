@@ -11,7 +11,7 @@ use crate::host::{Space, inbox};
 use catalog::{Setting, State};
 use crud::Layout;
 use crud::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkPosition};
-use crud::moment::{CachedScan, ReadViewScan};
+use crud::read_view::{CachedScan, ReadViewScan};
 use crud::scan::IndexCursor;
 use crud::slice::SLICE_ROWS_MAX;
 use model::{Result, TableId};

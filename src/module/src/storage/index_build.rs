@@ -15,7 +15,7 @@
 
 use super::spaces;
 use super::undo;
-use crate::host::script::{Arg, Script};
+use crate::host::lua::script::{Arg, Script};
 use crate::host::{Space, Transaction, process, space, version};
 use crate::local::notes;
 use model::{Code, Error, Result, Table, TableId};

@@ -5,13 +5,14 @@
 //! themselves are in the crate `crud`.
 
 pub mod batch;
+pub mod bucket_audit;
 pub mod columns;
 pub mod global;
-pub mod holdings;
+mod in_flight;
 mod index_build;
-pub mod moments;
 pub mod procedure;
 pub mod programs;
+pub mod read_views;
 pub mod relocating;
 pub mod scan;
 pub mod select;
@@ -19,12 +20,11 @@ pub mod spaces;
 mod store;
 pub mod tracker;
 pub mod truncation;
-mod underway;
 pub mod undo;
 pub mod watching;
 
 use crate::host::{Deadline, Event, fiber, txn};
-use crate::local::full;
+use crate::local::disk_full;
 use crate::replication::acks;
 use crate::replication::lease;
 use catalog::{Move, MoveId, SchemaId, State};
@@ -38,9 +38,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use in_flight::{Barrier, InFlightWrites};
 pub use store::{BoxStore, BoxWalk};
 use truncation::Truncations;
-use underway::{Barrier, InFlightWrites};
 
 /// The tables of one catalog version, ready for use.
 #[derive(Debug, Default)]
@@ -135,7 +135,7 @@ pub struct Storage {
     released: RefCell<HashSet<MoveId>>,
     /// Whether an incoming or outgoing move may have put or left rows of unserved buckets in the spaces.
     has_unserved_rows: Cell<bool>,
-    bucket_audit: holdings::BucketAudit,
+    bucket_audit: bucket_audit::BucketAudit,
     /// Fires when a write or a scan ends.
     pub operation_ended: Event,
     /// Fires when the catalog, or the buckets that take writes here, may have changed.
@@ -156,7 +156,7 @@ pub fn get() -> Result<&'static Storage> {
             // After a failed commit Tarantool rolls changes back without firing triggers.
             txn::on_failed_commit(|| {
                 watching::invalidate(None);
-                full::on_write_failed();
+                disk_full::on_write_failed();
                 index_build::on_failed_commit();
             });
             let storage: &'static Storage = Box::leak(Box::new(Storage {
@@ -170,7 +170,7 @@ pub fn get() -> Result<&'static Storage> {
                 closed: RefCell::default(),
                 released: RefCell::default(),
                 has_unserved_rows: Cell::new(false),
-                bucket_audit: holdings::BucketAudit::default(),
+                bucket_audit: bucket_audit::BucketAudit::default(),
                 operation_ended: Event::new()?,
                 reassigned: Event::new()?,
             }));
@@ -357,7 +357,7 @@ impl Storage {
         drop(guard);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
-            self.look_for_foreign_rows(tenure, holdings::foreign(map, &instance.replicaset, &moving));
+            self.look_for_foreign_rows(tenure, bucket_audit::foreign(map, &instance.replicaset, &moving));
         }
         self.operation_ended.notify_all();
         self.reassigned.notify_all();

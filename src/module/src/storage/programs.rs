@@ -3,9 +3,10 @@
 //! A procedure gets a sandbox at its first call on an instance. The sandbox keeps its globals and fibers until the procedure
 //! is replaced or dropped and its last call has ended.
 
-use crate::host::script::{Arg, COMMON, INTERNAL, LuaError, Script};
-use crate::host::supervisor::{self, ProgramGroup};
-use crate::host::{Deadline, audit, lua_memory, sandbox, session};
+use crate::host::lua::script::{Arg, COMMON, INTERNAL, LuaError, Script};
+use crate::host::lua::watchdog::{self, ProgramGroup};
+use crate::host::lua::{memory_limit, sandbox};
+use crate::host::{Deadline, audit, session};
 use catalog::State;
 use model::msgpack::{write_array_len, write_str};
 use model::routine::{Returns, Routine};
@@ -134,7 +135,7 @@ fn width_of(routine: &Routine) -> Arg<'static> {
 pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, LuaError> {
     let body = body_of(routine)?;
     let args = [Arg::Number(body.group.0), Arg::Bytes(args), width_of(routine), Arg::Nil];
-    let rows = supervisor::run(Some(body.group), || LUA.call(c"run", &args));
+    let rows = watchdog::run(Some(body.group), || LUA.call(c"run", &args));
     rows.map_err(|raised| with_program_name(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 
@@ -143,13 +144,13 @@ pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, LuaError> {
 /// Errors: as `run`; `Unknown` when it was interrupted at the deadline or because this fiber was cancelled; `NotReady`
 /// when Lua had too little free memory to start it.
 pub fn run_on_new_fiber(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
-    lua_memory::await_free_memory(deadline)?;
+    memory_limit::await_free_memory(deadline)?;
     let body = body_of(routine)?;
     let (key, args, width, client) = (Arg::Number(body.group.0), args.to_vec(), width_of(routine), audit::client());
     let may_yield = Arg::Number(1);
     let call = move || LUA.call(c"run", &[key, Arg::Bytes(&args), width, may_yield]);
     let program = move || audit::for_client(client, || session::acting_as(role, call));
-    let rows = supervisor::run_on_new_fiber(body.group, deadline, program);
+    let rows = watchdog::run_on_new_fiber(body.group, deadline, program);
     rows.map_err(|raised| {
         super::procedure::mark_not_retryable(
             with_program_name(raised, format_args!("procedure \"{}\"", routine.name)).error,

@@ -5,7 +5,7 @@ use super::Storage;
 use crate::host::Deadline;
 use crate::node;
 use catalog::State;
-use catalog::relocation::RelocationStage;
+use catalog::placement::relocation::RelocationStage;
 use crud::row::bucket_of_stored;
 use crud::{Layout, RowWriter};
 use model::{BucketId, Code, Error, Result, Tiering};

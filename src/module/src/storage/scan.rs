@@ -7,7 +7,7 @@ use crate::replication::lease;
 use crud::Layout;
 use crud::batch::Tables;
 use crud::chunks::ChunkPosition;
-use crud::moment::{ReadView, ReadViewScan};
+use crud::read_view::{ReadView, ReadViewScan};
 use crud::selection::{Condition, Operator, index_columns};
 use crud::slice::{SLICE_ROWS_MAX, SliceRange, SliceRequest};
 use model::{Code, Engine, Error, Result, Table};

@@ -3,7 +3,7 @@
 //! The trigger reports a write before it is committed, and never reports its rollback. So a key is *ready*, and its row
 //! can be read, only after all writes that were in flight with it have ended.
 
-use super::underway::Barrier;
+use super::in_flight::Barrier;
 use super::{Storage, watching};
 use crate::host::Deadline;
 use crud::{Layout, RowWriter};

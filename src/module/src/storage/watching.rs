@@ -4,9 +4,9 @@
 //! A table has the Tarantool trigger only while it has subscribers, so writes pay for it only then. Everything here
 //! runs on the tx thread.
 
-use super::{columns, moments, tracker};
+use super::{columns, read_views, tracker};
 use crate::host::lua as host_lua;
-use crate::host::setup;
+use crate::host::lua::setup;
 use crate::host::{Transaction, Tuple, fiber, guard, inbox, txn};
 use crate::local::notes;
 use model::msgpack::{Reader, write_array_len, write_uint};
@@ -121,7 +121,7 @@ fn settle() -> Result<()> {
 /// is None when the table is unknown.
 pub fn invalidate(table: Option<TableId>) {
     CLOCK.set(CLOCK.get() + 1);
-    moments::invalidate(table);
+    read_views::invalidate(table);
     columns::invalidate(table);
 }
 
@@ -134,7 +134,7 @@ fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Re
     }
     new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::on_row_change(table, tuple));
     columns::on_row_change(table, old.as_deref(), new.as_deref(), now);
-    moments::on_row_change(table, old.as_deref(), new.as_deref())
+    read_views::on_row_change(table, old.as_deref(), new.as_deref())
 }
 
 /// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Never raises, so that it cannot fail the write.

@@ -12,7 +12,8 @@
 
 use super::master::{self, TaskMaster};
 use super::{compute, journal};
-use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, supervisor, txn};
+use crate::host::lua::watchdog;
+use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, txn};
 use crate::replication::acks;
 use crate::router::{self, TableRoute};
 use crate::storage::{BoxStore, TableSet, procedure::mark_not_retryable};
@@ -24,8 +25,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
-use tasks::agenda::{Lane, StartObstacle};
 use tasks::rules::{self, TaskStore};
+use tasks::task_index::{Lane, StartObstacle};
 use tasks::{MS, Task, TaskId, TaskState};
 
 const SLICE_NS: u64 = 4_000_000;
@@ -310,7 +311,7 @@ pub fn run_one<T: 'static>(
 
 impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {
     fn transact(&self) {
-        supervisor::throttle();
+        watchdog::throttle();
         let (storage, mut done) = (self.master.storage, Vec::new());
         storage.check_lease();
         let (tables, _begun) = (storage.served(), storage.in_flight.begin_transaction());

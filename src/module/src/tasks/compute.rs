@@ -1,8 +1,8 @@
 //! This instance as a worker: claims tasks for the `compute` handlers of the roles placed here, and reports their
 //! results to the masters like an external worker. So a bucket can move, or a master fail, while they run.
 
-use super::exchange::{self, TaskPoller};
 use super::handler::failure;
+use super::long_poll::{self, TaskPoller};
 use super::report;
 use crate::host::fiber::{self, FiberHandle};
 use crate::host::{Call, Deadline, Event, drain, guard};
@@ -172,7 +172,7 @@ impl ComputePool {
             return Ok(());
         }
         self.has_suspect.set(true);
-        exchange::wake_one_per_kind();
+        long_poll::wake_one_per_kind();
         let result = self.run_alone(&exchange, &claim);
         self.has_suspect.set(false);
         self.changed.notify_all();

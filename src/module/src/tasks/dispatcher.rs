@@ -2,7 +2,7 @@
 //! so that the next one can write while the previous one waits for the replicas.
 
 use super::master::TaskMaster;
-use super::{courier, runner, timers, timetable};
+use super::{outbox, runner, timers, timetable};
 use crate::host::drain::{self, Work};
 use crate::host::{Deadline, clock, fiber, guard};
 use crate::router;
@@ -81,7 +81,7 @@ pub fn run(master: &'static TaskMaster) {
                 || timers::expired_history(master, now_us),
                 |master, ids| timers::for_each(master, ids, timers::delete_finished),
             ),
-            outbox.offer(|| master.index.borrow_mut().deliveries.take(now_us, courier::DELIVERIES_MAX), courier::run),
+            outbox.offer(|| master.index.borrow_mut().deliveries.take(now_us, outbox::DELIVERIES_MAX), outbox::run),
             start_runner(&runners),
         ];
         if has_started.contains(&true) {

@@ -1,12 +1,12 @@
 //! `picodata.task.*`: the functions for clients that submit tasks, and for workers.
 
 use super::admin::require_format_7;
-use super::exchange::TaskPoller;
+use super::long_poll::TaskPoller;
 use super::waiting::{self, END_RPC, WaitSlot};
 use crate::access;
 use crate::crud::atomic;
+use crate::host::concurrently::{self, Task};
 use crate::host::drain::{self, Work};
-use crate::host::side_by_side::{self, Task};
 use crate::host::{Call, Deadline, fiber, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::router::{self, Master, ReplicasetRoute, tasks::call_master};
@@ -18,7 +18,7 @@ use model::options::{Options, entries, items};
 use model::{Code, Error, Result, RoleId};
 use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::{self, LEASE_MS_DEFAULT};
-use tasks::{DAY_S, DEFAULT_QUEUE, TaskId, TaskToken, Worker, payload, shown};
+use tasks::{DAY_S, DEFAULT_QUEUE, TaskId, TaskToken, Worker, encoding, payload};
 use wire::message::encode;
 
 const WAIT_MS_DEFAULT: u64 = 60_000;
@@ -59,7 +59,7 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
     let (_, deadline) = options(args, &[], TIMEOUT_DEFAULT_MS)?;
     if atomic::is_in_task() {
         let task = router::get()?.build_task(map, session::user())?;
-        call.reply(&shown::encode_summary(&task, true))?;
+        call.reply(&encoding::encode_summary(&task, true))?;
         return atomic::add_follow_up(task);
     }
     call.reply(&submit_task(map, access::role()?, deadline)?.1)
@@ -196,7 +196,7 @@ fn for_each_id(call: &mut Call<'_>, act: fn(TaskId, RoleId, Deadline) -> Result<
     };
     let mut out = Vec::new();
     write_array_len(&mut out, ids.len());
-    for answer in side_by_side::run("pico_task_list", LIST_FIBERS_MAX, ids.into_iter().map(work).collect())? {
+    for answer in concurrently::run("pico_task_list", LIST_FIBERS_MAX, ids.into_iter().map(work).collect())? {
         out.extend(answer?);
     }
     call.reply(&out)
@@ -228,7 +228,7 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
     let mut out = Vec::new();
     write_array_len(&mut out, tasks.len());
     for task in &tasks {
-        out.extend(shown::encode_assignment(
+        out.extend(encoding::encode_assignment(
             task,
             task.token().map(|token| token.to_text(&node.me.cluster_id)).as_deref(),
         ));

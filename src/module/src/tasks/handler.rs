@@ -3,8 +3,8 @@
 
 use super::batch::{Batch, Subtransaction};
 use crate::crud::atomic;
-use crate::host::script::LuaError;
-use crate::host::supervisor;
+use crate::host::lua::script::LuaError;
+use crate::host::lua::watchdog;
 use crate::query::handlers;
 use crate::replication::acks;
 use model::options::items;
@@ -70,7 +70,7 @@ impl Completion<'_> {
         let id = self.attempt.id();
         part.effects.handled.push(id);
         part.effects.is_irrevocable = self.is_irrevocable;
-        let Some(handled) = supervisor::without_yielding(|| self.run_in_task(part, || handler(&self.attempt))) else {
+        let Some(handled) = watchdog::without_yielding(|| self.run_in_task(part, || handler(&self.attempt))) else {
             part.effects.has_yielded = true;
             return Err(atomic::forbidden_in_task("the handler waited").into());
         };

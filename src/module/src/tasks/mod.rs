@@ -14,14 +14,14 @@
 pub mod admin;
 mod batch;
 pub mod compute;
-mod courier;
 mod dispatcher;
-mod exchange;
 pub mod functions;
 mod handler;
 mod journal;
 mod loader;
+mod long_poll;
 mod master;
+mod outbox;
 mod report;
 pub mod requests;
 mod runner;
@@ -44,7 +44,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         fiber::spawn("pico_task_news", move || {
             while !fiber::is_cancelled() {
                 master.sync_with_catalog();
-                exchange::wake_one_per_kind();
+                long_poll::wake_one_per_kind();
                 pool.changed.notify_all();
                 event.wait(Deadline::NEVER);
             }
@@ -57,7 +57,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 /// Wakes the master and the waiting workers after the shutdown phase has changed.
 pub fn wake() {
     _ = master::get().inspect(|master| master.notify_workers());
-    exchange::wake_all();
+    long_poll::wake_all();
 }
 
 /// This process as a worker.

@@ -19,10 +19,10 @@ use model::msgpack::write_array_len;
 use model::{Code, Error, Result, RoleId};
 use std::cell::Cell;
 use std::rc::Rc;
-use tasks::agenda::{Lane, StartObstacle};
 use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::{self, Interruption, TaskStore};
-use tasks::{Task, TaskState, TaskToken, shown};
+use tasks::task_index::{Lane, StartObstacle};
+use tasks::{Task, TaskState, TaskToken, encoding};
 use wire::message::{decode, encode};
 
 struct Job {
@@ -187,7 +187,7 @@ impl Job {
                 return Err(Error::internal("the request is not a simple change"));
             }
         };
-        Ok(shown::encode_summary(&task, is_trusted(&state, by, &task)))
+        Ok(encoding::encode_summary(&task, is_trusted(&state, by, &task)))
     }
 
     fn claim(&self, batch: &mut Batch<'_>, claim: &Claim, nonce: i64) -> Result<Vec<u8>> {
@@ -254,7 +254,7 @@ impl Job {
                 .run(batch, |task| if has_apply { loaded.handle(task, Some(result)) } else { Ok(result.into()) })?;
         }
         match &task.error {
-            None => Ok(shown::encode_summary(&task, is_trusted(&batch.effects.state, self.caller, &task))),
+            None => Ok(encoding::encode_summary(&task, is_trusted(&batch.effects.state, self.caller, &task))),
             Some(error) => Err(Error::new(Code::Procedure, format!("the attempt has failed in apply: {error}"))),
         }
     }
@@ -282,7 +282,7 @@ pub fn lane_filter(state: &catalog::State, want: &ClaimFilter, by: RoleId) -> im
 pub fn describe(master: &TaskMaster, task: &Task, by: RoleId) -> Vec<u8> {
     let state = master.node.state();
     let waits_for = (task.state == TaskState::Waiting).then(|| waits_for(master, &state, task));
-    shown::encode_full(task, is_trusted(&state, by, task), waits_for.as_deref())
+    encoding::encode_full(task, is_trusted(&state, by, task), waits_for.as_deref())
 }
 
 pub fn waits_for(master: &TaskMaster, state: &catalog::State, task: &Task) -> String {

@@ -16,8 +16,8 @@ use catalog::programs::HandlerKind;
 use model::{Code, Result};
 use std::cell::Cell;
 use std::rc::Rc;
-use tasks::agenda::Lane;
 use tasks::request::Request;
+use tasks::task_index::Lane;
 use tasks::{TaskToken, rules};
 
 const LEASE_MS: u64 = 30_000;

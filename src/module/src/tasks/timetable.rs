@@ -10,8 +10,8 @@ use model::{Code, Error, Format, Result, TierName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use tasks::agenda::Timers;
 use tasks::schedule::{NextCheck, ScheduleRunner};
+use tasks::task_index::Timers;
 use tasks::{SECOND, Schedule, Task, TaskId, TaskIndex, TaskPolicy};
 
 const FIRED_MAX: usize = 128;

@@ -32,7 +32,7 @@ impl WaitSlot {
     pub fn take() -> Result<WaitSlot> {
         if WAITING.get() >= WAITING_MAX {
             // Workers whose connections are closed leave when they are woken.
-            super::exchange::wake_one_per_kind();
+            super::long_poll::wake_one_per_kind();
             fiber::sleep_zero();
         }
         WaitSlot::take_up_to(WAITING_MAX)

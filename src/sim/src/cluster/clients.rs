@@ -3,8 +3,8 @@
 use super::acks::PendingAck;
 use super::node::{Node, OnDurable, ProposalOrigin};
 use super::raft::RaftInput;
+use super::scenario::KEYS;
 use super::store::{Change, Key, WriteId};
-use super::terms::KEYS;
 use super::world::World;
 use crate::catalog_machine::table;
 use crate::invariants::CheckResult;

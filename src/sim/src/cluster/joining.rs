@@ -1,7 +1,7 @@
 //! Process startup. An instance without data asks for a replicaset, copies the master's rows, and then runs as a
 //! member.
 
-use super::letter::{CallId, JoinAssignment, Message};
+use super::message::{CallId, JoinAssignment, Message};
 use super::node::{Joining, Process, ProcessState, ProposalOrigin};
 use super::raft::RaftInput;
 use super::store::Store;

@@ -3,7 +3,7 @@
 
 use super::acks::LINK_US;
 use super::journal::Transaction;
-use super::letter::{CallId, Message};
+use super::message::{CallId, Message};
 use super::node::{Fencing, OnDurable, Process, ProcessState, number_of};
 use super::store::Change;
 use super::world::World;

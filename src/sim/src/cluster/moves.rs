@@ -3,15 +3,15 @@
 
 use super::acks::PendingAck;
 use super::journal::Transaction;
-use super::letter::Message;
+use super::message::Message;
 use super::node::{OnDurable, Process, ProposalOrigin, number_of};
 use super::raft::RaftInput;
+use super::scenario::KEYS;
 use super::store::{Change, Key, WriteId};
-use super::terms::KEYS;
 use super::tiers::bucket_of;
 use super::world::World;
 use crate::invariants::CheckResult;
-use catalog::relocation::RelocationStage;
+use catalog::placement::relocation::RelocationStage;
 use catalog::{Entry, Move, MoveId, Op, State};
 use sharding::moves::{
     Destination, DestinationCommand, MoveView, PullAction, PullRequest, PullResponse, Source, SourceCommand,

@@ -2,9 +2,9 @@
 
 use super::acks::Acks;
 use super::journal::Journal;
-use super::letter::CallId;
+use super::leader::LeaderState;
+use super::message::CallId;
 use super::moves::Moves;
-use super::office::LeaderState;
 use super::store::Store;
 use catalog::{Instance, JoiningInstance, Replicaset, State};
 use consensus::{Node as Raft, OutgoingMessage};

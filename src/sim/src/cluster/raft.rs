@@ -2,7 +2,7 @@
 //! node is paused, and the catalog is published once it is on disk.
 
 use super::journal::Transaction;
-use super::letter::Message;
+use super::message::Message;
 use super::node::{OnDurable, PersistedReady, ProposalOrigin};
 use super::world::{Event, World, text};
 use crate::disk::Transaction as RaftTransaction;

@@ -1,7 +1,7 @@
 //! The conditions that a cluster must reach after the faults stop, and the final checks of its data.
 
 use super::node::Node;
-use super::terms::KEYS;
+use super::scenario::KEYS;
 use super::world::World;
 use crate::invariants::CheckResult;
 use crate::invariants::rest::CONVERGENCE_MAX_US;

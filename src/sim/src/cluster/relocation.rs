@@ -1,15 +1,15 @@
 //! Relocation of keys to another tier: drives the catalog's phases and its `StaleBatchFilter` as the module does.
 
-use super::letter::Message;
+use super::message::Message;
 use super::moves::{Rows, Step};
 use super::node::{Process, number_of};
+use super::scenario::KEYS;
 use super::store::Key;
-use super::terms::KEYS;
 use super::tiers::{TABLE, bucket_by, bucket_of};
 use super::world::World;
 use crate::invariants::CheckResult;
 use crate::scenario::Defect;
-use catalog::relocation::{RelocationHeader, RelocationPhase, RelocationStage, StaleBatchFilter};
+use catalog::placement::relocation::{RelocationHeader, RelocationPhase, RelocationStage, StaleBatchFilter};
 use catalog::{Op, PlacementOp, State};
 use model::ReplicasetName;
 use sharding::Tenure;

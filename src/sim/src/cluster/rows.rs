@@ -3,7 +3,7 @@
 
 use super::acks::FollowerPosition;
 use super::journal::Transaction;
-use super::letter::{CallId, Message};
+use super::message::{CallId, Message};
 use super::node::OnDurable;
 use super::store::{Change, Row};
 use super::world::World;

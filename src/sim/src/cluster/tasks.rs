@@ -3,8 +3,8 @@
 //! A transaction is one more write in the list of its key, and the simulator stores the key's task rows after that
 //! write. Replication, changes of master and moves therefore treat tasks like any other writes.
 
+use super::scenario::KEYS;
 use super::store::{Key, WriteId};
-use super::terms::KEYS;
 use super::world::{World, text};
 use crate::invariants::CheckResult;
 use crate::invariants::once::Effect;

@@ -1,8 +1,8 @@
 //! A cluster of two tiers: the placement of its machines and keys, its bucket sizes, and the operator's changes.
 
 use super::node::{Node, name_of};
+use super::scenario::KEYS;
 use super::store::Key;
-use super::terms::KEYS;
 use super::world::World;
 use crate::catalog_machine::table;
 use crate::invariants::CheckResult;

@@ -1,11 +1,11 @@
 //! The event loop of the cluster simulation: processes events in the order of simulated time, and delivers messages.
 
 use super::journal::Transaction;
-use super::letter::Message;
+use super::message::Message;
 use super::node::{Clock, Identity, Node, OnDurable, Process, ProcessState};
 use super::raft::RaftInput;
+use super::scenario::ClusterScenario;
 use super::store::Key;
-use super::terms::ClusterScenario;
 use crate::invariants::{
     Accuracy, Acknowledged, Agreement, CheckResult, Commit, Copies, Durability, ExactlyOnce, InSync, InTier, Liveness,
     OneLeader, OneMaster, OneOwner, Quiescence,

@@ -1,9 +1,9 @@
 //! Formats plans for EXPLAIN: the nodes that run on the router, and below each gather those that run on the storages.
 
-use crate::engine::plan::hiding::HidePropertiesExec;
+use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::{FragmentRun, GatherExec};
 use crate::engine::run::lookups::CollectKeysExec;
-use crate::engine::run::portions::SplitBatchesExec;
+use crate::engine::run::split_batches::SplitBatchesExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;

@@ -8,12 +8,12 @@
 //! This code needs a deep stack and can run for long, so it runs on worker threads, never on a fiber. The `module`
 //! crate has its own threads; `runtime` creates those of tests and the example.
 
+mod distribution;
 pub mod encode;
 pub mod errors;
 pub mod explain;
 pub mod functions;
 pub mod limits;
-mod place;
 mod plan;
 mod resolve;
 mod rewrite;
@@ -39,20 +39,21 @@ use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, Memor
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
+use distribution::DistributionOptions;
 use errors::translate;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use limits::bounds::size_of_scalar;
-use limits::{counted, depth};
+use limits::value_size::size_of_scalar;
+use limits::{depth, function_memory};
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, TableId, Value};
-use place::DistributionOptions;
-use plan::{once, subquery, unnest};
+use plan::semantics::materialize;
+use plan::{scalar_subqueries, unnest};
 pub use resolve::Output;
 pub use run::fragment::FrameStream;
 use run::frames::Request;
-use run::moments::SharedReadViews;
+use run::read_views::SharedReadViews;
 use run::site::ExecutionSite;
-use run::{fragment, lookups, moments, portions, provider, watch};
+use run::{cancellation, fragment, lookups, provider, read_views, split_batches};
 use session::Session;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
@@ -172,7 +173,7 @@ impl RunningQuery {
 
     /// Returns the context in which a plan of this query runs on this instance, with its read view.
     fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Arc<ExecutionSite> {
-        if moments::count_parts(plan) > 1 {
+        if read_views::count_parts(plan) > 1 {
             self.share_read_views();
         }
         let site = self.site.for_fragment(BTreeMap::new(), BTreeMap::new());
@@ -189,7 +190,7 @@ impl Drop for RunningQuery {
 impl Engine {
     /// `memory_bytes_max` limits the memory of all queries of this instance together.
     pub fn new(memory_bytes_max: usize) -> Self {
-        counted::propagate_to_spawned_tasks();
+        function_memory::propagate_to_spawned_tasks();
         Self { session: Session::new(), pool: Arc::new(GreedyMemoryPool::new(memory_bytes_max)) }
     }
 
@@ -315,12 +316,12 @@ impl Engine {
         running: &mut RunningQuery,
         mut plan: LogicalPlan,
     ) -> Result<LogicalPlan> {
-        while let Some(part) = once::next_subplan(&plan).map_err(translate)? {
+        while let Some(part) = materialize::next_subplan(&plan).map_err(translate)? {
             running.share_read_views();
             let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
             let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
             running.reservations.push(held);
-            plan = once::replace(plan, &part, &batches).map_err(translate)?;
+            plan = materialize::replace(plan, &part, &batches).map_err(translate)?;
         }
         Ok(plan)
     }
@@ -331,7 +332,7 @@ impl Engine {
         plan: LogicalPlan,
     ) -> BoxFuture<'a, Result<LogicalPlan>> {
         async move {
-            let subqueries = subquery::find(&plan).map_err(translate)?;
+            let subqueries = scalar_subqueries::find(&plan).map_err(translate)?;
             if subqueries.is_empty() {
                 return Ok(plan);
             }
@@ -352,7 +353,7 @@ impl Engine {
                 }
                 values.push((subquery, value));
             }
-            subquery::replace(plan, &values).map_err(translate)
+            scalar_subqueries::replace(plan, &values).map_err(translate)
         }
         .boxed()
     }
@@ -379,7 +380,7 @@ impl Engine {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let logical = unnest::unnest(logical.clone()).map_err(translate)?;
         let plan = self.session.physical_plan(&logical).await?;
-        self.session.check_plan(place::distribute(plan, &*running.site.schema, options).map_err(translate)?)
+        self.session.check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(translate)?)
     }
 
     /// Builds the plan to execute: its joins can be cancelled, and nodes that copy values get small batches.
@@ -389,9 +390,9 @@ impl Engine {
         logical: &LogicalPlan,
         options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan =
-            portions::split_before_copying(self.physical_plan(running, logical, options).await?).map_err(translate)?;
-        watch::make_joins_cancellable(plan, &running.site).map_err(translate)
+        let plan = split_batches::split_before_copying(self.physical_plan(running, logical, options).await?)
+            .map_err(translate)?;
+        cancellation::make_joins_cancellable(plan, &running.site).map_err(translate)
     }
 
     /// Runs a plan. If the rows to broadcast exceed their limit, plans and runs it again without broadcasting.
@@ -419,7 +420,7 @@ impl Engine {
         let context = self.session.task_context(running.site_for(&plan), &self.pool);
         let held = MemoryConsumer::new("result").register(context.memory_pool());
         let mut bytes = RecordBatchMemoryCounter::new();
-        let mut stream = counted::execute_tracked(plan, context).map_err(translate)?;
+        let mut stream = function_memory::execute_tracked(plan, context).map_err(translate)?;
         let (mut batches, mut rows) = (Vec::new(), 0);
         while let Some(batch) = stream.next().await {
             let batch = batch.map_err(translate)?;

@@ -5,30 +5,30 @@ use crate::engine::errors::translate;
 use crate::engine::functions::arithmetic::OperatorPlanner;
 use crate::engine::functions::ranks::with_signed_result;
 use crate::engine::functions::{aggregates, scalars};
-use crate::engine::limits::bounds::{
+use crate::engine::limits::function_memory::FunctionMemory;
+use crate::engine::limits::memory::QueryPool;
+use crate::engine::limits::value_size::{
     check_columns, check_constants, with_folding_budget, with_planning_budget, with_size_limit,
 };
-use crate::engine::limits::counted::FunctionMemory;
-use crate::engine::limits::memory::QueryPool;
-use crate::engine::plan::branches::GuardedProjectionPushdown;
-use crate::engine::plan::calls;
-use crate::engine::plan::correlation;
-use crate::engine::plan::dates;
-use crate::engine::plan::dependencies::{self, HideFalseDependencies};
-use crate::engine::plan::filters::GuardedFilterPushdown;
-use crate::engine::plan::grouping;
-use crate::engine::plan::guards;
-use crate::engine::plan::join_keys;
-use crate::engine::plan::join_order::GuardedJoinReorder;
-use crate::engine::plan::limits::StopAtLimits;
-use crate::engine::plan::meaning;
-use crate::engine::plan::ordered;
-use crate::engine::plan::partitions::CoalesceToOnePartition;
-use crate::engine::plan::recursive::WidenedColumns;
-use crate::engine::plan::simplify::GuardedSimplify;
-use crate::engine::plan::sort_keys::KeepSortKeys;
-use crate::engine::plan::sorts::PlaceSorts;
-use crate::engine::plan::volatile_joins::GuardedJoinElimination;
+use crate::engine::plan::physical::early_stop::StopAtLimits;
+use crate::engine::plan::physical::partitions::CoalesceToOnePartition;
+use crate::engine::plan::physical::sorts::PlaceSorts;
+use crate::engine::plan::semantics::evaluation_order;
+use crate::engine::plan::semantics::expressions;
+use crate::engine::plan::semantics::recursive_types::WidenedColumns;
+use crate::engine::plan::semantics::shared_values;
+use crate::engine::plan::workarounds::case_in_joins::GuardedProjectionPushdown;
+use crate::engine::plan::workarounds::date_comparisons;
+use crate::engine::plan::workarounds::filter_pushdown::GuardedFilterPushdown;
+use crate::engine::plan::workarounds::functional_dependencies::{self, HideFalseDependencies};
+use crate::engine::plan::workarounds::grouping_arguments;
+use crate::engine::plan::workarounds::join_keys;
+use crate::engine::plan::workarounds::join_order::GuardedJoinReorder;
+use crate::engine::plan::workarounds::ordered_aggregates;
+use crate::engine::plan::workarounds::outer_columns;
+use crate::engine::plan::workarounds::simplify::GuardedSimplify;
+use crate::engine::plan::workarounds::sort_keys::KeepSortKeys;
+use crate::engine::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::engine::resolve::{Output, resolve};
 use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, volatile};
 use crate::engine::run::provider::CatalogContext;
@@ -203,20 +203,22 @@ impl Session {
         };
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
         let plan = plan.with_param_values(ParamValues::List(params)).map_err(translate)?;
-        let plan = correlation::expose_outer_columns(plan)
-            .and_then(grouping::arguments_to_columns)
-            .and_then(calls::bind)
+        let plan = outer_columns::expose_outer_columns(plan)
+            .and_then(grouping_arguments::arguments_to_columns)
+            .and_then(shared_values::bind)
             .map_err(translate)?;
         check_columns(&plan).map_err(translate)?;
-        Ok((meaning::apply(plan).map_err(translate)?, outputs))
+        Ok((expressions::apply(plan).map_err(translate)?, outputs))
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
     pub async fn physical_plan(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised = with_folding_budget(|| self.state.optimize(plan)).and_then(dependencies::remove_opaque);
-        let optimised = optimised.and_then(ordered::without_input_order).and_then(dates::compare_as_dates);
+        let optimised =
+            with_folding_budget(|| self.state.optimize(plan)).and_then(functional_dependencies::remove_opaque);
+        let optimised =
+            optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns);
-        let plan = optimised.and_then(guards::evaluate_fallible_last).map_err(translate)?;
+        let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(translate)?;
         check_constants(&plan, BATCH_ROWS).map_err(translate)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
         with_planning_budget(planned).await.map_err(translate)

@@ -2,10 +2,10 @@
 
 use crate::cluster::{Cluster, Schema};
 use crate::engine::errors::translate;
-use crate::engine::limits::bounds::rows_to_copy;
+use crate::engine::limits::value_size::rows_to_copy;
 use crate::engine::types::{column_type_of, type_mark_of};
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, encode};
-use crate::front::places::QuerySlots;
+use crate::front::exec::slots::QuerySlots;
 use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;

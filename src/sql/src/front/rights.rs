@@ -3,11 +3,12 @@
 //! Views and functions are listed themselves, without the objects that they read: the catalog tracks those.
 
 use crate::cluster::Schema;
-use crate::front::change::template;
-use crate::front::ddl_column::nextval_of;
+use crate::front::ddl::column::nextval_of;
+use crate::front::dml::template;
+use crate::front::exec::submit;
 use crate::front::routine::function;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
-use crate::front::{submit, views};
+use crate::front::views;
 use crate::syntax::{Name, PUBLIC};
 use generics::walk;
 use model::{Error, PrivilegeTarget, RequiredRights, Result, Rights};

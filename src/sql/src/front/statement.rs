@@ -3,7 +3,7 @@
 //! Names are folded to lower case unless they were quoted, and carry their position in the SQL text. Nothing here has
 //! been checked against the schema yet.
 
-use crate::front::signature::RoutineName;
+use crate::front::ddl::signature::RoutineName;
 use crate::syntax::Name;
 use model::{
     AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, PlacementChange, Routine, Sequence,

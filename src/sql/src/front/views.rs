@@ -5,7 +5,7 @@
 //! and its tables are schema-qualified here, so no name of the outer query can capture them.
 
 use crate::cluster::Schema;
-use crate::front::change::{quoted, template};
+use crate::front::dml::{quoted, template};
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
 use crate::front::routine::function;

@@ -141,7 +141,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             ])
         })
         .collect();
-    for sequence in super::stories::all().into_iter().chain([initial_ops()]) {
+    for sequence in super::op_sequences::all().into_iter().chain([initial_ops()]) {
         seeds.push(joined(sequence.into_iter().map(|op| encode(op, Guard::None))));
     }
     seeds

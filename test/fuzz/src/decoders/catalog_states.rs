@@ -11,7 +11,7 @@ pub fn run(data: &[u8]) {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let later = super::stories::all().into_iter().map(|sequence| super::stories::state_after(&sequence));
+    let later = super::op_sequences::all().into_iter().map(|sequence| super::op_sequences::state_after(&sequence));
     let states = [State::default(), super::catalog_entries::state()].into_iter().chain(later);
     states.filter_map(|state| state.to_bytes().ok()).collect()
 }

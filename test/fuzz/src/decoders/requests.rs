@@ -2,7 +2,7 @@
 
 use super::tables::{BUCKETS, TYPES, things};
 use crud::request::Args;
-use crud::{Layout, RowWriter, Selection, answer, conditions, update};
+use crud::{Layout, RowWriter, Selection, conditions, result_set, update};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str};
 use model::{Value, text};
 use std::sync::Arc;
@@ -71,7 +71,7 @@ fn check_stored(writer: &RowWriter<'_>, bucket: u32, tuple: &[u8]) {
         assert!(field == [0xc0] || cell.check_stored(field).is_ok(), "{field:x?} is no {}", cell.ty);
     }
     let mut shown = Vec::new();
-    answer::write_row(writer.layout, None, tuple, &mut shown).expect("a row can be shown");
+    result_set::write_row(writer.layout, None, tuple, &mut shown).expect("a row can be shown");
     assert_one_object(&shown);
 }
 
@@ -81,7 +81,7 @@ fn arguments(layout: &Layout, data: &[u8]) {
     let (rows, fields) = (args.optional(), args.optional());
     if let (Ok(Some(rows)), Ok(Some(fields))) = (rows, fields) {
         let mut out = Vec::new();
-        if answer::cut_rows(rows, Some(fields), rows, &mut out).is_ok() {
+        if result_set::cut_rows(rows, Some(fields), rows, &mut out).is_ok() {
             assert_one_object(&out);
         }
     }

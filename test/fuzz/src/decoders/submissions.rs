@@ -11,7 +11,7 @@ pub fn run(data: &[u8]) {
     if let Ok(submission) = Submission::read(data) {
         let (task, mut tuple) = (submission.into_task(&TaskPolicy::default(), None, 1, NOW_US, [1, 2]), Vec::new());
         task.write_tuple(&mut tuple).expect("a task can be written");
-        tasks::shown::encode_full(&task, true, None);
+        tasks::encoding::encode_full(&task, true, None);
         assert_eq!(Task::from_tuple(&tuple), Ok(task));
     }
     if let Ok(schedule) = Schedule::read(data, 1, NOW_US) {

@@ -1,7 +1,7 @@
 //! Fuzzes the decoding of values of every type, from MessagePack and from text.
 
 use super::tables::TYPES;
-use crud::cell::ColumnCodec;
+use crud::column_codec::ColumnCodec;
 use model::msgpack::Reader;
 use model::{ColumnType, Value, json, text};
 use sharding::KeyHasher;

@@ -1,7 +1,7 @@
 //! Fuzzes SQL text: the scan before parsing, its rewriting of tokens, and the printing of syntax trees.
 
 use sql::engine::STACK_BYTES;
-use sql::front::scan::scan;
+use sql::front::parse::scan::scan;
 use sql::front::{Statement, TextLimits, is_simple, parse};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 

@@ -2,7 +2,7 @@
 //! the tables.
 
 use crate::host::{Call, Deadline, fiber};
-use crate::moving::meter;
+use crate::moving::size_sampler;
 use crate::moving::sweep::{ALL_BUCKETS, Sweep};
 use crate::node;
 use crate::storage;
@@ -26,7 +26,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             if let Some(owner) =
                 state.placement.owner(to).filter(|_| from != to && storage.guard.borrow().is_readable(from))
             {
-                *bytes.entry(owner).or_default() += tuple.len() as u64 + meter::row_overhead(layout);
+                *bytes.entry(owner).or_default() += tuple.len() as u64 + size_sampler::row_overhead(layout);
             }
             Ok(())
         };

@@ -5,11 +5,12 @@ pub mod receiver;
 mod sender;
 
 use super::sweep::{self, ALL_BUCKETS};
-use super::{check_tenure, troubles};
+use super::{check_tenure, stalls};
 use crate::host::{Deadline, failpoint, fiber};
+use crate::moving::stalls::Subject;
 use crate::node::Node;
 use crate::storage;
-use catalog::relocation::RelocationStage;
+use catalog::placement::relocation::RelocationStage;
 use catalog::{Op, PlacementOp, Relocation, State};
 use crud::Layout;
 use model::{Code, Error, ReplicasetName, Result};
@@ -17,7 +18,6 @@ pub use sender::progress;
 use sharding::Tenure;
 use std::cell::Cell;
 use std::sync::Arc;
-use troubles::Subject;
 
 const CALL_TIMEOUT_MS: u64 = 10_000;
 /// The pause before a failed step is retried, unless the catalog changes first.
@@ -76,13 +76,13 @@ impl Participant {
                 Err(error) if self.relocation().is_ok_and(|now| now.is_undecided() == relocation.is_undecided()) => {
                     self.back_off(&error)
                 }
-                _ => troubles::clear(Subject::Relocation),
+                _ => stalls::clear(Subject::Relocation),
             }
         }
     }
 
     fn back_off(&self, error: &Error) {
-        troubles::record(Subject::Relocation, error);
+        stalls::record(Subject::Relocation, error);
         self.node.catalog.changed.wait(Deadline::after_ms(RETRY_MS));
     }
 

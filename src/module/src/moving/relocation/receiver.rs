@@ -8,7 +8,7 @@ use crate::moving::{check_tenure, intake};
 use crate::node::{self, Node};
 use crate::replication::acks;
 use crate::storage::{self, relocating};
-use catalog::relocation::{RelocationHeader, StaleBatchFilter};
+use catalog::placement::relocation::{RelocationHeader, StaleBatchFilter};
 use crud::batch::no_such_table;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};

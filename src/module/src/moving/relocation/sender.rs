@@ -5,13 +5,13 @@ use super::receiver::{self, Content, RelocateRequest};
 use super::{CALL_TIMEOUT_MS, Participant, relocating_tables};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::moving::payload::{Granularity, Payload};
+use crate::moving::stalls::{self, Subject};
 use crate::moving::sweep::{ALL_BUCKETS, SLICE_BYTES, Sweep};
 use crate::moving::throttle;
-use crate::moving::troubles::{self, Subject};
 use crate::replication::acks;
 use crate::storage::tracker::{ChangeTracker, RowKey};
 use crate::storage::{self, relocating};
-use catalog::relocation::{RelocationHeader, RelocationPhase, RelocationStage};
+use catalog::placement::relocation::{RelocationHeader, RelocationPhase, RelocationStage};
 use catalog::{Op, PlacementOp, Relocation, State};
 use crud::Layout;
 use model::{BucketId, Code, Error, ReplicasetName, Result};
@@ -194,7 +194,7 @@ impl Sender<'_> {
                     self.participant
                         .back_off(&Error { message: format!("{to} does not accept rows: {}", error.message), ..error });
                 }
-                answer => return answer.inspect(|_| troubles::clear(Subject::Relocation)),
+                answer => return answer.inspect(|_| stalls::clear(Subject::Relocation)),
             }
         }
     }
@@ -237,7 +237,7 @@ impl Sender<'_> {
             party.report_phase_done(stage, deadline)?;
             party.node.wait_for(deadline, "the other sources", |_| is_over().then_some(()))
         };
-        finish().unwrap_or_else(|error| troubles::record(Subject::Relocation, &error));
+        finish().unwrap_or_else(|error| stalls::record(Subject::Relocation, &error));
         while !is_over() {
             let reopened = party
                 .node

@@ -7,8 +7,8 @@
 use crate::host::{Event, Transaction, Tuple, audit, failpoint};
 use crate::local::format;
 use crate::local::notes;
+use crate::node::raft::deferred::{DeferredKind, DeferredWrites};
 use crate::node::raft::disk;
-use crate::node::raft::held::{DeferredKind, DeferredWrites};
 use crate::node::raft::snapshot::{self, SnapshotContents, SnapshotRows};
 use catalog::op::BATCHES;
 use catalog::{Change, Entry, Guard, InstanceState, Op, Outcome, Shared, State};

@@ -4,15 +4,15 @@
 //! of global tables, and messages to peers.
 
 mod compaction;
+mod deferred;
 pub mod disk;
-mod held;
+pub mod leader_watch;
 pub mod machine;
 pub mod messages;
 mod proposals;
 pub mod runtime;
 pub mod snapshot;
 pub mod transport;
-pub mod watch;
 
 pub use machine::{GlobalRowStore, PublishedCatalog, StateMachine};
 pub use runtime::RaftRuntime;

@@ -1,6 +1,6 @@
 //! Proposals and the fibers that wait for their outcome.
 
-use super::held::DeferredWrites;
+use super::deferred::DeferredWrites;
 use super::machine::AppliedEntry;
 use crate::host::{Deadline, Event, WaitOutcome};
 use catalog::Outcome;

@@ -12,8 +12,8 @@ use crate::host::{Deadline, Event, WaitOutcome, clock, failpoint, fiber};
 use crate::local::{format, memory, restart};
 use crate::node;
 use crate::node::raft::compaction::{Compaction, CompactionStep};
+use crate::node::raft::deferred::DeferredWrites;
 use crate::node::raft::disk;
-use crate::node::raft::held::DeferredWrites;
 use crate::node::raft::machine::{AppliedEntry, StateMachine};
 use crate::node::raft::proposals::{CommittedProposal, Proposals, ResultSlot};
 use crate::node::raft::snapshot::{IncomingSnapshot, RowChunk, SnapshotContents, SnapshotRows};
@@ -597,7 +597,7 @@ impl Driver {
     fn handle(&mut self, mut ready: Ready) -> Result<()> {
         self.send(std::mem::take(&mut ready.messages));
         if let Some((leader, role, term)) = ready.leadership {
-            log::info!("raft: {role:?} in term {term}, {}", super::watch::describe_leader(leader));
+            log::info!("raft: {role:?} in term {term}, {}", super::leader_watch::describe_leader(leader));
         }
         let applied = self.write(&ready)?;
         self.node.persisted(ready.number)?;

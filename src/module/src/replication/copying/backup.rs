@@ -5,7 +5,8 @@
 
 use super::source::copies;
 use crate::bridge;
-use crate::host::{Call, Deadline, setup};
+use crate::host::lua::setup;
+use crate::host::{Call, Deadline};
 use crate::local::restart;
 use crate::node::{self, Node};
 use boot::{Identity, identity};

@@ -5,11 +5,11 @@
 //! the vylog lists. `source` serves the files, and `joining` fetches them before the storage is opened.
 
 pub mod backup;
-mod newcomer;
+mod joining;
 mod source;
 
+pub use joining::copy;
 use model::{Code, Error, Result};
-pub use newcomer::copy;
 pub use source::{serve_begin, serve_read};
 
 /// `picodata.peer.copy_begin(uuid, takes_vinyl)`: creates a copy in which the member `uuid` is registered, or reuses

@@ -3,7 +3,7 @@
 
 use super::{BEGIN_RPC, PART_BYTES, check_name};
 use crate::bridge;
-use crate::host::setup;
+use crate::host::lua::setup;
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
 use crate::local::restart;
 use crate::node::{self, Node};

@@ -10,10 +10,10 @@
 //! it, and an instance that keeps failing also rejoins without data.
 
 mod follow;
-mod question;
 mod rejoin;
+mod request;
 
-use crate::host::setup;
+use crate::host::lua::setup;
 use crate::host::{Deadline, FiberMutex, WorkSignal, clock, failpoint, fiber};
 use crate::local::notes;
 use crate::local::{folder, restart};
@@ -30,7 +30,7 @@ pub use follow::{
     FENCE_RPC, FOLLOW_RPC, FREE_REPLICA_IDS_RPC, SPACE_OF_MEMBERS, fence_args, follow_args, free_replica_ids,
     replica_ids, serve_fence, serve_follow, serve_free_replica_ids,
 };
-pub use question::{HISTORY_RPC, HistoryRequest, HistoryResponse, serve_history};
+pub use request::{HISTORY_RPC, HistoryRequest, HistoryResponse, serve_history};
 
 /// Maximum consecutive restarts of replication before the instance rejoins without data, and the pause between them.
 const REPAIRS_MAX: u32 = 5;

@@ -11,7 +11,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{out_of_range, wrong_types};
-use crate::engine::plan::floats;
+use crate::engine::plan::semantics::floats;
 use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
 use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
@@ -505,7 +505,7 @@ impl ExprPlanner for OperatorPlanner {
         // The planner knows the type of other comparisons, and `semantics::comparisons` handles them.
         let is_of_boolean = [&left, &right].contains(&&DataType::Boolean) && is_comparison(&expr.op);
         if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_of_boolean)
-            && let Some(typed) = crate::engine::functions::quoted::coerce_literal(&expr, &left, &right)?
+            && let Some(typed) = crate::engine::functions::string_literals::coerce_literal(&expr, &left, &right)?
         {
             return self.plan_binary_op(typed, schema);
         }

@@ -2,7 +2,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, nullable, text, wrong_types, wrong_value};
-use crate::engine::limits::bounds::{LimitedStringBuilder, check_allocation};
+use crate::engine::limits::value_size::{LimitedStringBuilder, check_allocation};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, StringViewArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;

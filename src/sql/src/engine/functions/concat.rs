@@ -1,7 +1,7 @@
 //! String concatenation: `||`, `concat`, `concat_ws`. DataFusion's own put no limit on the length of the result.
 
 use crate::engine::functions::{Function, call, each_row, is_text, nullable, text, wrong_types};
-use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
 use datafusion::arrow::compute::{can_cast_types, cast};
 use datafusion::arrow::datatypes::{DataType, Field};

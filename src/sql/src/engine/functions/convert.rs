@@ -12,7 +12,7 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::{
     Function, arrays, bytes, call, casts, interval_text, intervals, nullable, rows, wrong_types,
 };
-use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{TYPE_MARK, arrow_type, column_type_of, type_mark_of, with_type_mark};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, Float64Array, Int64Array, PrimitiveArray,

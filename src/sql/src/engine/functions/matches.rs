@@ -4,7 +4,7 @@
 use crate::engine::errors::wrap;
 use crate::engine::functions::regex::{Pattern, PatternCache};
 use crate::engine::functions::{Function, each_row, is_text, nullable, text, wrong_types};
-use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, Int64Array, ListArray, ListBuilder, StringViewArray, StringViewBuilder,
 };

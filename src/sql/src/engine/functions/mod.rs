@@ -12,17 +12,16 @@ pub mod casts;
 pub mod concat;
 pub mod convert;
 mod date_trunc;
-mod floating;
+mod float_aggregates;
+mod growing_strings;
 mod interval_average;
 pub mod intervals;
 mod json;
-pub mod json_made;
-pub mod listed_values;
-mod longer;
+pub mod json_build;
 mod make_date;
 pub mod matches;
 mod numeric;
-mod quoted;
+pub mod ordered_set;
 mod quoting;
 pub mod ranks;
 mod regex;
@@ -30,17 +29,18 @@ mod rows;
 pub mod series;
 mod sliding;
 pub mod sorted;
+mod string_literals;
+mod strings;
 mod sums;
 pub mod templates;
 mod temporal;
-mod texts;
-pub mod windowed;
+pub mod window_lists;
 pub mod zones;
 
 use crate::engine::errors::wrap;
-use crate::engine::limits::bounds::{LimitedStringBuilder, check as check_bounds};
-use crate::engine::limits::counted;
-use crate::engine::plan::calls;
+use crate::engine::limits::function_memory;
+use crate::engine::limits::value_size::{LimitedStringBuilder, check as check_bounds};
+use crate::engine::plan::semantics::shared_values;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -55,9 +55,9 @@ pub use rows::{only_row, too_many_rows};
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
+pub use strings::{byte_length, trim_padding};
 pub use temporal::interval_length;
 use temporal::{date_part, plan as plan_temporal};
-pub use texts::{byte_length, trim_padding};
 
 /// A scalar function: how its arguments are coerced, the field of its result, and how it computes a batch.
 pub struct Function {
@@ -171,7 +171,7 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        counted::call_tracked(args, |args| self.call(args))
+        function_memory::call_tracked(args, |args| self.call(args))
     }
 }
 
@@ -181,9 +181,9 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         arithmetic::functions(),
         numeric::functions(),
         convert::functions(),
-        texts::functions(),
+        strings::functions(),
         concat::functions(),
-        longer::functions(),
+        growing_strings::functions(),
         regex::functions(),
         bytes::functions(),
         arrays::functions(),
@@ -193,8 +193,8 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         make_date::functions(),
         zones::functions(),
         json::functions(),
-        json_made::functions(),
-        listed_values::functions(),
+        json_build::functions(),
+        ordered_set::functions(),
         matches::functions(),
         quoting::functions(),
         ages::functions(),
@@ -203,7 +203,7 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         rows::functions(),
         sorted::functions(),
         vec![opaque_predicate()],
-        calls::functions(),
+        shared_values::functions(),
     ]
     .concat()
 }
@@ -223,7 +223,7 @@ pub fn is_own_function(name: &str) -> bool {
 
 /// Returns all our aggregates, for registration in the session.
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
-    [sums::functions(), floating::functions(), sliding::functions(), windowed::functions()].concat()
+    [sums::functions(), float_aggregates::functions(), sliding::functions(), window_lists::functions()].concat()
 }
 
 /// Builds a call of a function.

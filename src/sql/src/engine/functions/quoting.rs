@@ -1,7 +1,7 @@
 //! `format` and the functions that quote values for SQL text: `format('%s of %I', 3, 'my table')`.
 
 use crate::engine::functions::{Function, each_row, text, wrong_types, wrong_value};
-use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;

@@ -1,6 +1,6 @@
 //! Ranking window functions that return BIGINT. DataFusion's return unsigned integers, whose differences wrap around.
 
-use crate::engine::limits::bounds::to_signed_type;
+use crate::engine::limits::value_size::to_signed_type;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{SortOptions, cast};
 use datafusion::arrow::datatypes::FieldRef;

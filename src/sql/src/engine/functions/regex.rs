@@ -2,7 +2,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, each_row, is_text, text, wrong_types};
-use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result as DfResult;
@@ -160,7 +160,7 @@ fn regexp_replace(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::limits::bounds::BYTES_MAX;
+    use crate::engine::limits::value_size::BYTES_MAX;
 
     fn replaced(text: &str, pattern: &str, replacement: &str, flags: &str) -> DfResult<String> {
         let mut texts = LimitedStringBuilder::new(1);

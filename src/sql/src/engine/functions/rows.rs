@@ -4,7 +4,7 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::arrays::format_booleans;
 use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, call, wrong_types};
-use crate::engine::limits::bounds::LimitedStringBuilder;
+use crate::engine::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StructArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};

@@ -5,7 +5,7 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::ages::add_interval;
 use crate::engine::functions::intervals::{IntervalUnitName, parse};
 use crate::engine::functions::{Function, nullable, wrong_types};
-use crate::engine::limits::bounds::check_allocation;
+use crate::engine::limits::value_size::check_allocation;
 use crate::engine::types::column_type_of;
 use datafusion::arrow::array::{Array, ArrayRef, Int64Array, ListArray};
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};

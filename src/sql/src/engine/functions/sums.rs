@@ -7,7 +7,7 @@
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::quotient;
 use crate::engine::functions::interval_average::{self, INTERVAL};
-use crate::engine::functions::{floating, out_of_range, wrong_types};
+use crate::engine::functions::{float_aggregates, out_of_range, wrong_types};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array, ListArray};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Int64Type};
 use datafusion::error::Result as DfResult;
@@ -92,11 +92,11 @@ impl ExactAggregate {
     }
 
     /// Returns the float aggregate to use; None for other inputs, and for DISTINCT.
-    fn of_floats(&self, fields: &[FieldRef], is_distinct: bool) -> Option<floating::FloatAggregate> {
+    fn of_floats(&self, fields: &[FieldRef], is_distinct: bool) -> Option<float_aggregates::FloatAggregate> {
         let is_float = fields.first().is_some_and(|field| field.data_type().is_floating());
         (is_float && !is_distinct).then_some(match self.kind {
-            Kind::Sum => floating::FloatAggregate::Sum,
-            Kind::Average => floating::FloatAggregate::Average,
+            Kind::Sum => float_aggregates::FloatAggregate::Sum,
+            Kind::Average => float_aggregates::FloatAggregate::Average,
         })
     }
 }
@@ -177,7 +177,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn state_fields(&self, args: StateFieldsArgs) -> DfResult<Vec<FieldRef>> {
         if self.of_floats(args.input_fields, args.is_distinct).is_some() {
-            return Ok(floating::state_fields(args.name));
+            return Ok(float_aggregates::state_fields(args.name));
         }
         if self.averages_intervals(args.input_fields) {
             return Ok(interval_average::state_fields(args.name));
@@ -196,7 +196,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
         if let Some(kind) = self.of_floats(args.expr_fields, args.is_distinct) {
-            return Ok(floating::accumulator(kind));
+            return Ok(float_aggregates::accumulator(kind));
         }
         if self.averages_intervals(args.expr_fields) {
             return match args.is_distinct {
@@ -213,7 +213,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
         if let Some(kind) = self.of_floats(args.expr_fields, args.is_distinct) {
-            return Ok(floating::sliding(kind));
+            return Ok(float_aggregates::sliding(kind));
         }
         match self.finish_of(args.expr_fields) {
             Some(_) => self.accumulator(args),
@@ -234,7 +234,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn GroupsAccumulator>> {
         if let Some(kind) = self.of_floats(args.expr_fields, args.is_distinct) {
-            return Ok(floating::groups(kind));
+            return Ok(float_aggregates::groups(kind));
         }
         match self.finish_of(args.expr_fields) {
             Some(finish) => Ok(Box::new(GroupedAccumulator { finish, sums: Vec::new(), counts: Vec::new() })),

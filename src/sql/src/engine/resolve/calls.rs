@@ -16,8 +16,8 @@
 //! nested calls.
 
 use crate::engine::limits::depth;
-use crate::engine::plan::calls::{ARGUMENT, WITH_ARGUMENTS};
-use crate::engine::plan::correlation::CALL_PREFIX;
+use crate::engine::plan::semantics::shared_values::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::plan::workarounds::outer_columns::CALL_PREFIX;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::{apply_alias, planned_name};
 use crate::engine::resolve::order::sorts_of;

@@ -22,13 +22,13 @@
 //! users see.
 
 mod calls;
+mod clause_checks;
 mod exprs;
 mod from;
 mod groups;
 mod labels;
 mod order;
 mod outputs;
-mod places;
 mod rename;
 mod scope;
 mod select;

@@ -1,6 +1,6 @@
 //! Resolves WITH: the CTEs that it defines and where they are visible.
 
-use crate::engine::plan::once;
+use crate::engine::plan::semantics::materialize;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::apply_alias;
 use crate::engine::resolve::order::{SortColumn, sorts_of};
@@ -37,10 +37,10 @@ impl Resolver<'_> {
                 let message = format!("WITH defines \"{name}\" more than once");
                 return Err(Error::new(Code::InvalidStatement, message));
             }
-            let planned = match once::is_nondeterministic(&cte.query)? {
+            let planned = match materialize::is_nondeterministic(&cte.query)? {
                 true => {
                     self.once_count += 1;
-                    format!("{}{}", once::NAME_PREFIX, self.once_count)
+                    format!("{}{}", materialize::NAME_PREFIX, self.once_count)
                 }
                 false => unused_name(&name, |planned| {
                     self.ctes.iter().any(|defined| defined.planned == planned)

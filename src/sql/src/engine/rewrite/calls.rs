@@ -10,8 +10,8 @@
 //! | `mode() WITHIN GROUP (ORDER BY a)`, `percentile_disc` | a function of `array_agg(a ORDER BY a)`    |
 //! | `json_agg(a)`, `json_object_agg(a, b)`       | the same of the values as JSON                      |
 
-use crate::engine::functions::windowed::window_variant_name;
-use crate::engine::functions::{bytes, json_made, listed_values, matches, series, templates};
+use crate::engine::functions::window_lists::window_variant_name;
+use crate::engine::functions::{bytes, json_build, matches, ordered_set, series, templates};
 use crate::engine::rewrite::{QueryRewriter, boolean, call, one, text};
 use crate::syntax::PUBLIC;
 use crate::syntax::fold;
@@ -88,18 +88,18 @@ impl QueryRewriter {
             ("array_lower", [_, _]) => Some(call("least", vec![call("array_length", plain), one()])),
             (series::NAME, [_, _] | [_, _, _]) => Some(call("unnest", vec![call(series::LIST, plain)])),
             ("regexp_matches", [_, _] | [_, _, _]) => Some(call("unnest", vec![call(matches::MATCHES, plain)])),
-            ("mode", []) => Some(call(listed_values::MOST_FREQUENT, vec![within_group_values(function)?])),
+            ("mode", []) => Some(call(ordered_set::MOST_FREQUENT, vec![within_group_values(function)?])),
             ("percentile_disc", [fraction]) => {
                 let fraction = fraction.clone();
-                Some(call(listed_values::AT_FRACTION, vec![within_group_values(function)?, fraction]))
+                Some(call(ordered_set::AT_FRACTION, vec![within_group_values(function)?, fraction]))
             }
             ("json_agg", [value]) => {
-                let value = call(json_made::VALUE, vec![value.clone()]);
-                Some(call(json_made::JOINED, vec![array_agg(function, value)]))
+                let value = call(json_build::VALUE, vec![value.clone()]);
+                Some(call(json_build::JOINED, vec![array_agg(function, value)]))
             }
             ("json_object_agg", [_, _]) => {
-                let member = call(json_made::MEMBER, plain);
-                Some(call(json_made::OBJECT, vec![array_agg(function, member)]))
+                let member = call(json_build::MEMBER, plain);
+                Some(call(json_build::OBJECT, vec![array_agg(function, member)]))
             }
             _ => None,
         };

@@ -5,7 +5,7 @@
 
 use crate::cluster::{Bound, KeyRange, Schema};
 use crate::engine::errors::wrap;
-use crate::engine::plan::hiding::HidePropertiesExec;
+use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::BroadcastExec;
 use crate::engine::run::ranges::{AccessPath, index_columns};
 use crate::engine::run::scan::ScanExec;

@@ -2,15 +2,15 @@
 
 use crate::cluster::{Cluster, FRAME_BYTES_MAX, FragmentFrames};
 use crate::engine::errors::{translate, wrap};
-use crate::engine::limits::bounds::rows_to_copy;
-use crate::engine::limits::counted;
+use crate::engine::limits::function_memory;
+use crate::engine::limits::value_size::rows_to_copy;
+use crate::engine::run::cancellation;
 use crate::engine::run::codec::PlanCodec;
 use crate::engine::run::frames::{Encoder, Request, decode_broadcast, error_frame};
 use crate::engine::run::lookups;
-use crate::engine::run::moments::SharedReadViews;
-use crate::engine::run::portions;
+use crate::engine::run::read_views::SharedReadViews;
 use crate::engine::run::site::{ExecutionSite, context_with_site};
-use crate::engine::run::watch;
+use crate::engine::run::split_batches;
 use crate::stop::Stop;
 use async_trait::async_trait;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -64,7 +64,10 @@ pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -
 
 /// Prepares a fragment to run at a site: adds join lookups, batch splitting and cancellation checks.
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
-    watch::make_joins_cancellable(portions::split_before_copying(lookups::enable_lookups(plan, site)?)?, site)
+    cancellation::make_joins_cancellable(
+        split_batches::split_before_copying(lookups::enable_lookups(plan, site)?)?,
+        site,
+    )
 }
 
 /// The rows of a fragment as frames. Dropping it closes its scans. Ends with an end frame or an error frame.
@@ -91,7 +94,7 @@ impl FrameStream {
             let plan = physical_plan_from_bytes_with_proto_converter(plan, &context, &PlanCodec, &PlanCodec)?;
             let plan = prepare_fragment(plan, site)?;
             let context = context_with_site(&context, site.with_read_view(&plan));
-            let rows = counted::execute_tracked(plan.clone(), context)?;
+            let rows = function_memory::execute_tracked(plan.clone(), context)?;
             let encoder = Encoder::new(&plan.schema()).map_err(wrap)?;
             Ok(RunningFragment { plan, rows, rest: None, encoder })
         };

@@ -7,7 +7,7 @@
 
 use crate::cluster::BucketRange;
 use crate::engine::errors::{translate, wrap};
-use crate::engine::limits::bounds::text_bytes;
+use crate::engine::limits::value_size::text_bytes;
 use crate::engine::run::fragment::{plan_bytes, prepare_fragment};
 use crate::engine::run::frames::{
     FragmentSummary, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, has_too_many_dataless_rows,

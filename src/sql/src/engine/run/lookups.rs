@@ -10,7 +10,7 @@
 //! The join itself is unchanged, so extra rows from the scan do no harm.
 
 use crate::cluster::{Bound, KeyRange};
-use crate::engine::plan::hiding::HidePropertiesExec;
+use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::{GatherExec, with_children};
 use crate::engine::run::ranges::{self, AccessPath, bucket_of_range, index_columns};
 use crate::engine::run::scan::ScanExec;

@@ -3,7 +3,7 @@
 
 pub use crate::engine::functions::series::NAME;
 use crate::engine::functions::series::{SeriesRange, as_type, invalid_series_arguments, series_range, series_type};
-use crate::engine::plan::meaning;
+use crate::engine::plan::semantics::expressions;
 use datafusion::arrow::array::Int64Array;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -46,7 +46,10 @@ fn evaluate_constant(state: &SessionState, arg: &Expr) -> DfResult<ScalarValue> 
         Vec::new(),
         &RecordBatchOptions::new().with_row_count(Some(1)),
     )?;
-    match state.create_physical_expr(meaning::apply_to_constant(arg.clone())?, &DFSchema::empty())?.evaluate(&row)? {
+    match state
+        .create_physical_expr(expressions::apply_to_constant(arg.clone())?, &DFSchema::empty())?
+        .evaluate(&row)?
+    {
         ColumnarValue::Scalar(value) => Ok(value),
         ColumnarValue::Array(array) => ScalarValue::try_from_array(&array, 0),
     }

@@ -2,7 +2,7 @@
 
 use crate::cluster::{BucketRange, Cluster, ReadView, Schema};
 use crate::engine::errors::wrap;
-use crate::engine::run::moments::{self, SharedReadViews};
+use crate::engine::run::read_views::{self, SharedReadViews};
 use crate::stop::Stop;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
@@ -71,7 +71,7 @@ impl ExecutionSite {
 
     /// Returns a copy of the site with a read view opened for `plan`.
     pub fn with_read_view(&self, plan: &Arc<dyn ExecutionPlan>) -> Self {
-        let moment = moments::begin(self, plan);
+        let moment = read_views::begin(self, plan);
         Self { read_view: moment, ..self.for_fragment(self.buckets.clone(), self.broadcasts.clone()) }
     }
 }

@@ -1,12 +1,12 @@
 //! Tests of the engine on in-memory clusters. The same tables are sharded over one, two and three replicasets, and also
 //! created as global tables, where DataFusion works alone. All four must give the same results.
 
-mod answers;
-mod bounds;
 mod faults;
 mod functions;
 mod plans;
 mod random;
+mod resource_limits;
+mod results;
 mod speed;
 
 use crate::cluster::{Cluster, FragmentFrames};

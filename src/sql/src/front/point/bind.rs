@@ -180,7 +180,7 @@ impl PointPlan {
                 return Ok(false);
             }
         }
-        crud::answer::write_row(&self.layout, select.projection.as_ref(), tuple, out)?;
+        crud::result_set::write_row(&self.layout, select.projection.as_ref(), tuple, out)?;
         Ok(true)
     }
 

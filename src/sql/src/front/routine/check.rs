@@ -1,14 +1,14 @@
 //! Validates an interpreted procedure by planning its statements at creation, so that a wrong name is reported then and
 //! not at a call.
 
-use crate::front::execute::Execution;
+use crate::front::exec::Execution;
+use crate::front::exec::submit;
 use crate::front::program::compile_over_variables;
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::routine::body::Step;
 use crate::front::routine::run::select_expression;
 use crate::front::statement::Statement;
-use crate::front::submit;
 use model::routine::Routine;
 use model::{Code, ColumnType, Decimal, Result, Value};
 use sqlparser::ast::Expr;

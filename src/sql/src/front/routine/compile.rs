@@ -2,7 +2,8 @@
 //! key.
 
 use crate::cluster::Schema;
-use crate::front::ddl_column::nextval_of;
+use crate::front::ddl::column::nextval_of;
+use crate::front::exec::submit;
 use crate::front::names::{NameResolver, Relation};
 use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
 use crate::front::rights;
@@ -11,7 +12,6 @@ use crate::front::routine::run::select_expression;
 use crate::front::routine::script::{Action, KeyLookup, ROW, RowDestination, Script, Step, Target};
 use crate::front::routine::{function, metadata, order_arguments, procedure, read, tasks, wrong_width};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
-use crate::front::submit;
 use crate::syntax::{Name, fold, plain_select};
 use crud::Layout;
 use crud::wire::Verb;

@@ -5,12 +5,13 @@
 //! `syntax::call`.
 
 use crate::cluster::Schema;
-use crate::front::change::{quoted, template};
-use crate::front::execute::Execution;
+use crate::front::dml::{quoted, template};
+use crate::front::exec::Execution;
+use crate::front::exec::nextval;
 use crate::front::routine::body::{Body, Step};
 use crate::front::routine::{calls_itself, names, order_arguments, parse, wrong_width};
 use crate::front::statement::Statement;
-use crate::front::{numbers, rights, views};
+use crate::front::{rights, views};
 use crate::functions;
 use crate::syntax::call::{
     self, AS_NUMERIC, ExprContents, FunctionCall, ONLY_ROW, TRIM_PADDING, builtin, expression_of,
@@ -424,7 +425,7 @@ impl Execution<'_> {
         let mut budget = ExpansionBudget::default();
         let mut expansion = Expansion { schema: &*schema, budget: &mut budget, depth: 0 };
         let FunctionCall { name, mut body, arguments } = expansion.call(routine, &samples.collect::<Vec<_>>())?;
-        numbers::stub_nextval(&mut body, &*schema)?;
+        nextval::stub_nextval(&mut body, &*schema)?;
         views::expand(&mut body, &*schema)?;
         let found = engine.resolve(&*schema, &mut body.clone())?.len();
         let columns = match &routine.returns {

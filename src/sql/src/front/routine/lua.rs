@@ -1,6 +1,6 @@
 //! Validates and calls Lua procedures. The `module` crate runs their bodies.
 
-use crate::front::execute::{Execution, RowSet, StatementResult};
+use crate::front::exec::{Execution, RowSet, StatementResult};
 use crate::front::queries::ResultColumn;
 use crate::front::routine::{coerce_argument, metadata, order_arguments, wrong_width};
 use crate::syntax::Name;
@@ -76,8 +76,9 @@ pub fn decode_result(routine: &Routine, returned: &[u8]) -> Result<StatementResu
         }
         write_array_len(&mut rows, width);
         for (name, ty) in columns {
-            let value =
-                crud::cell::ColumnCodec::new(*ty).read(&mut reader).and_then(|value| text::assignment_cast(value, *ty));
+            let value = crud::column_codec::ColumnCodec::new(*ty)
+                .read(&mut reader)
+                .and_then(|value| text::assignment_cast(value, *ty));
             value
                 .map_err(|error| error.with_subject(format_args!("column \"{name}\" of the result")))?
                 .write_result(&mut rows);

@@ -3,10 +3,10 @@
 //! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported PL/pgSQL construct
 //! is rejected with an error that names it.
 
-use crate::front::asker::{self, CURRENT_USER};
+use crate::front::parse::scan::{TextLimits, scan};
+use crate::front::parse::tokens::current_user::{self, CURRENT_USER};
 use crate::front::parse::{parse_tokens, word_is};
 use crate::front::routine::body::{Body, FOUND, IntoTarget, Raise, Step, Variable, has_returning};
-use crate::front::scan::{TextLimits, scan};
 use crate::front::statement::Statement;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::fold;
@@ -419,7 +419,7 @@ impl BodyParser<'_> {
             let error = error_at(Code::Unsupported, what, self.text, Position::of(word.span.start));
             return Err(error.with_hint("write CURRENT_USER: the owner with SECURITY DEFINER, otherwise the caller"));
         }
-        asker::replace_with_parameter(&mut tokens, self.current_user);
+        current_user::replace_with_parameter(&mut tokens, self.current_user);
         parse_tokens(self.text, tokens, false, false)
     }
 

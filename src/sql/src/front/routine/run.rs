@@ -1,8 +1,9 @@
 //! Executes CALL and DO on a worker thread: sends a script to its master, or interprets the body step by step.
 
 use crate::cluster::Cluster;
-use crate::front::change::template;
-use crate::front::execute::{Execution, RowSet, StatementResult};
+use crate::front::dml::template;
+use crate::front::exec::submit::submission;
+use crate::front::exec::{Execution, RowSet, StatementResult};
 use crate::front::params::substitute;
 use crate::front::program::compile_over_variables;
 use crate::front::queries::ResultColumn;
@@ -13,7 +14,6 @@ use crate::front::routine::{
     wrong_width,
 };
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
-use crate::front::submit::submission;
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};

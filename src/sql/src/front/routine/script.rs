@@ -3,7 +3,7 @@
 //! Each statement finds one row by its full primary key, or inserts rows. Jumps only go forward, so a script always
 //! terminates. The procedures that it calls are inlined.
 
-use crate::front::change::coerce_to_column;
+use crate::front::dml::coerce_to_column;
 use crate::front::routine::body::{Raise, display_text};
 use crate::front::routine::{coerce_variable, unpadded};
 use crud::wire::{self, Verb};

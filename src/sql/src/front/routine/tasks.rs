@@ -3,13 +3,13 @@
 //! transaction.
 
 use crate::cluster::Schema;
+use crate::front::exec::submit::submission;
 use crate::front::parse::Parsed;
 use crate::front::point::recognise;
 use crate::front::program::{compile_over_variables, variable};
 use crate::front::routine::body::{Body, Step};
 use crate::front::routine::typed::walk_statement;
 use crate::front::statement::Statement;
-use crate::front::submit::submission;
 use generics::walk::{self, RewritingVisitor};
 use model::routine::{Returns, Routine};
 use model::{Code, ColumnType, Error, Result};

@@ -8,8 +8,8 @@
 //! | `write_number`, `read_number` | format and parse numbers                                   |
 
 mod fields;
-mod found;
 mod numbers;
+mod parsed_time;
 mod read_number;
 mod read_time;
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! has.
 
 use crate::engine::functions::templates::fields::{DAYS, Field, MONTHS, Pattern, ROMAN_MONTHS, TimeTemplatePart};
-use crate::engine::functions::templates::found::{ParsedTime, TimeField, invalid_value};
+use crate::engine::functions::templates::parsed_time::{ParsedTime, TimeField, invalid_value};
 use model::{Code, Error, Result};
 
 struct Reader<'a> {

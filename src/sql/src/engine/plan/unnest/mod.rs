@@ -17,14 +17,14 @@
 //! | ANY, ALL   | counts, the least and the greatest value             | a CASE with SQL's three-valued result  |
 //! | LATERAL    | the rows                                             |                                        |
 
-mod easy;
-mod first_rows;
-mod free;
+mod distinct_on;
 mod groups;
-mod needed;
+mod outer_refs;
+mod outer_types;
 mod predicate;
 mod push;
-mod refresh;
+mod short_circuit;
+mod simple;
 
 use crate::engine::errors::wrap;
 use datafusion::arrow::datatypes::DataType;
@@ -38,14 +38,14 @@ use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, SubqueryAlias, Union, lit,
 };
 use datafusion::scalar::ScalarValue;
-pub use easy::has_subquery;
-pub use free::{OuterColumn, lateral_of, outer_columns_of, read_by_subqueries, subquery_of, with_subquery};
 use generics::Tree;
 use model::{Code, Error};
-use needed::Input;
-pub use needed::ShortCircuit;
+pub use outer_refs::{OuterColumn, lateral_of, outer_columns_of, read_by_subqueries, subquery_of, with_subquery};
+pub use outer_types::refresh_outer_types;
 use push::{DecorrelatedPlan, Domain};
-pub use refresh::refresh_outer_types;
+use short_circuit::Input;
+pub use short_circuit::ShortCircuit;
+pub use simple::has_subquery;
 use std::sync::Arc;
 
 /// Rewrites the correlated subqueries of an unoptimised plan as joins.
@@ -54,7 +54,7 @@ use std::sync::Arc;
 pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());
-        Ok(is_lateral || node.expressions().iter().any(easy::has_subquery))
+        Ok(is_lateral || node.expressions().iter().any(simple::has_subquery))
     })?;
     if has_some { Unnester { name_count: 0 }.plan(plan) } else { Ok(plan) }
 }
@@ -162,7 +162,7 @@ impl Unnester {
     }
 
     fn node(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
-        if !node.expressions().iter().any(easy::has_subquery) {
+        if !node.expressions().iter().any(simple::has_subquery) {
             return Ok(Transformed::no(node));
         }
         match node {
@@ -177,13 +177,13 @@ impl Unnester {
     fn filter(&mut self, filter: Filter) -> DfResult<LogicalPlan> {
         let (mut hard, mut easy) = (Vec::new(), Vec::new());
         for expr in split_conjunction_owned(filter.predicate) {
-            if let Some(membership) = easy::as_uncorrelated_in(&expr) {
+            if let Some(membership) = simple::as_uncorrelated_in(&expr) {
                 let inner = self.plan(membership.subquery.subquery.as_ref().clone())?;
                 let columns = column_exprs(&inner.schema().columns());
                 // DataFusion's rule requires a projection, which VALUES, for example, is not.
                 let inner = LogicalPlanBuilder::from(inner).project(columns)?.build()?;
                 easy.push(with_subquery(expr, inner));
-            } else if easy::has_subquery(&expr) && !easy::is_simple_conjunct(&expr) {
+            } else if simple::has_subquery(&expr) && !simple::is_simple_conjunct(&expr) {
                 hard.push(expr);
             } else {
                 easy.push(expr);
@@ -210,7 +210,7 @@ impl Unnester {
     /// Rewrites a node with one input, which gets columns for the node's subqueries.
     fn single_input_node(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
         let is_easy = matches!(node, LogicalPlan::Projection(_))
-            && node.expressions().iter().all(easy::has_only_simple_subqueries);
+            && node.expressions().iter().all(simple::has_only_simple_subqueries);
         let [input] = node.inputs()[..] else {
             return Ok(Transformed::no(node));
         };
@@ -302,7 +302,7 @@ impl Unnester {
             false,
         )?;
         let columns = column_exprs(&join.schema.columns());
-        let joined = match joined.filter.as_ref().is_some_and(easy::has_subquery) {
+        let joined = match joined.filter.as_ref().is_some_and(simple::has_subquery) {
             true => self.join(joined)?,
             false => LogicalPlan::Join(joined),
         };
@@ -321,7 +321,7 @@ impl Unnester {
         if columns.is_empty() {
             return Ok((self.plan(plan.clone())?, Vec::new(), columns));
         }
-        let values = LogicalPlanBuilder::from(needed::domain_source(input, &columns).clone());
+        let values = LogicalPlanBuilder::from(short_circuit::domain_source(input, &columns).clone());
         let values = values.project(column_exprs(&columns))?.build()?;
         let domain = Domain { outer, plan: LogicalPlan::Distinct(Distinct::All(Arc::new(values))) };
         let (pushed, keys): DecorrelatedPlan = self.push(plan, &domain)?;

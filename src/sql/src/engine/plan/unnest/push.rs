@@ -6,7 +6,7 @@
 //! below is correlated, and is joined there.
 
 use crate::engine::functions::ranks::row_number;
-use crate::engine::plan::unnest::free::{
+use crate::engine::plan::unnest::outer_refs::{
     OuterColumn, lateral_of, outer_columns_of, rename_outer_columns, subquery_of, with_subquery,
 };
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys, unsupported};

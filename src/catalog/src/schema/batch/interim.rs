@@ -1,0 +1,69 @@
+//! The definition that a table has while a batch is pending.
+
+use crate::schema::work::{RowWork, TableWork};
+use model::program::Step;
+use model::{Check, ColumnType, Index, Program, Table, Value};
+
+/// The name of a new object until the commit: a temporary one if another object still has its name.
+fn name(own: &str, id: u32, is_taken: bool) -> String {
+    if is_taken { format!("_pico_pending_{id}") } else { own.to_owned() }
+}
+
+pub(super) fn for_new_table(table: &Table, is_name_taken: bool) -> TableWork {
+    TableWork::new(Table { name: name(&table.name, table.id, is_name_taken), ..table.clone() })
+}
+
+/// Builds the interim definition: the old one, plus the new constraints and indexes, and the new columns as hidden.
+pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: bool) -> TableWork {
+    let durability = before.durability.max(after.durability);
+    let mut table = Table { version: after.version, durability, ..before.clone() };
+    for (position, column) in after.columns.iter().enumerate() {
+        let conversion = after.rewrites.derived.get(&position);
+        let may_be_null = match table.columns.get_mut(position) {
+            Some(old) => {
+                old.loose |= !old.nullable && column.is_nullable_in_box();
+                old.nullable
+            }
+            None => {
+                let value = column.added.clone().unwrap_or(Value::Null);
+                let is_null = value.is_null();
+                let constant = || Program { text: value.to_string(), steps: vec![Step::Constant(value)] };
+                table.rewrites.derived.insert(position, conversion.cloned().unwrap_or_else(constant));
+                table.columns.push(column.dropped(position));
+                is_null
+            }
+        };
+        if may_be_null && !column.nullable {
+            table.checks.push(Check::not_null(&column.name, position));
+        }
+    }
+    table.checks.extend(after.checks.iter().filter(|check| !before.checks.contains(check)).cloned());
+    let is_indexed = |position: &&usize| after.indexes.iter().any(|index| index.columns.contains(position));
+    table.checks.extend(after.rewrites.derived.keys().filter(is_indexed).filter_map(|at| not_nan(after, *at)));
+    let mut work = TableWork::new(table);
+    if !after.rewrites.derived.is_empty() {
+        work.rows = RowWork::Backfill;
+    } else if work.table.checks.len() > before.checks.len() {
+        work.rows = RowWork::Check;
+    }
+    for index in after.indexes.iter().filter(|index| before.indexes.iter().all(|old| old.id != index.id)) {
+        let is_taken = before.indexes.iter().any(|old| old.name == index.name);
+        work.add_index(Index { name: name(&index.name, index.id, is_taken), ..index.clone() });
+    }
+    if before.primary_key != after.primary_key {
+        work.table.checks.insert(0, Check::no_rows());
+        work.rows = RowWork::Check;
+    } else if is_truncated {
+        work.rows = RowWork::None;
+    }
+    work
+}
+
+/// Builds a check that rejects NaN, which cannot be indexed. In a program NaN is the only value distinct from itself.
+fn not_nan(table: &Table, position: usize) -> Option<Check> {
+    let column =
+        table.columns.get(position).filter(|column| matches!(column.ty, ColumnType::Real | ColumnType::Double))?;
+    let steps = vec![Step::Column(position), Step::Column(position), Step::IsDistinct, Step::Not];
+    let program = Program { text: format!("\"{}\" <> 'NaN'", column.name), steps };
+    Some(Check { name: format!("no NaN in an index on {}", column.name), program })
+}

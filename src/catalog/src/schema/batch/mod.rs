@@ -1,0 +1,201 @@
+//! Schema changes that take effect together or not at all.
+//!
+//! 1. Prepare runs the batch on a copy of the state. The resulting tables determine the work for masters.
+//! 2. While masters work, each table has an interim definition: users see the old one, but rows must fit the new one
+//!    too.
+//! 3. Commit runs the same changes again on the real state, in one log entry.
+
+mod interim;
+#[cfg(test)]
+mod tests;
+
+use crate::schema::work::TableWork;
+use crate::schema::{PendingChange, Schema, SchemaId};
+use crate::shared::Shared;
+use crate::state::State;
+use model::schema::BATCH_CHANGES_MAX;
+use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Limit on the columns that a batch processes in total: each change copies and checks all columns of its table.
+const COLUMNS_MAX: usize = 30_000;
+
+/// The catalog's record of a pending batch.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StagedBatch {
+    by: RoleId,
+    /// The original definitions of the tables that have an interim one.
+    before: BTreeMap<TableId, Shared<Table>>,
+    pub(crate) work: Vec<TableWork>,
+    /// Whether all of its changes concern the catalog alone.
+    pub(crate) is_instant: bool,
+}
+
+impl State {
+    /// The state as it would be after one change of a batch, for the next one to build on.
+    ///
+    /// Errors: those of the change.
+    pub fn after_change(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
+        let mut after = self.clone();
+        after.prepare_and_commit(by, change, 0, self.version + 1)?;
+        Ok(after)
+    }
+
+    /// Prepares and commits one change.
+    fn prepare_and_commit(
+        &mut self,
+        by: RoleId,
+        change: &SchemaChange,
+        id: SchemaId,
+        version: u64,
+    ) -> Result<PendingChange> {
+        self.authorize_schema_change(by, change)?;
+        let (change, table) = self.validate_change(change, version)?;
+        self.set_creator_as_owner(by, &change);
+        self.announce(&change, table, version);
+        let part = PendingChange { id, change, table, index: self.index, timeout_ms: 0, staging: None };
+        Ok(self.take_effect(part, version))
+    }
+
+    /// Runs the batch on a copy; returns the resulting state, and the changes with their ids.
+    fn dry_run(
+        &self,
+        by: RoleId,
+        batch: &SchemaChange,
+        id: SchemaId,
+        version: u64,
+    ) -> Result<(State, Vec<PendingChange>)> {
+        let mut after = self.clone();
+        let (mut parts, mut columns) = (Vec::new(), 0);
+        for change in batch.parts() {
+            parts.push(after.prepare_and_commit(by, change, id, version)?);
+            columns += after.schema.tables.get(change.subject()).map_or(0, |table| table.columns.len());
+            if columns > COLUMNS_MAX {
+                let message =
+                    format!("at most {} changes of such wide tables can take effect together", parts.len() - 1);
+                return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
+            }
+        }
+        for table in after.schema.changed_at(version) {
+            if let Some(before) = self.schema.table_by_id(table.id) {
+                after.schema.make_mut().renumber_indexes(before, &table, version)?;
+            }
+        }
+        Ok((after, parts))
+    }
+
+    /// Validates a batch and computes the work for masters.
+    ///
+    /// Errors: those of its changes; `SchemaChanged` if it is based on outdated definitions; `LimitExceeded`.
+    pub(crate) fn stage(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<StagedBatch> {
+        self.schema.check_batch(batch)?;
+        let (after, parts) = self.dry_run(by, batch, 0, version)?;
+        let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
+        let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
+        for table in after.schema.changed_at(version) {
+            let Some(before) = self.schema.table_by_id(table.id) else {
+                staging.work.push(interim::for_new_table(&table, self.schema.tables.contains_key(&table.name)));
+                continue;
+            };
+            let truncates =
+                |part: &PendingChange| part.table == table.id && matches!(part.change, SchemaChange::Truncate { .. });
+            staging.work.push(interim::for_altered_table(before, &table, parts.iter().any(truncates)));
+            staging.before.insert(table.id, before.clone());
+        }
+        Ok(staging)
+    }
+
+    /// Applies all changes of the pending batch, or none; returns them with their ids.
+    pub(crate) fn commit_batch(
+        &mut self,
+        pending: &PendingChange,
+        staging: &StagedBatch,
+        version: u64,
+    ) -> Result<Vec<PendingChange>> {
+        let mut unannounced = self.clone();
+        let before = staging.before.values().map(|table| (table.name.clone(), table.clone()));
+        unannounced.schema.make_mut().tables.extend(before);
+        let (mut after, parts) = unannounced.dry_run(staging.by, &pending.change, pending.id, version)?;
+        for changed in after.schema.changed_at(version) {
+            let before = staging.before.get(&changed.id);
+            let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
+            let has_new_key = before.is_some_and(|old| old.primary_key != changed.primary_key);
+            if has_new_key {
+                // The table is empty. Marking it truncated keeps it from being served until the master has changed its
+                // space.
+                after.schema.make_mut().truncated.insert(changed.id, pending.id);
+            }
+            after.schema.make_mut().edit(&changed.name, version, |table| {
+                table.rewrites.derived.clear();
+                if has_grown || has_new_key {
+                    table.rewrites.version_min = version;
+                }
+            });
+        }
+        *self = after;
+        Ok(parts)
+    }
+}
+
+impl Schema {
+    fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
+        let SchemaChange::Batch { changes, based_on } = batch else { return Ok(()) };
+        if !(1..=BATCH_CHANGES_MAX).contains(&changes.len()) {
+            let message =
+                format!("1 to {BATCH_CHANGES_MAX} schema changes take effect together, not {}", changes.len());
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
+        }
+        match based_on.iter().find(|(name, version)| self.tables.get(name).is_none_or(|now| now.version != *version)) {
+            Some((name, _)) => Err(Error::new(Code::SchemaChanged, format!("table \"{name}\" was changed meanwhile"))),
+            None => Ok(()),
+        }
+    }
+
+    fn changed_at(&self, version: u64) -> Vec<Shared<Table>> {
+        self.tables.values().filter(|table| table.version == version).cloned().collect()
+    }
+
+    /// Gives new ids to indexes whose keys changed, so that the old indexes can serve while the new ones are built.
+    fn renumber_indexes(&mut self, before: &Table, after: &Table, version: u64) -> Result<()> {
+        let mut both = Table { indexes: [&before.indexes[..], &after.indexes].concat(), ..after.clone() };
+        for (at, index) in after.indexes.iter().enumerate() {
+            let old = before.indexes.iter().find(|old| old.id == index.id);
+            if old.is_some_and(|old| (&old.columns, old.unique) != (&index.columns, index.unique)) {
+                let id = self.next_index_id(&both)?;
+                both.indexes[before.indexes.len() + at].id = id;
+                self.index_id_last.insert(after.id, id);
+                self.edit(&after.name, version, |table| table.indexes[at].id = id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the interim definitions in force, without the indexes that are yet to be built.
+    pub(crate) fn announce_batch(&mut self, staging: &StagedBatch) {
+        for TableWork { table, .. } in &staging.work {
+            if let Some(before) = staging.before.get(&table.id) {
+                let announced = Table { indexes: before.indexes.clone(), ..table.clone() };
+                self.tables.insert(before.name.clone(), Shared::new(announced));
+            }
+        }
+    }
+
+    /// Undoes an announced batch. New columns stay as dropped ones, because rows may have them. Ids are not reused,
+    /// because masters drop the objects with these ids.
+    pub(crate) fn abort_batch(&mut self, staging: &StagedBatch, version: u64) {
+        for TableWork { table: built, .. } in &staging.work {
+            self.table_id_last = self.table_id_last.max(built.id);
+            let Some(before) = staging.before.get(&built.id) else { continue };
+            let last = self.index_id_last.entry(built.id).or_default();
+            let added = built.indexes.iter().skip(before.indexes.len()).map(|index| index.id);
+            // Ids wrap around: the last one is the farthest from the starting point.
+            *last = added.max_by_key(|id| (*id <= *last, *id)).unwrap_or(*last);
+            self.edit(&before.name, version, |table| {
+                table.checks.clone_from(&before.checks);
+                table.durability = before.durability;
+                table.rewrites.derived.clear();
+            });
+        }
+    }
+}

@@ -1,0 +1,580 @@
+//! The tables, views and routines of the cluster, and the pending schema change.
+//!
+//! A change is prepared, then committed or aborted. Every master builds new tables and indexes while the change is
+//! pending, and drops them after an abort. Tables, indexes and rows are destroyed only after the commit, so that an
+//! abort loses nothing.
+
+pub(crate) mod alter;
+pub(crate) mod batch;
+pub(crate) mod routines;
+pub mod sequences;
+pub(crate) mod views;
+pub(crate) mod work;
+
+use crate::access::Object;
+use crate::apply::{Change, Changes, conflict};
+use crate::schema::batch::StagedBatch;
+use crate::settings::Setting;
+use crate::shared::Shared;
+use crate::state::State;
+use model::error::unknown_name_error;
+use model::{
+    Alteration, Code, ColumnRewrites, Distribution, Error, Generated, Index, Result, RoleId, Routine, RoutineId,
+    SchemaChange, SequenceId, Table, TableId, TableState, View,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Counts schema changes; never reused.
+pub type SchemaId = u64;
+
+/// The first table id. Lower ids belong to Tarantool's system spaces and ours.
+pub const TABLE_ID_FIRST: TableId = 1024;
+pub const TABLES_MAX: usize = 10_000;
+/// Tarantool's limit of 128 indexes, without the primary one.
+pub const INDEX_ID_MAX: u32 = 127;
+/// The number of past changes whose outcomes are remembered.
+const FINISHED_MAX: usize = 32;
+const TIMEOUT_MS_MAX: u64 = 3_600_000;
+
+/// The pending schema change, with its ids filled in.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PendingChange {
+    pub id: SchemaId,
+    pub change: SchemaChange,
+    /// The id of the table that is created, changed or dropped; 0 for other objects.
+    pub table: TableId,
+    /// The log index of the change's `SchemaPrepare`.
+    pub index: u64,
+    pub timeout_ms: u64,
+    /// Present only for a batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staging: Option<Shared<StagedBatch>>,
+}
+
+/// All tables, views and routines, by name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Schema {
+    /// The catalog version that last changed a table.
+    pub version: u64,
+    pub tables: BTreeMap<String, Shared<Table>>,
+    #[serde(default)]
+    pub views: BTreeMap<String, Shared<View>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub routines: BTreeMap<String, Shared<Routine>>,
+    /// Comments by table: key 0 for the table itself, and the 1-based position for a column.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub comments: BTreeMap<TableId, BTreeMap<usize, String>>,
+    pub pending: Option<PendingChange>,
+    /// The last finished changes: the reason of the abort, or None if committed.
+    pub finished: BTreeMap<SchemaId, Option<String>>,
+    /// The last changes by the log index of their `SchemaPrepare`.
+    #[serde(default)]
+    pub prepared: BTreeMap<u64, SchemaId>,
+    /// The change that last truncated each table. A master truncates the table if its own record is older.
+    pub truncated: BTreeMap<TableId, SchemaId>,
+    id_last: SchemaId,
+    pub(crate) table_id_last: TableId,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) routine_id_last: RoutineId,
+    /// The last index id given out in each table.
+    pub(crate) index_id_last: BTreeMap<TableId, u32>,
+}
+
+fn is_zero(id: &RoutineId) -> bool {
+    *id == 0
+}
+
+impl Default for Schema {
+    fn default() -> Self {
+        Self {
+            version: 0,
+            tables: BTreeMap::new(),
+            views: BTreeMap::new(),
+            routines: BTreeMap::new(),
+            comments: BTreeMap::new(),
+            pending: None,
+            finished: BTreeMap::new(),
+            prepared: BTreeMap::new(),
+            truncated: BTreeMap::new(),
+            id_last: 0,
+            table_id_last: TABLE_ID_FIRST - 1,
+            routine_id_last: 0,
+            index_id_last: BTreeMap::new(),
+        }
+    }
+}
+
+impl Schema {
+    /// The table of this name, in any state.
+    ///
+    /// Errors: `NoSuchTable`, with the nearest name.
+    pub fn table(&self, name: &str) -> Result<&Shared<Table>> {
+        let names = self.tables.keys().map(String::as_str);
+        self.tables.get(name).ok_or_else(|| unknown_name_error(Code::NoSuchTable, "table", name, names))
+    }
+
+    /// Returns an owned reference to the table if it is operable.
+    pub fn operable(&self, name: &str) -> Option<Arc<Table>> {
+        self.tables.get(name).filter(|table| table.state == TableState::Operable).map(Shared::arc)
+    }
+
+    /// The user tables.
+    pub fn public_tables(&self) -> impl Iterator<Item = &Table> {
+        self.tables.values().map(|table| &**table).filter(|table| !table.is_internal())
+    }
+
+    pub fn table_by_id(&self, id: TableId) -> Option<&Shared<Table>> {
+        self.tables.values().find(|table| table.id == id)
+    }
+
+    /// Whether a table has this id, or had it.
+    pub fn was_table_id(&self, id: TableId) -> bool {
+        (TABLE_ID_FIRST..=self.table_id_last).contains(&id)
+    }
+
+    /// The id of the last finished change; 0 before the first.
+    pub fn finished_last(&self) -> SchemaId {
+        self.finished.keys().last().copied().unwrap_or(0)
+    }
+
+    /// Returns the table if it can be changed now: it is a user table, operable and not being relocated.
+    pub(crate) fn changeable_table(&self, name: &str) -> Result<&Shared<Table>> {
+        let table = self.table(name)?;
+        table.check_public()?;
+        if table.state != TableState::Operable {
+            return Err(conflict(format!("table \"{name}\" is being changed")));
+        }
+        if table.is_relocating() {
+            let error = Error::new(Code::InUse, format!("rows of table \"{name}\" are moving to another tier"));
+            return Err(
+                error.with_hint("wait until `picodata status` does not list the move; CANCEL MOVE ends it sooner")
+            );
+        }
+        Ok(table)
+    }
+
+    /// The next index id of a table. Ids wrap around and skip those in use, so that an id is not reused soon.
+    pub(crate) fn next_index_id(&self, table: &Table) -> Result<u32> {
+        let last = self.index_id_last.get(&table.id).copied().unwrap_or(0);
+        let candidates = (0..INDEX_ID_MAX).map(|step| (last + step) % INDEX_ID_MAX + 1);
+        let free = |id: &u32| table.indexes.iter().all(|index| index.id != *id);
+        candidates.into_iter().find(free).ok_or_else(too_many_indexes)
+    }
+
+    fn finish(&mut self, id: SchemaId, reason: Option<String>) {
+        self.pending = None;
+        self.finished.insert(id, reason);
+        while self.finished.len() > FINISHED_MAX {
+            self.finished.pop_first();
+        }
+    }
+
+    /// Removes a table; returns the sequences of its columns.
+    fn remove_table(&mut self, name: &str) -> Vec<SequenceId> {
+        let Some(table) = self.tables.remove(name) else { return Vec::new() };
+        self.index_id_last.remove(&table.id);
+        self.truncated.remove(&table.id);
+        self.comments.remove(&table.id);
+        sequences_of(&table)
+    }
+
+    /// Checks that no table, view or sequence has the name yet.
+    fn check_name(&self, name: &str) -> Result<()> {
+        if self.tables.contains_key(name) {
+            return Err(Error::new(Code::AlreadyExists, format!("table \"{name}\" exists already")));
+        }
+        if self.views.contains_key(name) {
+            return Err(Error::new(Code::AlreadyExists, format!("view \"{name}\" exists already")));
+        }
+        Ok(())
+    }
+
+    /// Changes a table's definition under a new version.
+    pub(crate) fn edit(&mut self, name: &str, version: u64, change: impl FnOnce(&mut Table)) {
+        if let Some(table) = self.tables.get_mut(name) {
+            let table = table.make_mut();
+            change(table);
+            table.version = version;
+        }
+    }
+}
+
+impl State {
+    pub(crate) fn schema_prepare(
+        &mut self,
+        (index, by): (u64, RoleId),
+        change: &SchemaChange,
+        timeout_ms: u64,
+        version: u64,
+    ) -> Changes {
+        self.authorize_schema_change(by, change)?;
+        if let Some(pending) = &self.schema.pending {
+            let message = format!("another schema change, of \"{}\", is under way", pending.change.subject());
+            return Err(conflict(message));
+        }
+        let staging = change.is_batch().then(|| self.stage(by, change, version)).transpose()?.map(Shared::new);
+        let (change, table) =
+            if staging.is_some() { (change.clone(), 0) } else { self.validate_change(change, version)? };
+        let timeout_ms = match timeout_ms {
+            0 => self.settings.count(Setting::SchemaTimeoutS) as u64 * 1000,
+            given => given.min(TIMEOUT_MS_MAX),
+        };
+        let schema = self.schema.make_mut();
+        schema.id_last += 1;
+        schema.version = version;
+        let id = schema.id_last;
+        schema.prepared.insert(index, id);
+        while schema.prepared.len() > FINISHED_MAX {
+            schema.prepared.pop_first();
+        }
+        let is_instant = staging.as_ref().map_or_else(|| change.is_catalog_only(), |staging| staging.is_instant);
+        match &staging {
+            Some(staging) => schema.announce_batch(staging),
+            None => {
+                self.set_creator_as_owner(by, &change);
+                self.announce(&change, table, version);
+            }
+        }
+        self.schema.make_mut().pending = Some(PendingChange { id, change, table, index, timeout_ms, staging });
+        if is_instant {
+            return self.schema_commit(id, version);
+        }
+        let mut changes = vec![Change::SchemaPending(id), Change::Table(table)];
+        if self.schema_change_blocks_moves() {
+            changes.extend(self.abort_moves(|_| true, version));
+        }
+        Ok(changes)
+    }
+
+    /// Applies the effects that a change has while it is pending.
+    pub(crate) fn announce(&mut self, change: &SchemaChange, table: TableId, version: u64) {
+        let schema = self.schema.make_mut();
+        match change {
+            SchemaChange::CreateTable { table } => {
+                schema.table_id_last = table.id;
+                let index_id_last = table.indexes.iter().map(|index| index.id).max().unwrap_or(0);
+                schema.index_id_last.insert(table.id, index_id_last);
+                schema.tables.insert(table.name.clone(), Shared::new(table.clone()));
+                let sequences = self.sequences.make_mut();
+                table.columns.iter().filter_map(own_sequence).for_each(|sequence| {
+                    // Consumes the ids that `validate_change` assigned.
+                    sequences.allocate_id();
+                    sequences.start(sequence);
+                });
+            }
+            SchemaChange::DropTable { table, .. } => schema.edit(table, version, |t| t.state = TableState::Dropping),
+            SchemaChange::CreateIndex { index, .. } => {
+                schema.index_id_last.insert(table, index.id);
+            }
+            SchemaChange::AlterTable { table, alteration } => schema.announce_alteration(table, alteration, version),
+            _ => {}
+        }
+    }
+
+    /// Checks a change against the schema and fills in the ids.
+    pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
+        self.schema.check_fresh(change)?;
+        if self.format >= crate::op::FORMAT_7 {
+            self.schema.check_functions_of_views(change)?;
+        }
+        match change {
+            SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "a batch within a batch")),
+            SchemaChange::CreateTable { table } => {
+                let table = self.validate_new_table(table, version)?;
+                let id = table.id;
+                Ok((SchemaChange::CreateTable { table }, id))
+            }
+            SchemaChange::CreateIndex { table: name, index } => {
+                let table = self.schema.changeable_table(name)?;
+                if table.indexes.iter().any(|other| other.name == index.name) {
+                    let message = format!("table \"{name}\" has an index \"{}\" already", index.name);
+                    return Err(Error::new(Code::AlreadyExists, message));
+                }
+                table.validate_index(index)?;
+                let index = Index { id: self.schema.next_index_id(table)?, ..index.clone() };
+                Ok((SchemaChange::CreateIndex { table: name.clone(), index }, table.id))
+            }
+            SchemaChange::DropIndex { table: name, index } => {
+                let table = self.schema.changeable_table(name)?;
+                if !table.indexes.iter().any(|other| other.name == *index) {
+                    let names = table.indexes.iter().map(|index| index.name.as_str());
+                    return Err(unknown_name_error(
+                        Code::NoSuchIndex,
+                        &format!("index of table \"{name}\" named"),
+                        index,
+                        names,
+                    ));
+                }
+                Ok((change.clone(), table.id))
+            }
+            SchemaChange::DropTable { table: name, cascade } => {
+                let id = self.schema.changeable_table(name)?.id;
+                if !cascade {
+                    let what = format!("table \"{name}\" can not be dropped");
+                    self.schema.check_unused(name, &what, "drop the view first, or both with CASCADE")?;
+                }
+                Ok((change.clone(), id))
+            }
+            SchemaChange::Truncate { table: name } => Ok((change.clone(), self.schema.changeable_table(name)?.id)),
+            SchemaChange::AlterTable { table: name, alteration } => {
+                let table = self.schema.changeable_table(name)?;
+                let alteration = self.validate_alteration(table, alteration)?;
+                Ok((SchemaChange::AlterTable { table: name.clone(), alteration }, table.id))
+            }
+            SchemaChange::CreateView { view, replace } => {
+                if !(*replace && self.schema.views.contains_key(&view.name)) {
+                    self.check_new_name(&view.name)?;
+                }
+                self.schema.check_view(view, *replace)?;
+                let view = View { version, ..view.clone() };
+                Ok((SchemaChange::CreateView { view, replace: *replace }, 0))
+            }
+            SchemaChange::DropView { view: name, cascade } => {
+                let names = self.schema.views.keys().map(String::as_str);
+                if !self.schema.views.contains_key(name) {
+                    return Err(unknown_name_error(Code::NoSuchTable, "view", name, names));
+                }
+                if !cascade {
+                    let what = format!("view \"{name}\" can not be dropped");
+                    self.schema.check_unused(name, &what, "drop the other view first, or both with CASCADE")?;
+                }
+                Ok((change.clone(), 0))
+            }
+            SchemaChange::CreateSequence { name, sequence } => {
+                self.check_new_name(name)?;
+                sequence.validate()?;
+                self.sequences.check_capacity()?;
+                let sequence = model::Sequence { id: self.sequences.peek_next_id(), ..sequence.clone() };
+                Ok((SchemaChange::CreateSequence { name: name.clone(), sequence }, 0))
+            }
+            SchemaChange::CreateRoutine { .. }
+            | SchemaChange::RenameRoutine { .. }
+            | SchemaChange::DropRoutine { .. } => Ok((self.schema.validate_routine_change(change, version)?, 0)),
+            SchemaChange::DropSequence { name } => {
+                let names = self.sequences.named.keys().map(String::as_str);
+                if self.sequences.by_name(name).is_none() {
+                    return Err(unknown_name_error(Code::NoSuchTable, "sequence", name, names));
+                }
+                let takes = |column: &model::Column| matches!(&column.generated, Some(Generated::NextOf { name: used, .. }) if used == name);
+                let user = self.schema.tables.values().find(|table| table.columns.iter().any(takes));
+                match user {
+                    None => Ok((change.clone(), 0)),
+                    Some(table) => {
+                        let message = format!("sequence \"{name}\" is a default of table \"{}\"", table.name);
+                        Err(Error::new(Code::InUse, message).with_hint("drop the default or the table first"))
+                    }
+                }
+            }
+        }
+    }
+
+    /// Checks a name for a new table, view or sequence.
+    pub(crate) fn check_new_name(&self, name: &str) -> Result<()> {
+        self.schema.check_name(name)?;
+        if self.sequences.named.contains_key(name) {
+            return Err(Error::new(Code::AlreadyExists, format!("sequence \"{name}\" exists already")));
+        }
+        Ok(())
+    }
+
+    fn validate_new_table(&self, table: &Table, version: u64) -> Result<Table> {
+        table.validate()?;
+        self.check_new_name(&table.name)?;
+        if self.schema.tables.len() >= TABLES_MAX {
+            return Err(Error::new(Code::LimitExceeded, format!("a cluster has {TABLES_MAX} tables at most")));
+        }
+        let mut location = model::TableLocation::default();
+        if let Distribution::Sharded { tier, .. } = &table.distribution {
+            let tier = self.ready_tier(tier)?;
+            location.present = (!tier.is_initial()).then(|| model::Tiering::new(tier.buckets()).into());
+        }
+        if table.indexes.len() > INDEX_ID_MAX as usize {
+            return Err(too_many_indexes());
+        }
+        let mut table = Table {
+            version,
+            state: TableState::Preparing,
+            rewrites: ColumnRewrites::default(),
+            location,
+            ..table.clone()
+        };
+        table.id = self.schema.table_id_last.checked_add(1).ok_or_else(|| Error::internal("table ids are used up"))?;
+        for (id, at) in (1u32..).zip(0..table.indexes.len()) {
+            table.indexes[at].id = id;
+            if table.indexes[..at].iter().any(|other| other.name == table.indexes[at].name) {
+                let message = format!("index \"{}\" is named twice", table.indexes[at].name);
+                return Err(Error::new(Code::InvalidStatement, message));
+            }
+        }
+        let mut id_next = self.sequences.peek_next_id();
+        for column in &mut table.columns {
+            match &mut column.generated {
+                Some(Generated::Identity { sequence, .. }) => {
+                    self.sequences.check_capacity()?;
+                    sequence.validate()?;
+                    sequence.id = id_next;
+                    id_next += 1;
+                }
+                Some(generated @ Generated::NextOf { .. }) => *generated = self.resolve_default(generated)?,
+                _ => {}
+            }
+        }
+        Ok(table)
+    }
+
+    /// Resolves the sequence that a column default names.
+    ///
+    /// Errors: `NoSuchTable`.
+    pub(crate) fn resolve_default(&self, generated: &Generated) -> Result<Generated> {
+        let Generated::NextOf { name, .. } = generated else { return Ok(generated.clone()) };
+        let names = self.sequences.named.keys().map(String::as_str);
+        let sequence = self.sequences.by_name(name);
+        let sequence = sequence.ok_or_else(|| unknown_name_error(Code::NoSuchTable, "sequence", name, names))?;
+        Ok(Generated::NextOf { name: name.clone(), sequence: sequence.clone() })
+    }
+
+    pub(crate) fn schema_commit(&mut self, id: SchemaId, version: u64) -> Changes {
+        let pending = self.require_pending(id)?.clone();
+        let parts = match &pending.staging {
+            None => vec![self.take_effect(pending, version)],
+            Some(staging) => match self.commit_batch(&pending, staging, version) {
+                Ok(parts) => parts,
+                // The requesting user has lost a privilege meanwhile. The error text is stored in the state, so it must
+                // be the same in all builds.
+                Err(error) => return self.schema_abort(id, &error.to_string(), version),
+            },
+        };
+        self.schema.make_mut().finish(id, None);
+        let changes = |part: PendingChange| [Change::Table(part.table), Change::SchemaCommitted(Arc::new(part))];
+        Ok(parts.into_iter().flat_map(changes).collect())
+    }
+
+    /// Applies the committed effects of an announced change, and returns the change.
+    pub(crate) fn take_effect(&mut self, pending: PendingChange, version: u64) -> PendingChange {
+        let schema = self.schema.make_mut();
+        schema.version = version;
+        let (mut stopped, mut dropped) = (Vec::new(), Vec::new());
+        match &pending.change {
+            SchemaChange::CreateTable { table } => {
+                schema.edit(&table.name, version, |t| t.state = TableState::Operable);
+            }
+            SchemaChange::DropTable { table, .. } => {
+                for view in schema.dependents(table) {
+                    schema.views.remove(&view);
+                    dropped.push(Object::View(view));
+                }
+                stopped = schema.remove_table(table);
+                dropped.push(Object::Table(pending.table));
+            }
+            SchemaChange::CreateIndex { table, index } => {
+                schema.edit(table, version, |t| t.indexes.push(index.clone()))
+            }
+            SchemaChange::DropIndex { table, index } => {
+                schema.edit(table, version, |t| t.indexes.retain(|other| other.name != *index));
+            }
+            SchemaChange::Truncate { .. } => {
+                schema.truncated.insert(pending.table, pending.id);
+            }
+            SchemaChange::AlterTable { table, alteration } => {
+                stopped = schema.commit_alteration(table, alteration, version);
+                if let Alteration::SetType { column, .. } = alteration
+                    && let Some(table) = schema.tables.get(table)
+                    && let Some(sequence) =
+                        table.column_position(column).and_then(|at| own_sequence(&table.columns[at]))
+                {
+                    self.sequences.make_mut().widen(sequence);
+                }
+            }
+            SchemaChange::CreateView { view, .. } => {
+                schema.views.insert(view.name.clone(), Shared::new(view.clone()));
+            }
+            SchemaChange::DropView { view, .. } => {
+                for dependent in schema.dependents(view).into_iter().chain([view.clone()]) {
+                    schema.views.remove(&dependent);
+                    dropped.push(Object::View(dependent));
+                }
+            }
+            SchemaChange::CreateSequence { name, sequence } => {
+                let sequences = self.sequences.make_mut();
+                sequences.allocate_id();
+                sequences.start(sequence);
+                sequences.named.insert(name.clone(), sequence.id);
+            }
+            SchemaChange::DropSequence { name } => stopped.extend(self.sequences.named.get(name)),
+            SchemaChange::CreateRoutine { .. }
+            | SchemaChange::RenameRoutine { .. }
+            | SchemaChange::DropRoutine { .. } => dropped.extend(schema.commit_routine(&pending.change, version)),
+            SchemaChange::Batch { .. } => {}
+        }
+        if !stopped.is_empty() {
+            let sequences = self.sequences.make_mut();
+            stopped.iter().for_each(|id| sequences.stop(*id));
+        }
+        self.remove_object_access(dropped.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
+        pending
+    }
+
+    pub(crate) fn schema_abort(&mut self, id: SchemaId, reason: &str, version: u64) -> Changes {
+        let pending = self.require_pending(id)?.clone();
+        let reason: String = reason.chars().take(1000).collect();
+        let schema = self.schema.make_mut();
+        schema.version = version;
+        schema.finish(id, Some(reason.clone()));
+        if let Some(staging) = &pending.staging {
+            schema.abort_batch(staging, version);
+        }
+        match &pending.change {
+            SchemaChange::CreateTable { table } => {
+                let stopped = schema.remove_table(&table.name);
+                let sequences = self.sequences.make_mut();
+                stopped.into_iter().for_each(|id| sequences.stop(id));
+                self.remove_object_access([Object::Table(table.id)]);
+            }
+            SchemaChange::DropTable { table, .. } => schema.edit(table, version, |t| t.state = TableState::Operable),
+            SchemaChange::AlterTable { table, alteration } => schema.abort_alteration(table, alteration, version),
+            _ => {}
+        }
+        let table = Change::Table(pending.table);
+        Ok(vec![table, Change::SchemaAborted { aborted: Arc::new(pending), reason }])
+    }
+
+    fn require_pending(&self, id: SchemaId) -> Result<&PendingChange> {
+        let pending = self.schema.pending.as_ref().filter(|pending| pending.id == id);
+        pending.ok_or_else(|| conflict(format!("schema change {id} is not under way")))
+    }
+
+    /// Only validates the write: the module stores the rows.
+    pub(crate) fn global_write(&self, table: TableId, table_version: u64) -> Changes {
+        let Some(table) = self.schema.table_by_id(table).filter(|table| table.state == TableState::Operable) else {
+            return Err(Error::new(Code::SchemaChanged, "the table was dropped while the statement ran"));
+        };
+        if !table.is_global() {
+            return Err(Error::new(Code::Argument, format!("table \"{}\" is not global", table.name)));
+        }
+        if table.version != table_version {
+            return Err(Error::new(
+                Code::SchemaChanged,
+                format!("table \"{}\" was changed while the statement ran", table.name),
+            ));
+        }
+        Ok(vec![Change::GlobalRows(table.id)])
+    }
+}
+
+/// The sequence that belongs to a column.
+pub(crate) fn own_sequence(column: &model::Column) -> Option<&model::Sequence> {
+    match &column.generated {
+        Some(Generated::Identity { sequence, .. }) => Some(sequence),
+        _ => None,
+    }
+}
+
+fn sequences_of(table: &Table) -> Vec<SequenceId> {
+    table.columns.iter().filter_map(own_sequence).map(|sequence| sequence.id).collect()
+}
+
+fn too_many_indexes() -> Error {
+    Error::new(Code::LimitExceeded, format!("a table has {INDEX_ID_MAX} indexes at most besides its primary key"))
+}

@@ -1,0 +1,295 @@
+//! Endpoints: the named functions that users and other instances call, over IPROTO and from Lua.
+//!
+//! An endpoint takes a MessagePack array of arguments and returns one MessagePack object or an error. IPROTO calls
+//! arrive through the trampolines in the crate `trampolines`, which resolve each name once with `picodata_resolve_door`; Lua
+//! calls arrive through `lua::call`.
+
+use super::audit;
+use super::drain::{self, Work};
+use super::error;
+use super::guard;
+use super::reassembly::{self, Reassembly};
+use super::session;
+use super::txn;
+use model::{Code, Error, Result};
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::ffi::{c_char, c_int};
+use tarantool::ffi::tarantool::{self as ffi, BoxFunctionCtx};
+
+/// The body of an endpoint. Returning `Ok` without a reply sends nil.
+pub type Handler = fn(&mut Call<'_>) -> Result<()>;
+
+/// Checks that the caller may call the named function. Handlers check access to the objects in their arguments.
+pub type AccessCheck = fn(&str) -> Result<()>;
+
+/// A callback that receives the name and arguments of each call of a user-facing function.
+pub type Observer = fn(&'static str, &[u8]);
+
+/// A registered function. The first field is the binary interface to the crate `trampolines`. An `Endpoint` lives as long as
+/// the process.
+#[repr(C)]
+pub struct Endpoint {
+    enter: unsafe extern "C" fn(*const Endpoint, *mut BoxFunctionCtx, *const c_char, *const c_char) -> c_int,
+    handler: Cell<Handler>,
+    /// None for RPCs between instances, where Tarantool's own access check is enough.
+    access_check: Option<AccessCheck>,
+    name: &'static str,
+    /// Whether only other instances call the function. Their requests may arrive in parts.
+    is_for_peers: bool,
+    /// How a graceful shutdown treats its calls; None when it neither refuses them nor waits for them.
+    work: Cell<Option<Work>>,
+}
+
+impl Endpoint {
+    /// Runs the function for a caller in this process and returns the encoded reply.
+    pub fn run(&self, args: &[u8]) -> Result<Vec<u8>> {
+        let handler = self.handler.get();
+        guard::contain(|| {
+            let mut call = Call { args, name: self.name, replied: false, sink: Sink::Bytes(Vec::new()) };
+            self.enter(handler, &mut call)?;
+            match call.sink {
+                Sink::Bytes(bytes) if call.replied => Ok(bytes),
+                _ => Ok(vec![NIL]),
+            }
+        })
+    }
+}
+
+impl Endpoint {
+    /// Checks access, then runs the handler.
+    fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
+        let _tracked = self.work.get().map(drain::admit).transpose()?;
+        if let (Some(observer), Some(_)) = (OBSERVER.get(), self.access_check) {
+            observer(self.name, call.args);
+        }
+        let restriction = self.access_check.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
+        let mut admissions = self.access_check.into_iter().chain(restriction);
+        let admitted = admissions.try_for_each(|admits| admits(self.name));
+        admitted.and_then(|()| handler(call)).inspect_err(|error| {
+            // A denied RPC is audited on the calling instance, which knows the user.
+            if error.code == Code::AccessDenied && !self.is_for_peers {
+                let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
+                audit::record_for_client("denied", &about);
+            }
+        })
+    }
+}
+
+const NIL: u8 = 0xc0;
+/// The name prefix of the RPCs between instances.
+pub const PEER_PREFIX: &str = "picodata.peer.";
+/// The size limits of a reply without its frame: to another instance, which accepts no longer frames, and to a client,
+/// where the limit is Tarantool's.
+const REPLY_TO_PEER_BYTES_MAX: usize = wire::FRAME_BYTES_MAX - 1024;
+const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
+
+thread_local! {
+    static ENDPOINTS: RefCell<HashMap<&'static str, &'static Endpoint>> = RefCell::new(HashMap::new());
+    static OBSERVER: Cell<Option<Observer>> = const { Cell::new(None) };
+    static RESTRICTION: Cell<Option<AccessCheck>> = const { Cell::new(None) };
+    static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
+}
+
+/// Sets a check that runs before each RPC from another instance.
+pub fn set_peer_check(admits: AccessCheck) {
+    PEER_CHECK.set(Some(admits));
+}
+
+/// Errors: `InvalidStatement` inside a transaction that the caller began with Tarantool's own functions. A request
+/// would either abort that transaction by yielding or fail, depending on where its rows are.
+pub fn check_no_transaction(function: &str) -> Result<()> {
+    const LOCAL: [&str; 5] =
+        ["picodata.bucket_id", "picodata.help", "picodata.options", "picodata.settings", "picodata.status"];
+    match txn::is_active() && !LOCAL.contains(&function) {
+        true => Err(txn::in_box_transaction_error(function)),
+        false => Ok(()),
+    }
+}
+
+/// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
+pub fn set_restriction(admits: Option<AccessCheck>) {
+    RESTRICTION.set(admits);
+}
+
+/// Sets or clears the observer of user-facing calls.
+pub fn set_observer(observer: Option<Observer>) {
+    OBSERVER.set(observer);
+}
+
+/// Registers the function `name`, such as `picodata.peer.raft`, or replaces its handler. Only Tarantool's own access
+/// check applies to it.
+pub fn register(name: &'static str, handler: Handler) {
+    register_with_check(name, handler, None);
+}
+
+/// Like `register`, with a check of the caller's privileges.
+pub fn register_with_check(name: &'static str, handler: Handler, admits: Option<AccessCheck>) {
+    ENDPOINTS.with_borrow_mut(|endpoints| {
+        let endpoint = endpoints.entry(name).or_insert_with(|| {
+            let is_for_peers = name.starts_with(PEER_PREFIX);
+            Box::leak(Box::new(Endpoint {
+                enter: enter_from_iproto,
+                handler: Cell::new(handler),
+                access_check: admits,
+                name,
+                is_for_peers,
+                work: Cell::new(admits.map(|_| Work::Client)),
+            }))
+        });
+        endpoint.handler.set(handler);
+    });
+}
+
+/// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `Work::Client`.
+pub fn set_work(name: &str, work: Work) {
+    find(name).inspect(|endpoint| endpoint.work.set(Some(work)));
+}
+
+pub fn find(name: &str) -> Option<&'static Endpoint> {
+    ENDPOINTS.with_borrow(|endpoints| endpoints.get(name).copied())
+}
+
+/// The names of all registered functions, sorted.
+pub fn names() -> Vec<&'static str> {
+    let mut names: Vec<&'static str> = ENDPOINTS.with_borrow(|endpoints| endpoints.keys().copied().collect());
+    names.sort_unstable();
+    names
+}
+
+/// Whether users may call the function over IPROTO.
+pub fn is_for_users(name: &str) -> bool {
+    !name.starts_with(PEER_PREFIX) && name != "picodata.start"
+}
+
+/// The error for a name without a registered function.
+pub fn not_registered_error(name: &str) -> Error {
+    Error::new(Code::NotReady, format!("{name} is not available on this instance"))
+        .with_hint("picodata.start has to finish first")
+}
+
+/// Returns the function with this name, or null. Called by the crate `trampolines` on the tx thread.
+///
+/// # Safety
+/// `name` points to `len` bytes.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *const Endpoint {
+    let mut found = std::ptr::null();
+    let _ = guard::contain(|| {
+        // SAFETY: guaranteed by the caller.
+        let name = unsafe { std::slice::from_raw_parts(name, len) };
+        if let Some(endpoint) = std::str::from_utf8(name).ok().and_then(find) {
+            found = endpoint;
+        }
+        Ok(())
+    });
+    found
+}
+
+unsafe extern "C" fn enter_from_iproto(
+    endpoint: *const Endpoint,
+    ctx: *mut BoxFunctionCtx,
+    args: *const c_char,
+    args_end: *const c_char,
+) -> c_int {
+    guard::guard(|| {
+        // SAFETY: an `Endpoint` is never freed; Tarantool passes the two ends of one byte string.
+        let (endpoint, args) = unsafe {
+            let len = args_end.offset_from_unsigned(args);
+            (&*endpoint, std::slice::from_raw_parts(args.cast::<u8>(), len))
+        };
+        // SAFETY: the context of the call that has just begun.
+        unsafe { super::reply::unwrap(ctx) };
+        if let Some(admits) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
+            admits(endpoint.name)?;
+        }
+        let arrived = if endpoint.is_for_peers { reassembly::receive(args)? } else { Reassembly::Unsplit };
+        let args = match &arrived {
+            Reassembly::Unsplit => args,
+            Reassembly::Incomplete => &[],
+            Reassembly::Complete(whole) => whole,
+        };
+        // Authorizing a user may yield, which invalidates Tarantool's argument buffer.
+        let needs_authorization = endpoint.access_check.is_some() && session::is_cluster_user(session::user());
+        let kept = if needs_authorization { args.to_vec() } else { Vec::new() };
+        let args = if needs_authorization { &kept } else { args };
+        let mut call = Call { args, name: endpoint.name, replied: false, sink: Sink::Iproto(ctx) };
+        if matches!(arrived, Reassembly::Incomplete) {
+            return call.reply(&[NIL]);
+        }
+        endpoint.enter(endpoint.handler.get(), &mut call)?;
+        if call.replied { Ok(()) } else { call.reply(&[NIL]) }
+    })
+}
+
+enum Sink {
+    Iproto(*mut BoxFunctionCtx),
+    Bytes(Vec<u8>),
+}
+
+/// One call of a function.
+pub struct Call<'a> {
+    args: &'a [u8],
+    name: &'static str,
+    replied: bool,
+    sink: Sink,
+}
+
+impl Call<'_> {
+    /// The name that was called.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The arguments, one MessagePack array. **Valid only until the fiber yields**: a handler that yields must call
+    /// `copy_args` first.
+    pub fn args(&self) -> &[u8] {
+        self.args
+    }
+
+    /// Returns a copy of the arguments that stays valid across yields.
+    pub fn copy_args(&self) -> Vec<u8> {
+        self.args.to_vec()
+    }
+
+    /// Runs a handler on the given copy of the arguments, which stays valid across yields.
+    pub fn with_args(&mut self, args: &[u8], handler: impl FnOnce(&mut Call<'_>) -> Result<()>) -> Result<()> {
+        let sink = std::mem::replace(&mut self.sink, Sink::Bytes(Vec::new()));
+        let mut inner = Call { args, name: self.name, replied: self.replied, sink };
+        let result = handler(&mut inner);
+        (self.sink, self.replied) = (inner.sink, inner.replied);
+        result
+    }
+
+    /// Replies with one MessagePack object, once in a call. The bytes are copied.
+    ///
+    /// Errors: `LimitExceeded` when it is too large to be sent; `Storage`.
+    pub fn reply(&mut self, object: &[u8]) -> Result<()> {
+        debug_assert!(!self.replied, "{} replied twice", self.name);
+        self.replied = true;
+        match &mut self.sink {
+            Sink::Bytes(bytes) => bytes.extend_from_slice(object),
+            Sink::Iproto(ctx) => {
+                if object.len() > REPLY_TO_PEER_BYTES_MAX {
+                    check_reply(self.name, object.len())?;
+                }
+                let range = object.as_ptr_range();
+                // SAFETY: the context is the one of the call that is still running.
+                if unsafe { ffi::box_return_mp(*ctx, range.start.cast(), range.end.cast()) } != 0 {
+                    return Err(error::last());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_reply(name: &str, bytes: usize) -> Result<()> {
+    let bytes_max = if name.starts_with(PEER_PREFIX) { REPLY_TO_PEER_BYTES_MAX } else { REPLY_BYTES_MAX };
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let (mib, max) = (bytes.div_ceil(1 << 20), bytes_max >> 20);
+    let message = format!("the result of {name} is {mib} MiB, but at most {max} MiB can be sent");
+    Err(Error::new(Code::LimitExceeded, message).with_hint("request less data at a time"))
+}

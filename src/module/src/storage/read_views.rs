@@ -1,0 +1,118 @@
+//! The registry of read views (`ReadView`) of the queries that run on this instance.
+//!
+//! A registered read view is notified of every row change in its tables (`watching`), so that it can keep the old row.
+//! Everything here runs on the tx thread.
+
+use super::{Storage, watching};
+use crud::Layout;
+use crud::read_view::ReadView;
+use crud::row::bucket_of_stored;
+use model::{Code, Error, Result, TableId};
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+type SharedReadView = Rc<RefCell<ReadView>>;
+
+#[derive(Default)]
+struct ReadViews {
+    /// The registered read views by number, each with its tables.
+    by_number: HashMap<u64, (SharedReadView, Vec<TableId>)>,
+    /// The read views to notify when a table changes.
+    by_table: HashMap<TableId, Vec<SharedReadView>>,
+}
+
+thread_local! {
+    static READ_VIEWS: RefCell<ReadViews> = RefCell::default();
+}
+
+/// Creates a read view of the current state.
+pub fn create() -> SharedReadView {
+    Rc::new(RefCell::new(ReadView::starting_at(watching::now())))
+}
+
+/// Returns the registered read view with this number.
+pub fn find(number: u64) -> Option<SharedReadView> {
+    READ_VIEWS.with_borrow(|views| views.by_number.get(&number).map(|(view, _)| Rc::clone(view)))
+}
+
+/// Registers a read view: it is notified of all changes to these tables until `end`.
+///
+/// Errors: `SchemaChanged` when a table is unknown on this instance; any Tarantool error.
+pub fn watch(storage: &Storage, number: u64, view: &SharedReadView, tables: &[TableId]) -> Result<()> {
+    let known = storage.tables();
+    let layouts: Vec<Arc<Layout>> = tables
+        .iter()
+        .map(|id| {
+            known
+                .get(*id)
+                .cloned()
+                .ok_or_else(|| Error::new(Code::SchemaChanged, "a table is not known on this instance"))
+        })
+        .collect::<Result<_>>()?;
+    let mut held: Vec<TableId> = Vec::new();
+    for table in tables {
+        if let Err(error) = watching::subscribe(*table) {
+            held.into_iter().for_each(watching::unsubscribe);
+            return Err(error);
+        }
+        held.push(*table);
+    }
+    READ_VIEWS.with_borrow_mut(|views| {
+        views.by_number.insert(number, (Rc::clone(view), held));
+        for layout in layouts {
+            views.by_table.entry(layout.table.id).or_default().push(Rc::clone(view));
+            view.borrow_mut().watch(layout);
+        }
+    });
+    Ok(())
+}
+
+/// Unregisters a read view.
+pub fn end(number: u64) {
+    let tables: Vec<TableId> = READ_VIEWS.with_borrow_mut(|views| {
+        let Some((view, tables)) = views.by_number.remove(&number) else { return Vec::new() };
+        for table in &tables {
+            if let Some(watching) = views.by_table.get_mut(table) {
+                watching.retain(|other| !Rc::ptr_eq(other, &view));
+                if watching.is_empty() {
+                    views.by_table.remove(table);
+                }
+            }
+        }
+        tables
+    });
+    tables.into_iter().for_each(watching::unsubscribe);
+}
+
+/// Invalidates the read views of a table, or of all tables, after a truncation or a rollback that did not fire the
+/// trigger. Their queries restart.
+pub fn invalidate(table: Option<TableId>) {
+    READ_VIEWS.with_borrow(|views| {
+        for (watched, watching) in &views.by_table {
+            if table.is_none_or(|table| table == *watched) {
+                let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
+                watching.iter().for_each(|view| view.borrow_mut().invalidate(cause.clone()));
+            }
+        }
+    });
+}
+
+/// Reports a row change to the table's read views. Rows of buckets that are not served here belong to a move, and are
+/// in no read view.
+pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
+    let storage = super::get()?;
+    READ_VIEWS.with_borrow(|views| {
+        let Some(watching) = views.by_table.get(&table) else { return Ok(()) };
+        let is_sharded = storage.tables().get(table).is_some_and(|layout| layout.is_sharded());
+        if let (true, Some(tuple)) = (is_sharded, old.or(new)) {
+            let bucket = bucket_of_stored(tuple)?;
+            if !storage.guard.borrow().is_readable(bucket) {
+                return Ok(());
+            }
+        }
+        watching.iter().for_each(|view| view.borrow_mut().record_change(table, old, new));
+        Ok(())
+    })
+}

@@ -1,0 +1,78 @@
+//! Places aggregates over sharded rows. An aggregate runs entirely on the storages if each group is on one storage;
+//! otherwise it is split into a partial and a final phase.
+
+use crate::engine::distribution::keys::{self, ShardingKeyColumns};
+use crate::engine::distribution::{DistributionPlanner, PlacedPlan, PlanLocation, RowDistribution};
+use datafusion::error::Result as DfResult;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use std::sync::Arc;
+
+impl DistributionPlanner<'_> {
+    pub(super) fn aggregate(
+        &mut self,
+        node: &AggregateExec,
+        input: Arc<dyn ExecutionPlan>,
+        spread: RowDistribution,
+    ) -> DfResult<PlacedPlan> {
+        let is_whole = matches!(node.mode(), AggregateMode::Single | AggregateMode::SinglePartitioned);
+        if node.mode() == &AggregateMode::Partial {
+            // DataFusion has already split it, and placing the final phase will add the gather.
+            let plan = with_mode(node, AggregateMode::Partial, input)?;
+            return Ok(PlacedPlan {
+                plan,
+                location: PlanLocation::Storages(RowDistribution { keys: Vec::new(), ..spread }),
+            });
+        }
+        if !is_whole {
+            let gathered = self.gather(input, spread)?;
+            return Ok(PlacedPlan::router(with_mode(node, *node.mode(), gathered)?));
+        }
+        if let Some(keys) = grouped_keys(node, &spread.keys) {
+            let plan = with_mode(node, AggregateMode::Single, input)?;
+            return Ok(PlacedPlan { plan, location: PlanLocation::Storages(RowDistribution { keys, ..spread }) });
+        }
+        let partial = with_mode(node, AggregateMode::Partial, input)?;
+        let gathered = self.gather(partial, spread)?;
+        let last = AggregateExec::try_new(
+            AggregateMode::Final,
+            node.group_expr().as_final(),
+            node.aggr_expr().to_vec(),
+            // The partial phase has already applied the filters.
+            vec![None; node.aggr_expr().len()],
+            gathered,
+            node.input_schema(),
+        )?;
+        Ok(PlacedPlan::router(Arc::new(last)))
+    }
+}
+
+/// Rebuilds an aggregate in another mode.
+fn with_mode(
+    node: &AggregateExec,
+    mode: AggregateMode,
+    input: Arc<dyn ExecutionPlan>,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
+    Ok(Arc::new(AggregateExec::try_new(
+        mode,
+        node.group_expr().clone(),
+        node.aggr_expr().to_vec(),
+        node.filter_expr().to_vec(),
+        input,
+        node.input_schema(),
+    )?))
+}
+
+/// Returns the sharding keys in the output if the aggregate groups by one; None if a group can span storages.
+fn grouped_keys(node: &AggregateExec, keys: &[ShardingKeyColumns]) -> Option<Vec<ShardingKeyColumns>> {
+    let groups = node.group_expr();
+    let exprs: Vec<_> = groups.expr().iter().map(|(expr, _)| expr.clone()).collect();
+    if groups.has_grouping_set() || !groups.is_single() || !keys::covers_key(keys, &exprs) {
+        return None;
+    }
+    let position = |at: usize| {
+        exprs.iter().position(|expr| expr.downcast_ref::<Column>().is_some_and(|column| column.index() == at))
+    };
+    Some(keys.iter().filter_map(|key| key.remap(position)).collect())
+}

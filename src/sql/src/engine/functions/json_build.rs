@@ -1,0 +1,241 @@
+//! Functions that build JSON from values: objects, arrays, `json_agg` and `json_object_agg`.
+//!
+//! The aggregates collect lists of `json_value` and `json_member`, which `json_joined` and `json_object_of` then join.
+
+use crate::engine::functions::convert::to_text;
+use crate::engine::functions::{Function, each_row, nullable, wrong_types, wrong_value};
+use crate::engine::limits::value_size::LimitedStringBuilder;
+use crate::engine::types::{type_mark_of, with_type_mark};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::DFSchema;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, cast as cast_to};
+use model::ColumnType;
+use std::fmt::Write;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// The internal functions that the aggregates are rewritten to.
+pub const VALUE: &str = "json_value";
+pub const MEMBER: &str = "json_member";
+pub const JOINED: &str = "json_joined";
+pub const OBJECT: &str = "json_object_of";
+
+/// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
+/// lost when a plan is sent to another instance.
+const JSON: DataType = DataType::LargeUtf8;
+
+/// Whether a function converts its arguments to JSON.
+pub fn converts_arguments_to_json(function: &str) -> bool {
+    ["to_json", "json_build_array", "json_build_object", VALUE, MEMBER].contains(&function)
+}
+
+/// Prepares an argument of such a function, so that JSON can be distinguished from plain strings.
+pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
+    let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
+    match value.to_field(schema) {
+        Ok((_, field)) if !is_cast_to_json && type_mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
+        // `string_agg` has this type as well.
+        Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
+        _ => value,
+    }
+}
+
+pub fn functions() -> Vec<Arc<ScalarUDF>> {
+    vec![
+        Function::new("to_json", |types| values(types, "to_json", 1..=1), json, to_json).udf(),
+        Function::new("json_build_array", |types| values(types, "json_build_array", 0..=usize::MAX), json, build_array)
+            .udf(),
+        Function::new(
+            "json_build_object",
+            |types| values(types, "json_build_object", 0..=usize::MAX),
+            json,
+            build_object,
+        )
+        .udf(),
+        Function::new(VALUE, |types| values(types, VALUE, 1..=1), json, value).udf(),
+        Function::new(MEMBER, |types| values(types, MEMBER, 2..=2), json, member).udf(),
+        Function::new(JOINED, list, json, |args, _| joined(args, ["[", "]"])).udf(),
+        Function::new(OBJECT, list, json, |args, _| joined(args, ["{ ", " }"])).udf(),
+    ]
+}
+
+fn json(_: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+    Ok(with_type_mark(nullable(DataType::Utf8View), ColumnType::Json))
+}
+
+fn values(types: &[DataType], name: &str, count: RangeInclusive<usize>) -> DfResult<Vec<DataType>> {
+    let plain = |ty: &DataType| match ty {
+        ty if *ty == JSON => JSON,
+        ty if ty.is_string() || ty.is_null() => DataType::Utf8View,
+        ty => ty.clone(),
+    };
+    if count.contains(&types.len()) { Ok(types.iter().map(plain).collect()) } else { wrong_types(name) }
+}
+
+fn list(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    match types {
+        [DataType::List(_)] => Ok(vec![DataType::new_list(DataType::Utf8View, true)]),
+        _ => wrong_types(JOINED),
+    }
+}
+
+/// Writes a JSON string, with quotes and escapes.
+fn write_string(text: &str, out: &mut String) {
+    out.push('"');
+    for c in text.chars() {
+        match c {
+            '"' => out.push_str("\\\""),
+            '\\' => out.push_str("\\\\"),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            '\t' => out.push_str("\\t"),
+            '\u{8}' => out.push_str("\\b"),
+            '\u{c}' => out.push_str("\\f"),
+            c if c < ' ' => {
+                // Writing to a String cannot fail.
+                let _ = write!(out, "\\u{:04x}", u32::from(c));
+            }
+            c => out.push(c),
+        }
+    }
+    out.push('"');
+}
+
+/// Writes the value of a row.
+type Writer = Box<dyn Fn(usize, &mut String)>;
+
+/// Returns the writer for a column's values. Its field says whether strings are already JSON.
+fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
+    let ty = array.data_type();
+    let with_nulls = |array: ArrayRef, write: Writer| -> Writer {
+        Box::new(move |row, out| if array.is_null(row) { out.push_str("null") } else { write(row, out) })
+    };
+    if let (DataType::List(item), Some(list)) = (ty, array.as_list_opt::<i32>()) {
+        let (list, write) = (list.clone(), writer(list.values(), item)?);
+        return Ok(with_nulls(
+            array.clone(),
+            Box::new(move |row, out| {
+                out.push('[');
+                for (at, item) in (list.value_offsets()[row]..list.value_offsets()[row + 1]).enumerate() {
+                    out.push_str(if at > 0 { "," } else { "" });
+                    write(item as usize, out);
+                }
+                out.push(']');
+            }),
+        ));
+    }
+    let is_number = ty.is_numeric();
+    let is_plain = matches!(*ty, DataType::Boolean | JSON) || type_mark_of(field) == Some(ColumnType::Json);
+    let (is_timestamp, has_zone) =
+        (matches!(ty, DataType::Timestamp(..)), matches!(ty, DataType::Timestamp(_, Some(_))));
+    let texts = cast(&to_text(array)?, &DataType::Utf8View)?;
+    let write = move |row: usize, out: &mut String| {
+        let text = texts.as_string_view().value(row);
+        // JSON has no numbers for NaN and infinity.
+        if is_plain || (is_number && text.ends_with(|c: char| c.is_ascii_digit())) {
+            out.push_str(text);
+        } else if is_timestamp {
+            write_string(&(text.replacen(' ', "T", 1) + if has_zone { ":00" } else { "" }), out);
+        } else {
+            write_string(text, out);
+        }
+    };
+    Ok(with_nulls(array.clone(), Box::new(write)))
+}
+
+fn writers(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<Vec<Writer>> {
+    args.iter().zip(&call.arg_fields).map(|(arg, field)| writer(arg, field)).collect()
+}
+
+/// Builds a string column by calling `write` for each row, including rows with NULLs.
+fn rows(
+    args: &[ArrayRef],
+    call: &ScalarFunctionArgs,
+    write: impl Fn(usize, &mut String) -> DfResult<()>,
+) -> DfResult<ArrayRef> {
+    let count = args.first().map_or(call.number_rows, |arg| arg.len());
+    let (mut texts, mut buffer) = (LimitedStringBuilder::new(count), String::new());
+    for row in 0..count {
+        buffer.clear();
+        write(row, &mut buffer)?;
+        texts.reserve(buffer.len())?;
+        texts.builder.append_value(&buffer);
+    }
+    Ok(texts.finish())
+}
+
+fn value(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let writers = writers(args, call)?;
+    rows(args, call, |row, out| {
+        writers[0](row, out);
+        Ok(())
+    })
+}
+
+fn to_json(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let values = value(args, call)?;
+    each_row(args, |row, texts| {
+        texts.builder.append_value(values.as_string_view().value(row));
+        Ok(())
+    })
+}
+
+fn build_array(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let writers = writers(args, call)?;
+    rows(args, call, |row, out| {
+        out.push('[');
+        for (at, write) in writers.iter().enumerate() {
+            out.push_str(if at > 0 { ", " } else { "" });
+            write(row, out);
+        }
+        out.push(']');
+        Ok(())
+    })
+}
+
+/// Writes alternating keys and values.
+fn write_members(args: &[ArrayRef], call: &ScalarFunctionArgs, around: [&str; 2]) -> DfResult<ArrayRef> {
+    if !args.len().is_multiple_of(2) {
+        return Err(wrong_value("a JSON object requires a value for each key"));
+    }
+    let writers = writers(args, call)?;
+    let names = args.iter().step_by(2).map(|name| Ok(cast(&to_text(name)?, &DataType::Utf8View)?));
+    let names = names.collect::<DfResult<Vec<ArrayRef>>>()?;
+    rows(args, call, |row, out| {
+        out.push_str(around[0]);
+        for (at, name) in names.iter().enumerate() {
+            if name.is_null(row) {
+                return Err(wrong_value("a key of a JSON object cannot be NULL"));
+            }
+            out.push_str(if at > 0 { ", " } else { "" });
+            write_string(name.as_string_view().value(row), out);
+            out.push_str(" : ");
+            writers[at * 2 + 1](row, out);
+        }
+        out.push_str(around[1]);
+        Ok(())
+    })
+}
+
+fn build_object(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    write_members(args, call, ["{", "}"])
+}
+
+fn member(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    write_members(args, call, ["", ""])
+}
+
+fn joined(args: &[ArrayRef], around: [&str; 2]) -> DfResult<ArrayRef> {
+    let list = args[0].as_list::<i32>();
+    each_row(args, |row, texts| {
+        let items = list.value(row);
+        let items = items.as_string_view();
+        texts.reserve(items.iter().flatten().map(|item| item.len() + 2).sum())?;
+        let items: Vec<&str> = items.iter().flatten().collect();
+        texts.builder.append_value(format!("{}{}{}", around[0], items.join(", "), around[1]));
+        Ok(())
+    })
+}

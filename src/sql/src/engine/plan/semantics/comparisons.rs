@@ -1,0 +1,348 @@
+//! PostgreSQL's rules for comparing values of different types.
+//!
+//! CHAR(n) is compared without padding, a quoted literal takes the type of the other side (`id = '5'`), and floats and
+//! dates are converted as in PostgreSQL when compared with other numbers and timestamps.
+
+use crate::engine::errors::wrap;
+use crate::engine::functions::arithmetic::as_decimal;
+use crate::engine::functions::{convert, interval_length, trim_padding};
+use crate::engine::plan::semantics::floats;
+use crate::engine::plan::unnest::has_subquery;
+use crate::engine::types::{column_type_of, type_mark_of};
+use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result as DfResult;
+use datafusion::functions::core::expr_fn::nullif;
+use datafusion::logical_expr::expr::{Case, InList, InSubquery, SetComparison};
+use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlanBuilder, Subquery, cast, lit};
+use datafusion::scalar::ScalarValue;
+use model::value::parse_uuid;
+use model::{Code, ColumnType, Error, Value};
+use std::sync::Arc;
+
+/// Converts both sides of a comparison so that DataFusion compares them as PostgreSQL does.
+pub fn coerce_comparison(left: Expr, right: Expr, schema: &DFSchema) -> DfResult<(Expr, Expr)> {
+    let (Some(l), Some(r)) = (field_of(&left, schema), field_of(&right, schema)) else { return Ok((left, right)) };
+    if is_text(l.data_type()) && is_number(r.data_type()) || is_number(l.data_type()) && is_text(r.data_type()) {
+        return coerce_operands(left, right, &l, &r);
+    }
+    match (type_mark_of(&l), type_mark_of(&r)) {
+        (Some(ColumnType::Char { length }), _) if text_literal(&right).is_some() => {
+            Ok(pad_literal(left, right, length))
+        }
+        (_, Some(ColumnType::Char { length })) if text_literal(&left).is_some() => {
+            let (right, left) = pad_literal(right, left, length);
+            Ok((left, right))
+        }
+        (Some(ColumnType::Char { length: a }), Some(ColumnType::Char { length: b })) if a == b => Ok((left, right)),
+        (Some(ColumnType::Char { .. }), _) | (_, Some(ColumnType::Char { .. })) => {
+            Ok((unpadded(left, schema), unpadded(right, schema)))
+        }
+        (Some(ColumnType::Uuid), _) => Ok((left, as_uuid(right)?)),
+        (_, Some(ColumnType::Uuid)) => Ok((as_uuid(left)?, right)),
+        _ => match (l.data_type(), r.data_type()) {
+            (DataType::Date32, DataType::Timestamp(..)) => Ok((at_midnight(left, schema), right)),
+            (DataType::Timestamp(..), DataType::Date32) => Ok((left, at_midnight(right, schema))),
+            (DataType::Interval(_), DataType::Interval(_)) => Ok((interval_length(left), interval_length(right))),
+            _ => coerce_operands(left, right, &l, &r),
+        },
+    }
+}
+
+/// Pads a literal that is compared with CHAR(n), so that an index can be used. A longer literal equals no value.
+fn pad_literal(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
+    let text = text_literal(&literal).unwrap_or_default().trim_end_matches(' ').to_owned();
+    match (length as usize).checked_sub(text.chars().count()) {
+        Some(missing) => (column, lit(text + &" ".repeat(missing))),
+        None => (trim_padding(column), lit(text)),
+    }
+}
+
+fn as_uuid(expr: Expr) -> DfResult<Expr> {
+    match text_literal(&expr) {
+        Some(text) => Ok(lit(Value::Uuid(parse_uuid(text).map_err(wrap)?).to_string())),
+        None => Ok(expr),
+    }
+}
+
+/// Converts a string literal to the type of the other side. Other strings cannot be compared with numbers.
+fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)> {
+    if floats::is_float_and_exact(l.data_type(), r.data_type()) {
+        return Ok(match l.data_type().is_floating() {
+            true => (left, floats::for_comparison(right, r.data_type(), l.data_type())),
+            false => (floats::for_comparison(left, l.data_type(), r.data_type()), right),
+        });
+    }
+    let (left_is_text, right_is_text) = (is_text(l.data_type()), is_text(r.data_type()));
+    if let (Some(a), Some(b)) = (type_category(l.data_type()), type_category(r.data_type()))
+        && a != b
+    {
+        let message = format!("cannot compare {a} with {b}");
+        return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
+    }
+    if left_is_text == right_is_text {
+        return Ok((left, right));
+    }
+    let (text, other) = if left_is_text { (&left, r) } else { (&right, l) };
+    let Some(ty) = column_type_of(other.data_type()) else { return Ok((left, right)) };
+    if text_literal(text).is_some() {
+        // Decimals get as many digits as the literal has: a comparison does not round.
+        let ty = if matches!(ty, ColumnType::Decimal { .. }) || ty.is_integer() { number_like(text, ty) } else { ty };
+        let converted = convert::convert_to(text.clone(), ty);
+        return Ok(if left_is_text { (converted, right) } else { (left, converted) });
+    }
+    check_comparable(l, r)?;
+    Ok((left, right))
+}
+
+/// Rejects a comparison of a string with a number or a boolean.
+pub fn check_comparable(l: &Field, r: &Field) -> DfResult<()> {
+    let number = match (l.data_type(), r.data_type()) {
+        (text, number) if is_text(text) && is_number(number) => number,
+        (number, text) if is_text(text) && is_number(number) => number,
+        _ => return Ok(()),
+    };
+    let ty = column_type_of(number).map_or_else(|| number.to_string(), |ty| ty.to_string());
+    let message = format!("cannot compare text with {ty}");
+    Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")))
+}
+
+fn is_number(ty: &DataType) -> bool {
+    ty.is_numeric() || *ty == DataType::Boolean
+}
+
+/// Returns the category of a type. Values of different categories cannot be compared; None means no restriction.
+pub fn type_category(ty: &DataType) -> Option<&'static str> {
+    match ty {
+        DataType::Boolean => Some("boolean"),
+        DataType::Date32 | DataType::Timestamp(..) => Some("date or timestamp"),
+        DataType::Time32(_) | DataType::Time64(_) => Some("time"),
+        DataType::Interval(_) => Some("interval"),
+        ty if ty.is_numeric() => Some("number"),
+        _ => None,
+    }
+}
+
+fn number_like(text: &Expr, ty: ColumnType) -> ColumnType {
+    let digits = text_literal(text).and_then(|text| text.trim().split_once('.')).map_or(0, |(_, digits)| digits.len());
+    match (ty, u8::try_from(digits)) {
+        (ColumnType::Decimal { scale, .. }, Ok(digits)) if digits <= 30 => {
+            ColumnType::Decimal { precision: 38, scale: scale.max(digits) }
+        }
+        _ => ty,
+    }
+}
+
+/// Casts a date to a timestamp in microseconds. DataFusion would use nanoseconds, which overflow in 2262.
+fn at_midnight(expr: Expr, schema: &DFSchema) -> Expr {
+    match expr.get_type(schema) {
+        Ok(DataType::Date32) => cast(expr, DataType::Timestamp(TimeUnit::Microsecond, None)),
+        _ => expr,
+    }
+}
+
+pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema) -> DfResult<Expr> {
+    if list.len() > 1 && matches!(expr.get_type(schema), Ok(DataType::Float32)) {
+        // PostgreSQL puts several constants into an array of the common type of them and the tested value. Columns of
+        // outer queries count as constants.
+        let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().partition(|item| !item.any_column_refs());
+        let types: Vec<DataType> =
+            constants.iter().map(|item| item.get_type(schema).unwrap_or(DataType::Null)).collect();
+        let common = floats::common_type(types.iter().chain([&DataType::Float32])).filter(|_| constants.len() > 1);
+        let as_common = |(item, ty): (Expr, &DataType)| match &common {
+            Some(float) => floats::as_float(item, ty, float),
+            None => item,
+        };
+        list = constants.into_iter().zip(&types).map(as_common).chain(others).collect();
+    }
+    let pairs =
+        list.into_iter().map(|item| coerce_comparison(expr.clone(), item, schema)).collect::<DfResult<Vec<_>>>()?;
+    let Some((first, _)) = pairs.first().cloned() else {
+        return Ok(Expr::InList(InList::new(Box::new(expr), Vec::new(), negated)));
+    };
+    let is_float = |expr: &Expr| expr.get_type(schema).is_ok_and(|ty| ty.is_floating());
+    let is_of_floats = is_float(&first) || pairs.iter().any(|(_, item)| is_float(item));
+    let is_double = std::iter::once(&first)
+        .chain(pairs.iter().map(|(_, item)| item))
+        .any(|e| matches!(e.get_type(schema), Ok(DataType::Float64)));
+    let stays = |(side, item): &(Expr, Expr)| {
+        let is_constant = matches!(item, Expr::Literal(..));
+        // DataFusion merges two lists on the same expression as if NULL were an ordinary value.
+        let may_be_null = item.nullable(schema).unwrap_or(true);
+        *side == first && !may_be_null && (is_constant || !is_of_floats && !differs_by_row(item))
+    };
+    let (listed, separate): (Vec<_>, Vec<_>) = pairs.into_iter().partition(stays);
+    let mut any: Vec<Expr> = separate.into_iter().map(|(side, item)| side.eq(item)).collect();
+    if !listed.is_empty() {
+        let list = listed.into_iter().map(|(_, item)| item).collect();
+        let list = if is_of_floats { with_negative_zero(list, is_double) } else { list };
+        if any.is_empty() {
+            return Ok(Expr::InList(InList::new(Box::new(first), list, negated)));
+        }
+        any.push(Expr::InList(InList::new(Box::new(first), list, false)));
+    }
+    let any = any_of(any);
+    Ok(if negated { Expr::Not(Box::new(any)) } else { any })
+}
+
+/// Whether a list item varies by row. DataFusion evaluates list items without a row, and mistakes the result of a CASE
+/// for a constant.
+fn differs_by_row(item: &Expr) -> bool {
+    item.any_column_refs() || item.contains_outer() || item.is_volatile() || has_subquery(item)
+}
+
+/// Combines conditions with OR into a balanced tree.
+fn any_of(mut conditions: Vec<Expr>) -> Expr {
+    if conditions.len() > 2 {
+        let rest = conditions.split_off(conditions.len() / 2);
+        return any_of(conditions).or(any_of(rest));
+    }
+    conditions.into_iter().reduce(Expr::or).unwrap_or(lit(false))
+}
+
+/// Adds -0.0 to a list that contains zero: DataFusion's IN distinguishes the two, although its `=` does not.
+fn with_negative_zero(mut list: Vec<Expr>, is_double: bool) -> Vec<Expr> {
+    let is_zero = |item: &Expr| match item {
+        Expr::Literal(value, _) => matches!(value.cast_to(&DataType::Float64), Ok(ScalarValue::Float64(Some(0.0)))),
+        _ => false,
+    };
+    if list.iter().any(is_zero) {
+        // A zero of a wider type would widen all other items.
+        list.extend(if is_double { [lit(0.0), lit(-0.0)] } else { [lit(0.0_f32), lit(-0.0_f32)] });
+    }
+    list
+}
+
+/// Converts both sides of IN (subquery) to one type. DataFusion would cast too, but would give the cast the name of the
+/// original column, which the subquery may still need.
+pub fn in_subquery(membership: InSubquery, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+    let InSubquery { expr, subquery, negated } = membership;
+    let (expr, subquery, is_changed) = coerce_with_subquery(expr, subquery, schema)?;
+    Ok(Transformed::new_transformed(Expr::InSubquery(InSubquery { expr, subquery, negated }), is_changed))
+}
+
+/// Converts both sides of `op ANY (subquery)` or `op ALL (subquery)` to one type.
+pub fn quantified_comparison(comparison: SetComparison, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
+    let SetComparison { expr, subquery, op, quantifier } = comparison;
+    let (expr, subquery, is_changed) = coerce_with_subquery(expr, subquery, schema)?;
+    let comparison = SetComparison { expr, subquery, op, quantifier };
+    Ok(Transformed::new_transformed(Expr::SetComparison(comparison), is_changed))
+}
+
+/// Converts an expression and a subquery's column to one type. Also returns whether either changed.
+fn coerce_with_subquery(
+    expr: Box<Expr>,
+    subquery: Subquery,
+    schema: &DFSchema,
+) -> DfResult<(Box<Expr>, Subquery, bool)> {
+    let inner = subquery.subquery.clone();
+    let ([column], Some(l)) = (&inner.schema().columns()[..], field_of(&expr, schema)) else {
+        return Ok((expr, subquery, false));
+    };
+    let r = inner.schema().field(0);
+    let is_char = |field: &Field| matches!(type_mark_of(field), Some(ColumnType::Char { .. }));
+    let is_padded = type_mark_of(&l) != type_mark_of(r) && (is_char(&l) || is_char(r));
+    if !is_padded && l.data_type() == r.data_type() {
+        return Ok((expr, subquery, false));
+    }
+    let (mut expr, mut value) = (*expr, Expr::Column(column.clone()));
+    if is_padded {
+        (expr, value) = (unpadded(expr, schema), unpadded(value, inner.schema()));
+    }
+    (expr, value) = coerce_operands(expr, value, &l, r)?;
+    match (l.data_type(), r.data_type()) {
+        (DataType::Date32, DataType::Timestamp(..)) => expr = at_midnight(expr, schema),
+        (DataType::Timestamp(..), DataType::Date32) => value = at_midnight(value, inner.schema()),
+        _ => {}
+    }
+    if let Some(common) = comparison_coercion(&expr.get_type(schema)?, &value.get_type(inner.schema())?) {
+        (expr, value) = (expr.cast_to(&common, schema)?, value.cast_to(&common, inner.schema())?);
+    }
+    let plan = LogicalPlanBuilder::from(inner.clone()).project([value.alias("__in")])?.build()?;
+    Ok((Box::new(expr), Subquery { subquery: Arc::new(plan), ..subquery }, true))
+}
+
+/// Rewrites `NULLIF` of intervals, or of numbers of different types. They are compared as by `=`, and the result has
+/// the type of the first argument in that comparison. Returns None for other arguments.
+pub fn null_if(args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
+    let [value, other] = args else { return Ok(None) };
+    let (Ok(l), Ok(r)) = (value.get_type(schema), other.get_type(schema)) else { return Ok(None) };
+    let are_intervals = matches!((&l, &r), (DataType::Interval(_), DataType::Interval(_)));
+    let are_numbers = l != r && l.is_numeric() && r.is_numeric();
+    if !are_intervals && !are_numbers {
+        return Ok(None);
+    }
+    if value.is_volatile() || has_subquery(value) {
+        // The value must not be evaluated twice, so `nullif` itself compares, as DOUBLE PRECISION, which holds every
+        // REAL.
+        let as_double = |arg: &Expr, ty| floats::as_float(arg.clone(), ty, &DataType::Float64);
+        let common = floats::common_type([&l, &r]).filter(|_| are_numbers);
+        return Ok(common.map(|ty| cast(nullif(as_double(value, &l), as_double(other, &r)), ty)));
+    }
+    let (left, right) = coerce_comparison(value.clone(), other.clone(), schema)?;
+    let shown = match as_decimal(&l).filter(|_| l.is_integer() && r.is_decimal()) {
+        Some(decimal) => cast(value.clone(), decimal),
+        None if r.is_floating() && !l.is_floating() => {
+            floats::as_float(value.clone(), &l, floats::common_type([&l, &r]).as_ref().unwrap_or(&l))
+        }
+        None => value.clone(),
+    };
+    let null = lit(ScalarValue::try_new_null(&shown.get_type(schema)?)?);
+    let branches = vec![(Box::new(left.eq(right)), Box::new(null))];
+    Ok(Some(Expr::Case(Case::new(None, branches, Some(Box::new(shown))))))
+}
+
+/// Converts all numeric arguments to a float type if one of them is a float.
+pub fn coerce_to_common_float(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let types: Vec<DataType> = args.iter().map(|arg| arg.get_type(schema).unwrap_or(DataType::Null)).collect();
+    match floats::common_type(&types) {
+        Some(float) => args.into_iter().zip(&types).map(|(arg, ty)| floats::as_float(arg, ty, &float)).collect(),
+        None => args,
+    }
+}
+
+/// Removes the padding of a CHAR(n) value. Other values are unchanged.
+pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
+    match field_of(&expr, schema).and_then(|field| type_mark_of(&field)) {
+        Some(ColumnType::Char { .. }) => trim_padding(expr),
+        _ => expr,
+    }
+}
+
+/// Returns n if all values other than NULL are CHAR(n) of the same length.
+pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) -> Option<u32> {
+    let mut common = None;
+    for field in values.into_iter().filter_map(|value| field_of(value, schema)) {
+        match type_mark_of(&field) {
+            Some(ColumnType::Char { length }) if common.is_none_or(|known| known == length) => common = Some(length),
+            _ if field.data_type().is_null() => {}
+            _ => return None,
+        }
+    }
+    common
+}
+
+/// Restores the CHAR(n) padding of a value that was chosen among trimmed ones.
+pub fn restore_padding(chosen: Expr, length: Option<u32>) -> Expr {
+    match length {
+        Some(length) => convert::convert_to(chosen, ColumnType::Char { length }),
+        None => chosen,
+    }
+}
+
+pub fn field_of(expr: &Expr, schema: &DFSchema) -> Option<Arc<Field>> {
+    expr.to_field(schema).ok().map(|(_, field)| field)
+}
+
+fn text_literal(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Literal(ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text)), _) => Some(text),
+        _ => None,
+    }
+}
+
+pub fn is_text(ty: &DataType) -> bool {
+    matches!(ty, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8)
+}

@@ -1,0 +1,13 @@
+//! Rewrites that give a plan PostgreSQL's semantics: type rules, evaluation order, security barriers, and single
+//! evaluation of volatile values.
+
+pub mod comparisons;
+pub mod evaluation_order;
+pub mod expressions;
+pub mod floats;
+pub mod materialize;
+pub mod range_frames;
+pub mod recursive_types;
+pub mod security_barriers;
+pub mod set_operations;
+pub mod shared_values;

@@ -1,0 +1,106 @@
+//! The text of a CHECK constraint, which is stored beside its compiled steps.
+//!
+//! The compiled steps refer to columns by position, so renames do not affect them. The text refers to columns by name.
+//! It is shown to users and recompiled when a column changes its type, so it must follow renames.
+
+use crate::front::program::{ExprContext, Scope, condition};
+use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::fold;
+use crate::syntax::parts::quoted;
+use generics::walk;
+use model::{Check, ColumnType, Error, Program, Result, Table};
+use sqlparser::ast::{Expr, Ident, Value, ValueWithSpan};
+use sqlparser::keywords::ALL_KEYWORDS;
+use sqlparser::parser::Parser;
+
+/// Compiles the condition of a constraint. Its text names columns without their table, which may be renamed.
+///
+/// Errors: those of `condition`.
+pub(in crate::front) fn compile(expr: &Expr, table: &str, columns: &[(String, usize, ColumnType)]) -> Result<Program> {
+    let program = condition(expr, Scope { table, columns, variables: &[], context: ExprContext::Condition })?;
+    Ok(Program { text: to_sql(expr.clone())?, ..program })
+}
+
+/// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if
+/// the text cannot be parsed.
+pub(in crate::front) fn condition_in(check: &Check, table: &Table) -> Option<Expr> {
+    let mut expr = Parser::new(&PicodataDialect).try_with_sql(&check.program.text).ok()?.parse_expr().ok()?;
+    // The compiler reads from left to right, so columns first occur in the steps in the same order as in the text.
+    let mut names: Vec<&str> = Vec::new();
+    for position in check.program.columns() {
+        let name = table.columns.get(position)?.name.as_str();
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    walk::change(&mut expr, &mut Renaming { written: Vec::new(), names }).ok()?;
+    Some(expr)
+}
+
+/// Returns the old and new text of each constraint that reads the column at `position`, when it is renamed to `name`.
+pub(in crate::front) fn after_rename(table: &Table, position: usize, name: &str) -> Vec<(String, String)> {
+    let mut renamed = table.clone();
+    name.clone_into(&mut renamed.columns[position].name);
+    let reads = |check: &&Check| check.program.columns().any(|read| read == position);
+    let texts = |check: &Check| Some((check.program.text.clone(), to_sql(condition_in(check, &renamed)?).ok()?));
+    table.checks.iter().filter(reads).filter_map(texts).collect()
+}
+
+fn column_of(expr: &Expr) -> Option<&Ident> {
+    match expr {
+        Expr::Identifier(column) => Some(column),
+        Expr::CompoundIdentifier(parts) => parts.last(),
+        _ => None,
+    }
+}
+
+/// Gives the n-th distinct column of an expression the n-th of `names`.
+struct Renaming<'a> {
+    written: Vec<String>,
+    names: Vec<&'a str>,
+}
+
+impl walk::RewritingVisitor for Renaming<'_> {
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let Some(column) = column_of(expr) else { return Ok(()) };
+        let written = fold(column).text;
+        let at = self.written.iter().position(|other| *other == written).unwrap_or(self.written.len());
+        let name = *self.names.get(at).ok_or_else(|| Error::internal("a text has more columns than its steps"))?;
+        *expr = Expr::Identifier(if name == written { column.clone() } else { identifier(name) });
+        if at == self.written.len() {
+            self.written.push(written);
+        }
+        Ok(())
+    }
+}
+
+/// A name, in quotes where it needs them.
+fn identifier(name: &str) -> Ident {
+    let is_plain = name.starts_with(|c: char| c.is_ascii_lowercase())
+        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+        && !ALL_KEYWORDS.contains(&name.to_ascii_uppercase().as_str());
+    if is_plain { Ident::new(name) } else { quoted(name) }
+}
+
+/// Prints a condition as SQL that parses back to the same condition.
+fn to_sql(mut expr: Expr) -> Result<String> {
+    struct Printing;
+    impl walk::RewritingVisitor for Printing {
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Some(column) = column_of(expr) {
+                *expr = Expr::Identifier(column.clone());
+            }
+            Ok(())
+        }
+
+        /// The parser does not escape a quote that follows another one or a backslash, so all are doubled beforehand.
+        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
+            if let Value::SingleQuotedString(text) = &mut value.value {
+                *text = text.replace('\'', "''");
+            }
+            Ok(())
+        }
+    }
+    walk::change(&mut expr, &mut Printing)?;
+    Ok(expr.to_string())
+}

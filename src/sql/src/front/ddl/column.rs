@@ -1,0 +1,192 @@
+//! Parses a column definition of CREATE TABLE or ALTER TABLE ... ADD COLUMN, including its default.
+
+use crate::front::ddl::constraint;
+use crate::front::ddl::no_foreign_keys;
+use crate::front::ddl::sequence::identity_sequence;
+use crate::front::parse::StatementParser;
+use crate::front::program::{ExprContext, Scope, TypeClass, compile, is_assignable};
+use crate::front::statement::{ColumnDraft, DefaultDraft};
+use crate::syntax::literal::default_value;
+use crate::syntax::position::error_at;
+use crate::syntax::types::column_type;
+use crate::syntax::{Name, PUBLIC, fold};
+use model::program::EvalContext;
+use model::sequence::CACHE_DEFAULT;
+use model::table::ROW_ID;
+use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
+use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, FunctionArguments, GeneratedAs};
+
+/// The number of hidden key values that an instance reserves at a time.
+const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
+
+pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef) -> Result<ColumnDraft> {
+    let name = fold(&definition.name);
+    if name.text == ROW_ID {
+        return Err(source.unsupported(&format!("a column named \"{ROW_ID}\""), name.at));
+    }
+    let in_column = |mut error: Error| {
+        error.message = format!("column \"{}\": {}", name.text, error.message);
+        error
+    };
+    let (ty, serial) = match serial_type(&definition.data_type) {
+        Some(ty) => (ty, true),
+        None => (column_type(&definition.data_type).map_err(in_column)?, false),
+    };
+    let mut draft = ColumnDraft {
+        name: name.clone(),
+        ty,
+        nullable: None,
+        default: None,
+        primary: None,
+        unique: None,
+        checks: Vec::new(),
+    };
+    if serial {
+        let generated = Generated::Identity { sequence: identity_sequence(source, ty, &[])?, always: false };
+        (draft.default, draft.nullable) = (Some(DefaultDraft::Generated(generated)), Some(false));
+    }
+    let says = |wanted: ColumnOption| definition.options.iter().any(|option| option.option == wanted);
+    if says(ColumnOption::Null) && says(ColumnOption::NotNull) {
+        let what = format!("column \"{}\" is declared both NULL and NOT NULL", name.text);
+        return Err(error_at(Code::InvalidStatement, what, source.text, name.at));
+    }
+    for option in &definition.options {
+        let constraint = option.name.as_ref().map(fold);
+        match &option.option {
+            ColumnOption::Null => draft.nullable = Some(true),
+            ColumnOption::NotNull => draft.nullable = Some(false),
+            ColumnOption::PrimaryKey(key) => draft.primary = Some(constraint::primary_key(source, key)?.or(constraint)),
+            ColumnOption::Unique(key) => draft.unique = Some(constraint::unique(source, key)?.or(constraint)),
+            ColumnOption::Check(check) => {
+                draft.checks.push((constraint::check(source, check)?.or(constraint), (*check.expr).clone()));
+            }
+            ColumnOption::ForeignKey(_) => return Err(no_foreign_keys()),
+            ColumnOption::Default(expr) => {
+                check_no_default(source, &draft)?;
+                draft.default = Some(default_of(expr, ty).map_err(in_column)?);
+            }
+            ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
+                check_no_default(source, &draft)?;
+                draft.default = Some(identity(source, ty, *generated_as, sequence_options.as_deref())?);
+                draft.nullable = Some(false);
+            }
+            ColumnOption::Generated { .. } => return Err(source.unsupported("a generated column", name.at)),
+            other => return Err(source.unsupported(&format!("\"{other}\" of column \"{}\"", name.text), name.at)),
+        }
+    }
+    Ok(draft)
+}
+
+fn check_no_default(source: &StatementParser, draft: &ColumnDraft) -> Result<()> {
+    let what = format!("column \"{}\" has more than one default", draft.name.text);
+    match draft.default {
+        None => Ok(()),
+        Some(_) => Err(error_at(Code::InvalidStatement, what, source.text, draft.name.at)),
+    }
+}
+
+fn identity(
+    source: &StatementParser,
+    ty: ColumnType,
+    generated_as: GeneratedAs,
+    options: Option<&[sqlparser::ast::SequenceOptions]>,
+) -> Result<DefaultDraft> {
+    if !ty.is_integer() {
+        return Err(Error::new(Code::WrongType, format!("an identity column must have an integer type, not {ty}")));
+    }
+    let sequence = identity_sequence(source, ty, options.unwrap_or(&[]))?;
+    let always = generated_as == GeneratedAs::Always;
+    Ok(DefaultDraft::Generated(Generated::Identity { sequence, always }))
+}
+
+/// Returns the integer type of SERIAL, BIGSERIAL or SMALLSERIAL.
+fn serial_type(ty: &DataType) -> Option<ColumnType> {
+    let DataType::Custom(name, modifiers) = ty else { return None };
+    let ty = match name.to_string().to_lowercase().as_str() {
+        "serial" | "serial4" => ColumnType::Integer,
+        "bigserial" | "serial8" => ColumnType::BigInt,
+        "smallserial" | "serial2" => ColumnType::SmallInt,
+        _ => return None,
+    };
+    modifiers.is_empty().then_some(ty)
+}
+
+/// The column that numbers the rows of a table without a primary key.
+pub(in crate::front) fn hidden_key() -> ColumnDraft {
+    let sequence = Sequence { cache: HIDDEN_KEYS_CACHE, ..Sequence::default() };
+    ColumnDraft {
+        name: Name { text: ROW_ID.to_owned(), at: None },
+        ty: ColumnType::BigInt,
+        nullable: Some(false),
+        default: Some(DefaultDraft::Generated(Generated::Identity { sequence, always: true })),
+        primary: None,
+        unique: None,
+        checks: Vec::new(),
+    }
+}
+
+/// Compiles the DEFAULT expression of a column of this type.
+///
+/// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
+pub(in crate::front) fn default_of(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
+    if let Some(value) = default_value(expr, ty) {
+        return value.map(DefaultDraft::Constant);
+    }
+    if let Some(name) = nextval_of(expr) {
+        if !ty.is_integer() {
+            return Err(Error::new(Code::WrongType, format!("nextval returns bigint, but the column's type is {ty}")));
+        }
+        return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
+    }
+    let (program, class) =
+        compile(expr, Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default })?;
+    if program.is_constant() {
+        return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
+    }
+    if class != TypeClass::Null && !is_assignable(class, ty) {
+        return Err(Error::new(Code::WrongType, format!("DEFAULT {expr} does not fit the type {ty}")));
+    }
+    Ok(DefaultDraft::Generated(Generated::Computed(program)))
+}
+
+/// The evaluation context of a constant expression, which has no row.
+struct NoRow;
+
+impl EvalContext for NoRow {
+    fn column(&self, _: usize) -> Result<Value> {
+        Err(Error::internal("a default reads a column"))
+    }
+}
+
+/// The name of the sequence in `nextval('name')`.
+pub(in crate::front) fn nextval_of(expr: &Expr) -> Option<String> {
+    let Expr::Function(function) = expr else { return None };
+    let FunctionArguments::List(list) = &function.args else { return None };
+    let [sqlparser::ast::FunctionArg::Unnamed(sqlparser::ast::FunctionArgExpr::Expr(arg))] = &list.args[..] else {
+        return None;
+    };
+    if !function.name.to_string().eq_ignore_ascii_case("nextval") {
+        return None;
+    }
+    let arg = match arg {
+        // 'name'::regclass, as dumps of PostgreSQL have it.
+        Expr::Cast { expr, .. } => expr,
+        other => other,
+    };
+    match crate::syntax::literal::constant(arg) {
+        Some(Ok(Value::Text(name))) => Some(sequence_name(&name)),
+        _ => None,
+    }
+}
+
+/// Case-folds a sequence name given as a string, and strips the schema `public`.
+fn sequence_name(written: &str) -> String {
+    let folded = |name: &str| match name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => name.trim().to_lowercase(),
+    };
+    match written.split_once('.') {
+        Some((schema, name)) if folded(schema) == PUBLIC => folded(name),
+        _ => folded(written),
+    }
+}

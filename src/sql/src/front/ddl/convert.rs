@@ -1,0 +1,83 @@
+//! Translates ALTER COLUMN TYPE into catalog changes.
+
+use crate::front::ddl::check_text;
+use crate::front::dml::quoted;
+use crate::front::program::{ExprContext, Scope, class_of, columns_of, conversion, is_assignable};
+use model::conversion::convert;
+use model::program::Step;
+use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};
+use sqlparser::ast::Expr;
+
+/// Returns the alterations that change the type of the column at `at`: a single `SetType` if all values stay as they
+/// are, otherwise a conversion that also recreates the column's default and constraints. `original` is the table before
+/// the statement, whose values `using` reads.
+///
+/// Errors: `WrongType` when the values, the default or a constraint do not fit the type; those of `using`.
+pub(in crate::front) fn alterations(
+    table: &Table,
+    original: &Table,
+    at: usize,
+    ty: ColumnType,
+    using: Option<&Expr>,
+) -> Result<Vec<Alteration>> {
+    let column = &table.columns[at];
+    let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
+    let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion };
+    let using = conversion(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
+    let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
+    if column.ty.widens_to(ty) && using.steps.iter().all(only_casts) {
+        return Ok(vec![Alteration::SetType { column: column.name.clone(), ty }]);
+    }
+    let converts = Alteration::Convert { column: column.name.clone(), ty, using };
+    let mut after = table.clone();
+    converts.apply(&mut after)?;
+    let mut alterations = vec![converts];
+    alterations.extend(default(column, ty)?);
+    for check in table.checks.iter().filter(|check| check.program.columns().any(|read| read == at)) {
+        // If the text compiles to different steps than the stored ones, keep the constraint: the catalog then rejects
+        // the change.
+        let is_same =
+            |expr: &Expr| compile_check(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
+        if let Some(expr) = check_text::condition_in(check, table).filter(is_same) {
+            let program = compile_check(check, &expr, &after)?;
+            alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
+            alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });
+        }
+    }
+    Ok(alterations)
+}
+
+/// Returns the table's columns, each at the position that holds its value from before the conversions made since
+/// `original`. Rows keep those values until the batch is committed.
+fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
+    let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
+        while at >= original.columns.len() && table.rewrites.derived.contains_key(&at) {
+            at = table.rewrites.predecessor(at);
+        }
+        (name, at, table.columns[at].ty)
+    };
+    columns_of(table).into_iter().map(unconverted).collect()
+}
+
+/// The column's default for the new type, if it has one.
+fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
+    let unfit = || {
+        let message = format!("the default of column \"{}\" cannot be converted to {ty}", column.name);
+        Error::new(Code::WrongType, message).with_hint("DROP DEFAULT first, and SET DEFAULT afterwards")
+    };
+    let default = column.default.clone().map(|value| convert(value, Some(column.ty), ty));
+    let (default, generated) = (default.transpose().map_err(|_| unfit())?, column.generated.clone());
+    if generated.is_some() && !is_assignable(class_of(column.ty), ty) {
+        return Err(unfit());
+    }
+    let has_one = default.is_some() || generated.is_some();
+    Ok(has_one.then(|| Alteration::SetDefault { column: column.name.clone(), default, generated }))
+}
+
+/// Compiles the condition of a constraint against a table definition.
+fn compile_check(check: &Check, expr: &Expr, table: &Table) -> Result<Program> {
+    check_text::compile(expr, &table.name, &columns_of(table)).map_err(|error| {
+        let message = format!("constraint \"{}\": {}", check.name, error.message);
+        Error::new(error.code, message).with_hint("drop the constraint first")
+    })
+}

@@ -1,0 +1,53 @@
+//! Parses CREATE TABLE ... AS query.
+
+use crate::front::ddl::finish;
+use crate::front::parse::StatementParser;
+use crate::front::parse::clauses;
+use crate::front::statement::{SchemaAction, SchemaStatement};
+use crate::syntax::balance::balance;
+use crate::syntax::{Name, fold};
+use model::Result;
+use sqlparser::ast::SetExpr;
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+/// Whether the table name is followed by AS, a clause or a list of bare column names, and not by column definitions.
+pub(in crate::front) fn is_table_as(source: &StatementParser) -> bool {
+    if source.parser.peek_token_ref().token != Token::LParen {
+        return !matches!(source.parser.peek_token_ref().token, Token::EOF | Token::SemiColon);
+    }
+    matches!(source.parser.peek_nth_token_ref(2).token, Token::Comma | Token::RParen)
+}
+
+/// Parses what follows the table's name.
+pub(in crate::front) fn create_table_as(
+    source: &mut StatementParser,
+    name: Name,
+    if_not_exists: bool,
+) -> Result<SchemaStatement> {
+    let mut columns = Vec::new();
+    if source.parser.consume_token(&Token::LParen) {
+        columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+        source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    }
+    let mut clauses = String::new();
+    while !source.is_word("AS") {
+        if matches!(source.parser.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+            return source.expected("AS and a query");
+        }
+        clauses.push_str(&format!("{} ", source.parser.next_token()));
+    }
+    source.expect_word("AS")?;
+    let mut query = source.parse_with(Parser::parse_query)?;
+    clauses::check(&mut query, false)?;
+    let changes =
+        matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
+    source.refuse(changes, "CREATE TABLE AS with a data-modifying statement")?;
+    balance(&mut query);
+    let with_data = !source.parser.parse_keywords(&[Keyword::WITH, Keyword::NO, Keyword::DATA]);
+    if with_data && source.parser.parse_keyword(Keyword::WITH) {
+        source.expect_word("DATA")?;
+    }
+    finish(source, SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data })
+}

@@ -1,0 +1,61 @@
+//! Parses CREATE VIEW.
+
+use crate::front::ddl::finish;
+use crate::front::parse::StatementParser;
+use crate::front::parse::clauses;
+use crate::front::statement::{SchemaAction, SchemaStatement};
+use crate::syntax::balance::balance;
+use crate::syntax::fold;
+use model::Result;
+use sqlparser::ast::SetExpr;
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+/// Parses what follows `CREATE [OR REPLACE] VIEW`.
+pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool) -> Result<SchemaStatement> {
+    if source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]) {
+        return Err(source.unsupported("CREATE VIEW IF NOT EXISTS", None).with_hint("use CREATE OR REPLACE VIEW"));
+    }
+    let name = source.object_name()?;
+    let mut columns = Vec::new();
+    if source.parser.consume_token(&Token::LParen) {
+        columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+        source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    }
+    if source.take_word("WITH") {
+        options(source)?;
+    }
+    source.expect_word("AS")?;
+    let mut query = source.parse_with(Parser::parse_query)?;
+    clauses::check(&mut query, false)?;
+    let changes =
+        matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
+    source.refuse(changes, "a view that changes data")?;
+    if source.take_word("WITH") {
+        return Err(source.unsupported("WITH CHECK OPTION or WITH NO DATA", None));
+    }
+    balance(&mut query);
+    finish(source, SchemaAction::CreateView { name, columns, query, replace })
+}
+
+/// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may
+/// not read its tables, and other users can read the hidden rows anyway.
+fn options(source: &mut StatementParser) -> Result<()> {
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    loop {
+        let name = source.name()?;
+        let value = match source.parser.consume_token(&Token::Eq) {
+            true => source.parser.next_token().to_string().trim_matches('\'').to_lowercase(),
+            false => "true".into(),
+        };
+        match (name.text.as_str(), value.as_str()) {
+            ("security_barrier", "true" | "on" | "1") => {}
+            ("security_barrier" | "security_invoker", "false" | "off" | "0") => {}
+            _ => return Err(source.unsupported(&format!("{} = {value} of a view", name.text), name.at)),
+        }
+        if !source.parser.consume_token(&Token::Comma) {
+            return source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()));
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! INSERT ... ON CONFLICT forms that need to know the existing rows, which are looked up by key first (`arbiter`).
+//!
+//! A missing row is inserted on the condition that it is still absent. An existing row is updated on the condition that
+//! it is unchanged. If a condition fails, the storage returns `Conflict` and the statement is retried.
+
+use crate::cluster::RowChange;
+use crate::front::dml::arbiter::Arbiter;
+use crate::front::dml::defaults::check_assigned;
+use crate::front::dml::literal_rows::{self, NUMBER};
+use crate::front::dml::select::{columns_read, computed_defaults, not_in_primary_key};
+use crate::front::dml::{DmlExecution, coerce_to_column, null_violation, quoted};
+use crate::front::names::NameResolver;
+use crate::front::params::substitute;
+use crate::front::statement::Assignment;
+use crate::syntax::Name;
+use model::{Error, Result, Table, Value};
+use sqlparser::ast::{BinaryOperator, Expr};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// Rows whose new values are computed by one query.
+const CHUNK_ROWS: usize = 1_000;
+/// The name of the row proposed for insertion.
+const EXCLUDED: &str = "excluded";
+
+/// A change, and the row as it is afterwards.
+type ChangedRow = (RowChange, Vec<Value>);
+
+/// An existing row and the conflicting row proposed for insertion.
+struct Pair {
+    old: Vec<Value>,
+    excluded: Vec<Value>,
+}
+
+impl DmlExecution<'_> {
+    /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
+    pub(super) async fn insert_absent(
+        &self,
+        table: &Arc<Table>,
+        arbiters: &[Arbiter],
+        rows: Vec<Vec<Value>>,
+    ) -> Result<Vec<ChangedRow>> {
+        let mut exists_already = vec![false; rows.len()];
+        for arbiter in arbiters {
+            let found = self.rows_by(table, arbiter, &rows).await?;
+            exists_already.iter_mut().zip(found).for_each(|(exists, found)| *exists |= found.is_some());
+        }
+        let mut seen = HashSet::new();
+        let mut is_first = |row: &[Value]| {
+            let keys = arbiters.iter().enumerate().filter_map(|(at, arbiter)| Some((at, arbiter.bytes(row)?)));
+            let keys: Vec<(usize, Vec<u8>)> = keys.collect();
+            let is_first = keys.iter().all(|key| !seen.contains(key));
+            if is_first {
+                seen.extend(keys);
+            }
+            is_first
+        };
+        let absent = rows.into_iter().zip(exists_already).filter(|(row, exists)| !exists && is_first(row));
+        Ok(absent.map(|(row, _)| (insertion(arbiters, row.clone()), row)).collect())
+    }
+
+    /// DO UPDATE.
+    pub(super) async fn update_or_insert(
+        &self,
+        table: &Arc<Table>,
+        names: &NameResolver<'_>,
+        qualifier: &str,
+        arbiter: &Arbiter,
+        (assignments, selection): (&[Assignment], Option<&Expr>),
+        rows: Vec<Vec<Value>>,
+    ) -> Result<Vec<ChangedRow>> {
+        let targets: Vec<Name> = assignments.iter().map(|(name, _)| name.clone()).collect();
+        let set = names.columns(table, &targets)?;
+        not_in_primary_key(table, &set, &targets, self.text)?;
+        let written = assignments.iter().zip(&set);
+        check_assigned(table, written.filter(|((_, value), _)| value.is_some()).map(|(_, column)| *column))?;
+        arbiter.check_each_once(&rows)?;
+        let found = self.rows_by(table, arbiter, &rows).await?;
+        let (mut changed, mut pairs) = (Vec::new(), Vec::new());
+        for (row, found) in rows.into_iter().zip(found) {
+            match found {
+                None => changed.push((insertion(std::slice::from_ref(arbiter), row.clone()), row)),
+                Some(old) => pairs.push(Pair { old, excluded: row }),
+            }
+        }
+        let bound = |expr: &Expr| {
+            let mut expr = expr.clone();
+            substitute(&mut expr, self.params);
+            expr
+        };
+        let selection = selection.map(bound);
+        let values = assignments.iter().zip(&set).map(|((_, value), column)| match value {
+            Some(value) => bound(value),
+            None => crate::front::dml::default_expression(table, *column),
+        });
+        let values: Vec<Expr> = values.collect();
+        let mut read = columns_read(table, values.iter().chain(selection.as_ref()));
+        if !arbiter.is_primary {
+            // The arbiter key must be unchanged too, or the row no longer conflicts.
+            read.extend(&arbiter.columns);
+            read.retain(|at| !table.primary_key.contains(at));
+            read.sort_unstable();
+            read.dedup();
+        }
+        for chunk in pairs.chunks(CHUNK_ROWS) {
+            let mut new = self.new_values(table, qualifier, &values, selection.as_ref(), chunk).await?;
+            for place in computed_defaults(table, assignments, &set) {
+                let defaults = self.defaults(table, set[place], new.len()).await?;
+                new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
+            }
+            for (at, new) in new {
+                let pair = chunk.get(at).ok_or_else(|| Error::internal("the query returned an unknown row number"))?;
+                changed.push(updated(table, &pair.old, &set, &read, new)?);
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Returns the index and the new values of each pair that satisfies the condition.
+    async fn new_values(
+        &self,
+        table: &Table,
+        qualifier: &str,
+        values: &[Expr],
+        selection: Option<&Expr>,
+        pairs: &[Pair],
+    ) -> Result<Vec<(usize, Vec<Value>)>> {
+        let old = literal_rows::relation(table, qualifier, pairs.iter().map(|pair| &pair.old[..]))?;
+        let excluded = literal_rows::relation(table, EXCLUDED, pairs.iter().map(|pair| &pair.excluded[..]))?;
+        let number = |relation: &str| Expr::CompoundIdentifier(vec![quoted(relation), quoted(NUMBER)]);
+        let both = |left, op, right| Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
+        let mut condition = both(number(qualifier), BinaryOperator::Eq, number(EXCLUDED));
+        if let Some(selection) = selection {
+            let selection = Expr::Nested(Box::new(selection.clone()));
+            condition = both(condition, BinaryOperator::And, selection);
+        }
+        let items: Vec<Expr> = std::iter::once(number(qualifier)).chain(values.iter().cloned()).collect();
+        let width = items.len();
+        let query = crate::front::dml::select::query_of(items, vec![old, excluded], Some(condition))?;
+        let split = |mut row: Vec<Value>| match row.remove(0) {
+            Value::Integer(number) => Ok((number as usize, row)),
+            other => Err(Error::internal(format!("a row's number is {other}"))),
+        };
+        self.rows(query, width).await?.into_iter().map(split).collect()
+    }
+}
+
+/// Builds the insert for a row that was not found. If the primary key was looked up, the row must still be absent.
+/// Otherwise a duplicate primary key is an ordinary error, which ON CONFLICT does not cover.
+fn insertion(arbiters: &[Arbiter], row: Vec<Value>) -> RowChange {
+    match arbiters.iter().any(|arbiter| arbiter.is_primary) {
+        true => RowChange::InsertAbsent { row },
+        false => RowChange::Insert { row },
+    }
+}
+
+fn updated(table: &Table, old: &[Value], set: &[usize], read: &[usize], new: Vec<Value>) -> Result<ChangedRow> {
+    let mut row = old.to_vec();
+    let mut assigned = Vec::with_capacity(set.len());
+    for (column, value) in set.iter().zip(new) {
+        let value = coerce_to_column(table, *column, value)?;
+        if value.is_null() && !table.columns[*column].nullable {
+            return Err(null_violation(table, *column));
+        }
+        row[*column] = value.clone();
+        assigned.push((*column, value));
+    }
+    let key = table.primary_key.iter().map(|at| old[*at].clone()).collect();
+    let expected = read.iter().map(|at| (*at, old[*at].clone())).collect();
+    Ok((RowChange::Update { key, expected, set: assigned }, row))
+}

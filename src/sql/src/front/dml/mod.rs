@@ -1,0 +1,255 @@
+//! Executes INSERT, UPDATE and DELETE that are not point statements: a query computes the changes, which are then
+//! written.
+//!
+//! UPDATE and DELETE become a SELECT of the primary key, the old values of every column that the statement reads, and
+//! the new values. Concurrency control is optimistic. For `UPDATE t SET n = n + 1`:
+//!
+//! 1. The query reads `n = 10` and computes 11.
+//! 2. Another client sets `n = 20`.
+//! 3. The change arrives with the old value 10, so the storage rejects the whole request with `Conflict`.
+//! 4. The statement runs again, reads 20 and writes 21.
+//!
+//! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also
+//! computed before the write, so an error in it changes nothing.
+
+mod arbiter;
+mod conflict;
+mod defaults;
+mod insert;
+mod literal_rows;
+mod moved;
+mod returning;
+mod select;
+
+pub(super) use insert::InsertRows;
+
+use crate::cluster::{Cluster, RowChange};
+use crate::front::dml::moved::KeyChanges;
+use crate::front::exec::RowSet;
+use crate::front::exec::nextval;
+use crate::front::parse::parse;
+use crate::front::queries::{QueryEngine, QueryRequest};
+use crate::front::statement::Statement;
+use crate::front::views;
+use crate::stop::Stop;
+use crate::syntax::literal;
+use crud::column_codec::ColumnCodec;
+use crud::report::PARTLY_APPLIED_PREFIX;
+use model::{Code, ColumnType, Error, Result, Table, Value, text};
+use sqlparser::ast::{Expr, Ident, Query};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+/// Limits on DML statements.
+#[derive(Clone, Copy, Debug)]
+pub struct DmlLimits {
+    /// The maximum number of rows that one statement may change.
+    pub rows_max: usize,
+    /// The maximum number of rows in one write. Up to this size, a statement is atomic on each replicaset.
+    pub batch_rows_max: usize,
+    /// The maximum number of retries after concurrent changes of the rows.
+    pub retries_max: u32,
+}
+
+impl Default for DmlLimits {
+    fn default() -> Self {
+        Self { rows_max: 1_000_000, batch_rows_max: 50_000, retries_max: 10 }
+    }
+}
+
+/// The maximum number of retries after a key that was looked up as absent turned out to exist.
+const DUPLICATES_MAX: u32 = 3;
+
+/// One execution of a statement that changes rows.
+pub struct DmlExecution<'a> {
+    pub engine: &'a dyn QueryEngine,
+    pub cluster: &'a Arc<dyn Cluster>,
+    pub text: &'a str,
+    pub params: &'a [Value],
+    pub limits: DmlLimits,
+    pub deadline: Instant,
+    /// When the statement began, in microseconds since 1970-01-01 UTC.
+    pub now_us: i64,
+    /// Whether the INSERT has OVERRIDING SYSTEM VALUE.
+    pub overrides: bool,
+    /// The memory limit of each of the statement's queries on each instance.
+    pub memory_bytes_max: usize,
+    pub stop: &'a Stop,
+}
+
+/// A callback that validates the rows of RETURNING before anything is written.
+pub type RowCheck<'a> = &'a (dyn Fn(&RowSet) -> Result<()> + Sync);
+
+/// The result of a DML statement.
+pub struct DmlResult {
+    /// Rows changed.
+    pub count: u64,
+    /// The rows of RETURNING.
+    pub returned: Option<RowSet>,
+}
+
+/// The computed changes of a statement, ready to be written.
+struct WritePlan {
+    table: Arc<Table>,
+    changes: Vec<RowChange>,
+    /// Used instead of `changes` when the primary key changes.
+    moved: Option<KeyChanges>,
+    returned: Option<RowSet>,
+    /// Whether the keys of the new rows were looked up in secondary unique indexes.
+    looked_for_keys: bool,
+}
+
+impl DmlExecution<'_> {
+    /// Executes the statement. `began_writing` is set before the first write, after which a retry is no longer safe.
+    /// `check` may reject the rows of RETURNING before that.
+    ///
+    /// Errors: name and type errors before anything is written; `DuplicateKey` and the like from the storages;
+    /// `Unknown`, with the row count, when only some of the rows were written.
+    pub async fn run(
+        &self,
+        statement: &Statement,
+        began_writing: &AtomicBool,
+        check: RowCheck<'_>,
+    ) -> Result<DmlResult> {
+        let mut attempt = 0;
+        loop {
+            let plan = self.plan(statement).await?;
+            plan.returned.iter().try_for_each(check)?;
+            began_writing.store(true, Ordering::Relaxed);
+            let written = match plan.moved {
+                Some(moved) => self.move_rows(&plan.table, moved).await,
+                None => self.write(&plan.table, plan.changes).await,
+            };
+            match written {
+                Err(error) if error.code == Code::Conflict && attempt < self.limits.retries_max => attempt += 1,
+                // Another row may have taken the key since the lookup.
+                Err(error)
+                    if error.code == Code::DuplicateKey
+                        && !error.message.starts_with(PARTLY_APPLIED_PREFIX)
+                        && plan.looked_for_keys
+                        && attempt < DUPLICATES_MAX =>
+                {
+                    attempt += 1;
+                }
+                result => return result.map(|count| DmlResult { count, returned: plan.returned }),
+            }
+        }
+    }
+
+    async fn plan(&self, statement: &Statement) -> Result<WritePlan> {
+        match statement {
+            Statement::Insert(insert) => self.plan_insert(insert).await,
+            Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement).await,
+            other => Err(Error::internal(format!("{} changes no rows", other.kind()))),
+        }
+    }
+
+    /// Waits for this instance to catch up before a global table is read. It is read locally, and writes made through
+    /// other instances may not have arrived yet.
+    async fn catch_up(&self, table: &Table) -> Result<()> {
+        if table.is_global() { self.cluster.catch_up(self.deadline).await } else { Ok(()) }
+    }
+
+    fn request(&self, query: Box<Query>) -> QueryRequest {
+        QueryRequest {
+            query,
+            rows_max: self.limits.rows_max,
+            memory_bytes_max: self.memory_bytes_max,
+            deadline: self.deadline,
+            stop: self.stop.clone(),
+        }
+    }
+
+    /// All rows of a query of `width` columns.
+    async fn rows(&self, query: Box<Query>, width: usize) -> Result<Vec<Vec<Value>>> {
+        self.rows_of_widths(query, width..=width).await
+    }
+
+    /// All rows of a query whose number of columns is in `widths`.
+    async fn rows_of_widths(&self, mut query: Box<Query>, widths: RangeInclusive<usize>) -> Result<Vec<Vec<Value>>> {
+        let schema = self.cluster.schema();
+        views::expand(&mut query, &*schema)?;
+        nextval::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
+        let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
+        let found = stream.columns().len();
+        if !widths.contains(&found) {
+            let message = format!("the query has {found} columns, but {} are needed", widths.end());
+            return Err(Error::new(Code::InvalidStatement, message));
+        }
+        let mut rows = Vec::new();
+        while let Some(batch) = stream.next_values().await? {
+            rows.extend(batch);
+            if rows.len() > self.limits.rows_max {
+                let message = format!("the statement changes more than {} rows", self.limits.rows_max);
+                return Err(Error::new(Code::LimitExceeded, message).with_hint("change them in several statements"));
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>) -> Result<u64> {
+        let mut changed = 0;
+        let mut changes = changes.into_iter();
+        let mut is_first = true;
+        let rows_max = if self.cluster.requires_single_write() { usize::MAX } else { self.limits.batch_rows_max };
+        loop {
+            let batch: Vec<RowChange> = changes.by_ref().take(rows_max).collect();
+            if batch.is_empty() {
+                return Ok(changed);
+            }
+            match self.cluster.write(table, batch, self.deadline).await {
+                Ok(count) => changed += count,
+                Err(error) if is_first => return Err(error),
+                Err(error) => return Err(partial_write_error(changed, error)),
+            }
+            is_first = false;
+        }
+    }
+}
+
+/// Wraps an error that occurred after some rows were changed. The result is never retryable.
+fn partial_write_error(changed: u64, error: Error) -> Error {
+    let message = format!("{PARTLY_APPLIED_PREFIX}. {changed} rows were changed, then: {}", error.message);
+    let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
+    Error { code, message, ..error }
+}
+
+pub(in crate::front) fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Value> {
+    let column = &table.columns[column];
+    let checked = text::assignment_cast(value, column.ty).and_then(|value| {
+        if column.ty == ColumnType::Json && !value.is_null() {
+            let mut stored = Vec::new();
+            value.write_stored(&mut stored);
+            ColumnCodec::new(column.ty).check_stored(&stored)?;
+        }
+        Ok(value)
+    });
+    checked.map_err(|mut error| {
+        error.message = format!("column \"{}\": {}", column.name, error.message);
+        error
+    })
+}
+
+fn null_violation(table: &Table, column: usize) -> Error {
+    let name = &table.columns[column].name;
+    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
+}
+
+pub(super) fn quoted(name: &str) -> Ident {
+    Ident::with_quote('"', name)
+}
+
+/// The constant default of a column as an expression. NULL stands in for a computed default.
+fn default_expression(table: &Table, column: usize) -> Expr {
+    literal::expression(table.columns[column].default.as_ref().unwrap_or(&Value::Null))
+}
+
+/// Parses a query to use as a template, so that the clauses we do not fill in have the parser's defaults.
+pub(super) fn template(text: &str) -> Result<Box<Query>> {
+    match parse(text)?.statement {
+        Statement::Query(query) => Ok(query),
+        other => Err(Error::internal(format!("a template is a query, not {}", other.kind()))),
+    }
+}

@@ -1,0 +1,109 @@
+//! Executes changes of users, roles and privileges on a worker thread.
+
+use crate::cluster::Schema;
+use crate::front::ddl::signature::RoutineName;
+use crate::front::exec::{Execution, StatementResult};
+use crate::front::parse::tokens::current_user::CURRENT_USER;
+use crate::front::statement::{AccessStatement, Password, SchemaAction};
+use crate::syntax::Name;
+use model::{AccessChange, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Value};
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use wire::verifier;
+
+/// The maximum length of a password. A longer one is assumed to be a mistake.
+const PASSWORD_BYTES_MAX: usize = 1024;
+
+impl Execution<'_> {
+    pub(in crate::front) async fn access(&self, statement: &AccessStatement) -> Result<StatementResult> {
+        let mut change = statement.change.clone();
+        let caller = self.cluster.user();
+        change.names_mut().into_iter().filter(|name| *name == CURRENT_USER).for_each(|name| name.clone_from(&caller));
+        if let Some(password) = &statement.password {
+            let made = self.verifier(password)?;
+            match &mut change {
+                AccessChange::CreateRole { verifier, .. } | AccessChange::AlterRole { verifier, .. } => {
+                    *verifier = Some(made)
+                }
+                other => return Err(Error::internal(format!("{} takes no password", other.describe()))),
+            }
+        }
+        let schema = self.cluster.schema();
+        statement.routines.iter().try_for_each(|routine| routine.check(&*schema))?;
+        if let (Some(cascade), AccessChange::RevokeAll { from }) = (statement.drops_owned, &change) {
+            // Check first, so that nothing is dropped if the revocation would be rejected.
+            schema.check_access_change(&change)?;
+            self.drop_all(&drops_of_owned(from, cascade, &*schema)).await?;
+        }
+        self.context.began_writing.store(true, Ordering::Relaxed);
+        self.cluster.change_access(change, self.deadline).await?;
+        Ok(StatementResult::Count(0))
+    }
+
+    /// Errors: `InvalidStatement` for a password that is too short or too long, or a broken verifier.
+    fn verifier(&self, password: &Password) -> Result<PasswordVerifier> {
+        let invalid = |message: String| Err(Error::new(Code::InvalidStatement, message));
+        let text = match password.parameter.map(|at| self.params.get(at)) {
+            None => password.text.as_str(),
+            Some(Some(Value::Text(text))) => text,
+            Some(_) => return invalid("a password must be a string".into()),
+        };
+        let mut made = match verifier::parse_verifier(text)? {
+            Some(made) => made,
+            None => {
+                let chars_min = self.cluster.schema().password_length_min();
+                if text.chars().count() < chars_min {
+                    let error = Error::new(
+                        Code::InvalidStatement,
+                        format!("the password is shorter than {chars_min} characters"),
+                    );
+                    return Err(error.with_hint("the setting password_length_min defines the minimum length"));
+                }
+                if text.len() > PASSWORD_BYTES_MAX {
+                    return invalid(format!("the password is longer than {PASSWORD_BYTES_MAX} bytes"));
+                }
+                verifier::from_password(text.as_bytes(), &self.cluster.random()?)?
+            }
+        };
+        if password.scram_only {
+            made.chap_sha1 = None;
+        }
+        Ok(made)
+    }
+}
+
+/// Returns DROP actions for everything that these roles own, with dependent objects first.
+fn drops_of_owned(roles: &[String], cascade: bool, schema: &dyn Schema) -> Vec<SchemaAction> {
+    let (mut views, mut tables, mut others) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let name = |text: String| Name { text, at: None };
+    for target in roles.iter().collect::<BTreeSet<_>>().into_iter().flat_map(|role| schema.owned_by(role)) {
+        match target {
+            PrivilegeTarget::Table(text) if schema.view(&text).is_some() => _ = views.insert(text),
+            PrivilegeTarget::Table(text) => {
+                tables.push(SchemaAction::DropTable { table: name(text), if_exists: true, cascade })
+            }
+            PrivilegeTarget::Sequence(text) => {
+                others.push(SchemaAction::DropSequence { name: name(text), if_exists: true })
+            }
+            PrivilegeTarget::Routine(text) => {
+                let name = RoutineName { text, kind: None, types: None };
+                others.push(SchemaAction::DropRoutine { name, if_exists: true });
+            }
+            _ => {}
+        }
+    }
+    let mut drops = Vec::new();
+    // Views have no cyclic dependencies, so each round removes at least one.
+    while !views.is_empty() {
+        let read: BTreeSet<String> =
+            views.iter().filter_map(|view| schema.view(view)).flat_map(|view| view.uses.clone()).collect();
+        let unread: BTreeSet<String>;
+        (views, unread) = views.into_iter().partition(|view| read.contains(view));
+        drops.extend(unread.into_iter().map(|view| SchemaAction::DropView {
+            name: name(view),
+            if_exists: true,
+            cascade,
+        }));
+    }
+    [drops, tables, others].concat()
+}

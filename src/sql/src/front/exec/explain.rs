@@ -1,0 +1,126 @@
+//! The lines that EXPLAIN prints before the query plan of a DML statement: where it writes, and how atomic the write
+//! is.
+
+use crate::cluster::Schema;
+use crate::syntax::fold;
+use crate::syntax::literal;
+use model::{Distribution, Durability, ReplicasetName, Table, Value, text};
+use sqlparser::ast::{BinaryOperator, Expr};
+use std::collections::BTreeSet;
+
+/// Describes the atomicity of a write to these replicasets.
+pub(in crate::front) fn writes_to(table: &Table, replicasets: &BTreeSet<ReplicasetName>) -> String {
+    if table.is_global() {
+        return "  writes through the Raft log: all or nothing in the whole cluster".into();
+    }
+    let names: Vec<&str> = replicasets.iter().map(ReplicasetName::as_str).collect();
+    match &names[..] {
+        [] => "  writes nothing".into(),
+        [only] => format!("  writes to one replicaset, {only}: all or nothing{}", durability_note(table.durability)),
+        many => format!(
+            "  writes to up to {} replicasets, {}: all or nothing on each, not on all together{}",
+            many.len(),
+            many.join(", "),
+            durability_note(table.durability)
+        ),
+    }
+}
+
+/// Returns a note on the table's durability; empty for the default.
+fn durability_note(durability: Durability) -> &'static str {
+    match durability {
+        Durability::Replicated => "",
+        Durability::Local => "; answered before the replicas have it",
+    }
+}
+
+/// All replicasets that have rows of the table.
+pub(in crate::front) fn all_owners(table: &Table, schema: &dyn Schema) -> BTreeSet<ReplicasetName> {
+    schema.owners(table).into_iter().map(|range| range.replicaset).collect()
+}
+
+/// The replicaset that owns the bucket of this sharding key; None when it cannot be determined.
+fn owner(table: &Table, key: &[Value], schema: &dyn Schema) -> Option<ReplicasetName> {
+    let Distribution::Sharded { tier, .. } = &table.distribution else { return None };
+    let bucket = sharding::bucket_of_key(table, schema.bucket_count(tier)?, &key.iter().collect::<Vec<_>>()).ok()?;
+    let range = schema.owners(table).into_iter().find(|range| range.buckets.contains(bucket))?;
+    Some(range.replicaset)
+}
+
+/// The replicasets that constant rows are written to; `columns` are the columns that the values fill.
+pub(in crate::front) fn owners_of_rows(
+    table: &Table,
+    columns: &[usize],
+    rows: &[Vec<Option<Value>>],
+    schema: &dyn Schema,
+) -> BTreeSet<ReplicasetName> {
+    let value = |row: &[Option<Value>], column: usize| {
+        let definition = &table.columns[column];
+        let given =
+            columns.iter().position(|other| *other == column).and_then(|place| row.get(place).cloned().flatten());
+        given.or_else(|| definition.default.clone()).and_then(|value| text::assignment_cast(value, definition.ty).ok())
+    };
+    let mut owners = BTreeSet::new();
+    for row in rows {
+        let key: Option<Vec<Value>> =
+            table.sharding_key().unwrap_or(&[]).iter().map(|column| value(row, *column)).collect();
+        match key.and_then(|key| owner(table, &key, schema)) {
+            Some(owner) => {
+                owners.insert(owner);
+            }
+            // A generated value is not known yet, so any replicaset is possible.
+            None => return all_owners(table, schema),
+        }
+    }
+    owners
+}
+
+/// The replicasets that may hold rows matching a condition: only one if it equates the sharding key with literals.
+pub(in crate::front) fn owners_of_condition(
+    table: &Table,
+    qualifier: &str,
+    condition: Option<&Expr>,
+    schema: &dyn Schema,
+) -> BTreeSet<ReplicasetName> {
+    let mut fixed: Vec<(usize, Value)> = Vec::new();
+    let mut left: Vec<&Expr> = condition.into_iter().collect();
+    while let Some(expr) = left.pop() {
+        match expr {
+            Expr::Nested(inner) => left.push(inner),
+            Expr::BinaryOp { left: a, op: BinaryOperator::And, right: b } => left.extend([&**a, &**b]),
+            Expr::BinaryOp { left: a, op: BinaryOperator::Eq, right: b } => {
+                let sides = [(a, b), (b, a)];
+                fixed.extend(sides.into_iter().filter_map(|(name, value)| equality(table, qualifier, name, value)));
+            }
+            _ => {}
+        }
+    }
+    let value = |column: &usize| fixed.iter().find(|(fixed, _)| fixed == column).map(|(_, value)| value.clone());
+    let key: Option<Vec<Value>> = table.sharding_key().and_then(|key| key.iter().map(value).collect());
+    match key.and_then(|key| owner(table, &key, schema)) {
+        Some(owner) => BTreeSet::from([owner]),
+        None => match table
+            .location
+            .present
+            .as_ref()
+            .and_then(|by| Some(by.tier_of(&value(table.sharding_key()?.get(by.part)?)?)))
+        {
+            Some(only) => schema.placement(&only.tier).into_iter().map(|range| range.replicaset).collect(),
+            None => all_owners(table, schema),
+        },
+    }
+}
+
+fn equality(table: &Table, qualifier: &str, name: &Expr, value: &Expr) -> Option<(usize, Value)> {
+    let column = match name {
+        Expr::Identifier(ident) => fold(ident).text,
+        Expr::CompoundIdentifier(parts) => match &parts[..] {
+            [table, column] if fold(table).text == qualifier => fold(column).text,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let at = table.column_position(&column)?;
+    let value = text::assignment_cast(literal::constant(value)?.ok()?, table.columns[at].ty).ok()?;
+    Some((at, value))
+}

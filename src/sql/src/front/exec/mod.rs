@@ -1,0 +1,491 @@
+//! Executes one statement on a worker thread: from SQL text, parameters and a deadline to rows or a row count.
+//!
+//! The fast path for point statements runs on the tx thread and does not come through here. A point statement that does
+//! arrive here, because it was too long to parse there or its parameters need the engine, is executed like any other.
+
+pub(crate) mod access;
+pub(crate) mod explain;
+pub(crate) mod nextval;
+pub(crate) mod schema;
+pub(crate) mod slots;
+pub(crate) mod submit;
+#[cfg(test)]
+mod tests;
+pub mod transaction;
+
+use crate::cluster::{Cluster, Schema};
+use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
+use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
+use crate::front::params::{substitute, wrong_count};
+use crate::front::parse::scan::TextLimits;
+use crate::front::parse::secrets;
+use crate::front::parse::{Parsed, as_block, parse_with};
+use crate::front::point::recognise;
+use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn};
+use crate::front::rights;
+use crate::front::routine::Procedure;
+use crate::front::statement::{Insert, Statement};
+use crate::front::views;
+use crate::stop::Stop;
+use model::msgpack::Reader;
+use model::{Code, Error, Result, Routine, Value, msgpack};
+use sqlparser::ast::Query;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+/// Limits on statements and their results.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub text: TextLimits,
+    pub change: DmlLimits,
+    /// The maximum number of rows in a result.
+    pub result_rows_max: usize,
+    /// The maximum size of a result, in MessagePack bytes.
+    pub result_bytes_max: usize,
+    /// The capacity of the statement cache, in entries and in bytes of SQL text.
+    pub cache_entries_max: usize,
+    pub cache_bytes_max: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            text: TextLimits::default(),
+            change: DmlLimits::default(),
+            result_rows_max: 1_000_000,
+            result_bytes_max: 256 << 20,
+            cache_entries_max: 1_000,
+            cache_bytes_max: 4 << 20,
+        }
+    }
+}
+
+/// The deadline, limits and progress flags of one statement. The instance's limits and settings apply as well.
+#[derive(Clone, Debug)]
+pub struct StatementContext {
+    /// The time by which the result must be ready.
+    pub deadline: Instant,
+    /// The maximum number of rows in the result.
+    pub rows_max: usize,
+    /// The memory limit of each of the statement's queries on each instance.
+    pub memory_bytes_max: usize,
+    /// Set when the statement begins to write. From then on, the outcome is unknown to a caller that stops waiting.
+    pub began_writing: Arc<AtomicBool>,
+    /// The transient error that the statement is waiting to retry. It explains a timeout.
+    pub retry_cause: Arc<Mutex<Option<Error>>>,
+    /// Cancels the statement's queries.
+    pub stop: Stop,
+}
+
+impl StatementContext {
+    /// Creates a context with a deadline and no other limits.
+    pub fn until(deadline: Instant) -> Self {
+        Self {
+            deadline,
+            rows_max: usize::MAX,
+            memory_bytes_max: usize::MAX,
+            began_writing: Arc::default(),
+            retry_cause: Arc::default(),
+            stop: Stop::default(),
+        }
+    }
+
+    fn set_retry_cause(&self, obstacle: Option<Error>) {
+        *self.retry_cause.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
+    }
+}
+
+/// The result of a statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StatementResult {
+    Rows(RowSet),
+    /// Rows changed; 0 for a schema change.
+    Count(u64),
+    /// The results of a transaction's statements.
+    Transaction(Vec<StatementResult>),
+    /// A result that is already encoded in the format of `write`.
+    Encoded(Vec<u8>),
+}
+
+/// A complete result set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowSet {
+    pub columns: Vec<ResultColumn>,
+    /// The rows, as consecutive MessagePack arrays.
+    pub rows: Vec<u8>,
+    pub count: usize,
+}
+
+impl StatementResult {
+    /// The number of changed rows.
+    pub(super) fn changed_rows(&self) -> u64 {
+        match self {
+            StatementResult::Rows(_) => 0,
+            StatementResult::Count(count) => *count,
+            StatementResult::Transaction(answers) => answers.iter().map(StatementResult::changed_rows).sum(),
+            StatementResult::Encoded(bytes) => written_count(bytes).unwrap_or(0),
+        }
+    }
+
+    /// Appends `{metadata=[{name=, type=}, ...], rows=[...]}`, `{row_count=n}`, or for a transaction
+    /// `{row_count=n, results=[...]}` with one of these for each statement.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            StatementResult::Encoded(bytes) => out.extend_from_slice(bytes),
+            StatementResult::Transaction(answers) => {
+                msgpack::write_map_len(out, 2);
+                msgpack::write_str(out, "row_count");
+                msgpack::write_uint(out, self.changed_rows());
+                msgpack::write_str(out, "results");
+                msgpack::write_array_len(out, answers.len());
+                answers.iter().for_each(|answer| answer.write(out));
+            }
+            StatementResult::Count(count) => {
+                msgpack::write_map_len(out, 1);
+                msgpack::write_str(out, "row_count");
+                msgpack::write_uint(out, *count);
+            }
+            StatementResult::Rows(set) => {
+                msgpack::write_map_len(out, 2);
+                msgpack::write_str(out, "metadata");
+                msgpack::write_array_len(out, set.columns.len());
+                for column in &set.columns {
+                    msgpack::write_map_len(out, 2);
+                    msgpack::write_str(out, "name");
+                    msgpack::write_str(out, &column.name);
+                    msgpack::write_str(out, "type");
+                    msgpack::write_str(out, &column.ty);
+                }
+                msgpack::write_str(out, "rows");
+                msgpack::write_array_len(out, set.count);
+                out.extend_from_slice(&set.rows);
+            }
+        }
+    }
+}
+
+/// The number in `{row_count=n}`.
+fn written_count(bytes: &[u8]) -> Option<u64> {
+    let mut reader = Reader::new(bytes);
+    let is_count = reader.map_len().ok()? == 1 && reader.str().ok()? == "row_count";
+    reader.uint().ok().filter(|_| is_count)
+}
+
+/// Executes statements. All worker threads of an instance share one executor.
+pub struct Executor {
+    pub(super) engine: Arc<dyn QueryEngine>,
+    limits: Limits,
+    /// Parsed statements. Parsing does not depend on the schema, so the catalog version is always 0.
+    cache: Mutex<StatementCache<Parsed>>,
+    /// Compiled procedures by name, at their catalog versions.
+    procedures: Mutex<StatementCache<Procedure>>,
+}
+
+impl Executor {
+    pub fn new(engine: Arc<dyn QueryEngine>, limits: Limits) -> Self {
+        let cache = StatementCache::new(limits.cache_entries_max, limits.cache_bytes_max);
+        let procedures = StatementCache::new(limits.cache_entries_max, limits.cache_bytes_max);
+        Self { engine, limits, cache: Mutex::new(cache), procedures: Mutex::new(procedures) }
+    }
+
+    /// Executes one statement. All statement retries happen here. After an unknown name, it is retried once, when this
+    /// instance has caught up with the cluster. After a change of buckets, masters, connections or tables that left it
+    /// without effect, it is retried until its deadline.
+    ///
+    /// Errors: any statement error; see docs/sql.md.
+    pub async fn execute(
+        &self,
+        cluster: &Arc<dyn Cluster>,
+        text: &str,
+        params: &[Value],
+        within: &StatementContext,
+    ) -> Result<StatementResult> {
+        let deadline = within.deadline;
+        let parsed = self.parse_cached(text)?;
+        if parsed.params_count != params.len() {
+            return Err(wrong_count(parsed.params_count, params.len()));
+        }
+        let with_user: Vec<Value>;
+        let params = match parsed.uses_current_user {
+            false => params,
+            true => {
+                with_user = params.iter().cloned().chain([Value::Text(cluster.user())]).collect();
+                &with_user
+            }
+        };
+        let run = Execution { executor: self, cluster, text, params, context: within, deadline };
+        let (mut attempt, mut has_caught_up) = (0, false);
+        loop {
+            match run.statement(&parsed.statement).await {
+                Err(error) if is_transient(error.code) && Instant::now() < deadline => {
+                    attempt += 1;
+                    within.set_retry_cause(Some(error.clone()));
+                    if cluster.wait_for_change(attempt, deadline).await.is_err() {
+                        return Err(error);
+                    }
+                    within.set_retry_cause(None);
+                }
+                Err(error)
+                    if may_be_stale_catalog(error.code)
+                        && !has_caught_up
+                        && !within.began_writing.load(Ordering::Relaxed) =>
+                {
+                    has_caught_up = true;
+                    if cluster.catch_up(deadline).await.is_err() {
+                        return Err(error);
+                    }
+                }
+                result => return result.map_err(|error| secrets::without_excerpt(text, error)),
+            }
+        }
+    }
+
+    /// Returns the procedure compiled for this schema, from the cache if possible.
+    ///
+    /// Errors: those of `Procedure::compile`, when the schema has changed since the procedure was created.
+    pub fn procedure(&self, routine: &Arc<Routine>, schema: &dyn Schema) -> Result<Arc<Procedure>> {
+        let known = self.cached_procedure(&routine.name, schema.version());
+        if let Some(known) = known.filter(|known| known.routine.version == routine.version) {
+            return Ok(known);
+        }
+        let compiled = Arc::new(Procedure::compile(Arc::clone(routine), schema)?);
+        // Do not cache a procedure that has been replaced in the meantime.
+        if schema.routine(&routine.name).is_some_and(|present| present.version == routine.version) {
+            let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
+            procedures.insert(&routine.name, schema.version(), Arc::clone(&compiled));
+        }
+        Ok(compiled)
+    }
+
+    /// Returns the cached procedure that was compiled at this catalog version.
+    pub fn cached_procedure(&self, name: &str, version: u64) -> Option<Arc<Procedure>> {
+        let mut procedures = self.procedures.lock().unwrap_or_else(PoisonError::into_inner);
+        procedures.get(name, version).cloned()
+    }
+
+    fn parse_cached(&self, text: &str) -> Result<Arc<Parsed>> {
+        // The cache holds plain data, so it is consistent even if a thread panicked while holding the lock.
+        if let Some(known) = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(text, 0) {
+            return Ok(known.clone());
+        }
+        let parsed = Arc::new(parse_with(text, &self.limits.text)?);
+        if text.len() > TEXT_BYTES_MAX || secrets::has_secret(text) {
+            return Ok(parsed);
+        }
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(text, 0, parsed.clone());
+        Ok(parsed)
+    }
+}
+
+/// Whether a statement that failed with this code had no effect and may succeed on a retry.
+fn is_transient(code: Code) -> bool {
+    matches!(code, Code::WrongBucket | Code::BucketLocked | Code::NoMaster | Code::Unreachable | Code::SchemaChanged)
+}
+
+/// Whether the cause may be that this instance has not yet applied a new table, column, procedure or privilege.
+pub(super) fn may_be_stale_catalog(code: Code) -> bool {
+    matches!(
+        code,
+        Code::NoSuchTable | Code::NoSuchColumn | Code::NoSuchIndex | Code::NoSuchFunction | Code::AccessDenied
+    )
+}
+
+/// The state of one statement's execution.
+pub(super) struct Execution<'a> {
+    pub(super) executor: &'a Executor,
+    pub(super) cluster: &'a Arc<dyn Cluster>,
+    pub(super) text: &'a str,
+    pub(super) params: &'a [Value],
+    pub(super) context: &'a StatementContext,
+    pub(super) deadline: Instant,
+}
+
+impl Execution<'_> {
+    pub(super) async fn statement(&self, statement: &Statement) -> Result<StatementResult> {
+        self.checked_statement(statement, &|_| Ok(())).await
+    }
+
+    /// Executes a statement, which changes nothing unless `check` accepts the rows of its RETURNING.
+    pub(super) async fn checked_statement(
+        &self,
+        statement: &Statement,
+        check: RowCheck<'_>,
+    ) -> Result<StatementResult> {
+        // A procedure's statements are admitted as they run.
+        if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
+            self.cluster.admit(&|schema| rights::needs(statement, schema))?;
+        }
+        match statement {
+            Statement::Query(query) => self.rows(self.bind_query(query).await?).await,
+            Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
+            Statement::Insert(insert) if submit::submits(insert, &*self.cluster.schema()) => {
+                let mut answers = transaction::run(self, std::slice::from_ref(statement)).await?;
+                answers.pop().ok_or_else(|| Error::internal("a statement has no result"))
+            }
+            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+                let DmlResult { count, returned } =
+                    self.dml_execution(statement).run(statement, &self.context.began_writing, check).await?;
+                Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
+            }
+            Statement::Schema(schema) => self.schema(schema).await,
+            Statement::Access(access) => self.access(access).await,
+            Statement::Placement(placement) => self.placement(placement).await,
+            Statement::Call(call) => self.call(call).await,
+            Statement::Do(block) => self.block(block).await,
+            Statement::Transaction(statements) => {
+                // Prevents the retry after an unknown name: a transaction resolves its names before it sends anything.
+                self.context.began_writing.store(true, Ordering::Relaxed);
+                match transaction::run(self, statements).await {
+                    // Nothing was executed. A DO block supports more than a transaction, so run it as a procedure.
+                    Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
+                        match as_block(self.text) {
+                            Some(block) => self.atomic_block(&block).await,
+                            None => Err(error),
+                        }
+                    }
+                    result => result.map(StatementResult::Transaction),
+                }
+            }
+        }
+    }
+
+    /// Returns the query with parameters substituted, views expanded and `nextval` calls evaluated.
+    pub(super) async fn bind_query(&self, query: &Query) -> Result<Box<Query>> {
+        let mut query = Box::new(query.clone());
+        substitute(&mut query, self.params);
+        let schema = self.cluster.schema();
+        views::expand(&mut query, &*schema)?;
+        nextval::evaluate_nextval(&mut query, &*schema, self.cluster, self.deadline).await?;
+        Ok(query)
+    }
+
+    pub(super) fn input(&self, query: Box<Query>) -> QueryRequest {
+        QueryRequest {
+            query,
+            rows_max: self.executor.limits.result_rows_max.min(self.context.rows_max),
+            memory_bytes_max: self.context.memory_bytes_max,
+            deadline: self.deadline,
+            stop: self.context.stop.clone(),
+        }
+    }
+
+    pub(super) fn dml_execution(&self, statement: &Statement) -> DmlExecution<'_> {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        DmlExecution {
+            now_us: i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX),
+            overrides: matches!(statement, Statement::Insert(Insert { overriding: true, .. })),
+            engine: &*self.executor.engine,
+            cluster: self.cluster,
+            text: self.text,
+            params: self.params,
+            limits: self.executor.limits.change,
+            memory_bytes_max: self.context.memory_bytes_max,
+            deadline: self.deadline,
+            stop: &self.context.stop,
+        }
+    }
+
+    /// Prepares a query for EXPLAIN, without consuming sequence values.
+    fn bind_for_explain(&self, query: &Query, schema: &dyn Schema) -> Result<Box<Query>> {
+        let mut query = Box::new(query.clone());
+        substitute(&mut query, self.params);
+        views::expand(&mut query, schema)?;
+        Ok(query)
+    }
+
+    pub(super) async fn rows(&self, query: Box<Query>) -> Result<StatementResult> {
+        let limits = &self.executor.limits;
+        let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
+        let (mut rows, mut count) = (Vec::new(), 0);
+        while let Some(more) = stream.next_encoded(&mut rows).await? {
+            count += more;
+            let too_large = |what: String| {
+                let error = Error::new(Code::LimitExceeded, format!("the result has more than {what}"));
+                Err(error.with_hint("select fewer rows with WHERE or LIMIT"))
+            };
+            if count > limits.result_rows_max {
+                return too_large(format!("{} rows", limits.result_rows_max));
+            }
+            if rows.len() > limits.result_bytes_max {
+                return too_large(format!("{} bytes", limits.result_bytes_max));
+            }
+        }
+        Ok(StatementResult::Rows(RowSet { columns: stream.columns().to_vec(), rows, count }))
+    }
+
+    /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its
+    /// rows.
+    pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<StatementResult> {
+        let schema = self.cluster.schema();
+        let mut lines = Vec::new();
+        let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
+        if !analyze && recognise(&parsed, &*schema).is_some() {
+            lines.push(format!(
+                "{} by key: straight to the masters of its buckets, without the plan below",
+                statement.kind()
+            ));
+        }
+        let query = match statement {
+            Statement::Query(query) => Some(self.bind_for_explain(query, &*schema)?),
+            _ if analyze => {
+                let message =
+                    format!("EXPLAIN ANALYZE would run the {}: only SELECT can be analyzed", statement.kind());
+                return Err(Error::new(Code::Unsupported, message).with_hint("leave ANALYZE out"));
+            }
+            Statement::Insert(insert) => {
+                let inserted = self.dml_execution(statement).resolve_insert(insert, &*schema)?;
+                let table = &inserted.table;
+                lines.push(format!("INSERT into \"{}\": each row to the master of its bucket", table.name));
+                let owners = match &inserted.rows {
+                    InsertRows::Constant(rows) => explain::owners_of_rows(table, &inserted.columns, rows, &*schema),
+                    InsertRows::Query { .. } => explain::all_owners(table, &*schema),
+                };
+                lines.push(explain::writes_to(table, &owners));
+                match inserted.rows {
+                    InsertRows::Constant(rows) => {
+                        lines.push(format!("  {} constant rows", rows.len()));
+                        None
+                    }
+                    InsertRows::Query { query, .. } => Some(query),
+                }
+            }
+            other => {
+                let selected = self.dml_execution(statement).target_rows_query(other, &*schema)?;
+                lines.push(format!(
+                    "{} of \"{}\": by key, checked against the values read",
+                    other.kind(),
+                    selected.table.name
+                ));
+                let owners = explain::owners_of_condition(
+                    &selected.table,
+                    &selected.qualifier,
+                    selected.selection.as_ref(),
+                    &*schema,
+                );
+                lines.push(explain::writes_to(&selected.table, &owners));
+                if selected.moves {
+                    lines.push("rows whose buckets change with their keys are inserted anew, then deleted".into());
+                }
+                Some(selected.query)
+            }
+        };
+        if let Some(mut query) = query {
+            views::expand(&mut query, &*schema)?;
+            nextval::stub_nextval(&mut query, &*schema)?;
+            lines.extend(self.executor.engine.explain(self.cluster, self.input(query), analyze).await?);
+        }
+        Ok(plan_rows(&lines))
+    }
+}
+
+/// Builds the result of EXPLAIN from its lines.
+pub(super) fn plan_rows(lines: &[String]) -> StatementResult {
+    let mut rows = Vec::new();
+    for line in lines {
+        msgpack::write_array_len(&mut rows, 1);
+        msgpack::write_str(&mut rows, line);
+    }
+    let columns = vec![ResultColumn { name: "plan".into(), ty: "text".into() }];
+    StatementResult::Rows(RowSet { columns, rows, count: lines.len() })
+}

@@ -1,0 +1,324 @@
+//! Executes DDL statements on a worker thread, as one schema change, as a batch, or in several steps.
+
+use crate::cluster::Cluster;
+use crate::front::ddl::draft::DraftCluster;
+use crate::front::ddl::schema_change::{self, Context};
+use crate::front::dml::quoted;
+use crate::front::exec::{Execution, StatementContext, StatementResult, may_be_stale_catalog};
+use crate::front::parse::parse;
+use crate::front::queries::ResultColumn;
+use crate::front::rights;
+use crate::front::statement::{AlterDraft, Insert, InsertSource, OnConflict, SchemaAction, SchemaStatement, Statement};
+use crate::front::views;
+use crate::syntax::{self, Name};
+use model::routine::{Language, RoutineKind};
+use model::schema::BATCH_CHANGES_MAX;
+use model::{Code, Column, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Rights, SchemaChange, View};
+use sqlparser::ast::Query;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+impl Execution<'_> {
+    /// Applies all schema changes of the SQL text atomically.
+    pub(in crate::front) async fn schema(&self, schema: &SchemaStatement) -> Result<StatementResult> {
+        let deadline = match schema.timeout_ms {
+            Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
+            None => self.deadline,
+        };
+        match &schema.actions[..] {
+            [action] => return self.action(action, deadline).await.map(StatementResult::Count),
+            drops if schema.is_one_drop && !self.cluster.schema().supports_ddl_batches() => {
+                self.drop_one_by_one(drops, deadline).await?
+            }
+            actions => self.apply_as_batch(actions, deadline).await?,
+        }
+        Ok(StatementResult::Count(0))
+    }
+
+    /// Drops objects in one batch if they fit, otherwise one by one after a dry run of all of them.
+    pub(in crate::front) async fn drop_all(&self, drops: &[SchemaAction]) -> Result<()> {
+        match self.cluster.schema().supports_ddl_batches() && drops.len() <= BATCH_CHANGES_MAX {
+            true => self.apply_as_batch(drops, self.deadline).await,
+            false => self.drop_one_by_one(drops, self.deadline).await,
+        }
+    }
+
+    /// Applies actions as one batch.
+    async fn apply_as_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
+        let Some(batch) = self.draft_batch(actions, deadline).await? else { return Ok(()) };
+        self.context.began_writing.store(true, Ordering::Relaxed);
+        self.cluster.change_schema(batch, deadline).await.map_err(|error| match error.code {
+            // The dry run accepted these names, so the schema has changed since. A retry evaluates IF EXISTS again.
+            code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_stale_catalog(code) => {
+                Error { code: Code::SchemaChanged, ..error }
+            }
+            _ => error,
+        })
+    }
+
+    async fn draft_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<Option<SchemaChange>> {
+        let draft = Arc::new(DraftCluster::new(self.cluster));
+        let cluster: Arc<dyn Cluster> = draft.clone();
+        let within = StatementContext { began_writing: Arc::default(), ..self.context.clone() };
+        let drafting = Execution { cluster: &cluster, context: &within, ..*self };
+        // The schema before each action.
+        let mut schemas = Vec::with_capacity(actions.len());
+        for action in actions {
+            schemas.push(cluster.schema());
+            if matches!(action, SchemaAction::CreateTableAs { with_data: true, .. }) {
+                let message = "CREATE TABLE AS writes rows, which is not supported together with other schema changes";
+                return Err(Error::new(Code::Unsupported, message).with_hint("send it separately, or use WITH NO DATA"));
+            }
+            if let SchemaAction::AlterTable { alteration, .. } = action
+                && let AlterDraft::SetType { actions_before, .. } = **alteration
+            {
+                let original = schemas.iter().nth_back(actions_before).cloned();
+                schema_change::run(action, Context { view: None, original }, self.text, &cluster, deadline).await?;
+            } else {
+                drafting.action(action, deadline).await?;
+            }
+        }
+        Ok(draft.batch())
+    }
+
+    /// Drops several objects one by one, after a dry run.
+    async fn drop_one_by_one(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
+        self.draft_batch(drops, deadline).await?;
+        for (done, action) in drops.iter().enumerate() {
+            match self.change(action, None, deadline).await {
+                Err(error) if done > 0 => {
+                    let message =
+                        format!("{done} of {} changes were applied before this error: {}", drops.len(), error.message);
+                    // Some changes were applied, so the error must not be retryable.
+                    let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
+                    return Err(Error { code, message, ..error });
+                }
+                result => result?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Executes one action; returns the number of rows written.
+    async fn action(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
+        match action {
+            SchemaAction::CreateTableAs { .. } => self.create_table_as(action, deadline).await,
+            SchemaAction::AlterTable { table, alteration, .. } => match &**alteration {
+                AlterDraft::AddColumn { column, .. } if !column.nullable && has_no_value(column) => {
+                    self.add_not_null(action, table, column, deadline).await
+                }
+                _ => self.change(action, None, deadline).await,
+            },
+            SchemaAction::CreateRoutine { routine, replace } => match routine.kind {
+                RoutineKind::Procedure => {
+                    match routine.language {
+                        Language::Lua => self.check_lua(&Arc::new(routine.clone())).await?,
+                        Language::Sql | Language::Plpgsql => self.check_body(routine).await?,
+                    }
+                    self.change(action, None, deadline).await
+                }
+                RoutineKind::Function => {
+                    let routine = self.checked_function(routine).await?;
+                    self.change(&SchemaAction::CreateRoutine { routine, replace: *replace }, None, deadline).await
+                }
+            },
+            _ => self.change(action, self.view(action).await?, deadline).await,
+        }
+    }
+
+    pub(in crate::front) async fn change(
+        &self,
+        action: &SchemaAction,
+        view: Option<View>,
+        deadline: Instant,
+    ) -> Result<u64> {
+        self.context.began_writing.store(true, Ordering::Relaxed);
+        schema_change::run(action, Context { view, original: None }, self.text, self.cluster, deadline).await?;
+        Ok(0)
+    }
+
+    /// Builds the definition for CREATE VIEW. The engine plans the query to find its columns, without reading any rows.
+    async fn view(&self, action: &SchemaAction) -> Result<Option<View>> {
+        let SchemaAction::CreateView { name, columns, query, replace } = action else { return Ok(None) };
+        if !self.params.is_empty() {
+            return Err(Error::new(Code::InvalidStatement, "a view takes no parameters"));
+        }
+        let schema = self.cluster.schema();
+        // Planning may compute subqueries.
+        self.cluster.authorize(&rights::needs(&Statement::Query(query.clone()), &*schema)?)?;
+        let mut resolved = query.clone();
+        let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
+        let view = views::define(name, columns, &resolved, found, &*schema)?;
+        let mut probe = views::without_rows(&resolved)?;
+        views::expand(&mut probe, &*schema)?;
+        let columns = self.executor.engine.query(self.cluster, self.input(probe)).await?.columns().to_vec();
+        if *replace {
+            self.check_types_unchanged(&view, &columns).await?;
+        }
+        Ok(Some(view))
+    }
+
+    /// Checks that replacing a view that other views read keeps its column types. The catalog checks the column names.
+    ///
+    /// Errors: `InUse`.
+    async fn check_types_unchanged(&self, view: &View, columns: &[ResultColumn]) -> Result<()> {
+        let schema = self.cluster.schema();
+        let dropped = schema.with_change(&SchemaChange::DropView { view: view.name.clone(), cascade: false });
+        if !dropped.is_err_and(|error| error.code == Code::InUse) {
+            return Ok(());
+        }
+        let mut probe = query_of(&format!("SELECT * FROM {}.{} LIMIT 0", syntax::PUBLIC, quoted(&view.name)))?;
+        let planned = async {
+            self.cluster.authorize(&[RequiredRights {
+                on: PrivilegeTarget::Table(view.name.clone()),
+                rights: Rights::SELECT,
+            }])?;
+            views::expand(&mut probe, &*schema)?;
+            self.executor.engine.query(self.cluster, self.input(probe)).await
+        };
+        let present = match planned.await {
+            Ok(stream) => stream.columns().to_vec(),
+            Err(error) if error.code.is_retryable() => return Err(error),
+            // A view that fails already has no types to keep, and replacing it is the way to repair it.
+            Err(_) => return Ok(()),
+        };
+        let mut pairs = present.iter().zip(columns).zip(&view.columns);
+        let Some(((old, new), _)) = pairs.find(|((old, new), (_, name))| old.name == *name && old.ty != new.ty) else {
+            return Ok(());
+        };
+        let message = format!(
+            "column \"{}\" of view \"{}\" would change from {} to {}, and other views read it",
+            old.name, view.name, old.ty, new.ty
+        );
+        Err(Error::new(Code::InUse, message).with_hint("CAST it to its present type, or drop the other views first"))
+    }
+
+    /// Adds a NOT NULL column without a default, which requires an empty table. The column is added as nullable and
+    /// then set NOT NULL, which checks the rows again.
+    async fn add_not_null(
+        &self,
+        action: &SchemaAction,
+        table: &Name,
+        column: &Column,
+        deadline: Instant,
+    ) -> Result<u64> {
+        // Only the owner may learn whether the table has rows.
+        self.cluster.schema().require_ownership(&PrivilegeTarget::Table(table.text.clone()))?;
+        let known = self.cluster.schema().table(&table.text);
+        let is_new = known.is_some_and(|known| known.column_position(&column.name).is_none());
+        if is_new && self.has_rows(&table.text).await? {
+            let message = format!("column \"{}\" is NOT NULL and has no default for the existing rows", column.name);
+            return Err(Error::new(Code::NullViolation, message).with_hint("give it a DEFAULT"));
+        }
+        let altered = |alteration| match action.clone() {
+            SchemaAction::AlterTable { table, if_exists, .. } => {
+                SchemaAction::AlterTable { table, if_exists, alteration: Box::new(alteration) }
+            }
+            other => other,
+        };
+        let name = Name { text: column.name.clone(), at: None };
+        let nullable = Column { nullable: true, ..column.clone() };
+        let added = altered(AlterDraft::AddColumn { column: nullable, if_not_exists: false });
+        match self.change(&added, None, deadline).await {
+            Err(error) if error.code == Code::AlreadyExists => return self.change(action, None, deadline).await,
+            result => result?,
+        };
+        let required = altered(AlterDraft::SetNotNull { column: name.clone() });
+        match self.change(&required, None, deadline).await {
+            Err(error) => {
+                self.change(&altered(AlterDraft::DropColumn { column: name, if_exists: true }), None, deadline).await?;
+                Err(error)
+            }
+            result => result,
+        }
+    }
+
+    async fn has_rows(&self, table: &str) -> Result<bool> {
+        self.cluster
+            .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
+        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC, quoted(table)))?;
+        let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
+        while let Some(rows) = stream.next_values().await? {
+            if !rows.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Creates a table with the query's columns and inserts the query's rows. Drops the table again if the insert
+    /// fails.
+    async fn create_table_as(&self, action: &SchemaAction, deadline: Instant) -> Result<u64> {
+        let SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data } = action else {
+            return Err(Error::internal("the action is not CREATE TABLE AS"));
+        };
+        if *if_not_exists && self.cluster.schema().table(&name.text).is_some() {
+            return Ok(0);
+        }
+        let probe = views::without_rows(&*self.bind_query(query).await?)?;
+        let stream = self.executor.engine.query(self.cluster, self.input(probe)).await?;
+        let found = stream.columns().iter().map(|column| column.name.as_str()).zip(stream.stored_types());
+        let definition = definition(name, columns, found.collect(), clauses)?;
+        let Statement::Schema(created) = parse(&definition)?.statement else {
+            return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
+        };
+        for action in &created.actions {
+            self.change(action, None, deadline).await?;
+        }
+        if !with_data {
+            return Ok(0);
+        }
+        self.cluster
+            .authorize(&[RequiredRights { on: PrivilegeTarget::Table(name.text.clone()), rights: Rights::INSERT }])?;
+        let insert = Statement::Insert(Insert {
+            table: name.clone(),
+            alias: None,
+            columns: None,
+            source: InsertSource::Query(query.clone()),
+            on_conflict: OnConflict::Fail,
+            conflict_target: None,
+            overriding: false,
+            returning: None,
+        });
+        match self.dml_execution(&insert).run(&insert, &self.context.began_writing, &|_| Ok(())).await {
+            Ok(changed) => Ok(changed.count),
+            Err(error) => {
+                let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
+                self.change(&dropped, None, deadline).await?;
+                Err(error)
+            }
+        }
+    }
+}
+
+fn has_no_value(column: &Column) -> bool {
+    column.default.is_none() && column.generated.is_none()
+}
+
+fn query_of(text: &str) -> Result<Box<Query>> {
+    match parse(text)?.statement {
+        Statement::Query(query) => Ok(query),
+        other => Err(Error::internal(format!("expected a query, found {}", other.kind()))),
+    }
+}
+
+/// The text of a CREATE TABLE with the columns of a query.
+///
+/// Errors: `InvalidStatement` for more names than columns, `Unsupported` for types that no column can have.
+fn definition(name: &Name, names: &[Name], found: Vec<(&str, Option<ColumnType>)>, clauses: &str) -> Result<String> {
+    if names.len() > found.len() {
+        let message = format!("the query has {} columns, but {} are named", found.len(), names.len());
+        return Err(Error::new(Code::InvalidStatement, message));
+    }
+    let column = |(at, (inner, ty)): (usize, (&str, Option<ColumnType>))| {
+        let name = names.get(at).map_or(inner, |name| name.text.as_str());
+        let ty = ty.ok_or_else(|| {
+            let message = format!("no column can have the type of \"{name}\"");
+            Error::new(Code::Unsupported, message).with_hint("CAST it in the query")
+        })?;
+        Ok(format!("{} {ty}", quoted(name)))
+    };
+    let columns = found.into_iter().enumerate().map(column).collect::<Result<Vec<_>>>()?;
+    Ok(format!("CREATE TABLE {} ({}) {clauses}", quoted(&name.text), columns.join(", ")))
+}

@@ -1,0 +1,258 @@
+//! Rejects clauses that the parser accepts but picodata does not implement, so that none is silently ignored.
+//!
+//! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
+
+use crate::front::names::{Relation, unknown_schema};
+use crate::front::parse::syntax_errors::NO_LOCKS;
+use crate::functions;
+use crate::syntax::literal;
+use crate::syntax::parts::quoted;
+use crate::syntax::types::column_type;
+use crate::syntax::{PUBLIC, fold};
+use generics::walk;
+use model::{Code, ColumnType, Error, Result, Value, text};
+use sqlparser::ast::{
+    AccessExpr, DataType, Expr, GroupByExpr, LimitClause, ObjectNamePart, OrderBy, OrderByKind, Query, Select,
+    SelectFlavor, TableAlias, TableFactor, With,
+};
+
+/// Rejects unsupported clauses, and qualifies calls of unlisted functions with the schema name. Calls in `stored` SQL
+/// are left alone, because it may contain the engine's internal functions.
+///
+/// Errors: `Unsupported`.
+pub fn check(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
+    walk::change(tree, &mut Clauses { stored })
+}
+
+struct Clauses {
+    stored: bool,
+}
+
+fn refuse(written: bool, what: &str) -> Result<()> {
+    if written { Err(Error::new(Code::Unsupported, format!("{what} is not supported"))) } else { Ok(()) }
+}
+
+impl walk::RewritingVisitor for Clauses {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        let Query {
+            with,
+            body: _,
+            order_by,
+            limit_clause,
+            fetch: _,
+            locks,
+            for_clause,
+            settings,
+            format_clause,
+            pipe_operators,
+        } = query;
+        if let Some(lock) = locks.first() {
+            return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(NO_LOCKS));
+        }
+        refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
+        refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT after a query")?;
+        refuse(!pipe_operators.is_empty(), "the operator |>")?;
+        if let Some(OrderBy { kind, interpolate }) = order_by {
+            refuse(interpolate.is_some(), "INTERPOLATE")?;
+            match kind {
+                OrderByKind::All(_) => refuse(true, "ORDER BY ALL")?,
+                OrderByKind::Expressions(sorts) => {
+                    refuse(sorts.iter().any(|sort| sort.with_fill.is_some()), "WITH FILL")?;
+                }
+            }
+        }
+        if let Some(LimitClause::LimitOffset { limit_by, .. }) = limit_clause {
+            refuse(!limit_by.is_empty(), "LIMIT BY")?;
+        }
+        if let Some(With { with_token: _, recursive: _, cte_tables }) = with {
+            cte_tables.iter().try_for_each(|cte| {
+                refuse(cte.from.is_some(), "FROM after a WITH query")?;
+                alias(Some(&cte.alias))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        let Select {
+            select_token: _,
+            // Hints may be ignored.
+            optimizer_hints: _,
+            distinct: _,
+            select_modifiers,
+            top,
+            top_before_distinct: _,
+            projection: _,
+            exclude,
+            into,
+            from: _,
+            lateral_views,
+            prewhere,
+            selection: _,
+            connect_by,
+            group_by,
+            cluster_by,
+            distribute_by,
+            sort_by,
+            having: _,
+            named_window: _,
+            qualify: _,
+            window_before_qualify: _,
+            value_table_mode,
+            flavor,
+        } = select;
+        refuse(select_modifiers.is_some() || value_table_mode.is_some(), "a modifier of SELECT")?;
+        refuse(top.is_some(), "TOP")?;
+        refuse(exclude.is_some(), "EXCLUDE")?;
+        refuse(into.is_some(), "SELECT INTO")?;
+        refuse(!lateral_views.is_empty(), "LATERAL VIEW")?;
+        refuse(prewhere.is_some(), "PREWHERE")?;
+        refuse(!connect_by.is_empty(), "CONNECT BY")?;
+        let is_placed = !cluster_by.is_empty() || !distribute_by.is_empty() || !sort_by.is_empty();
+        refuse(is_placed, "CLUSTER BY, DISTRIBUTE BY or SORT BY")?;
+        refuse(*flavor != SelectFlavor::Standard, "FROM before SELECT")?;
+        match group_by {
+            GroupByExpr::All(_) => refuse(true, "GROUP BY ALL"),
+            GroupByExpr::Expressions(_, modifiers) => refuse(!modifiers.is_empty(), "WITH after GROUP BY"),
+        }
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        match expr {
+            // The parser reads `public.f(x)[1]` as a field of `public`.
+            Expr::CompoundFieldAccess { root, access_chain } => {
+                if let (Expr::Identifier(schema), [AccessExpr::Dot(Expr::Function(function)), _, ..]) =
+                    (&**root, &mut access_chain[..])
+                {
+                    function.name.0.insert(0, ObjectNamePart::Identifier(schema.clone()));
+                    if let AccessExpr::Dot(call) = access_chain.remove(0) {
+                        **root = call;
+                    }
+                }
+                // Only a field's name can follow a dot otherwise.
+                refuse(
+                    access_chain.iter().any(|part| matches!(part, AccessExpr::Dot(Expr::Function(_)))),
+                    "a call after a dot",
+                )
+            }
+            // The parser accepts any words and strings as type modifiers, and prints them without their quotes.
+            Expr::Cast { data_type: DataType::Custom(name, modifiers), .. } => refuse(
+                modifiers.iter().any(|modifier| modifier.parse::<u64>().is_err()),
+                &format!("the type {name}(...)"),
+            ),
+            // Elsewhere a string with an invalid escape stands for its own bytes. In a cast it can only be a mistake.
+            Expr::Cast { expr: value, data_type, .. } if !self.stored => match literal::constant(value) {
+                Some(Ok(Value::Text(written)))
+                    if column_type(data_type).is_ok_and(|ty| ty == ColumnType::Varbinary) =>
+                {
+                    text::escaped_bytes(&written).map(|_| ())
+                }
+                _ => Ok(()),
+            },
+            Expr::Function(function) if !self.stored => match &function.name.0[..] {
+                // A function that is not built in may be user-defined.
+                [ObjectNamePart::Identifier(name)] if functions::check(&fold(name).text).is_err() => {
+                    function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
+                    Ok(())
+                }
+                _ => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
+        match factor {
+            TableFactor::Table {
+                name,
+                alias: known_as,
+                args: _,
+                with_hints,
+                version,
+                with_ordinality,
+                partitions,
+                json_path,
+                sample,
+                index_hints,
+            } => {
+                if matches!(Relation::named(name), Ok(Relation::WithHiddenColumns(_))) {
+                    return Err(unknown_schema(name));
+                }
+                refuse(sample.is_some(), "TABLESAMPLE")?;
+                refuse(*with_ordinality, "WITH ORDINALITY")?;
+                refuse(!with_hints.is_empty() || !index_hints.is_empty(), "a hint after a table")?;
+                refuse(version.is_some(), "a version of a table")?;
+                refuse(!partitions.is_empty(), "PARTITION")?;
+                refuse(json_path.is_some(), "a path after a table")?;
+                alias(known_as.as_ref())
+            }
+            TableFactor::Derived { lateral: _, subquery: _, alias: known_as, sample } => {
+                refuse(sample.is_some(), "TABLESAMPLE")?;
+                alias(known_as.as_ref())
+            }
+            TableFactor::Function { lateral: _, name: _, args: _, with_ordinality, alias: known_as } => {
+                refuse(*with_ordinality, "WITH ORDINALITY")?;
+                alias(known_as.as_ref())
+            }
+            TableFactor::UNNEST {
+                alias: known_as,
+                array_exprs: _,
+                with_offset,
+                with_offset_alias,
+                with_ordinality,
+            } => {
+                refuse(*with_ordinality, "WITH ORDINALITY")?;
+                refuse(*with_offset || with_offset_alias.is_some(), "WITH OFFSET")?;
+                alias(known_as.as_ref())
+            }
+            TableFactor::NestedJoin { table_with_joins: _, alias: known_as } => alias(known_as.as_ref()),
+            other => refuse(true, &format!("{other} in FROM")),
+        }
+    }
+}
+
+fn alias(alias: Option<&TableAlias>) -> Result<()> {
+    let Some(TableAlias { explicit: _, name: _, columns, at }) = alias else { return Ok(()) };
+    refuse(columns.iter().any(|column| column.data_type.is_some()), "a type in an alias")?;
+    refuse(at.is_some(), "AT in an alias")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::front::parse;
+    use model::Code;
+
+    #[test]
+    fn a_call_with_a_subscript_gets_its_schema_once() {
+        let qualified = r#"SELECT "public".f(1)[2]"#;
+        for text in ["SELECT f(1)[2]", qualified] {
+            let crate::front::Statement::Query(query) = crate::front::parse(text).unwrap().statement else {
+                panic!("{text}")
+            };
+            assert_eq!(query.to_string(), qualified);
+        }
+    }
+
+    #[test]
+    fn unimplemented_clauses_are_rejected() {
+        for (text, clause) in [
+            ("SELECT 1 FROM t TABLESAMPLE BERNOULLI (10)", "TABLESAMPLE"),
+            ("SELECT 1 FROM (SELECT 1) t TABLESAMPLE SYSTEM (10)", "TABLESAMPLE"),
+            ("DELETE FROM t USING u TABLESAMPLE BERNOULLI (0) WHERE t.a = u.a", "TABLESAMPLE"),
+            ("UPDATE t SET a = 1 FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
+            ("INSERT INTO t SELECT * FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
+            ("CREATE VIEW v AS SELECT * FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
+            ("SELECT a FROM t WHERE a = 1 FOR UPDATE", "FOR UPDATE"),
+            ("SELECT a FROM t LIMIT 1 FOR UPDATE SKIP LOCKED", "FOR UPDATE SKIP LOCKED"),
+            ("SELECT (SELECT a FROM t FOR SHARE)", "FOR SHARE"),
+            ("UPDATE t SET a = (SELECT b FROM u FOR UPDATE) WHERE a = 1", "FOR UPDATE"),
+            ("SELECT 1 INTO u FROM t", "SELECT INTO"),
+            ("SELECT * FROM generate_series(1, 3) WITH ORDINALITY", "WITH ORDINALITY"),
+            ("SELECT * FROM unnest(ARRAY[1]) WITH ORDINALITY", "WITH ORDINALITY"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert_eq!(error.code, Code::Unsupported, "{text}: {error}");
+            assert!(error.message.starts_with(&format!("{clause} is not supported")), "{text}: {error}");
+        }
+    }
+}

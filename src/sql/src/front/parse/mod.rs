@@ -1,0 +1,579 @@
+//! Parses SQL text into a `Statement`.
+//!
+//! `scan` first checks the text against the limits; then sqlparser's tree is converted clause by clause. An unsupported
+//! clause is rejected with an error that names it, and is never ignored. Parsing is recursive, so a statement that is
+//! not `simple` must be parsed on a worker thread.
+
+pub(crate) mod access;
+pub(crate) mod clauses;
+pub(crate) mod dml;
+pub mod scan;
+pub mod secrets;
+pub(crate) mod syntax_errors;
+pub mod tokens;
+
+use crate::front::ddl;
+use crate::front::ddl::placement;
+use crate::front::ddl::routine::call;
+use crate::front::parse::access::access_statement;
+use crate::front::parse::scan::{Scanned, TextLimits, scan};
+use crate::front::parse::tokens::current_user;
+use crate::front::parse::tokens::identity_options::order_options;
+use crate::front::parse::tokens::interval_precision;
+use crate::front::parse::tokens::named_arguments::make_arguments_positional;
+use crate::front::parse::tokens::parentheses::TokenInsertions;
+use crate::front::routine;
+use crate::front::statement::{PlacementStatement, SchemaAction, SchemaStatement, Statement};
+use crate::syntax::balance::balance;
+use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::position::{Position, error_at, from_parser, syntax};
+use crate::syntax::{Name, PUBLIC, fold};
+use model::error::nearest;
+use model::{Code, Error, Result, Routine};
+use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::sync::Arc;
+
+/// The parser's recursion limit: about 20 nested queries or 45 nested parentheses. A higher limit would let hostile
+/// statements take exponential time, because the parser tries some constructs in more than one way.
+const RECURSION_MAX: usize = 50;
+/// The recursion limit for simple statements, which may be parsed on a fiber's small stack.
+const RECURSION_SIMPLE_MAX: usize = 12;
+
+/// A parsed statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Parsed {
+    pub statement: Statement,
+    /// The number of parameters. In the tree they are all placeholders `$1`, `$2`, ...
+    pub params_count: usize,
+    /// Whether the placeholder after the last parameter stands for CURRENT_USER.
+    pub uses_current_user: bool,
+}
+
+/// Parses the SQL text of one statement.
+///
+/// Errors: `Syntax` with the position, `LimitExceeded` for a statement that is too long or too deep, `Unsupported` for
+/// known but unimplemented clauses and statements, `InvalidStatement` for invalid definitions.
+pub fn parse(text: &str) -> Result<Parsed> {
+    parse_with(text, &TextLimits::default())
+}
+
+/// Like `parse`, with custom limits.
+pub fn parse_with(text: &str, limits: &TextLimits) -> Result<Parsed> {
+    parse_text(text, limits).map_err(|error| secrets::mask_parse_error(text, error))
+}
+
+fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
+    let scanned = scan(text, limits)?;
+    match block(&scanned.tokens) {
+        Some(inner) => {
+            end_of_block(text, &scanned.tokens)?;
+            let Scanned { text, tokens, params_count, .. } = scan(inner, limits)?;
+            let plain = begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true));
+            let statement = match plain {
+                Some(Ok(statement)) => statement,
+                _ => Statement::Do(Arc::new(routine::block(text)?)),
+            };
+            Ok(Parsed { statement, params_count, uses_current_user: false })
+        }
+        None => parse_scanned(scanned),
+    }
+}
+
+/// The text of `DO $$ BEGIN ... END $$`, which is another way to write a transaction.
+fn block(tokens: &[TokenWithSpan]) -> Option<&str> {
+    match tokens.get(1).map(|token| &token.token) {
+        Some(Token::DollarQuotedString(quoted)) if word_is(tokens.first(), "do") => Some(&quoted.value),
+        _ => None,
+    }
+}
+
+/// Errors: `Syntax` when anything but LANGUAGE follows the block.
+fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
+    let mut rest = tokens.get(2..).unwrap_or_default();
+    if word_is(rest.first(), "language") && word_is(rest.get(1), "plpgsql") {
+        rest = &rest[2..];
+    }
+    let is_end = |token: &&TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
+    match rest.iter().find(|token| !is_end(token)) {
+        None => Ok(()),
+        Some(token) => {
+            let what = "a second statement begins: send one statement per call";
+            Err(syntax(what, text, Position::of(token.span.start)))
+        }
+    }
+}
+
+/// Parses a DO block as an anonymous procedure; None when the text is not a valid block.
+pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
+    let scanned = scan(text, &TextLimits::default()).ok()?;
+    routine::block(block(&scanned.tokens)?).ok().map(Arc::new)
+}
+
+/// Like `parse`, for text that `scan` has accepted.
+pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
+    let Scanned { text, mut tokens, simple, params_count } = scanned;
+    let names_asker = current_user::replace_with_parameter(&mut tokens, params_count);
+    let statement = match begins_transaction(&tokens) {
+        Some(body_start) => transaction(text, tokens, body_start, false)?,
+        None => parse_tokens(text, tokens, simple, false)?,
+    };
+    if names_asker && let Statement::Schema(schema) = &statement {
+        let is_query = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
+        if !schema.actions.iter().all(is_query) {
+            let message = "CURRENT_USER is not supported in a definition: it would not refer to the user who later reads or writes";
+            return Err(Error::new(Code::Unsupported, message).with_hint("use CURRENT_USER in the query instead"));
+        }
+    }
+    Ok(Parsed { statement, params_count, uses_current_user: names_asker })
+}
+
+/// Parses tokens that hold one statement.
+pub(super) fn parse_tokens(
+    text: &str,
+    mut tokens: Vec<TokenWithSpan>,
+    simple: bool,
+    is_stored: bool,
+) -> Result<Statement> {
+    let replaces = take_do_replace(&mut tokens);
+    let overriding = take_overriding(&mut tokens);
+    complete_trims(&mut tokens);
+    interval_precision::move_precision(&mut tokens);
+    order_options(&mut tokens);
+    make_arguments_positional(&mut tokens);
+    take_exclude(text, &mut tokens)?;
+    check_periods(text, &tokens)?;
+    let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
+    let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
+    let mut source = StatementParser { text, parser, replaces, overriding, is_stored };
+    source.all().map_err(|error| syntax_errors::explain(error, text, source.parser, recursion_max))
+}
+
+/// Rejects `a. 1` and `1 .a`. The parser reads them as field accesses, but prints them as SQL that parses differently.
+fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
+    let is_wrong = |pair: &&[TokenWithSpan]| match (&pair[0].token, &pair[1].token) {
+        (Token::Period, next) => matches!(next, Token::Number(..) | Token::Minus | Token::Plus | Token::Placeholder(_)),
+        (previous, next) => matches!((previous, next), (Token::Number(..), Token::Period)),
+    };
+    let refuse = |pair: &[TokenWithSpan]| {
+        syntax("a period is allowed only between names", text, Position::of(pair[1].span.start))
+    };
+    tokens.windows(2).find(is_wrong).map(refuse).map_or(Ok(()), Err)
+}
+
+/// Parses the stored query of a view, whose names were resolved when the view was created.
+///
+/// Errors: those of `parse`.
+pub fn parse_stored(text: &str) -> Result<Statement> {
+    let Scanned { text, tokens, .. } = scan(text, &TextLimits::default())?;
+    parse_tokens(text, tokens, false, true)
+}
+
+/// The maximum number of statements in a transaction.
+const TRANSACTION_STATEMENTS_MAX: usize = 1_000;
+
+pub fn word_is(token: Option<&TokenWithSpan>, spelled: &str) -> bool {
+    matches!(token.map(|token| &token.token),
+        Some(Token::Word(word)) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled))
+}
+
+/// Returns the index of the token after `BEGIN [TRANSACTION | WORK]` or `START TRANSACTION`; None when the text begins
+/// otherwise.
+fn begins_transaction(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let begins = word_is(tokens.first(), "begin");
+    let starts = word_is(tokens.first(), "start") && word_is(tokens.get(1), "transaction");
+    if !begins && !starts {
+        return None;
+    }
+    let noise = word_is(tokens.get(1), "transaction") || word_is(tokens.get(1), "work");
+    Some(1 + usize::from(noise))
+}
+
+/// Parses the statements between BEGIN and COMMIT. In a DO block, no semicolon follows BEGIN. Either all statements are
+/// DDL, or none is.
+fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in_block: bool) -> Result<Statement> {
+    if in_block && let Some(next) = tokens.get(body_start).map(|token| token.span) {
+        tokens.insert(body_start, TokenWithSpan::new(Token::SemiColon, next));
+    }
+    let place = |token: Option<&TokenWithSpan>| {
+        token.and_then(|token| Position::of(token.span.start)).or_else(|| Some(Position::end(text)))
+    };
+    let is_end = |token: &TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
+    let mut parts = tokens.split(is_end);
+    let first = parts.next().unwrap_or_default();
+    if first.len() > body_start {
+        return Err(syntax("expected ; after BEGIN", text, place(first.get(body_start))));
+    }
+    let mut statements = Vec::new();
+    let mut schema: Option<SchemaStatement> = None;
+    let mut is_over = false;
+    for part in parts.filter(|part| !part.is_empty()) {
+        if is_over {
+            return Err(syntax("a statement follows COMMIT: send it in a separate call", text, place(part.first())));
+        }
+        if word_is(part.first(), "commit") || word_is(part.first(), "end") {
+            is_over = true;
+            continue;
+        }
+        if word_is(part.first(), "rollback") {
+            return Err(syntax("a transaction that rolls itself back does nothing", text, place(part.first())));
+        }
+        if statements.len() >= TRANSACTION_STATEMENTS_MAX {
+            let message = format!("a transaction has at most {TRANSACTION_STATEMENTS_MAX} statements");
+            return Err(Error::new(Code::LimitExceeded, message));
+        }
+        match parse_tokens(text, part.to_vec(), false, false)? {
+            Statement::Schema(next) if statements.is_empty() => schema.get_or_insert_default().append(next),
+            rows @ (Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_))
+                if schema.is_none() =>
+            {
+                statements.push(rows)
+            }
+            _ => {
+                let what = "a transaction takes SELECT, INSERT, UPDATE and DELETE, or else only schema changes";
+                return Err(error_at(Code::Unsupported, what, text, place(part.first())));
+            }
+        }
+    }
+    if is_over {
+        return Ok(schema.map_or(Statement::Transaction(statements), Statement::Schema));
+    }
+    let error = error_at(Code::Unsupported, "BEGIN without COMMIT in the same text is not supported", text, None);
+    Err(error.with_hint("send BEGIN; statement; ...; COMMIT as one text"))
+}
+
+/// Rewrites our `ON CONFLICT ... DO REPLACE` as DO NOTHING for the parser. Returns whether it was found.
+fn take_do_replace(tokens: &mut [TokenWithSpan]) -> bool {
+    let is = |token: &Token, keyword| matches!(token, Token::Word(word) if word.keyword == keyword);
+    let has_conflict = tokens.windows(2).any(|w| is(&w[0].token, Keyword::ON) && is(&w[1].token, Keyword::CONFLICT));
+    let found = tokens.windows(2).rposition(|w| is(&w[0].token, Keyword::DO) && is(&w[1].token, Keyword::REPLACE));
+    match (has_conflict, found) {
+        (true, Some(at)) => {
+            tokens[at + 1].token = Token::make_keyword("NOTHING");
+            true
+        }
+        _ => false,
+    }
+}
+
+/// Removes the standard's `OVERRIDING SYSTEM VALUE` from an INSERT. Returns whether it was found.
+fn take_overriding(tokens: &mut Vec<TokenWithSpan>) -> bool {
+    const WORDS: [&str; 3] = ["overriding", "system", "value"];
+    let is = |token: &TokenWithSpan, spelled: &str| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled));
+    let begins = |window: &[TokenWithSpan]| window.iter().zip(WORDS).all(|(token, word)| is(token, word));
+    let is_insert = tokens.first().is_some_and(|token| is(token, "insert"));
+    match tokens.windows(WORDS.len()).position(begins).filter(|_| is_insert) {
+        Some(at) => {
+            tokens.drain(at..at + WORDS.len());
+            true
+        }
+        None => false,
+    }
+}
+
+/// Removes `EXCLUDE NO OTHERS` after a window frame. It is the default, and the parser does not know it.
+///
+/// Errors: `Unsupported` for the other kinds of EXCLUDE.
+fn take_exclude(text: &str, tokens: &mut Vec<TokenWithSpan>) -> Result<()> {
+    const KINDS: [[&str; 2]; 4] = [["no", "others"], ["current", "row"], ["group", ")"], ["ties", ")"]];
+    const BEFORE: [&str; 3] = ["row", "preceding", "following"];
+    let is_kind = |at: usize, [first, second]: [&str; 2]| {
+        let closes = second == ")" && tokens.get(at + 2).is_some_and(|token| token.token == Token::RParen);
+        word_is(tokens.get(at + 1), first) && (closes || word_is(tokens.get(at + 2), second))
+    };
+    let is_behind_frame = |at: usize| BEFORE.iter().any(|word| word_is(tokens.get(at.wrapping_sub(1)), word));
+    let begins = |at: &usize| word_is(tokens.get(*at), "exclude") && is_behind_frame(*at);
+    let found: Vec<usize> = (1..tokens.len()).filter(begins).collect();
+    if let Some(at) = found.iter().find(|at| KINDS[1..].iter().any(|kind| is_kind(**at, *kind))) {
+        let what = "EXCLUDE in the frame of a window is not supported";
+        return Err(error_at(Code::Unsupported, what, text, Position::of(tokens[*at].span.start)));
+    }
+    let removed: Vec<usize> = found.into_iter().filter(|at| is_kind(*at, KINDS[0])).collect();
+    let (mut removed, mut at) = (removed.into_iter().flat_map(|at| at..at + 3).peekable(), 0);
+    tokens.retain(|_| {
+        at += 1;
+        removed.next_if_eq(&(at - 1)).is_none()
+    });
+    Ok(())
+}
+
+/// Inserts the implied space into `TRIM(FROM a)` and `TRIM(TRAILING FROM a)`, because the parser requires it.
+fn complete_trims(tokens: &mut Vec<TokenWithSpan>) {
+    let keyword = |token: &TokenWithSpan| match &token.token {
+        Token::Word(word) if word.quote_style.is_none() => word.keyword,
+        _ => Keyword::NoKeyword,
+    };
+    let begins_trim = |at: &usize| keyword(&tokens[*at]) == Keyword::TRIM && tokens[at + 1].token == Token::LParen;
+    // Finds the FROM that is not preceded by the characters to trim.
+    let from = |at: usize| {
+        let named = matches!(keyword(&tokens[at + 2]), Keyword::BOTH | Keyword::LEADING | Keyword::TRAILING);
+        let from = at + 2 + usize::from(named);
+        tokens.get(from).is_some_and(|token| keyword(token) == Keyword::FROM).then_some(from)
+    };
+    let places = (0..tokens.len().saturating_sub(2)).filter(begins_trim).filter_map(from);
+    TokenInsertions(places.map(|from| (from, Token::SingleQuotedString(" ".into()))).collect()).insert_into(tokens);
+}
+
+/// The SQL text being parsed, with its parser. The methods consume the tokens that they parse.
+pub(super) struct StatementParser<'a> {
+    pub text: &'a str,
+    pub parser: Parser<'a>,
+    /// Whether ON CONFLICT says DO REPLACE, which the parser knows as DO NOTHING.
+    pub replaces: bool,
+    /// Whether INSERT says OVERRIDING SYSTEM VALUE, which the parser does not know.
+    pub overriding: bool,
+    /// Whether this is stored SQL and not user input, so that it may call the engine's internal functions.
+    pub is_stored: bool,
+}
+
+impl<'a> StatementParser<'a> {
+    /// The position of the next token, or of the end of the text.
+    pub fn position(&self) -> Option<Position> {
+        Position::of(self.parser.peek_token_ref().span.start).or_else(|| Some(Position::end(self.text)))
+    }
+
+    /// Calls a parser method, and converts its error to ours, with a position.
+    pub fn parse_with<T>(&mut self, parse: impl FnOnce(&mut Parser<'a>) -> Result<T, ParserError>) -> Result<T> {
+        parse(&mut self.parser).map_err(|error| from_parser(error, self.text, self.position()))
+    }
+
+    pub fn expected<T>(&self, what: &str) -> Result<T> {
+        let found = match &self.parser.peek_token_ref().token {
+            Token::EOF => "the end of the text".to_owned(),
+            token => format!("\"{token}\""),
+        };
+        Err(syntax(format!("expected {what}, found {found}"), self.text, self.position()))
+    }
+
+    pub fn unsupported(&self, what: &str, at: Option<Position>) -> Error {
+        error_at(Code::Unsupported, format!("{what} is not supported"), self.text, at)
+    }
+
+    /// Fails with `what is not supported` when the clause was written.
+    pub fn refuse(&self, written: bool, what: &str) -> Result<()> {
+        if written { Err(self.unsupported(what, None)) } else { Ok(()) }
+    }
+
+    /// Whether the next token is this unquoted word, whether or not the parser knows it as a keyword.
+    pub fn is_word(&self, spelled: &str) -> bool {
+        matches!(&self.parser.peek_token_ref().token,
+            Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled))
+    }
+
+    /// Like `is_word`, for the token `at` positions ahead.
+    pub fn is_word_at(&self, at: usize, spelled: &str) -> bool {
+        matches!(&self.parser.peek_nth_token_ref(at).token,
+            Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(spelled))
+    }
+
+    /// Consumes the next token if it is this word. Returns whether it was.
+    pub fn take_word(&mut self, spelled: &str) -> bool {
+        let is_next = self.is_word(spelled);
+        if is_next {
+            self.parser.next_token();
+        }
+        is_next
+    }
+
+    pub fn expect_word(&mut self, spelled: &str) -> Result<()> {
+        if self.take_word(spelled) { Ok(()) } else { self.expected(spelled) }
+    }
+
+    pub fn name(&mut self) -> Result<Name> {
+        self.parse_with(Parser::parse_identifier).map(|ident| fold(&ident))
+    }
+
+    /// The name of a table or an index: one part, as there are no schemas.
+    pub fn object_name(&mut self) -> Result<Name> {
+        let name = self.parse_with(|p| p.parse_object_name(false))?;
+        self.one_part(&name)
+    }
+
+    pub fn one_part(&self, name: &ObjectName) -> Result<Name> {
+        match &name.0[..] {
+            [ObjectNamePart::Identifier(ident)] => Ok(fold(ident)),
+            [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(ident)] if fold(schema).text == PUBLIC => {
+                Ok(fold(ident))
+            }
+            [ObjectNamePart::Identifier(schema), _] if fold(schema).text == "information_schema" => {
+                let what = format!("{name} is in a schema of system tables, which can only be read");
+                Err(error_at(Code::InvalidStatement, what, self.text, Position::of(schema.span.start)))
+            }
+            [ObjectNamePart::Identifier(first), ..] => {
+                let what = format!("the name {name} with more than one part");
+                Err(self
+                    .unsupported(&what, Position::of(first.span.start))
+                    .with_hint("there are no schemas: write the last part only"))
+            }
+            _ => Err(self.unsupported(&format!("the name {name}"), None)),
+        }
+    }
+
+    /// Consumes the semicolons after a statement; returns whether another statement follows them.
+    fn take_semicolons(&mut self) -> bool {
+        let has_ended = self.parser.consume_token(&Token::SemiColon);
+        while self.parser.consume_token(&Token::SemiColon) {}
+        has_ended && self.parser.peek_token_ref().token != Token::EOF
+    }
+
+    /// Nothing may follow the statement but semicolons.
+    fn end(&mut self) -> Result<()> {
+        if self.take_semicolons() {
+            return Err(syntax("a second statement begins: send one statement per call", self.text, self.position()));
+        }
+        match self.parser.peek_token_ref().token {
+            Token::EOF => Ok(()),
+            _ => self.expected("the end of the statement"),
+        }
+    }
+
+    /// Parses the whole text: one statement, or several DDL statements.
+    fn all(&mut self) -> Result<Statement> {
+        let mut statement = self.statement()?;
+        while let Statement::Schema(schema) = &mut statement
+            && self.take_semicolons()
+        {
+            let at = self.position();
+            let Statement::Schema(next) = self.statement()? else {
+                return Err(syntax(
+                    "a second statement begins: only schema changes can be sent together",
+                    self.text,
+                    at,
+                ));
+            };
+            schema.append(next);
+        }
+        self.end()?;
+        Ok(statement)
+    }
+
+    fn statement(&mut self) -> Result<Statement> {
+        let keyword = match &self.parser.peek_token_ref().token {
+            Token::Word(word) => word.keyword,
+            Token::LParen => Keyword::SELECT,
+            Token::EOF | Token::SemiColon => {
+                return Err(Error::new(Code::Syntax, "the text holds no statement"));
+            }
+            _ => return self.expected("a statement"),
+        };
+        match keyword {
+            Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::TABLE => self.query(),
+            Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
+                let mut statement = self.parse_with(Parser::parse_statement)?;
+                clauses::check(&mut statement, self.is_stored)?;
+                self.change(statement, None)
+            }
+            Keyword::EXPLAIN => self.explain(),
+            Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
+                if let Some(placement) = placement::statement(self)? {
+                    return Ok(Statement::Placement(placement));
+                }
+                match access_statement(self)? {
+                    Some(access) => Ok(Statement::Access(access)),
+                    None => ddl::schema_statement(self).map(Statement::Schema),
+                }
+            }
+            Keyword::CALL => call(self),
+            _ => match access_statement(self)? {
+                Some(access) => Ok(Statement::Access(access)),
+                None => Err(self.unknown_statement()),
+            },
+        }
+    }
+
+    fn query(&mut self) -> Result<Statement> {
+        let mut query = self.parse_with(Parser::parse_query)?;
+        clauses::check(&mut query, self.is_stored)?;
+        match *query.body {
+            SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change) | SetExpr::Merge(change) => {
+                balance(&mut query.with);
+                self.change(change, query.with)
+            }
+            body => {
+                query = Box::new(Query { body: Box::new(body), ..*query });
+                balance(&mut query);
+                Ok(Statement::Query(query))
+            }
+        }
+    }
+
+    fn explain(&mut self) -> Result<Statement> {
+        self.expect_word("EXPLAIN")?;
+        let mut analyze = self.take_word("ANALYZE");
+        if !analyze && self.parser.peek_token_ref().token == Token::LParen && !self.is_query_in_parentheses() {
+            let options = self.parse_with(Parser::parse_utility_options)?;
+            match &options[..] {
+                [option] if option.arg.is_none() && option.name.value.eq_ignore_ascii_case("analyze") => analyze = true,
+                _ => return Err(self.unsupported("EXPLAIN with options other than ANALYZE", None)),
+            }
+        }
+        let at = self.position();
+        match self.statement_to_explain()? {
+            Statement::Placement(change) if !analyze => {
+                Ok(Statement::Placement(PlacementStatement { is_dry_run: true, ..change }))
+            }
+            Statement::Placement(_) => Err(self.unsupported("EXPLAIN ANALYZE of a change of tiers or rules", at)),
+            Statement::Explain { .. } | Statement::Schema(_) | Statement::Access(_) | Statement::Call(_) => {
+                Err(syntax("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))
+            }
+            statement => Ok(Statement::Explain { analyze, statement: Box::new(statement) }),
+        }
+    }
+
+    /// Whether the parenthesis after EXPLAIN opens a query and not a list of options.
+    fn is_query_in_parentheses(&self) -> bool {
+        match &self.parser.peek_nth_token_ref(1).token {
+            Token::LParen => true,
+            Token::Word(word) => matches!(word.keyword, Keyword::SELECT | Keyword::VALUES | Keyword::WITH),
+            _ => false,
+        }
+    }
+
+    /// Parses the statement after EXPLAIN. A nested EXPLAIN is rejected, which limits the recursion.
+    fn statement_to_explain(&mut self) -> Result<Statement> {
+        match &self.parser.peek_token_ref().token {
+            Token::Word(word) if word.keyword == Keyword::EXPLAIN => self.expected("a statement to explain"),
+            _ => self.statement(),
+        }
+    }
+
+    fn unknown_statement(&self) -> Error {
+        const OURS: [&str; 13] = [
+            "SELECT", "INSERT", "UPDATE", "DELETE", "EXPLAIN", "CREATE", "ALTER", "DROP", "TRUNCATE", "VALUES",
+            "GRANT", "REVOKE", "CALL",
+        ];
+        const OTHERS: [&str; 20] = [
+            "SHOW",
+            "SET",
+            "BEGIN",
+            "START",
+            "COMMIT",
+            "ROLLBACK",
+            "MERGE",
+            "COPY",
+            "DO",
+            "PREPARE",
+            "EXECUTE",
+            "DEALLOCATE",
+            "DECLARE",
+            "FETCH",
+            "LOCK",
+            "ANALYZE",
+            "VACUUM",
+            "USE",
+            "DESCRIBE",
+            "COMMENT",
+        ];
+        let word = self.parser.peek_token_ref().to_string();
+        if OTHERS.iter().any(|other| other.eq_ignore_ascii_case(&word)) {
+            return self.unsupported(&format!("the statement {}", word.to_uppercase()), None);
+        }
+        let error = syntax(format!("no statement begins with \"{word}\""), self.text, self.position());
+        match nearest(&word, OURS) {
+            Some(near) if error.hint.is_none() => error.with_hint(format!("did you mean {near}?")),
+            _ => error,
+        }
+    }
+}

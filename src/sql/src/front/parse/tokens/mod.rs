@@ -1,0 +1,8 @@
+//! Rewrites of the token stream that run before the parser. Each turns valid SQL that sqlparser would reject or misread
+//! into an equivalent form that it accepts.
+
+pub(crate) mod current_user;
+pub(crate) mod identity_options;
+pub(crate) mod interval_precision;
+pub(crate) mod named_arguments;
+pub(crate) mod parentheses;

@@ -29,6 +29,7 @@ use crate::engine::plan::workarounds::outer_columns;
 use crate::engine::plan::workarounds::simplify::GuardedSimplify;
 use crate::engine::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::engine::plan::workarounds::volatile_joins::GuardedJoinElimination;
+use crate::engine::plan::workarounds::window_keys;
 use crate::engine::resolve::{Output, resolve};
 use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, volatile};
 use crate::engine::run::provider::CatalogContext;
@@ -217,7 +218,7 @@ impl Session {
             with_folding_budget(|| self.state.optimize(plan)).and_then(functional_dependencies::remove_opaque);
         let optimised =
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
-        let optimised = optimised.and_then(join_keys::keys_to_columns);
+        let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
         let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(translate)?;
         check_constants(&plan, BATCH_ROWS).map_err(translate)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);

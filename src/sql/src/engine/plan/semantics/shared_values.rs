@@ -109,7 +109,7 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     if !any_expr(&plan, &|part| part.is_volatile_node() || is_shared(part))? {
         return Ok(plan);
     }
-    let mut binder = Binder { name_count: 0, conditions: Vec::new() };
+    let mut binder = Binder { name_count: 0, conditions: Vec::new(), added: Vec::new() };
     let plan = plan.transform_up_deep(&mut |node| binder.bind_node(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_row_key(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_stable_inputs(node))?.data;
@@ -207,6 +207,9 @@ struct Binder {
     name_count: usize,
     /// The conditions of the CASE, AND, OR and `coalesce` around the current expression, under which it is computed.
     conditions: Vec<Expr>,
+    /// The values that have a column below the current node, with the position of its input. Equal expressions have to
+    /// stay equal, as the keys of DISTINCT ON and its ORDER BY do.
+    added: Vec<(Expr, usize, Column)>,
 }
 
 impl Binder {
@@ -253,6 +256,7 @@ impl Binder {
         let visible = columns(&node);
         let mut inputs: Vec<LogicalPlan> = node.inputs().into_iter().cloned().collect();
         let node = map_keeping_names(node, &mut |expr| self.bind_expr(expr, &mut inputs))?;
+        self.added.clear();
         with_wider_inputs(node, inputs, visible)
     }
 
@@ -349,6 +353,9 @@ impl Binder {
     /// Adds a column to the input that has all columns which the value reads. Returns that input's position and the
     /// column.
     fn add_column(&mut self, value: Expr, inputs: &mut [LogicalPlan]) -> DfResult<(usize, Column)> {
+        if let Some((_, at, column)) = self.added.iter().find(|(known, ..)| *known == value) {
+            return Ok((*at, column.clone()));
+        }
         let mut read = read_by_subqueries(&value)?;
         read.extend(value.column_refs().into_iter().cloned());
         read.retain(|column| inputs.iter().any(|input| input.schema().has_column(column)));
@@ -359,6 +366,9 @@ impl Binder {
             ));
         };
         let name = self.new_name(COLUMN_PREFIX);
+        if !value.is_volatile() && !has_volatile_subquery(&value) {
+            self.added.push((value.clone(), at, Column::new_unqualified(&name)));
+        }
         let exprs = columns(&inputs[at]).into_iter().map(Expr::Column).chain([value.alias(&name)]);
         inputs[at] = LogicalPlanBuilder::from(inputs[at].clone()).project(exprs)?.build()?;
         Ok((at, Column::new_unqualified(name)))

@@ -14,3 +14,4 @@ pub mod projection_pushdown;
 pub mod simplify;
 pub mod sort_keys;
 pub mod volatile_joins;
+pub mod window_keys;

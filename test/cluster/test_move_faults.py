@@ -163,7 +163,8 @@ def test_an_expel_completes_although_one_destination_is_down(workshop):
     dead.kill()
     wait_until(lambda: db.call("balance", "on"), "a leader")
     assert leaver.exit_code(60) == 0
-    assert [move["phase"] for move in db.status()["moves"]] == ["aborted"]
+    # Depending on timing, more than one move was on its way to the dead instance.
+    assert {move["phase"] for move in db.status()["moves"]} == {"aborted"}
 
     # Its master has been offline for about the maximum wait, so requests for its rows fail early.
     assert "no member in sync has been online" in refusal("TIMEOUT", db.sql, "SELECT count(*) FROM t")

@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from harness import wait_until
+from harness import TARANTOOL, wait_until
 from programs import CODES, refusal
 
 ROWS = 300
@@ -108,6 +108,10 @@ def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tm
         gateway.call("crud.insert_many", "t", [[n] for n in range(first, first + ROWS)])
         gateway.call("set_setting", "replace_after_s", first)
         restore(restored, tmp_path / "copy")
+        if first > ROWS and TARANTOOL >= (3, 5):
+            # There the first restore made the instance discard its data and join again, which replaces it.
+            assert restored.exit_code() == 1 and f"refused with {CODES['NAME_TAKEN']}" in restored.log()
+            break
         wait_until(lambda n=first + ROWS: len(local_keys(restored)) == n, "it to get all rows")
         cluster.wait_whole().wait_in_sync()
         assert restored.sql("SELECT count(*) FROM t") == [[first + ROWS]]

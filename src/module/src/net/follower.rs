@@ -31,7 +31,7 @@ pub unsafe extern "C-unwind" fn follower_connected(l: *mut lua_State) -> c_int {
     0
 }
 
-/// Returns the kernel's estimate of the round-trip time; None if `fd` is not a TCP connection.
+/// Returns the shortest round trip so far, which a busy machine does not inflate; None if `fd` is not a TCP connection.
 fn round_trip_us(fd: c_int) -> Option<u32> {
     // SAFETY: the structure has only integers, so zero is valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
@@ -39,7 +39,7 @@ fn round_trip_us(fd: c_int) -> Option<u32> {
     // SAFETY: the pointer and size describe `info`.
     let result =
         unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &raw mut size) };
-    (result == 0).then_some(info.tcpi_rtt)
+    (result == 0).then_some(info.tcpi_min_rtt)
 }
 
 /// The interval between checks of the connections: Tarantool does not report when it reconnects.

@@ -109,8 +109,8 @@ function listeners.listen(server, host, port, given, timeout)
         close_unused(server.owner)
         listener = bind(host, port, options, timeout)
         if listener.socket == nil then
-            -- Tarantool 2.6 gives no reason.
-            return nil, listener.address or ('cannot listen on %s:%s: %s'):format(host, port, errno.strerror())
+            -- Later versions of Tarantool return the reason in place of the address; 2.6 only sets errno.
+            return nil, ('cannot listen on %s:%s: %s'):format(host, port, listener.address or errno.strerror())
         end
         owned[server.owner] = owned[server.owner] or {}
         owned[server.owner][listener], listener.name = true, name

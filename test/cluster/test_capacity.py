@@ -78,5 +78,5 @@ def test_an_instance_with_full_memory_refuses_rows_and_keeps_serving(workshop):
     gateway.sql("TRUNCATE t")
     gateway.sql("INSERT INTO g VALUES (1, ?)", "x" * 10_000)
     # Tarantool frees truncated rows gradually.
-    wait_until(lambda: fill(gateway) > 10_000, "room for rows")
+    wait_until(lambda: fill(gateway) > 10_000, "free memory for rows")
     assert gateway.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 10_000], [2, 1]]

@@ -229,7 +229,7 @@ def test_a_copy_stays_correct_while_buckets_move(workshop):
         assert cluster[0].sql(TOTALS) == expected
         return cluster.is_whole()
 
-    wait_until(is_whole, "the newcomer")
+    wait_until(is_whole, "the joining instance")
     wait_until(lambda: is_balanced(cluster[0]), "equal shares")
 
     for _ in range(40):

@@ -352,7 +352,7 @@ def test_tasks_and_queues_are_preserved(db):
         ["waiting", "[17]", stored.FAR]
     ], "a task from SQL"
     assert db.sql("SELECT state, count(*) FROM _pico_task WHERE queue = 'narrow' GROUP BY state") == [["waiting", 2]], (
-        "a follow-up that waits for room"
+        "a follow-up that waits for capacity"
     )
     assert_rows(
         db,
@@ -530,7 +530,9 @@ def test_roles_can_be_rolled_back_and_upgraded(db):
     assert fields(db.call("picodata.role.rollback", "shop", {"down": True}), "version") == ["1.0.0"], "a rollback"
     assert db.call("shop.version") == "1.0.0", "has the older code"
     assert fields(db.call("shop.config"), "percent", "api_key") == [3, stored.API_KEY], "and its configuration"
-    assert db.sql("SELECT * FROM goods ORDER BY id") == [[k, 100 * k] for k in (1, 2, 3)], "and has run the way down"
+    assert db.sql("SELECT * FROM goods ORDER BY id") == [[k, 100 * k] for k in (1, 2, 3)], (
+        "and has run the down migration"
+    )
     assert fields(db.call("picodata.role.deploy", stored.shop("1.2.0"), {"settle": 0}), "version") == ["1.2.0"], (
         "an upgrade"
     )

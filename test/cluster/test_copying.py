@@ -35,7 +35,7 @@ def test_a_joining_replica_gets_all_rows_but_not_the_masters_local_state(worksho
         master.call("crud.insert", "t", [key, os.urandom(ROW_BYTES)])
     writer = Writer(master)
     writer.start()
-    wait_until(lambda: len(writer.ids) > 20, "rows before the newcomer")
+    wait_until(lambda: len(writer.ids) > 20, "rows before the new instance joins")
     replica = cluster.add().start()
     cluster.wait_whole()
     cluster.wait_in_sync()
@@ -225,7 +225,7 @@ def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(workshop):
     make_vinyl_tables(master)
     files = master.eval("return box.backup.start()")[0]
     replica = cluster.add().start()
-    wait_until(lambda: "Backup is already in progress" in replica.log(), "the newcomer to be told")
+    wait_until(lambda: "Backup is already in progress" in replica.log(), "the joining instance to be notified")
     assert len(files) > 1 and all(os.path.exists(file) for file in files)
     master.eval("box.backup.stop()")
     cluster.wait_whole().wait_in_sync()

@@ -182,7 +182,7 @@ def test_a_master_with_a_full_disk_is_replaced_by_a_replica(workshop, disk):
     disk.free()
     cluster.wait_whole()
     wait_until(lambda: others[0].in_sync(name) == {i.name for i in cluster}, "it to be in sync again", 60)
-    assert {i.replicaset(name)["master"] for i in cluster} == {master}, "nothing changed when there was room"
+    assert {i.replicaset(name)["master"] for i in cluster} == {master}, "nothing changed when there was free space"
     assert full.eval("return box.space.t:count()")[0] == 49
 
 

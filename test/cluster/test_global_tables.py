@@ -156,7 +156,7 @@ def test_status_reports_an_instance_that_lags_behind_the_raft_log(workshop, tmp_
     for key in range(ROWS):
         leader.sql("INSERT INTO g VALUES (?, ?)", key, key)
     for instance in cluster:
-        seen = wait_until(lambda i=instance: seen_by(i)["raft_error"] and seen_by(i), "the trouble to be told")
+        seen = wait_until(lambda i=instance: seen_by(i)["raft_error"] and seen_by(i), "the error to be reported")
         assert seen["state"] == "Online" and seen["log_behind"] >= ROWS - 1, seen
     status = subprocess.run(
         [ROOT / "lua/bin/picodata", "status", f"admin:{PASSWORD}@{leader.address}"],

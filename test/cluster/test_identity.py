@@ -130,7 +130,7 @@ def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(workshop)
     dead.kill()
     wait_until(lambda: gateway.state_of(dead) == "Offline", "it to be missed")
     other = cluster.add(listen=dead.address, peers=[gateway.address]).start()
-    wait_until(lambda: gateway.state_of(other) == "Online", "the newcomer")
+    wait_until(lambda: gateway.state_of(other) == "Online", "the joining instance")
     message = refusal("TIMEOUT", gateway.call, "crud.get", "t", key, {"timeout": 0.5})
     assert "is not the one in the catalog" in message or "has no master" in message
     assert gateway.state_of(dead) == "Offline"

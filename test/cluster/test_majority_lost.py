@@ -134,7 +134,7 @@ def test_recovery_keeps_every_acknowledged_row_and_expels_the_lost_instances(clu
     assert back.exit_code() != 0
     assert "was expelled" in back.log()
     new = cluster.add(name="i5").start()
-    cluster.wait_on(new, lambda i: i.sql("SELECT count(*) FROM t") == [[ROWS]], "a newcomer to serve")
+    cluster.wait_on(new, lambda i: i.sql("SELECT count(*) FROM t") == [[ROWS]], "a new instance to serve")
 
 
 def test_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(cluster):

@@ -33,7 +33,7 @@ def test_manual_changes_to_indexes_users_and_functions_are_repaired(shop, differ
     logged = len(master.log())
     master.eval(MANUAL_CHANGES[difference])
     wait_until(lambda: f"schema: {difference}" in master.log()[logged:], "the difference in the log")
-    wait_until(lambda: not master.status()["differs"], "it to be mended")
+    wait_until(lambda: not master.status()["differs"], "the schema to be repaired")
     shop.wait_one_schema()
     app = wait_until(lambda: replica.connect("app", "a good password"), "the log-in")
     assert app.call("picodata.crud.count", ("visits", [["==", "by_page", 1]]))[0] == 50

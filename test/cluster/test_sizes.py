@@ -278,7 +278,7 @@ def test_a_raft_snapshot_larger_than_a_message_reaches_a_joining_instance(worksh
     for n in range(150):
         first.call("crud.replace", "g", [n, LARGE], {"noreturn": True})
     old = cluster.add(env={"PICODATA_PROTOCOL": "0"}).start()
-    wait_until(lambda: "at most" in first.log() or "which accepts" in first.log(), "the reason why it can not join")
+    wait_until(lambda: "at most" in first.log() or "which accepts" in first.log(), "the reason why it cannot join")
     old.kill()
     new = cluster.add().start()
     cluster.wait_on(new, lambda i: i.sql("SELECT count(*), sum(length(x)) FROM g") == [[150, 150 * len(LARGE)]], "rows")

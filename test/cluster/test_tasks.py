@@ -265,13 +265,13 @@ def test_the_task_memory_limit_evicts_history_but_not_idempotency_keys(workshop)
     deploy(db, "w", ROLE)
     db.call("set_setting", "task_memory_percent", 1)
     for _ in range(400):
-        wait_until(lambda: run(db, "w.add", 1, 1, "x" * 10_000), "room")
+        wait_until(lambda: run(db, "w.add", 1, 1, "x" * 10_000), "free capacity")
 
     def fill():
         for n in range(400):
             run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key=str(n))
 
-    first = wait_until(lambda: run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key="0"), "room")
+    first = wait_until(lambda: run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key="0"), "free capacity")
     assert "task_memory_percent" in refusal("QUEUE_FULL", fill)
     assert run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key="0") == first
     assert db.sql("INSERT INTO t VALUES (3, 3)") == 1 and value(db, 1) == 400

@@ -1,4 +1,4 @@
-"""A view reads its tables with its owner's privileges, whoever queries it."""
+"""A view reads its tables with its owner's privileges, not the caller's."""
 
 import pytest
 import tarantool

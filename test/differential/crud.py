@@ -92,7 +92,7 @@ class Tester:
         try:
             rows = [ask(instance, table) for table in (twins.CRUD, twins.SQL)]
         except engines.Refused as refusal:
-            self.report(f"  the rows can not be read: {refusal}")
+            self.report(f"  the rows cannot be read: {refusal}")
             return False
         pair.rows = rows[1]
         if plain(rows[0]) == plain(rows[1]):

@@ -290,7 +290,7 @@ class Generator:
         if pick < 0.58:
             return f"({one('number')} {self.random.choice(['', 'NOT '])}BETWEEN {one('number')} AND {one('number')})"
         if pick < 0.65:
-            # A subquery can not be the first item: the parser takes what follows for the whole list.
+            # A subquery cannot be the first item: the parser takes what follows for the whole list.
             first = self.literal("number")
             items = ", ".join(
                 [first, *(self.random.choice([self.literal("number"), "NULL", one("number")]) for _ in range(2))]

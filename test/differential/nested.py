@@ -2,7 +2,7 @@
 over tables, views and SQL functions that call one another.
 
 Each has one right answer: wherever the order of rows decides a value, it is total. It ends with a key of the rows, or
-with all their columns, so that rows which tie can not be told apart.
+with all their columns, so that rows which tie cannot be told apart.
 """
 
 import re

@@ -447,7 +447,7 @@ fn a_joining_instance_waits_for_a_master_to_copy_unless_it_is_the_first() {
     assert_eq!(donor(&topology, "i4"), None, "the master is not online");
     topology.instances.get_mut(&"i2".into()).unwrap().state = InstanceState::Online;
     assert_eq!(donor(&topology, "i4"), Some(Some("i2".into())));
-    assert_eq!(donor(&topology, "i2"), None, "a master copies nobody, and is no newcomer");
+    assert_eq!(donor(&topology, "i2"), None, "a master copies nobody, and is not a joining instance");
     assert_eq!(donor(&topology, "i5"), None);
 }
 
@@ -737,19 +737,19 @@ fn a_restarted_master_begins_a_term_whose_switch_point_covers_its_own_rows() {
 
 #[test]
 fn a_switchover_requires_an_online_in_sync_member() {
-    let mut asked = trio();
+    let mut cluster = trio();
     let hand_over = |to: &str| Op::HandOver { replicaset: "default_1".into(), to: to.into() };
-    asked.ok(hand_over("i2"));
-    let heir = |asked: &TestCluster| asked.0.topology.replicasets[&"default_1".into()].successor.clone();
-    assert_eq!(heir(&asked), Some("i2".into()));
-    assert_eq!(asked.error(hand_over("i9")).0, Code::NoSuchInstance);
-    let without = asked.set_in_sync_op(["i1", "i3"]);
-    asked.ok(without);
-    assert_eq!(heir(&asked), None, "a member that is not in sync cannot become master");
-    assert_eq!(asked.error(hand_over("i2")).0, Code::Conflict);
-    asked.ok(hand_over("i3"));
-    asked.set_master(2, None, None).into_result().unwrap();
-    assert_eq!(heir(&asked), Some("i3".into()));
-    asked.set_master(2, Some("i1"), kept(1, 7)).into_result().unwrap();
-    assert_eq!(heir(&asked), None);
+    cluster.ok(hand_over("i2"));
+    let successor = |cluster: &TestCluster| cluster.0.topology.replicasets[&"default_1".into()].successor.clone();
+    assert_eq!(successor(&cluster), Some("i2".into()));
+    assert_eq!(cluster.error(hand_over("i9")).0, Code::NoSuchInstance);
+    let without = cluster.set_in_sync_op(["i1", "i3"]);
+    cluster.ok(without);
+    assert_eq!(successor(&cluster), None, "a member that is not in sync cannot become master");
+    assert_eq!(cluster.error(hand_over("i2")).0, Code::Conflict);
+    cluster.ok(hand_over("i3"));
+    cluster.set_master(2, None, None).into_result().unwrap();
+    assert_eq!(successor(&cluster), Some("i3".into()));
+    cluster.set_master(2, Some("i1"), kept(1, 7)).into_result().unwrap();
+    assert_eq!(successor(&cluster), None);
 }

@@ -216,19 +216,19 @@ pub struct ReadViewScan {
 
 impl ReadViewScan {
     /// Errors: `NoSuchIndex`.
-    pub fn new(moment: Rc<RefCell<ReadView>>, request: SliceRequest, yields: bool) -> Result<Self> {
+    pub fn new(read_view: Rc<RefCell<ReadView>>, request: SliceRequest, yields: bool) -> Result<Self> {
         let order = order_of(&request.layout, request.index, request.descending)?;
         let progress =
             ScanProgress { order, last: Vec::new(), is_index_exhausted: false, returned: HashSet::default() };
         let (table, progress) = (request.layout.table.id, Rc::new(RefCell::new(progress)));
         {
-            let mut moment = moment.borrow_mut();
-            moment.watch(Arc::clone(&request.layout));
-            if let Some(remembered) = moment.tables.get_mut(&table) {
+            let mut read_view = read_view.borrow_mut();
+            read_view.watch(Arc::clone(&request.layout));
+            if let Some(remembered) = read_view.tables.get_mut(&table) {
                 remembered.scans.push(Rc::downgrade(&progress));
             }
         }
-        Ok(Self { slicer: Slicer::new(request), table, read_view: moment, progress, yields, old_versions: None })
+        Ok(Self { slicer: Slicer::new(request), table, read_view, progress, yields, old_versions: None })
     }
 
     /// Appends the next slice to `bytes`, and the end offset of each tuple to `ends`. A slice may be empty. Returns
@@ -403,10 +403,10 @@ impl ReadViewScan {
         ends: &mut Vec<u32>,
         slice: impl FnOnce(&mut Slicer, &dyn Fn(&[u8]) -> Result<bool>, &mut Vec<u8>, &mut Vec<u32>) -> Result<SliceEnd>,
     ) -> Result<(SliceEnd, usize)> {
-        let (moment, progress, table, yields) = (&self.read_view, &self.progress, self.table, self.yields);
+        let (read_view, progress, table, yields) = (&self.read_view, &self.progress, self.table, self.yields);
         let skipped = Cell::new(0);
         let is_wanted = |tuple: &[u8]| -> Result<bool> {
-            if moment.borrow().has_changed(table, tuple)? {
+            if read_view.borrow().has_changed(table, tuple)? {
                 skipped.set(skipped.get() + 1);
                 return Ok(false);
             }
@@ -426,9 +426,9 @@ impl ReadViewScan {
 
     /// Returns the old versions in the scan's range that it has not returned yet.
     fn pending_old_versions(&self) -> Result<Vec<Rc<[u8]>>> {
-        let (moment, progress) = (self.read_view.borrow(), self.progress.borrow());
+        let (read_view, progress) = (self.read_view.borrow(), self.progress.borrow());
         let mut tuples = Vec::new();
-        for (key, tuple) in moment.tables.get(&self.table).iter().flat_map(|remembered| &remembered.rows) {
+        for (key, tuple) in read_view.tables.get(&self.table).iter().flat_map(|remembered| &remembered.rows) {
             if let Some(tuple) = tuple
                 && !progress.returned.contains(key)
                 && self.slicer.covers(tuple)?

@@ -118,11 +118,11 @@ impl<'a> Arrangement<'a> {
         let (state, topology) = (view.state, &view.state.topology);
         let group = |replicaset: &'a Replicaset| {
             let name = &replicaset.name;
-            let (lapsed, crew) = topology.planned_members(name).partition(|member| view.is_replaceable(member));
+            let (replaceable, members) = topology.planned_members(name).partition(|member| view.is_replaceable(member));
             Group {
                 replicaset,
-                members: crew,
-                replaceable: lapsed,
+                members,
+                replaceable,
                 has_rows: state.placement.holds_rows(name),
                 is_live: view.live_master(name).is_some(),
             }
@@ -318,8 +318,8 @@ impl<'a> Arrangement<'a> {
         let mut seen = BTreeSet::new();
         spares.retain(|(_, spare)| seen.insert((&spare.replicaset, &spare.failure_domain)));
         let best_of = |(home, spare): (&Group<'a>, &'a Instance)| {
-            let crew = home.members.iter().copied().filter(|other| other.name != spare.name).collect();
-            let rest = Group { members: crew, replaceable: vec![], ..*home };
+            let members = home.members.iter().copied().filter(|other| other.name != spare.name).collect();
+            let rest = Group { members, replaceable: vec![], ..*home };
             let ends: Vec<&Group<'a>> = (home.members.len() == self.factor).then_some(&rest).into_iter().collect();
             let relief = ends.first().map_or(0, |rest| self.overlap_with_group(spare, rest));
             let stops: Vec<_> =

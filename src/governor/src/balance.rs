@@ -56,12 +56,13 @@ impl<'a> TierBalance<'a> {
             let name = &replicaset.name;
             let other_bytes =
                 view.survey.masters.get(name).map_or(0, |report| report.used_bytes.saturating_sub(report.row_bytes));
-            let room = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
+            let capacity = state.topology.memory_of(name).map_or(u64::MAX, fill_limit);
             let is_served = view.live_master(name).is_some() && view.missing_buckets(name) == 0;
             let is_able = is_served && is_measured && !state.is_relocating(&tier.name, name);
             ReplicasetCapacity {
                 weight,
-                memory_limit: room.saturating_sub(other_bytes.max(room / ROUNDING_DIVISOR) + room / ESTIMATE_DIVISOR),
+                memory_limit: capacity
+                    .saturating_sub(other_bytes.max(capacity / ROUNDING_DIVISOR) + capacity / ESTIMATE_DIVISOR),
                 is_available: is_able,
             }
         };

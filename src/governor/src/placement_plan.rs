@@ -110,7 +110,7 @@ impl PlacementPlan {
                 let hint = "if it is lost for good, see `picodata recover`";
                 (
                     find_problem(view, state.pending_replicasets(relocation))
-                        .map(|trouble| format!("{why}, but {trouble}; {hint}")),
+                        .map(|problem| format!("{why}, but {problem}; {hint}")),
                     why,
                 )
             }
@@ -384,9 +384,9 @@ fn obstacle(view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> Option<S
 fn capacity_shortage(tier: &Tier, after: &Balancer, has_rows_left: bool) -> Option<String> {
     let is_full = |at: usize| {
         let offered = after.groups.iter().filter(|piece| piece.owner != at && piece.memory > 0);
-        let (smallest, room) =
+        let (smallest, limit) =
             (offered.map(|piece| piece.memory).min().unwrap_or(0), after.replicasets[at].memory_limit);
-        after.memory[at] + smallest.max(room / 100) > room
+        after.memory[at] + smallest.max(limit / 100) > limit
     };
     let name = &tier.name;
     match after.receivers().next() {

@@ -45,10 +45,10 @@ fn apply_event(world: &mut World, [kind, a, b, c]: [u8; 4]) {
 fn assert_in_order(world: &World, log: &str) {
     let topology = &world.state.topology;
     for replicaset in topology.replicasets.values() {
-        let heirs =
+        let successors =
             topology.members(&replicaset.name).filter(|m| m.is_online() && replicaset.in_sync.contains(&m.name));
         let master = replicaset.master.as_ref().map(|master| &topology.instances[master]);
-        let fine = master.is_some_and(|master| master.is_online()) || heirs.count() == 0;
+        let fine = master.is_some_and(|master| master.is_online()) || successors.count() == 0;
         assert!(fine, "{} could have a master\n{log}", replicaset.name);
     }
     assert!(world.raft.voters.len() % 2 == 1, "{:?}\n{log}", world.raft);

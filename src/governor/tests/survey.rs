@@ -12,8 +12,8 @@ fn steadiness(surveys: &[(SurveyReason, u64)]) -> Vec<bool> {
     let replicaset = state.topology.replicasets.values().next().unwrap();
     let mut survey = SizeSurvey::default();
     let take = |&(occasion, memory)| {
-        let census = SizeReport { readings: vec![(0, Size { memory, disk: 0 }, None)], ..SizeReport::default() };
-        survey.record(&state, occasion, [(replicaset.name.clone(), census)]);
+        let report = SizeReport { readings: vec![(0, Size { memory, disk: 0 }, None)], ..SizeReport::default() };
+        survey.record(&state, occasion, [(replicaset.name.clone(), report)]);
         survey.tiers[&replicaset.tier].is_steady
     };
     surveys.iter().map(take).collect()

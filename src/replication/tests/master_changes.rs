@@ -58,7 +58,7 @@ impl Replicaset {
         self.member(to).rows.extend(missing);
     }
 
-    fn stray(&self, number: u32) -> Option<String> {
+    fn divergence(&self, number: u32) -> Option<String> {
         let member = self.members.get(&number)?;
         self.history.divergence(member.seen, &member.clock()).map(|divergence| divergence.to_string())
     }
@@ -85,8 +85,8 @@ impl Replicaset {
 
     /// Makes the member follow the master, unless it has diverged.
     fn follow(&mut self, number: u32) -> Result<(), String> {
-        if let Some(stray) = self.stray(number) {
-            return Err(stray);
+        if let Some(divergence) = self.divergence(number) {
+            return Err(divergence);
         }
         let term = self.term;
         self.member(number).seen = term;
@@ -160,10 +160,10 @@ proptest! {
                     set.pull(other, number, usize::from(c % 6));
                 },
                 // A diverged member never becomes the master.
-                4 => if set.stray(number).is_none() {
+                4 => if set.divergence(number).is_none() {
                     set.promote(number);
                 },
-                5 | 6 => if set.stray(number).is_none() {
+                5 | 6 => if set.divergence(number).is_none() {
                     set.follow(number).unwrap();
                     let log = set.members[&set.master].rows.clone();
                     let rows = &set.members[&number].rows;
@@ -171,7 +171,7 @@ proptest! {
                 },
                 7 => set.lose(usize::from(c % 4)),
                 // A diverged member rejoins under a reused number.
-                _ => if number != set.master && set.stray(number).is_some() {
+                _ => if number != set.master && set.divergence(number).is_some() {
                     set.replace(number, number);
                 },
             }

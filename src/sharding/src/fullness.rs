@@ -101,8 +101,8 @@ impl Balancer {
     pub fn shortfall(&self) -> u64 {
         let (takers, givers): (Vec<_>, Vec<_>) =
             self.replicasets.iter().zip(&self.memory).partition(|(of, _)| of.weight > 0.0);
-        let rooms = takers.iter().map(|(holder, memory)| holder.memory_limit.saturating_sub(**memory));
-        rooms.fold(givers.iter().map(|(_, memory)| **memory).sum(), u64::saturating_sub)
+        let free_bytes = takers.iter().map(|(holder, memory)| holder.memory_limit.saturating_sub(**memory));
+        free_bytes.fold(givers.iter().map(|(_, memory)| **memory).sum(), u64::saturating_sub)
     }
 
     fn fits(&self, piece: usize, holder: usize) -> bool {

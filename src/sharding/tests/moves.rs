@@ -264,11 +264,11 @@ impl World {
                 let Some(source) = self.a.machine.as_mut().filter(|_| self.a.is_up) else { return };
                 let mut scanned = None;
                 // One row and one changed key per slice.
-                let mut room = 0..1;
+                let mut budget = 0..1;
                 let answer = source.pull(
                     &view,
                     pull,
-                    |_| room.next().is_some(),
+                    |_| budget.next().is_some(),
                     |cursor| {
                         let row = cursor.map_or(0, |at| at + 1);
                         scanned = Some(row);

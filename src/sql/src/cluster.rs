@@ -218,7 +218,7 @@ impl Drop for ReadView {
 
 impl std::fmt::Debug for ReadView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Moment({}, tables {:?})", self.number, self.tables)
+        write!(f, "ReadView({}, tables {:?})", self.number, self.tables)
     }
 }
 
@@ -415,7 +415,7 @@ pub trait Cluster: Send + Sync + 'static {
     fn end_query(&self, _query: &QueryKey, _replicasets: Vec<ReplicasetName>) {}
 
     /// Opens a scan of this process's own storage.
-    async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>>;
+    async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>>;
 
     /// Sends a fragment's bytes to the master of a replicaset, where `Engine::run_fragment` runs it.
     async fn fragment(

@@ -88,7 +88,7 @@ mod tests {
         let mut slots = Slots::new(1);
         let first = slots.insert("first").unwrap();
         assert!(slots.is_full());
-        assert_eq!(slots.insert("no room"), Err("no room"));
+        assert_eq!(slots.insert("overflow"), Err("overflow"));
         assert_eq!(slots.remove(first), Some("first"));
         let second = slots.insert("second").unwrap();
         assert_eq!(slots.get_mut(first), None);

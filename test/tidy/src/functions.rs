@@ -71,7 +71,7 @@ mod tests {
     fn finds_functions_missing_from_a_list() {
         let mut sources = [
             source(LIST, "(\"picodata.start\", a),\n(\"picodata.crud.get\", a),\n(\"picodata.sql\", b),"),
-            source("src/module/src/a.rs", "const DOOR: &str = \"picodata.peer.join\";"),
+            source("src/module/src/a.rs", "const JOIN_RPC: &str = \"picodata.peer.join\";"),
             source(TRAMPOLINES, "\ntrampolines! {\n    sql join\n}\n\ntrampolines! {\n    get\n}\n"),
             source(FACADE, "\n    {'start', ''},\n    {'sql', ''},\n    {'crud.get', ''},"),
             source("docs/a.md", "`start{}`, `sql(text)` and `get`"),

@@ -58,10 +58,10 @@ fn check_new_name(access: &Access, name: &str) -> Result<()> {
 
 /// Errors: `LimitExceeded` when Tarantool cannot hold another user.
 fn check_logins(access: &Access) -> Result<()> {
-    let takes_room = |role: &&Shared<Role>| {
+    let counts_toward_limit = |role: &&Shared<Role>| {
         role.id >= ROLE_ID_FIRST && role.can_log_in && role.verifier.as_ref().is_some_and(|v| v.chap_sha1.is_some())
     };
-    if access.roles.values().filter(takes_room).count() <= LOGINS_MAX {
+    if access.roles.values().filter(counts_toward_limit).count() <= LOGINS_MAX {
         return Ok(());
     }
     let message = format!("{LOGINS_MAX} users can log in over IPROTO at most, which is Tarantool's limit");

@@ -174,8 +174,8 @@ impl fmt::Display for RoleChange {
             RoleChange::Begin { instance, .. } => write!(f, "{instance} tries the new version"),
             RoleChange::Switched { instance, .. } => write!(f, "{instance} has switched"),
             RoleChange::Report { instance, error: None, .. } => write!(f, "healthy on {instance}"),
-            RoleChange::Report { instance, error: Some(trouble), .. } => {
-                write!(f, "{} fails on {instance}", trouble.step)
+            RoleChange::Report { instance, error: Some(error), .. } => {
+                write!(f, "{} fails on {instance}", error.step)
             }
             RoleChange::Migrate { .. } => f.write_str("migrate"),
         }
@@ -300,14 +300,14 @@ impl Role {
         role
     }
 
-    pub(super) fn record_failure(&mut self, instance: &InstanceName, trouble: RoleError) {
+    pub(super) fn record_failure(&mut self, instance: &InstanceName, cause: RoleError) {
         let Some(Rollout { id, to, .. }) = &self.rollout else { return };
         let (version, instance) = (to.manifest.version.clone(), instance.clone());
-        self.failure = Some(RolloutFailure { rollout: *id, version, instance, cause: trouble });
+        self.failure = Some(RolloutFailure { rollout: *id, version, instance, cause });
     }
 
-    fn fail_rollout(mut self, instance: &InstanceName, trouble: RoleError) -> Role {
-        self.record_failure(instance, trouble);
+    fn fail_rollout(mut self, instance: &InstanceName, cause: RoleError) -> Role {
+        self.record_failure(instance, cause);
         Role { rollout: None, ..self }
     }
 
@@ -331,13 +331,13 @@ impl Role {
         rollout.ok_or_else(|| conflict("it is not this instance's turn".into()))
     }
 
-    fn apply_report(mut self, release: u64, instance: &InstanceName, trouble: Option<&RoleError>) -> Role {
+    fn apply_report(mut self, release: u64, instance: &InstanceName, error: Option<&RoleError>) -> Role {
         let is_new = self.switching().is_some_and(|rollout| rollout.to.number == release);
-        match trouble.cloned() {
-            Some(trouble) if is_new => return self.fail_rollout(instance, trouble),
+        match error.cloned() {
+            Some(error) if is_new => return self.fail_rollout(instance, error),
             None => _ = self.errors.remove(instance),
             Some(_) if self.current.as_ref().is_none_or(|current| current.number != release) => {}
-            Some(trouble) => _ = self.errors.insert(instance.clone(), trouble),
+            Some(error) => _ = self.errors.insert(instance.clone(), error),
         }
         self
     }
@@ -383,8 +383,8 @@ impl Programs {
                 rollout.turn = None;
                 rollout.switched.insert(instance.clone());
             }
-            RoleChange::Report { release, instance, error: trouble } => {
-                role = role.apply_report(*release, instance, trouble.as_ref());
+            RoleChange::Report { release, instance, error } => {
+                role = role.apply_report(*release, instance, error.as_ref());
             }
             RoleChange::Migrate { ticket, progress } => self.migrate(state, &mut role, *ticket, progress)?,
         }

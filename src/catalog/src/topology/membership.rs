@@ -166,7 +166,7 @@ impl State {
         if replicaset.in_sync.len() < 2 || !replicaset.in_sync.remove(name) {
             return None;
         }
-        replicaset.successor.take_if(|heir| heir == name);
+        replicaset.successor.take_if(|successor| successor == name);
         replicaset.version = version;
         Some(Change::Replicaset(replicaset.name.clone()))
     }

@@ -111,8 +111,8 @@ impl State {
         let map = self.placement.map(tier)?;
         let is_left = |member: &Instance| !lost.contains(&member.name) && member.transfer.is_none();
         let alive = self.topology.replicasets_of(tier).filter(|other| self.topology.members(&other.name).any(is_left));
-        let heir = alive.min_by_key(|other| (map.count_of(&other.name), other.name.clone()))?;
-        Some(heir.name.clone())
+        let successor = alive.min_by_key(|other| (map.count_of(&other.name), other.name.clone()))?;
+        Some(successor.name.clone())
     }
 
     fn reassign_buckets(&mut self, gone: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
@@ -171,7 +171,7 @@ impl State {
         if replicaset.in_sync.is_empty() {
             replicaset.in_sync = survivors;
         }
-        replicaset.successor.take_if(|heir| lost.contains(heir));
+        replicaset.successor.take_if(|successor| lost.contains(successor));
         replicaset.deposed.take_if(|deposed| lost.contains(deposed));
         if has_lost_master {
             replicaset.master = None;

@@ -111,7 +111,7 @@ impl State {
         topology.edit_instance(name, version, |instance| instance.transfer = Some(Transfer { to: to.cloned() }));
         topology.edit_replicaset(&home, version, |home| {
             home.in_sync.retain(|member| member != name || is_master);
-            home.successor.take_if(|heir| heir == name);
+            home.successor.take_if(|successor| successor == name);
             if !has_rows {
                 home.state = ReplicasetState::Forming;
             }
@@ -134,7 +134,7 @@ impl State {
         }
         topology.edit_replicaset(replicaset, version, |record| {
             record.in_sync.remove(name);
-            record.successor.take_if(|heir| heir == name);
+            record.successor.take_if(|successor| successor == name);
             record.master.take_if(|master| master == name);
         });
         vec![]

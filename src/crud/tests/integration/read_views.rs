@@ -37,10 +37,10 @@ pub fn tuple(layout: &Layout, id: i64, age: i64) -> Vec<u8> {
 impl LiveTable {
     fn new(rows: impl Iterator<Item = (i64, i64)>) -> Rc<RefCell<Self>> {
         let layout = Arc::new(users());
-        let mut moment = ReadView::default();
-        moment.watch(Arc::clone(&layout));
+        let mut read_view = ReadView::default();
+        read_view.watch(Arc::clone(&layout));
         let rows = rows.map(|(id, age)| (id, tuple(&layout, id, age))).collect();
-        Rc::new(RefCell::new(Self { layout, rows, read_view: Rc::new(RefCell::new(moment)) }))
+        Rc::new(RefCell::new(Self { layout, rows, read_view: Rc::new(RefCell::new(read_view)) }))
     }
 
     fn write(&mut self, write: &Write) {

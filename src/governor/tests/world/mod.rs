@@ -133,8 +133,8 @@ impl World {
         let known = self.state.topology.instance(&name.into())?;
         let (old, dc) = (known.uuid.clone(), domains_of(known));
         let tier = known.tier.clone();
-        let anew = format!("{}{}", &old[..old.len() - 12], format_args!("{:012x}", known.raft_id + 0xa000));
-        let instance = JoiningInstance { uuid: anew, max_format: self.reads(name), ..joining_instance(name, &dc) };
+        let uuid = format!("{}{}", &old[..old.len() - 12], format_args!("{:012x}", known.raft_id + 0xa000));
+        let instance = JoiningInstance { uuid, max_format: self.reads(name), ..joining_instance(name, &dc) };
         self.propose(Op::Join { instance, tier, replaces: Some(old) })?;
         let (term, rows) = self.master_of(&name.into());
         self.seen.insert(name.into(), term);
@@ -168,11 +168,11 @@ impl World {
     pub fn diverged_instances(&mut self) -> Vec<String> {
         self.refresh_reports();
         let topology = &self.state.topology;
-        let is_stray = |name: &&InstanceName| self.observed.get(*name).is_some_and(|o| o.diverged);
+        let is_diverged = |name: &&InstanceName| self.observed.get(*name).is_some_and(|o| o.diverged);
         let votes =
             |name: &InstanceName| topology.instances.get(name).is_some_and(|i| self.raft.voters.contains(&i.raft_id));
-        let strays = self.alive.iter().filter(is_stray).filter(|name| !votes(name));
-        strays.map(ToString::to_string).collect()
+        let diverged = self.alive.iter().filter(is_diverged).filter(|name| !votes(name));
+        diverged.map(ToString::to_string).collect()
     }
 
     /// The term of an instance's replicaset, and how many rows its master has.
@@ -198,10 +198,10 @@ impl World {
                 *seen = replicaset.master_term;
             }
             let rows = self.positions.get(name).copied().unwrap_or(0);
-            let stray = replicaset.history.divergence(*seen, &[(1, rows)].into_iter().collect()).is_some();
+            let is_diverged = replicaset.history.divergence(*seen, &[(1, rows)].into_iter().collect()).is_some();
             if let Some(observed) = self.observed.get_mut(name) {
                 observed.assignment_version = topology.assignment_version(instance);
-                observed.diverged = stray;
+                observed.diverged = is_diverged;
                 observed.memory_bytes = self.is_new.then(|| self.memory.get(name).unwrap_or(&1024) << 20);
                 observed.disk_full = self.full.contains(name);
             }
@@ -265,7 +265,7 @@ impl World {
 
     /// Makes the masters report the sizes of their buckets, which are steady.
     pub fn take_survey(&mut self) {
-        let census = |entry: &catalog::placement::TierMap| {
+        let size_report = |entry: &catalog::placement::TierMap| {
             let grid = CellGrid::new(entry.map.buckets());
             let reading = |cell| {
                 let (memory, load) = self.rows.get(&grid.buckets_of(cell).first).copied().unwrap_or_default();
@@ -276,7 +276,7 @@ impl World {
                 SizeReport { readings: (0..grid.cell_count()).map(reading).collect(), ..SizeReport::default() },
             )
         };
-        let answers: Vec<_> = self.state.placement.maps.values().map(census).collect();
+        let answers: Vec<_> = self.state.placement.maps.values().map(size_report).collect();
         Arc::make_mut(&mut self.survey).record(&self.state, SurveyReason::Periodic, answers);
         Arc::make_mut(&mut self.survey).record(&self.state, SurveyReason::Periodic, []);
     }
@@ -448,16 +448,16 @@ impl World {
     /// Prints the size of each replicaset, and the placement plan.
     pub fn status(&mut self, out: &mut String) -> TestResult {
         self.take_survey();
-        let outlook = PlacementPlan::of(&self.view());
-        for (name, bytes) in &outlook.bytes {
+        let plan = PlacementPlan::of(&self.view());
+        for (name, bytes) in &plan.bytes {
             let own = self.rows.iter().filter(|(bucket, _)| self.state.placement.owner(**bucket) == Some(name));
             let load = Some(own.map(|(_, (_, load))| load).sum::<u32>()).filter(|load| *load > 0);
             let members: Vec<_> = self.state.topology.members(name).map(|member| member.name.as_str()).collect();
             let load = load.map_or_else(String::new, |load| format!(", {load} requests a second"));
             writeln!(out, "{name} ({}): {} MiB{load}", members.join(" "), bytes >> 20)?;
         }
-        outlook.work.iter().try_for_each(|work| writeln!(out, "{}: {}", work.name, work.why))?;
-        Ok(outlook.reasons.iter().try_for_each(|reason| writeln!(out, "{reason}"))?)
+        plan.work.iter().try_for_each(|work| writeln!(out, "{}: {}", work.name, work.why))?;
+        Ok(plan.reasons.iter().try_for_each(|reason| writeln!(out, "{reason}"))?)
     }
 
     pub fn show(&self, out: &mut String) -> TestResult {

@@ -127,7 +127,7 @@ pub fn report(node: &Node) -> Result<Report> {
     });
     let in_step = in_step.transpose()?;
     let is_in_place = record.is_none_or(|me| topology.is_replicating(me, follows));
-    let stray = history::is_diverged();
+    let diverged = history::is_diverged();
     if let Some(master) = master.filter(|_| !is_master).and_then(|master| topology.instances.get(master)) {
         let link = links.get(&master.uuid);
         if link.is_some_and(|link| link.lacks_memory) {
@@ -141,13 +141,13 @@ pub fn report(node: &Node) -> Result<Report> {
         let wrong_upstream = has_wrong_upstream.then_some("it follows another member than the master");
         history::observe_link(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
     }
-    let ready = facts.incarnation.get() > 0 && is_in_place && !stray;
+    let ready = facts.incarnation.get() > 0 && is_in_place && !diverged;
     facts.was_ready.set(facts.was_ready.get() || ready);
     Ok(Report {
         incarnation: facts.incarnation.get(),
         seen: record.map_or(0, |record| topology.assignment_version(record)),
         ready,
-        diverged: stray,
+        diverged,
         follows: facts.follows.borrow().clone(),
         schema: facts.schema.borrow().clone(),
         fenced: facts.fenced.borrow().clone(),

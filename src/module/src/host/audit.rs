@@ -167,8 +167,8 @@ fn send(event: &'static str, client: Option<&Client>, details: &[(&'static str, 
             .for_each(|(key, value)| append_field(&mut fields, key, value));
         let line = Line { at: SystemTime::now(), fields, statement, lost: audit.lost };
         let bytes = line.bytes();
-        let has_room = WAITING_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes <= WAITING_BYTES_MAX;
-        if has_room && audit.lines.try_send(line).is_ok() {
+        let has_capacity = WAITING_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes <= WAITING_BYTES_MAX;
+        if has_capacity && audit.lines.try_send(line).is_ok() {
             audit.lost = 0;
         } else {
             WAITING_BYTES.fetch_sub(bytes, Ordering::Relaxed);

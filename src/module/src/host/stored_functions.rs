@@ -119,7 +119,7 @@ unsafe extern "C-unwind" fn call(function: *mut Function, args: *mut Port, resul
 
 /// Turns a port of Lua values into one that holds this MessagePack.
 unsafe fn replace_result(host: &Host, mut port: *mut Port, bytes: &[u8]) -> c_int {
-    // SAFETY: a port has room for any kind of port, and the context of a C function begins with a pointer to its port.
+    // SAFETY: a port has space for any kind of port, and the context of a C function begins with a pointer to its port.
     unsafe {
         let destroy: unsafe extern "C" fn(*mut Port) = symbols::function(*(*port).methods.add(DESTROY));
         destroy(port);

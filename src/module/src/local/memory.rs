@@ -153,9 +153,9 @@ pub fn check_row_fits(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result
 /// Whether a row was rejected recently, and another of its size would be too.
 pub fn is_full() -> bool {
     let is_refused = |(wanted, at_s): &(i64, f64)| {
-        let has_room = || MemtxStats::fetch().is_ok_and(|memory| memory.left() > slab(*wanted));
-        let has_place = || refresh_free_slots().is_ok() && take_slot(*wanted);
-        clock::now_s() - at_s < FULL_S && !has_room() && !has_place()
+        let has_free_memory = || MemtxStats::fetch().is_ok_and(|memory| memory.left() > slab(*wanted));
+        let has_free_slot = || refresh_free_slots().is_ok() && take_slot(*wanted);
+        clock::now_s() - at_s < FULL_S && !has_free_memory() && !has_free_slot()
     };
     REFUSED.set(REFUSED.get().filter(is_refused));
     REFUSED.get().is_some()

@@ -399,9 +399,9 @@ impl Link {
             if fiber::is_cancelled() {
                 return self.lost(&"this process is exiting");
             }
-            let room = inbound.free_space();
-            let room_bytes = room.len();
-            let is_drained = match self.socket.read(room) {
+            let free_space = inbound.free_space();
+            let free_bytes = free_space.len();
+            let is_drained = match self.socket.read(free_space) {
                 Ok(Some(0)) => {
                     self.was_closed.set(true);
                     return self.lost(&"the other side closed the connection");
@@ -411,7 +411,7 @@ impl Link {
                     if let Err(error) = self.take_frames(&mut inbound) {
                         return self.lost(&error);
                     }
-                    count < room_bytes
+                    count < free_bytes
                 }
                 Ok(None) => true,
                 Err(error) => {

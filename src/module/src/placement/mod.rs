@@ -173,6 +173,6 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let state = node.state();
     let after = op.map(|op| state_after(&state, op)).transpose()?;
     let view = planner.leader.borrow_mut().view(&state, governor::RaftMembership::default(), clock::since_boot_ns());
-    let outlook = PlacementPlan::of(&View { state: after.as_ref().unwrap_or(&state), ..view });
-    call.reply(&encode(&(outlook, planner.pace.borrow().bytes_per_s))?)
+    let placement_plan = PlacementPlan::of(&View { state: after.as_ref().unwrap_or(&state), ..view });
+    call.reply(&encode(&(placement_plan, planner.pace.borrow().bytes_per_s))?)
 }

@@ -115,10 +115,11 @@ fn memory_warnings(state: &State, shipments: &[ExpectedMove]) -> Vec<String> {
     let known = super::latest_report(state).bytes;
     let shortage = |name: &ReplicasetName| {
         let used = known.get(name).map_or(0, |(used, _)| *used);
-        let room = governor::fill_limit(state.topology.memory_of(name)?).saturating_sub(used);
+        let free_bytes = governor::fill_limit(state.topology.memory_of(name)?).saturating_sub(used);
         let coming = shipments.iter().filter(|one| one.to == name.as_str()).map(|one| one.bytes).sum();
-        let warning = || format!("warning: {name} has room for {} of {}; the move would wait", mib(room), mib(coming));
-        (coming > room).then(warning)
+        let warning =
+            || format!("warning: {name} has room for {} of {}; the move would wait", mib(free_bytes), mib(coming));
+        (coming > free_bytes).then(warning)
     };
     state.topology.replicasets.keys().filter_map(shortage).collect()
 }

@@ -192,11 +192,11 @@ impl Cluster for ModuleCluster {
         read_views::end_everywhere(query, others.collect());
     }
 
-    async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {
+    async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         if !request.table.is_global() && request.table.durability == Durability::Replicated {
             self.has_read.0.store(true, Ordering::Release);
         }
-        scans::open(request, moment).await
+        scans::open(request, read_view).await
     }
 
     async fn fragment(

@@ -68,18 +68,18 @@ pub fn begin(
             return Arc::clone(&kept.view);
         }
         // The number of further scans is unknown.
-        let moment = fresh(usize::MAX);
+        let view = fresh(usize::MAX);
         // Checked under the lock, so that a concurrent `end` runs entirely before or after this.
         if !is_wanted() {
-            return moment;
+            return view;
         }
         let ending = key.clone();
         let expiry = tokio::spawn(async move {
             tokio::time::sleep_until(deadline.into()).await;
             end(&ending);
         });
-        views.insert(key, QueryReadView { view: Arc::clone(&moment), expiry: expiry.abort_handle() });
-        moment
+        views.insert(key, QueryReadView { view: Arc::clone(&view), expiry: expiry.abort_handle() });
+        view
     })
 }
 

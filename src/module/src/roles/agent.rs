@@ -190,9 +190,9 @@ impl Agent {
             None => self.switch(None),
         }
         self.retire(false);
-        let trouble = self.last_error();
-        if let Some(release) = wanted.filter(|_| role.errors.get(me) != trouble.as_ref()) {
-            self.propose(RoleChange::Report { release: release.number, instance: me.clone(), error: trouble });
+        let error = self.last_error();
+        if let Some(release) = wanted.filter(|_| role.errors.get(me) != error.as_ref()) {
+            self.propose(RoleChange::Report { release: release.number, instance: me.clone(), error });
         }
         if self.applied_version.replace(state.version) == 0 {
             super::wake_agents();
@@ -220,15 +220,14 @@ impl Agent {
             false => (self.serve(state, role, release), PAUSE_FIRST_MS),
         };
         let mut backoff = self.backoff.borrow_mut();
-        let Err(trouble) = served else {
+        let Err(failure) = served else {
             return backoff.iter_mut().for_each(|backoff| backoff.error = None);
         };
         let last = backoff.as_ref().filter(|last| !last.reset_at.has_passed());
         let pause_ms = last.map_or(first_ms, |last| (last.pause_ms * 2).min(PAUSE_MAX_MS));
-        log::error!("role {}: {}: {}; it is started again in {pause_ms} ms", self.name, trouble.step, trouble.error);
-        let (retry, forgiven) = (Deadline::after_ms(pause_ms), Deadline::after_ms(pause_ms + 2 * PAUSE_MAX_MS));
-        *backoff =
-            Some(Backoff { release: release.clone(), error: Some(trouble), pause_ms, retry, reset_at: forgiven });
+        log::error!("role {}: {}: {}; it is started again in {pause_ms} ms", self.name, failure.step, failure.error);
+        let (retry, reset_at) = (Deadline::after_ms(pause_ms), Deadline::after_ms(pause_ms + 2 * PAUSE_MAX_MS));
+        *backoff = Some(Backoff { release: release.clone(), error: Some(failure), pause_ms, retry, reset_at });
         self.schedule_pass(retry);
     }
 
@@ -318,8 +317,8 @@ impl Agent {
 
     fn request_turn(&self, state: &State, role: &Role) {
         let Some(rollout) = role.switching().filter(|rollout| rollout.turn.is_none()) else { return };
-        let has_room = self.retiring.borrow().as_ref().is_none_or(|(old, _)| old.release.number == rollout.to.number);
-        if let Some(me) = role.next_turn(state).filter(|next| next.name == self.node.me.name && has_room) {
+        let can_load = self.retiring.borrow().as_ref().is_none_or(|(old, _)| old.release.number == rollout.to.number);
+        if let Some(me) = role.next_turn(state).filter(|next| next.name == self.node.me.name && can_load) {
             let (instance, incarnation) = (me.name.clone(), me.incarnation);
             self.propose(RoleChange::Begin { rollout: rollout.id, instance, incarnation });
         }
@@ -337,9 +336,9 @@ impl Agent {
             if trial.settled.is_some_and(Deadline::has_passed) {
                 loaded.next_check.set(Deadline::after_ms(0));
             }
-            if let Err(trouble) = self.apply_placement(state, role, release, &loaded) {
+            if let Err(error) = self.apply_placement(state, role, release, &loaded) {
                 loaded.unload();
-                trial.loaded = Err(trouble);
+                trial.loaded = Err(error);
             } else if loaded.is_started() || !role.runs_on(state, release, &instance) {
                 // A role without a `start` or `check` hook runs nothing by itself, so waiting would prove nothing.
                 let runs =
@@ -349,8 +348,8 @@ impl Agent {
         }
         self.trial.replace(Some(trial.clone()));
         match (trial.loaded, trial.settled) {
-            (Err(trouble), _) => {
-                self.propose(RoleChange::Report { release: release.number, instance, error: Some(trouble) });
+            (Err(error), _) => {
+                self.propose(RoleChange::Report { release: release.number, instance, error: Some(error) });
             }
             (_, Some(at)) if at.has_passed() => self.propose(RoleChange::Switched { rollout: rollout.id, instance }),
             (_, at) => self.schedule_pass(at.unwrap_or(Deadline::NEVER)),

@@ -96,14 +96,14 @@ fn client_of(caller: RoleId) -> Option<Client> {
 ///
 /// Errors: `NotReady`.
 fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
-    let trouble = || super::agent(name.split_once('.')?.0)?.last_error();
+    let last_error = || super::agent(name.split_once('.')?.0)?.last_error();
     let ready = || {
         let loaded =
             super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name) && loaded.is_ready());
         loaded.filter(|loaded| !is_placed || loaded.is_started())
     };
     let loaded = super::changed()?.wait_until(Deadline::after_ms(READY_TIMEOUT_MS), "", ready).map_err(|_| {
-        let cause = trouble().map_or_else(String::new, |trouble| format!(": {}", trouble.error));
+        let cause = last_error().map_or_else(String::new, |failure| format!(": {}", failure.error));
         Error::new(Code::NotReady, format!("{name} is not ready on the instance that it is to run on{cause}"))
             .with_hint("see picodata.role.status()")
     })?;

@@ -42,7 +42,7 @@ unsafe fn run_body(l: *mut lua_State, key: ProgramGroup, group: ProgramGroup, is
     let text = scrub(&error.to_string());
     // Keep the original error object for `join`, unless it must be replaced or contains a secret.
     if original.is_none_or(|original| is_interrupted && original == "interrupted" || scrub(&original) != original) {
-        // SAFETY: a C call has room for 20 values.
+        // SAFETY: a C call has space for 20 values.
         unsafe { lua::lua_pushlstring(l, text.as_ptr().cast(), text.len()) };
     }
     if let Some(role) = role.filter(|_| !fiber::is_cancelled()) {

@@ -72,13 +72,13 @@ pub(super) fn role_status(state: &State, name: &str) -> Result<Vec<u8>> {
 
 fn instance_status(state: &State, role: &Role, instance: &Instance, may_see: bool) -> Value {
     let name = &instance.name;
-    let (release, trouble) = (role.release_on(name), role.errors.get(name));
+    let (release, failure) = (role.release_on(name), role.errors.get(name));
     let condition = match release {
         _ if !instance.is_online() => "offline",
         _ if role.switching().and_then(|rollout| rollout.turn.as_ref()).is_some_and(|(of, _)| of == name) => {
             "upgrading"
         }
-        _ if trouble.is_some() => "unhealthy",
+        _ if failure.is_some() => "unhealthy",
         Some(release) if role.runs_on(state, release, name) => "running",
         Some(_) => "loaded",
         None => "absent",
@@ -87,8 +87,8 @@ fn instance_status(state: &State, role: &Role, instance: &Instance, may_see: boo
         "name": name,
         "version": version(release),
         "state": condition,
-        "step": trouble.map(|trouble| &trouble.step),
-        "error": trouble.filter(|_| may_see).map(|trouble| &trouble.error),
+        "step": failure.map(|failure| &failure.step),
+        "error": failure.filter(|_| may_see).map(|failure| &failure.error),
     }))
 }
 

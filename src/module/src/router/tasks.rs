@@ -42,12 +42,12 @@ thread_local! {
 
 impl RequestBatch {
     fn open(target: &Rc<ReplicasetRoute>, deadline: Deadline) -> Result<Rc<RequestBatch>> {
-        let has_room = |batch: &&Rc<RequestBatch>| {
+        let has_capacity = |batch: &&Rc<RequestBatch>| {
             Rc::ptr_eq(&batch.target, target)
                 && batch.count.get() < BATCH_REQUESTS_MAX
                 && batch.requests.borrow().len() < BATCH_BYTES_MAX
         };
-        if let Some(batch) = OPEN.with_borrow(|open| open.iter().find(has_room).cloned()) {
+        if let Some(batch) = OPEN.with_borrow(|open| open.iter().find(has_capacity).cloned()) {
             return Ok(batch);
         }
         let batch = Rc::new(RequestBatch {
@@ -99,9 +99,9 @@ pub fn call_master(
 ) -> Result<Vec<u8>, AttemptFailure> {
     match master_of(target)? {
         Master::Local => {
-            let door =
+            let endpoint =
                 endpoint::find(name).ok_or_else(|| AttemptFailure::NotSent(endpoint::not_registered_error(name)))?;
-            door.run(args).map_err(|error| AttemptFailure::Refused(error, 0))
+            endpoint.run(args).map_err(|error| AttemptFailure::Refused(error, 0))
         }
         Master::Remote(peer) => peer::call(peer, name, args, deadline),
     }

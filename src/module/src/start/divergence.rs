@@ -120,7 +120,7 @@ impl<'a> DivergenceCheck<'a> {
                 answer
             }
             None => {
-                let Some(stray) = self.find_divergence(folder, &answer)? else { return Ok(None) };
+                let Some(divergence) = self.find_divergence(folder, &answer)? else { return Ok(None) };
                 failpoint::reach("early.stray");
                 // Reading the log has taken a while.
                 let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
@@ -128,7 +128,7 @@ impl<'a> DivergenceCheck<'a> {
                     return Ok(None);
                 }
                 log::error!(
-                    "this instance has diverged, with rows that were never acknowledged: {stray}; \
+                    "this instance has diverged, with rows that were never acknowledged: {divergence}; \
                      it rejoins without data"
                 );
                 answer

@@ -1,4 +1,4 @@
-//! Reports every row change on this instance, whoever makes it, to the read views of running queries (`read_views`),
+//! Reports every row change on this instance, from any source, to the read views of running queries (`read_views`),
 //! the columnar copies (`columns`) and the trackers of moving rows (`tracker`).
 //!
 //! A table has the Tarantool trigger only while it has subscribers, so writes pay for it only then. Everything here

@@ -134,8 +134,8 @@ impl World {
         let Some(process) = self.process(number) else { return Ok(()) };
         match process.raft.leader() {
             Some(leader) if leader == process.raft_id => {
-                let asker = ProposalOrigin::JoiningInstance { to: from, call, name: super::node::name_of(from) };
-                self.push_input(number, RaftInput::Propose { entry, origin: asker })
+                let origin = ProposalOrigin::JoiningInstance { to: from, call, name: super::node::name_of(from) };
+                self.push_input(number, RaftInput::Propose { entry, origin })
             }
             Some(leader) => {
                 let known = process.state.topology.instance_by_raft_id(leader);
@@ -217,15 +217,15 @@ impl World {
         let forgets = self.options.defect == Some(Defect::ForgetsEarlierIncarnations);
         let adopts = self.options.defect != Some(Defect::KeepsIncarnation);
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
-        let (newcomer, tier) = (node.joining_instance(), node.tier.clone());
+        let (instance, tier) = (node.joining_instance(), node.tier.clone());
         let Some(process) = node.process_mut() else { return Ok(()) };
         if process.is_founder && process.state.cluster.is_none() {
-            return self.propose_bootstrap(number, newcomer);
+            return self.propose_bootstrap(number, instance);
         }
         let Some(record) = process.record().filter(|record| record.uuid == process.uuid) else { return Ok(()) };
         // After a restart the local catalog may be stale, and still list the instance as joining.
-        let is_newcomer = (process.has_just_joined || forgets) && record.state == InstanceState::Joining;
-        let (is_first, incarnation) = (is_newcomer || process.is_founder, record.incarnation);
+        let is_joining = (process.has_just_joined || forgets) && record.state == InstanceState::Joining;
+        let (is_first, incarnation) = (is_joining || process.is_founder, record.incarnation);
         if process.incarnation > 0 {
             // A delayed request from an earlier attempt may have incremented the incarnation again.
             if adopts && process.incarnation != incarnation {
@@ -240,7 +240,7 @@ impl World {
                 self.on_change(number)
             }
             None => {
-                let op = Op::Join { instance: newcomer, tier, replaces: None };
+                let op = Op::Join { instance, tier, replaces: None };
                 let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
                 let leader = process.raft.leader();
                 let is_me = leader == Some(process.raft_id);

@@ -61,12 +61,12 @@ impl World {
                 _ => {}
             },
             RaftInput::Tick => raft.tick().map_err(text)?,
-            RaftInput::Propose { entry, origin: asker } => match raft.propose(entry, Vec::new()) {
+            RaftInput::Propose { entry, origin } => match raft.propose(entry, Vec::new()) {
                 Ok(position) => {
-                    let lost = process.proposals.insert(position.index, (position.term, asker));
-                    return lost.map_or(Ok(()), |(_, asker)| self.finish_proposal(number, asker, None));
+                    let lost = process.proposals.insert(position.index, (position.term, origin));
+                    return lost.map_or(Ok(()), |(_, origin)| self.finish_proposal(number, origin, None));
                 }
-                Err(_) => return self.finish_proposal(number, asker, None),
+                Err(_) => return self.finish_proposal(number, origin, None),
             },
             // Another change may be under way, or another leader: the governor plans again.
             RaftInput::Members { voters, learners } => _ = raft.propose_members(&voters, &learners, Vec::new()),
@@ -202,7 +202,7 @@ impl World {
                 matches!(process.state.apply(position.index, &decoded), Outcome::Applied { .. }).then_some(decoded.op);
         }
         let digest = digest(&process.state)?;
-        let asker = process.proposals.remove(&position.index);
+        let proposal = process.proposals.remove(&position.index);
         if !self.is_in_second_cluster(number) {
             self.invariants.agreement.check_apply(raft_id, position, digest)?;
         }
@@ -214,14 +214,14 @@ impl World {
                 .check(&state.topology, |name| state.has_tiers() && !state.needs_replicaset(name))?;
             self.invariants.copies.check_after_op(op, state)?;
         }
-        let Some((term, asker)) = asker else { return Ok(()) };
+        let Some((term, origin)) = proposal else { return Ok(()) };
         let index = Some(position.index).filter(|_| term == position.term && applied.is_some());
-        self.finish_proposal(number, asker, index)
+        self.finish_proposal(number, origin, index)
     }
 
     /// Reports the outcome of a proposal to its origin.
-    fn finish_proposal(&mut self, number: u64, asker: ProposalOrigin, index: Option<u64>) -> CheckResult {
-        match asker {
+    fn finish_proposal(&mut self, number: u64, origin: ProposalOrigin, index: Option<u64>) -> CheckResult {
+        match origin {
             ProposalOrigin::Detached => {}
             ProposalOrigin::Governor { key } => self.step_ended(number, &key, index.is_some()),
             ProposalOrigin::Other { to, call } => self.send(number, to, Message::Proposed { call, index }),

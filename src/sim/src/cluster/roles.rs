@@ -36,8 +36,8 @@ impl Process {
         match &rollout.turn {
             Some((of, _)) if *of != instance => None,
             Some(_) if fails => {
-                let trouble = Some(RoleError { step: "start".into(), error: "by chance".into() });
-                Some(RoleChange::Report { release: rollout.to.number, instance, error: trouble })
+                let error = Some(RoleError { step: "start".into(), error: "by chance".into() });
+                Some(RoleChange::Report { release: rollout.to.number, instance, error })
             }
             Some(_) => Some(RoleChange::Switched { rollout: rollout.id, instance }),
             None if role.next_turn(&self.state)?.name != instance => None,

@@ -492,8 +492,8 @@ impl World {
                 Ok(())
             }
             Message::Propose { call, entry } => {
-                let asker = super::node::ProposalOrigin::Other { to: from, call };
-                self.push_input(to, RaftInput::Propose { entry, origin: asker })
+                let origin = super::node::ProposalOrigin::Other { to: from, call };
+                self.push_input(to, RaftInput::Propose { entry, origin })
             }
             Message::Proposed { call, index } => {
                 let Some(process) = self.process(to) else { return Ok(()) };

@@ -14,7 +14,7 @@ const BUCKETS: u32 = 4;
 /// Every write is acknowledged at once.
 struct Master {
     rows: BTreeMap<TaskId, Task>,
-    agenda: TaskIndex,
+    index: TaskIndex,
     now_us: i64,
     random: i64,
 }
@@ -35,41 +35,41 @@ impl TaskStore for Master {
 
     fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()> {
         assert_eq!(self.rows.remove(&old.or(new).unwrap().id()).as_ref(), old);
-        self.agenda.change(old, new);
+        self.index.change(old, new);
         if let Some(new) = new {
             let mut tuple = Vec::new();
             new.write_tuple(&mut tuple)?;
             self.rows.insert(new.id(), Task::from_tuple(&tuple)?);
             if new.state == TaskState::Waiting && new.at_us == 0 {
-                self.agenda.offer(new);
+                self.index.offer(new);
             }
         }
         Ok(())
     }
 
     fn admit(&mut self, task: &Task) -> Result<i64> {
-        self.agenda.admit(task, 0, self.now_us)
+        self.index.admit(task, 0, self.now_us)
     }
 }
 
 impl Master {
     fn new() -> Master {
-        let mut master = Master { rows: BTreeMap::new(), agenda: TaskIndex::new(BUCKETS), now_us: SECOND, random: 1 };
+        let mut master = Master { rows: BTreeMap::new(), index: TaskIndex::new(BUCKETS), now_us: SECOND, random: 1 };
         master.read_all();
         master
     }
 
     /// Loads one more row into the index; false if none is left.
     fn read_one(&mut self) -> bool {
-        let Some((bucket, behind)) = self.agenda.next_unread() else { return false };
+        let Some((bucket, behind)) = self.index.next_unread() else { return false };
         let row = self.rows.values().find(|task| task.id() > behind && task.id().bucket(BUCKETS) == bucket);
-        self.agenda.load(bucket, row);
-        row.filter(|task| task.state == TaskState::Waiting && task.at_us == 0).inspect(|task| self.agenda.offer(task));
+        self.index.load(bucket, row);
+        row.filter(|task| task.state == TaskState::Waiting && task.at_us == 0).inspect(|task| self.index.offer(task));
         true
     }
 
     fn read_all(&mut self) {
-        self.agenda.set_owned_buckets(|_| true);
+        self.index.set_owned_buckets(|_| true);
         while self.read_one() {}
     }
 
@@ -96,7 +96,7 @@ impl Master {
     }
 
     fn next(&mut self) -> Option<Task> {
-        let mut offers = std::iter::from_fn(|| self.agenda.pick(|_, _| true, |_| 0));
+        let mut offers = std::iter::from_fn(|| self.index.pick(|_, _| true, |_| 0));
         offers.find_map(|offer| self.rows.get(&offer.id).filter(|task| offer.matches(task)).cloned())
     }
 
@@ -138,7 +138,7 @@ fn a_finished_task_with_an_idempotency_key_is_kept_for_a_day_outside_the_history
     let task = master.submit(1, json!({"idempotency_key": "k", "args": [1]})).unwrap();
     assert!(master.keeps(&task, 100 * 86_400));
     let done = master.complete(&task);
-    assert!(master.keeps(&task, 86_399) && master.agenda.history.count() == 0);
+    assert!(master.keeps(&task, 86_399) && master.index.history.count() == 0);
     assert_eq!(master.submit(1, json!({"idempotency_key": "k", "args": [1.0]})), Ok(done));
     assert_eq!(master.submit(1, json!({"idempotency_key": "k", "args": ["1"]})), Err(Code::IdempotencyMismatch));
     assert!(!master.keeps(&task, 1));
@@ -169,7 +169,7 @@ fn a_claim_that_reached_no_worker_is_fully_undone() {
     let mut master = Master::new();
     let task = master.submit(1, json!({"semantics": "at_most_once"})).unwrap();
     let token = master.start(&task).token().unwrap();
-    assert_eq!(master.agenda.claimed_under(token.nonce), Ok(vec![token]));
+    assert_eq!(master.index.claimed_under(token.nonce), Ok(vec![token]));
     rules::undo_start(&mut master, token).unwrap();
     assert_eq!(master.next(), Some(task));
 }
@@ -182,11 +182,11 @@ fn a_follow_up_is_not_deleted_while_it_may_be_delivered_again() {
     rules::deliver(&mut master, &outgoing).unwrap();
     let task = master.next().unwrap();
     master.complete(&task);
-    assert!(master.keeps(&task, 100 * 86_400) && master.agenda.history.count() == 0);
+    assert!(master.keeps(&task, 100 * 86_400) && master.index.history.count() == 0);
     rules::deliver(&mut master, &outgoing).unwrap();
     assert_eq!(master.next(), None);
     rules::unlink(&mut master, task.id()).unwrap();
-    assert_eq!(master.agenda.history.count(), 1);
+    assert_eq!(master.index.history.count(), 1);
 }
 
 #[test]
@@ -229,17 +229,17 @@ fn a_cancelling_task_becomes_cancelled_however_its_attempt_ends() {
 fn follow_ups_for_an_ordered_queue_are_delivered_in_order_even_after_a_failover() {
     let settings = [("line".to_owned(), tasks::Queue { ordered: true, waiting_max: 1, ..Default::default() })].into();
     let mut master = Master::new();
-    master.agenda.configure(&settings);
+    master.index.configure(&settings);
     master.read_all();
     let task = |number| Task { home: 1, number, queue: Some("line".into()), ..Task::default() };
     rules::submit_follow_ups(&mut master, TaskId { home: 2, number: 0 }, &(0..30).map(task).collect::<Vec<_>>())
         .unwrap();
-    master.agenda = TaskIndex::new(BUCKETS);
-    master.agenda.configure(&settings);
+    master.index = TaskIndex::new(BUCKETS);
+    master.index.configure(&settings);
     master.read_all();
     for number in 1..30 {
-        let due = master.agenda.deliveries.take(master.now_us, usize::MAX);
-        let may_leave = |id: &TaskId| master.agenda.next_deliveries(&master.rows[id], 0).unwrap().is_some();
+        let due = master.index.deliveries.take(master.now_us, usize::MAX);
+        let may_leave = |id: &TaskId| master.index.next_deliveries(&master.rows[id], 0).unwrap().is_some();
         let [first] = due.into_iter().filter(may_leave).collect::<Vec<_>>()[..] else { panic!("not one is the first") };
         assert_eq!(master.rows[&first].link_number, Some(number));
         rules::unlink(&mut master, first).unwrap();

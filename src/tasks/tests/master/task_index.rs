@@ -9,7 +9,7 @@ use tasks::{Queue, TaskIndex, TaskState};
 #[test]
 fn queues_are_served_by_weight_and_gain_no_credit_while_idle() {
     let mut master = Master::new();
-    master.agenda.configure(&[("heavy".into(), Queue { weight: 3, ..Queue::default() })].into());
+    master.index.configure(&[("heavy".into(), Queue { weight: 3, ..Queue::default() })].into());
     let fill = |master: &mut Master, queue| (0..300).for_each(|key| _ = master.submit(key, json!({"queue": queue})));
     fill(&mut master, "light");
     (0..100).for_each(|_| _ = master.next());
@@ -22,10 +22,10 @@ fn queues_are_served_by_weight_and_gain_no_credit_while_idle() {
 fn a_clock_that_is_set_back_changes_no_order() {
     let mut master = Master::new();
     let first = master.submit(1, json!({})).unwrap();
-    (master.now_us, master.agenda) = (0, TaskIndex::new(BUCKETS));
+    (master.now_us, master.index) = (0, TaskIndex::new(BUCKETS));
     master.read_all();
     let second = master.submit(1, json!({})).unwrap();
-    assert!(master.agenda.is_inherited(&first) && !master.agenda.is_inherited(&second));
+    assert!(master.index.is_inherited(&first) && !master.index.is_inherited(&second));
     assert_eq!([master.next(), master.next()], [Some(first), Some(second)]);
 }
 
@@ -34,8 +34,8 @@ fn contents(master: &mut Master) -> impl std::fmt::Debug + PartialEq + use<> {
     master.read_all();
     let mut offered: Vec<_> = std::iter::from_fn(|| master.next()).map(|task| task.id()).collect();
     offered.dedup();
-    let TaskIndex { timers, history, .. } = &mut master.agenda;
-    (offered, timers.take(i64::MAX, usize::MAX), history.take(i64::MAX, usize::MAX), master.agenda.bytes())
+    let TaskIndex { timers, history, .. } = &mut master.index;
+    (offered, timers.take(i64::MAX, usize::MAX), history.take(i64::MAX, usize::MAX), master.index.bytes())
 }
 
 proptest! {
@@ -45,7 +45,7 @@ proptest! {
         for (kind, number) in steps {
             let task = master.rows.values().cycle().nth(number.into()).cloned();
             match (kind % 10, task) {
-                (0, _) => _ = master.agenda.set_owned_buckets(|bucket| number >> bucket & 1 == 1),
+                (0, _) => _ = master.index.set_owned_buckets(|bucket| number >> bucket & 1 == 1),
                 (1..=3, _) => _ = master.read_one(),
                 (4, Some(task)) if task.state == TaskState::Waiting => _ = master.start(&task),
                 (5, Some(task)) if task.state == TaskState::Running => {
@@ -58,7 +58,7 @@ proptest! {
             }
         }
         let kept = contents(&mut master);
-        master.agenda = TaskIndex::new(BUCKETS);
+        master.index = TaskIndex::new(BUCKETS);
         prop_assert_eq!(kept, contents(&mut master));
     }
 }

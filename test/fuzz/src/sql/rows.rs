@@ -81,7 +81,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let shipped = encode_broadcast(&schema, &[rows]).expect("encodable rows");
     let request =
         Request { broadcasts: [(1, Arc::new(shipped.clone()))].into(), plan: vec![7; 9], ..Request::default() };
-    let error = error_frame(&Error::internal("it broke").with_hint("mend it"));
+    let error = error_frame(&Error::internal("it broke").with_hint("repair it"));
     vec![
         [vec![TUPLES], joined(tuples)].concat(),
         [vec![FRAMES], joined(frames)].concat(),

@@ -83,7 +83,7 @@ impl Script {
     pub fn call(&self, function: &CStr, args: &[Arg<'_>]) -> Result<Vec<u8>, LuaError> {
         let new = || std::mem::ManuallyDrop::new(tarantool::lua_state()).as_lua();
         let l = IDLE.with_borrow_mut(Vec::pop).unwrap_or_else(new);
-        // SAFETY: nothing else uses the thread, its stack is empty and has room for 20 values, and all Lua runs in
+        // SAFETY: nothing else uses the thread, its stack is empty and has space for 20 values, and all Lua runs in
         // protected calls. Strings are copied before the stack is emptied.
         let result = unsafe {
             let called = if self.push(l) {
@@ -131,7 +131,7 @@ impl Script {
 /// Calls the function below these arguments, and leaves its first result or its error on top of the stack.
 ///
 /// # Safety
-/// `l` is the running thread, and its stack has room for four more values.
+/// `l` is the running thread, and its stack has space for four more values.
 pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), LuaError> {
     // SAFETY: guaranteed by the caller.
     unsafe {

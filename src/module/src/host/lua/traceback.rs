@@ -46,7 +46,7 @@ thread_local! {
 /// `lua_pcall` with one result. On failure, leaves the error on the stack and returns its traceback.
 ///
 /// # Safety
-/// As `lua_pcall`; the stack has room for one more value.
+/// As `lua_pcall`; the stack has space for one more value.
 pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), String> {
     // SAFETY: the handler lies below the function for the time of the call.
     unsafe {
@@ -79,7 +79,7 @@ pub unsafe fn is_within(l: *mut lua_State, chunks: &[&CStr]) -> bool {
 
 unsafe extern "C-unwind" fn capture(l: *mut lua_State) -> c_int {
     let _ = guard::contain(|| {
-        // SAFETY: Lua calls a message handler with the error, and with room for 20 values.
+        // SAFETY: Lua calls a message handler with the error, and with space for 20 values.
         unsafe {
             let kept = RAISED_AGAIN.take().filter(|(error, _)| *error == lua_topointer(l, 1) as usize);
             CAPTURED.set(kept.map_or_else(|| describe(l), |(_, traceback)| traceback));

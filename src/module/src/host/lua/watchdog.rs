@@ -422,7 +422,7 @@ unsafe fn leave_hook(l: *mut lua_State) {
     unsafe extern "C-unwind" fn nothing(_: *mut lua_State) -> c_int {
         0
     }
-    // SAFETY: a hook has room for 20 values. The coroutine fails because nil is not a function. The last call makes `l`
+    // SAFETY: a hook has space for 20 values. The coroutine fails because nil is not a function. The last call makes `l`
     // LuaJIT's current thread again.
     unsafe {
         let coroutine = lua::lua_newthread(l);

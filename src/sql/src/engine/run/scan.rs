@@ -355,17 +355,18 @@ impl ExecutionPlan for ScanExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let site = ExecutionSite::of(&context)?;
         let buckets = site.buckets.get(&self.id).map_or(&[][..], Vec::as_slice);
-        let moment = site.read_view.clone().ok_or_else(|| wrap(Error::internal("a scan has no read view")))?;
+        let read_view = site.read_view.clone().ok_or_else(|| wrap(Error::internal("a scan has no read view")))?;
         let (requests, choice) = match &self.keys {
-            Some(keys) => {
-                (VecDeque::new(), Some(self.choose_requests(keys.clone(), buckets.to_vec(), &site, &moment, partition)))
-            }
+            Some(keys) => (
+                VecDeque::new(),
+                Some(self.choose_requests(keys.clone(), buckets.to_vec(), &site, &read_view, partition)),
+            ),
             None => (self.requests(self.access.index, &self.access.ranges, buckets), None),
         };
         let stream = ScanStream {
             requests,
             choice,
-            read_view: moment,
+            read_view,
             decoder: Decoder::new(&self.table, &self.projection, self.schema()),
             rows_left: self.fetch.unwrap_or(usize::MAX),
             counted: 0,
@@ -401,10 +402,10 @@ impl ScanStream {
     /// Requests the first slice of the next request; false if none is left.
     fn open_next(&mut self) -> bool {
         let Some(request) = self.requests.pop_front() else { return false };
-        let (site, moment) = (self.site.clone(), self.read_view.clone());
+        let (site, read_view) = (self.site.clone(), self.read_view.clone());
         self.pending = Some(
             async move {
-                let scan = site.cluster.scan(request, moment).await?;
+                let scan = site.cluster.scan(request, read_view).await?;
                 next_slice(scan).await
             }
             .boxed(),

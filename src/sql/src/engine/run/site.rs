@@ -71,8 +71,8 @@ impl ExecutionSite {
 
     /// Returns a copy of the site with a read view opened for `plan`.
     pub fn with_read_view(&self, plan: &Arc<dyn ExecutionPlan>) -> Self {
-        let moment = read_views::begin(self, plan);
-        Self { read_view: moment, ..self.for_fragment(self.buckets.clone(), self.broadcasts.clone()) }
+        let read_view = read_views::begin(self, plan);
+        Self { read_view, ..self.for_fragment(self.buckets.clone(), self.broadcasts.clone()) }
     }
 }
 

@@ -74,8 +74,8 @@ impl Cluster for Faulty {
         self.inner.is_master_of(replicaset)
     }
 
-    async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {
-        self.inner.scan(request, moment).await
+    async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
+        self.inner.scan(request, read_view).await
     }
 
     async fn fragment(
@@ -211,8 +211,8 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
         fn is_master_of(&self, _: &ReplicasetName) -> bool {
             false
         }
-        async fn scan(&self, request: ScanRequest, moment: Arc<ReadView>) -> Result<Box<dyn Scan>> {
-            self.0.scan(request, moment).await
+        async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
+            self.0.scan(request, read_view).await
         }
         async fn fragment(
             &self,

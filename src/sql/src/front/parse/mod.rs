@@ -115,19 +115,19 @@ pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
 /// Like `parse`, for text that `scan` has accepted.
 pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
     let Scanned { text, mut tokens, simple, params_count } = scanned;
-    let names_asker = current_user::replace_with_parameter(&mut tokens, params_count);
+    let uses_current_user = current_user::replace_with_parameter(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
         Some(body_start) => transaction(text, tokens, body_start, false)?,
         None => parse_tokens(text, tokens, simple, false)?,
     };
-    if names_asker && let Statement::Schema(schema) = &statement {
+    if uses_current_user && let Statement::Schema(schema) = &statement {
         let is_query = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
         if !schema.actions.iter().all(is_query) {
             let message = "CURRENT_USER is not supported in a definition: it would not refer to the user who later reads or writes";
             return Err(Error::new(Code::Unsupported, message).with_hint("use CURRENT_USER in the query instead"));
         }
     }
-    Ok(Parsed { statement, params_count, uses_current_user: names_asker })
+    Ok(Parsed { statement, params_count, uses_current_user })
 }
 
 /// Parses tokens that hold one statement.

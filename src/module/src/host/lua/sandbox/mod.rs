@@ -80,7 +80,7 @@ pub fn collect() -> Result<usize> {
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn group(l: *mut lua_State) -> c_int {
     let Some(group) = ProgramGroup::current() else { return 0 };
-    // SAFETY: a C call has room for 20 results.
+    // SAFETY: a C call has space for 20 results.
     unsafe {
         lua::lua_pushnumber(l, group.0 as f64);
         lua::lua_pushnumber(l, group.root().0 as f64);

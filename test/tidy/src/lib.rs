@@ -11,6 +11,7 @@ pub mod functions;
 pub mod layers;
 pub mod rust;
 pub mod text;
+pub mod words;
 
 /// A file of the repository.
 pub struct Source {

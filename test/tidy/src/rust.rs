@@ -68,9 +68,12 @@ fn opens_function(line: &str) -> bool {
 }
 
 fn banned(source: &Source, findings: &mut Vec<Finding>) {
-    // By convention, tests and test-only helpers are at the end of a file, after this attribute.
-    let tests = source.text.find("#[cfg(test)]\nmod ").unwrap_or(source.text.len());
-    for (at, line) in source.text[..tests].lines().enumerate() {
+    let lines: Vec<&str> = source.text.lines().collect();
+    // By convention, an inline test module is at the end of a file. `mod tests;` may be followed by production code.
+    let opens_tests =
+        |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].starts_with("mod ") && pair[1].ends_with('{');
+    let tests = lines.windows(2).position(opens_tests).unwrap_or(lines.len());
+    for (at, line) in lines[..tests].iter().enumerate() {
         let code = line.trim_start();
         let comment = code.starts_with("//");
         for (call, why) in BANNED {
@@ -100,5 +103,13 @@ mod tests {
         assert_eq!(findings("src/sim/src/lib.rs", panics), Vec::<String>::new());
         let long = format!("//! A crate.\npub async fn f() {{\n{}}}\n", "    g();\n".repeat(FUNCTION_LINES_MAX));
         assert_eq!(findings("src/a/src/lib.rs", &long).len(), 1);
+    }
+
+    #[test]
+    fn reads_past_the_declaration_of_a_test_module() {
+        let declares = "//! A crate.\n#[cfg(test)]\nmod tests;\nfn f() {\n    g().unwrap();\n}\n";
+        assert_eq!(findings("src/a/src/lib.rs", declares).len(), 1);
+        let both = format!("{declares}#[cfg(test)]\nmod more {{\n    fn t() {{\n        g().unwrap();\n    }}\n}}\n");
+        assert_eq!(findings("src/a/src/lib.rs", &both).len(), 1);
     }
 }

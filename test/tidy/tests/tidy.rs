@@ -1,12 +1,12 @@
 //! Runs all rules over the checkout.
 
-use tidy::{docs, functions, layers, rust, sources, text};
+use tidy::{docs, functions, layers, rust, sources, text, words};
 
 #[test]
 fn the_checkout_follows_the_style_rules() {
     let sources = sources().unwrap();
     assert!(sources.len() > 20, "git lists the files");
-    let check = |s| text::check(s).into_iter().chain(rust::check(s)).chain(layers::check(s));
+    let check = |s| text::check(s).into_iter().chain(rust::check(s)).chain(layers::check(s)).chain(words::check(s));
     let mut findings: Vec<_> = sources.iter().flat_map(check).collect();
     findings.extend(docs::check(&sources));
     findings.extend(functions::check(&sources));

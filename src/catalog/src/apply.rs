@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub enum Outcome {
     /// The entry was applied and the catalog is at `version`. `changes` is empty if it had no effect.
     Applied { version: u64, changes: Vec<Change> },
-    /// The entry lost a race with another change, which the error names. See `Op::is_resendable`.
+    /// The entry lost a race with another change, which the error names.
     Conflict(Error),
     /// The entry is invalid, and retrying will not help.
     Refused(Error),

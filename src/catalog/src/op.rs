@@ -228,41 +228,6 @@ impl Op {
         )
     }
 
-    /// Whether the operation may be proposed again unchanged after a conflict. If not, it was planned on outdated state
-    /// and must be planned again.
-    pub fn is_resendable(&self) -> bool {
-        match self {
-            Op::Join { .. }
-            | Op::Renumber { .. }
-            | Op::Expel { .. }
-            | Op::HandOver { .. }
-            | Op::SetWeight { .. }
-            | Op::AddTier { .. }
-            | Op::PutSetting { .. }
-            | Op::SchemaPrepare { .. }
-            | Op::ChangeAccess { .. }
-            | Op::ChangePlacement { .. }
-            | Op::GlobalWrite { .. } => true,
-            Op::Placement(step) => step.is_operator_request(),
-            Op::Bootstrap { .. }
-            | Op::SetInstanceState { .. }
-            | Op::UpdateAddress { .. }
-            | Op::SetMaster { .. }
-            | Op::SetInSync { .. }
-            | Op::SchemaCommit { .. }
-            | Op::SchemaAbort { .. }
-            | Op::AssignBuckets { .. }
-            | Op::MoveStart { .. }
-            | Op::MoveFinish { .. }
-            | Op::MoveAbort { .. }
-            | Op::MoveDone { .. }
-            | Op::Recover { .. }
-            | Op::RaiseFormat { .. }
-            | Op::Programs(_)
-            | Op::SequenceLease { .. } => false,
-        }
-    }
-
     /// The first format with this operation.
     pub fn format(&self) -> Format {
         match self {

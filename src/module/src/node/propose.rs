@@ -4,7 +4,7 @@
 
 use crate::host::{Call, Deadline, WaitOutcome, audit, fiber, guard::contain};
 use crate::net::RequestStatus;
-use crate::node::raft::runtime::check_size;
+use crate::node::raft::disk::check_size;
 use crate::node::{self, Node, progress};
 use boot::Address;
 use catalog::{Entry, Guard, Instance, InstanceState, Op};

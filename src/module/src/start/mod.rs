@@ -95,6 +95,16 @@ fn passwords(config: &Config) -> Passwords {
     Passwords { service: config.cluster_secret.clone(), admin: config.admin_password.clone() }
 }
 
+/// Enables the reads of Tarantool's own structures, where their layout is known.
+fn enable_fast_paths() {
+    if !crate::host::readahead::enable() {
+        log::warn!("this build of Tarantool has an unknown tree layout; scans do not prefetch");
+    }
+    if !crate::host::relays::enable() {
+        log::warn!("this build of Tarantool has an unknown relay layout; acknowledgements are polled through Lua");
+    }
+}
+
 fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     let began_s = clock::now_s();
     let is_rejoining = matches!(identity.stage, JoinStage::Rejoining { .. });
@@ -160,12 +170,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     crate::host::process::set_restart_on_failure(false);
     crate::host::process::set_opening(false);
     failpoint::reach("start.storage_open");
-    if !crate::host::readahead::enable() {
-        log::warn!("this build of Tarantool has an unknown tree layout; scans do not prefetch");
-    }
-    if !crate::host::relays::enable() {
-        log::warn!("this build of Tarantool has an unknown relay layout; acknowledgements are polled through Lua");
-    }
+    enable_fast_paths();
     let node = assembly::assemble(config, me, bootstrap, joined_in)?;
     let _notes = wait_log::BackgroundWaitLog::start(node)?;
     let is_founder = bootstrap && node.state().cluster.is_none();

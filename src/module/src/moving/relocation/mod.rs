@@ -1,4 +1,4 @@
-//! A master's part in a relocation, whose phases `catalog::relocation` describes.
+//! A master's part in a relocation, whose phases `catalog::placement::relocation` describes.
 
 pub mod estimate;
 pub mod receiver;

@@ -283,3 +283,17 @@ fn for_each(space: u32, mut f: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
 fn corrupted(error: Error) -> Error {
     Error::new(Code::Corrupted, format!("cannot decode a row of Raft's local spaces: {}", error.message))
 }
+
+/// Checks that an entry of this size fits in the log. An entry that cannot be written would stop this instance and all
+/// that receive it.
+///
+/// Errors: `LimitExceeded`.
+pub fn check_size(bytes: usize) -> Result<()> {
+    if bytes <= ENTRY_BYTES_MAX {
+        return Ok(());
+    }
+    let max_kib = ENTRY_BYTES_MAX >> 10;
+    let message = format!("a change of {bytes} bytes exceeds the size limit of a Raft log entry, {max_kib} KiB");
+    let hint = "write fewer or shorter rows of a global table at once, or make the table sharded";
+    Err(Error::new(Code::LimitExceeded, message).with_hint(hint))
+}

@@ -225,7 +225,7 @@ impl RaftRuntime {
     /// large one while memory is short here. `Unknown` when the deadline passed first.
     pub fn propose(&self, entry: Vec<u8>, deadline: Deadline) -> Result<CommittedProposal> {
         self.check_running()?;
-        check_size(entry.len())?;
+        disk::check_size(entry.len())?;
         if entry.len() > SMALL_ENTRY_BYTES {
             memory::check_entry_fits(entry.len())?;
         }
@@ -365,20 +365,6 @@ impl RaftRuntime {
         Error::new(Code::NoLeader, "the cluster has no Raft leader that a majority follows")
             .with_hint("check that most voters run and reach one another: picodata.status()")
     }
-}
-
-/// Checks that an entry of this size fits in the log. An entry that cannot be written would stop this instance and all
-/// that receive it.
-///
-/// Errors: `LimitExceeded`.
-pub fn check_size(bytes: usize) -> Result<()> {
-    if bytes <= disk::ENTRY_BYTES_MAX {
-        return Ok(());
-    }
-    let max_kib = disk::ENTRY_BYTES_MAX >> 10;
-    let message = format!("a change of {bytes} bytes exceeds the size limit of a Raft log entry, {max_kib} KiB");
-    let hint = "write fewer or shorter rows of a global table at once, or make the table sharded";
-    Err(Error::new(Code::LimitExceeded, message).with_hint(hint))
 }
 
 /// The fiber and what it owns.

@@ -1,7 +1,7 @@
 //! Transformations of query plans, applied before, between and after DataFusion's own rules.
 //!
 //! `semantics` makes a plan behave as in PostgreSQL, and `workarounds` avoids defects of DataFusion. The rest are
-//! planning steps: `scalar_subqueries` and `unnest` remove subqueries, and `physical_plan` has our physical optimiser rules.
+//! planning steps: `scalar_subqueries` and `unnest` remove subqueries, and `physical` has our physical optimiser rules.
 
 pub mod physical;
 pub mod replace;

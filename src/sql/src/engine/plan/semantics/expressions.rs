@@ -254,12 +254,8 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             let (first, low) = coerce_comparison(*expr.clone(), *low, schema)?;
             let (second, high) = coerce_comparison(*expr, *high, schema)?;
             if first == second {
-                return Ok(Transformed::yes(Expr::Between(Between::new(
-                    Box::new(first),
-                    negated,
-                    Box::new(low),
-                    Box::new(high),
-                ))));
+                let between = Between::new(Box::new(first), negated, Box::new(low), Box::new(high));
+                return Ok(Transformed::yes(Expr::Between(between)));
             }
             let in_range = first.gt_eq(low).and(second.lt_eq(high));
             Ok(Transformed::yes(if negated { Expr::Not(Box::new(in_range)) } else { in_range }))

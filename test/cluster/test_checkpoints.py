@@ -86,7 +86,7 @@ def test_a_replica_behind_the_retained_wal_copies_its_master(workshop):
     away.start()
     cluster.wait_whole()
     cluster.wait_in_sync()
-    # From 3.3 on, Tarantool keeps the log on every member until all members have read it.
-    assert ("cannot follow its master" in away.log()) == (TARANTOOL < (3, 3))
+    # Later versions of Tarantool keep the log on every member until all members have read it.
+    assert ("cannot follow its master" in away.log()) == (TARANTOOL < (2, 11))
     rows = "return box.space.t:select()"
     assert away.eval(rows) == successor.eval(rows)

@@ -144,7 +144,7 @@ def test_procedure_changes_are_visible_on_all_instances_at_once(bank):
         ("BEGIN INSERT INTO notes (who) SELECT 'x'; DELETE FROM notes WHERE id = 1; END", 20004, "query's rows"),
         ("BEGIN UPDATE nothing SET a = 1 WHERE id = 1; END", 20101, "nothing"),
         ("BEGIN FOR i IN 1..3 LOOP NULL; END LOOP; END", 20004, "FOR"),
-        ("BEGIN RAISE EXCEPTION 'x % %', 1; END", 20100, "2 times"),
+        ("BEGIN RAISE EXCEPTION 'x % %', 1; END", 20100, "2 % placeholders"),
         ("BEGIN IF true THEN RETURN; END", 20100, "expected"),
         ("BEGIN CALL bad(); END", 20104, "bad"),
         ("BEGIN SELECT balance INTO x FROM accounts; END", 20100, "declared"),

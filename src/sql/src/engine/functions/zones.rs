@@ -172,21 +172,21 @@ impl Zone {
     }
 
     /// Converts an instant to the zone's local time.
-    fn to_local(&self, instant: i64) -> Option<i64> {
+    fn to_local(self, instant: i64) -> Option<i64> {
         if instant.unsigned_abs() > MICROS_MAX {
             return None;
         }
         match self {
-            Zone::Fixed(offset) => instant.checked_add(*offset),
+            Zone::Fixed(offset) => instant.checked_add(offset),
             Zone::Named(zone) => {
-                let offset = DateTime::from_timestamp_micros(instant)?.with_timezone(zone).offset().fix();
+                let offset = DateTime::from_timestamp_micros(instant)?.with_timezone(&zone).offset().fix();
                 instant.checked_add(i64::from(offset.local_minus_utc()) * MICROS_PER_SECOND)
             }
         }
     }
 
     /// Converts a local time of the zone to an instant.
-    fn to_instant(&self, clock: i64) -> Option<i64> {
+    fn to_instant(self, clock: i64) -> Option<i64> {
         if clock.unsigned_abs() > MICROS_MAX {
             return None;
         }

@@ -71,7 +71,7 @@ def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     rows = [[key, LARGE] for key in range(2_000_000, 2_000_600)]
     with pytest.raises(tarantool.error.DatabaseError) as raised:
         gateway.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60})
-    assert raised.value.args[0] == LIMIT_EXCEEDED and "takes 256 MiB" in raised.value.args[1]
+    assert raised.value.args[0] == LIMIT_EXCEEDED and "accepts 256 MiB" in raised.value.args[1]
     assert gateway.sql("SELECT count(*) FROM t") == [[400]]
     assert gateway.sql("UPDATE t SET x = ''") == 400
 

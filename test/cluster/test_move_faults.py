@@ -164,7 +164,9 @@ def test_an_expel_completes_although_one_destination_is_down(workshop):
     wait_until(lambda: db.call("balance", "on"), "a leader")
     assert leaver.exit_code(60) == 0
     # Depending on timing, more than one move was on its way to the dead instance.
-    assert {move["phase"] for move in db.status()["moves"]} == {"aborted"}
+    status = db.status()
+    (down,) = (one["replicaset"] for one in status["instances"] if one["name"] == dead.name)
+    assert {(move["phase"], move["to"]) for move in status["moves"]} == {("aborted", down)}
 
     # Its master has been offline for about the maximum wait, so requests for its rows fail early.
     assert "no member in sync has been online" in refusal("TIMEOUT", db.sql, "SELECT count(*) FROM t")

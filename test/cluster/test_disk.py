@@ -11,6 +11,8 @@ from harness import wait_until
 
 STORAGE = 20400
 DISK_MB = 48
+# How often a replica restarts replication before it rejoins without data, unless the cause is a lack of space.
+REPAIRS_MAX = 5
 
 # Writes until even the smallest row fails, because Tarantool preallocates disk space.
 FILL = """
@@ -155,6 +157,7 @@ def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_
     for i in range(100):
         master.call("crud.replace", "t", [i, "x" * 1000])
     assert in_sync() == {i.name for i in others}, "writes did not wait for it any longer"
+    wait_until(lambda: full.log().count("is begun again") > REPAIRS_MAX, "it to keep trying while its disk is full")
     disk.free()
     wait_until(lambda: len(in_sync()) == 3, "it to be in sync again", 60)
     assert full.eval("return box.info.uuid")[0] == before, "its data was good"

@@ -461,7 +461,9 @@ end
 --- Returns an upstream's permanent error, if any. Tarantool retries a broken connection, but not a row that it could
 --- not read or apply. It retries in vain when the upstream's WAL starts after this instance's rows, as after a restore.
 local function failure_of(upstream)
-    local message = tostring(upstream.message)
+    -- When the local WAL rolls back a row that was already applied, Tarantool 2.6 and 2.11 stop the applier and lose
+    -- the error. Every other stop has a message.
+    local message = upstream.message or 'Failed to write to disk'
     local has_gap = upstream.status ~= 'follow' and message:find('Missing .xlog file', 1, true)
     return (upstream.status == 'stopped' or has_gap) and message or nil
 end

@@ -36,7 +36,8 @@ pub use request::{HISTORY_RPC, HistoryRequest, HistoryResponse, serve_history};
 const REPAIRS_MAX: u32 = 5;
 const REPAIR_PAUSE_S: f64 = 0.5;
 /// Tarantool's messages for a full disk or full memory. Rejoining would not help: a full copy would not fit either.
-const OUT_OF_SPACE: [&str; 2] = ["Failed to write to disk", "Failed to allocate"];
+/// The second is for a row that reaches the WAL while an earlier failed write is being rolled back.
+const OUT_OF_SPACE: [&str; 3] = ["Failed to write to disk", "WAL has a rollback in progress", "Failed to allocate"];
 /// Tarantool's message when the master's WAL no longer reaches back to this instance's rows. Retrying cannot help.
 const LOG_GAP: &str = "Missing .xlog file";
 /// A pause after something went wrong.

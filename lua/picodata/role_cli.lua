@@ -75,6 +75,7 @@ local function show(role)
         local where = ('%s failed on %s in %s'):format(failure.version, failure.instance, failure.step)
         output.line(where .. ': ' .. (failure.error or ''))
     end
+    if role.waits_for then output.line('its migrations wait for ' .. role.waits_for) end
     if role.extra_migrations then
         local files = table.concat(role.extra_migrations, ', ')
         output.line(('migrations of a version that does not run are still applied: %s'):format(files))

@@ -172,6 +172,27 @@ def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled
     db.sql("DROP TABLE t")
 
 
+def test_a_rollback_says_that_its_migrations_wait_for_a_paused_relocation(tiers):
+    db = tiers[0]
+    db.sql("CREATE TABLE held (id INT PRIMARY KEY)")
+    deploy(db, "patient")
+    migration = "CREATE TABLE added (id INT PRIMARY KEY);\n-- down\nDROP TABLE added"
+    deploy(db, "patient", version="2", more={"migrations/001_added.sql": migration})
+    db.call("balance", "off")
+    try:
+        db.sql("ALTER TABLE held SET TIER eu")
+        assert "waits_for" not in db.call("role.status", "patient"), "it has no migration to run"
+        message = refusal("UNKNOWN", db.call, "role.rollback", "patient", {"down": True, "timeout": 3})
+        status = db.call("role.status", "patient")
+    finally:
+        db.call("balance", "on")
+    wait_until(lambda: db.call("role.status", "patient")["state"] == "healthy", "the rollback to end")
+    refusal("NO_SUCH_TABLE", db.sql, "SELECT * FROM added")
+    db.sql("DROP TABLE held")
+    assert status["state"] == "migrating"
+    assert "picodata balance on" in message and "picodata balance on" in status["waits_for"]
+
+
 def test_tasks_tokens_idempotency_keys_and_schedules_relocate_with_their_rows(tiers):
     db, key, place = tiers[0], ["DE", 0], {"table": "w"}
     customers(db, "w")

@@ -3,7 +3,7 @@
 
 use super::loaded::{KIND, LoadedRole};
 use super::package::Package;
-use super::status;
+use super::{migrate, status};
 use crate::host::lua::sandbox;
 use crate::host::{Call, Deadline, clock};
 use crate::node::{self, Node, propose};
@@ -106,7 +106,11 @@ fn roll_out(node: &'static Node, name: &str, change: RoleChange, deadline: Deadl
         role => Some(role.and_then(|role| role.failure.clone()).filter(|failure| failure.rollout == id)),
     });
     let still_running = |error: Error| {
-        Error::new(Code::Unknown, error.message).with_hint("the roll-out continues: see picodata.role.status()")
+        let hint = match migrate::waits_for(&node.state(), name) {
+            Some(obstacle) => format!("the roll-out continues, but its migrations wait for {obstacle}"),
+            None => "the roll-out continues: see picodata.role.status()".to_owned(),
+        };
+        Error::new(Code::Unknown, error.message).with_hint(hint)
     };
     let failure = over.map_err(still_running)?;
     let followed = super::await_everywhere(node, true, deadline);

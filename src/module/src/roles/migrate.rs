@@ -11,7 +11,7 @@ use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::query::{self, ExactlyOnce};
 use catalog::programs::migration::{MigrationProgress, MigrationScript, StepReceipt};
 use catalog::programs::{ProgramChange, RoleChange};
-use catalog::{Guard, Op};
+use catalog::{Guard, Op, Setting, State};
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
 use wire::message::encode;
@@ -29,8 +29,7 @@ pub fn start(node: &'static Node) -> Result<()> {
         while !fiber::is_cancelled() {
             let state = node.state();
             created.retain(|name, _| state.programs.roles.get(name).is_some_and(|role| role.script().is_some()));
-            // Wait for a relocation to end: its tables would reject the migration's steps.
-            let may_run = state.placement.relocation.is_none();
+            let may_run = obstacle(&state).is_none();
             match state.programs.roles.values().find(|role| may_run && role.script().is_some()) {
                 None => _ = node.catalog.changed.wait(Deadline::NEVER),
                 Some(_) if !node.raft.is_leader() => _ = node.raft.changed.wait(Deadline::NEVER),
@@ -47,6 +46,23 @@ pub fn start(node: &'static Node) -> Result<()> {
         }
     })
     .map(drop)
+}
+
+/// What migrations must wait for, if anything: the tables of a relocation would reject their steps. The text names no
+/// table, because every user can read the status of a role.
+fn obstacle(state: &State) -> Option<&'static str> {
+    let relocation = state.placement.relocation.as_ref()?;
+    // A pause stops the copying, but not the deletion of the copies that are left.
+    Some(match relocation.is_undecided() && !state.settings.boolean(Setting::Balance) {
+        true => "a move between tiers, which is paused; run `picodata balance on`",
+        false => "a move between tiers; `picodata status` shows its progress",
+    })
+}
+
+/// What the migrations of this role are waiting for; None if it has none to run, or they can run.
+pub(super) fn waits_for(state: &State, role: &str) -> Option<&'static str> {
+    state.programs.roles.get(role)?.script()?;
+    obstacle(state)
 }
 
 struct MigrationRunner<'a> {

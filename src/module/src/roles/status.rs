@@ -1,5 +1,6 @@
 //! `picodata.role.status`: the state of roles according to the catalog.
 
+use super::migrate;
 use crate::access;
 use crate::host::{Call, Deadline};
 use crate::node;
@@ -60,6 +61,7 @@ pub(super) fn role_status(state: &State, name: &str) -> Result<Vec<u8>> {
         "migrations": migrated.map(|migration| &migration.name).collect::<Vec<_>>(),
         "extra_migrations": (!extra.is_empty()).then_some(extra),
         "migrating": role.script().and_then(|script| script.files.get(script.file)).map(|file| &file.name),
+        "waits_for": migrate::waits_for(state, name),
         "failure": role.failure.as_ref().map(|failure| without_nulls(json!({
             "version": failure.version,
             "instance": failure.instance,

@@ -164,6 +164,16 @@ def test_change_events_describe_the_change(audited):
         wait_for(first, "change", what=what)
 
 
+def test_a_cancel_of_several_tasks_is_logged_with_their_ids(audited):
+    first, _ = audited
+    canceller = programs.user(first, "canceller", "pico_operator")
+    first.sql("ALTER USER canceller SET audit = 'write'")
+    programs.deploy(first, "inn", "role.tasks.mail = {}")
+    ids = [first.call("task.submit", {"task": "inn.mail"})["id"] for _ in range(2)]
+    canceller.call("task.cancel", ids)
+    assert wait_for(first, "statement", user="canceller", function="task.cancel")["id"] == ",".join(ids)
+
+
 def test_work_on_another_instance_is_logged_under_the_calling_user(audited):
     first, _ = audited
     first.sql("CREATE TABLE looked (id INT PRIMARY KEY)")

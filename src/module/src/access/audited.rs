@@ -12,6 +12,8 @@ use std::collections::HashMap;
 
 /// Names are truncated to this length in the audit; no object has a longer one.
 const NAME_BYTES_MAX: usize = 1_024;
+/// The longest list that `task.cancel` and `task.retry` accept.
+const TASK_IDS_MAX: usize = 1_000;
 /// Longer statements are not searched for keywords, and count as both reading and writing.
 const SEARCHED_BYTES_MAX: usize = 16 << 10;
 
@@ -60,9 +62,12 @@ fn observe(function: &'static str, args: &[u8]) {
         Some("role.call") => (None, ("called", first)),
         Some("task.submit" | "task.run") => (Some(false), ("task", option_at(args, "task"))),
         Some("task.claim") => (Some(false), ("queue", option_at(args, "queue"))),
-        // A token begins with the id of its task; the rest is secret.
+        Some("task.cancel" | "task.retry") if is_audited(Some(false)) && first.is_empty() => {
+            let ids = task_ids(args).join(",");
+            return audit::record_for_client("statement", &[("function", function.into()), ("id", ids.into())]);
+        }
         Some(name @ ("task.get" | "task.wait" | "task.cancel" | "task.retry" | "task.finish" | "task.fail")) => {
-            (Some(matches!(name, "task.get" | "task.wait")), ("id", first.get(..32).unwrap_or_default()))
+            (Some(matches!(name, "task.get" | "task.wait")), ("id", task_id(first)))
         }
         Some(name) if name.starts_with("crud.") && name != "crud.cut_rows" => (Some(false), ("table", first)),
         // Cluster changes are audited separately, as `change` events.
@@ -72,6 +77,18 @@ fn observe(function: &'static str, args: &[u8]) {
         let name = prefix(name, NAME_BYTES_MAX);
         audit::record_for_client("statement", &[("function", function.into()), (key, name.into())]);
     }
+}
+
+/// Returns the id with which a task's token begins; the rest of a token is secret.
+fn task_id(id_or_token: &str) -> &str {
+    id_or_token.get(..32).unwrap_or_default()
+}
+
+/// Returns the task ids in the first argument if it is a list. A list longer than `TASK_IDS_MAX` is rejected anyway.
+fn task_ids(args: &[u8]) -> Vec<&str> {
+    let mut reader = Reader::new(args);
+    let count = reader.array_len().and_then(|_| reader.array_len()).unwrap_or(0);
+    (0..count.min(TASK_IDS_MAX)).map_while(|_| reader.str().ok()).map(task_id).collect()
 }
 
 fn prefix(text: &str, bytes_max: usize) -> &str {

@@ -86,17 +86,19 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
         if !INCOMING.with_borrow_mut(|arriving| arriving.insert(name.clone())) {
             continue;
         }
-        let (m, me) = (m.clone(), me.clone());
+        let (m, me, key) = (m.clone(), me.clone(), name.clone());
         let spawned = fiber::spawn("pico_move", move || {
             let id = m.id;
             if let Err(error) = destination::Worker::new(node, m, me).run() {
                 log::warn!("move {id}: {error}");
             }
-            INCOMING.with_borrow_mut(|arriving| arriving.remove(&name));
+            INCOMING.with_borrow_mut(|arriving| arriving.remove(&key));
             // The catalog may have changed meanwhile.
             on_change(node, &node.state());
         });
         if let Err(error) = spawned {
+            // The next change of the catalog tries again.
+            INCOMING.with_borrow_mut(|arriving| arriving.remove(&name));
             log::warn!("moves: cannot start a fiber: {error}");
         }
     }

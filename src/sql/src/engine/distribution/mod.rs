@@ -29,6 +29,7 @@ use crate::cluster::{BucketRange, Schema};
 use crate::engine::plan::physical::partitions::to_one_partition;
 use crate::engine::plan::physical::sorts::window_functions;
 use crate::engine::plan::workarounds::projection_pushdown;
+use crate::engine::run::codec::ROW_LIMIT_MAX;
 use crate::engine::run::gather::{GatherExec, GatherTarget};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -217,7 +218,7 @@ impl DistributionPlanner<'_> {
         fetch: Option<usize>,
     ) -> DfResult<PlacedPlan> {
         let mut input = input;
-        if let Some(rows) = fetch.and_then(|fetch| fetch.checked_add(skip)) {
+        if let Some(rows) = fetch.and_then(|fetch| fetch.checked_add(skip)).filter(|rows| *rows <= ROW_LIMIT_MAX) {
             input = Arc::new(LocalLimitExec::new(input, rows));
             spread.limit = Some(rows);
         }

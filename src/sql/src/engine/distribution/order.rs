@@ -6,6 +6,7 @@
 
 use crate::engine::plan::physical::sorts::window_functions;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
+use crate::engine::run::codec::ROW_LIMIT_MAX;
 use crate::engine::run::gather::{GatherExec, with_new_inputs};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -34,6 +35,7 @@ pub(super) fn required_order(plan: &dyn ExecutionPlan) -> Option<LexOrdering> {
 pub(super) fn finalize_sorts(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     let finished = plan.transform_up(&mut |node| {
         if let Some(sort) = node.downcast_ref::<SortExec>()
+            && sort.fetch().is_none_or(|rows| rows <= ROW_LIMIT_MAX)
             && is_redundant(sort)?
         {
             let input = sort.input().clone();

@@ -1,8 +1,9 @@
-//! The ordered-set aggregates `percentile_disc` and `mode`, computed from a sorted list of the group's values.
+//! The ordered-set aggregates `percentile_cont`, `percentile_disc` and `mode`, computed from a sorted list of the
+//! group's values.
 
 use crate::engine::functions::{Function, nullable, wrong_types, wrong_value};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
-use datafusion::arrow::compute::take;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Float64Array, UInt32Array};
+use datafusion::arrow::compute::{cast, take};
 use datafusion::arrow::datatypes::{DataType, Field, Float64Type};
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::error::Result as DfResult;
@@ -11,11 +12,13 @@ use std::sync::Arc;
 
 /// The internal functions that the aggregates are rewritten to.
 pub const AT_FRACTION: &str = "value_at_fraction";
+pub const INTERPOLATED: &str = "interpolated_at_fraction";
 pub const MOST_FREQUENT: &str = "most_frequent";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![
         Function::new(AT_FRACTION, list_and_fraction, element, at_fraction).udf(),
+        Function::new(INTERPOLATED, numbers_and_fraction, |_| Ok(nullable(DataType::Float64)), interpolated).udf(),
         Function::new(MOST_FREQUENT, one_list, element, most_frequent).udf(),
     ]
 }
@@ -26,6 +29,16 @@ fn list_and_fraction(types: &[DataType]) -> DfResult<Vec<DataType>> {
             Ok(vec![list.clone(), DataType::Float64])
         }
         _ => wrong_types("percentile_disc"),
+    }
+}
+
+fn numbers_and_fraction(types: &[DataType]) -> DfResult<Vec<DataType>> {
+    let is_number = |ty: &DataType| ty.is_numeric() || ty.is_null();
+    match types {
+        [list @ DataType::List(item), fraction] if is_number(item.data_type()) && is_number(fraction) => {
+            Ok(vec![list.clone(), DataType::Float64])
+        }
+        _ => wrong_types("percentile_cont"),
     }
 }
 
@@ -76,6 +89,23 @@ fn at_fraction(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> 
         let at = (fraction * known.len() as f64).ceil() as usize;
         Ok(known.get(at.saturating_sub(1)).copied())
     })
+}
+
+/// Returns the value at this fraction of the way from the first element to the last, interpolated between neighbours.
+fn interpolated(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    let (lists, fractions) = (args[0].as_list::<i32>(), args[1].as_primitive::<Float64Type>());
+    let results = lists.iter().zip(fractions.iter()).map(|row| -> DfResult<Option<f64>> {
+        let (Some(list), Some(fraction)) = row else { return Ok(None) };
+        if !(0.0..=1.0).contains(&fraction) {
+            return Err(wrong_value(format!("the fraction of percentile_cont must be from 0 to 1, not {fraction}")));
+        }
+        let known: Vec<f64> = cast(&list, &DataType::Float64)?.as_primitive::<Float64Type>().iter().flatten().collect();
+        let Some(last) = known.len().checked_sub(1) else { return Ok(None) };
+        let at = fraction * last as f64;
+        let (before, after) = (known[at.floor() as usize], known[at.ceil() as usize]);
+        Ok(Some(if at.fract() == 0.0 { before } else { before + at.fract() * (after - before) }))
+    });
+    Ok(Arc::new(results.collect::<DfResult<Float64Array>>()?))
 }
 
 /// Returns the most frequent element, or the first of several. Equal elements are adjacent.

@@ -93,6 +93,11 @@ impl QueryRewriter {
                 let fraction = fraction.clone();
                 Some(call(ordered_set::AT_FRACTION, vec![within_group_values(function)?, fraction]))
             }
+            // DataFusion's own function cuts the weight of its interpolation to six digits.
+            ("percentile_cont" | "quantile_cont", [fraction]) if is_plain_ordered_set(function) => {
+                let fraction = fraction.clone();
+                Some(call(ordered_set::INTERPOLATED, vec![within_group_values(function)?, fraction]))
+            }
             ("json_agg", [value]) => {
                 let value = call(json_build::VALUE, vec![value.clone()]);
                 Some(call(json_build::JOINED, vec![array_agg(function, value)]))
@@ -190,6 +195,12 @@ fn array_agg(function: &Function, value: Expr) -> Expr {
     }
     rename(&mut all, "array_agg");
     Expr::Function(all)
+}
+
+/// Whether a call has WITHIN GROUP, and neither DISTINCT nor OVER.
+fn is_plain_ordered_set(function: &Function) -> bool {
+    let is_plain = matches!(&function.args, FunctionArguments::List(list) if list.duplicate_treatment.is_none());
+    is_plain && !function.within_group.is_empty() && function.over.is_none()
 }
 
 /// Builds an aggregate that collects the values of `WITHIN GROUP (ORDER BY value)` in that order.

@@ -80,8 +80,13 @@ impl walk::RewritingVisitor for QueryRewriter {
         lateral::merge_join_chain(&mut select.from);
         if let ast::GroupByExpr::Expressions(groups, _) = &mut select.group_by {
             let is_grouped = !groups.is_empty();
-            // `(a, b)` are two keys, and `()` is none.
-            let flatten = |group| if let Expr::Tuple(items) = group { items } else { vec![group] };
+            // `(a, b)` are two keys, and `()` is none. Nor is `GROUPING SETS (())`: DataFusion's encoding of plans
+            // loses a set if no set has a key, and the storages would return no rows.
+            let flatten = |group| match group {
+                Expr::Tuple(items) => items,
+                Expr::GroupingSets(sets) if matches!(&sets[..], [set] if set.is_empty()) => Vec::new(),
+                group => vec![group],
+            };
             *groups = std::mem::take(groups).into_iter().flat_map(flatten).collect();
             if is_grouped && groups.is_empty() {
                 // All rows form one group, even without an aggregate in the select list.

@@ -3,6 +3,7 @@
 use crate::cluster::{Schema, WHOLE_TABLE};
 use crate::engine::errors::{missing_parameter, wrap};
 use crate::engine::functions::arrays::array_of;
+use crate::engine::run::codec::ROW_LIMIT_MAX;
 use crate::engine::run::ranges::{choose_access_path, is_usable};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::series::{self, Series};
@@ -80,7 +81,7 @@ impl TableProvider for ClusterTable {
         };
         let access = choose_access_path(&self.table, &*self.schema, filters);
         let id = self.scans.fetch_add(1, Ordering::Relaxed);
-        let fetch = if filters.is_empty() { limit } else { None };
+        let fetch = limit.filter(|rows| filters.is_empty() && *rows <= ROW_LIMIT_MAX);
         let mut scan = ScanExec::try_new(self.table.clone(), id, projection, access, fetch)?;
         scan.table_rows = self.schema.row_count(self.table.id);
         Ok(Arc::new(scan))

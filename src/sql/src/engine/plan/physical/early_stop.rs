@@ -4,6 +4,7 @@
 //! Scans and sorts already got the count from the logical plan. DataFusion's own rules push limits too far, even below
 //! windows that need the rows after the limit.
 
+use crate::engine::run::codec::ROW_LIMIT_MAX;
 use crate::engine::run::gather::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
@@ -50,7 +51,7 @@ fn with_row_limit(node: Arc<dyn ExecutionPlan>, rows: usize) -> DfResult<Arc<dyn
     if node.is::<ProjectionExec>() {
         return with_new_inputs(node, &mut |input| with_row_limit(input, rows));
     }
-    if node.is::<FilterExec>() || node.is::<HashJoinExec>() {
+    if rows <= ROW_LIMIT_MAX && (node.is::<FilterExec>() || node.is::<HashJoinExec>()) {
         return Ok(node.with_fetch(Some(rows)).unwrap_or(node));
     }
     Ok(node)

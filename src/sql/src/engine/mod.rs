@@ -227,6 +227,7 @@ impl Engine {
         let explain = async {
             let mut running = self.start(cluster, &input, false);
             let (logical, _) = self.logical_plan(&mut running, &input).await?;
+            let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
             let plan = lookups::for_explain(plan, &running.site).map_err(translate)?;
             Ok(if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) })
@@ -321,7 +322,7 @@ impl Engine {
             let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
             let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
             running.reservations.push(held);
-            plan = materialize::replace(plan, &part, &batches).map_err(translate)?;
+            plan = part.with_rows(&batches).and_then(|rows| materialize::replace(plan, &[rows])).map_err(translate)?;
         }
         Ok(plan)
     }
@@ -372,14 +373,32 @@ impl Engine {
         }
     }
 
+    /// Turns correlated subqueries into joins, and runs the domains that are too large to be part of the plan. Returns
+    /// the plan and the memory of their rows.
+    async fn decorrelate(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+    ) -> Result<(LogicalPlan, Vec<MemoryReservation>)> {
+        let (plan, domains) = unnest::unnest(logical.clone()).map_err(translate)?;
+        let (mut computed, mut reservations) = (Vec::new(), Vec::new());
+        for domain in domains {
+            running.share_read_views();
+            let inner = materialize::replace(domain.plan.clone(), &computed).map_err(translate)?;
+            let (rows, _) = self.execute_decorrelated(running, &inner, usize::MAX).await?;
+            computed.push(domain.with_rows(&rows.batches).map_err(translate)?);
+            reservations.push(rows.reservation);
+        }
+        Ok((materialize::replace(plan, &computed).map_err(translate)?, reservations))
+    }
+
     async fn physical_plan(
         &self,
         running: &RunningQuery,
         logical: &LogicalPlan,
         options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let logical = unnest::unnest(logical.clone()).map_err(translate)?;
-        let plan = self.session.physical_plan(&logical).await?;
+        let plan = self.session.physical_plan(logical).await?;
         self.session.check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(translate)?)
     }
 
@@ -395,8 +414,18 @@ impl Engine {
         cancellation::make_joins_cancellable(plan, &running.site).map_err(translate)
     }
 
-    /// Runs a plan. If the rows to broadcast exceed their limit, plans and runs it again without broadcasting.
     async fn execute(
+        &self,
+        running: &RunningQuery,
+        logical: &LogicalPlan,
+        rows_max: usize,
+    ) -> Result<(CollectedRows, Arc<dyn ExecutionPlan>)> {
+        let (logical, _domains) = self.decorrelate(running, logical).await?;
+        self.execute_decorrelated(running, &logical, rows_max).await
+    }
+
+    /// Runs a plan. If the rows to broadcast exceed their limit, plans and runs it again without broadcasting.
+    async fn execute_decorrelated(
         &self,
         running: &RunningQuery,
         logical: &LogicalPlan,

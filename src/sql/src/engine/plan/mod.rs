@@ -3,6 +3,7 @@
 //! `semantics` makes a plan behave as in PostgreSQL, and `workarounds` avoids defects of DataFusion. The rest are
 //! planning steps: `scalar_subqueries` and `unnest` remove subqueries, and `physical` has our physical optimiser rules.
 
+mod distinct_on;
 pub mod physical;
 pub mod replace;
 pub mod scalar_subqueries;

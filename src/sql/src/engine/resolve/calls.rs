@@ -58,7 +58,9 @@ impl Resolver<'_> {
             // An aggregate makes the caller's query a grouped one, even if the function does not use the argument.
             let must_stay = contents.is_volatile || contents.returns_rows || contents.reads_other_rows;
             let copies = count_parts(&value, &|part| position_of(part) == Some(at))?.saturating_sub(1);
-            let is_too_long = !own.has_subquery && copies * count_parts(argument, &|_| true)? > COPIED_PARTS_MAX;
+            // Passing a value to a subquery materializes the caller's rows, which a recursive term cannot do.
+            let can_be_passed = !own.has_subquery || !self.is_in_recursive_term;
+            let is_too_long = can_be_passed && copies * count_parts(argument, &|_| true)? > COPIED_PARTS_MAX;
             if must_stay || is_aggregated_column || is_too_long {
                 let id = text(&format!("{}.{}", self.function_depth + 1, at + 1));
                 let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);

@@ -58,6 +58,7 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         ctes: Vec::new(),
         operands: 0,
         recursive: BTreeSet::new(),
+        is_in_recursive_term: false,
         once_count: 0,
         function_depth: 0,
         tables_to_rename: BTreeSet::new(),
@@ -82,6 +83,7 @@ struct Resolver<'a> {
     operands: usize,
     /// Planned names of all recursive CTEs so far. They are unique, so that a plan can be matched with its CTE.
     recursive: BTreeSet<String>,
+    is_in_recursive_term: bool,
     /// The number of CTEs and arguments so far that are marked to run once.
     once_count: usize,
     /// The nesting depth in the queries of user-defined functions.

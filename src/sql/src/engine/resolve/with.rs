@@ -99,7 +99,9 @@ impl Resolver<'_> {
         let outputs = self.body(left, Naming::Original)?;
         self.ctes[at].columns = apply_alias(Some(&cte.alias), outputs.clone())?;
         self.ctes[at].is_later = false;
+        let was_in_recursive_term = std::mem::replace(&mut self.is_in_recursive_term, true);
         self.body(right, Naming::Operand(1))?;
+        self.is_in_recursive_term = was_in_recursive_term;
         let has_more = with.is_some() || order_by.is_some() || limit_clause.is_some() || fetch.is_some();
         if let Some(order_by) = order_by {
             self.resolve_set_order_by(order_by, &outputs)?;

@@ -11,11 +11,11 @@ use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::datasource::{MemTable, provider_as_source};
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::{MemTable, provider_as_source, source_as_provider};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, SubqueryAlias};
-use generics::Plan;
-use generics::walk;
+use generics::{Plan, Tree, walk};
 use model::Result;
 use sqlparser::ast::{Distinct, Expr, Function, Query, Select, WindowFrameUnits, WindowType};
 use std::collections::BTreeMap;
@@ -81,8 +81,44 @@ fn is_nondeterministic_call(function: &Function) -> bool {
 
 /// A subplan that must be materialized.
 pub struct SharedSubplan {
-    name: TableReference,
+    pub name: TableReference,
     pub plan: LogicalPlan,
+}
+
+/// A subplan that has run.
+pub struct MaterializedSubplan {
+    name: TableReference,
+    scan: LogicalPlan,
+}
+
+impl SharedSubplan {
+    pub fn with_rows(self, batches: &[RecordBatch]) -> DfResult<MaterializedSubplan> {
+        let nullable = |field: &Arc<Field>| Arc::new(field.as_ref().clone().with_nullable(true));
+        let fields: Vec<Arc<Field>> = self.plan.schema().fields().iter().map(nullable).collect();
+        let schema = Arc::new(Schema::new(fields));
+        let batches = batches.iter().map(|batch| RecordBatch::try_new(schema.clone(), batch.columns().to_vec()));
+        let table = MemTable::try_new(schema.clone(), vec![batches.collect::<Result<_, _>>()?])?;
+        let scan = LogicalPlanBuilder::scan(self.name.clone(), provider_as_source(Arc::new(table)), None)?.build()?;
+        Ok(MaterializedSubplan { name: self.name, scan })
+    }
+}
+
+/// Whether a plan can run before its query: it reads neither an outer query nor the rows of a recursive step.
+pub fn is_self_contained(plan: &LogicalPlan) -> DfResult<bool> {
+    Ok(outer_columns_of(plan)?.is_empty() && !reads_work_table(plan)?)
+}
+
+/// Whether the plan is part of the recursive term of an enclosing query.
+pub fn reads_work_table(plan: &LogicalPlan) -> DfResult<bool> {
+    let mut found = false;
+    plan.apply(&mut |node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            found |= source_as_provider(&scan.source).is_ok_and(|table| table.downcast_ref::<CteWorkTable>().is_some());
+        }
+        let is_whole = matches!(node, LogicalPlan::RecursiveQuery(_));
+        Ok(if is_whole { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(found)
 }
 
 fn marked_alias(node: &LogicalPlan) -> Option<&SubqueryAlias> {
@@ -125,20 +161,16 @@ pub fn next_subplan(plan: &LogicalPlan) -> DfResult<Option<SharedSubplan>> {
     Ok(None)
 }
 
-/// Replaces every occurrence of a subplan with a scan of its rows.
-pub fn replace(plan: LogicalPlan, part: &SharedSubplan, batches: &[RecordBatch]) -> DfResult<LogicalPlan> {
-    let nullable = |field: &Arc<Field>| Arc::new(field.as_ref().clone().with_nullable(true));
-    let fields: Vec<Arc<Field>> = part.plan.schema().fields().iter().map(nullable).collect();
-    let schema = Arc::new(Schema::new(fields));
-    let batches = batches.iter().map(|batch| RecordBatch::try_new(schema.clone(), batch.columns().to_vec()));
-    let table = MemTable::try_new(schema.clone(), vec![batches.collect::<Result<_, _>>()?])?;
-    let source = provider_as_source(Arc::new(table));
-    let replaced = plan.transform_up_deep(&mut |node| match marked_alias(&node) {
-        Some(alias) if alias.alias == part.name => {
-            let scan = LogicalPlanBuilder::scan(part.name.clone(), source.clone(), None)?.build()?;
-            Ok(Transformed::yes(scan))
-        }
-        _ => Transformed::no(node).map_data(LogicalPlan::recompute_schema),
+/// Replaces every occurrence of the subplans with a scan of their rows.
+pub fn replace(plan: LogicalPlan, parts: &[MaterializedSubplan]) -> DfResult<LogicalPlan> {
+    if parts.is_empty() {
+        return Ok(plan);
+    }
+    let replaced = plan.transform_up_deep(&mut |node| match marked_alias(&node)
+        .and_then(|alias| parts.iter().find(|part| part.name == alias.alias))
+    {
+        Some(part) => Ok(Transformed::yes(part.scan.clone())),
+        None => Transformed::no(node).map_data(LogicalPlan::recompute_schema),
     })?;
     Ok(replaced.data)
 }

@@ -15,9 +15,10 @@ use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
 use crate::engine::functions::convert::{convert_to, parse_type};
 use crate::engine::functions::{Function, wrong_types};
+use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_plan, replace_in_subqueries};
 use crate::engine::plan::semantics::evaluation_order::{may_fail, only_where};
-use crate::engine::plan::semantics::materialize;
+use crate::engine::plan::semantics::materialize::{self, is_self_contained, reads_work_table};
 use crate::engine::plan::unnest::{
     OuterColumn, ShortCircuit, has_subquery, lateral_of, outer_columns_of, read_by_subqueries, subquery_of,
     with_subquery,
@@ -28,14 +29,12 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType, ScalarValue, Spans, TableReference};
-use datafusion::datasource::cte_worktable::CteWorkTable;
-use datafusion::datasource::source_as_provider;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::functions::string::uuid;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
+    Aggregate, BinaryExpr, Distinct, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
     ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, Subquery, cast,
 };
 use generics::{Plan, Tree};
@@ -110,6 +109,7 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         return Ok(plan);
     }
     let mut binder = Binder { name_count: 0, conditions: Vec::new(), added: Vec::new() };
+    let plan = plan.transform_down_deep(&mut |node| binder.split_distinct_on(node))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.bind_node(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_row_key(node).map(Transformed::yes))?.data;
     let plan = plan.transform_up_deep(&mut |node| binder.with_stable_inputs(node))?.data;
@@ -207,8 +207,8 @@ struct Binder {
     name_count: usize,
     /// The conditions of the CASE, AND, OR and `coalesce` around the current expression, under which it is computed.
     conditions: Vec<Expr>,
-    /// The values that have a column below the current node, with the position of its input. Equal expressions have to
-    /// stay equal, as the keys of DISTINCT ON and its ORDER BY do.
+    /// The values that have a column below the current node, with the position of its input. Equal values share a
+    /// column.
     added: Vec<(Expr, usize, Column)>,
 }
 
@@ -216,6 +216,19 @@ impl Binder {
     fn new_name(&mut self, prefix: &str) -> String {
         self.name_count += 1;
         format!("{prefix}{}", self.name_count)
+    }
+
+    /// Moves the subqueries of a DISTINCT ON to a projection. A key and its copy in ORDER BY would no longer be equal
+    /// after each got its own columns.
+    fn split_distinct_on(&mut self, node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+        match &node {
+            LogicalPlan::Distinct(Distinct::On(on)) if node.expressions().iter().any(has_subquery) => {
+                let split = SplitDistinctOn::new(on, &mut || self.new_name("__distinct_"))?;
+                let input = split.projection.clone();
+                split.above(input).map(Transformed::yes)
+            }
+            _ => Ok(Transformed::no(node)),
+        }
     }
 
     fn bind_node(&mut self, node: LogicalPlan) -> DfResult<LogicalPlan> {
@@ -283,12 +296,12 @@ impl Binder {
     /// the column of the argument must not fail for the others.
     fn guarded(&self, value: Expr, inputs: &[LogicalPlan]) -> Expr {
         let [input] = inputs else { return value };
-        if !may_fail(&value, input.schema()) {
+        if !may_fail(&value, input.schema()) && !has_subquery(&value) {
             return value;
         }
         let can_be_copied = |condition: &&Expr| {
             let is_boolean = condition.get_type(input.schema()).is_ok_and(|ty| ty == DataType::Boolean);
-            is_boolean && !condition.is_volatile() && !has_subquery(condition)
+            is_boolean && !condition.is_volatile() && !has_volatile_subquery(condition)
         };
         let conditions: Vec<&Expr> = self.conditions.iter().take_while(can_be_copied).collect();
         conditions.into_iter().rfold(value, |value, condition| only_where(condition.clone(), value, None))
@@ -389,7 +402,7 @@ impl Binder {
             node => node.expressions().iter().any(has_subquery_without_key),
         };
         match node.inputs().first() {
-            Some(input) if is_needed && !is_one_row(input) && can_be_materialized(input)? => {}
+            Some(input) if is_needed && !is_one_row(input) && is_self_contained(input)? => {}
             _ => return Ok(node),
         }
         let visible = columns(&node);
@@ -436,7 +449,7 @@ impl Binder {
             node => node,
         };
         let node = node.map_children(&mut |input| {
-            let is_possible = can_be_materialized(&input)?;
+            let is_possible = is_self_contained(&input)?;
             let is_needed = has_volatile_rows(&input)?;
             Ok(Transformed::yes(if is_possible && is_needed { self.materialize(input)? } else { input }))
         })?;
@@ -516,10 +529,6 @@ fn has_subquery_without_key(expr: &Expr) -> bool {
     contains(expr, &|part| subquery_of(part).is_some_and(needs_row_key))
 }
 
-fn can_be_materialized(plan: &LogicalPlan) -> DfResult<bool> {
-    Ok(outer_columns_of(plan)?.is_empty() && !reads_work_table(plan)?)
-}
-
 /// Rejects rows that are marked for materialization but depend on an outer query or on a recursive step. They cannot be
 /// computed first, so they are read twice, which is correct only if they are not volatile.
 fn check_materialized(node: &LogicalPlan) -> DfResult<()> {
@@ -537,17 +546,4 @@ fn check_materialized(node: &LogicalPlan) -> DfResult<()> {
         return Err(unsupported(message));
     }
     Ok(())
-}
-
-/// Whether the plan is part of the recursive term of an enclosing query.
-fn reads_work_table(plan: &LogicalPlan) -> DfResult<bool> {
-    let mut found = false;
-    plan.apply(&mut |node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            found |= source_as_provider(&scan.source).is_ok_and(|table| table.downcast_ref::<CteWorkTable>().is_some());
-        }
-        let is_whole = matches!(node, LogicalPlan::RecursiveQuery(_));
-        Ok(if is_whole { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
-    })?;
-    Ok(found)
 }

@@ -1,27 +1,13 @@
-//! Decorrelates DISTINCT ON that contains subqueries or outer columns. DataFusion cannot rebuild the node with other
-//! expressions, so they are moved to a projection below it, where they are handled like any others.
+//! Decorrelates DISTINCT ON that contains subqueries or outer columns. Its expressions are moved to a projection below
+//! it, where they are handled like any others.
 
+use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::unnest::push::{DecorrelatedPlan, Domain};
 use crate::engine::plan::unnest::{Unnester, column_exprs};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Limit, LogicalPlan, Projection, Sort, SortExpr};
+use datafusion::logical_expr::{DistinctOn, Limit, LogicalPlan, Projection, Sort};
 use datafusion::prelude::ident;
 use std::sync::Arc;
-
-/// A DISTINCT ON that reads only the columns of a projection.
-struct SplitDistinctOn {
-    projection: LogicalPlan,
-    keys: Vec<Expr>,
-    outputs: Vec<Expr>,
-    order: Option<Vec<SortExpr>>,
-}
-
-impl SplitDistinctOn {
-    fn above(self, input: LogicalPlan) -> DfResult<LogicalPlan> {
-        let on = DistinctOn::try_new(self.keys, self.outputs, self.order, Arc::new(input))?;
-        Ok(LogicalPlan::Distinct(Distinct::On(on)))
-    }
-}
 
 impl Unnester {
     /// Rewrites the subqueries of a DISTINCT ON as joins.
@@ -60,22 +46,6 @@ impl Unnester {
     }
 
     fn split(&mut self, on: &DistinctOn) -> DfResult<SplitDistinctOn> {
-        let mut computed: Vec<(Expr, String)> = Vec::new();
-        let mut column = |expr: &Expr| {
-            let expr = expr.clone().unalias();
-            let at = computed.iter().position(|(known, _)| *known == expr).unwrap_or_else(|| {
-                computed.push((expr, self.new_name("column")));
-                computed.len() - 1
-            });
-            ident(&computed[at].1)
-        };
-        let keys = on.on_expr.iter().map(&mut column).collect();
-        let named = on.select_expr.iter().zip(on.schema.columns());
-        let outputs = named.map(|(expr, name)| column(expr).alias_qualified(name.relation, name.name)).collect();
-        let order =
-            on.sort_expr.as_ref().map(|order| order.iter().map(|key| key.with_expr(column(&key.expr))).collect());
-        let exprs = computed.into_iter().map(|(expr, name)| expr.alias(name)).collect();
-        let projection = LogicalPlan::Projection(Projection::try_new(exprs, on.input.clone())?);
-        Ok(SplitDistinctOn { projection, keys, outputs, order })
+        SplitDistinctOn::new(on, &mut || self.new_name("column"))
     }
 }

@@ -18,6 +18,7 @@
 //! | LATERAL    | the rows                                             |                                        |
 
 mod distinct_on;
+mod domains;
 mod groups;
 mod outer_refs;
 mod outer_types;
@@ -27,6 +28,7 @@ mod short_circuit;
 mod simple;
 
 use crate::engine::errors::wrap;
+use crate::engine::plan::semantics::materialize::SharedSubplan;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, JoinType};
@@ -48,20 +50,25 @@ pub use short_circuit::ShortCircuit;
 pub use simple::has_subquery;
 use std::sync::Arc;
 
-/// Rewrites the correlated subqueries of an unoptimised plan as joins.
+/// Rewrites the correlated subqueries of an unoptimised plan as joins. Also returns the domains that must be
+/// materialized before the plan runs, in order: each may read the earlier ones.
 ///
 /// Errors: `Unsupported` for correlated subqueries within WITH RECURSIVE.
-pub fn unnest(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn unnest(plan: LogicalPlan) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> {
     let has_some = plan.exists(&mut |node| {
         let is_lateral = matches!(node, LogicalPlan::Join(join) if lateral_of(join).is_some());
         Ok(is_lateral || node.expressions().iter().any(simple::has_subquery))
     })?;
-    if has_some { Unnester { name_count: 0 }.plan(plan) } else { Ok(plan) }
+    let mut unnester = Unnester { name_count: 0, domains: Vec::new() };
+    let plan = if has_some { unnester.plan(plan)? } else { plan };
+    Ok((plan, unnester.domains))
 }
 
 struct Unnester {
     /// The number of names generated so far.
     name_count: usize,
+    /// The domains that the plan has placeholders for.
+    domains: Vec<SharedSubplan>,
 }
 
 fn unsupported(plan: &LogicalPlan) -> DataFusionError {
@@ -321,9 +328,8 @@ impl Unnester {
         if columns.is_empty() {
             return Ok((self.plan(plan.clone())?, Vec::new(), columns));
         }
-        let values = LogicalPlanBuilder::from(short_circuit::domain_source(input, &columns).clone());
-        let values = values.project(column_exprs(&columns))?.build()?;
-        let domain = Domain { outer, plan: LogicalPlan::Distinct(Distinct::All(Arc::new(values))) };
+        let source = short_circuit::domain_source(input, &columns);
+        let domain = Domain { outer, plan: self.distinct_values(source, column_exprs(&columns))? };
         let (pushed, keys): DecorrelatedPlan = self.push(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))
     }

@@ -23,6 +23,8 @@ pub enum ShortCircuit {
     WhileNull,
     /// `CASE WHEN` with this number of branches.
     ByBranch(usize),
+    /// `CASE TRUE WHEN` with this number of branches, as `only_where` builds it.
+    ByBranchOfTrue(usize),
 }
 
 impl ShortCircuit {
@@ -32,6 +34,9 @@ impl ShortCircuit {
             Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => Self::Unless(true),
             Expr::ScalarFunction(call) if call.func.name() == "coalesce" => Self::WhileNull,
             Expr::Case(case) if case.expr.is_none() => Self::ByBranch(case.when_then_expr.len()),
+            Expr::Case(case) if case.expr.as_deref() == Some(&lit(true)) => {
+                Self::ByBranchOfTrue(case.when_then_expr.len())
+            }
             _ => Self::Never,
         }
     }
@@ -43,6 +48,7 @@ impl ShortCircuit {
             Self::Never => Vec::new(),
             Self::Unless(value) => before.iter().map(|first| is_not(first, value)).collect(),
             Self::WhileNull => before.iter().cloned().map(Expr::is_null).collect(),
+            Self::ByBranchOfTrue(branches) => Self::ByBranch(branches).conditions(before.get(1..).unwrap_or_default()),
             Self::ByBranch(branches) => {
                 let of_branch = |branch: &[Expr]| match branch {
                     [chosen] => split_conjunction(chosen).into_iter().cloned().collect(),

@@ -137,7 +137,7 @@ random-crud: build ## compare random picodata.crud requests with equivalent SQL;
 	cd $(ROOT)/test/differential && $(PYTHON) crud.py --requests $(REQUESTS) $(if $(SEED),--seed $(SEED))
 
 conformance: deps ## write docs/conformance.md from the SQL tests
-	cd $(ROOT)/test/cluster && $(PYTHON) -m conformance
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.conformance
 
 functions: ## write docs/functions.md from the code
 	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_page_is_up_to_date
@@ -148,7 +148,7 @@ verify: deps-tests build ## check formatting, lints, style and symbols without c
 	cd $(ROOT) && luacheck --quiet lua lua/bin/picodata src test
 	cd $(ROOT) && cargo clippy --release --workspace --all-targets -- -D warnings
 	cd $(ROOT) && cargo test --release --package picodata-tidy
-	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest test_module_loads.py test_conformance.py
+	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest instance/test_module_loads.py sql/test_conformance.py
 
 fix: ## format the code and apply automatic lint fixes
 	cd $(ROOT) && cargo clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -157,14 +157,14 @@ fix: ## format the code and apply automatic lint fixes
 
 bench: build ## run the benchmarks and write build/bench.md
 	cd $(ROOT) && cargo build --release --workspace --bins
-	cd $(ROOT)/test/cluster && $(PYTHON) -m bench --out $(BUILD)/bench.md
-	cd $(ROOT)/test/cluster && $(PYTHON) -m bench_tasks | tee -a $(BUILD)/bench.md
-	cd $(ROOT)/test/cluster && $(PYTHON) -m bench_moves | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.operations --out $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.tasks | tee -a $(BUILD)/bench.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.moves | tee -a $(BUILD)/bench.md
 
 # The scale factor of `make tpch`: 1 is six million line items.
 SF ?= 1
 tpch: build deps-tests ## compare TPC-H times with PostgreSQL and DuckDB at scale SF=1, and write build/tpch.md
-	cd $(ROOT)/test/cluster && $(PYTHON) -m bench_tpch --scale $(SF) --out $(BUILD)/tpch.md
+	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.tpch --scale $(SF) --out $(BUILD)/tpch.md
 
 # Duration of `make chaos` and `make fuzz`, and of `make fuzz-decoders` for each decoder.
 MINUTES ?= 10
@@ -173,14 +173,14 @@ CHAOS ?=
 FUZZ ?=
 
 chaos: build ## inject faults under load for MINUTES and check the results; then time the recovery of writes
-	cd $(ROOT)/test/cluster && $(PYTHON) -m chaos --minutes $(MINUTES) $(CHAOS)
-	cd $(ROOT)/test/cluster && $(PYTHON) -m recovery
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.chaos --minutes $(MINUTES) $(CHAOS)
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.recovery
 
 ledger: build ## run 100,000 tasks under faults and count the effects of each
-	cd $(ROOT)/test/cluster && $(PYTHON) -m ledger
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.ledger
 
 fuzz: build ## run mutated SQL statements for MINUTES
-	cd $(ROOT)/test/cluster && $(PYTHON) -m fuzz --minutes $(MINUTES) $(FUZZ)
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.fuzz --minutes $(MINUTES) $(FUZZ)
 
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.
 DECODERS ?=

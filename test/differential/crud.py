@@ -13,9 +13,10 @@ import sys
 import tempfile
 import time
 
+import tarantool
+
 import crud_requests
 import engines
-import tarantool
 import twins
 from crud_requests import Ordered, plain
 

@@ -102,8 +102,9 @@ class Cluster:
 
 class Postgres:
     def __init__(self):
-        import postgres
         from psycopg.adapt import Loader
+
+        from harness import postgres
 
         class Real(Loader):
             """Four bytes as they are, which others print with the fewest digits that tell them apart."""

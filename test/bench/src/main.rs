@@ -1,7 +1,7 @@
 //! A load generator: one pipelined IPROTO connection that keeps a number of requests in flight.
 //!
 //! It takes an address, an operation and a duration, and prints one line of JSON with the rate and the latencies. It
-//! measures only from the outside; test/cluster/bench.py starts the instances and reads their CPU time.
+//! measures only from the outside; test/cluster/bench/operations.py starts the instances and reads their CPU time.
 //!
 //!     picodata-bench load ADDRESS OPERATION in_flight=32 seconds=5 keys=100000 [table=kv] [space=512] [first=1]
 //!     picodata-bench load ADDRESS call function=NAME arguments=HEX[,HEX...] [login=USER:PASSWORD]

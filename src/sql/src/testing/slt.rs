@@ -1,7 +1,8 @@
 //! Reads files of statements and their expected results, in sqllogictest's format.
 //!
-//! The cluster tests read the same files with `test/cluster/slt.py`; both take the same subset of the format. (The
-//! crate `sqllogictest` would switch features of the query engine's dependencies on and have all of it built twice.)
+//! The cluster tests read the same files with `test/cluster/harness/slt.py`; both take the same subset of the format.
+//! (The crate `sqllogictest` would switch features of the query engine's dependencies on and have all of it built
+//! twice.)
 
 use crate::front::{RowSet, StatementResult};
 use model::msgpack::Reader;

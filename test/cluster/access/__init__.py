@@ -1,0 +1,1 @@
+"""Authentication, users, privileges and the audit log."""

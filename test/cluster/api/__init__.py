@@ -1,0 +1,1 @@
+"""`picodata.crud`, connectors, and large requests and results."""

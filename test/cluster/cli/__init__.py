@@ -1,0 +1,1 @@
+"""The `picodata` command and its installation."""

@@ -1,0 +1,1 @@
+"""Data, interfaces and running instances of earlier releases."""

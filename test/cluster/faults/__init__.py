@@ -1,0 +1,1 @@
+"""Crashes, pauses and network partitions under load."""

@@ -1,0 +1,229 @@
+"""One tarantool process in its own folder, started with one call of `picodata.start`."""
+
+import contextlib
+import ctypes
+import os
+import pathlib
+import re
+import signal
+import socket
+import subprocess
+
+import tarantool
+
+from harness import ports
+from harness.waiting import WAIT_S
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+PASSWORD = "secret"
+# The stored format that this build writes.
+FORMAT = 7
+# The version of the tarantool that comes first on PATH, such as (2, 6).
+TARANTOOL = tuple(
+    int(number)
+    for number in re.findall(r"\d+", subprocess.run(["tarantool", "-v"], capture_output=True, text=True).stdout)[:2]
+)
+
+# The startup script. If the start fails, it prints the error in a form that tests parse.
+START = """
+local ok, err = pcall(require('picodata').start, {})
+if not ok then
+    io.stderr:write(('refused with %s: %s\\n'):format(err.code, err.message or err))
+    os.exit(1)
+end
+"""
+
+PR_SET_PDEATHSIG = 1
+_libc = ctypes.CDLL(None)
+
+
+def _die_with_parent():
+    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
+def environment():
+    """Returns the environment in which tarantool finds the build of this checkout."""
+    return {
+        **os.environ,
+        "LUA_PATH": f"{ROOT}/lua/?.lua;;",
+        "LUA_CPATH": f"{ROOT}/build/?.so;;",
+        "RUST_BACKTRACE": "1",
+    }
+
+
+def lua(value):
+    """Converts a Python value to Lua source."""
+    if value is None:
+        return "nil"
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, (int, float)):
+        return repr(value)
+    if isinstance(value, str):
+        return '"' + "".join(c if c.isprintable() and c not in '"\\' else f"\\{ord(c):03}" for c in value) + '"'
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"[{lua(k)}]={lua(v)}" for k, v in value.items()) + "}"
+    return "{" + ", ".join(lua(v) for v in value) + "}"
+
+
+def plain_storage(options):
+    """Returns Lua code that calls box.cfg in a plain Tarantool, with telemetry off."""
+    quiet = "if box.internal.feedback_daemon then options.feedback_enabled = false end"
+    # Without this, C functions return an array of their results from 2.11 on.
+    plain = "pcall(function() require('compat').c_func_iproto_multireturn = 'new' end)"
+    return f"local options = {{{options}}} {quiet} {plain} box.cfg(options)"
+
+
+def connect(host, port, user="admin", password=PASSWORD, timeout_s=10):
+    return tarantool.Connection(
+        host,
+        port,
+        user=user,
+        password=password,
+        socket_timeout=timeout_s,
+        connection_timeout=2,
+        reconnect_max_attempts=0,
+        fetch_schema=False,
+    )
+
+
+class Instance:
+    """One tarantool process. `config` holds the options of `picodata.start`, `prefix` the words that precede the
+    command, and `env` extra environment variables."""
+
+    def __init__(self, folder, prefix=(), env=None, **config):
+        self.folder = pathlib.Path(folder)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        listen = config.get("listen") or f"127.0.0.1:{ports.take()}"
+        self.host, self.port = listen.rsplit(":", 1)[0], int(listen.rsplit(":", 1)[1])
+        self.prefix, self.env = list(prefix), env or {}
+        self.config = {
+            "data_dir": str(self.folder / "data"),
+            "listen": listen,
+            "admin_password": PASSWORD,
+            "cluster_secret": PASSWORD,
+            # Large rows take more memory in Tarantool 2.11 and later.
+            "memtx_memory": (128 if TARANTOOL < (2, 11) else 256) << 20,
+            **config,
+        }
+        self.name = self.config["name"]
+        self.address = self.config["listen"]
+        self.log_path = self.folder / f"{self.name}.log"
+        self.process = None
+        self._connection = None
+
+    def start(self):
+        """Starts the process and does not wait for it."""
+        assert not self.is_running()
+        script = self.folder / f"{self.name}.lua"
+        script.write_text(START.format(lua(self.config)))
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen(
+                [*self.prefix, "tarantool", str(script)],
+                cwd=self.folder,
+                env={**environment(), **self.env},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                preexec_fn=_die_with_parent,
+            )
+        return self
+
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def is_listening(self):
+        """Whether a process accepts connections at the instance's address."""
+        with socket.socket() as probe:
+            return probe.connect_ex((self.host, self.port)) == 0
+
+    def stop(self, timeout_s=WAIT_S):
+        """Sends SIGTERM and waits for the process to exit."""
+        self._end(signal.SIGTERM, timeout_s)
+
+    def kill(self):
+        """Sends SIGKILL and waits for the process to exit."""
+        self._end(signal.SIGKILL, WAIT_S)
+
+    def _end(self, number, timeout_s):
+        self.disconnect()
+        if self.is_running():
+            self.process.send_signal(number)
+            self.process.wait(timeout_s)
+
+    def pause(self):
+        """Sends SIGSTOP and waits until all threads have stopped."""
+        self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    def exit_code(self, timeout_s=WAIT_S):
+        """Waits for the process to exit by itself, and returns its exit code."""
+        return self.process.wait(timeout_s)
+
+    def log(self):
+        return self.log_path.read_text(errors="replace") if self.log_path.exists() else ""
+
+    def connect(self, user="admin", password=None, timeout_s=10):
+        """Opens a new connection. The password defaults to `admin_password` from the configuration."""
+        password = self.config["admin_password"] if password is None else password
+        return connect(self.host, self.port, user, password, timeout_s)
+
+    @property
+    def connection(self):
+        if self._connection is None or self._connection.is_closed():
+            self._connection = self.connect(timeout_s=60)
+        return self._connection
+
+    def disconnect(self):
+        if self._connection is not None:
+            with contextlib.suppress(Exception):
+                self._connection.close()
+        self._connection = None
+
+    def call(self, function, *args):
+        """Calls a function by its name under `picodata` and returns its result."""
+        try:
+            result = self.connection.call(f"picodata.{function}", args)
+        except (tarantool.error.NetworkError, OSError):
+            self.disconnect()
+            raise
+        return result[0] if len(result) else None
+
+    def sql(self, text, *params):
+        """Runs a statement and returns its rows as lists, or the number of rows changed."""
+        result = self.call("sql", text, list(params))
+        return result["rows"] if "rows" in result else result["row_count"]
+
+    def eval(self, code, *args):
+        return list(self.connection.eval(code, args))
+
+    def status(self):
+        return self.call("status")
+
+    def replicaset(self, name):
+        """Returns a replicaset's entry in this instance's status."""
+        return {r["name"]: r for r in self.status()["replicasets"]}[name]
+
+    def state_of(self, other):
+        """Returns the state of another instance according to this one."""
+        return {i["name"]: i["state"] for i in self.status()["instances"]}[other.name]
+
+    def in_sync(self, name):
+        """Returns the names of a replicaset's in-sync members."""
+        return set(self.replicaset(name)["in_sync"])
+
+    def cpu_s(self):
+        """CPU seconds that the process has used, all threads."""
+        return self._cpu_s("stat")
+
+    def tx_cpu_s(self):
+        """CPU seconds of the thread that runs Tarantool's fibers."""
+        return self._cpu_s(f"task/{self.process.pid}/stat")
+
+    def _cpu_s(self, file):
+        fields = pathlib.Path(f"/proc/{self.process.pid}/{file}").read_text().rsplit(")", 1)[1].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

@@ -1,0 +1,25 @@
+"""Waits for a condition by polling it, so that no test sleeps for a fixed time."""
+
+import time
+
+import tarantool
+
+WAIT_S = 30
+POLL_S = 0.02
+
+
+def wait_until(condition, what, timeout_s=WAIT_S):
+    """Polls `condition` and returns its first true result. Connector, OS and lookup errors count as 'not yet'."""
+    deadline = time.monotonic() + timeout_s
+    last = None
+    while True:
+        try:
+            result = condition()
+            if result:
+                return result
+            last = f"it answered {result!r}"
+        except (tarantool.error.Error, OSError, KeyError, IndexError) as error:
+            last = f"it raised {error!r}"
+        if time.monotonic() > deadline:
+            raise AssertionError(f"waited {timeout_s} s for {what}; last {last}")
+        time.sleep(POLL_S)

@@ -1,0 +1,1 @@
+"""Bucket moves, balancing, tiers and placement rules."""

@@ -1,0 +1,1 @@
+"""Procedures and functions in SQL and Lua."""

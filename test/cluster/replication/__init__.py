@@ -1,0 +1,1 @@
+"""Replication, durability, failover and switchover."""

@@ -1,0 +1,1 @@
+"""Roles, their sandbox, tasks and schedules."""

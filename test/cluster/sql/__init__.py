@@ -1,0 +1,1 @@
+"""Queries and DML: results, errors and limits."""

@@ -1,0 +1,1 @@
+"""Memory, disk, snapshots and backups."""

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from harness import postgres
-from harness.factory import Workshop
+from harness.factory import ClusterFactory
 
 LOG_TAIL_CHARS = 6000
 
@@ -13,29 +13,29 @@ LOG_TAIL_CHARS = 6000
 _open = []
 
 
-def _workshop(folder):
-    workshop = Workshop(folder)
-    _open.append(workshop)
-    yield workshop
-    workshop.close()
-    _open.remove(workshop)
+def _factory(folder):
+    factory = ClusterFactory(folder)
+    _open.append(factory)
+    yield factory
+    factory.close()
+    _open.remove(factory)
     shutil.rmtree(folder, ignore_errors=True)
 
 
 @pytest.fixture
-def workshop(tmp_path):
-    yield from _workshop(tmp_path)
+def factory(tmp_path):
+    yield from _factory(tmp_path)
 
 
 @pytest.fixture(scope="module")
-def shared_workshop(tmp_path_factory):
-    yield from _workshop(tmp_path_factory.mktemp("shared"))
+def shared_factory(tmp_path_factory):
+    yield from _factory(tmp_path_factory.mktemp("shared"))
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_workshop):
+def cluster(shared_factory):
     """Four instances in two replicasets, shared by the tests of a file, which must not break it."""
-    cluster = shared_workshop.cluster(4, replication_factor=2).start()
+    cluster = shared_factory.cluster(4, replication_factor=2).start()
     cluster.wait_balanced()
     return cluster
 
@@ -54,7 +54,7 @@ def server():
 def pytest_runtest_makereport(item, call):
     report = yield
     if report.failed:
-        for instance in [instance for workshop in _open for instance in workshop.all()]:
+        for instance in [instance for factory in _open for instance in factory.all()]:
             code = instance.process and instance.process.poll()
             state = "running" if instance.is_running() else f"ended with {code}"
             title = f"{instance.name} at {instance.address}, {state}"

@@ -82,9 +82,9 @@ TRY_LOGIN = """
 """
 
 
-def test_a_local_tarantool_user_can_connect_but_not_run_lua(workshop):
+def test_a_local_tarantool_user_can_connect_but_not_run_lua(factory):
     """Also in a cluster created by an earlier build, where the role `public` still had its default privileges."""
-    instance = workshop.cluster(1).start()[0]
+    instance = factory.cluster(1).start()[0]
     instance.eval("box.schema.user.create('ann', {password = 'pw'})")
 
     def is_refused():

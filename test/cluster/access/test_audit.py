@@ -30,8 +30,8 @@ def wait_for(instance, event, **about):
 
 
 @pytest.fixture(scope="module")
-def audited(shared_workshop):
-    return shared_workshop.cluster(2, replication_factor=2, audit="audit.log").start().wait_balanced()
+def audited(shared_factory):
+    return shared_factory.cluster(2, replication_factor=2, audit="audit.log").start().wait_balanced()
 
 
 def test_logins_changes_and_denials_are_logged(audited):
@@ -60,13 +60,13 @@ def test_logins_changes_and_denials_are_logged(audited):
         text = (instance.folder / "data" / "audit.log").read_text()
         assert PASSWORD not in text and "geheim" not in text
     second.start()
-    audited.wait_whole()
+    audited.wait_ready()
 
 
-def test_an_unread_audit_pipe_does_not_block_statements(workshop):
-    pipe = workshop.folder / "pipe"
+def test_an_unread_audit_pipe_does_not_block_statements(factory):
+    pipe = factory.folder / "pipe"
     os.mkfifo(pipe)
-    (instance,) = workshop.cluster(1, audit=str(pipe)).start().wait_balanced()
+    (instance,) = factory.cluster(1, audit=str(pipe)).start().wait_balanced()
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     with open(pipe) as reader:
         assert json.loads(reader.readline())["event"]
@@ -74,8 +74,8 @@ def test_an_unread_audit_pipe_does_not_block_statements(workshop):
         assert sql(instance.connect(), "SELECT count(*) FROM u") == [[0]]
 
 
-def test_an_unwritable_audit_file_fails_the_start(workshop):
-    cluster = workshop.cluster(1, audit="/nowhere/audit.log")
+def test_an_unwritable_audit_file_fails_the_start(factory):
+    cluster = factory.cluster(1, audit="/nowhere/audit.log")
     cluster[0].start()
     assert cluster[0].exit_code() == 1
     assert "/nowhere/audit.log" in cluster[0].log()
@@ -190,8 +190,8 @@ def test_work_on_another_instance_is_logged_under_the_calling_user(audited):
     assert [line["user"] for line in found if "looked" in line.get("message", "")] == ["looker", "looker"]
 
 
-def test_a_forwarded_role_function_is_logged_under_its_caller(workshop):
-    cluster = workshop.cluster(2, audit="audit.log")
+def test_a_forwarded_role_function_is_logged_under_its_caller(factory):
+    cluster = factory.cluster(2, audit="audit.log")
     unaudited = cluster.add(audit=None)
     first, second, _ = cluster.start().wait_balanced()
     code = "function role.functions.make(name) picodata.sql('CREATE ROLE ' .. name .. '_' .. me()) end"
@@ -230,10 +230,10 @@ def test_delayed_logins_do_not_take_all_message_slots(audited):
             assert part
 
 
-def test_the_audit_buffer_is_limited_in_bytes_and_counts_dropped_lines(workshop):
-    pipe = workshop.folder / "pipe"
+def test_the_audit_buffer_is_limited_in_bytes_and_counts_dropped_lines(factory):
+    pipe = factory.folder / "pipe"
     os.mkfifo(pipe)
-    (instance,) = workshop.cluster(1, audit=str(pipe)).start().wait_balanced()
+    (instance,) = factory.cluster(1, audit=str(pipe)).start().wait_balanced()
     talker = programs.user(instance, "talker")
     instance.sql("ALTER USER talker SET audit = 'read,write'")
     for _ in range(80):

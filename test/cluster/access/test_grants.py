@@ -10,8 +10,8 @@ DENIED = "ACCESS_DENIED"
 
 
 @pytest.fixture(scope="module")
-def db(shared_workshop):
-    cluster = shared_workshop.cluster(2).start().wait_balanced()
+def db(shared_factory):
+    cluster = shared_factory.cluster(2).start().wait_balanced()
     wait_until(lambda: all(one.status()["format"] == FORMAT for one in cluster), "the newest format")
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("INSERT INTO t VALUES (1, 1)")
@@ -128,8 +128,8 @@ def test_removing_a_password_blocks_logins_but_keeps_open_connections(db):
     refusal(DENIED, db.sql, "ALTER USER admin PASSWORD NULL")
 
 
-def test_a_user_without_a_password_does_not_count_toward_the_user_limit(workshop):
-    (db,) = workshop.cluster(1).start().wait_balanced()
+def test_a_user_without_a_password_does_not_count_toward_the_user_limit(factory):
+    (db,) = factory.cluster(1).start().wait_balanced()
     for number in range(25):
         db.sql(f"CREATE USER u{number} PASSWORD 'long enough'")
     db.sql("ALTER USER u0 PASSWORD NULL")

@@ -14,9 +14,9 @@ NAME_TAKEN = f"refused with {CODES['NAME_TAKEN']}"
 CONFIG = f"refused with {CODES['CONFIG']}"
 
 
-def start_with_single_peer(workshop, size, replication_factor=1, **config):
+def start_with_single_peer(factory, size, replication_factor=1, **config):
     """Returns a cluster with rows, in which `peers` lists only the first instance, as in the README."""
-    cluster = workshop.cluster(size, replication_factor, **config)
+    cluster = factory.cluster(size, replication_factor, **config)
     for instance in cluster:
         instance.config["peers"] = [cluster[0].address]
     cluster.start().wait_balanced().wait_in_sync()
@@ -51,8 +51,8 @@ def assert_rows_are_refused(gateway):
         gateway.call("sql", "SELECT count(*) FROM t", [], {"timeout": 1})
 
 
-def test_the_first_instance_without_its_folder_is_refused_and_its_buckets_are_unserved(workshop):
-    cluster = start_with_single_peer(workshop, 3)
+def test_the_first_instance_without_its_folder_is_refused_and_its_buckets_are_unserved(factory):
+    cluster = start_with_single_peer(factory, 3)
     founder, gateway = cluster[0], cluster[1]
     lose_folder(founder)
     assert founder.start().exit_code() == 1
@@ -62,8 +62,8 @@ def test_the_first_instance_without_its_folder_is_refused_and_its_buckets_are_un
     assert_rows_are_refused(gateway)
 
 
-def test_an_empty_second_cluster_is_dropped_when_the_original_one_connects(workshop):
-    cluster = start_with_single_peer(workshop, 3, replication_factor=3)
+def test_an_empty_second_cluster_is_dropped_when_the_original_one_connects(factory):
+    cluster = start_with_single_peer(factory, 3, replication_factor=3)
     founder, *others = cluster
     bootstrap_second_cluster(cluster)
     for other in others:
@@ -73,22 +73,22 @@ def test_an_empty_second_cluster_is_dropped_when_the_original_one_connects(works
     wait_until(lambda: others[0].replicaset("default_1")["master"] in ("i2", "i3"), "another master")
     founder.config["replaces"] = founder.name
     founder.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert founder.sql("SELECT count(*) FROM t") == [[ROWS]]
 
 
 @pytest.mark.parametrize("old", [None, "the founder", "the others"])
-def test_a_second_cluster_with_data_stays_separate(workshop, old):
+def test_a_second_cluster_with_data_stays_separate(factory, old):
     """Also when one side runs an older build that sends no identity in its handshake."""
     older = {"PICODATA_FORMAT": "6"}
-    cluster = start_with_single_peer(workshop, 3, env=older if old else None)
+    cluster = start_with_single_peer(factory, 3, env=older if old else None)
     founder, *others = cluster
     if old == "the founder":
         for other in others:
             other.stop()
             other.env = {}
             other.start()
-            cluster.wait_whole()
+            cluster.wait_ready()
     founder.env = older if old == "the founder" else {}
     bootstrap_second_cluster(cluster)
     founder.sql("CREATE TABLE t (id INT PRIMARY KEY)")
@@ -107,24 +107,24 @@ def test_a_second_cluster_with_data_stays_separate(workshop, old):
     assert [i["name"] for i in founder.status()["instances"]] == [founder.name]
 
 
-def test_an_instance_with_replaces_never_bootstraps_a_cluster(workshop):
-    cluster = start_with_single_peer(workshop, 3, replication_factor=3)
+def test_an_instance_with_replaces_never_bootstraps_a_cluster(factory):
+    cluster = start_with_single_peer(factory, 3, replication_factor=3)
     founder, cluster_id = cluster[0], cluster[0].status()["cluster_id"]
     lose_folder(founder)
     wait_until(lambda: cluster[1].state_of(founder) == "Offline", "the founder to be missed")
     founder.config["replaces"] = founder.name
     founder.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert founder.status()["cluster_id"] == cluster_id
     assert founder.sql("SELECT count(*) FROM t") == [[ROWS]]
 
-    alone = workshop.instance(name="new", replaces="old", join_timeout=1)
+    alone = factory.instance(name="new", replaces="old", join_timeout=1)
     assert alone.start().exit_code() == 1
     assert "`peers` names no member" in alone.log()
 
 
-def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(workshop):
-    cluster = start_with_single_peer(workshop, 3)
+def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(factory):
+    cluster = start_with_single_peer(factory, 3)
     gateway, dead = cluster[0], cluster[2]
     key = dead.eval("return box.space.t:select()[1][2]")[0]
     dead.kill()
@@ -143,20 +143,20 @@ def test_peer_functions_refuse_a_caller_without_a_handshake(cluster):
         assert "serves only callers" in refusal("NOT_READY", connection.call, f"picodata.peer.{function}", ())
 
 
-def test_joining_with_the_address_of_a_running_member_is_refused(cluster, workshop, monkeypatch):
+def test_joining_with_the_address_of_a_running_member_is_refused(cluster, factory, monkeypatch):
     """Also when the script runs longer than the check's timeout before it calls `picodata.start`."""
     monkeypatch.setattr("harness.instance.START", "while os.clock() < 1 do end " + START)
     options = {"cluster": "test", "peers": cluster.peers, "advertise": cluster[1].address}
-    joiner = workshop.instance(name="new", **options)
+    joiner = factory.instance(name="new", **options)
     assert joiner.start().exit_code() == 1
     assert CONFIG in joiner.log() and f'instance "{cluster[1].name}" runs at that address' in joiner.log()
     assert len(cluster[0].status()["instances"]) == len(cluster)
 
 
 @pytest.mark.parametrize("size", [1, 2])
-def test_peers_may_use_another_name_for_the_same_address(workshop, size):
+def test_peers_may_use_another_name_for_the_same_address(factory, size):
     numbers = [ports.take() for _ in range(size)]
-    cluster = workshop.cluster(0)
+    cluster = factory.cluster(0)
     cluster.peers = [f"127.0.0.1:{port}" for port in numbers]
     for port in numbers:
         cluster.add(listen=f"127.0.0.1:{port}", advertise=f"localhost:{port}")

@@ -176,7 +176,7 @@ def test_users_survive_a_change_of_master_and_a_restart(shop):
     for instance in shop:
         instance.stop()
         instance.start()
-        shop.wait_whole()
+        shop.wait_ready()
         wait_until(lambda one=instance: sql(login(one, "keeper"), "SELECT count(*) FROM visits") == [[2]], "the user")
 
 
@@ -264,11 +264,11 @@ def test_every_function_authorizes_its_caller(shop):
 
 
 @pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
-def test_no_call_that_starts_after_a_revoke_succeeds(workshop):
+def test_no_call_that_starts_after_a_revoke_succeeds(factory):
     """Also through an instance that is partitioned from the Raft leader but can reach the masters."""
     net = network.Network(5)
     try:
-        cluster = workshop.cluster(5, replication_factor=1, network=net).start().wait_balanced()
+        cluster = factory.cluster(5, replication_factor=1, network=net).start().wait_balanced()
         leader = cluster.leader()
         partitioned = next(instance for instance in cluster if instance is not leader)
         leader.sql("CREATE TABLE t (id INT PRIMARY KEY)")

@@ -18,8 +18,8 @@ EXECUTE = "return require('picodata.core').execute(string.fromhex(...)):hex()"
 
 
 @pytest.fixture(scope="module")
-def one(shared_workshop):
-    return shared_workshop.cluster(1).start()[0]
+def one(shared_factory):
+    return shared_factory.cluster(1).start()[0]
 
 
 def code_of(function, *args):

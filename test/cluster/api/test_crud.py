@@ -362,8 +362,8 @@ def test_a_select_above_the_result_size_limit_is_refused(cluster, table):
     cluster[0].call("crud.truncate", table)
 
 
-def test_writes_continue_when_a_replica_dies(workshop):
-    cluster = workshop.cluster(4, replication_factor=2).start()
+def test_writes_continue_when_a_replica_dies(factory):
+    cluster = factory.cluster(4, replication_factor=2).start()
     cluster[0].call("create_table", {"name": "t", "columns": [["id", "int"], ["v", "int"]], "primary_key": ["id"]})
     masters = {r["master"] for r in cluster[0].status()["replicasets"]}
     replica = next(i for i in cluster if i.name not in masters and i is not cluster.leader())
@@ -373,7 +373,7 @@ def test_writes_continue_when_a_replica_dies(workshop):
         gateway.call("crud.replace", "t", [i, i], {"timeout": 30})
     assert gateway.call("crud.count", "t", []) == 100
     replica.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert replica.call("crud.count", "t", []) == 100
 
 

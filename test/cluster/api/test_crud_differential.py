@@ -14,8 +14,8 @@ SEED = 20161
 REQUESTS = 2000
 
 
-def test_random_crud_requests_match_their_sql_equivalents(workshop, capsys):
-    cluster = workshop.cluster(2).start().wait_balanced()
+def test_random_crud_requests_match_their_sql_equivalents(factory, capsys):
+    cluster = factory.cluster(2).start().wait_balanced()
     tester = crud.Tester(SEED, cluster)
     tester.run(REQUESTS)
     assert not tester.differences, capsys.readouterr().out

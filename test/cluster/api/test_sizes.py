@@ -16,9 +16,9 @@ MEMORY_BYTES = 640 << 20
 
 
 @pytest.fixture(scope="module")
-def pair(shared_workshop):
+def pair(shared_factory):
     """Returns two masters, and the keys of table t that the second one owns."""
-    cluster = shared_workshop.cluster(2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
+    cluster = shared_factory.cluster(2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
     # Lua decodes a 150 MB argument without yielding, which takes long on a busy machine.
     cluster[0].call("set_setting", "offline_after_ms", 10_000)
     # Buckets must not move, however full one master gets.
@@ -191,9 +191,9 @@ def test_a_request_above_a_limit_is_refused_and_changes_nothing(pair, what):
     gateway.sql("UPDATE t SET x = ''")
 
 
-def large_tenants(workshop, size_bytes, env=None):
+def large_tenants(factory, size_bytes, env=None):
     """Starts two masters with one bucket each. The second runs with `env` and holds a tenant of `size_bytes`."""
-    cluster = workshop.cluster(0, memtx_memory=MEMORY_BYTES, bucket_count=2)
+    cluster = factory.cluster(0, memtx_memory=MEMORY_BYTES, bucket_count=2)
     cluster.peers = []
     first = cluster.add()
     cluster.peers.append(first.address)
@@ -221,8 +221,8 @@ def owns_all(instance, name):
     return lambda: not instance.status()["moves"] and instance.replicaset(name)["buckets"] == 2
 
 
-def test_a_bucket_larger_than_a_frame_moves_under_writes(workshop):
-    cluster, first, second, tenant, count = large_tenants(workshop, 280_000_000)
+def test_a_bucket_larger_than_a_frame_moves_under_writes(factory):
+    cluster, first, second, tenant, count = large_tenants(factory, 280_000_000)
     names = {i["name"]: i["replicaset"] for i in first.status()["instances"]}
     connection, written = first.connect(timeout_s=60), [0]
 
@@ -252,9 +252,9 @@ def test_a_bucket_larger_than_a_frame_moves_under_writes(workshop):
 
 
 @pytest.mark.parametrize("size_bytes", [20_000_000, 280_000_000], ids=["small", "large"])
-def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(workshop, size_bytes):
+def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(factory, size_bytes):
     """Either the bucket moves, or the log and the status report why it cannot."""
-    cluster, first, second, tenant, count = large_tenants(workshop, size_bytes, env={"PICODATA_PROTOCOL": "0"})
+    cluster, first, second, tenant, count = large_tenants(factory, size_bytes, env={"PICODATA_PROTOCOL": "0"})
     names = {i["name"]: i["replicaset"] for i in first.status()["instances"]}
     # The older master has the bucket, so it is tested first as the source and then as the destination.
     second.call("set_weight", names[second.name], 0)
@@ -272,8 +272,8 @@ def test_a_master_of_an_older_version_receives_each_bucket_in_one_message(worksh
     assert "broke" not in first.log()
 
 
-def test_a_raft_snapshot_larger_than_a_message_reaches_a_joining_instance(workshop):
-    cluster = workshop.cluster(1, memtx_memory=MEMORY_BYTES).start()
+def test_a_raft_snapshot_larger_than_a_message_reaches_a_joining_instance(factory):
+    cluster = factory.cluster(1, memtx_memory=MEMORY_BYTES).start()
     first = cluster[0]
     first.sql("CREATE TABLE g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")
     for n in range(150):
@@ -286,8 +286,8 @@ def test_a_raft_snapshot_larger_than_a_message_reaches_a_joining_instance(worksh
     assert first.status()["snapshots_sent"] == 1
 
 
-def test_an_instance_of_an_older_version_gets_global_rows_in_one_message(workshop):
-    cluster = workshop.cluster(1).start()
+def test_an_instance_of_an_older_version_gets_global_rows_in_one_message(factory):
+    cluster = factory.cluster(1).start()
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, x TEXT) DISTRIBUTED GLOBALLY")
     cluster[0].sql("CREATE TABLE empty (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
     cluster[0].call("crud.insert_many", "g", [[n, "x" * 1000] for n in range(600)])

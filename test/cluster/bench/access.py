@@ -149,7 +149,7 @@ def restart_s(cluster, instance):
     instance.stop()
     started = time.monotonic()
     instance.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     return time.monotonic() - started
 
 

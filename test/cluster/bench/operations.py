@@ -280,17 +280,17 @@ def measure_cluster(folder):
             instance.start()
         wait_until(lambda: cluster[0].sql("SELECT 1"), "the first answer")
         first_s = time.monotonic() - started
-        cluster.wait_whole()
-        whole_s = time.monotonic() - started
+        cluster.wait_ready()
+        ready_s = time.monotonic() - started
         ddl_ms = []
         for i in range(DDL_RUNS):
             started = time.monotonic()
             cluster[i % 4].sql(f"CREATE TABLE t{i} (id INT PRIMARY KEY, v TEXT)")
             ddl_ms.append((time.monotonic() - started) * 1000)
         print(
-            f"first answer {first_s:.2f} s, whole {whole_s:.2f} s, DDL {statistics.median(ddl_ms):.1f} ms", flush=True
+            f"first answer {first_s:.2f} s, ready {ready_s:.2f} s, DDL {statistics.median(ddl_ms):.1f} ms", flush=True
         )
-        return first_s, whole_s, statistics.median(ddl_ms), max(ddl_ms)
+        return first_s, ready_s, statistics.median(ddl_ms), max(ddl_ms)
     finally:
         cluster.kill()
 
@@ -426,10 +426,10 @@ def report(where, operations, queries, cluster, replication, sharing):
         rows = [(f"`{text}`", count, *(f"{x:.2f}" for x in figures)) for text, count, *figures in queries]
         parts += [f"## Analytical queries over {BIG_ROWS} rows on two replicasets", table(header, rows)]
     if cluster:
-        first_s, whole_s, ddl_ms, ddl_max_ms = cluster
+        first_s, ready_s, ddl_ms, ddl_max_ms = cluster
         rows = [
             ("four instances from nothing to the first answer", f"{first_s:.2f} s"),
-            ("to every instance online, all buckets served", f"{whole_s:.2f} s"),
+            ("to every instance online, all buckets served", f"{ready_s:.2f} s"),
             ("CREATE TABLE acknowledged everywhere, median", f"{ddl_ms:.1f} ms"),
             ("the slowest", f"{ddl_max_ms:.1f} ms"),
         ]

@@ -19,8 +19,8 @@ from harness.cli import PROGRAM, address, run
 
 
 @pytest.fixture(scope="module")
-def shop(shared_workshop):
-    cluster = shared_workshop.cluster(2).start()
+def shop(shared_factory):
+    cluster = shared_factory.cluster(2).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, name TEXT)")
     cluster[0].sql("INSERT INTO t VALUES (1, 'one'), (2, NULL)")
     return cluster
@@ -431,8 +431,8 @@ def test_status_shows_instances_and_replicasets(shop):
     assert json.loads(run("status", address(shop[0]), "--json")[1])["name"] == "i1"
 
 
-def test_an_instance_runs_from_a_yaml_file(workshop, tmp_path):
-    instance = workshop.instance(name="y1")
+def test_an_instance_runs_from_a_yaml_file(factory, tmp_path):
+    instance = factory.instance(name="y1")
     written = {key: repr(value) for key, value in instance.config.items()}
     written |= {"admin_password": "${PW}", "memtx_memory": "100M", "log_level": "verbose", "peers": instance.address}
     written |= {"failure_domain": "{zone: a, rack: 3}"}
@@ -527,12 +527,12 @@ def test_make_env_lets_any_tarantool_find_the_build(tmp_path):
     assert done.stdout.startswith("function") and done.stdout.strip().endswith("/lua/bin/picodata")
 
 
-def test_make_install_produces_a_working_installation(workshop, tmp_path):
+def test_make_install_produces_a_working_installation(factory, tmp_path):
     prefix = tmp_path / "prefix"
     make("install", f"PREFIX={prefix}")
     program = prefix / "bin" / "picodata"
     env = plain_environment()
-    instance = workshop.instance(name="p1")
+    instance = factory.instance(name="p1")
     (tmp_path / "p1.yaml").write_text("\n".join(f"{key}: {value!r}" for key, value in instance.config.items()))
     process = subprocess.Popen([program, "run", tmp_path / "p1.yaml"], env=env, cwd=tmp_path)
     try:
@@ -566,8 +566,8 @@ def test_luarocks_make_installs_a_loadable_module(tmp_path):
     assert run("help", program=tree / "bin" / "picodata", env=plain_environment())[0] == 0
 
 
-def test_status_without_a_leader_warns_that_it_is_stale(workshop):
-    cluster = workshop.cluster(3, replication_factor=3).start()
+def test_status_without_a_leader_warns_that_it_is_stale(factory):
+    cluster = factory.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
     cluster[1].kill()
     cluster[2].kill()
@@ -577,8 +577,8 @@ def test_status_without_a_leader_warns_that_it_is_stale(workshop):
     assert out.count("Online") == 1, out
 
 
-def test_status_exits_with_3_while_buckets_are_not_served(workshop):
-    cluster = workshop.cluster(3).start()
+def test_status_exits_with_3_while_buckets_are_not_served(factory):
+    cluster = factory.cluster(3).start()
     at = address(cluster[0])
     wait_until(lambda: all(r["buckets"] for r in cluster[0].status()["replicasets"]), "all to own buckets")
     wait_until(lambda: sum(i["voter"] for i in cluster[0].status()["instances"]) == 3, "three voters")
@@ -588,8 +588,8 @@ def test_status_exits_with_3_while_buckets_are_not_served(workshop):
     assert "are not served" in out and run("status", at, "--json")[0] == 3
 
 
-def test_status_shows_spares_voters_and_failure_domains(workshop):
-    cluster = workshop.cluster(2, failure_domain={"zone": "a"}).start().wait_balanced()
+def test_status_shows_spares_voters_and_failure_domains(factory):
+    cluster = factory.cluster(2, failure_domain={"zone": "a"}).start().wait_balanced()
     db = cluster[0]
 
     def row(name):
@@ -605,8 +605,8 @@ def test_status_shows_spares_voters_and_failure_domains(workshop):
     wait_until(lambda: row("i2")[1:3] == ["Expelled", "-"], "it to leave")
 
 
-def test_expel_says_how_many_copies_are_left(workshop):
-    cluster = workshop.cluster(2, replication_factor=2).start()
+def test_expel_says_how_many_copies_are_left(factory):
+    cluster = factory.cluster(2, replication_factor=2).start()
     cluster.wait_in_sync()
     out = run("expel", "i2", address(cluster[0]))[1]
     assert "a single copy of default_1, on i1" in out and "move to other replicasets" not in out, out

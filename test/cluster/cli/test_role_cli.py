@@ -134,8 +134,8 @@ def test_the_readme_example_deploys_and_calls_a_function(cluster, tmp_path):
     )
 
 
-def test_the_tutorial_works_under_load(workshop, tmp_path):
-    db, other, *_ = workshop.pairs()
+def test_the_tutorial_works_under_load(factory, tmp_path):
+    db, other, *_ = factory.pairs()
     beginning, changes = (ROOT / "docs/tutorial.md").read_text().split("## Upgrade")
     run_examples(beginning, db, tmp_path)
     connection, numbers = other.connect(), itertools.count(1000)

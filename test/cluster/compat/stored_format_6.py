@@ -345,7 +345,7 @@ def database(folder):
                 instance = cluster.add(name=name, listen=listen, **files, **secrets, **options).start()
                 # From here on the harness uses this option only to log in.
                 instance.config["admin_password"] = PASSWORDS["admin"]
-            cluster.wait_whole().wait_in_sync()
+            cluster.wait_ready().wait_in_sync()
             yield Database(cluster, json.loads((folder / "made.json").read_text()))
         finally:
             cluster.kill()

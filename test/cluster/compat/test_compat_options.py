@@ -33,8 +33,8 @@ KEYS = itertools.count(100)
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_workshop):
-    cluster = shared_workshop.cluster(2, bucket_count=60).start().wait_balanced()
+def cluster(shared_factory):
+    cluster = shared_factory.cluster(2, bucket_count=60).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, n INT)")
     cluster[0].sql("CREATE PROCEDURE nothing() LANGUAGE sql AS 'DELETE FROM t WHERE id = 1'")
     deploy(cluster[0], "shop", SHOP)

@@ -29,8 +29,8 @@ INTERNAL_FUNCTIONS = """
 
 
 @pytest.fixture(scope="module")
-def one(shared_workshop):
-    instance = shared_workshop.cluster(1).start()[0]
+def one(shared_factory):
+    instance = shared_factory.cluster(1).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, name TEXT, n INT)")
     instance.sql("INSERT INTO t VALUES (1, 'one', 10), (2, 'two', 20)")
     return instance
@@ -145,8 +145,8 @@ def test_states_of_tasks_and_roles_are_documented():
         assert [state for state in names(kind) if f"`{state}`" not in text] == []
 
 
-def test_audit_events_keep_their_fields(workshop):
-    instance = workshop.cluster(1, audit="audit.jsonl").start()[0]
+def test_audit_events_keep_their_fields(factory):
+    instance = factory.cluster(1, audit="audit.jsonl").start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     instance.sql("CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT 1'")
     client = user(instance, "app", "SELECT ON t", "EXECUTE ON PROCEDURE p")
@@ -177,14 +177,14 @@ def test_sql_types_are_still_accepted(one):
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_sql_statements_are_still_accepted(workshop, file):
+def test_sql_statements_are_still_accepted(factory, file):
     """The `.sql` file beside a surface file has statements for each of its lines of the kind `sql`."""
-    cluster = workshop.cluster(1).start()
+    cluster = factory.cluster(1).start()
     instance = cluster[0]
     deploy(instance, "shop", "function role.tasks.nothing() end")
     instance.sql("CREATE TIER second WITH (bucket_count = 30)")
     cluster.add(tier="second").start()
-    cluster.wait_whole().wait_on(instance, lambda i: i.replicaset("second_1")["buckets"] == 30, "the second tier")
+    cluster.wait_ready().wait_on(instance, lambda i: i.replicaset("second_1")["buckets"] == 30, "the second tier")
     lines = (FOLDER / file).with_suffix(".sql").read_text().split("\n\n", 1)[1].splitlines()
     assert {line.removeprefix("-- ") for line in lines if line.startswith("--")} == {
         n for n, _ in lines_of(file)["sql"]

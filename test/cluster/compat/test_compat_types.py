@@ -17,8 +17,8 @@ def changes(instance, wanted):
     return [f"{text}: {now}, not {ty}" for (text, ty), now in zip(wanted.items(), found, strict=True) if now != ty]
 
 
-def test_results_keep_their_types(workshop):
-    instance = workshop.cluster(1).start()[0]
+def test_results_keep_their_types(factory):
+    instance = factory.cluster(1).start()[0]
     instance.sql(result_types.TABLE)
     patterns = dict(result_types.recorded())
     assert patterns["avg({})"]["avg(i4)"] == "decimal"

@@ -71,7 +71,7 @@ def restart_with(cluster, instance, env, clients):
     instance.stop()
     instance.env = env
     instance.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
 
 
@@ -79,8 +79,8 @@ def builds(instance):
     return {i["name"]: i["build_format"] for i in instance.status()["instances"]}
 
 
-def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
-    cluster = workshop.pairs(env=old.env)
+def test_a_cluster_is_upgraded_under_load_without_an_error(factory, old):
+    cluster = factory.pairs(env=old.env)
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     clients = [Client(cluster[0], is_strict=old.name != "f16df73") for _ in range(3)]
     writer = Worker(lambda n: clients[0].sql("INSERT INTO t VALUES (?, ?)", n, n))
@@ -104,9 +104,9 @@ def test_a_cluster_is_upgraded_under_load_without_an_error(workshop, old):
     assert cluster[1].sql("SELECT sum(w) FROM t") == [[7 * writer.rounds]]
 
 
-def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
+def test_an_older_build_is_refused_once_the_format_is_raised(factory, old):
     """It exits with a clear message and changes no file."""
-    cluster = workshop.cluster(2, replication_factor=2, env=old.env).start()
+    cluster = factory.cluster(2, replication_factor=2, env=old.env).start()
     cluster.wait_in_sync()
     first, second = cluster
     first.sql("CREATE TABLE t (id INT PRIMARY KEY)")
@@ -135,8 +135,8 @@ def test_an_older_build_is_refused_once_the_format_is_raised(workshop, old):
     cluster.wait_on(second, lambda i: i.sql("SELECT id FROM t") == [[1]], "the rows")
 
 
-def test_an_offline_instance_prevents_raising_the_format(workshop):
-    cluster = workshop.cluster(3, replication_factor=3, env=BEHAVES_AS_FIRST).start()
+def test_an_offline_instance_prevents_raising_the_format(factory):
+    cluster = factory.cluster(3, replication_factor=3, env=BEHAVES_AS_FIRST).start()
     cluster.wait_in_sync()
     away = cluster[2]
     away.stop()
@@ -144,15 +144,15 @@ def test_an_offline_instance_prevents_raising_the_format(workshop):
         instance.stop()
         instance.env = {}
         instance.start()
-        cluster.wait_whole()
+        cluster.wait_ready()
     wait_until(lambda: builds(cluster[0])["i2"] == FORMAT, "the builds to be known")
     assert cluster[0].status()["format"] == 1
     cluster[0].call("expel", away.name)
     wait_until(lambda: cluster[0].status()["format"] == FORMAT, "the new format")
 
 
-def test_user_management_needs_all_instances_upgraded(workshop):
-    cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "2"}).start()
+def test_user_management_needs_all_instances_upgraded(factory):
+    cluster = factory.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "2"}).start()
     cluster.wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     for instance in cluster:
@@ -178,8 +178,8 @@ def test_user_management_needs_all_instances_upgraded(workshop):
     ]
 
 
-def test_column_type_changes_need_all_instances_upgraded(workshop):
-    cluster = workshop.cluster(1, env={"PICODATA_FORMAT": "3"}).start()
+def test_column_type_changes_need_all_instances_upgraded(factory):
+    cluster = factory.cluster(1, env={"PICODATA_FORMAT": "3"}).start()
     instance = cluster[0]
     for name in "abc":
         instance.sql(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)")
@@ -194,8 +194,8 @@ def test_column_type_changes_need_all_instances_upgraded(workshop):
     assert instance.sql("SELECT name, v FROM _pico_table, c") == [["c", "2"]]
 
 
-def test_roles_and_tasks_need_all_instances_upgraded(workshop):
-    cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "4"}).start()
+def test_roles_and_tasks_need_all_instances_upgraded(factory):
+    cluster = factory.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "4"}).start()
     cluster.wait_in_sync()
     db, code = cluster[0], "function role.tasks.a() return 1 end"
     db.sql("CREATE PROCEDURE p() LANGUAGE lua AS 'return 1'")
@@ -209,8 +209,8 @@ def test_roles_and_tasks_need_all_instances_upgraded(workshop):
     assert [programs.run(db, task)["state"] for task in ("r.a", "p")] == ["done", "done"]
 
 
-def test_weights_survive_an_upgrade_and_tiers_need_all_instances_upgraded(workshop, old):
-    cluster = workshop.cluster(3, env=old.env).start()
+def test_weights_survive_an_upgrade_and_tiers_need_all_instances_upgraded(factory, old):
+    cluster = factory.cluster(3, env=old.env).start()
     db = cluster[0]
     db.call("set_weight", "default_2", 2)
     db.call("set_weight", "default_3", 0)

@@ -98,14 +98,14 @@ class Scenario:
 
     def revive(self):
         self.restart_stopped()
-        self.cluster.wait_whole(SETTLE_S)
+        self.cluster.wait_ready(SETTLE_S)
         wait_until(self.are_in_sync, "all to be in sync", SETTLE_S)
 
     def revive_or_reach(self):
         """The failpoint may be reached during the restart, in which case the cluster does not recover yet."""
         self.restart_stopped()
         wait_until(
-            lambda: self.is_reached() or (self.cluster.is_whole() and self.are_in_sync()),
+            lambda: self.is_reached() or (self.cluster.is_ready() and self.are_in_sync()),
             "all to be back, or the point to be reached",
             SETTLE_S,
         )
@@ -260,10 +260,10 @@ TRIGGERS = {
 
 
 @pytest.fixture(scope="module")
-def scenario(shared_workshop):
-    file = shared_workshop.folder / "failpoint"
+def scenario(shared_factory):
+    file = shared_factory.folder / "failpoint"
     env = {"PICODATA_FAILPOINTS": str(file)}
-    cluster = shared_workshop.cluster(4, replication_factor=2, env=env).start().wait_balanced()
+    cluster = shared_factory.cluster(4, replication_factor=2, env=env).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("CREATE TABLE big (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
     scenario = Scenario(cluster, file)

@@ -13,9 +13,9 @@ ROWS = 500
 
 
 @pytest.fixture
-def cluster(workshop):
+def cluster(factory):
     """Two replicasets of two, with `ROWS` rows."""
-    cluster = workshop.pairs()
+    cluster = factory.pairs()
     cluster[0].call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
     return cluster
 
@@ -32,7 +32,7 @@ def test_a_schema_change_that_times_out_is_rolled_back_everywhere(cluster):
     assert raised.value.args[0] == SCHEMA_ABORTED, raised.value
     for member in members:
         member.resume()
-    cluster.wait_whole()
+    cluster.wait_ready()
     for instance in cluster:
         wait_until(lambda i=instance: i.eval("return box.space.half == nil")[0], "nothing to be left of the table")
     cluster[1].sql("CREATE TABLE half (id INT PRIMARY KEY)")
@@ -72,9 +72,9 @@ def test_an_instance_shuts_down_cleanly_with_running_queries(cluster):
     assert "panic" not in instance.log()
 
 
-def test_a_partly_applied_write_is_reported_as_unknown(workshop):
+def test_a_partly_applied_write_is_reported_as_unknown(factory):
     """One of three replicasets times out after the others have written their rows."""
-    cluster = workshop.cluster(3).start().wait_balanced()
+    cluster = factory.cluster(3).start().wait_balanced()
     gateway, dead, other = cluster
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     dead.kill()
@@ -98,9 +98,9 @@ def test_a_partly_applied_write_is_reported_as_unknown(workshop):
     assert message.startswith("the statement was done in part. "), message
 
 
-def test_requests_to_a_hung_master_end_after_the_failover(workshop):
+def test_requests_to_a_hung_master_end_after_the_failover(factory):
     """The connections stay open, so the requests must react to the master going offline and being replaced."""
-    cluster = workshop.cluster(3, replication_factor=3).start()
+    cluster = factory.cluster(3, replication_factor=3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("INSERT INTO t VALUES (1, 1)")
     cluster.wait_in_sync()
@@ -126,4 +126,4 @@ def test_requests_to_a_hung_master_end_after_the_failover(workshop):
         results = list(pool.map(send, connections, requests))
     assert results == [None, None, None, UNKNOWN]
     master.resume()
-    cluster.wait_whole()
+    cluster.wait_ready()

@@ -129,9 +129,9 @@ def cause_fault(cluster, net, rng):
 
 
 @pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
-def test_each_change_is_applied_on_all_instances_or_on_none(workshop):
+def test_each_change_is_applied_on_all_instances_or_on_none(factory):
     with contextlib.closing(network.Network(4)) as net:
-        cluster, rng = workshop.pairs(network=net), random.Random(SEED)
+        cluster, rng = factory.pairs(network=net), random.Random(SEED)
         clients = [Client(cluster, number) for number in range(len(KINDS))]
         for _ in range(ROUNDS):
             for client in clients:
@@ -142,7 +142,7 @@ def test_each_change_is_applied_on_all_instances_or_on_none(workshop):
                 client.worker.done.set()
             for client in clients:
                 client.worker.finish()
-            cluster.wait_whole(60).wait_in_sync(60)
+            cluster.wait_ready(60).wait_in_sync(60)
             # This statement waits for any earlier change whose client has given up.
             wait_until(lambda: cluster[0].sql("TRUNCATE t") == 0, "one more change")
             for client in clients:

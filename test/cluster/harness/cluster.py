@@ -47,10 +47,10 @@ class Cluster:
         return new
 
     def start(self):
-        """Starts all instances at once and waits for them: see `wait_whole`."""
+        """Starts all instances at once and waits for them: see `wait_ready`."""
         for instance in self.instances:
             instance.start()
-        return self.wait_whole()
+        return self.wait_ready()
 
     def stop(self):
         for instance in self.instances:
@@ -69,17 +69,17 @@ class Cluster:
     def running(self):
         return [i for i in self.instances if i.is_running()]
 
-    def wait_whole(self, timeout_s=WAIT_S):
+    def wait_ready(self, timeout_s=WAIT_S):
         """Waits until every running instance sees all of them online, a leader, and all buckets with masters."""
         for instance in self.running():
-            self.wait_on(instance, lambda i: self._is_whole(i.status()), "a whole cluster", timeout_s)
+            self.wait_on(instance, lambda i: self._is_ready(i.status()), "a ready cluster", timeout_s)
         return self
 
-    def is_whole(self):
-        """Whether the condition of `wait_whole` holds now. Raises if an instance does not respond."""
-        return all(self._is_whole(instance.status()) for instance in self.running())
+    def is_ready(self):
+        """Whether the condition of `wait_ready` holds now. Raises if an instance does not respond."""
+        return all(self._is_ready(instance.status()) for instance in self.running())
 
-    def _is_whole(self, status):
+    def _is_ready(self, status):
         online = {i["name"] for i in status["instances"] if i["state"] == "Online"}
         served = all(r["master"] for r in status["replicasets"]) and any(r["buckets"] for r in status["replicasets"])
         return status["leader"] and served and online >= {i.name for i in self.running()}

@@ -6,7 +6,7 @@ from harness.instance import Instance
 from harness.relay import Relay
 
 
-class Workshop:
+class ClusterFactory:
     """Creates clusters and instances in a test's folder, and kills them after the test."""
 
     def __init__(self, folder):

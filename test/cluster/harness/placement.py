@@ -66,7 +66,7 @@ def add_tier(cluster, name, size, options="bucket_count = 70", **config):
     cluster[0].sql(f"CREATE TIER {name} WITH ({options})")
     instances = [join(cluster, tier=name, **config) for _ in range(size)]
     wait_settled(cluster[0])
-    cluster.wait_whole()
+    cluster.wait_ready()
     return instances
 
 
@@ -76,12 +76,12 @@ def start_with_tier(cluster, size):
     for instance in founders:
         instance.config["peers"] = [founder.address for founder in founders]
         instance.start()
-    factor = cluster.wait_whole().config["replication_factor"]
+    factor = cluster.wait_ready().config["replication_factor"]
     cluster[0].sql(f"CREATE TIER eu WITH (replication_factor = {factor}, bucket_count = 700)")
     for instance in others:
         instance.config["tier"] = "eu"
         instance.start()
-    wait_settled(cluster.wait_whole()[0])
+    wait_settled(cluster.wait_ready()[0])
     return cluster
 
 

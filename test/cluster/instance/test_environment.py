@@ -10,8 +10,8 @@ import pytest
 import tarantool
 
 
-def start_instance(workshop, prefix=(), env=None):
-    cluster = workshop.cluster(1)
+def start_instance(factory, prefix=(), env=None):
+    cluster = factory.cluster(1)
     instance = cluster[0]
     instance.prefix, instance.env = list(prefix), env or {}
     cluster.start().wait_balanced()
@@ -25,15 +25,15 @@ def db(cluster):
     return cluster[0]
 
 
-def test_connections_can_exceed_the_soft_open_file_limit(workshop):
-    instance = start_instance(workshop, prefix=["prlimit", "--nofile=128:1024"])
+def test_connections_can_exceed_the_soft_open_file_limit(factory):
+    instance = start_instance(factory, prefix=["prlimit", "--nofile=128:1024"])
     clients = [socket.create_connection((instance.host, instance.port), timeout=10) for _ in range(150)]
     assert all(client.recv(9) == b"Tarantool" for client in clients)
     assert instance.eval("return box.snapshot()") == ["ok"]
 
 
-def test_functions_still_work_when_the_temporary_folder_is_full(workshop):
-    instance = start_instance(workshop, prefix=["env", "--ignore-signal=XFSZ"])
+def test_functions_still_work_when_the_temporary_folder_is_full(factory):
+    instance = start_instance(factory, prefix=["env", "--ignore-signal=XFSZ"])
     resource.prlimit(instance.process.pid, resource.RLIMIT_FSIZE, (1, resource.RLIM_INFINITY))
     assert instance.call("crud.get", "t", 1)["rows"] == []
     for function in ("role.call", "schedule.drop", "task.get"):
@@ -42,19 +42,19 @@ def test_functions_still_work_when_the_temporary_folder_is_full(workshop):
         assert raised.value.args[0] >= 20000, "picodata answers, not Tarantool"
 
 
-def test_an_unusable_temporary_folder_is_reported_at_start(workshop):
-    instance = workshop.instance(env={"TMPDIR": "/proc/no such folder"}).start()
+def test_an_unusable_temporary_folder_is_reported_at_start(factory):
+    instance = factory.instance(env={"TMPDIR": "/proc/no such folder"}).start()
     assert instance.exit_code() == 1
     assert "set TMPDIR" in instance.log()
 
 
 @pytest.mark.parametrize(("version", "hour"), [("2999a", "03"), ("2001a", "20")])
-def test_time_zones_come_from_the_machine_if_it_has_newer_ones(workshop, tmp_path, version, hour):
+def test_time_zones_come_from_the_machine_if_it_has_newer_ones(factory, tmp_path, version, hour):
     folder = tmp_path / "zoneinfo"
     (folder / "America").mkdir(parents=True)
     shutil.copy(pathlib.Path("/usr/share/zoneinfo/Asia/Tokyo"), folder / "America" / "Vancouver")
     (folder / "tzdata.zi").write_text(f"# version {version}\nZ America/Vancouver 9 - JST\n")
-    instance = start_instance(workshop, env={"TZDIR": str(folder)})
+    instance = start_instance(factory, env={"TZDIR": str(folder)})
     utc = "SELECT to_char(TIMESTAMP '2024-01-15 12:00:00' AT TIME ZONE ?, 'HH24')"
     assert instance.sql(utc, "america/vancouver") == [[hour]]
     assert instance.sql(utc, "Europe/Berlin") == [["11"]], "the built-in copy has what the machine lacks"

@@ -75,7 +75,7 @@ def test_help_lists_every_start_option(tmp_path):
         assert f"    {option}\n" in done.stdout, done.stdout + done.stderr
 
 
-def test_scan_prefetching_is_enabled_on_the_supported_tarantool(workshop):
-    instance = workshop.cluster(1).start()[0]
+def test_scan_prefetching_is_enabled_on_the_supported_tarantool(factory):
+    instance = factory.cluster(1).start()[0]
     assert "is online" in instance.log()
     assert "scans do not prefetch" not in instance.log()

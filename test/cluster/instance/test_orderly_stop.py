@@ -46,8 +46,8 @@ def start_with_role(cluster):
 
 
 @pytest.fixture(scope="module")
-def three(shared_workshop):
-    cluster = start_with_role(shared_workshop.cluster(3, replication_factor=3))
+def three(shared_factory):
+    cluster = start_with_role(shared_factory.cluster(3, replication_factor=3))
     cluster[0].sql(PROCEDURE)
     return cluster
 
@@ -64,7 +64,7 @@ def restart_stopped(cluster):
         if not instance.is_running():
             instance.disconnect()
             instance.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
 
 
 def master_and_other(cluster):
@@ -109,8 +109,8 @@ def test_running_calls_finish_on_a_stopping_master(cluster):
     assert db.sql("SELECT count(*) FROM t WHERE id BETWEEN ? AND ?", keys[0], keys[-1]) == [[4]]
 
 
-def test_procedures_that_ignore_errors_are_interrupted(workshop):
-    db = workshop.cluster(1).start()[0]
+def test_procedures_that_ignore_errors_are_interrupted(factory):
+    db = factory.cluster(1).start()[0]
     db.call("set_setting", "role_drain_s", 1)
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     db.sql("""CREATE PROCEDURE endless(k INT) LANGUAGE lua ON TABLE t (k) AS $$
@@ -205,8 +205,8 @@ def test_clients_of_other_instances_see_no_error(cluster):
         client.finish()
 
 
-def test_a_whole_cluster_restart_is_not_counted_as_a_task_crash(workshop):
-    cluster = start_with_role(workshop.cluster(2)).wait_balanced()
+def test_a_whole_cluster_restart_is_not_counted_as_a_task_crash(factory):
+    cluster = start_with_role(factory.cluster(2)).wait_balanced()
     master = cluster.master_of("default_1")
     worker = other_than(cluster, master)
     master.call("set_setting", "role_drain_s", 1)

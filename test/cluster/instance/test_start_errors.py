@@ -16,9 +16,9 @@ FOREIGN_CLUSTER, NAME_TAKEN, CORRUPTED = 20307, 20308, 20401
 
 
 @pytest.fixture(scope="module")
-def one(shared_workshop):
+def one(shared_factory):
     """A cluster of one instance, i1."""
-    return shared_workshop.cluster(1).start()
+    return shared_factory.cluster(1).start()
 
 
 def refused(instance, code, *words):
@@ -71,8 +71,8 @@ def assert_serves(cluster):
     ],
     ids=str,
 )
-def test_an_invalid_option_is_refused(workshop, config, words):
-    instance = workshop.instance()
+def test_an_invalid_option_is_refused(factory, config, words):
+    instance = factory.instance()
     instance.config.update(config)
     refused(instance, CONFIG, *words)
 
@@ -88,22 +88,22 @@ def test_an_invalid_option_is_refused(workshop, config, words):
         ("0.0.0.0:3301", ["advertise"]),
     ],
 )
-def test_an_invalid_or_non_local_listen_address_is_refused(workshop, listen, words):
-    instance = workshop.instance()
+def test_an_invalid_or_non_local_listen_address_is_refused(factory, listen, words):
+    instance = factory.instance()
     instance.config["listen"] = listen
     refused(instance, CONFIG, *words)
 
 
 @pytest.mark.parametrize("missing", ["admin_password", "cluster_secret"])
-def test_a_public_listen_address_requires_passwords(workshop, missing):
-    instance = workshop.instance()
+def test_a_public_listen_address_requires_passwords(factory, missing):
+    instance = factory.instance()
     instance.config.update(listen=f"0.0.0.0:{instance.port}", advertise=instance.address)
     del instance.config[missing]
     refused(instance, CONFIG, missing)
 
 
-def test_a_port_in_use_is_refused(workshop):
-    instance = workshop.instance()
+def test_a_port_in_use_is_refused(factory):
+    instance = factory.instance()
     # First with an empty data folder, then with data.
     for _ in range(2):
         with socket.create_server((instance.host, instance.port)):
@@ -151,8 +151,8 @@ def test_a_start_after_box_cfg_is_refused(tmp_path):
     assert not (tmp_path / "i1").exists()
 
 
-def test_a_data_folder_of_a_plain_tarantool_is_refused(workshop):
-    instance = workshop.instance()
+def test_a_data_folder_of_a_plain_tarantool_is_refused(factory):
+    instance = factory.instance()
     folder = instance.folder / "data"
     folder.mkdir()
     tarantool(plain_storage(f"memtx_memory = {MEMORY}"), folder)
@@ -164,28 +164,28 @@ def test_a_data_folder_of_a_plain_tarantool_is_refused(workshop):
 
 
 @pytest.mark.parametrize("folder", ["/proc/picodata", "/proc", "/dev/null", "/dev/null/data"])
-def test_an_unwritable_data_folder_is_refused(workshop, folder):
-    refused(workshop.instance(data_dir=folder), CONFIG, folder, "data_dir takes a folder")
+def test_an_unwritable_data_folder_is_refused(factory, folder):
+    refused(factory.instance(data_dir=folder), CONFIG, folder, "data_dir takes a folder")
 
 
-def test_a_data_folder_in_use_by_another_process_is_refused(one, workshop):
-    second = workshop.instance(cluster="test", data_dir=one[0].config["data_dir"], peers=one.peers)
+def test_a_data_folder_in_use_by_another_process_is_refused(one, factory):
+    second = factory.instance(cluster="test", data_dir=one[0].config["data_dir"], peers=one.peers)
     refused(second, CONFIG, "another process is using this folder", "data_dir of its own")
     assert_serves(one)
 
 
-def test_a_data_folder_of_another_instance_or_cluster_is_refused(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_data_folder_of_another_instance_or_cluster_is_refused(factory):
+    cluster = factory.cluster(1).start()
     folder = cluster[0].config["data_dir"]
     cluster.stop()
     same = {"data_dir": folder, "peers": cluster.peers}
-    refused(workshop.instance(name="i2", cluster="test", **same), CONFIG, '"i1"', "data_dir of its own")
-    refused(workshop.instance(name="i1", cluster="other", **same), FOREIGN_CLUSTER, '"test"', "data_dir of its own")
+    refused(factory.instance(name="i2", cluster="test", **same), CONFIG, '"i1"', "data_dir of its own")
+    refused(factory.instance(name="i1", cluster="other", **same), FOREIGN_CLUSTER, '"test"', "data_dir of its own")
     assert_serves(cluster.start())
 
 
-def test_a_damaged_identity_file_is_refused(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_damaged_identity_file_is_refused(factory):
+    cluster = factory.cluster(1).start()
     cluster.stop()
     identity = cluster[0].folder / "data" / "picodata.identity"
     whole = identity.read_bytes()
@@ -195,9 +195,9 @@ def test_a_damaged_identity_file_is_refused(workshop):
     assert_serves(cluster.start())
 
 
-def test_a_sole_instance_that_lost_its_data_is_refused(workshop):
+def test_a_sole_instance_that_lost_its_data_is_refused(factory):
     """Otherwise it would bootstrap a new cluster under the identity of the lost one."""
-    cluster = workshop.cluster(1).start()
+    cluster = factory.cluster(1).start()
     cluster.stop()
     for file in (cluster[0].folder / "data").iterdir():
         if file.suffix in (".snap", ".xlog"):
@@ -205,14 +205,14 @@ def test_a_sole_instance_that_lost_its_data_is_refused(workshop):
     refused(cluster[0], CONFIG, "finds no other member of its cluster", "peers")
 
 
-def test_a_name_already_in_the_cluster_is_refused(one, workshop):
-    refused(workshop.instance(name="i1", cluster="test", peers=one.peers), NAME_TAKEN, '"i1"')
+def test_a_name_already_in_the_cluster_is_refused(one, factory):
+    refused(factory.instance(name="i1", cluster="test", peers=one.peers), NAME_TAKEN, '"i1"')
     assert_serves(one)
 
 
-def test_two_instances_starting_with_the_same_name_are_detected(workshop):
-    first = workshop.instance(folder_name="first")
-    second = workshop.instance(folder_name="second", peers=[first.address])
+def test_two_instances_starting_with_the_same_name_are_detected(factory):
+    first = factory.instance(folder_name="first")
+    second = factory.instance(folder_name="second", peers=[first.address])
     first.config["peers"] = [second.address]
     first.start()
     second.start()
@@ -222,18 +222,18 @@ def test_two_instances_starting_with_the_same_name_are_detected(workshop):
         was_refused(ended, NAME_TAKEN, '"i1"')
 
 
-def test_a_peer_of_another_cluster_is_refused(one, workshop):
-    refused(workshop.instance(name="i9", cluster="other", peers=one.peers), FOREIGN_CLUSTER, '"test"', "peers")
+def test_a_peer_of_another_cluster_is_refused(one, factory):
+    refused(factory.instance(name="i9", cluster="other", peers=one.peers), FOREIGN_CLUSTER, '"test"', "peers")
     assert_serves(one)
 
 
-def test_a_wrong_cluster_secret_is_refused(one, workshop):
-    stranger = workshop.instance(name="i9", cluster="test", peers=one.peers, cluster_secret="wrong")
+def test_a_wrong_cluster_secret_is_refused(one, factory):
+    stranger = factory.instance(name="i9", cluster="test", peers=one.peers, cluster_secret="wrong")
     refused(stranger, ACCESS_DENIED, "cluster_secret")
     assert_serves(one)
 
 
-def test_a_peer_that_is_a_plain_tarantool_is_refused(workshop, tmp_path):
+def test_a_peer_that_is_a_plain_tarantool_is_refused(factory, tmp_path):
     plain = f"127.0.0.1:{ports.take()}"
     storage = plain_storage(f"listen = '{plain}', memtx_memory = {MEMORY}")
     code = f"{storage} print('serves') io.stdout:flush()"
@@ -241,23 +241,23 @@ def test_a_peer_that_is_a_plain_tarantool_is_refused(workshop, tmp_path):
     process = subprocess.Popen(words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
         assert process.stdout.readline() == b"serves\n"
-        refused(workshop.instance(peers=[plain]), ACCESS_DENIED, plain, "belongs to this cluster")
+        refused(factory.instance(peers=[plain]), ACCESS_DENIED, plain, "belongs to this cluster")
     finally:
         process.kill()
         process.wait()
 
 
-def test_unreachable_peers_fail_the_start_after_join_timeout(workshop):
-    instance = workshop.instance(name="i2", peers=["127.0.0.1:1"], join_timeout=0.5)
+def test_unreachable_peers_fail_the_start_after_join_timeout(factory):
+    instance = factory.instance(name="i2", peers=["127.0.0.1:1"], join_timeout=0.5)
     refused(instance, TIMEOUT, "127.0.0.1:1", "all peers have to run")
 
 
-def test_a_starting_instance_reports_what_it_waits_for(workshop):
+def test_a_starting_instance_reports_what_it_waits_for(factory):
     """It reports on the terminal or in its log file, and to an administrator who calls `status`."""
     silent = f"127.0.0.1:{ports.take()}"
-    log = workshop.folder / "waits.log"
-    on_terminal = workshop.instance(peers=[silent])
-    logging = workshop.instance(name="i2", peers=[silent], log=str(log))
+    log = factory.folder / "waits.log"
+    on_terminal = factory.instance(peers=[silent])
+    logging = factory.instance(name="i2", peers=[silent], log=str(log))
     on_terminal.start(), logging.start()
     wait_until(lambda: f"{silent} cannot be reached" in on_terminal.log(), "a line on the terminal")
     wait_until(lambda: log.exists() and f"{silent} cannot be reached" in log.read_text(), "a line in the log")
@@ -269,8 +269,8 @@ def test_a_starting_instance_reports_what_it_waits_for(workshop):
     assert silent not in str(refused.value)
 
 
-def test_a_member_without_a_majority_logs_the_missing_voters(workshop):
-    cluster = workshop.cluster(3, replication_factor=3).start()
+def test_a_member_without_a_majority_logs_the_missing_voters(factory):
+    cluster = factory.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
     cluster.stop()
     cluster[1].start()

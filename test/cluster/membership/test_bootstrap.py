@@ -15,8 +15,8 @@ def names(status):
     return sorted(i["name"] for i in status["instances"])
 
 
-def test_instances_started_together_form_one_cluster(workshop):
-    cluster = workshop.cluster(4, replication_factor=2).start().wait_balanced()
+def test_instances_started_together_form_one_cluster(factory):
+    cluster = factory.cluster(4, replication_factor=2).start().wait_balanced()
     assert len(cluster_ids(cluster)) == 1
     for instance in cluster:
         status = instance.status()
@@ -30,35 +30,35 @@ def test_instances_started_together_form_one_cluster(workshop):
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (1, 2, 0)])
-def test_instances_started_in_any_order_form_one_cluster(workshop, order):
-    cluster = workshop.cluster(3)
+def test_instances_started_in_any_order_form_one_cluster(factory, order):
+    cluster = factory.cluster(3)
     for index in order:
         cluster[index].start()
         wait_until(cluster[index].is_listening, "a listener")
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert len(cluster_ids(cluster)) == 1
     assert names(cluster[0].status()) == ["i1", "i2", "i3"]
 
 
-def test_a_single_instance_forms_a_cluster(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_single_instance_forms_a_cluster(factory):
+    cluster = factory.cluster(1).start()
     assert cluster[0].sql("SELECT 1 + 1") == [[2]]
 
 
 @pytest.mark.parametrize("first", ["of the cluster", "of a replicaset"])
 @pytest.mark.parametrize("point", ["start.placed", "start.storage_empty", "start.storage_open"])
-def test_a_first_member_recovers_from_a_crash_while_creating_its_storage(workshop, first, point):
-    cluster = workshop.cluster(2)
+def test_a_first_member_recovers_from_a_crash_while_creating_its_storage(factory, first, point):
+    cluster = factory.cluster(2)
     # The instance with the smallest address bootstraps the cluster.
     dying = cluster[0] if first == "of the cluster" else cluster[1]
-    failpoint = workshop.folder / "failpoint"
+    failpoint = factory.folder / "failpoint"
     failpoint.write_text(f"{point} exit\n")
     dying.env = {"PICODATA_FAILPOINTS": str(failpoint)}
     for instance in cluster:
         instance.start()
     wait_until(lambda: not dying.is_running(), f"the end at {point}")
     dying.start()
-    cluster.wait_whole().wait_balanced()
+    cluster.wait_ready().wait_balanced()
     assert len(cluster_ids(cluster)) == 1
     cluster[1].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     cluster[0].sql("INSERT INTO t VALUES (1), (2), (3)")
@@ -66,19 +66,19 @@ def test_a_first_member_recovers_from_a_crash_while_creating_its_storage(worksho
 
 
 @pytest.mark.parametrize("secret", ["Zm9v+YmFy/cXV4==", "ab/cd", "a@b:c d%", "päss"])
-def test_any_cluster_secret_works_and_is_not_logged(workshop, secret):
+def test_any_cluster_secret_works_and_is_not_logged(factory, secret):
     """Replicas pass the secret in a URI, where these characters are special."""
-    cluster = workshop.cluster(2, replication_factor=2, cluster_secret=secret).start()
+    cluster = factory.cluster(2, replication_factor=2, cluster_secret=secret).start()
     cluster.wait_in_sync()
     cluster[0].stop()
     cluster.wait_on(cluster[1], lambda i: i.replicaset("default_1")["master"] == "i2", "the other master")
     cluster[0].start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert all(secret not in instance.log() for instance in cluster)
 
 
-def test_the_data_folder_is_readable_only_by_its_owner(workshop):
-    cluster = workshop.cluster(1).start()
+def test_the_data_folder_is_readable_only_by_its_owner(factory):
+    cluster = factory.cluster(1).start()
     folder = cluster[0].folder / "data"
     assert folder.stat().st_mode & 0o777 == 0o700
     assert cluster[0].folder.stat().st_mode & 0o055, "the folder around it is as usual"
@@ -88,32 +88,32 @@ def test_the_data_folder_is_readable_only_by_its_owner(workshop):
     assert f"chmod 700 {folder}" in cluster[0].log()
 
 
-def test_an_instance_can_join_a_running_cluster(workshop):
-    cluster = workshop.cluster(2).start()
+def test_an_instance_can_join_a_running_cluster(factory):
+    cluster = factory.cluster(2).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     cluster[0].sql("INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c')")
     late = cluster.add().start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert names(late.status()) == ["i1", "i2", "i3"]
     assert late.sql("SELECT * FROM t ORDER BY id") == [[1, "a"], [2, "b"], [3, "c"]]
 
 
-def test_each_instance_can_restart_and_keep_its_data(workshop):
-    cluster = workshop.cluster(3).start()
+def test_each_instance_can_restart_and_keep_its_data(factory):
+    cluster = factory.cluster(3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     cluster[0].call("crud.insert_many", "t", [[i, "x"] for i in range(100)])
     for instance in cluster:
         before = instance.status()
         instance.stop()
         instance.start()
-        cluster.wait_whole()
+        cluster.wait_ready()
         assert instance.status()["cluster_id"] == before["cluster_id"]
         assert instance.sql("SELECT count(*), min(v) FROM t") == [[100, "x"]]
 
 
 @pytest.mark.parametrize("how", ["stop", "kill"])
-def test_the_whole_cluster_can_restart_and_keep_its_data(workshop, how):
-    cluster = workshop.cluster(4, replication_factor=2).start()
+def test_the_whole_cluster_can_restart_and_keep_its_data(factory, how):
+    cluster = factory.cluster(4, replication_factor=2).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     cluster[1].call("crud.insert_many", "t", [[i, i] for i in range(1, 1001)])
@@ -127,8 +127,8 @@ def test_the_whole_cluster_can_restart_and_keep_its_data(workshop, how):
         assert instance.sql("SELECT * FROM g ORDER BY id") == [[1, 1], [2, 2]]
 
 
-def test_a_killed_leader_is_replaced(workshop):
-    cluster = workshop.cluster(3).start()
+def test_a_killed_leader_is_replaced(factory):
+    cluster = factory.cluster(3).start()
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
     old = cluster.leader()
     old.kill()
@@ -138,14 +138,14 @@ def test_a_killed_leader_is_replaced(workshop):
     print(f"a new leader after {time.monotonic() - killed:.2f} s")
     assert others[0].sql("INSERT INTO g VALUES (1)") == 1
     old.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert old.sql("INSERT INTO g VALUES (2)") == 1
     for instance in cluster:
         wait_until(lambda i=instance: i.sql("SELECT count(*) FROM g") == [[2]], "the rows everywhere")
 
 
-def test_a_late_joiner_gets_a_snapshot(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_late_joiner_gets_a_snapshot(factory):
+    cluster = factory.cluster(1).start()
     first = cluster[0]
     first.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
     # Each row is one entry of the Raft log, which is compacted when it reaches 16 MB.
@@ -156,7 +156,7 @@ def test_a_late_joiner_gets_a_snapshot(workshop):
         assert rows < 200, "the log is never compacted"
     assert first.status()["snapshots_sent"] == 0
     late = cluster.add().start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     wait_until(lambda: late.sql("SELECT count(*) FROM g") == [[rows]], "all rows of the global table")
     assert late.status()["snapshots_installed"] == 1
     assert late.status()["raft_first_index"] >= first.status()["raft_first_index"]
@@ -164,13 +164,13 @@ def test_a_late_joiner_gets_a_snapshot(workshop):
     late.stop()
     first.sql("INSERT INTO g VALUES (?, ?)", rows, "after")
     late.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     wait_until(lambda: late.sql("SELECT count(*) FROM g") == [[rows + 1]], "the row written meanwhile")
     assert late.status()["snapshots_installed"] == 0, "one that was away for a moment catches up by the log"
 
 
-def test_an_expelled_instance_exits_and_cannot_restart(workshop):
-    cluster = workshop.cluster(3, replication_factor=3).start()
+def test_an_expelled_instance_exits_and_cannot_restart(factory):
+    cluster = factory.cluster(3, replication_factor=3).start()
     leader = cluster.leader()
     masters = [r["master"] for r in leader.status()["replicasets"]]
     victim = next(i for i in cluster if i is not leader and i.name not in masters)
@@ -198,9 +198,9 @@ def knows_address(gateway, moved):
 
 
 @pytest.mark.parametrize("size", [2, 3])
-def test_an_instance_can_restart_at_another_address(workshop, size):
+def test_an_instance_can_restart_at_another_address(factory, size):
     """With two voters neither is a majority, so the one that stayed must reply to the sender's new address."""
-    cluster = workshop.cluster(size, replication_factor=size).start().wait_balanced()
+    cluster = factory.cluster(size, replication_factor=size).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     cluster.wait_in_sync()
     for instance in cluster:
@@ -208,16 +208,16 @@ def test_an_instance_can_restart_at_another_address(workshop, size):
         change_address(instance).start()
         for other in cluster:
             cluster.wait_on(other, lambda i, moved=instance: knows_address(i, moved), "the address to be known")
-        cluster.wait_whole()
+        cluster.wait_ready()
         cluster.wait_in_sync()
     assert [i.sql("INSERT INTO t VALUES (?)", at) for at, i in enumerate(cluster)] == [1] * size
     assert cluster[0].sql("SELECT count(*) FROM t") == [[size]]
 
 
 @pytest.mark.parametrize("size, replication_factor", [(3, 3), (4, 2)])
-def test_a_whole_cluster_can_restart_at_other_addresses(workshop, size, replication_factor):
+def test_a_whole_cluster_can_restart_at_other_addresses(factory, size, replication_factor):
     """For example after a copy to other machines. `peers` lists the new addresses."""
-    cluster = workshop.cluster(size, replication_factor=replication_factor).start().wait_balanced()
+    cluster = factory.cluster(size, replication_factor=replication_factor).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     cluster.wait_in_sync()
     cluster[0].sql("INSERT INTO t VALUES (1), (2), (3), (4)")
@@ -234,15 +234,15 @@ def test_a_whole_cluster_can_restart_at_other_addresses(workshop, size, replicat
     for instance in cluster:
         if instance is not first:
             instance.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     for instance in cluster:
         assert instance.sql("SELECT count(*) FROM t") == [[4]]
         assert all(knows_address(instance, other) for other in cluster)
 
 
-def test_status_shows_which_instances_are_leaving(workshop):
+def test_status_shows_which_instances_are_leaving(factory):
     """The last member of a replicaset cannot leave while balancing is off, because its buckets cannot move."""
-    cluster = workshop.cluster(2).start().wait_balanced()
+    cluster = factory.cluster(2).start().wait_balanced()
     cluster[0].call("set_setting", "balance", False)
     assert not any(i["leaving"] for i in cluster[0].status()["instances"])
     cluster[0].call("expel", "i2")

@@ -30,15 +30,15 @@ def refused(instance, function, *args):
 
 
 @pytest.fixture
-def failpoint(workshop):
-    return workshop.folder / "failpoint"
+def failpoint(factory):
+    return factory.folder / "failpoint"
 
 
 @pytest.fixture
-def cluster(workshop, failpoint):
+def cluster(factory, failpoint):
     """Two replicasets of two, all members in sync, with rows in both; three of the four vote."""
     env = {"PICODATA_FAILPOINTS": str(failpoint)}
-    cluster = workshop.cluster(4, replication_factor=2, env=env).start().wait_balanced()
+    cluster = factory.cluster(4, replication_factor=2, env=env).start().wait_balanced()
     gateway = cluster[0]
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
@@ -104,8 +104,8 @@ def test_without_a_majority_reads_writes_and_ddl_are_refused(cluster):
         assert len(instance.status()["instances"]) == 4, "what it knows of the cluster is told"
 
 
-def test_a_learner_detects_a_hung_leader_whose_connections_stay_open(workshop):
-    cluster = workshop.cluster(2).start()
+def test_a_learner_detects_a_hung_leader_whose_connections_stay_open(factory):
+    cluster = factory.cluster(2).start()
     leader = cluster.leader()
     learner = next(i for i in cluster if i is not leader)
     assert learner.status()["warnings"][0].startswith(f"only {leader.name} votes")
@@ -226,8 +226,8 @@ def test_with_a_majority_recovery_promotes_a_replica_that_is_behind(cluster):
     assert "was expelled" in master.log()
 
 
-def test_with_a_majority_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(workshop):
-    cluster = workshop.cluster(4).start().wait_balanced()
+def test_with_a_majority_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(factory):
+    cluster = factory.cluster(4).start().wait_balanced()
     gateway = cluster[0]
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     gateway.call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
@@ -251,9 +251,9 @@ def states(instance):
     return {i["name"]: i["state"] for i in instance.status()["instances"]}
 
 
-def test_a_lease_stamp_from_another_process_grants_no_lease(workshop):
+def test_a_lease_stamp_from_another_process_grants_no_lease(factory):
     """The leader may echo a stamp from an earlier process at this address, issued before the machine rebooted."""
-    cluster = workshop.cluster(3, replication_factor=3).start()
+    cluster = factory.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     master = cluster.master_of(cluster[0].status()["replicasets"][0]["name"])

@@ -19,8 +19,8 @@ def in_sync_members(db):
     return sorted(r["in_sync"] for r in db.status()["replicasets"] if r["buckets"])
 
 
-def test_six_instances_in_three_zones_form_three_cross_zone_replicasets(workshop):
-    cluster = start_and_fill(workshop.cluster(1, replication_factor=2, failure_domain={"region": "eu", "zone": "a"}))
+def test_six_instances_in_three_zones_form_three_cross_zone_replicasets(factory):
+    cluster = start_and_fill(factory.cluster(1, replication_factor=2, failure_domain={"region": "eu", "zone": "a"}))
     for zone in "abbcc":
         join(cluster, failure_domain={"region": "eu", "zone": zone})
         wait_settled(cluster[0])
@@ -32,8 +32,8 @@ def test_six_instances_in_three_zones_form_three_cross_zone_replicasets(workshop
     assert cluster[0].sql("SELECT count(*) FROM t") == [[500]]
 
 
-def test_changing_the_replication_factor_never_drops_below_the_smaller_value(workshop):
-    cluster = start_and_fill(workshop.cluster(1, replication_factor=3))
+def test_changing_the_replication_factor_never_drops_below_the_smaller_value(factory):
+    cluster = start_and_fill(factory.cluster(1, replication_factor=3))
     db = cluster[0]
     join(cluster), join(cluster)
     wait_settled(db)
@@ -54,8 +54,8 @@ def test_changing_the_replication_factor_never_drops_below_the_smaller_value(wor
 
 
 @pytest.fixture
-def pair_and_spare(workshop):
-    cluster = start_and_fill(workshop.cluster(1, replication_factor=2))
+def pair_and_spare(factory):
+    cluster = start_and_fill(factory.cluster(1, replication_factor=2))
     join(cluster), join(cluster)
     wait_settled(cluster[0])
     wait_until(lambda: all(i["voter"] for i in cluster[0].status()["instances"]), "three voters")
@@ -99,8 +99,8 @@ def test_the_replaces_option_accepts_only_a_dead_instance(pair_and_spare):
     assert (in_sync_members(db), db.state_of(member)) == ([["i1", new.name]], "Expelled")
 
 
-def test_the_last_copy_is_neither_expelled_nor_replaced(workshop):
-    cluster = start_and_fill(workshop.cluster(3))
+def test_the_last_copy_is_neither_expelled_nor_replaced(factory):
+    cluster = start_and_fill(factory.cluster(3))
     db = cluster[0]
     wait_settled(db)
     cluster[2].kill()
@@ -113,8 +113,8 @@ def test_the_last_copy_is_neither_expelled_nor_replaced(workshop):
     wait_until(lambda: local_rows(cluster[1], "t") == [] if cluster[1].is_running() else True, "i2 to be emptied")
 
 
-def test_several_instances_can_be_expelled_together_and_an_expel_can_be_cancelled(workshop):
-    cluster = start_and_fill(workshop.cluster(3))
+def test_several_instances_can_be_expelled_together_and_an_expel_can_be_cancelled(factory):
+    cluster = start_and_fill(factory.cluster(3))
     db = cluster[0]
     wait_settled(db)
     db.call("balance", "off")
@@ -127,8 +127,8 @@ def test_several_instances_can_be_expelled_together_and_an_expel_can_be_cancelle
     assert "has left" in refusal("ARGUMENT", db.call, "expel", "i3", {"cancel": True})
 
 
-def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_option(workshop):
-    cluster = start_and_fill(workshop.cluster(1, replication_factor=2, failure_domain={"host": "a"}))
+def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_option(factory):
+    cluster = start_and_fill(factory.cluster(1, replication_factor=2, failure_domain={"host": "a"}))
     db = cluster[0]
     for host in "bab":
         join(cluster, failure_domain={"host": host})
@@ -141,7 +141,7 @@ def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_opt
     for instance in (cluster[1], cluster[3]):
         instance.stop()
         instance.start()
-        cluster.wait_whole()
+        cluster.wait_ready()
     assert hosts() == ["a", "b"]
     db.sql("ALTER TIER default SET (masters = 'host=b')")
     assert hosts() == ["b", "b"]
@@ -149,8 +149,8 @@ def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_opt
     wait_for_reason(db, "master of default_1", "a switchover chose i1")
 
 
-def test_a_witness_votes_and_min_in_sync_is_capped_by_the_replication_factor(workshop):
-    cluster = start_and_fill(workshop.cluster(2, replication_factor=2))
+def test_a_witness_votes_and_min_in_sync_is_capped_by_the_replication_factor(factory):
+    cluster = start_and_fill(factory.cluster(2, replication_factor=2))
     (witness,) = add_tier(cluster, "witness", 1, "bucket_count = 0")
     wait_until(lambda: all(i["voter"] for i in witness.status()["instances"]), "three voters")
     assert "no buckets" in refusal("CONFIG", witness.sql, "ALTER TABLE t SET TIER witness")

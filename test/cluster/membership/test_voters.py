@@ -20,14 +20,14 @@ def wait_voters(cluster, condition, what):
 
 
 @pytest.fixture(scope="module")
-def grown(shared_workshop):
+def grown(shared_factory):
     """A cluster grown from one instance to six, with the number of voters checked at each size."""
-    cluster = shared_workshop.cluster(1).start()
+    cluster = shared_factory.cluster(1).start()
     counts = []
     for wanted in (1, 1, 3, 3, 5, 5):
         if counts:
             cluster.add().start()
-        cluster.wait_whole()
+        cluster.wait_ready()
         counts.append(len(wait_voters(cluster, lambda v, n=wanted: len(v) == n, f"{wanted} voters of {len(cluster)}")))
     return cluster
 
@@ -51,7 +51,7 @@ def test_a_learner_permanently_replaces_a_dead_voter(grown):
     wanted = voting - {victim.name} | {spare.name}
     wait_voters(grown, lambda v: v == wanted, "the learner to vote in the place of the dead one")
     victim.start()
-    grown.wait_whole()
+    grown.wait_ready()
     wait_voters(grown, lambda v: v == wanted, "the one that is back to learn")
     # The leader can be replaced too: the voters elect another one, and the learner becomes a voter.
     leader = grown.leader()
@@ -59,11 +59,11 @@ def test_a_learner_permanently_replaces_a_dead_voter(grown):
     wanted = wanted - {leader.name} | {victim.name}
     wait_voters(grown, lambda v: v == wanted, "the learner to vote in the place of the leader")
     leader.start()
-    grown.wait_whole()
+    grown.wait_ready()
 
 
-def test_voters_are_spread_over_failure_domains(workshop):
-    cluster = workshop.cluster(5)
+def test_voters_are_spread_over_failure_domains(factory):
+    cluster = factory.cluster(5)
     zones = dict(zip([i.name for i in cluster], "aaabc", strict=True))
     for instance in cluster:
         instance.config["failure_domain"] = {"zone": zones[instance.name]}

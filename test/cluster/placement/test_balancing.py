@@ -26,8 +26,8 @@ def imbalance(sizes):
     return (max(sizes) - min(sizes)) * len(sizes) / sum(sizes)
 
 
-def test_replicasets_with_equal_buckets_but_unequal_bytes_are_rebalanced(workshop):
-    cluster = workshop.cluster(3, bucket_count=600).start().wait_balanced()
+def test_replicasets_with_equal_buckets_but_unequal_bytes_are_rebalanced(factory):
+    cluster = factory.cluster(3, bucket_count=600).start().wait_balanced()
     db = cluster[0]
     db.sql(PLAIN)
     db.call("balance", "off")
@@ -45,8 +45,8 @@ def test_replicasets_with_equal_buckets_but_unequal_bytes_are_rebalanced(worksho
     assert db.call("plan")["moves"] == [] and "moves begin above 10%" in db.call("plan")["reasons"][0]
 
 
-def test_a_weight_follows_memtx_memory_unless_set_explicitly(workshop):
-    cluster = workshop.cluster(1, memtx_memory=128 * MIB).start()
+def test_a_weight_follows_memtx_memory_unless_set_explicitly(factory):
+    cluster = factory.cluster(1, memtx_memory=128 * MIB).start()
     db = cluster[0]
     join(cluster, memtx_memory=256 * MIB)
     for weight, buckets in [("auto", 2000), (1, 1500), (0, 0), ("auto", 2000)]:
@@ -55,8 +55,8 @@ def test_a_weight_follows_memtx_memory_unless_set_explicitly(workshop):
         assert db.replicaset("default_2")["buckets"] == buckets
 
 
-def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(workshop):
-    cluster = workshop.cluster(1, memtx_memory=1024 * MIB).start()
+def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(factory):
+    cluster = factory.cluster(1, memtx_memory=1024 * MIB).start()
     db = cluster[0]
     db.sql(PLAIN)
     fill(db, 90_000, 4000)
@@ -69,8 +69,8 @@ def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(wo
     assert db.sql("SELECT count(*) FROM t") == [[90_000]]
 
 
-def test_moves_leave_free_memory_for_writes_on_a_small_instance(workshop):
-    cluster = workshop.cluster(2, memtx_memory=64 * MIB).start()
+def test_moves_leave_free_memory_for_writes_on_a_small_instance(factory):
+    cluster = factory.cluster(2, memtx_memory=64 * MIB).start()
     db = cluster[0]
     db.sql(PLAIN)
     fill(db, 44_000, 1000)
@@ -85,8 +85,8 @@ def test_moves_leave_free_memory_for_writes_on_a_small_instance(workshop):
     assert small.sql("INSERT INTO other SELECT n, repeat('x', 1000) FROM generate_series(1, 1000) AS s(n)") == 1000
 
 
-def test_a_replica_out_of_memory_reports_it_and_copies_again_when_the_rows_fit(workshop):
-    cluster = workshop.cluster(1, replication_factor=2).start()
+def test_a_replica_out_of_memory_reports_it_and_copies_again_when_the_rows_fit(factory):
+    cluster = factory.cluster(1, replication_factor=2).start()
     db, small = cluster[0], join(cluster, memtx_memory=64 * MIB)
     db.sql(PLAIN)
     cluster.wait_in_sync()
@@ -99,8 +99,8 @@ def test_a_replica_out_of_memory_reports_it_and_copies_again_when_the_rows_fit(w
     assert small.eval("return box.space.t:len()") == [100] and db.status()["instances"][1]["raft_error"] is None
 
 
-def test_hot_buckets_are_spread_and_a_single_hot_bucket_is_reported(workshop):
-    db = workshop.cluster(2, bucket_count=300).start().wait_balanced()[0]
+def test_hot_buckets_are_spread_and_a_single_hot_bucket_is_reported(factory):
+    db = factory.cluster(2, bucket_count=300).start().wait_balanced()[0]
     db.sql(PLAIN)
     fill(db, 3000, 200)
     wait_settled(db)
@@ -111,8 +111,8 @@ def test_hot_buckets_are_spread_and_a_single_hot_bucket_is_reported(workshop):
         wait_until(lambda: set(keys) & set(keys_on(db, "default_1", 7)) == {keys[0]}, "the others to leave")
 
 
-def test_a_running_move_can_be_throttled_paused_and_resumed(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_running_move_can_be_throttled_paused_and_resumed(factory):
+    cluster = factory.cluster(1).start()
     db = cluster[0]
     db.sql(BY_TENANT)
     fill(db, 30_000, 1000, tenant=1)
@@ -137,8 +137,8 @@ def test_a_running_move_can_be_throttled_paused_and_resumed(workshop):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(workshop, engine):
-    db = workshop.cluster(2, bucket_count=2).start().wait_balanced()[0]
+def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(factory, engine):
+    db = factory.cluster(2, bucket_count=2).start().wait_balanced()[0]
     columns = "tenant INT, id INT, seat INT, body TEXT, PRIMARY KEY (tenant, id), UNIQUE (tenant, seat)"
     db.sql(f"CREATE TABLE t ({columns}) USING {engine} DISTRIBUTED BY (tenant)")
     seats, client, rng = {n: n for n in range(3000)}, Client(db), random.Random(1)
@@ -159,8 +159,8 @@ def test_rows_that_swap_unique_keys_during_a_move_arrive_intact(workshop, engine
     assert dict(db.sql("SELECT id, seat FROM t")) == seats
 
 
-def test_a_300_mib_bucket_moves_under_writes(workshop):
-    cluster = workshop.cluster(2, bucket_count=1, memtx_memory=1024 * MIB).start()
+def test_a_300_mib_bucket_moves_under_writes(factory):
+    cluster = factory.cluster(2, bucket_count=1, memtx_memory=1024 * MIB).start()
     db, client = cluster[0], Client(cluster[0])
     db.sql(BY_TENANT)
     fill(db, 75_000, 4200, tenant=1)
@@ -172,8 +172,8 @@ def test_a_300_mib_bucket_moves_under_writes(workshop):
     assert db.sql("SELECT count(*) FROM t") == [[75_000 + writer.count]]
 
 
-def test_bucket_sizes_survive_a_restart_of_the_replicaset(workshop):
-    cluster = workshop.cluster(2, replication_factor=2, bucket_count=30).start()
+def test_bucket_sizes_survive_a_restart_of_the_replicaset(factory):
+    cluster = factory.cluster(2, replication_factor=2, bucket_count=30).start()
     cluster[0].sql(PLAIN)
     fill(cluster[0], 5000, 1000)
     wait_until(lambda: all(list(i.folder.rglob("picodata.sizes")) for i in cluster), "both to keep the sizes")

@@ -86,12 +86,12 @@ def fill(instance, engine="memtx"):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_slices_whose_responses_are_lost_are_resent(workshop, engine):
+def test_slices_whose_responses_are_lost_are_resent(factory, engine):
     seed = int(os.environ.get("PICODATA_TEST_SEED", random.randrange(1 << 32)))
     print(f"PICODATA_TEST_SEED={seed}")
     taken = [ports.take() for _ in range(2)]
     relays = [Relay(port, seed + i) for i, port in enumerate(taken)]
-    cluster = workshop.cluster(0)
+    cluster = factory.cluster(0)
     cluster.peers = [relay.address for relay in relays]
     for port, relay in zip(taken, relays, strict=True):
         cluster.add(listen=f"127.0.0.1:{port}", advertise=relay.address)
@@ -115,8 +115,8 @@ def test_slices_whose_responses_are_lost_are_resent(workshop, engine):
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
-def test_a_move_restarts_after_its_destination_fails(workshop, fault):
-    cluster = workshop.cluster(2).start().wait_balanced()
+def test_a_move_restarts_after_its_destination_fails(factory, fault):
+    cluster = factory.cluster(2).start().wait_balanced()
     fill(cluster[0])
     with Load(reading=cluster[0], writing=cluster[1]) as load:
         late = cluster.add().start()
@@ -136,14 +136,14 @@ def test_a_move_restarts_after_its_destination_fails(workshop, fault):
                 late.pause()
                 wait_until(lambda: cluster[0].state_of(late) != "Online", "the others to notice")
                 late.resume()
-            cluster.wait_whole()
+            cluster.wait_ready()
         wait_until(lambda: load.failed() or is_balanced(cluster[0]), "equal shares", timeout_s=120)
         load.finish()
     load.check(cluster)
 
 
-def test_an_expel_completes_although_one_destination_is_down(workshop):
-    cluster = workshop.cluster(4, bucket_count=120).start().wait_balanced()
+def test_an_expel_completes_although_one_destination_is_down(factory):
+    cluster = factory.cluster(4, bucket_count=120).start().wait_balanced()
     db, leaver = cluster[0], cluster[2]
     db.sql(placement.PLAIN)
     placement.fill(db, 6000, 2000)

@@ -11,8 +11,8 @@ from harness.workers import Worker, retrying
 KEYS = 2000
 
 
-def test_a_new_replicaset_receives_its_share_under_load(workshop):
-    cluster = workshop.cluster(2).start()
+def test_a_new_replicaset_receives_its_share_under_load(factory):
+    cluster = factory.cluster(2).start()
     first, second = cluster
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     first.call("crud.insert_many", "t", [[i, 0] for i in range(KEYS)])
@@ -67,9 +67,9 @@ def test_a_new_replicaset_receives_its_share_under_load(workshop):
     ["UPDATE t SET v = v + 1", "INSERT INTO t SELECT id, v + 1 FROM t ON CONFLICT DO REPLACE"],
     ids=["update", "insert-select"],
 )
-def test_large_statements_succeed_while_buckets_move(workshop, statement):
+def test_large_statements_succeed_while_buckets_move(factory, statement):
     rows = 20_000
-    cluster = workshop.cluster(2).start()
+    cluster = factory.cluster(2).start()
     first = cluster[0]
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     first.call("crud.insert_many", "t", [[i, 0] for i in range(rows)])
@@ -95,8 +95,8 @@ def test_large_statements_succeed_while_buckets_move(workshop, statement):
         assert instance.sql("SELECT count(*), min(v), max(v) FROM t") == [[rows, worker.rounds, worker.rounds]]
 
 
-def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(workshop):
-    cluster = workshop.cluster(2).start()
+def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(factory):
+    cluster = factory.cluster(2).start()
     first, second = cluster
     first.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     text = "x" * 2000
@@ -140,8 +140,8 @@ def test_a_truncate_during_a_move_removes_exactly_the_earlier_rows(workshop):
     wait_until(lambda: sum(i.eval("return box.space.t:count()")[0] for i in cluster) == len(kept), "donors to be clean")
 
 
-def test_buckets_are_distributed_in_proportion_to_weights(workshop):
-    cluster = workshop.cluster(2).start()
+def test_buckets_are_distributed_in_proportion_to_weights(factory):
+    cluster = factory.cluster(2).start()
     names = [r["name"] for r in cluster[0].status()["replicasets"]]
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].call("crud.insert_many", "t", [[i, i] for i in range(KEYS)])

@@ -10,8 +10,8 @@ TABLE = "CREATE TABLE {} (country TEXT, id INT, body TEXT, PRIMARY KEY (country,
 ROWS = "INSERT INTO {} SELECT c, n, repeat('x', 200) FROM generate_series(1, 5000) s(n), (VALUES ('DE'), ('US')) v(c)"
 
 
-def test_every_example_in_the_placement_guide_works(workshop, tmp_path):
-    cluster = workshop.cluster(1).start()
+def test_every_example_in_the_placement_guide_works(factory, tmp_path):
+    cluster = factory.cluster(1).start()
     db = cluster[0]
     for name in ("orders", "customers", "invoices"):
         db.sql(TABLE.format(name))

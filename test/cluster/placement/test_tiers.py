@@ -32,9 +32,9 @@ ROUND_TRIP += ["SET TIER default", "DROP RULE west"]
 
 
 @pytest.fixture(scope="module")
-def tiers(shared_workshop):
+def tiers(shared_factory):
     """Two replicasets in the default tier and two in `eu`, which has a different bucket count."""
-    cluster = shared_workshop.cluster(2, bucket_count=300).start()
+    cluster = shared_factory.cluster(2, bucket_count=300).start()
     add_tier(cluster, "eu", 2, "bucket_count = 70000, inside = 'region=eu'", labels={"region": "eu"})
     return cluster
 
@@ -130,9 +130,9 @@ def test_random_queries_during_relocations_match_postgresql(tiers, server):
     wait_settled(db)
 
 
-def test_a_relocation_completes_after_a_master_crash_at_any_step(workshop):
-    file = workshop.folder / "failpoint"
-    cluster = start_with_tier(workshop.cluster(4, 2, env={"PICODATA_FAILPOINTS": str(file)}), 2)
+def test_a_relocation_completes_after_a_master_crash_at_any_step(factory):
+    file = factory.folder / "failpoint"
+    cluster = start_with_tier(factory.cluster(4, 2, env={"PICODATA_FAILPOINTS": str(file)}), 2)
     cluster[0].sql(PLAIN)
     fill(cluster[0], 3000, 200)
     for deleted, (point, tier) in enumerate(
@@ -149,7 +149,7 @@ def test_a_relocation_completes_after_a_master_crash_at_any_step(workshop):
         )
         dead.disconnect()
         dead.start()
-        wait_settled(cluster.wait_whole()[0])
+        wait_settled(cluster.wait_ready()[0])
         wanted = [3000 - deleted if instance.config.get("tier", "default") == tier else 0 for instance in cluster]
         assert [len(local_rows(instance, "t")) for instance in cluster] == wanted
 
@@ -322,8 +322,8 @@ def test_invalid_tier_statements_name_the_cause_and_change_nothing(tiers):
         db.sql(text)
 
 
-def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(workshop):
-    cluster = workshop.cluster(1).start()
+def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(factory):
+    cluster = factory.cluster(1).start()
     db, options = cluster[0], "inside = 'region=eu', can_vote = false"
     (inside,) = add_tier(cluster, "eu", 1, options, failure_domain={"region": "eu"}, memtx_memory=64 * MIB)
     outside = cluster.add(tier="eu", failure_domain={"region": "us"}).start()
@@ -346,15 +346,15 @@ def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(w
     db.sql("INSERT INTO t VALUES (-1, '')")
     assert db.sql("SELECT * FROM t WHERE id < 0") == local_rows(db, "t") == [[-1, ""]]
     inside.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     db.sql(f"ALTER TABLE t DROP RULE plus{WAIT}")
     assert db.call("sql", f"DROP TIER eu{WAIT}")["warnings"] == ["instance i2 is expelled with its tier"]
     inside.exit_code()
     assert db.sql("SELECT name FROM _pico_tier") == [["default"]]
 
 
-def test_a_cluster_recovers_from_losing_whole_tiers_that_held_the_majority(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_cluster_recovers_from_losing_whole_tiers_that_held_the_majority(factory):
+    cluster = factory.cluster(1).start()
     db, lost = cluster[0], add_tier(cluster, "eu", 2) + add_tier(cluster, "idle", 2)
     db.sql(PLAIN)
     fill(db, 100, 100)

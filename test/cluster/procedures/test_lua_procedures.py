@@ -248,8 +248,8 @@ def test_an_invalid_lua_procedure_definition_is_refused(bank, text, words):
     assert "no procedure" in error(bank[0], "CALL bad()")[1]
 
 
-def test_the_size_of_a_procedures_result_is_limited(workshop):
-    cluster = workshop.cluster(1).start()
+def test_the_size_of_a_procedures_result_is_limited(factory):
+    cluster = factory.cluster(1).start()
     procedure(cluster, "return large")
     cluster[0].eval("large = ('x'):rep(1e8)")
     assert "more than 64 MiB" in error(cluster[0], "CALL t()")[1]

@@ -28,8 +28,8 @@ class Writer(threading.Thread):
             key += 1
 
 
-def test_a_joining_replica_gets_all_rows_but_not_the_masters_local_state(workshop):
-    cluster = workshop.cluster(1, replication_factor=2).start()
+def test_a_joining_replica_gets_all_rows_but_not_the_masters_local_state(factory):
+    cluster = factory.cluster(1, replication_factor=2).start()
     master = cluster[0]
     master.sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
     for key in range(ROWS):
@@ -38,7 +38,7 @@ def test_a_joining_replica_gets_all_rows_but_not_the_masters_local_state(worksho
     writer.start()
     wait_until(lambda: len(writer.ids) > 20, "rows before the new instance joins")
     replica = cluster.add().start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     before = len(writer.ids)
     wait_until(lambda: len(writer.ids) > before + 20, "rows after it")
@@ -56,7 +56,7 @@ def test_a_joining_replica_gets_all_rows_but_not_the_masters_local_state(worksho
     # After a restart the replica recovers from its own files and does not copy again.
     replica.kill()
     replica.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert "copying:" not in replica.log().split("recovery start")[-1]
     wait_until(lambda: replica.eval(count) == master.eval(count), "all rows")
 
@@ -89,13 +89,13 @@ def test_a_missing_snapshot_or_wrong_master_is_refused(cluster):
         assert "is not the master" in raised.value.args[1]
 
 
-def test_an_instance_that_lost_its_data_never_uses_its_masters_raft_log(workshop):
+def test_an_instance_that_lost_its_data_never_uses_its_masters_raft_log(factory):
     """The instance keeps its identity file, and crashes while its copy still holds the master's Raft state.
 
     Raft relies on the log that belonged to the old Raft id, so the instance must take a new id.
     """
-    failpoint = workshop.folder / "failpoint"
-    cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
+    failpoint = factory.folder / "failpoint"
+    cluster = factory.cluster(2, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster[0].call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
     cluster.wait_in_sync()
@@ -111,7 +111,7 @@ def test_an_instance_that_lost_its_data_never_uses_its_masters_raft_log(workshop
     assert replica.process.wait(60) == 137
     replica.disconnect()
     replica.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     assert replica.log().count("bytes came from") == 3
     now = {i["name"]: i["raft_id"] for i in replica.status()["instances"]}
@@ -119,8 +119,8 @@ def test_an_instance_that_lost_its_data_never_uses_its_masters_raft_log(workshop
     assert replica.eval("return box.space.t:count()")[0] == ROWS
 
 
-def test_the_bootstrap_instance_rejoins_its_cluster_after_losing_its_data(workshop):
-    cluster = workshop.cluster(3, replication_factor=3).start()
+def test_the_bootstrap_instance_rejoins_its_cluster_after_losing_its_data(factory):
+    cluster = factory.cluster(3, replication_factor=3).start()
     founder, other = cluster[0], cluster[1]
     other.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     other.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
@@ -131,14 +131,14 @@ def test_the_bootstrap_instance_rejoins_its_cluster_after_losing_its_data(worksh
         if file.suffix in (".snap", ".xlog"):
             file.unlink()
     founder.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert founder.status()["cluster_id"] == founded
     assert founder.eval("return box.space.t:count()")[0] == ROWS
 
 
-def test_a_retried_copy_reuses_the_same_snapshot(workshop):
-    failpoint = workshop.folder / "failpoint"
-    cluster = workshop.cluster(1, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
+def test_a_retried_copy_reuses_the_same_snapshot(factory):
+    failpoint = factory.folder / "failpoint"
+    cluster = factory.cluster(1, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     master = cluster[0]
     master.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     master.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
@@ -147,7 +147,7 @@ def test_a_retried_copy_reuses_the_same_snapshot(workshop):
     assert replica.process.wait(60) == 137
     replica.disconnect()
     replica.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     assert master.log().count("is made for newcomers") == 1
     assert replica.eval("return box.space.t:count()")[0] == ROWS
@@ -180,19 +180,19 @@ def check_vinyl_tables(cluster, instance, count=VINYL_ROWS):
     assert cluster[0].call("crud.get", "filled", 17)["rows"] == [[17, 7]]
 
 
-def test_vinyl_tables_are_copied(workshop):
+def test_vinyl_tables_are_copied(factory):
     """Covers a joining instance, a member that lost its data, and a former master with unacknowledged rows."""
-    cluster = workshop.cluster(1, replication_factor=3).start()
+    cluster = factory.cluster(1, replication_factor=3).start()
     master = cluster[0]
     make_vinyl_tables(master)
     second, third = cluster.add().start(), cluster.add().start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     master.call("crud.insert", "filled", [VINYL_ROWS, None])
     for replica in (second, third):
         check_vinyl_tables(cluster, replica, VINYL_ROWS + 1)
     second.kill()
     second.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     check_vinyl_tables(cluster, second, VINYL_ROWS + 1)
     # Its folder still has vinyl files with the same names as those in the copy.
     third.kill()
@@ -200,7 +200,7 @@ def test_vinyl_tables_are_copied(workshop):
         if file.suffix in (".snap", ".xlog"):
             file.unlink()
     third.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert third.log().count("bytes came from") == 2
     check_vinyl_tables(cluster, third, VINYL_ROWS + 1)
     name = master.status()["replicasets"][0]["name"]
@@ -213,15 +213,15 @@ def test_vinyl_tables_are_copied(workshop):
     master.kill()
     wait_until(lambda: second.replicaset(name)["master"] in (second.name, third.name), "another master")
     master.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     assert "discards its data" in master.log()
     check_vinyl_tables(cluster, master, VINYL_ROWS + 1)
 
 
-def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(workshop):
+def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(factory):
     """Tarantool allows one backup at a time, so the joining instance copies after that backup ends."""
-    cluster = workshop.cluster(1, replication_factor=2).start()
+    cluster = factory.cluster(1, replication_factor=2).start()
     master = cluster[0]
     make_vinyl_tables(master)
     files = master.eval("return box.backup.start()")[0]
@@ -229,14 +229,14 @@ def test_a_copy_waits_for_an_operators_backup_of_vinyl_tables(workshop):
     wait_until(lambda: "Backup is already in progress" in replica.log(), "the joining instance to be notified")
     assert len(files) > 1 and all(os.path.exists(file) for file in files)
     master.eval("box.backup.stop()")
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     check_vinyl_tables(cluster, replica)
 
 
-def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(workshop):
+def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(factory):
     """Until it is stopped, it keeps retrying with a new copy."""
-    failpoint = workshop.folder / "failpoint"
-    cluster = workshop.cluster(2, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
+    failpoint = factory.folder / "failpoint"
+    cluster = factory.cluster(2, replication_factor=2, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
     for key in range(8 * ROWS):
         cluster[0].call("crud.insert", "t", [key, os.urandom(ROW_BYTES)])
@@ -260,12 +260,12 @@ def test_a_member_that_cannot_open_its_copy_can_still_be_stopped(workshop):
     replica.stop(timeout_s=5)
     replica.config["memtx_memory"] = memory
     replica.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
 
 
-def test_a_vinyl_index_can_be_created_during_a_checkpoint(workshop):
+def test_a_vinyl_index_can_be_created_during_a_checkpoint(factory):
     """Covers a checkpoint on the master and on a replica."""
-    cluster = workshop.cluster(2, replication_factor=2).start()
+    cluster = factory.cluster(2, replication_factor=2).start()
     make_vinyl_tables(cluster[0])
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
     cluster[0].call("crud.insert_many", "t", [[key, os.urandom(ROW_BYTES)] for key in range(ROWS)])
@@ -293,8 +293,8 @@ def damage(folder, suffix):
 
 
 @pytest.mark.parametrize("suffix", [".vylog", ".xlog", ".snap"])
-def test_a_member_with_damaged_storage_copies_its_master(workshop, suffix):
-    cluster = workshop.cluster(2, replication_factor=2).start()
+def test_a_member_with_damaged_storage_copies_its_master(factory, suffix):
+    cluster = factory.cluster(2, replication_factor=2).start()
     make_vinyl_tables(cluster[0])
     cluster.wait_in_sync()
     name = cluster[0].status()["replicasets"][0]["name"]
@@ -302,13 +302,13 @@ def test_a_member_with_damaged_storage_copies_its_master(workshop, suffix):
     replica.kill()
     damage(replica.folder, suffix)
     replica.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert "cannot read this instance's storage" in replica.log()
     check_vinyl_tables(cluster, replica)
 
 
-def test_damaged_storage_is_kept_if_it_is_the_only_copy(workshop):
-    instance = workshop.cluster(1).start()[0]
+def test_damaged_storage_is_kept_if_it_is_the_only_copy(factory):
+    instance = factory.cluster(1).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     instance.sql("INSERT INTO t VALUES (1, 1)")
     instance.kill()

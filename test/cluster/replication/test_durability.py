@@ -11,10 +11,10 @@ ARGUMENT, INVALID_STATEMENT, UNKNOWN, SCHEMA_ABORTED = 20002, 20106, 20202, 2031
 
 
 @pytest.fixture
-def pair(workshop):
+def pair(factory):
     """One replicaset of two with a table of each durability; the replica is removed from the in-sync set only after a
     long wait."""
-    cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
+    cluster = factory.cluster(2, replication_factor=2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE safe (id INT PRIMARY KEY, v INT) WITH (durability = 'replicated')")
     cluster[0].sql("CREATE TABLE fast (id INT PRIMARY KEY, v INT) WITH (durability = 'local')")
     cluster.wait_in_sync()

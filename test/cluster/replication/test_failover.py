@@ -20,8 +20,8 @@ def uuid(instance):
 
 
 @pytest.fixture
-def cluster(workshop):
-    return workshop.pairs()
+def cluster(factory):
+    return factory.pairs()
 
 
 def key_of(instance, name):
@@ -93,9 +93,9 @@ NOTES = {
 
 
 @pytest.mark.parametrize("change", NOTES)
-def test_an_old_master_detects_divergence_before_recovering_its_rows(workshop, change):
+def test_an_old_master_detects_divergence_before_recovering_its_rows(factory, change):
     """If `picodata.followed` is unusable, it detects the divergence after recovery instead."""
-    cluster = workshop.cluster(3, replication_factor=3).start()
+    cluster = factory.cluster(3, replication_factor=3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
     name = cluster[0].status()["replicasets"][0]["name"]
@@ -148,9 +148,9 @@ def test_a_paused_master_that_diverged_rejoins_without_data(cluster):
     assert a.eval("return box.space.t:get(...).v", stored)[0] == 2
 
 
-def test_a_diverged_instance_copies_all_rows_again(workshop):
+def test_a_diverged_instance_copies_all_rows_again(factory):
     """The decision record on failover has the timing; this test checks only that the copy completes."""
-    cluster = workshop.cluster(3, replication_factor=3, memtx_memory=256 << 20).start()
+    cluster = factory.cluster(3, replication_factor=3, memtx_memory=256 << 20).start()
     gateway = cluster[0]
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
@@ -188,10 +188,10 @@ def test_a_replica_with_a_replication_conflict_leaves_the_in_sync_set_and_rejoin
     assert replica.eval("return box.space.t:get(...)", stored[:2])[0][2] == 1
 
 
-def test_an_instance_whose_copy_fails_tries_again(workshop):
+def test_an_instance_whose_copy_fails_tries_again(factory):
     """The master that the instance was assigned to copy dies before the copy begins."""
-    failpoint = workshop.folder / "failpoint"
-    cluster = workshop.cluster(3, replication_factor=3, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
+    failpoint = factory.folder / "failpoint"
+    cluster = factory.cluster(3, replication_factor=3, env={"PICODATA_FAILPOINTS": str(failpoint)}).start()
     gateway = cluster[0]
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
@@ -231,8 +231,8 @@ def expel_the_leader(cluster):
     return gateway
 
 
-def test_the_raft_leader_can_be_expelled_while_it_is_a_master(workshop):
-    cluster = workshop.cluster(6, replication_factor=3).start().wait_balanced()
+def test_the_raft_leader_can_be_expelled_while_it_is_a_master(factory):
+    cluster = factory.cluster(6, replication_factor=3).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
     cluster[0].call("crud.insert_many", "t", [[i, i] for i in range(ROWS)])
@@ -240,9 +240,9 @@ def test_the_raft_leader_can_be_expelled_while_it_is_a_master(workshop):
         assert expel_the_leader(cluster).sql("SELECT count(*) FROM t") == [[ROWS]]
 
 
-def test_a_new_master_hides_rows_that_other_in_sync_members_may_lack(workshop):
+def test_a_new_master_hides_rows_that_other_in_sync_members_may_lack(factory):
     """Such a row would be lost if this master failed and one of the others succeeded it."""
-    cluster = workshop.cluster(3, replication_factor=3).start()
+    cluster = factory.cluster(3, replication_factor=3).start()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
     cluster[0].call("set_setting", "min_in_sync", 3)
@@ -263,9 +263,9 @@ def test_a_new_master_hides_rows_that_other_in_sync_members_may_lack(workshop):
     assert successor.sql("SELECT v FROM t") == [[1]]
 
 
-def test_a_connected_replica_that_stops_acknowledging_leaves_the_in_sync_set(workshop):
+def test_a_connected_replica_that_stops_acknowledging_leaves_the_in_sync_set(factory):
     """Writes continue without it, and it returns to the in-sync set when it has caught up."""
-    cluster, relay, master, replica = workshop.pair_behind_relay()
+    cluster, relay, master, replica = factory.pair_behind_relay()
     name = master.status()["replicasets"][0]["name"]
     for instance in cluster:
         instance.eval("box.cfg{replication_timeout = 600}")
@@ -288,8 +288,8 @@ def marked_offline(leader):
     return set(re.findall(r"governor: liveness: propose: (\w+) is Offline", leader.log()))
 
 
-def test_a_new_leader_does_not_mark_live_instances_offline(workshop):
-    cluster = workshop.cluster(5, replication_factor=5).start()
+def test_a_new_leader_does_not_mark_live_instances_offline(factory):
+    cluster = factory.cluster(5, replication_factor=5).start()
     cluster.wait_in_sync()
     old = cluster.leader()
     old.kill()
@@ -299,9 +299,9 @@ def test_a_new_leader_does_not_mark_live_instances_offline(workshop):
     assert {old.name} == set().union(*(marked_offline(i) for i in rest))
 
 
-def test_a_leader_that_was_paused_does_not_mark_others_offline(workshop):
+def test_a_leader_that_was_paused_does_not_mark_others_offline(factory):
     """It is the only voter, so no other instance becomes leader during the pause."""
-    cluster = workshop.cluster(2, replication_factor=2).start()
+    cluster = factory.cluster(2, replication_factor=2).start()
     cluster.wait_in_sync()
     leader = cluster.leader()
     other = next(i for i in cluster if i is not leader)
@@ -348,14 +348,14 @@ READ_LOOP = """
 """
 
 
-def test_a_master_behind_a_rejecting_firewall_keeps_its_lease(workshop):
+def test_a_master_behind_a_rejecting_firewall_keeps_its_lease(factory):
     """It is alive and serves reads until its lease expires; the next master must accept no write before then."""
     reason = network.no_firewall_reason()
     if reason:
         pytest.skip(reason)
     net = network.Network(3)
     try:
-        cluster = workshop.cluster(3, replication_factor=3, network=net).start()
+        cluster = factory.cluster(3, replication_factor=3, network=net).start()
         cluster.wait_in_sync()
         cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
         cluster[0].sql("INSERT INTO t VALUES (1, 0)")

@@ -26,8 +26,8 @@ def pick_replica(cluster):
 
 
 @pytest.fixture
-def trio(workshop):
-    cluster = workshop.cluster(3, replication_factor=3, memtx_memory=512 << 20).start()
+def trio(factory):
+    cluster = factory.cluster(3, replication_factor=3, memtx_memory=512 << 20).start()
     cluster.wait_in_sync()
     return cluster
 
@@ -50,13 +50,13 @@ def test_an_offline_instance_catches_up_on_a_new_global_table(trio):
     # A query waits for all three tables, on any instance.
     counts = "SELECT (SELECT count(*) FROM g), (SELECT count(*) FROM empty), (SELECT count(*) FROM emptied)"
     assert wait_until(lambda: away.sql(counts), "an answer") == [[ROWS - 10, 0, 1]]
-    trio.wait_whole()
+    trio.wait_ready()
     assert rows_of(away) == rows_of(other) == [(key, key) for key in range(10, ROWS)]
     with pytest.raises(tarantool.error.DatabaseError):
         away.sql("INSERT INTO g VALUES (0, 10)")
     away.kill()
     away.start()
-    trio.wait_whole()
+    trio.wait_ready()
     assert rows_of(away) == rows_of(other)
 
 
@@ -73,7 +73,7 @@ def test_an_instance_behind_the_compacted_raft_log_gets_global_tables_from_a_sna
         other.call("crud.replace", "g", [number % 20, f"{number} ".ljust(200_000, "x")])
     assert other.status()["raft_first_index"] > 1
     away.start()
-    trio.wait_whole()
+    trio.wait_ready()
     wait_until(lambda: away.sql("SELECT count(*) FROM g") == [[20]], "all rows")
     assert rows_of(away) == rows_of(other)
     assert rows_of(away, "before") == [(2, 2)]
@@ -81,9 +81,9 @@ def test_an_instance_behind_the_compacted_raft_log_gets_global_tables_from_a_sna
 
 
 @pytest.mark.parametrize("unique", ["", "UNIQUE"])
-def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(workshop, unique):
+def test_all_instances_keep_the_same_rows_while_an_index_is_created_and_dropped(factory, unique):
     """Replicas get the index by replication, either before or after its Raft entry."""
-    cluster = workshop.cluster(4, replication_factor=2).start()
+    cluster = factory.cluster(4, replication_factor=2).start()
     cluster.wait_in_sync()
     gateway = cluster[0]
     gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
@@ -137,9 +137,9 @@ def test_a_row_written_through_one_instance_can_be_changed_at_once_through_anoth
             assert writer.call("crud.delete", "g", key)["rows"] == [[key, 1]]
 
 
-def test_status_reports_an_instance_that_lags_behind_the_raft_log(workshop, tmp_path):
+def test_status_reports_an_instance_that_lags_behind_the_raft_log(factory, tmp_path):
     """Every instance reports it, while the lagging instance still responds and is Online."""
-    cluster = workshop.cluster(3, replication_factor=3)
+    cluster = factory.cluster(3, replication_factor=3)
     for instance in cluster:
         instance.env = {"PICODATA_FAILPOINTS": str(tmp_path / instance.name)}
     cluster.start().wait_in_sync()
@@ -173,8 +173,8 @@ def test_a_global_table_cannot_use_vinyl(trio):
     assert trio[0].status()["leader"]
 
 
-def test_crud_updates_a_column_added_after_the_row_was_written(workshop):
-    instance = workshop.cluster(1).start()[0]
+def test_crud_updates_a_column_added_after_the_row_was_written(factory):
+    instance = factory.cluster(1).start()[0]
     instance.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
     instance.sql("INSERT INTO g VALUES (1), (2)")
     instance.sql("ALTER TABLE g ADD n INT DEFAULT 5")

@@ -11,13 +11,13 @@ FAILPOINT_EXIT_CODE = 137
 
 
 @pytest.fixture
-def failpoint(workshop):
-    return workshop.folder / "failpoint"
+def failpoint(factory):
+    return factory.folder / "failpoint"
 
 
 @pytest.fixture
-def cluster(workshop, failpoint):
-    return workshop.pairs(env={"PICODATA_FAILPOINTS": str(failpoint)})
+def cluster(factory, failpoint):
+    return factory.pairs(env={"PICODATA_FAILPOINTS": str(failpoint)})
 
 
 def lose_power(power):
@@ -38,7 +38,7 @@ def rows_max(instance):
 
 
 def assert_all_rows(cluster, rows):
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     version = max(i.status()["catalog_version"] for i in cluster)
     for instance in cluster:
@@ -96,10 +96,10 @@ def test_a_second_crash_during_recovery_from_power_loss_loses_nothing(cluster, f
     assert "restarts without its Raft log" in victim.log()
 
 
-def test_an_unreplicated_instance_keeps_its_remaining_rows(workshop):
+def test_an_unreplicated_instance_keeps_its_remaining_rows(factory):
     """No other instance has its rows, so it restarts with those that remain, and takes the catalog from the
     others."""
-    cluster = workshop.cluster(3).start().wait_balanced()
+    cluster = factory.cluster(3).start().wait_balanced()
     leader = cluster.leader()
     leader.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     leader.call("crud.insert_many", "t", [[key, key] for key in range(ROWS)])
@@ -110,17 +110,17 @@ def test_an_unreplicated_instance_keeps_its_remaining_rows(workshop):
     for value in range(1000, 1010):
         leader.call("set_setting", "sql_rows_max", value)
     lose_power(power)
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert victim.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
     assert 0 < victim.sql("SELECT count(*) FROM later")[0][0] <= 6
     victim.sql("INSERT INTO later SELECT id + 100 FROM t")
     assert victim.sql("SELECT count(*) FROM later WHERE id >= 100") == [[ROWS]]
 
 
-def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(workshop):
+def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(factory):
     """The current `wal_mode` is irrelevant: the replica must not become master while the complete copy is
     offline."""
-    cluster = workshop.cluster(6, replication_factor=2).start().wait_balanced()
+    cluster = factory.cluster(6, replication_factor=2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     cluster.wait_in_sync()
     name, master, replica, gateway = cluster.pick()
@@ -134,14 +134,14 @@ def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(workshop):
     replica.start()
     wait_until(lambda: gateway.in_sync(name) == {master.name}, "nobody to count on what the replica has")
     master.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert gateway.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
 
 
-def test_the_only_voter_can_restart_behind_its_learner(workshop):
+def test_the_only_voter_can_restart_behind_its_learner(factory):
     """Catalog changes that only the voter committed are lost, but rows are not; the learner adopts the voter's
     catalog."""
-    cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
+    cluster = factory.cluster(2, replication_factor=2).start().wait_balanced()
     leader = cluster.leader()
     learner = next(i for i in cluster if i is not leader)
     leader.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
@@ -153,7 +153,7 @@ def test_the_only_voter_can_restart_behind_its_learner(workshop):
     wait_until(lambda: learner.status()["catalog_version"] >= version, "the learner to have what is to be lost")
     lose_power(power)
     wait_until(lambda: "restarts without its Raft log" in learner.log(), "the learner to notice")
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     for instance in cluster:
         assert instance.sql("SELECT count(*), sum(v) FROM t") == [[2 * ROWS, ROWS * (2 * ROWS - 1)]]

@@ -39,8 +39,8 @@ def connections(instance):
 
 
 @pytest.fixture
-def cluster(workshop):
-    return workshop.pairs()
+def cluster(factory):
+    return factory.pairs()
 
 
 class Writer(threading.Thread):
@@ -62,8 +62,8 @@ class Writer(threading.Thread):
             key += self.step
 
 
-def test_nagles_algorithm_is_enabled_only_on_the_replication_connection(workshop):
-    cluster = workshop.cluster(2, replication_factor=2).start()
+def test_nagles_algorithm_is_enabled_only_on_the_replication_connection(factory):
+    cluster = factory.cluster(2, replication_factor=2).start()
     cluster.wait_in_sync()
     master = cluster.master_of(cluster[0].status()["replicasets"][0]["name"])
     follower = next(i for i in cluster if i is not master)
@@ -105,7 +105,7 @@ def test_no_instance_replicates_from_a_replica(cluster):
     master.kill()
     wait_until(lambda: replica.name in {r["master"] for r in replica.status()["replicasets"]}, "a new master")
     master.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     masters = {r["master"] for r in replica.status()["replicasets"]}
     wait_until(is_star, "the old master to follow the new one, and not the other way round")
 
@@ -138,8 +138,8 @@ def bucket_of(instance, key):
     return instance.call("bucket_id", "t", key)
 
 
-def test_an_under_replicated_write_is_unknown_and_other_buckets_stay_readable(workshop):
-    cluster = workshop.cluster(3, replication_factor=3).start()
+def test_an_under_replicated_write_is_unknown_and_other_buckets_stay_readable(factory):
+    cluster = factory.cluster(3, replication_factor=3).start()
     gateway = cluster[0]
     name = gateway.status()["replicasets"][0]["name"]
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")

@@ -49,15 +49,15 @@ class Writers:
 
 
 @pytest.fixture
-def cluster(workshop):
-    return workshop.pairs()
+def cluster(factory):
+    return factory.pairs()
 
 
 @pytest.fixture
-def lost_acknowledgement(workshop):
+def lost_acknowledgement(factory):
     """Switches over before the master receives the replica's acknowledgement of its last row. Yields the master, the
     replica, the replicaset's name and the pending write."""
-    _, relay, master, replica = workshop.pair_behind_relay()
+    _, relay, master, replica = factory.pair_behind_relay()
     name = master.status()["replicasets"][0]["name"]
     master.call("set_setting", "offline_after_ms", 600_000)
     relay.acknowledging.clear()
@@ -136,13 +136,13 @@ def test_a_master_that_shuts_down_hands_over_first(cluster, with_leader):
     assert master.exit_code() == 0
 
 
-def test_an_old_master_that_commits_after_the_switchover_rejoins_without_that_row(workshop):
-    cluster = workshop.pairs()
+def test_an_old_master_that_commits_after_the_switchover_rejoins_without_that_row(factory):
+    cluster = factory.pairs()
     name, old, new, gateway = cluster.pick()
     gateway.call("switchover", name, new.name)
     cluster.wait_in_sync()
     # An index build that began before the switchover commits in the same way, whenever it finishes.
     old.eval("box.cfg{read_only = false} box.space.t:replace{1, -1, 0} box.cfg{read_only = true}")
     wait_until(lambda: "discards its data and rejoins" in old.log(), "the row to be noticed")
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     assert old.eval("return box.space.t:len()") == [0]

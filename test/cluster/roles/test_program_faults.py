@@ -63,8 +63,8 @@ def restarting(cluster):
         manager.finish()
 
 
-def test_a_returning_or_new_instance_serves_the_current_role_version(workshop):
-    cluster = workshop.cluster(3).start()
+def test_a_returning_or_new_instance_serves_the_current_role_version(factory):
+    cluster = factory.cluster(3).start()
     db, away = cluster[0], cluster[2]
     deploy(db, "z", "function role.start() fiber.sleep(0.3) rawset(outside, 'z', true) end")
     deploy(db, "a", WHO)
@@ -79,8 +79,8 @@ def test_a_returning_or_new_instance_serves_the_current_role_version(workshop):
     assert db.connection.call("a.who")[0][1] == "2"
 
 
-def test_role_placement_follows_labels_failure_domains_and_crashes(workshop):
-    cluster = workshop.cluster(1)
+def test_role_placement_follows_labels_failure_domains_and_crashes(factory):
+    cluster = factory.cluster(1)
     for zone in "aab":
         cluster.add(failure_domain={"zone": zone}, labels={"kind": "compute"})
     db = cluster.start()[0]
@@ -97,8 +97,8 @@ def test_role_placement_follows_labels_failure_domains_and_crashes(workshop):
     wait_until(lambda: running_on(db, "r") == {"i1", "i2", "i3"} - {victim.name}, "a replacement")
 
 
-def test_a_role_on_masters_moves_with_them_and_stops_with_its_process(workshop):
-    cluster = workshop.pairs()
+def test_a_role_on_masters_moves_with_them_and_stops_with_its_process(factory):
+    cluster = factory.pairs()
     name, master, replica, db = cluster.pick()
     code = "function role.start() note('start') end function role.stop() note('stop') require('log').info('bye') end"
     deploy(db, "r", code, place="masters")
@@ -108,8 +108,8 @@ def test_a_role_on_masters_moves_with_them_and_stops_with_its_process(workshop):
     assert "bye" in replica.log()
 
 
-def test_a_singleton_role_never_runs_on_two_instances_at_once(workshop, tmp_path):
-    cluster, beats = workshop.cluster(3).start(), tmp_path / "beats"
+def test_a_singleton_role_never_runs_on_two_instances_at_once(factory, tmp_path):
+    cluster, beats = factory.cluster(3).start(), tmp_path / "beats"
     code = f"""function role.start()
         local life = me() .. ':' .. require('uuid').str()
         fiber.create(function() while true do
@@ -129,7 +129,7 @@ def test_a_singleton_role_never_runs_on_two_instances_at_once(workshop, tmp_path
     first.kill()
     wait_until(lambda: holder() is not first, "another holder")
     first.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     # Without a majority the holder cannot renew its lease, so it must stop.
     others = [instance for instance in cluster if instance is not holder()]
     for other in others:
@@ -142,18 +142,18 @@ def test_a_singleton_role_never_runs_on_two_instances_at_once(workshop, tmp_path
     assert len(lives()) == len(set(lives())) >= 4
 
 
-def test_a_version_that_crashes_its_instance_is_rolled_back(workshop):
-    cluster = workshop.cluster(3).start()
+def test_a_version_that_crashes_its_instance_is_rolled_back(factory):
+    cluster = factory.cluster(3).start()
     deploy(cluster[2], "r", WHO)
     assert "went away" in refusal("ROLE_FAILED", deploy, cluster[2], "r", f"function role.start() {CRASH} end", "2")
     assert len(cluster.running()) == 2
     cluster[0].start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert cluster[0].call("role.call", "r.who", [], {"on": "i1"}) == ["i1", "1"]
 
 
-def test_a_role_that_hangs_in_c_causes_a_failover_and_its_process_exits(workshop):
-    name, master, replica, db = workshop.pairs().pick()
+def test_a_role_that_hangs_in_c_causes_a_failover_and_its_process_exits(factory):
+    name, master, replica, db = factory.pairs().pick()
     deploy(db, "r", "function role.functions.hang() return ('a'):rep(30000):find('.-.-.-b') end")
     refusal("UNKNOWN", db.call, "role.call", "r.hang", [], {"on": master.name})
     assert master.exit_code() == 70 and "hangs where it cannot be interrupted" in master.log()
@@ -171,9 +171,9 @@ DEATHS += [("schema", "migration.step_begins"), ("schema", "schema.rows_prepared
 
 
 @pytest.mark.parametrize(("step", "point"), DEATHS)
-def test_a_migration_statement_runs_once_although_the_leader_dies(workshop, tmp_path, step, point):
+def test_a_migration_statement_runs_once_although_the_leader_dies(factory, tmp_path, step, point):
     file = tmp_path / "failpoints"
-    cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
+    cluster = factory.pairs(env={"PICODATA_FAILPOINTS": str(file)})
     db = cluster.pick()[2]
     db.sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     db.sql("INSERT INTO g VALUES (1, 0)")
@@ -185,9 +185,9 @@ def test_a_migration_statement_runs_once_although_the_leader_dies(workshop, tmp_
 
 
 @pytest.mark.parametrize("point", ["task.committing", "task.committed", "task.claimed", "task.delivered"])
-def test_a_master_crash_at_any_task_step_neither_repeats_nor_loses_tasks(workshop, tmp_path, point):
+def test_a_master_crash_at_any_task_step_neither_repeats_nor_loses_tasks(factory, tmp_path, point):
     file = tmp_path / "failpoints"
-    cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
+    cluster = factory.pairs(env={"PICODATA_FAILPOINTS": str(file)})
     db = cluster.pick()[2]
     deploy(db, "w", ADD)
     db.call("task.pause", "default")
@@ -204,8 +204,8 @@ def test_a_master_crash_at_any_task_step_neither_repeats_nor_loses_tasks(worksho
     assert db.sql("SELECT id, v FROM t ORDER BY id") == [[key, 1] for key in done]
 
 
-def test_a_task_does_not_run_before_it_is_replicated(workshop):
-    name, master, replica, db = workshop.pairs().pick()
+def test_a_task_does_not_run_before_it_is_replicated(factory):
+    name, master, replica, db = factory.pairs().pick()
     deploy(db, "w", "function role.tasks.a() note('ran') end")
     db.call("set_setting", "offline_after_ms", 20_000)
     (key,) = keys_on(db, name, 1)
@@ -227,8 +227,8 @@ def row_id(master):
 
 
 @pytest.mark.parametrize("event", ["death", "move"])
-def test_tokens_idempotency_keys_computes_and_schedules_survive_a_failover_or_move(workshop, event):
-    name, master, _, db = workshop.pairs().pick()
+def test_tokens_idempotency_keys_computes_and_schedules_survive_a_failover_or_move(factory, event):
+    name, master, _, db = factory.pairs().pick()
     db.call("set_labels", db.name, {"kind": "compute"})
     deploy(db, "w", ADD + "function role.tasks.tick() end", place={"labels": {"kind": "compute"}})
     (key,) = keys_on(db, name, 1)
@@ -265,8 +265,8 @@ POISONS = {
 
 
 @pytest.mark.parametrize("part", POISONS)
-def test_only_the_task_that_crashes_its_instance_is_marked_dead(workshop, part):
-    cluster = workshop.pairs()
+def test_only_the_task_that_crashes_its_instance_is_marked_dead(factory, part):
+    cluster = factory.pairs()
     name, master, _, db = cluster.pick()
     db.call("set_labels", (master if part == "compute" else db).name, {"kind": "compute"})
     deploy(db, "w", f"{ADD} local function die() {CRASH} end {POISONS[part]}", place={"labels": {"kind": "compute"}})
@@ -280,8 +280,8 @@ def test_only_the_task_that_crashes_its_instance_is_marked_dead(workshop, part):
     assert "ended or hung its process" in tasks[20]["error"] and 1 < len(statuses) <= 3
 
 
-def test_a_role_whose_start_crashes_the_instance_is_held_back_so_it_can_be_reconfigured(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_role_whose_start_crashes_the_instance_is_held_back_so_it_can_be_reconfigured(factory):
+    cluster = factory.cluster(1).start()
     db, code = cluster[0], f"function role.start(config) if config.is_bad then {CRASH} end end"
     deploy(db, "r", code, config={"is_bad": {"type": "boolean", "default": False}})
     with restarting(cluster):
@@ -291,8 +291,8 @@ def test_a_role_whose_start_crashes_the_instance_is_held_back_so_it_can_be_recon
         assert Client(db).call("role.configure", "r", {"is_bad": False})["state"] == "healthy"
 
 
-def test_follow_up_tasks_are_delivered_even_when_they_fill_the_task_memory(workshop):
-    db = workshop.cluster(1, memtx_memory=100 << 20).start()[0]
+def test_follow_up_tasks_are_delivered_even_when_they_fill_the_task_memory(factory):
+    db = factory.cluster(1, memtx_memory=100 << 20).start()[0]
     code = """function role.tasks.large() note(1) end
     function role.tasks.cause(tx) tx.submit{task = 'w.large', queue = 'narrow', args = {('x'):rep(100000)}} end"""
     deploy(db, "w", code)
@@ -308,9 +308,9 @@ def test_follow_up_tasks_are_delivered_even_when_they_fill_the_task_memory(works
     wait_until(lambda: len(notes(db, "w")) == 18, "all follow-ups", 60)
 
 
-def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(workshop, tmp_path):
+def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(factory, tmp_path):
     file = tmp_path / "failpoints"
-    cluster = workshop.pairs(env={"PICODATA_FAILPOINTS": str(file)})
+    cluster = factory.pairs(env={"PICODATA_FAILPOINTS": str(file)})
     db = cluster.pick()[2]
     db.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
     db.sql("INSERT INTO g VALUES (1)")
@@ -319,8 +319,8 @@ def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(wo
     assert len(cluster.running()) == 3 and db.sql("SELECT id FROM g") == [[1]]
 
 
-def test_a_singleton_role_moves_with_its_computes_and_upgrades_at_its_new_placement(workshop):
-    db, other = workshop.cluster(2).start()
+def test_a_singleton_role_moves_with_its_computes_and_upgrades_at_its_new_placement(factory):
+    db, other = factory.cluster(2).start()
     code = """role.tasks.a = {compute = function()
         rawset(outside, 'computing', fiber.self())
         fiber.sleep(me() == 'i1' and 1000 or 0)

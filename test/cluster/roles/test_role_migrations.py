@@ -9,8 +9,8 @@ FAILS = "CREATE INDEX never ON no_such_table (a)"
 
 
 @pytest.fixture(scope="module")
-def db(shared_workshop):
-    return shared_workshop.cluster(1).start()[0]
+def db(shared_factory):
+    return shared_factory.cluster(1).start()[0]
 
 
 def numbered(*texts):
@@ -218,8 +218,8 @@ def test_rollback_with_down_undoes_migrations_of_failed_or_rolled_back_versions(
     assert status["version"] == "1" and "extra_migrations" not in status and columns(db, "wide") == ["id"]
 
 
-def test_migrations_that_were_recorded_before_format_7_are_recognised(workshop):
-    db = workshop.cluster(1, env={"PICODATA_FORMAT": "6"}).start()[0]
+def test_migrations_that_were_recorded_before_format_7_are_recognised(factory):
+    db = factory.cluster(1, env={"PICODATA_FORMAT": "6"}).start()[0]
     table = "CREATE TABLE old (\r\n  id INT PRIMARY KEY, -- the kye\r\n  n INT\r\n); INSERT INTO old VALUES (1, 5)"
     files = numbered(table, "UPDATE old\n  SET n = n * 100")
     for role, more in [("old", files), ("dropped", numbered("SELECT\r\n1"))]:

@@ -16,8 +16,8 @@ STOP = " function role.stop() server:close() end"
 
 
 @pytest.fixture(scope="module")
-def db(shared_workshop):
-    return shared_workshop.cluster(1).start()[0]
+def db(shared_factory):
+    return shared_factory.cluster(1).start()[0]
 
 
 def serving(port, library="require('socket')"):

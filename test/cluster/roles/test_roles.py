@@ -19,8 +19,8 @@ function role.stop() note('stop ' .. VERSION) end
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_workshop):
-    return shared_workshop.pairs(memtx_memory=512 << 20)
+def cluster(shared_factory):
+    return shared_factory.pairs(memtx_memory=512 << 20)
 
 
 @pytest.fixture
@@ -287,8 +287,8 @@ def test_a_role_that_fails_is_restarted_and_shown_as_unhealthy(db):
     wait_until(lambda: db.call("role.status", "frail")["state"] == "healthy", "its recovery")
 
 
-def test_a_role_that_leaks_is_reloaded_before_memory_runs_out(workshop):
-    db = workshop.cluster(1).start()[0]
+def test_a_role_that_leaks_is_reloaded_before_memory_runs_out(factory):
+    db = factory.cluster(1).start()[0]
     db.call("set_setting", "lua_memory_max_mb", 64)
     deploy(
         db,
@@ -428,9 +428,9 @@ def test_a_missing_module_is_reported_with_the_line_of_its_require(db):
     assert "init.lua:5: the role has no lib/x.lua" in refusal("ROLE_FAILED", deploy, db, "lacking", "require('lib.x')")
 
 
-def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(workshop):
+def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(factory):
     # The JIT sometimes miscompiles certain loops once they are hot, after which no deploy would ever finish.
-    db = workshop.cluster(1).start()[0]
+    db = factory.cluster(1).start()[0]
     db.eval("""rawset(_G, 'compiled', {})
         jit.opt.start('hotloop=1')
         jit.attach(function(event, _, func)
@@ -443,8 +443,8 @@ def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(workshop):
     assert not {"picodata.logins", "picodata.setup"} & set(compiled)
 
 
-def test_fun_chain_stays_correct_when_it_is_hot(workshop):
-    db = workshop.cluster(1).start()[0]
+def test_fun_chain_stays_correct_when_it_is_hot(factory):
+    db = factory.cluster(1).start()[0]
     code = """function role.functions.count()
         local count = 0
         for round = 1, 7000 do
@@ -457,8 +457,8 @@ def test_fun_chain_stays_correct_when_it_is_hot(workshop):
     assert db.call("role.call", "chained.count") == 28000
 
 
-def test_a_stuck_deploy_names_the_instance_and_the_reason(workshop):
-    db, other = workshop.cluster(2).start()
+def test_a_stuck_deploy_names_the_instance_and_the_reason(factory):
+    db, other = factory.cluster(2).start()
     deploy(db, "first", WHO)
     other.eval("package.loaded['picodata.logins'].has_users = function() error('out of order') end")
     assert "has not reached i2 in time" in refusal("UNKNOWN", deploy, db, "second", WHO, options={"timeout": 1})

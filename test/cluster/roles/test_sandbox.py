@@ -14,8 +14,8 @@ NUMBERS = itertools.count(1)
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_workshop):
-    cluster = shared_workshop.cluster(2).start().wait_balanced()
+def cluster(shared_factory):
+    cluster = shared_factory.cluster(2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT, b VARBINARY)")
     return cluster
 

@@ -12,8 +12,8 @@ function role.tasks.tick(tx) note(tx.idempotency_key) end
 """
 
 
-def test_waits_claims_and_pauses_survive_an_outage(workshop):
-    cluster = workshop.cluster(3).start().wait_balanced()
+def test_waits_claims_and_pauses_survive_an_outage(factory):
+    cluster = factory.cluster(3).start().wait_balanced()
     db = cluster.leader()
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     deploy(db, "w", ROLE)
@@ -38,7 +38,7 @@ def test_waits_claims_and_pauses_survive_an_outage(workshop):
 
         down.disconnect()
         down.start()
-        cluster.wait_whole()
+        cluster.wait_ready()
         db.call("task.cancel", awaited)
         assert wait.result()["state"] == "cancelled"
     resumed_at = datetime.now(UTC)

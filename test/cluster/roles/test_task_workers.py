@@ -23,8 +23,8 @@ NUMBERS = itertools.count(1)
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_workshop):
-    cluster = shared_workshop.pairs()
+def cluster(shared_factory):
+    cluster = shared_factory.pairs()
     cluster[0].call("set_labels", "i4", {"kind": "compute"})
     deploy(cluster[0], "w", ROLE, place={"labels": {"kind": "compute"}})
     return cluster
@@ -296,8 +296,8 @@ def test_a_role_is_unhealthy_while_the_table_of_its_schedule_is_missing(db):
     db.call("role.drop", "closing", {"force": True})
 
 
-def test_the_schedule_limit_applies_to_roles_too(workshop):
-    db = workshop.cluster(1).start()[0]
+def test_the_schedule_limit_applies_to_roles_too(factory):
+    db = factory.cluster(1).start()[0]
 
     def deploy_with(name, count, version="1"):
         schedules = {f"s{n}": {"task": f"{name}.a", "cron": "@yearly"} for n in range(count)}

@@ -36,8 +36,8 @@ KEYS = itertools.count(1000)
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_workshop):
-    cluster = shared_workshop.pairs(memtx_memory=256 << 20)
+def cluster(shared_factory):
+    cluster = shared_factory.pairs(memtx_memory=256 << 20)
     db = cluster[0]
     assert db.sql("SELECT * FROM _pico_task") == []
     db.sql("CREATE TABLE lines (id INT, n INT CHECK (n > 0), PRIMARY KEY (id, n)) DISTRIBUTED BY (id)")
@@ -271,8 +271,8 @@ def test_a_full_queue_refuses_tasks_and_lets_follow_ups_wait(db, key):
     assert db.sql("SELECT waiting_max, paused FROM _pico_queue WHERE name = 'small'") == [[2, False]]
 
 
-def test_the_task_memory_limit_evicts_history_but_not_idempotency_keys(workshop):
-    db = workshop.cluster(1).start()[0]
+def test_the_task_memory_limit_evicts_history_but_not_idempotency_keys(factory):
+    db = factory.cluster(1).start()[0]
     db.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     deploy(db, "w", ROLE)
     db.call("set_setting", "task_memory_percent", 1)

@@ -14,8 +14,8 @@ OUTSIDE = "local fiber, outside = require('fiber'), getmetatable(_G).__index "
 
 
 @pytest.fixture(scope="module")
-def db(shared_workshop):
-    db = shared_workshop.cluster(1).start()[0]
+def db(shared_factory):
+    db = shared_factory.cluster(1).start()[0]
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     return db
 
@@ -125,9 +125,9 @@ def test_a_result_is_encoded_under_the_watchdog_and_in_slices(db):
 
 
 @pytest.fixture
-def small(workshop):
+def small(factory):
     """An instance with a low Lua memory limit, and a role that uses almost none of it."""
-    db = workshop.cluster(1).start()[0]
+    db = factory.cluster(1).start()[0]
     db.call("set_setting", "lua_memory_max_mb", 48)
     db.call("set_setting", "lua_busy_max_ms", 10_000)
     deploy(db, "innocent", "function role.start() note('start') end")
@@ -159,7 +159,7 @@ def test_only_the_role_that_holds_the_memory_is_reloaded_and_freed(small):
     assert notes(small, "innocent") == ["start"]
 
 
-def test_signals_and_limits_of_newer_tarantools_are_respected(workshop, monkeypatch):
+def test_signals_and_limits_of_newer_tarantools_are_respected(factory, monkeypatch):
     # Those versions limit a fiber's slice and have a SIGURG handler. This one exits with the signal's number.
     before = """local ffi, fiber = require('ffi'), require('fiber')
     ffi.cdef('void *signal(int, void *); void _exit(int);')
@@ -168,7 +168,7 @@ def test_signals_and_limits_of_newer_tarantools_are_respected(workshop, monkeypa
     fiber.set_max_slice = function(seconds) rawset(_G, 'slice', seconds) set_max_slice(seconds) end
     """
     monkeypatch.setattr("harness.instance.START", before + START)
-    db = workshop.cluster(1).start()[0]
+    db = factory.cluster(1).start()[0]
     assert db.eval("return slice")[0] > 86400
     procedure(db, "spin", "while true do end")
     refusal("LIMIT_EXCEEDED", db.sql, "CALL spin()")

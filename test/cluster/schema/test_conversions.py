@@ -88,15 +88,15 @@ def test_concurrent_ddl_batches_all_succeed(cluster):
     assert cluster[0].sql("INSERT INTO raced (id, c0, c1, c2, c3) VALUES (1, 0, 1, 2, 3)") == 1
 
 
-def test_the_next_master_finishes_a_conversion(workshop, tmp_path):
+def test_the_next_master_finishes_a_conversion(factory, tmp_path):
     points = tmp_path / "failpoints"
-    cluster = workshop.pairs()
+    cluster = factory.pairs()
     name, master, _, other = cluster.pick()
     fill(other, "kept")
     master.stop()
     master.env = {"PICODATA_FAILPOINTS": str(points)}
     master.start()
-    cluster.wait_whole().wait_in_sync()
+    cluster.wait_ready().wait_in_sync()
     retrying(lambda: other.call("switchover", name, master.name))
     points.write_text("schema.backfilling exit")
     other.sql("ALTER TABLE kept ALTER v TYPE TEXT")
@@ -104,8 +104,8 @@ def test_the_next_master_finishes_a_conversion(workshop, tmp_path):
     assert other.sql("SELECT count(*) FROM kept WHERE v = id::text") == [[ROWS]]
 
 
-def test_rows_in_moving_buckets_are_converted_too(workshop):
-    cluster = workshop.cluster(2).start().wait_balanced()
+def test_rows_in_moving_buckets_are_converted_too(factory):
+    cluster = factory.cluster(2).start().wait_balanced()
     admin = cluster[0]
     fill(admin, "moved")
     for times, weight in zip(range(1, 9), itertools.cycle([5, 0]), strict=False):
@@ -114,9 +114,9 @@ def test_rows_in_moving_buckets_are_converted_too(workshop):
         assert admin.sql("SELECT count(*) FROM moved WHERE v = id + ?", times) == [[ROWS]]
 
 
-def test_an_instance_that_was_offline_gets_the_converted_global_rows(workshop):
+def test_an_instance_that_was_offline_gets_the_converted_global_rows(factory):
     """It receives the rows before their space exists, and writes each under the definition it was committed with."""
-    cluster = workshop.pairs()
+    cluster = factory.pairs()
     _, master, away, _ = cluster.pick()
     away.kill()
     fill(master, "rates", KINDS["global"])
@@ -124,5 +124,5 @@ def test_an_instance_that_was_offline_gets_the_converted_global_rows(workshop):
     master.sql("ALTER TABLE rates ALTER v TYPE TEXT, ADD CHECK (note = 'new')")
     master.sql("INSERT INTO rates VALUES (0, '0', 'new')")
     away.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     wait_until(lambda: away.sql("SELECT count(*) FROM rates WHERE v = id::text") == [[ROWS + 1]], "all rows")

@@ -30,8 +30,8 @@ KEY = "{row[1], row.id, 1}"
 
 
 @pytest.fixture
-def instance(workshop):
-    instance = workshop.cluster(1).start()[0]
+def instance(factory):
+    instance = factory.cluster(1).start()[0]
     instance.sql("CREATE TABLE t (id INT, part INT, v INT CHECK (v > 0), PRIMARY KEY (id, part)) DISTRIBUTED BY (id)")
     instance.sql(f"INSERT INTO t SELECT n, 1, n FROM generate_series(1, {ROWS}) g (n)")
     return instance
@@ -71,9 +71,9 @@ def test_committed_writes_do_not_restart_the_build(instance):
     assert instance.eval("return #box.space.t:on_replace(), box.space.t.index.by_v:len()") == [0, ROWS]
 
 
-def test_constant_updates_of_a_global_table_do_not_prevent_an_index(workshop):
+def test_constant_updates_of_a_global_table_do_not_prevent_an_index(factory):
     """Each update of a global table is first tried locally and rolled back."""
-    instance = workshop.cluster(1).start()[0]
+    instance = factory.cluster(1).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     instance.sql("INSERT INTO t SELECT n, n FROM generate_series(1, 10000) g (n)")
     instance.eval(
@@ -83,8 +83,8 @@ def test_constant_updates_of_a_global_table_do_not_prevent_an_index(workshop):
     assert instance.eval("return box.space.t.index.by_v:len()") == [10000]
 
 
-def test_a_write_that_fails_in_the_wal_leaves_no_entry_in_the_new_index(workshop):
-    cluster = workshop.cluster(1)
+def test_a_write_that_fails_in_the_wal_leaves_no_entry_in_the_new_index(factory):
+    cluster = factory.cluster(1)
     cluster[0].prefix = ["env", "--ignore-signal=XFSZ"]
     instance = cluster.start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")

@@ -55,8 +55,8 @@ def test_other_unicode_names_are_accepted(db):
     assert db.eval("return box.space[...] ~= nil", name) == [True]
 
 
-def test_a_table_that_a_master_cannot_rename_blocks_nothing(workshop):
-    cluster = workshop.pairs()
+def test_a_table_that_a_master_cannot_rename_blocks_nothing(factory):
+    cluster = factory.pairs()
     name, master, replica, other = cluster.pick()
     other.sql("CREATE TABLE kept (id INT PRIMARY KEY)")
     other.sql("INSERT INTO kept SELECT * FROM generate_series(1, 20)")

@@ -62,8 +62,8 @@ def test_users_created_directly_in_tarantool_are_reported(shop):
 
 
 @pytest.mark.parametrize("kind", ["", "DISTRIBUTED GLOBALLY"])
-def test_a_table_that_lost_its_space_is_unusable_until_truncated(workshop, kind):
-    cluster = workshop.pairs()
+def test_a_table_that_lost_its_space_is_unusable_until_truncated(factory, kind):
+    cluster = factory.pairs()
     name, master, replica, other = cluster.pick()
     master.sql(f"CREATE TABLE gone (id INT PRIMARY KEY) {kind}")
     master.sql("INSERT INTO gone SELECT * FROM generate_series(1, 100)")

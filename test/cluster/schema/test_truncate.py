@@ -16,8 +16,8 @@ UNKNOWN, SCHEMA_ABORTED, NO_SUCH_TABLE, SCHEMA_CHANGED = 20202, 20311, 20101, 20
 
 
 @pytest.fixture
-def cluster(workshop):
-    return workshop.pairs()
+def cluster(factory):
+    return factory.pairs()
 
 
 def fill(instance):
@@ -39,8 +39,8 @@ def test_rows_written_after_a_truncate_are_kept(cluster):
 
 
 @pytest.mark.parametrize("engine", ["memtx", "vinyl"])
-def test_a_restarted_master_applies_a_missed_truncate_before_it_serves(workshop, engine):
-    cluster = workshop.cluster(1).start()
+def test_a_restarted_master_applies_a_missed_truncate_before_it_serves(factory, engine):
+    cluster = factory.cluster(1).start()
     instance = cluster[0]
     instance.sql(f"CREATE TABLE t (id INT PRIMARY KEY, v INT) USING {engine}")
     fill(instance)
@@ -75,12 +75,12 @@ def test_a_promoted_replica_applies_a_missed_truncate_before_it_serves(cluster):
     # Restart the replica, which may have cached the mark.
     replica.kill()
     replica.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     master.kill()
     assert gateway.sql("SELECT count(*) FROM t") == [[elsewhere]]
     master.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     here = [i.eval("return box.space.t:count()")[0] for i in cluster]
     assert sorted(here) == sorted([0, 0, elsewhere, elsewhere])
@@ -114,15 +114,15 @@ def test_a_truncate_is_atomic_when_a_master_dies_during_it(cluster):
         allowed = {None: [0], UNKNOWN: [0, ROWS], SCHEMA_ABORTED: [ROWS]}[outcome[0]]
         assert left in allowed, (outcome, left)
         master.start()
-        cluster.wait_whole()
+        cluster.wait_ready()
         cluster.wait_in_sync()
         assert sum(i.eval("return box.space.t:count()")[0] for i in cluster) == 2 * left
 
 
 @pytest.mark.parametrize("where", ["", "DISTRIBUTED GLOBALLY"])
-def test_a_count_concurrent_with_truncate_or_drop_sees_all_rows_or_none(workshop, where):
+def test_a_count_concurrent_with_truncate_or_drop_sees_all_rows_or_none(factory, where):
     """The count takes a while and yields to other fibers."""
-    instance = workshop.cluster(1, memtx_memory=256 << 20).start()[0]
+    instance = factory.cluster(1, memtx_memory=256 << 20).start()[0]
     rows = 60_000
     for change in ("TRUNCATE TABLE t", "DROP TABLE t"):
         instance.sql(f"CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY, v INT) {where}")

@@ -41,8 +41,8 @@ def wait_until_copied(cluster, query=TOTALS, rows=ROWS):
 
 
 @pytest.fixture
-def cluster(workshop):
-    cluster = workshop.cluster(2).start().wait_balanced()
+def cluster(factory):
+    cluster = factory.cluster(2).start().wait_balanced()
     fill(cluster)
     return cluster
 
@@ -207,8 +207,8 @@ EMPTY_BY_HAND = """
 """
 
 
-def test_a_space_truncated_directly_invalidates_the_copy(workshop):
-    cluster = workshop.cluster(1).start()
+def test_a_space_truncated_directly_invalidates_the_copy(factory):
+    cluster = factory.cluster(1).start()
     # Enough rows that reinserting 5000 does not count as too many writes to keep the copy.
     fill(cluster, 4 * ROWS)
     wait_until_copied(cluster, TOTALS, 4 * ROWS)
@@ -217,20 +217,20 @@ def test_a_space_truncated_directly_invalidates_the_copy(workshop):
         assert cluster[0].sql("SELECT count(*), count(v) FROM t") == [[5000, 5000]]
 
 
-def test_a_copy_stays_correct_while_buckets_move(workshop):
+def test_a_copy_stays_correct_while_buckets_move(factory):
     rows = 2 * ROWS
-    cluster = workshop.cluster(2).start().wait_balanced()
+    cluster = factory.cluster(2).start().wait_balanced()
     fill(cluster, rows)
     expected = [[rows, sum(id % 100 for id in range(rows)), "s9999", 100]]
     for _ in range(3):
         assert cluster[0].sql(TOTALS) == expected
     cluster.add().start()
 
-    def is_whole():
+    def is_ready():
         assert cluster[0].sql(TOTALS) == expected
-        return cluster.is_whole()
+        return cluster.is_ready()
 
-    wait_until(is_whole, "the joining instance")
+    wait_until(is_ready, "the joining instance")
     wait_until(lambda: is_balanced(cluster[0]), "equal shares")
 
     for _ in range(40):
@@ -238,8 +238,8 @@ def test_a_copy_stays_correct_while_buckets_move(workshop):
     wait_until_copied(cluster, TOTALS, rows)
 
 
-def test_a_global_table_has_a_copy_on_each_instance_that_reads_it(workshop):
-    cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
+def test_a_global_table_has_a_copy_on_each_instance_that_reads_it(factory):
+    cluster = factory.cluster(2, replication_factor=2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     for first in range(0, ROWS, 3000):
         cluster[0].call("crud.insert_many", "t", [[id, 1] for id in range(first, first + 3000)])

@@ -44,9 +44,9 @@ TRANSFERS = """
 
 
 @pytest.fixture
-def bank(workshop):
+def bank(factory):
     """Two replicasets of one instance each, with money in two tables and writers on both."""
-    cluster = workshop.cluster(2).start().wait_balanced()
+    cluster = factory.cluster(2).start().wait_balanced()
     for name in ("savings", "current"):
         cluster[0].sql(f"CREATE TABLE {name} (id BIGINT PRIMARY KEY, balance BIGINT)")
         for first in range(0, ACCOUNTS, 5000):
@@ -130,8 +130,8 @@ DELETE_AND_REINSERT = """
 """
 
 
-def test_count_and_scan_in_one_query_see_the_same_rows(workshop):
-    cluster = workshop.cluster(2).start().wait_balanced()
+def test_count_and_scan_in_one_query_see_the_same_rows(factory):
+    cluster = factory.cluster(2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE savings (id BIGINT PRIMARY KEY, balance BIGINT)")
     for first in range(0, ACCOUNTS, 5000):
         cluster[0].call("crud.insert_many", "savings", [[first + i, 1] for i in range(5000)])
@@ -180,9 +180,9 @@ HALVES = """
 """
 
 
-def test_successive_range_scans_share_one_read_view(workshop):
+def test_successive_range_scans_share_one_read_view(factory):
     """The primary key does not begin with the sharding key, so each range may have rows in any bucket."""
-    cluster = workshop.cluster(1).start()
+    cluster = factory.cluster(1).start()
     gateway = cluster[0]
     gateway.sql("CREATE TABLE purse (half INT, id INT, balance BIGINT, PRIMARY KEY (half, id)) DISTRIBUTED BY (id)")
     gateway.call("crud.insert_many", "purse", [[half, i, BALANCE] for half in (1, 2) for i in range(200)])
@@ -197,8 +197,8 @@ def test_successive_range_scans_share_one_read_view(workshop):
         gateway.eval("transfers.running = false")
 
 
-def test_a_lookup_of_several_keys_never_sees_half_a_transaction(workshop):
-    cluster = workshop.cluster(2, replication_factor=2).start().wait_balanced()
+def test_a_lookup_of_several_keys_never_sees_half_a_transaction(factory):
+    cluster = factory.cluster(2, replication_factor=2).start().wait_balanced()
     master = cluster.master_of("default_1")
     replica = next(instance for instance in cluster if instance is not master)
     master.sql("CREATE TABLE account (id INT PRIMARY KEY, balance INT)")

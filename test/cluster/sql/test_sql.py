@@ -261,8 +261,8 @@ def lookups(instance, text):
     return [line.split("lookups=")[1].split(",")[0] for line in lines if "lookups=" in line]
 
 
-def test_an_instance_without_buckets_has_table_size_estimates(workshop):
-    *storages, router = workshop.cluster(3).start().wait_balanced()
+def test_an_instance_without_buckets_has_table_size_estimates(factory):
+    *storages, router = factory.cluster(3).start().wait_balanced()
     mine = next(i["replicaset"] for i in router.status()["instances"] if i["name"] == router.name)
     router.call("set_weight", mine, 0)
 

@@ -15,8 +15,8 @@ MEGABYTE = "x" * (1 << 20)
 
 
 @pytest.fixture(scope="module")
-def loaded(shared_workshop):
-    cluster = shared_workshop.cluster(2).start().wait_balanced()
+def loaded(shared_factory):
+    cluster = shared_factory.cluster(2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT, note TEXT)")
     cluster[0].sql("CREATE TABLE copy (id INT PRIMARY KEY, v INT, note TEXT)")
     cluster[0].call("crud.insert_many", "t", [[i, i, None] for i in range(ROWS)])

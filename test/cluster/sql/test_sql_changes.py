@@ -235,8 +235,8 @@ def test_concurrent_statements_stay_correct_during_schema_changes(cluster, table
     assert cluster[0].sql("SELECT count(*), sum(n) FROM busy WHERE id < 200") == [[200, 200]]
 
 
-def test_a_restart_keeps_definitions_and_never_reuses_sequence_values(workshop):
-    cluster = workshop.cluster(2).start()
+def test_a_restart_keeps_definitions_and_never_reuses_sequence_values(factory):
+    cluster = factory.cluster(2).start()
     a = cluster[0]
     a.sql("CREATE TABLE kept (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n INT CHECK (n > 0))")
     a.sql("CREATE SEQUENCE counter CACHE 5")
@@ -297,8 +297,8 @@ def test_a_unique_key_that_includes_the_sharding_key_is_enforced(cluster, table)
     assert cluster[1].sql("SELECT * FROM visit ORDER BY person") == [["ann", "/"], ["bob", "/"]]
 
 
-def test_a_write_interrupted_by_shutdown_has_an_unknown_outcome(workshop):
-    instance = workshop.cluster(1).start()[0]
+def test_a_write_interrupted_by_shutdown_has_an_unknown_outcome(factory):
+    instance = factory.cluster(1).start()[0]
     instance.sql("""CREATE TABLE t (id INT PRIMARY KEY); CREATE PROCEDURE p() LANGUAGE lua AS $$
         picodata.crud.insert('t', {1}) require('fiber').channel():get() $$""")
     instance.eval("""require('fiber').create(function()

@@ -33,9 +33,9 @@ LONG = {
 
 
 @pytest.fixture(scope="module")
-def loaded(shared_workshop):
+def loaded(shared_factory):
     """Three replicasets of one instance, with a sharded and a global table."""
-    cluster = shared_workshop.cluster(3).start().wait_balanced()
+    cluster = shared_factory.cluster(3).start().wait_balanced()
     fill(cluster)
     return cluster
 
@@ -291,9 +291,9 @@ def test_an_update_cancelled_before_it_writes_changes_nothing(loaded):
 
 
 @pytest.fixture
-def private_cluster(workshop):
+def private_cluster(factory):
     """Returns a cluster that the test may break, its leader, and another instance."""
-    cluster = workshop.cluster(3).start().wait_balanced()
+    cluster = factory.cluster(3).start().wait_balanced()
     fill(cluster)
     leader = cluster.leader()
     victim = next(i for i in cluster if i is not leader)
@@ -308,7 +308,7 @@ def test_a_query_with_a_hung_storage_fails_at_its_deadline(private_cluster, text
         assert error_of(gateway, text, {"timeout": 1}) in (TIMEOUT, UNREACHABLE, NO_MASTER)
     finally:
         victim.resume()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert_nothing_open(cluster)
 
 

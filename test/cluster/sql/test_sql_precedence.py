@@ -125,8 +125,8 @@ def columns_of(rows):
 
 
 @pytest.fixture(scope="module")
-def instance(shared_workshop):
-    instance = shared_workshop.cluster(1).start()[0]
+def instance(shared_factory):
+    instance = shared_factory.cluster(1).start()[0]
     for statement in definitions():
         instance.sql(statement)
     return instance

@@ -17,9 +17,9 @@ def server():
         server.stop()
 
 
-def test_all_queries_return_the_same_results_as_postgresql(workshop, server, tmp_path):
+def test_all_queries_return_the_same_results_as_postgresql(factory, server, tmp_path):
     tpch.generate(tmp_path, SCALE)
-    cluster = workshop.cluster(3, memtx_memory=512 << 20).start().wait_balanced()
+    cluster = factory.cluster(3, memtx_memory=512 << 20).start().wait_balanced()
     connection = server.connect("tpch")
     counts = tpch.load(cluster, tmp_path)
     tpch.load_postgresql(connection, tmp_path)

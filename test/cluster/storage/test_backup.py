@@ -13,17 +13,17 @@ def refused(instance, folder):
     return refusal.value.args[1]
 
 
-def restored(workshop, cluster, folder):
+def restored(factory, cluster, folder):
     """Returns a cluster, not yet started, that uses the backups as its data folders and has other addresses."""
-    copy = workshop.cluster(len(cluster), replication_factor=2)
+    copy = factory.cluster(len(cluster), replication_factor=2)
     for instance in copy:
         instance.config["data_dir"] = str(folder / instance.name)
     return copy
 
 
 @pytest.mark.parametrize("masters_first", [True, False])
-def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop, tmp_path, masters_first):
-    cluster = workshop.pairs()
+def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(factory, tmp_path, masters_first):
+    cluster = factory.pairs()
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     cluster[0].sql("CREATE TABLE cold (id INT PRIMARY KEY, v INT) USING vinyl")
     for n in range(200):
@@ -45,7 +45,7 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop
         assert folder.stat().st_mode & 0o077 == 0
     writer.finish()
 
-    copy = restored(workshop, cluster, tmp_path / "b")
+    copy = restored(factory, cluster, tmp_path / "b")
     for instance in copy:
         assert instance.start().exit_code() == 1
         assert f'instance "{instance.name}" runs at' in instance.log()
@@ -60,7 +60,7 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop
         return len({(homes[i.name], *i.eval("return box.space.t:len()")) for i in copy}) == 2
 
     wait_until(have_same_rows, "replicas to have the rows of their masters")
-    copy.wait_whole().wait_in_sync()
+    copy.wait_ready().wait_in_sync()
     for instance in copy:
         for table in ("t", "g", "cold"):
             assert instance.sql(f"SELECT count(*), sum(v) FROM {table} WHERE id < 1000") == [[200, 19900]]
@@ -71,8 +71,8 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(workshop
     assert {i["address"] for i in copy[0].status()["instances"]} == {i.address for i in copy}
 
 
-def test_an_invalid_backup_folder_is_refused(workshop, tmp_path):
-    instance = workshop.cluster(1).start()[0]
+def test_an_invalid_backup_folder_is_refused(factory, tmp_path):
+    instance = factory.cluster(1).start()[0]
     (tmp_path / "file").write_text("mine")
     (tmp_path / "dangling").symlink_to(tmp_path / "nothing")
     for folder in ("", "relative/path", "/", 7, None):

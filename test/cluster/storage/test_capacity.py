@@ -18,8 +18,8 @@ def refused(instance, code, function, *args):
     return raised.value.args[1]
 
 
-def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(workshop):
-    cluster = workshop.cluster(3, replication_factor=3).start()
+def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(factory):
+    cluster = factory.cluster(3, replication_factor=3).start()
     gateway = cluster[1]
     gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
     leader = gateway.status()["leader"]
@@ -56,8 +56,8 @@ def fill(instance):
     return inserted
 
 
-def test_an_instance_with_full_memory_refuses_rows_and_keeps_serving(workshop):
-    cluster = workshop.cluster(4, replication_factor=2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
+def test_an_instance_with_full_memory_refuses_rows_and_keeps_serving(factory):
+    cluster = factory.cluster(4, replication_factor=2, memtx_memory=MEMORY_BYTES).start().wait_balanced()
     gateway = cluster[1]
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     gateway.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")

@@ -16,8 +16,8 @@ def write(instance, mib, keys=1):
         instance.call("crud.replace", "t", [number % keys, os.urandom(MIB // 4)])
 
 
-def start_cluster(workshop, size=1):
-    cluster = workshop.cluster(size, replication_factor=size).start().wait_balanced()
+def start_cluster(factory, size=1):
+    cluster = factory.cluster(size, replication_factor=size).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v VARBINARY)")
     cluster.wait_in_sync()
     return cluster
@@ -37,25 +37,25 @@ def threshold(instance):
     return instance.eval("return box.cfg.checkpoint_wal_threshold")[0]
 
 
-def test_each_member_writes_a_snapshot_when_its_log_has_grown(workshop):
-    cluster = start_cluster(workshop, 2)
+def test_each_member_writes_a_snapshot_when_its_log_has_grown(factory):
+    cluster = start_cluster(factory, 2)
     write(cluster[0], 40)
     for instance in cluster:
         wait_until(lambda instance=instance: log_mib(instance) < 32, f"a snapshot on {instance.name}")
 
 
-def test_the_log_may_grow_as_large_as_the_last_snapshot(workshop):
-    instance = start_cluster(workshop)[0]
+def test_the_log_may_grow_as_large_as_the_last_snapshot(factory):
+    instance = start_cluster(factory)[0]
     write(instance, 40, keys=160)
     wait_until(lambda: log_mib(instance) < 32, "a snapshot")
-    instance.call("backup", str(workshop.folder / "backup"))
+    instance.call("backup", str(factory.folder / "backup"))
     size = last_snapshot(instance).stat().st_size
     assert size > 40 * MIB
     wait_until(lambda: threshold(instance) == size, "the threshold to follow")
 
 
-def test_a_threshold_set_by_the_operator_is_kept(workshop):
-    instance = start_cluster(workshop)[0]
+def test_a_threshold_set_by_the_operator_is_kept(factory):
+    instance = start_cluster(factory)[0]
     instance.eval("box.cfg{checkpoint_wal_threshold = ...}", 4 * MIB)
     write(instance, 6)
     wait_until(lambda: log_mib(instance) < 4, "a snapshot")
@@ -64,8 +64,8 @@ def test_a_threshold_set_by_the_operator_is_kept(workshop):
     assert threshold(instance) == 4 * MIB
 
 
-def test_restarts_do_not_let_the_wal_grow_without_limit(workshop):
-    cluster = start_cluster(workshop)
+def test_restarts_do_not_let_the_wal_grow_without_limit(factory):
+    cluster = start_cluster(factory)
     write(cluster[0], 20)
     cluster.kill()
     assert log_mib(cluster[0]) > 20
@@ -73,8 +73,8 @@ def test_restarts_do_not_let_the_wal_grow_without_limit(workshop):
     wait_until(lambda: log_mib(cluster[0]) < 1, "a snapshot")
 
 
-def test_a_replica_behind_the_retained_wal_copies_its_master(workshop):
-    cluster = start_cluster(workshop, 3)
+def test_a_replica_behind_the_retained_wal_copies_its_master(factory):
+    cluster = start_cluster(factory, 3)
     name = cluster[0].status()["replicasets"][0]["name"]
     master = cluster.master_of(name)
     away, successor = (instance for instance in cluster if instance is not master)
@@ -84,7 +84,7 @@ def test_a_replica_behind_the_retained_wal_copies_its_master(workshop):
         wait_until(lambda: log_mib(successor) < 32, "a snapshot")
     master.call("switchover", name, successor.name)
     away.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     cluster.wait_in_sync()
     # Later versions of Tarantool keep the log on every member until all members have read it.
     assert ("cannot follow its master" in away.log()) == (TARANTOOL < (2, 11))

@@ -65,8 +65,8 @@ def refused(instance, function, *args):
     return time.monotonic() - began
 
 
-def test_a_full_disk_refuses_writes_until_space_is_freed(workshop, disk):
-    instance = workshop.cluster(1, data_dir=str(disk.path / "data")).start()[0]
+def test_a_full_disk_refuses_writes_until_space_is_freed(factory, disk):
+    instance = factory.cluster(1, data_dir=str(disk.path / "data")).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
     instance.sql("CREATE TABLE v (id INT PRIMARY KEY, v TEXT) USING vinyl")
     instance.sql("CREATE TABLE g (id INT PRIMARY KEY, v TEXT) DISTRIBUTED GLOBALLY")
@@ -106,8 +106,8 @@ def test_a_full_disk_refuses_writes_until_space_is_freed(workshop, disk):
         assert instance.sql(f"SELECT * FROM {table} ORDER BY id") == [[1, "a"], [2, "b"], [3, "c"]]
 
 
-def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(workshop, disk):
-    cluster = workshop.cluster(3)
+def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(factory, disk):
+    cluster = factory.cluster(3)
     cluster[0].config["data_dir"] = str(disk.path / "data")
     full = cluster[0]
     cluster.start()
@@ -132,14 +132,14 @@ def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(workshop, d
     refused(full, "set_setting", "sql_rows_max", 2000)
     disk.free()
     wait_until(lambda: full.sql("SELECT count(*) FROM g WHERE id > 0") == [[19]], "the rows to arrive")
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert full.sql("INSERT INTO g VALUES (20, 'z')") == 1
     rows = [i.sql("SELECT id, v FROM g ORDER BY id") for i in cluster]
     assert rows[0] == rows[1] == rows[2]
 
 
-def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_data(workshop, disk):
-    cluster = workshop.cluster(3, replication_factor=3)
+def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_data(factory, disk):
+    cluster = factory.cluster(3, replication_factor=3)
     full, others = cluster[2], [cluster[0], cluster[1]]
     full.config["data_dir"] = str(disk.path / "data")
     cluster.start()
@@ -165,8 +165,8 @@ def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_
     assert full.eval("return box.space.t:count()")[0] == 100
 
 
-def test_a_master_with_a_full_disk_is_replaced_by_a_replica(workshop, disk):
-    cluster = workshop.cluster(3, replication_factor=3)
+def test_a_master_with_a_full_disk_is_replaced_by_a_replica(factory, disk):
+    cluster = factory.cluster(3, replication_factor=3)
     full, others = cluster[0], [cluster[1], cluster[2]]
     full.config["data_dir"] = str(disk.path / "data")
     cluster.start().wait_in_sync()
@@ -184,7 +184,7 @@ def test_a_master_with_a_full_disk_is_replaced_by_a_replica(workshop, disk):
     seen = next(i for i in others[1].status()["instances"] if i["name"] == full.name)
     assert "disk" in seen["raft_error"] and seen["log_behind"] > 0, seen
     disk.free()
-    cluster.wait_whole()
+    cluster.wait_ready()
     wait_until(lambda: others[0].in_sync(name) == {i.name for i in cluster}, "it to be in sync again", 60)
     assert {i.replicaset(name)["master"] for i in cluster} == {master}, "nothing changed when there was free space"
     assert full.eval("return box.space.t:count()")[0] == 49
@@ -219,8 +219,8 @@ REFUSED_WRITES = """
 
 
 @pytest.mark.parametrize("by_hand", [True, False], ids=["by hand", "by picodata"])
-def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(workshop, disk, by_hand):
-    instance = workshop.cluster(1, data_dir=str(disk.path / "data")).start()[0]
+def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(factory, disk, by_hand):
+    instance = factory.cluster(1, data_dir=str(disk.path / "data")).start()[0]
     instance.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     for first in range(0, 12_000, 3000):
         instance.call("crud.insert_many", "t", [[id, 1] for id in range(first, first + 3000)])

@@ -10,8 +10,8 @@ from harness.programs import CODES, refusal
 ROWS = 300
 
 
-def start_and_fill(workshop, replication_factor):
-    cluster = workshop.cluster(3, replication_factor, bucket_count=300).start().wait_balanced()
+def start_and_fill(factory, replication_factor):
+    cluster = factory.cluster(3, replication_factor, bucket_count=300).start().wait_balanced()
     cluster.wait_in_sync()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY)")
     cluster[0].call("crud.insert_many", "t", [[n] for n in range(ROWS)])
@@ -52,8 +52,8 @@ def local_keys(instance):
     return {row[1] for row in instance.eval("return box.space.t:select()")[0]}
 
 
-def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_the_loss(workshop, tmp_path):
-    cluster = start_and_fill(workshop, 1)
+def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_the_loss(factory, tmp_path):
+    cluster = start_and_fill(factory, 1)
     gateway, restored = cluster[0], cluster[2]
     name, kept = replicaset_of(gateway, restored), local_keys(restored)
     back_up(restored, tmp_path / "copy")
@@ -84,8 +84,8 @@ def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_th
     assert gateway.sql("SELECT count(*) FROM t") == [[ROWS - len(lost)]]
 
 
-def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(workshop, tmp_path):
-    cluster = start_and_fill(workshop, 1)
+def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(factory, tmp_path):
+    cluster = start_and_fill(factory, 1)
     gateway, restored = cluster[0], cluster[2]
     name = replicaset_of(gateway, restored)
     set_weight(gateway, name, 4)
@@ -93,14 +93,14 @@ def test_rows_of_buckets_that_left_after_the_backup_are_not_counted_twice(worksh
     assert set_weight(gateway, name, 1) < 0
     restore(restored, tmp_path / "copy")
     wait_until(lambda: "they are hidden" in restored.log(), "it to find those rows")
-    for instance in cluster.wait_whole():
+    for instance in cluster.wait_ready():
         assert instance.sql("SELECT count(*), count(DISTINCT id) FROM t") == [[ROWS, ROWS]]
         assert instance.sql("SELECT count(*) FROM t") == [[ROWS]]
         assert instance.call("crud.len", "t") == ROWS
 
 
-def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tmp_path):
-    cluster = start_and_fill(workshop, 3)
+def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(factory, tmp_path):
+    cluster = start_and_fill(factory, 3)
     restored = cluster.master_of("default_1")
     gateway = next(i for i in cluster if i is not restored)
     back_up(restored, tmp_path / "copy")
@@ -114,12 +114,12 @@ def test_a_restored_member_is_not_trusted_to_have_acknowledged_rows(workshop, tm
             assert restored.exit_code() == 1 and f"refused with {CODES['NAME_TAKEN']}" in restored.log()
             break
         wait_until(lambda n=first + ROWS: len(local_keys(restored)) == n, "it to get all rows")
-        cluster.wait_whole().wait_in_sync()
+        cluster.wait_ready().wait_in_sync()
         assert restored.sql("SELECT count(*) FROM t") == [[first + ROWS]]
 
 
-def test_a_backup_from_before_a_replacement_is_refused(workshop, tmp_path):
-    cluster = start_and_fill(workshop, 3)
+def test_a_backup_from_before_a_replacement_is_refused(factory, tmp_path):
+    cluster = start_and_fill(factory, 3)
     gateway, restored = cluster[0], cluster[2]
     back_up(restored, tmp_path / "copy")
     restored.kill()
@@ -127,7 +127,7 @@ def test_a_backup_from_before_a_replacement_is_refused(workshop, tmp_path):
     wait_until(lambda: gateway.state_of(restored) == "Offline", "it to be missed")
     restored.config["replaces"] = restored.name
     restored.start()
-    cluster.wait_whole()
+    cluster.wait_ready()
     assert restore(restored, tmp_path / "copy").exit_code() == 1
     assert f"refused with {CODES['NAME_TAKEN']}" in restored.log() and "the cluster has replaced" in restored.log()
 

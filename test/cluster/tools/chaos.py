@@ -14,10 +14,9 @@ columns of these tables are added and dropped. At the end global rows must be eq
 
 With `--tiers` there are two tiers, and weights, rules and the tables' tier change continuously.
 
-A run is void when too few operations were acknowledged: faults that stop everything prove nothing. `python -m
-tools.chaos
---minutes 10 --seed 4` runs by itself and prints its figures, and `--faults 'kills=100 partitions=50 pauses=50'`
-injects exactly these faults. A short run is part of the tests.
+A run is void when too few operations were acknowledged: faults that stop everything prove nothing.
+`python -m tools.chaos --minutes 10 --seed 4` runs by itself and prints its figures, and
+`--faults 'kills=100 partitions=50 pauses=50'` injects exactly these faults. A short run is part of the tests.
 """
 
 import argparse
@@ -443,7 +442,7 @@ class Chaos:
         self.is_over.set()
         for thread in threads:
             thread.join(2 * CALL_TIMEOUT_S)
-        self.cluster.wait_whole(SETTLE_S)
+        self.cluster.wait_ready(SETTLE_S)
         self.cluster.wait_in_sync(SETTLE_S)
         self.check_results(threads)
         return self.report
@@ -457,7 +456,7 @@ class Chaos:
         self.settle()
 
     def settle(self):
-        self.cluster.wait_whole(SETTLE_S)
+        self.cluster.wait_ready(SETTLE_S)
         for instance in self.cluster:
             wait_until(lambda i=instance: i.eval(TRANSFER) is not None, "the function to be there", SETTLE_S)
         self.cluster.wait_in_sync(SETTLE_S)
@@ -558,7 +557,7 @@ class Chaos:
         wait_until(lambda: gateway.call("expel", victim.name) or True, "the expulsion", SETTLE_S)
         victim.exit_code(SETTLE_S)
         new = self.cluster.replace(victim).start()
-        self.cluster.wait_whole(SETTLE_S)
+        self.cluster.wait_ready(SETTLE_S)
         new.eval(TRANSFER)
 
     def pause_master(self):

@@ -181,7 +181,7 @@ class Fuzz:
         self.record_finding(f"{instance.name} {state}: {error!r}", words)
         if not instance.is_running():
             instance.start()
-            self.cluster.wait_whole()
+            self.cluster.wait_ready()
 
     def record_finding(self, what, words):
         # Group findings regardless of names and numbers, which differ between mutants.

@@ -108,7 +108,7 @@ class Ledger(Chaos):
                 for name in self.rng.sample(faults, len(faults)):
                     self.report.faults[name] += 1
                     getattr(self, name)()
-                    self.cluster.wait_whole(SETTLE_S)
+                    self.cluster.wait_ready(SETTLE_S)
                     self.cluster.wait_in_sync(SETTLE_S)
         finally:
             self.is_over.set()

@@ -48,7 +48,7 @@ class Bench:
         self.wait_in_sync()
 
     def wait_in_sync(self):
-        self.cluster.wait_whole(SETTLE_S)
+        self.cluster.wait_ready(SETTLE_S)
         self.cluster.wait_in_sync(SETTLE_S)
 
     def pick(self, leads=False):

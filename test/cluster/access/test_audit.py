@@ -11,7 +11,8 @@ import pytest
 import tarantool
 
 from harness import programs, wait_until
-from harness.users import PASSWORD, login, refused, sql
+from harness.errors import expect_error
+from harness.users import PASSWORD, expect_denied, login, sql
 
 
 def lines(instance):
@@ -47,7 +48,7 @@ def test_logins_changes_and_denials_are_logged(audited):
     assert request["user"] == "admin" and re.match(r"127\.0\.0\.1:\d+", request["address"])
     ann = login(second, "ann")
     assert wait_for(second, "login", user="ann")["address"].startswith("127.0.0.1:")
-    refused(ann, "SELECT * FROM visits")
+    expect_denied(ann, "SELECT * FROM visits")
     assert wait_for(second, "denied", user="ann", function="picodata.sql", message="visits")
     with pytest.raises(tarantool.error.DatabaseError):
         login(second, "ann", "geheim geheim")
@@ -101,7 +102,7 @@ def test_statements_of_audited_users_are_logged(audited):
         user.call("picodata.crud.insert", ("seen", [number + 10]))
         user.call("picodata.crud.get", ("seen", 1))
         sql(user, f"SELECT id AS {name} FROM seen WHERE id = 1")
-        refused(user, f"ALTER USER admin PASSWORD '{PASSWORD}'")
+        expect_denied(user, f"ALTER USER admin PASSWORD '{PASSWORD}'")
     wait_for(second, "statement", user="both", text="SELECT id AS both")
     wait_for(second, "denied", user="both")
     found = [line for line in lines(second) if line["event"] == "statement"]
@@ -113,7 +114,7 @@ def test_statements_of_audited_users_are_logged(audited):
     with pytest.raises(tarantool.error.DatabaseError, match="'read', 'write'"):
         first.sql("ALTER USER both SET audit = 'all'")
     both = login(second, "both")
-    refused(both, "ALTER USER both RESET audit")
+    expect_denied(both, "ALTER USER both RESET audit")
     # The line names the called procedure, and the caller by their current name.
     first.sql("ALTER USER both RENAME TO renamed")
     with pytest.raises(tarantool.error.DatabaseError):
@@ -183,7 +184,7 @@ def test_work_on_another_instance_is_logged_under_the_calling_user(audited):
     for instance in audited:
         looker = programs.Client(instance, "looker", "long enough")
         looker.sql("CALL look(1)")
-        programs.refusal("ACCESS_DENIED", looker.sql, "DROP TABLE looked")
+        expect_error("ACCESS_DENIED", looker.sql, "DROP TABLE looked")
         wait_for(instance, "denied", user="looker")
     found = [line for instance in audited for line in lines(instance)]
     assert [line["user"] for line in found if line.get("table") == "looked"] == ["looker", "looker"]
@@ -237,7 +238,7 @@ def test_the_audit_buffer_is_limited_in_bytes_and_counts_dropped_lines(factory):
     talker = programs.user(instance, "talker")
     instance.sql("ALTER USER talker SET audit = 'read,write'")
     for _ in range(80):
-        programs.refusal("LIMIT_EXCEEDED", talker.sql, "x" * (2**20 + 1))
+        expect_error("LIMIT_EXCEEDED", talker.sql, "x" * (2**20 + 1))
     lost = []
 
     def read():

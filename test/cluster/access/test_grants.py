@@ -4,7 +4,8 @@ import pytest
 import tarantool
 
 from harness import FORMAT, programs, wait_until
-from harness.programs import refusal, user
+from harness.errors import CODES, expect_error
+from harness.programs import user
 
 DENIED = "ACCESS_DENIED"
 
@@ -25,21 +26,21 @@ def test_admin_can_revoke_a_grant_made_by_any_grantor(db):
     for what, option in [("payroll", "ADMIN"), ("SELECT ON t", "GRANT")]:
         db.sql(f"GRANT {what} TO lead, deputy WITH {option} OPTION")
         lead.sql(f"GRANT {what} TO leaver")
-        assert 'from "lead"' in refusal(DENIED, deputy.sql, f"REVOKE {what} FROM leaver")
+        assert 'from "lead"' in expect_error(DENIED, deputy.sql, f"REVOKE {what} FROM leaver")
         assert leaver.sql("SELECT count(*) FROM t") == [[1]]
         db.sql(f"REVOKE {what} FROM leaver")
-        refusal(DENIED, leaver.sql, "SELECT count(*) FROM t")
+        expect_error(DENIED, leaver.sql, "SELECT count(*) FROM t")
 
 
 def test_grant_all_grants_only_what_the_grantor_may_grant(db):
     holder, friend = user(db, "holder", "INSERT ON t"), user(db, "friend")
-    refusal(DENIED, holder.sql, "GRANT ALL ON t TO friend")
+    expect_error(DENIED, holder.sql, "GRANT ALL ON t TO friend")
     db.sql("GRANT SELECT ON t TO holder WITH GRANT OPTION")
     holder.sql("GRANT ALL ON t TO friend")
     assert db.sql("SELECT privilege, grantor FROM _pico_privilege WHERE grantee = 'friend'") == [["SELECT", "holder"]]
-    refusal(DENIED, holder.sql, "GRANT SELECT, INSERT ON t TO friend")
+    expect_error(DENIED, holder.sql, "GRANT SELECT, INSERT ON t TO friend")
     holder.sql("REVOKE ALL ON t FROM friend")
-    refusal(DENIED, friend.sql, "SELECT * FROM t")
+    expect_error(DENIED, friend.sql, "SELECT * FROM t")
 
 
 def test_a_grant_on_all_functions_or_procedures_covers_only_that_kind(db):
@@ -56,7 +57,7 @@ def test_a_grant_on_all_functions_or_procedures_covers_only_that_kind(db):
                 analyst.call(*call)
                 allowed.add(name)
             except tarantool.error.DatabaseError as error:
-                assert error.args[0] == programs.CODES[DENIED]
+                assert error.args[0] == CODES[DENIED]
         return allowed
 
     for kind, covered in [("FUNCTIONS", {"f"}), ("PROCEDURES", {"p"}), ("ROUTINES", set(calls))]:
@@ -66,7 +67,7 @@ def test_a_grant_on_all_functions_or_procedures_covers_only_that_kind(db):
         db.sql(f"REVOKE EXECUTE ON ALL {kind} IN SCHEMA public FROM analyst")
         assert may_call() == set(calls) - covered
         db.sql("REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA public FROM analyst")
-    refusal("NO_SUCH_FUNCTION", db.sql, "GRANT EXECUTE ON FUNCTION f(TEXT) TO analyst")
+    expect_error("NO_SUCH_FUNCTION", db.sql, "GRANT EXECUTE ON FUNCTION f(TEXT) TO analyst")
 
 
 def test_a_grant_on_a_deployed_role_covers_its_later_versions(db):
@@ -76,8 +77,8 @@ def test_a_grant_on_a_deployed_role_covers_its_later_versions(db):
     assert clerk.connection.call("shop.total")[0] == clerk.connection.call("shop.later")[0] == db.name
     db.sql("GRANT EXECUTE ON FUNCTION shop.total TO clerk")
     db.sql("REVOKE EXECUTE ON ALL FUNCTIONS IN ROLE shop FROM clerk")
-    refusal(DENIED, clerk.connection.call, "shop.total")
-    refusal("NO_SUCH_ROLE", db.sql, "GRANT EXECUTE ON ALL FUNCTIONS IN ROLE nothing TO clerk")
+    expect_error(DENIED, clerk.connection.call, "shop.total")
+    expect_error("NO_SUCH_ROLE", db.sql, "GRANT EXECUTE ON ALL FUNCTIONS IN ROLE nothing TO clerk")
     db.sql("GRANT EXECUTE ON ALL FUNCTIONS IN ROLE shop TO clerk")
     db.call("role.drop", "shop")
     wait_until(lambda: db.sql("SELECT * FROM _pico_privilege WHERE grantee = 'clerk'") == [], "the grant to go")
@@ -104,7 +105,7 @@ def test_usage_and_connect_can_be_revoked_from_public(db):
     db.sql("REVOKE CONNECT ON DATABASE shop FROM PUBLIC")
     try:
         for call in [("sql", "SELECT count(*) FROM t"), ("sql", "SELECT v FROM t WHERE id = 1"), ("crud.get", "t", 1)]:
-            assert "USAGE" in refusal(DENIED, outsider.call, *call)
+            assert "USAGE" in expect_error(DENIED, outsider.call, *call)
             insider.call(*call)
         with pytest.raises(tarantool.error.DatabaseError, match="CONNECT"):
             db.connect("outsider", "long enough")
@@ -125,7 +126,7 @@ def test_removing_a_password_blocks_logins_but_keeps_open_connections(db):
         assert app.sql("SELECT CURRENT_USER") == [["app"]]
         db.sql("ALTER USER app PASSWORD 'long enough'")
         db.connect("app", "long enough")
-    refusal(DENIED, db.sql, "ALTER USER admin PASSWORD NULL")
+    expect_error(DENIED, db.sql, "ALTER USER admin PASSWORD NULL")
 
 
 def test_a_user_without_a_password_does_not_count_toward_the_user_limit(factory):
@@ -151,9 +152,9 @@ def test_drop_owned_drops_all_or_nothing(db):
         CREATE FUNCTION one() RETURNS INT LANGUAGE sql AS 'SELECT 1';
         CREATE VIEW v1 AS SELECT one() AS n FROM a; CREATE VIEW v2 AS SELECT n FROM v1""")
     db.sql("CREATE VIEW report AS SELECT id FROM b")
-    refusal("IN_USE", db.sql, "DROP OWNED BY dev")
-    refusal("NO_SUCH_ROLE", db.sql, "DROP OWNED BY dev, nobody CASCADE")
-    refusal(DENIED, dev.sql, "DROP OWNED BY dev, pg_monitor CASCADE")
+    expect_error("IN_USE", db.sql, "DROP OWNED BY dev")
+    expect_error("NO_SUCH_ROLE", db.sql, "DROP OWNED BY dev, nobody CASCADE")
+    expect_error(DENIED, dev.sql, "DROP OWNED BY dev, pg_monitor CASCADE")
     assert dev.sql("SELECT count(*) FROM v2, b") == [[0]]
     db.sql("DROP OWNED BY dev CASCADE")
     db.sql("DROP USER dev")
@@ -167,7 +168,7 @@ def test_a_function_owner_does_not_gain_the_privileges_of_a_view_owner(db):
     db.sql("GRANT SELECT ON by_theirs, by_ours TO author")
     assert author.sql("SELECT v FROM by_theirs") == [[1]]
     db.sql("REVOKE SELECT ON t FROM author")
-    refusal(DENIED, author.sql, "SELECT v FROM by_theirs")
+    expect_error(DENIED, author.sql, "SELECT v FROM by_theirs")
     assert author.sql("SELECT v FROM by_ours") == [[1]]
 
 
@@ -246,4 +247,4 @@ def test_a_key_lookup_through_a_view_has_the_same_scan_for_every_user(db, reader
     explain = "EXPLAIN SELECT body FROM opened WHERE id = 1 AND CAST(body AS INT) > 5"
     scans = [[line.strip() for [line] in client.sql(explain) if "Scan" in line] for client in (db, reader)]
     assert scans[0] == scans[1] != []
-    refusal("UNSUPPORTED", db.sql, "CREATE VIEW invoked WITH (security_invoker = true) AS SELECT 1 AS n")
+    expect_error("UNSUPPORTED", db.sql, "CREATE VIEW invoked WITH (security_invoker = true) AS SELECT 1 AS n")

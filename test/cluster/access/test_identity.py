@@ -6,8 +6,8 @@ import pytest
 import tarantool
 
 from harness import PASSWORD, ports, wait_until
+from harness.errors import CODES, expect_error
 from harness.instance import START
-from harness.programs import CODES, refusal
 
 ROWS = 300
 NAME_TAKEN = f"refused with {CODES['NAME_TAKEN']}"
@@ -131,7 +131,7 @@ def test_a_new_member_at_a_dead_members_address_is_not_mistaken_for_it(factory):
     wait_until(lambda: gateway.state_of(dead) == "Offline", "it to be missed")
     other = cluster.add(listen=dead.address, peers=[gateway.address]).start()
     wait_until(lambda: gateway.state_of(other) == "Online", "the joining instance")
-    message = refusal("TIMEOUT", gateway.call, "crud.get", "t", key, {"timeout": 0.5})
+    message = expect_error("TIMEOUT", gateway.call, "crud.get", "t", key, {"timeout": 0.5})
     assert "is not the one in the catalog" in message or "has no master" in message
     assert gateway.state_of(dead) == "Offline"
 
@@ -140,7 +140,7 @@ def test_peer_functions_refuse_a_caller_without_a_handshake(cluster):
     wait_until(lambda: cluster[0].status()["format"] >= 7, "the format")
     connection = cluster[0].connect("pico_service", PASSWORD)
     for function in ("raft", "batch", "report", "propose", "copy_begin", "log_end"):
-        assert "serves only callers" in refusal("NOT_READY", connection.call, f"picodata.peer.{function}", ())
+        assert "serves only callers" in expect_error("NOT_READY", connection.call, f"picodata.peer.{function}", ())
 
 
 def test_joining_with_the_address_of_a_running_member_is_refused(cluster, factory, monkeypatch):

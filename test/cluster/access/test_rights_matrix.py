@@ -7,6 +7,7 @@ import pytest
 import tarantool
 
 from harness import connect, programs
+from harness.errors import CODES
 from harness.users import ACCESS_DENIED, PASSWORD, functions
 
 # Tarantool's own access error, which `guest` gets.
@@ -304,7 +305,7 @@ def test_no_spelling_of_a_table_name_bypasses_the_select_privilege(names, way):
             assert SECRET in names.read("allowed", way, name)[0], name
     for name, user in itertools.product(MISSPELLINGS, names.users):
         seen, code = names.read(user, way, name)
-        assert SECRET not in seen and code in (programs.CODES["NO_SUCH_TABLE"], programs.CODES["UNSUPPORTED"]), seen
+        assert SECRET not in seen and code in (CODES["NO_SUCH_TABLE"], CODES["UNSUPPORTED"]), seen
 
 
 @pytest.mark.parametrize("text", WRITES)

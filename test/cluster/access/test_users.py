@@ -11,7 +11,7 @@ import pytest
 import tarantool
 
 from harness import network, wait_until
-from harness.users import ACCESS_DENIED, PASSWORD, functions, login, refused, sql
+from harness.users import ACCESS_DENIED, PASSWORD, expect_denied, functions, login, sql
 from harness.workers import Worker
 
 REVOCATIONS = 1_000
@@ -35,7 +35,7 @@ def test_a_new_user_can_log_in_everywhere_and_has_no_privileges(shop):
         app = login(instance, "app")
         assert sql(app, "SELECT 1") == [[1]]
         assert sql(app, "SELECT CURRENT_USER") == [["app"]]
-        assert "GRANT SELECT ON visits TO app" in refused(app, "SELECT * FROM visits")
+        assert "GRANT SELECT ON visits TO app" in expect_denied(app, "SELECT * FROM visits")
         for text in [
             "SELECT * FROM visits WHERE id = 1",
             "SELECT * FROM public.visits",
@@ -52,7 +52,7 @@ def test_a_new_user_can_log_in_everywhere_and_has_no_privileges(shop):
             "GRANT reader TO app",
             "GRANT SELECT ON visits TO app",
         ]:
-            refused(app, text)
+            expect_denied(app, text)
         for function, args in [
             ("crud.get", ("visits", 1)),
             ("crud.insert", ("visits", [9, "x"])),
@@ -83,8 +83,8 @@ def test_grant_and_revoke_apply_on_every_instance_when_they_return(shop):
             assert app.call("picodata.crud.get", ("visits", 1))[0]["rows"] == [[1, "ann"]]
         grantor.sql("REVOKE SELECT ON visits, rates FROM reader")
         for app in connections:
-            refused(app, "SELECT person FROM visits WHERE id = 1")
-            refused(app, "SELECT count(*) FROM rates")
+            expect_denied(app, "SELECT person FROM visits WHERE id = 1")
+            expect_denied(app, "SELECT count(*) FROM rates")
 
 
 def test_a_view_can_be_read_without_privileges_on_its_tables(shop):
@@ -92,7 +92,7 @@ def test_a_view_can_be_read_without_privileges_on_its_tables(shop):
     shop[0].sql("GRANT SELECT ON persons TO app")
     app = login(shop[1], "app")
     assert sql(app, "SELECT * FROM persons ORDER BY 1") == [["ann"], ["bob"]]
-    refused(app, "SELECT * FROM visits")
+    expect_denied(app, "SELECT * FROM visits")
     shop[0].sql("DROP VIEW persons")
 
 
@@ -105,15 +105,15 @@ def test_a_user_owns_the_objects_that_it_creates(shop):
     sql(app, "CREATE INDEX by_note ON mine (note)")
     shop[0].sql("CREATE USER other PASSWORD ?", PASSWORD)
     other = login(shop[3], "other")
-    refused(other, "SELECT * FROM mine")
-    refused(other, "DROP TABLE mine")
+    expect_denied(other, "SELECT * FROM mine")
+    expect_denied(other, "DROP TABLE mine")
     sql(app, "GRANT SELECT ON mine TO other WITH GRANT OPTION")
     assert sql(other, "SELECT count(*) FROM mine") == [[2]]
     with pytest.raises(Exception, match="REASSIGN OWNED BY app"):
         shop[0].sql("DROP USER app")
     sql(app, "DROP TABLE mine")
     shop[0].sql("DROP USER other")
-    refused(other, "SELECT 1")
+    expect_denied(other, "SELECT 1")
     with pytest.raises(tarantool.error.DatabaseError):
         login(shop[0], "other")
 
@@ -130,7 +130,7 @@ def test_password_changes_apply_everywhere_and_passwords_are_never_stored(shop):
     assert sql(open_connection, "SELECT 1") == [[1]]
     sql(open_connection, "ALTER USER CURRENT_USER PASSWORD 'the third secret'")
     admin.sql("ALTER USER ann NOLOGIN")
-    refused(open_connection, "SELECT 1")
+    expect_denied(open_connection, "SELECT 1")
     for instance in shop:
         with pytest.raises(tarantool.error.DatabaseError):
             login(instance, "ann", "the third secret")
@@ -166,7 +166,7 @@ def test_local_tarantool_users_keep_working_until_create_user_adopts_them(shop):
     assert sql(old, "SELECT count(*) FROM visits") == [[2]]
     shop[0].sql("CREATE USER old PASSWORD ?", PASSWORD)
     for instance in shop:
-        refused(login(instance, "old"), "SELECT count(*) FROM visits")
+        expect_denied(login(instance, "old"), "SELECT count(*) FROM visits")
 
 
 def test_users_survive_a_change_of_master_and_a_restart(shop):

@@ -3,7 +3,7 @@
 import pytest
 import tarantool
 
-from harness.users import ACCESS_DENIED, PASSWORD, login, refused, sql
+from harness.users import ACCESS_DENIED, PASSWORD, expect_denied, login, sql
 
 
 def test_a_view_does_not_use_the_privileges_of_an_admin_who_reads_it(cluster):
@@ -25,7 +25,7 @@ def test_a_view_does_not_use_the_privileges_of_an_admin_who_reads_it(cluster):
 
     admin.sql("REVOKE SELECT ON wages FROM analyst")
     for text in [*queries, "INSERT INTO export SELECT wage FROM report", "CALL nightly()"]:
-        assert "reads with the rights of its owner" in refused(chief, text)
+        assert "reads with the rights of its owner" in expect_denied(chief, text)
         with pytest.raises(tarantool.error.DatabaseError) as raised:
             admin.sql(text)
         assert raised.value.args[0] == ACCESS_DENIED, text

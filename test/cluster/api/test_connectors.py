@@ -8,6 +8,7 @@ import tarantool
 from tarantool.error import DatabaseError
 
 from harness import PASSWORD, TARANTOOL
+from harness.errors import error_of
 
 INVALID_MSGPACK, ARGUMENT, WRONG_TYPE, VALUE_OUT_OF_RANGE = 20, 20002, 20107, 20110
 DECIMAL_EXT, DATETIME_EXT = 1, 4
@@ -20,12 +21,6 @@ EXECUTE = "return require('picodata.core').execute(string.fromhex(...)):hex()"
 @pytest.fixture(scope="module")
 def one(shared_factory):
     return shared_factory.cluster(1).start()[0]
-
-
-def code_of(function, *args):
-    with pytest.raises(DatabaseError) as refused:
-        function(*args)
-    return refused.value.args[0]
 
 
 def test_execute_supports_every_kind_of_statement(one):
@@ -54,7 +49,7 @@ def test_a_datetime_is_a_timestamp_with_time_zone(one):
     assert one.sql("SELECT ?", tarantool.Datetime(year=1969, month=12, day=31)) == [["1969-12-31 00:00:00+00"]]
 
     def code_for(data):
-        return code_of(one.sql, "SELECT ?", msgpack.ExtType(DATETIME_EXT, data))
+        return error_of(one.sql, "SELECT ?", msgpack.ExtType(DATETIME_EXT, data)).code
 
     assert code_for((10**14).to_bytes(8, "little")) == VALUE_OUT_OF_RANGE
     # Newer Tarantools refuse an invalid datetime themselves.
@@ -115,7 +110,7 @@ def test_crud_converts_strings_to_numbers_and_booleans(one):
     one.call("crud.upsert", "typed", [1], [["|", "n", "2"], ["=", "x", "3"]])
     assert one.call("crud.select", "typed", [[">", "n", "6"]], {"fields": ["n", "x"]})["rows"] == [[7, 3.0]]
     for operation in (["=", "n", "one"], ["+", "n", "1.5"], ["&", "n", "-1"], ["+", "price", ""]):
-        assert code_of(one.call, "crud.update", "typed", 1, [operation]) == WRONG_TYPE, operation
+        assert error_of(one.call, "crud.update", "typed", 1, [operation]).code == WRONG_TYPE, operation
 
 
 def test_crud_refuses_writes_to_a_system_table(one):

@@ -4,9 +4,9 @@ import itertools
 from decimal import Decimal
 
 import pytest
-import tarantool
 
 from harness import wait_until
+from harness.errors import error_of
 
 UNSUPPORTED = 20004
 VALUE_OUT_OF_RANGE = 20110
@@ -28,12 +28,6 @@ def table(cluster, request):
 def rows(instance, function, *args):
     """Calls a function and returns the rows of its result."""
     return instance.call(function, *args)["rows"]
-
-
-def error_of(action, *args):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        action(*args)
-    return raised.value.args[0], raised.value.args[1]
 
 
 def test_a_row_written_through_one_instance_is_read_through_all(cluster, table):
@@ -164,7 +158,7 @@ def test_search_values_are_not_rounded_to_the_column_type(cluster):
         assert d.call("crud.count", "price", conditions) == len(ids), conditions
     # A written value, however, is rounded.
     assert rows(a, "crud.insert", "price", [6.4, 1.006]) == [[6, Decimal("1.01")]]
-    assert error_of(a.call, "bucket_id", "price", 4.6)[0] == VALUE_OUT_OF_RANGE
+    assert error_of(a.call, "bucket_id", "price", 4.6).code == VALUE_OUT_OF_RANGE
 
 
 def test_arguments_accepted_by_tarantool_crud_are_accepted(cluster):
@@ -219,7 +213,7 @@ def test_upsert_many_on_a_global_table_reports_failed_rows(cluster):
     assert code == VALUE_OUT_OF_RANGE and message.startswith("1 of 3 rows were not written: row 2: "), message
     assert rows(cluster[1], "crud.select", "small") == [[1, 1], [2, 30_000], [3, 1]]
     options = {"rollback_on_error": True}
-    assert error_of(cluster[1].call, "crud.upsert_many", "small", upserts, options)[0] == UNSUPPORTED
+    assert error_of(cluster[1].call, "crud.upsert_many", "small", upserts, options).code == UNSUPPORTED
 
 
 def test_global_tables_are_written_everywhere(cluster):
@@ -232,9 +226,9 @@ def test_global_tables_are_written_everywhere(cluster):
     cluster[0].call("create_table", options)
     a, b, c, d = cluster
     a.call("crud.insert", name, [1, "a", 1])
-    assert error_of(b.call, "crud.insert", name, [1, "b", 1])[0] == 20109
+    assert error_of(b.call, "crud.insert", name, [1, "b", 1]).code == 20109
     assert rows(c, "crud.update", name, 1, [["+", "stock", 4]]) == [[1, "a", 5]]
-    assert error_of(c.call, "crud.update", name, 1, [["+", "stock", 40_000]])[0] == 20110
+    assert error_of(c.call, "crud.update", name, 1, [["+", "stock", 40_000]]).code == 20110
     d.call("crud.upsert", name, [2, "d", 2], [["+", "stock", 1]])
     d.call("crud.upsert", name, [2, "d", 2], [["+", "stock", 1]])
     for instance in cluster:
@@ -284,7 +278,7 @@ def test_call_runs_on_the_master_that_owns_the_key(cluster, table):
     for instance in cluster:
         instance.eval("function passes_on(name) require('picodata').crud.get(name, 1) end")
     # A picodata error keeps its code.
-    assert error_of(cluster[0].call, "call", table, 1, "write", "passes_on", ["nothing"])[0] == 20101
+    assert error_of(cluster[0].call, "call", table, 1, "write", "passes_on", ["nothing"]).code == 20101
 
 
 @pytest.mark.parametrize(

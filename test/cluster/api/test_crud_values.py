@@ -3,16 +3,11 @@
 from decimal import Decimal
 
 import pytest
-import tarantool
+
+from harness.errors import error_of
 
 VALUE_OUT_OF_RANGE = 20110
 NAN = float("nan")
-
-
-def code_of(action, *args):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        action(*args)
-    return raised.value.args[0]
 
 
 @pytest.mark.parametrize("clause", ["BY (id)", "GLOBALLY"])
@@ -24,7 +19,7 @@ def test_update_arithmetic_is_range_checked_and_rounded_to_the_column_type(clust
     row = [1, 2**63 - 1, 2**63 - 1, 0.0, Decimal("4.60")]
     gateway.call("crud.insert", "sums", row)
     for operation in (["+", "total", 1], ["+", "units", 1], ["+", "price", 9999]):
-        assert code_of(gateway.call, "crud.update", "sums", 1, [operation]) == VALUE_OUT_OF_RANGE, operation
+        assert error_of(gateway.call, "crud.update", "sums", 1, [operation]).code == VALUE_OUT_OF_RANGE, operation
     assert gateway.sql("SELECT * FROM sums") == [row]
     operations = [["+", "share", 16777217], ["+", "price", Decimal("0.005")], ["-", "total", 1]]
     row = [1, 2**63 - 2, 2**63 - 1, 16777216.0, Decimal("4.61")]
@@ -62,13 +57,13 @@ def test_nan_is_refused_in_a_primary_key(cluster):
     assert gateway.call("crud.delete", "measures", [1, NAN])["rows"] == []
     assert gateway.call("crud.count", "measures", [["<", "primary", [1, NAN]]]) == 1
     assert gateway.call("crud.count", "measures", [["==", "value", NAN]]) == 1
-    assert code_of(gateway.call, "crud.insert", "measures", [1, NAN, 0]) == VALUE_OUT_OF_RANGE
-    assert code_of(gateway.sql, "INSERT INTO measures VALUES (1, ?, 0)", NAN) == VALUE_OUT_OF_RANGE
+    assert error_of(gateway.call, "crud.insert", "measures", [1, NAN, 0]).code == VALUE_OUT_OF_RANGE
+    assert error_of(gateway.sql, "INSERT INTO measures VALUES (1, ?, 0)", NAN).code == VALUE_OUT_OF_RANGE
 
 
 def test_a_time_zone_offset_cannot_push_a_timestamp_out_of_range(cluster):
     gateway = cluster[0]
     gateway.sql("CREATE TABLE moments (id INT PRIMARY KEY, at TIMESTAMPTZ)")
     for text in ("9999-12-31 23:59:59-01", "0001-01-01 00:30:00+01"):
-        assert code_of(gateway.call, "crud.insert", "moments", [1, text]) == VALUE_OUT_OF_RANGE, text
-        assert code_of(gateway.sql, "INSERT INTO moments VALUES (1, ?)", text) == VALUE_OUT_OF_RANGE, text
+        assert error_of(gateway.call, "crud.insert", "moments", [1, text]).code == VALUE_OUT_OF_RANGE, text
+        assert error_of(gateway.sql, "INSERT INTO moments VALUES (1, ?)", text).code == VALUE_OUT_OF_RANGE, text

@@ -14,8 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import PASSWORD, ROOT, environment, programs, wait_until
+from harness import PASSWORD, ROOT, environment, wait_until
 from harness.cli import PROGRAM, address, run
+from harness.errors import CODES
 
 
 @pytest.fixture(scope="module")
@@ -167,7 +168,7 @@ def test_set_statements_are_applied_or_refused(shop):
         status, _, err = run("sql", at, text=f"SET {setting};\nDELETE FROM dumped;")
         assert status == 1 and "not supported" in err and shop[0].sql("SELECT * FROM dumped") == [[1]], err
     status, _, err = run("sql", at, text=f"SET statement_timeout = '50ms';\n{ENDLESS};")
-    assert status == 1 and str(programs.CODES["TIMEOUT"]) in err, err
+    assert status == 1 and str(CODES["TIMEOUT"]) in err, err
     assert "not allowed" in run("sql", at, text="\\restrict a\n\\i other.sql\n")[2]
 
 

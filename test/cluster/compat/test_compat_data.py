@@ -3,11 +3,11 @@
 from decimal import Decimal
 
 import pytest
-from tarantool.error import DatabaseError
 
 from compat import stored_format_1 as stored
 from compat.stored_format_1 import ROWS, TABLES
 from harness import TARANTOOL, wait_until
+from harness.errors import error_of
 
 pytestmark = pytest.mark.skipif(
     (2, 11) <= TARANTOOL < (3, 0), reason="Tarantool 2.11 does not open rows with UUIDs of an unknown variant"
@@ -23,12 +23,6 @@ def cluster(tmp_path_factory):
             for replicaset in cluster[0].status()["replicasets"]:
                 cluster.by_name(replicaset["master"]).eval("return box.schema.upgrade()")
         yield cluster
-
-
-def refusal(cluster, statement):
-    with pytest.raises(DatabaseError) as refused:
-        cluster[0].sql(statement)
-    return refused.value.args[0]
 
 
 def test_topology_and_settings_are_preserved(cluster):
@@ -87,8 +81,8 @@ def test_defaults_views_and_altered_tables_are_preserved(cluster):
     assert altered == [[5, "name 5", 5, "was there before"], [1000, "after", 1, "given"]]
     assert sql("SELECT count(*), count(added) FROM renamed") == [[101, 101]]
     assert sql("SELECT id FROM emptied") == [[7]]
-    assert refusal(cluster, "SELECT * FROM dropped") == 20101
-    assert refusal(cluster, "SELECT * FROM before_rename") == 20101
+    assert error_of(cluster[0].sql, "SELECT * FROM dropped").code == 20101
+    assert error_of(cluster[0].sql, "SELECT * FROM before_rename").code == 20101
 
 
 @pytest.mark.parametrize(
@@ -104,7 +98,7 @@ def test_defaults_views_and_altered_tables_are_preserved(cluster):
     ],
 )
 def test_constraints_are_still_enforced(cluster, statement, code):
-    assert refusal(cluster, statement) == code
+    assert error_of(cluster[0].sql, statement).code == code
 
 
 def test_sequences_continue_after_their_last_values(cluster):

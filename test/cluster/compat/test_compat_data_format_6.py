@@ -13,7 +13,7 @@ import pytest
 from compat import stored_format_6 as stored
 from compat.stored_format_6 import ROWS
 from harness import TARANTOOL, wait_until
-from harness.programs import refusal
+from harness.errors import expect_error
 
 
 @pytest.fixture(scope="module")
@@ -232,8 +232,8 @@ def test_users_and_privileges_are_preserved(db):
     ):
         assert db.sql(f"SELECT count(*) FROM {table}", user=user) == wanted, f"{user} reads {table}"
     for user, table in (("app", "accounts"), ("ann", "invoices"), ("worker", "customers")):
-        refusal("ACCESS_DENIED", db.sql, f"SELECT count(*) FROM {table}", user=user)
-    refusal("ACCESS_DENIED", db.sql, "DELETE FROM customers WHERE id = -1", user="app")
+        expect_error("ACCESS_DENIED", db.sql, f"SELECT count(*) FROM {table}", user=user)
+    expect_error("ACCESS_DENIED", db.sql, "DELETE FROM customers WHERE id = -1", user="app")
 
 
 def test_routines_are_preserved(db):
@@ -259,10 +259,10 @@ def test_routines_are_preserved(db):
     assert db.sql("SELECT with_tax(1000), with_tax(1000, 7)") == [[1190, 1070]], "a function with a default"
     assert db.sql("SELECT count(*), min(who) FROM living_in('AT')") == [[ROWS // 4, "customer 1"]], "a function in FROM"
     assert db.sql("SELECT cents FROM gross WHERE id = 10") == [[1190]], "a view that calls a function"
-    assert "no account 999" in refusal("PROCEDURE", db.sql, "CALL pay(1, 999, 1, 1)", user="app")
-    refusal("ACCESS_DENIED", db.sql, "CALL deposit(1, 1)", user="app")
-    refusal("ACCESS_DENIED", db.sql, "CALL holders(3)", user="app")
-    refusal("NO_SUCH_FUNCTION", db.sql, "CALL put_in(1, 1)")
+    assert "no account 999" in expect_error("PROCEDURE", db.sql, "CALL pay(1, 999, 1, 1)", user="app")
+    expect_error("ACCESS_DENIED", db.sql, "CALL deposit(1, 1)", user="app")
+    expect_error("ACCESS_DENIED", db.sql, "CALL holders(3)", user="app")
+    expect_error("NO_SUCH_FUNCTION", db.sql, "CALL put_in(1, 1)")
 
 
 def test_roles_are_preserved(db):
@@ -282,7 +282,7 @@ def test_roles_are_preserved(db):
         "the configuration as it is shown"
     )
     assert db.call("shop.config") == {**stored.CONFIG_SET, "currency": "EUR"}, "the configuration"
-    leak = refusal("PROCEDURE", db.call, "shop.leak")
+    leak = expect_error("PROCEDURE", db.call, "shop.leak")
     assert ("refused: ***" in leak, stored.API_KEY in leak) == (True, False), "a secret in an error"
     wait_for(
         lambda: db.call("picodata.role.call", "shop.started_with", [], {"on": "all"}),
@@ -299,13 +299,13 @@ def test_roles_are_preserved(db):
             db.call("picodata.role.call", f"shop.{function}", [], {"on": name}) for function in ("version", "logo")
         ] == ["1.1.0", hashlib.md5(stored.LOGO).hexdigest()], f"code and files on {name}"
     assert db.call("shop.price", 1000, user="app") == 1070, "a function that was granted"
-    refusal("ACCESS_DENIED", db.call, "shop.config", user="app")
+    expect_error("ACCESS_DENIED", db.call, "shop.config", user="app")
     failure = db.call("picodata.role.status", "mailer").get("failure", {})
     assert (fields(failure, "version", "step"), "no mail today" in failure.get("error", "")) == (
         ["1.1.0", "start"],
         True,
     ), "an upgrade that failed"
-    refusal("NO_SUCH_ROLE", db.call, "picodata.role.status", "retired")
+    expect_error("NO_SUCH_ROLE", db.call, "picodata.role.status", "retired")
     assert db.sql("SELECT * FROM left_behind") == [], "the table of a dropped role"
 
 
@@ -419,12 +419,12 @@ def test_users_can_write_and_change_the_schema(db):
         "and into the audit",
     )
     assert db.sql("SELECT nextval('tickets') >= 100", user="app") == [[True]], "a sequence"
-    refusal("DUPLICATE_KEY", db.sql, "INSERT INTO keyed_later VALUES (17, 'again')")
+    expect_error("DUPLICATE_KEY", db.sql, "INSERT INTO keyed_later VALUES (17, 'again')")
     assert db.sql("ALTER TABLE anns_own ADD COLUMN v TEXT", user="ann") == 0, "an owner's change"
-    refusal("IN_USE", db.sql, "REVOKE SELECT ON invoices FROM app")
+    expect_error("IN_USE", db.sql, "REVOKE SELECT ON invoices FROM app")
     db.sql("REVOKE SELECT ON invoices FROM app CASCADE")
-    refusal("ACCESS_DENIED", db.sql, "SELECT 1 FROM invoices", user="Renamed User")
-    refusal("IN_USE", db.sql, "DROP USER ann")
+    expect_error("ACCESS_DENIED", db.sql, "SELECT 1 FROM invoices", user="Renamed User")
+    expect_error("IN_USE", db.sql, "DROP USER ann")
     assert [db.sql("ALTER USER locked LOGIN"), db.logs_in("locked", "locked out for now")] == [0, True], (
         "a password from before NOLOGIN"
     )
@@ -458,9 +458,9 @@ def test_tasks_resume_and_take_effect_once(db):
         assert fields(again, "id", "state") == [db.made["ids"][name], stored.TASKS[name][2]], (
             f"the key of {name} is remembered"
         )
-    refusal("IDEMPOTENCY_MISMATCH", db.task, "submit", {**stored.task_of("done"), "args": [12]})
-    refusal("QUEUE_FULL", db.task, "submit", stored.counting("narrow", queue="narrow"))
-    refusal("CONFIG", db.call, "picodata.role.configure", "shop", {"percent": 100})
+    expect_error("IDEMPOTENCY_MISMATCH", db.task, "submit", {**stored.task_of("done"), "args": [12]})
+    expect_error("QUEUE_FULL", db.task, "submit", stored.counting("narrow", queue="narrow"))
+    expect_error("CONFIG", db.call, "picodata.role.configure", "shop", {"percent": 100})
     db.call("picodata.role.configure", "shop", {"open": True})
     for name, result in (
         ("far", {"counted": 13}),
@@ -487,7 +487,7 @@ def test_tasks_resume_and_take_effect_once(db):
         assert fields(db.task("finish", db.made["tokens"][name], frames, user="worker"), "state") == ["done"], (
             f"the token of {name}"
         )
-    refusal("STALE_TOKEN", db.task, "finish", db.made["tokens"]["failed once"], 1, user="worker")
+    expect_error("STALE_TOKEN", db.task, "finish", db.made["tokens"]["failed once"], 1, user="worker")
     claimed = db.task("claim", {"queue": "video", "max": 5, "wait": 30}, user="worker")
     assert [fields(one, "id", "args") for one in claimed] == [[db.made["ids"]["outside"], ["film.mov"]]], (
         "a task that waited for a worker"
@@ -523,8 +523,8 @@ def test_tasks_resume_and_take_effect_once(db):
 
 def test_roles_can_be_rolled_back_and_upgraded(db):
     changed = {**stored.shop("1.2.0"), "migrations/001_tables.sql": "CREATE TABLE other (id INT PRIMARY KEY);"}
-    refusal("ALREADY_EXISTS", db.call, "picodata.role.deploy", changed)
-    refusal("IN_USE", db.call, "picodata.role.drop", "mailer")
+    expect_error("ALREADY_EXISTS", db.call, "picodata.role.deploy", changed)
+    expect_error("IN_USE", db.call, "picodata.role.drop", "mailer")
     assert fields(db.call("picodata.role.deploy", stored.RETIRED), "state") == ["healthy"], (
         "the migrations of a dropped role"
     )

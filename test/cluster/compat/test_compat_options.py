@@ -9,7 +9,8 @@ import pytest
 
 from compat.surface import SURFACE, names
 from harness import wait_until
-from harness.programs import deploy, files, refusal
+from harness.errors import expect_error
+from harness.programs import deploy, files
 
 CRUD_VALUES = {
     "timeout": 5, "fields": ["id"], "noreturn": True, "bucket_id": 1, "mode": "read", "vshard_router": "x",
@@ -127,7 +128,7 @@ def test_recover_accepts_its_options(one):
     """test_majority_lost.py runs a real recovery. Here the call fails for the unknown instance, not for an
     option."""
     each_option("picodata.recover", {}, ["lost", "confirm"])
-    assert "nobody" in refusal("NO_SUCH_INSTANCE", one.call, "recover", {"lost": ["nobody"], "confirm": "x"})
+    assert "nobody" in expect_error("NO_SUCH_INSTANCE", one.call, "recover", {"lost": ["nobody"], "confirm": "x"})
 
 
 def test_role_functions_accept_their_options(one, tmp_path):
@@ -227,7 +228,7 @@ def lacks(value, path):
 def test_results_keep_their_fields(one, tmp_path):
     deploy(one, "failing")
     deploy(one, "failing", version="2")
-    refusal("ROLE_FAILED", deploy, one, "failing", "function role.start() error('no') end", version="3")
+    expect_error("ROLE_FAILED", deploy, one, "failing", "function role.start() error('no') end", version="3")
     done = one.call("task.run", {**TASK, "idempotency_key": "fields"})
     late = one.call("task.submit", {**TASK, "delay": 3600})
     task = claim_task(one)
@@ -303,7 +304,7 @@ def test_a_role_can_use_every_role_feature(one):
     one.call("role.configure", "whole", {"integer": 2})
     wait_until(lambda: one.call("role.status", "whole")["state"] == "healthy", "a healthy role")
     assert one.call("role.call", "whole.parts") == ["library", "note", "given", "function"]
-    assert "refused" in refusal("PROCEDURE", one.call, "role.call", "whole.refuse")
+    assert "refused" in expect_error("PROCEDURE", one.call, "role.call", "whole.refuse")
     for handler, holder in (("plain", "tx."), ("with_defaults", "tx."), ("computed", "task.")):
         members = [name for name, notes in SURFACE["tx"] if name.startswith(holder) and notes != "[in apply]"]
         is_function = {name.removeprefix(holder).split("(")[0]: "(" in name for name in members}

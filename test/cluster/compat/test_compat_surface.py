@@ -12,6 +12,7 @@ from tarantool.error import DatabaseError, Error
 
 from compat.surface import FILES, FOLDER, SURFACE, lines_of, names
 from harness import PASSWORD, ROOT, environment
+from harness.errors import code_or_none
 from harness.programs import deploy, user
 
 NO_SUCH_FUNCTION = 20104
@@ -36,15 +37,6 @@ def one(shared_factory):
     return instance
 
 
-def code_of(function, *args):
-    """Returns the error code of a call, or None if it succeeds."""
-    try:
-        function(*args)
-    except DatabaseError as error:
-        return error.args[0]
-    return None
-
-
 def test_every_kind_of_surface_line_is_covered():
     looked_at = {
         "function", "start option", "setting", "function option", "crud operation", "crud condition", "answer field",
@@ -62,7 +54,7 @@ def test_functions_still_exist(one):
         path = re.match(r"picodata\.([\w.]+)", name)[1]
         assert one.eval(f"return type(require('picodata').{path})") == ["function"], name
         if "IPROTO" in notes and path != "recover":
-            assert code_of(one.call, path, None) not in TARANTOOL_MISSING, name
+            assert code_or_none(one.call, path, None) not in TARANTOOL_MISSING, name
 
 
 def test_start_options_and_settings_still_exist(one):
@@ -153,7 +145,7 @@ def test_audit_events_keep_their_fields(factory):
     instance.sql("ALTER USER app SET audit = 'read,write'")
     client.call("crud.get", "t", 1)
     client.call("call", "t", 1, "read", "p", [])
-    assert code_of(client.sql, "DELETE FROM t")
+    assert code_or_none(client.sql, "DELETE FROM t")
     with pytest.raises(Error):
         instance.connect("app", "another password")
     instance.stop()
@@ -222,6 +214,6 @@ def test_sql_functions_still_exist(one):
     for call in calls:
         # Some functions are rewritten to others, and exist only with the right number of arguments.
         shapes = (call.replace("()", f"({arguments})", 1) for arguments in ("", "1", "1, 1"))
-        if all(code_of(one.sql, f"SELECT {shape}") == NO_SUCH_FUNCTION for shape in shapes):
+        if all(code_or_none(one.sql, f"SELECT {shape}") == NO_SUCH_FUNCTION for shape in shapes):
             missing.append(call)
     assert set(missing) == {f"{name}()" for name in INTERNAL_FUNCTIONS.split()}

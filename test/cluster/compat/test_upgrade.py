@@ -12,6 +12,7 @@ import pytest
 import tarantool
 
 from harness import FORMAT, placement, programs, wait_until
+from harness.errors import expect_error
 from harness.workers import Worker
 
 OLD_BUILDS = pathlib.Path.home() / ".cache/picodata"
@@ -200,9 +201,9 @@ def test_roles_and_tasks_need_all_instances_upgraded(factory):
     db, code = cluster[0], "function role.tasks.a() return 1 end"
     db.sql("CREATE PROCEDURE p() LANGUAGE lua AS 'return 1'")
     restart_with(cluster, db, {}, [])
-    programs.refusal("NOT_READY", programs.deploy, db, "r", code)
-    programs.refusal("NOT_READY", programs.submit, db, "p")
-    programs.refusal("NOT_READY", db.call, "set_setting", "role_drain_s", 5)
+    expect_error("NOT_READY", programs.deploy, db, "r", code)
+    expect_error("NOT_READY", programs.submit, db, "p")
+    expect_error("NOT_READY", db.call, "set_setting", "role_drain_s", 5)
     restart_with(cluster, cluster[1], {}, [])
     wait_until(lambda: db.status()["format"] == FORMAT, "the new format")
     programs.deploy(db, "r", code)
@@ -223,7 +224,7 @@ def test_weights_survive_an_upgrade_and_tiers_need_all_instances_upgraded(factor
     db.call("crud.insert_many", "t", [[n, "x" * 200] for n in range(30_000)], {"noreturn": True})
     restart_with(cluster, db, {}, [])
     if old.format < 6:
-        programs.refusal("NOT_READY", db.sql, "CREATE TIER eu")
+        expect_error("NOT_READY", db.sql, "CREATE TIER eu")
     for instance in cluster[1:]:
         restart_with(cluster, instance, {}, [])
     wait_until(lambda: db.call("plan")["moves"] == [] == db.status()["work"], "the new format, and rest")

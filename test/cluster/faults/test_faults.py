@@ -7,6 +7,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import error_of
 
 SCHEMA_ABORTED, UNKNOWN = 20311, 20202
 ROWS = 500
@@ -79,10 +80,8 @@ def test_a_partly_applied_write_is_reported_as_unknown(factory):
     gateway.sql("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
     dead.kill()
 
-    def refused(*call):
-        with pytest.raises(tarantool.error.DatabaseError) as raised:
-            gateway.call(*call, {"timeout": 1})
-        code, message = raised.value.args[:2]
+    def write_partly(*call):
+        code, message = error_of(gateway.call, *call, {"timeout": 1})
         written = sum(i.eval("return #box.space.t:select({}, {iterator = 'ALL'})")[0] for i in (gateway, other)) - sum(
             counts
         )
@@ -91,10 +90,10 @@ def test_a_partly_applied_write_is_reported_as_unknown(factory):
         return written, message
 
     counts = []
-    written, message = refused("crud.insert_many", "t", [[key, 0] for key in range(ROWS)])
+    written, message = write_partly("crud.insert_many", "t", [[key, 0] for key in range(ROWS)])
     assert message.startswith(f"{ROWS - written} of {ROWS} rows were not written: rows "), message
     values = ", ".join(f"({key}, 0)" for key in range(ROWS, 2 * ROWS))
-    _, message = refused("sql", f"INSERT INTO t VALUES {values}", [])
+    _, message = write_partly("sql", f"INSERT INTO t VALUES {values}", [])
     assert message.startswith("the statement was done in part. "), message
 
 

@@ -1,16 +1,8 @@
-"""Helpers for the tests of roles and tasks: roles built from a few lines of Lua, and error codes by name."""
+"""Helpers for the tests of roles and tasks, which build roles from a few lines of Lua."""
 
 import json
-import re
 
-import pytest
-import tarantool
-
-from harness import ROOT, wait_until
-
-CODES = {
-    name: int(number) for number, name in re.findall(r'= (\d+), "(\w+)"', (ROOT / "src/model/src/error.rs").read_text())
-}
+from harness import wait_until
 
 # `note` appends an event to a list outside the role's sandbox, which `notes` reads.
 PRELUDE = """local fiber, role = require('fiber'), {functions = {}, tasks = {}}
@@ -35,14 +27,6 @@ def deploy(instance, name, code="", version="1", options=None, **rest):
 
 def notes(instance, role):
     return instance.eval(f"return rawget(_G, 'notes_{role}') or {{}}")[0]
-
-
-def refusal(code, action, *args, **more):
-    """Asserts that an action fails with the named error code, and returns the message."""
-    with pytest.raises(tarantool.error.DatabaseError) as caught:
-        action(*args, **more)
-    assert caught.value.args[0] == CODES[code], caught.value
-    return caught.value.args[1]
 
 
 class Client:

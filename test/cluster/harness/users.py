@@ -2,10 +2,10 @@
 
 import re
 
-import pytest
 import tarantool
 
 from harness import ROOT
+from harness.errors import error_of
 
 ACCESS_DENIED = 20003
 # Tarantool's own code, for connections of a dropped user.
@@ -24,11 +24,11 @@ def sql(connection, text, *params):
     return result.get("rows", result.get("row_count"))
 
 
-def refused(connection, text, *params):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        sql(connection, text, *params)
-    assert raised.value.args[0] in (ACCESS_DENIED, NO_SUCH_USER), raised.value.args
-    return raised.value.args[1]
+def expect_denied(connection, text, *params):
+    """Asserts that the user may not run a statement, and returns the message."""
+    error = error_of(sql, connection, text, *params)
+    assert error.code in (ACCESS_DENIED, NO_SUCH_USER), error
+    return error.message
 
 
 def functions():

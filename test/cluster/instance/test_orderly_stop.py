@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import wait_until
-from harness.programs import Client, deploy, keys_on, notes, refusal, submit, wait_finished, wait_for_state
+from harness.errors import expect_error
+from harness.programs import Client, deploy, keys_on, notes, submit, wait_finished, wait_for_state
 from harness.workers import Worker
 
 # `hold` blocks until the test inserts the row `id` into the table gate.
@@ -98,7 +99,7 @@ def test_running_calls_finish_on_a_stopping_master(cluster):
         wait_until(lambda: f"procedure {procedure} holds" in master.log(), "the procedure")
         begin_stop(master)
         assert idle.result() == []
-        assert "stopping" in refusal("NOT_READY", master.sql, "SELECT 1")
+        assert "stopping" in expect_error("NOT_READY", master.sql, "SELECT 1")
         assert master.status()["name"] == master.name
         # A long call does not keep short ones waiting.
         assert db.call("call", "t", 0, "write", "w.brief", [0]) is True

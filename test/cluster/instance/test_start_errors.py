@@ -21,13 +21,13 @@ def one(shared_factory):
     return shared_factory.cluster(1).start()
 
 
-def refused(instance, code, *words):
+def expect_start_error(instance, code, *words):
     """Starts an instance, waits for it to exit, and checks the error in its log."""
     instance.start()
-    return was_refused(instance, code, *words)
+    return expect_exit_error(instance, code, *words)
 
 
-def was_refused(instance, code, *words):
+def expect_exit_error(instance, code, *words):
     assert instance.exit_code() == 1, instance.log()
     output = re.search(r"refused with (\d+): (.*)", instance.log())
     assert output and int(output[1]) == code, instance.log()
@@ -74,7 +74,7 @@ def assert_serves(cluster):
 def test_an_invalid_option_is_refused(factory, config, words):
     instance = factory.instance()
     instance.config.update(config)
-    refused(instance, CONFIG, *words)
+    expect_start_error(instance, CONFIG, *words)
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_an_invalid_option_is_refused(factory, config, words):
 def test_an_invalid_or_non_local_listen_address_is_refused(factory, listen, words):
     instance = factory.instance()
     instance.config["listen"] = listen
-    refused(instance, CONFIG, *words)
+    expect_start_error(instance, CONFIG, *words)
 
 
 @pytest.mark.parametrize("missing", ["admin_password", "cluster_secret"])
@@ -99,7 +99,7 @@ def test_a_public_listen_address_requires_passwords(factory, missing):
     instance = factory.instance()
     instance.config.update(listen=f"0.0.0.0:{instance.port}", advertise=instance.address)
     del instance.config[missing]
-    refused(instance, CONFIG, missing)
+    expect_start_error(instance, CONFIG, missing)
 
 
 def test_a_port_in_use_is_refused(factory):
@@ -107,7 +107,7 @@ def test_a_port_in_use_is_refused(factory):
     # First with an empty data folder, then with data.
     for _ in range(2):
         with socket.create_server((instance.host, instance.port)):
-            refused(instance, CONFIG, instance.address, "in use", "set listen to another")
+            expect_start_error(instance, CONFIG, instance.address, "in use", "set listen to another")
         instance.log_path.unlink()
         instance.start()
         wait_until(lambda: instance.sql("SELECT 1") == [[1]], "the instance to serve")
@@ -158,19 +158,19 @@ def test_a_data_folder_of_a_plain_tarantool_is_refused(factory):
     tarantool(plain_storage(f"memtx_memory = {MEMORY}"), folder)
     before = {file.name: file.read_bytes() for file in folder.iterdir()}
     assert any(name.endswith(".snap") for name in before)
-    refused(instance, CONFIG, str(folder), "not picodata's", "empty data_dir")
+    expect_start_error(instance, CONFIG, str(folder), "not picodata's", "empty data_dir")
     for name, content in before.items():
         assert (folder / name).read_bytes() == content, "the data is untouched"
 
 
 @pytest.mark.parametrize("folder", ["/proc/picodata", "/proc", "/dev/null", "/dev/null/data"])
 def test_an_unwritable_data_folder_is_refused(factory, folder):
-    refused(factory.instance(data_dir=folder), CONFIG, folder, "data_dir takes a folder")
+    expect_start_error(factory.instance(data_dir=folder), CONFIG, folder, "data_dir takes a folder")
 
 
 def test_a_data_folder_in_use_by_another_process_is_refused(one, factory):
     second = factory.instance(cluster="test", data_dir=one[0].config["data_dir"], peers=one.peers)
-    refused(second, CONFIG, "another process is using this folder", "data_dir of its own")
+    expect_start_error(second, CONFIG, "another process is using this folder", "data_dir of its own")
     assert_serves(one)
 
 
@@ -179,8 +179,10 @@ def test_a_data_folder_of_another_instance_or_cluster_is_refused(factory):
     folder = cluster[0].config["data_dir"]
     cluster.stop()
     same = {"data_dir": folder, "peers": cluster.peers}
-    refused(factory.instance(name="i2", cluster="test", **same), CONFIG, '"i1"', "data_dir of its own")
-    refused(factory.instance(name="i1", cluster="other", **same), FOREIGN_CLUSTER, '"test"', "data_dir of its own")
+    expect_start_error(factory.instance(name="i2", cluster="test", **same), CONFIG, '"i1"', "data_dir of its own")
+    expect_start_error(
+        factory.instance(name="i1", cluster="other", **same), FOREIGN_CLUSTER, '"test"', "data_dir of its own"
+    )
     assert_serves(cluster.start())
 
 
@@ -190,7 +192,7 @@ def test_a_damaged_identity_file_is_refused(factory):
     identity = cluster[0].folder / "data" / "picodata.identity"
     whole = identity.read_bytes()
     identity.write_bytes(whole[: len(whole) // 2])
-    refused(cluster[0], CORRUPTED, "picodata.identity", "expel")
+    expect_start_error(cluster[0], CORRUPTED, "picodata.identity", "expel")
     identity.write_bytes(whole)
     assert_serves(cluster.start())
 
@@ -202,11 +204,11 @@ def test_a_sole_instance_that_lost_its_data_is_refused(factory):
     for file in (cluster[0].folder / "data").iterdir():
         if file.suffix in (".snap", ".xlog"):
             file.unlink()
-    refused(cluster[0], CONFIG, "finds no other member of its cluster", "peers")
+    expect_start_error(cluster[0], CONFIG, "finds no other member of its cluster", "peers")
 
 
 def test_a_name_already_in_the_cluster_is_refused(one, factory):
-    refused(factory.instance(name="i1", cluster="test", peers=one.peers), NAME_TAKEN, '"i1"')
+    expect_start_error(factory.instance(name="i1", cluster="test", peers=one.peers), NAME_TAKEN, '"i1"')
     assert_serves(one)
 
 
@@ -219,17 +221,19 @@ def test_two_instances_starting_with_the_same_name_are_detected(factory):
     # The instance that receives the first request refuses the other.
     wait_until(lambda: not (first.is_running() and second.is_running()), "one of them to give up")
     for ended in [i for i in (first, second) if not i.is_running()]:
-        was_refused(ended, NAME_TAKEN, '"i1"')
+        expect_exit_error(ended, NAME_TAKEN, '"i1"')
 
 
 def test_a_peer_of_another_cluster_is_refused(one, factory):
-    refused(factory.instance(name="i9", cluster="other", peers=one.peers), FOREIGN_CLUSTER, '"test"', "peers")
+    expect_start_error(
+        factory.instance(name="i9", cluster="other", peers=one.peers), FOREIGN_CLUSTER, '"test"', "peers"
+    )
     assert_serves(one)
 
 
 def test_a_wrong_cluster_secret_is_refused(one, factory):
     stranger = factory.instance(name="i9", cluster="test", peers=one.peers, cluster_secret="wrong")
-    refused(stranger, ACCESS_DENIED, "cluster_secret")
+    expect_start_error(stranger, ACCESS_DENIED, "cluster_secret")
     assert_serves(one)
 
 
@@ -241,7 +245,7 @@ def test_a_peer_that_is_a_plain_tarantool_is_refused(factory, tmp_path):
     process = subprocess.Popen(words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     try:
         assert process.stdout.readline() == b"serves\n"
-        refused(factory.instance(peers=[plain]), ACCESS_DENIED, plain, "belongs to this cluster")
+        expect_start_error(factory.instance(peers=[plain]), ACCESS_DENIED, plain, "belongs to this cluster")
     finally:
         process.kill()
         process.wait()
@@ -249,7 +253,7 @@ def test_a_peer_that_is_a_plain_tarantool_is_refused(factory, tmp_path):
 
 def test_unreachable_peers_fail_the_start_after_join_timeout(factory):
     instance = factory.instance(name="i2", peers=["127.0.0.1:1"], join_timeout=0.5)
-    refused(instance, TIMEOUT, "127.0.0.1:1", "all peers have to run")
+    expect_start_error(instance, TIMEOUT, "127.0.0.1:1", "all peers have to run")
 
 
 def test_a_starting_instance_reports_what_it_waits_for(factory):

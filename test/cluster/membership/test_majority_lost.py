@@ -6,27 +6,12 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import code_or_none, error_of
 
 ARGUMENT, TIMEOUT, UNKNOWN, CONFLICT = 20002, 20201, 20202, 20300
 NO_LEADER, NO_MASTER, UNREACHABLE = 20301, 20302, 20305
 UNAVAILABLE = {NO_MASTER, UNREACHABLE, TIMEOUT}
 ROWS = 1000
-
-
-def code_of(instance, function, *args):
-    """Returns the error code of a call, or None if it succeeds."""
-    try:
-        instance.call(function, *args)
-    except tarantool.error.DatabaseError as error:
-        return error.args[0]
-    return None
-
-
-def refused(instance, function, *args):
-    """Asserts that a call fails, and returns the error's code and message."""
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        instance.call(function, *args)
-    return raised.value.args[0], raised.value.args[1]
 
 
 @pytest.fixture
@@ -95,12 +80,14 @@ def test_without_a_majority_reads_writes_and_ddl_are_refused(cluster):
     survivors = lose(cluster, one_voter_of_each(cluster))
     for instance in survivors:
         # The master has no lease, or is among the lost.
-        wait_until(lambda i=instance: code_of(i, "crud.replace", "t", [1, 2]) in UNAVAILABLE, "the lease to be over")
-        assert code_of(instance, "crud.get", "t", 1) in UNAVAILABLE
-        code, _ = refused(instance, "sql", "CREATE TABLE u (id INT PRIMARY KEY)", [], {"timeout": 3})
+        wait_until(
+            lambda i=instance: code_or_none(i.call, "crud.replace", "t", [1, 2]) in UNAVAILABLE, "the lease to be over"
+        )
+        assert code_or_none(instance.call, "crud.get", "t", 1) in UNAVAILABLE
+        code, _ = error_of(instance.call, "sql", "CREATE TABLE u (id INT PRIMARY KEY)", [], {"timeout": 3})
         # The outcome is unknown if the request reached the leader just before it died.
         assert code in (NO_LEADER, TIMEOUT, UNKNOWN)
-        assert refused(instance, "set_setting", "min_in_sync", 1)[0] == NO_LEADER
+        assert error_of(instance.call, "set_setting", "min_in_sync", 1).code == NO_LEADER
         assert len(instance.status()["instances"]) == 4, "what it knows of the cluster is told"
 
 
@@ -157,18 +144,18 @@ def test_recovery_from_a_lost_replicaset_leaves_its_buckets_empty(cluster):
 def test_unsafe_recovery_requests_are_refused(cluster):
     gateway = cluster[0]
     lost = one_voter_of_each(cluster)
-    code, message = refused(gateway, "recover", {"lost": sorted(lost - {gateway.name})})
+    code, message = error_of(gateway.call, "recover", {"lost": sorted(lost - {gateway.name})})
     assert code == ARGUMENT and "majority" in message
-    assert refused(gateway, "recover", {"lose": ["i2"]})[0] == ARGUMENT
+    assert error_of(gateway.call, "recover", {"lose": ["i2"]}).code == ARGUMENT
     survivors = lose(cluster, lost)
     one, other = survivors
-    code, message = refused(one, "recover", {"lost": sorted(lost | {other.name})})
+    code, message = error_of(one.call, "recover", {"lost": sorted(lost | {other.name})})
     assert code == ARGUMENT and "answers" in message
-    code, message = refused(one, "recover", {"lost": sorted(lost)[:1]})
+    code, message = error_of(one.call, "recover", {"lost": sorted(lost)[:1]})
     assert code == UNREACHABLE and sorted(lost)[1] in message
-    assert refused(one, "recover", {"lost": [*lost, "nobody"]})[0] == 20309
-    assert refused(one, "recover", {"lost": [one.name]})[0] == ARGUMENT
-    codes = {refused(i, "recover", {"lost": sorted(lost), "confirm": "yes"})[0] for i in survivors}
+    assert error_of(one.call, "recover", {"lost": [*lost, "nobody"]}).code == 20309
+    assert error_of(one.call, "recover", {"lost": [one.name]}).code == ARGUMENT
+    codes = {error_of(i.call, "recover", {"lost": sorted(lost), "confirm": "yes"}).code for i in survivors}
     assert CONFLICT in codes and codes <= {CONFLICT, ARGUMENT}, "one has the longer log, or both are equal"
     assert all(i.status()["leader"] is None for i in survivors), "nothing was done"
 
@@ -185,7 +172,7 @@ def test_a_crash_during_recovery_applies_all_of_it_or_none(cluster, failpoint, p
     dead.disconnect()
     dead.start()
     if point == "recover.writing":
-        wait_until(lambda: code_of(dead, "recover", {"lost": [dead.name]}) == ARGUMENT, "it to be asked")
+        wait_until(lambda: code_or_none(dead.call, "recover", {"lost": [dead.name]}) == ARGUMENT, "it to be asked")
         recover(survivors, lost)
     gateway = next(i for i in survivors if i is not dead)
     wait_until(lambda: gateway.status()["leader"] is not None, "a leader")
@@ -208,13 +195,13 @@ def test_with_a_majority_recovery_promotes_a_replica_that_is_behind(cluster):
     wait_until(lambda: states(gateway)[master.name] == "Offline", "the master to be missed")
     replica.start()
     wait_until(lambda: states(gateway)[replica.name] == "Online", "the replica to be back")
-    assert code_of(gateway, "crud.count", "t") in UNAVAILABLE | {TIMEOUT}
+    assert code_or_none(gateway.call, "crud.count", "t") in UNAVAILABLE | {TIMEOUT}
     lost = {"lost": [master.name]}
     plan = gateway.call("recover", lost)
     assert plan["behind"] == [name] and plan["gone"] == []
     assert "may lose its last acknowledged writes" in plan["summary"] and "Catalog changes" not in plan["summary"]
-    assert refused(gateway, "recover", {**lost, "confirm": "yes"})[0] == CONFLICT
-    assert refused(gateway, "recover", {"lost": [replica.name]})[0] == ARGUMENT, "it answers"
+    assert error_of(gateway.call, "recover", {**lost, "confirm": "yes"}).code == CONFLICT
+    assert error_of(gateway.call, "recover", {"lost": [replica.name]}).code == ARGUMENT, "it answers"
     gateway.call("recover", {**lost, "confirm": plan["confirm"]})
     wait_until(lambda: gateway.in_sync(name) == {replica.name}, "the replica to be master")
     assert replica.eval("return box.space.t:count()")[0] == kept
@@ -243,7 +230,7 @@ def test_with_a_majority_recovery_from_a_lost_replicaset_leaves_its_buckets_empt
     wait_until(lambda: gateway.sql("SELECT count(*) FROM t") == [[kept]], "the rows that are left")
     gateway.call("crud.replace_many", "t", [[i, i] for i in range(ROWS)])
     assert gateway.sql("SELECT count(*) FROM t") == [[ROWS]]
-    code, message = refused(gateway, "recover", {"lost": [gone.name]})
+    code, message = error_of(gateway.call, "recover", {"lost": [gone.name]})
     assert code == ARGUMENT and "expelled already" in message
 
 
@@ -262,4 +249,4 @@ def test_a_lease_stamp_from_another_process_grants_no_lease(factory):
     for other in cluster:
         if other is not master:
             other.kill()
-    wait_until(lambda: code_of(master, "crud.get", "t", 1) in UNAVAILABLE, "the lease to be over")
+    wait_until(lambda: code_or_none(master.call, "crud.get", "t", 1) in UNAVAILABLE, "the lease to be over")

@@ -3,8 +3,8 @@
 import pytest
 
 from harness import wait_until
+from harness.errors import expect_error
 from harness.placement import PLAIN, Loop, add_tier, fill, join, local_rows, wait_for_reason, wait_settled
-from harness.programs import refusal
 
 
 def start_and_fill(cluster):
@@ -105,7 +105,7 @@ def test_the_last_copy_is_neither_expelled_nor_replaced(factory):
     wait_settled(db)
     cluster[2].kill()
     wait_until(lambda: db.state_of(cluster[2]) == "Offline", "i3 to be missed")
-    assert "picodata recover i3" in refusal("ARGUMENT", db.call, "expel", ["i2", "i3"])
+    assert "picodata recover i3" in expect_error("ARGUMENT", db.call, "expel", ["i2", "i3"])
     refused = cluster.add(replaces="i3").start()
     assert refused.exit_code() != 0 and "picodata recover i3" in refused.log()
     # The other instances can still be expelled.
@@ -124,7 +124,7 @@ def test_several_instances_can_be_expelled_together_and_an_expel_can_be_cancelle
     db.call("balance", "on")
     wait_settled(db)
     assert in_sync_members(db) == [["i1"], ["i2"]] and db.sql("SELECT count(*) FROM t") == [[500]]
-    assert "has left" in refusal("ARGUMENT", db.call, "expel", "i3", {"cancel": True})
+    assert "has left" in expect_error("ARGUMENT", db.call, "expel", "i3", {"cancel": True})
 
 
 def test_masters_spread_over_hosts_return_after_restarts_and_follow_the_tier_option(factory):
@@ -153,7 +153,7 @@ def test_a_witness_votes_and_min_in_sync_is_capped_by_the_replication_factor(fac
     cluster = start_and_fill(factory.cluster(2, replication_factor=2))
     (witness,) = add_tier(cluster, "witness", 1, "bucket_count = 0")
     wait_until(lambda: all(i["voter"] for i in witness.status()["instances"]), "three voters")
-    assert "no buckets" in refusal("CONFIG", witness.sql, "ALTER TABLE t SET TIER witness")
+    assert "no buckets" in expect_error("CONFIG", witness.sql, "ALTER TABLE t SET TIER witness")
     witness.call("set_setting", "min_in_sync", 3)
     witness.sql("INSERT INTO t VALUES (0, '')")
     witness.sql("ALTER TIER default SET (min_in_sync = 1)")

@@ -6,6 +6,7 @@ import pytest
 
 from harness import wait_until
 from harness.cli import address, run
+from harness.errors import expect_error
 from harness.placement import (
     BY_TENANT,
     MIB,
@@ -19,7 +20,7 @@ from harness.placement import (
     wait_for_reason,
     wait_settled,
 )
-from harness.programs import Client, keys_on, refusal, user
+from harness.programs import Client, keys_on, user
 
 
 def imbalance(sizes):
@@ -62,7 +63,7 @@ def test_moves_stop_at_85_percent_of_memory_and_an_expel_beyond_it_is_refused(fa
     fill(db, 90_000, 4000)
     join(cluster, memtx_memory=320 * MIB)
     wait_settled(db)
-    assert "of default_1 would fit nowhere" in refusal("LIMIT_EXCEEDED", db.call, "expel", db.name)
+    assert "of default_1 would fit nowhere" in expect_error("LIMIT_EXCEEDED", db.call, "expel", db.name)
     db.call("set_weight", "default_1", 0)
     wait_for_reason(db, "balance default", "add a replicaset")
     assert 0.94 < cluster[1].eval("return box.slab.info().arena_used")[0] / ((280 - 16) * MIB) <= 1
@@ -75,7 +76,7 @@ def test_moves_leave_free_memory_for_writes_on_a_small_instance(factory):
     db.sql(PLAIN)
     fill(db, 44_000, 1000)
     wait_settled(db)
-    assert "would fit nowhere" in refusal("LIMIT_EXCEEDED", db.call, "expel", "i2")
+    assert "would fit nowhere" in expect_error("LIMIT_EXCEEDED", db.call, "expel", "i2")
     assert "will stay on default_2" in db.call("set_weight", "default_2", 0, {"dry_run": True})["lines"][-1]
     (small,) = add_tier(cluster, "small", 1, memtx_memory=64 * MIB)
     db.sql("CREATE TABLE other (id INT PRIMARY KEY, body TEXT) DISTRIBUTED BY (id) IN TIER small")
@@ -188,13 +189,13 @@ def test_invalid_placement_requests_change_nothing(cluster):
     wait_settled(db)
     version = db.status()["catalog_version"]
     for weight in [-1, 0.5, "much", float("nan"), 10**7, [1]]:
-        assert "default_1" in refusal("ARGUMENT", db.call, "set_weight", "default_1", weight)
+        assert "default_1" in expect_error("ARGUMENT", db.call, "set_weight", "default_1", weight)
     for speed in [0, -1, "fast", True]:
-        refusal("ARGUMENT", db.call, "balance", speed)
-    assert "dry_run" in refusal("ARGUMENT", db.call, "expel", "i1", {"dryrun": True})
-    refusal("ARGUMENT", db.call, "expel", [])
-    assert "i9" in refusal("NO_SUCH_INSTANCE", db.call, "expel", ["i1", "i9"])
-    assert "last" in refusal("ARGUMENT", db.call, "expel", [instance.name for instance in cluster])
+        expect_error("ARGUMENT", db.call, "balance", speed)
+    assert "dry_run" in expect_error("ARGUMENT", db.call, "expel", "i1", {"dryrun": True})
+    expect_error("ARGUMENT", db.call, "expel", [])
+    assert "i9" in expect_error("NO_SUCH_INSTANCE", db.call, "expel", ["i1", "i9"])
+    assert "last" in expect_error("ARGUMENT", db.call, "expel", [instance.name for instance in cluster])
     for call in [("balance", "off"), ("expel", "i1"), ("set_weight", "default_1", 2), ("sql", "CREATE TIER x")]:
-        assert "pico_operator" in refusal("ACCESS_DENIED", nobody.call, *call)
+        assert "pico_operator" in expect_error("ACCESS_DENIED", nobody.call, *call)
     assert db.status()["catalog_version"] == version

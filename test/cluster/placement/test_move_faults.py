@@ -7,8 +7,8 @@ import pytest
 import tarantool
 
 from harness import placement, ports, wait_until
+from harness.errors import expect_error
 from harness.placement import is_balanced
-from harness.programs import refusal
 from harness.relay import Relay
 from harness.workers import Worker, retrying
 
@@ -168,8 +168,8 @@ def test_an_expel_completes_although_one_destination_is_down(factory):
     assert {(move["phase"], move["to"]) for move in status["moves"]} == {("aborted", down)}
 
     # Its master has been offline for about the maximum wait, so requests for its rows fail early.
-    assert "no member in sync has been online" in refusal("TIMEOUT", db.sql, "SELECT count(*) FROM t")
-    refusal("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
+    assert "no member in sync has been online" in expect_error("TIMEOUT", db.sql, "SELECT count(*) FROM t")
+    expect_error("TIMEOUT", db.call, "crud.count", "t", None, {"timeout": 600})
 
     dead.start()
     wait_until(lambda: is_balanced(db, 3), "the partial copy to be deleted, and rest", 60)

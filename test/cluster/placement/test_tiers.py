@@ -8,6 +8,7 @@ import pytest
 import tarantool
 
 from harness import postgres, wait_until
+from harness.errors import expect_error
 from harness.placement import (
     MIB,
     PLAIN,
@@ -22,7 +23,7 @@ from harness.placement import (
     wait_for_reason,
     wait_settled,
 )
-from harness.programs import Client, deploy, refusal, run, submit, user, wait_finished
+from harness.programs import Client, deploy, run, submit, user, wait_finished
 
 COUNTRIES = ["AT", "DE", "FR", "US"]
 WAIT = " WAIT APPLIED GLOBALLY"
@@ -159,12 +160,12 @@ def test_a_relocation_shows_progress_blocks_conflicting_ddl_and_can_be_cancelled
     db.sql(PLAIN)
     fill(db, 20_000, 1000)
     db.call("balance", 1)
-    assert "continues" in refusal("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
+    assert "continues" in expect_error("UNKNOWN", db.sql, f"ALTER TABLE t SET TIER eu{WAIT} OPTION (TIMEOUT = 2)")
     item = wait_until(lambda: (item := pending_work(db)["t to tier eu"])["ends_in_s"] and item, "an estimate")
     assert 0 < item["bytes_done"] < item["bytes_total"] < 21 * MIB and item["why"] == "ALTER TABLE t SET TIER eu"
     db.call("balance", "off")
     for text in ["ALTER TABLE t SET TIER default", "DROP TABLE t", "TRUNCATE t", "DROP TIER eu"]:
-        refusal("IN_USE", db.sql, text)
+        expect_error("IN_USE", db.sql, text)
     assert local_bytes(tiers[2]) > 0 and db.call("crud.len", "t") == 20_000
     db.sql(f"ALTER TABLE t CANCEL MOVE{WAIT}")
     db.call("balance", "on")
@@ -182,12 +183,12 @@ def test_a_rollback_says_that_its_migrations_wait_for_a_paused_relocation(tiers)
     try:
         db.sql("ALTER TABLE held SET TIER eu")
         assert "waits_for" not in db.call("role.status", "patient"), "it has no migration to run"
-        message = refusal("UNKNOWN", db.call, "role.rollback", "patient", {"down": True, "timeout": 3})
+        message = expect_error("UNKNOWN", db.call, "role.rollback", "patient", {"down": True, "timeout": 3})
         status = db.call("role.status", "patient")
     finally:
         db.call("balance", "on")
     wait_until(lambda: db.call("role.status", "patient")["state"] == "healthy", "the rollback to end")
-    refusal("NO_SUCH_TABLE", db.sql, "SELECT * FROM added")
+    expect_error("NO_SUCH_TABLE", db.sql, "SELECT * FROM added")
     db.sql("DROP TABLE held")
     assert status["state"] == "migrating"
     assert "picodata balance on" in message and "picodata balance on" in status["waits_for"]
@@ -220,7 +221,7 @@ def test_tasks_tokens_idempotency_keys_and_schedules_relocate_with_their_rows(ti
     now = time.time()
     wait_until(lambda: db.call("crud.get", "w", key)["rows"][0][1] == 6 and db.sql(periods)[-1][0] > now, "all effects")
     assert {round(float(b - a), 3) for (a,), (b,) in itertools.pairwise(db.sql(periods))} == {0.1}
-    refusal("NO_SUCH_TASK", db.call, "task.get", "0" * 32)
+    expect_error("NO_SUCH_TASK", db.call, "task.get", "0" * 32)
     db.call("schedule.drop", "s")
     db.sql("DROP TABLE w")
 
@@ -314,9 +315,9 @@ def test_invalid_tier_statements_name_the_cause_and_change_nothing(tiers):
     wait_for_reason(db, "tier typo", "regoin")
     version = db.sql("SELECT * FROM _pico_tier, _pico_rule, _pico_table")
     for text, code, words in BAD:
-        assert words in refusal(code, db.sql, text), text
-    refusal("ACCESS_DENIED", other.sql, "ALTER TABLE k DROP RULE low")
-    assert "inside region=eu" in refusal("CONFIG", db.call, "set_labels", "i3", {})
+        assert words in expect_error(code, db.sql, text), text
+    expect_error("ACCESS_DENIED", other.sql, "ALTER TABLE k DROP RULE low")
+    assert "inside region=eu" in expect_error("CONFIG", db.call, "set_labels", "i3", {})
     assert db.sql("SELECT * FROM _pico_tier, _pico_rule, _pico_table") == version
     for text in ["DROP TIER typo", "DROP TIER both_", "DROP TIER IF EXISTS typo", "DROP TABLE k, g"]:
         db.sql(text)
@@ -331,11 +332,13 @@ def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(f
     db.sql(PLAIN)
     db.sql(f"ALTER TABLE t ADD RULE plus WHERE id > 0 IN TIER eu{WAIT}")
     text = "INSERT INTO t SELECT n + ?, repeat('x', 5000) FROM generate_series(1, 200) AS s(n)"
-    assert 'rule "plus"' in refusal("STORAGE", lambda: [db.sql(text, first) for first in range(0, 15_000, 200)])
+    assert 'rule "plus"' in expect_error("STORAGE", lambda: [db.sql(text, first) for first in range(0, 15_000, 200)])
     inside.kill()
     wait_until(lambda: db.state_of(inside) == "Offline", "the tier to be down")
-    assert 'rule "plus"' in refusal("TIMEOUT", db.call, "crud.replace", "t", [1, ""], {"timeout": 0.3})
-    assert 'rule "plus"' in refusal("TIMEOUT", db.call, "sql", "INSERT INTO t VALUES (1, '')", [], {"timeout": 0.3})
+    assert 'rule "plus"' in expect_error("TIMEOUT", db.call, "crud.replace", "t", [1, ""], {"timeout": 0.3})
+    assert 'rule "plus"' in expect_error(
+        "TIMEOUT", db.call, "sql", "INSERT INTO t VALUES (1, '')", [], {"timeout": 0.3}
+    )
     for text in [
         "BEGIN; INSERT INTO t VALUES (1, ''); COMMIT",
         "INSERT INTO t SELECT 1, ''",
@@ -373,7 +376,7 @@ def test_a_cluster_recovers_from_losing_whole_tiers_that_held_the_majority(facto
     wait_for_reason(db, "balance eu", "start an instance in its tier")
     wait_until(lambda: db.call("sql", "ALTER TABLE t ADD IF NOT EXISTS v INT"), "the move to be over")
     db.sql("DROP TIER idle")
-    assert 'rule "high"' in refusal("TIMEOUT", db.call, "crud.replace", "t", [51, ""], {"timeout": 0.3})
+    assert 'rule "high"' in expect_error("TIMEOUT", db.call, "crud.replace", "t", [51, ""], {"timeout": 0.3})
     new = join(cluster, tier="eu")
     wait_settled(db)
     db.sql("INSERT INTO t VALUES (51, '', 1)")

@@ -7,8 +7,9 @@ import time
 import pytest
 import tarantool
 
-from harness.users import ACCESS_DENIED, PASSWORD, login, refused, sql
-from procedures.helpers import balances, error
+from harness.errors import error_of
+from harness.users import ACCESS_DENIED, PASSWORD, expect_denied, login, sql
+from procedures.helpers import balances
 
 LIMIT_EXCEEDED, UNKNOWN, PROCEDURE = 20200, 20202, 20402
 
@@ -47,14 +48,14 @@ def test_a_procedure_runs_on_its_keys_replicaset_and_commits_atomically(bank):
     for number, instance in enumerate([*bank, *bank], start=1):
         assert instance.sql("CALL lua_pay(?, 10, 11, 25)", number) == [['{"left":75}']]
         assert balances(instance, number) == [75, 25]
-        code, message = error(instance, "CALL lua_pay(?, 10, 11, 76)", number)[:2]
+        code, message = error_of(instance.sql, "CALL lua_pay(?, 10, 11, 76)", number)
         assert (code, "account 10 has too little" in message) == (PROCEDURE, True), message
     # The table's CHECK constraint applies too, and its failure rolls back the first update.
     body = """picodata.atomic(function()
         picodata.crud.update('accounts', {b, 11}, {{'+', 'balance', 1000}})
         picodata.crud.update('accounts', {b, 10}, {{'-', 'balance', 1000}}) end)"""
     bank[0].sql(f"CREATE OR REPLACE PROCEDURE t(b INT) LANGUAGE lua ON TABLE accounts (b) AS $$ {body} $$")
-    assert "balance" in error(bank[0], "CALL t(1)")[1]
+    assert "balance" in error_of(bank[0].sql, "CALL t(1)").message
     assert balances(bank[0], 1) == [75, 25]
 
 
@@ -80,13 +81,13 @@ def test_a_procedure_returns_rows_or_json(bank):
     for instance in bank:
         assert instance.sql("CALL rows_of()") == [[1, "a"], [7, None], [None, "c"]]
     procedure(bank, "return {{'x'}}", "wrong() RETURNS TABLE (a INT)")
-    assert 'column "a"' in error(bank[0], "CALL wrong()")[1]
+    assert 'column "a"' in error_of(bank[0].sql, "CALL wrong()").message
     procedure(bank, "return 5", "wrong() RETURNS TABLE (a INT)")
-    assert "array of rows" in error(bank[0], "CALL wrong()")[1]
+    assert "array of rows" in error_of(bank[0].sql, "CALL wrong()").message
     procedure(bank, "return {{1}, {a = 2}}", "wrong() RETURNS TABLE (a INT)")
-    assert "row 2 of the result is not an array" in error(bank[0], "CALL wrong()")[1]
+    assert "row 2 of the result is not an array" in error_of(bank[0].sql, "CALL wrong()").message
     procedure(bank, "return picodata.sql('SELECT 1')", "wrong() RETURNS TABLE (a INT)")
-    assert "return its `rows`" in error(bank[0], "CALL wrong()")[1]
+    assert "return its `rows`" in error_of(bank[0].sql, "CALL wrong()").message
     procedure(bank, "return {1798224509.973809, {a = {}}, 2^53, 'x'}")
     assert bank[0].sql("CALL t()") == [['[1798224509.973809,{"a":[]},9007199254740992,"x"]']]
     procedure(bank, r"return {{'\255', '\\x41'}}", "bytes_of() RETURNS TABLE (a BYTEA, b BYTEA)")
@@ -94,7 +95,7 @@ def test_a_procedure_returns_rows_or_json(bank):
     procedure(bank, "")
     assert bank[0].sql("CALL t()") == [[None]]
     procedure(bank, "return function() end")
-    assert "cannot be encoded" in error(bank[0], "CALL t()")[1]
+    assert "cannot be encoded" in error_of(bank[0].sql, "CALL t()").message
     assert bank[1].call("call", None, None, None, "rows_of", [9])["rows"][1] == [9, None]
 
 
@@ -139,10 +140,10 @@ def test_a_procedure_that_has_started_is_never_retried_automatically(bank):
     count = "local outside = getmetatable(_G) and getmetatable(_G).__index or _G outside.begun = (begun or 0) + 1"
     raises = count + " box.error({code = 20005, reason = 'not yet'})"
     procedure(bank, raises)
-    code, message = error(bank[0], "CALL t()")[:2]
+    code, message = error_of(bank[0].sql, "CALL t()")
     assert (code, "after the function had begun" in message) == (UNKNOWN, True), message
     bank[0].sql(f"CREATE OR REPLACE PROCEDURE t(b INT) LANGUAGE lua ON TABLE accounts (b) AS $$ {raises} $$")
-    assert error(bank[0], "CALL t(3)")[0] == UNKNOWN
+    assert error_of(bank[0].sql, "CALL t(3)").code == UNKNOWN
     for instance in bank:
         instance.eval(f"function global_one() {raises} end")
     with pytest.raises(tarantool.error.DatabaseError) as raised:
@@ -197,7 +198,7 @@ def test_a_procedure_that_never_yields_is_interrupted(bank):
     bank[0].call("set_setting", "lua_busy_max_ms", 50)
     for body in ("while true do end", "while true do pcall(function() while true do end end) end"):
         procedure(bank, body)
-        code, message = error(bank[0], "CALL t()")[:2]
+        code, message = error_of(bank[0].sql, "CALL t()")
         assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
     # A procedure that yields may run longer.
     procedure(bank, "for _ = 1, 30 do for _ = 1, 1e5 do end require('fiber').sleep(0.005) end return 1")
@@ -212,21 +213,21 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
     bank[0].sql("GRANT SELECT ON rates TO keeper")
     caller = login(bank[1], "caller")
     create = "CREATE PROCEDURE mine() LANGUAGE lua AS $$ os.exit() $$"
-    assert refused(caller, create)
+    assert expect_denied(caller, create)
     sql(caller, "CREATE PROCEDURE mine() LANGUAGE plpgsql AS $$ BEGIN RETURN; END $$")
-    assert error(bank[0], "CREATE OR REPLACE PROCEDURE mine() LANGUAGE lua AS $$ $$")[0] == ACCESS_DENIED
+    assert error_of(bank[0].sql, "CREATE OR REPLACE PROCEDURE mine() LANGUAGE lua AS $$ $$").code == ACCESS_DENIED
     procedure(bank, "return picodata.crud.get('rates', 'a').rows[1][2]")
-    assert error(bank[0], "ALTER PROCEDURE t OWNER TO caller")[0] == ACCESS_DENIED
-    assert refused(caller, "CALL t()")
+    assert error_of(bank[0].sql, "ALTER PROCEDURE t OWNER TO caller").code == ACCESS_DENIED
+    assert expect_denied(caller, "CALL t()")
     bank[0].sql("GRANT EXECUTE ON PROCEDURE t TO caller")
     # Its calls to picodata use the caller's privileges, or the owner's with SECURITY DEFINER.
-    assert refused(caller, "CALL t()")
+    assert expect_denied(caller, "CALL t()")
     procedure(bank, "return picodata.crud.get('rates', 'a').rows[1][2]", "t() SECURITY DEFINER")
     assert sql(caller, "CALL t()") == [["3"]]
     bank[0].sql(PAY)
     bank[0].sql("GRANT EXECUTE ON PROCEDURE lua_pay TO caller")
     for number in range(1, 5):
-        assert refused(caller, "CALL lua_pay(?, 10, 11, 1)", number)
+        assert expect_denied(caller, "CALL lua_pay(?, 10, 11, 1)", number)
 
 
 @pytest.mark.parametrize(
@@ -244,12 +245,12 @@ def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(ban
     ],
 )
 def test_an_invalid_lua_procedure_definition_is_refused(bank, text, words):
-    assert words in " ".join(str(part) for part in error(bank[0], text))
-    assert "no procedure" in error(bank[0], "CALL bad()")[1]
+    assert words in " ".join(str(part) for part in error_of(bank[0].sql, text))
+    assert "no procedure" in error_of(bank[0].sql, "CALL bad()").message
 
 
 def test_the_size_of_a_procedures_result_is_limited(factory):
     cluster = factory.cluster(1).start()
     procedure(cluster, "return large")
     cluster[0].eval("large = ('x'):rep(1e8)")
-    assert "more than 64 MiB" in error(cluster[0], "CALL t()")[1]
+    assert "more than 64 MiB" in error_of(cluster[0].sql, "CALL t()").message

@@ -4,7 +4,7 @@ from decimal import Decimal
 
 import pytest
 
-from procedures.helpers import error
+from harness.errors import error_of
 
 WRONG_TYPE, UNSUPPORTED = 20107, 20004
 
@@ -83,12 +83,12 @@ def test_check_constraints_support_casts_and_refuse_unsupported_expressions(db):
         "CREATE TABLE pin (n INT PRIMARY KEY CHECK (length(n::TEXT) = 4), t TEXT CHECK (t::INT > 0 AND t <> '#' || n))"
     )
     assert db.sql("INSERT INTO pin VALUES (1234, '5')") == 1
-    assert "pin_n_check" in error(db, "INSERT INTO pin VALUES (123, '5')")[1]
+    assert "pin_n_check" in error_of(db.sql, "INSERT INTO pin VALUES (123, '5')").message
     refused = "CREATE TABLE refused (n INT PRIMARY KEY, d DATE, x DECIMAL(5,2), CHECK ({}))"
-    assert error(db, refused.format("d::INT > 0"))[0] == WRONG_TYPE
-    assert error(db, refused.format("coalesce(n, x) / 2 > 0"))[0] == UNSUPPORTED
+    assert error_of(db.sql, refused.format("d::INT > 0")).code == WRONG_TYPE
+    assert error_of(db.sql, refused.format("coalesce(n, x) / 2 > 0")).code == UNSUPPORTED
     body = "DELETE FROM result WHERE id = 0; DELETE FROM result WHERE id = d::INT"
-    assert error(db, f"CREATE PROCEDURE refused(d DATE) LANGUAGE sql AS '{body}'")[0] == WRONG_TYPE
+    assert error_of(db.sql, f"CREATE PROCEDURE refused(d DATE) LANGUAGE sql AS '{body}'").code == WRONG_TYPE
 
 
 @pytest.mark.parametrize(
@@ -97,11 +97,11 @@ def test_check_constraints_support_casts_and_refuse_unsupported_expressions(db):
 )
 def test_an_if_condition_is_converted_to_boolean(db, condition, holds):
     body = f"BEGIN IF {condition} THEN RAISE EXCEPTION 'then'; END IF; RAISE EXCEPTION 'else'; END"
-    assert ("then" if holds else "else") in error(db, f"DO $$ {body} $$")[1]
+    assert ("then" if holds else "else") in error_of(db.sql, f"DO $$ {body} $$").message
 
 
 def test_a_non_boolean_if_condition_is_an_error(db):
-    assert error(db, "DO $$ BEGIN IF 'perhaps' THEN NULL; END IF; END $$")[0] == WRONG_TYPE
+    assert error_of(db.sql, "DO $$ BEGIN IF 'perhaps' THEN NULL; END IF; END $$").code == WRONG_TYPE
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_a_non_boolean_if_condition_is_an_error(db):
 )
 def test_a_statement_whose_into_clause_fails_changes_nothing(db, change, message):
     db.sql("INSERT INTO shift VALUES (2, '2025-01-01', 1), (2, '2025-01-02', 1) ON CONFLICT DO NOTHING")
-    assert message in error(db, f"DO $$ DECLARE v SMALLINT; BEGIN {change}; END $$")[1]
+    assert message in error_of(db.sql, f"DO $$ DECLARE v SMALLINT; BEGIN {change}; END $$").message
     assert db.sql("SELECT hours FROM shift WHERE site = 2") == [[1], [1]]
 
 
@@ -126,13 +126,13 @@ def test_a_procedure_returns_the_rows_of_returning(db):
     db.sql(f"CREATE PROCEDURE pop(k INT) RETURNS TABLE (x DECIMAL(3,1)) LANGUAGE sql AS '{body}'")
     assert [Decimal(str(x)) for (x,) in db.sql("CALL pop(20)")] == [Decimal("1.5")]
     assert db.sql("CALL pop(20)") == []
-    assert error(db, "CALL pop(21)")[0] == WRONG_TYPE
+    assert error_of(db.sql, "CALL pop(21)").code == WRONG_TYPE
     assert db.sql("SELECT id FROM result WHERE id IN (20, 21)") == [[21]]
 
 
 def test_a_variable_cannot_be_read_before_it_is_declared(db):
     for steps in ["NULL;", "DELETE FROM result WHERE id = a; DELETE FROM result WHERE id = b;"]:
-        assert error(db, f"DO $$ DECLARE a INT := b; b INT := 0; BEGIN {steps} END $$")[0] == 20102
+        assert error_of(db.sql, f"DO $$ DECLARE a INT := b; b INT := 0; BEGIN {steps} END $$").code == 20102
 
 
 def test_a_single_insert_may_write_to_several_replicasets(db):
@@ -149,19 +149,19 @@ def test_a_procedure_submits_a_task_atomically_with_its_writes(db):
     create = "CREATE OR REPLACE PROCEDURE arrive(k INT) LANGUAGE plpgsql AS $$ BEGIN {}; END $$"
     db.sql(create.format(f"{submit}; INSERT INTO guest VALUES (k)"))
     assert db.sql("CALL arrive(1)") == 2
-    assert "guest" in error(db, "CALL arrive(1)")[1]
+    assert "guest" in error_of(db.sql, "CALL arrive(1)").message
     db.sql(create.format(submit))
     assert db.sql("CALL arrive(2)") == 1
     assert db.sql("SELECT args FROM _pico_task WHERE task = 'greet' ORDER BY args") == [["[1]"], ["[2]"]]
     db.sql(
         "CREATE PROCEDURE late() LANGUAGE lua AS $$ picodata.atomic(function() picodata.task.submit('greet') end) $$"
     )
-    assert "INSERT INTO _pico_task" in error(db, "CALL late()")[1]
+    assert "INSERT INTO _pico_task" in error_of(db.sql, "CALL late()").message
     for steps, what in [
         (f"IF k > 0 THEN {submit}; END IF", "within IF"),
         (f"{submit}; RAISE EXCEPTION 'no'", "RAISE"),
         (f"{submit}; DELETE FROM guest", "this DELETE"),
         (f"DELETE FROM guest WHERE id = k; {submit.replace('(k)', '(found)')}", "FOUND"),
     ]:
-        code, message = error(db, create.format(steps))[:2]
+        code, message = error_of(db.sql, create.format(steps))
         assert (code, what in message) == (UNSUPPORTED, True), message

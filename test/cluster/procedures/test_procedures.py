@@ -6,8 +6,9 @@ from decimal import Decimal
 import pytest
 import tarantool
 
-from harness.users import PASSWORD, login, refused, sql
-from procedures.helpers import balances, error
+from harness.errors import error_of
+from harness.users import PASSWORD, expect_denied, login, sql
+from procedures.helpers import balances
 
 PAY = """CREATE OR REPLACE PROCEDURE pay(b INT, src BIGINT, dst BIGINT, amount DECIMAL(12,2)) {} LANGUAGE plpgsql AS $$
 DECLARE have DECIMAL(12,2);
@@ -40,7 +41,7 @@ def test_a_procedure_can_be_called_on_any_instance(bank):
     for number, instance in enumerate(bank, start=1):
         assert instance.sql("CALL pay(?, 10, 11, ?)", number, "25.00") == 2
         assert balances(instance, number) == [75, 25]
-        code, message = error(instance, "CALL pay(?, 10, dst => 11, amount => 75.01)", number)[:2]
+        code, message = error_of(instance.sql, "CALL pay(?, 10, dst => 11, amount => 75.01)", number)
         assert (code, "account 10 has too little" in message) == (20402, True), message
         assert balances(instance, number) == [75, 25]
 
@@ -70,14 +71,14 @@ def test_concurrent_read_then_write_calls_are_serializable(bank):
 def test_security_definer_runs_a_procedure_with_its_owners_privileges(bank):
     bank[0].sql("CREATE USER teller PASSWORD ?", PASSWORD)
     teller = login(bank[1], "teller")
-    refused(teller, "CALL pay(2, 10, 11, 1)")
+    expect_denied(teller, "CALL pay(2, 10, 11, 1)")
     bank[0].sql("GRANT EXECUTE ON PROCEDURE pay TO teller")
-    refused(teller, "CALL pay(2, 10, 11, 1)")
+    expect_denied(teller, "CALL pay(2, 10, 11, 1)")
     bank[0].sql(PAY.format("SECURITY DEFINER"))
     assert sql(teller, "CALL pay(2, 10, 11, 1)") == 2
-    refused(teller, "SELECT * FROM accounts")
+    expect_denied(teller, "SELECT * FROM accounts")
     bank[0].sql(PAY.format(""))
-    refused(teller, "CALL pay(2, 10, 11, 1)")
+    expect_denied(teller, "CALL pay(2, 10, 11, 1)")
 
 
 def test_read_only_bodies_may_contain_any_query(bank):
@@ -122,9 +123,9 @@ def test_procedure_changes_are_visible_on_all_instances_at_once(bank):
         assert [instance.sql("CALL version()") for instance in bank] == [[[number]]] * len(bank)
     bank[1].sql("ALTER PROCEDURE version RENAME TO number")
     assert bank[2].sql("CALL number()") == [[9]]
-    assert error(bank[0], "CALL version()")[0] == 20104
+    assert error_of(bank[0].sql, "CALL version()").code == 20104
     bank[2].sql("DROP PROCEDURE number")
-    assert [error(instance, "CALL number()")[0] for instance in bank] == [20104] * len(bank)
+    assert [error_of(instance.sql, "CALL number()").code for instance in bank] == [20104] * len(bank)
     bank[2].sql("DROP PROCEDURE IF EXISTS number")
 
 
@@ -149,9 +150,9 @@ def test_procedure_changes_are_visible_on_all_instances_at_once(bank):
     ],
 )
 def test_a_body_that_does_not_compile_is_refused(bank, text, code, named):
-    found = error(bank[0], f"CREATE PROCEDURE bad() LANGUAGE plpgsql AS $${text}$$")
+    found = error_of(bank[0].sql, f"CREATE PROCEDURE bad() LANGUAGE plpgsql AS $${text}$$")
     assert found[0] == code and named in found[1], found
-    assert error(bank[1], "CALL bad()")[0] == 20104
+    assert error_of(bank[1].sql, "CALL bad()").code == 20104
 
 
 def test_a_body_that_writes_to_several_replicasets_is_refused(bank):
@@ -236,9 +237,9 @@ def test_sql_functions_can_be_used_in_queries(bank):
     ],
 )
 def test_an_invalid_function_definition_is_refused(bank, text, code):
-    found = error(bank[0], f"CREATE FUNCTION {text}")
+    found = error_of(bank[0].sql, f"CREATE FUNCTION {text}")
     assert found[0] == code, found
-    assert error(bank[0], "SELECT bad()")[0] == 20104
+    assert error_of(bank[0].sql, "SELECT bad()").code == 20104
 
 
 def test_functions_check_execute_and_invoker_or_definer_privileges(bank):
@@ -248,25 +249,25 @@ def test_functions_check_execute_and_invoker_or_definer_privileges(bank):
     admin.sql("CREATE USER clerk PASSWORD ?", PASSWORD)
     admin.sql("CREATE FUNCTION slip(p TEXT) RETURNS INT LANGUAGE sql AS 'SELECT sum FROM pay_slips WHERE person = p'")
     clerk = login(bank[2], "clerk")
-    refused(clerk, "SELECT slip('ann')")
+    expect_denied(clerk, "SELECT slip('ann')")
     admin.sql("GRANT EXECUTE ON FUNCTION slip(TEXT) TO clerk")
-    assert "pay_slips" in refused(clerk, "SELECT slip('ann')")
+    assert "pay_slips" in expect_denied(clerk, "SELECT slip('ann')")
     admin.sql(
         "CREATE OR REPLACE FUNCTION slip(p TEXT) RETURNS INT LANGUAGE sql SECURITY DEFINER"
         " AS 'SELECT sum FROM pay_slips WHERE person = p'"
     )
     assert sql(clerk, "SELECT slip('ann')") == [[7]]
-    refused(clerk, "SELECT * FROM pay_slips")
+    expect_denied(clerk, "SELECT * FROM pay_slips")
     admin.sql("REVOKE EXECUTE ON FUNCTION slip FROM clerk")
-    refused(clerk, "SELECT 1 WHERE slip('ann') > 1")
+    expect_denied(clerk, "SELECT 1 WHERE slip('ann') > 1")
     admin.sql("CREATE SEQUENCE slips")
     number = "CREATE OR REPLACE FUNCTION next_slip() RETURNS BIGINT LANGUAGE sql {} AS $$ SELECT nextval('slips') $$"
     admin.sql(number.format(""))
     admin.sql("GRANT EXECUTE ON FUNCTION next_slip TO clerk")
-    assert "slips" in refused(clerk, "SELECT next_slip()")
+    assert "slips" in expect_denied(clerk, "SELECT next_slip()")
     admin.sql(number.format("SECURITY DEFINER"))
     assert sql(clerk, "SELECT next_slip()") == [[1]]
-    refused(clerk, "SELECT next_slip(), nextval(?)", "slips")
+    expect_denied(clerk, "SELECT next_slip(), nextval(?)", "slips")
 
 
 def test_picodata_call_runs_a_procedure_by_name(bank):
@@ -330,7 +331,7 @@ def test_a_single_statement_body_has_no_write_restrictions(bank):
     ],
 )
 def test_a_body_that_cannot_run_as_one_transaction_is_refused(bank, body):
-    assert error(bank[0], f"CREATE PROCEDURE half() LANGUAGE plpgsql AS $${body}$$")[0] == 20004
+    assert error_of(bank[0].sql, f"CREATE PROCEDURE half() LANGUAGE plpgsql AS $${body}$$").code == 20004
 
 
 def test_expressions_in_bodies_are_checked_for_privileges(bank):
@@ -346,7 +347,7 @@ def test_expressions_in_bodies_are_checked_for_privileges(bank):
         "CREATE VIEW seen AS SELECT (SELECT CAST(secret AS INT) FROM secrets) AS c",
         "CREATE FUNCTION seen() RETURNS INT LANGUAGE sql SECURITY DEFINER AS 'SELECT CAST(secret AS INT) FROM secrets'",
     ]:
-        assert "geheim" not in refused(curious, text)
+        assert "geheim" not in expect_denied(curious, text)
     # Another user's function in admin's view runs with that user's privileges, not admin's.
     sql(curious, "CREATE FUNCTION tax(x INT) RETURNS INT LANGUAGE sql SECURITY DEFINER AS 'SELECT x'")
     admin.sql("CREATE VIEW report AS SELECT tax(1) AS t")
@@ -384,7 +385,7 @@ def test_comparisons_and_found_in_a_body_follow_sql_rules(bank):
         END $$"""
     )
     assert len(admin.sql("CALL listed(1)")) == 1
-    assert error(admin, "DO $$ BEGIN PERFORM 1; END $$; DELETE FROM days")[0] == 20100
+    assert error_of(admin.sql, "DO $$ BEGIN PERFORM 1; END $$; DELETE FROM days").code == 20100
 
 
 def test_recursive_routines_and_empty_names_are_refused(bank):
@@ -397,10 +398,10 @@ def test_recursive_routines_and_empty_names_are_refused(bank):
         "PROCEDURE one() LANGUAGE sql AS 'CALL two()'",
         "FUNCTION three(n INT) RETURNS INT LANGUAGE sql AS 'SELECT four(n)'",
     ]:
-        assert "would call itself" in error(admin, f"CREATE OR REPLACE {text}")[1]
+        assert "would call itself" in error_of(admin.sql, f"CREATE OR REPLACE {text}").message
     for text in ["PROCEDURE \"\"() LANGUAGE sql AS 'SELECT 1'", 'VIEW "" AS SELECT 1 AS a', 'SEQUENCE ""']:
-        assert error(admin, f"CREATE {text}")[0] == 20106
-    assert "call it with SELECT" in error(admin, "CALL three(1)")[1]
+        assert error_of(admin.sql, f"CREATE {text}").code == 20106
+    assert "call it with SELECT" in error_of(admin.sql, "CALL three(1)").message
 
 
 def test_calls_succeed_during_concurrent_ddl(bank):

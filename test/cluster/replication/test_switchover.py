@@ -9,6 +9,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import error_of
 
 ARGUMENT, CONFLICT, NO_SUCH_REPLICASET = 20002, 20300, 20310
 WRITES = 200
@@ -107,20 +108,15 @@ def test_a_switchover_is_not_seen_by_clients(cluster):
 def test_a_switchover_without_a_valid_target_is_refused(cluster):
     name, master, replica, gateway = cluster.pick()
 
-    def refused(*args):
-        with pytest.raises(tarantool.error.DatabaseError) as raised:
-            gateway.call("switchover", *args)
-        return raised.value.args[0]
-
-    assert refused("nowhere") == NO_SUCH_REPLICASET
-    assert refused(name, gateway.name) == ARGUMENT
-    assert refused(7) == ARGUMENT
+    assert error_of(gateway.call, "switchover", "nowhere").code == NO_SUCH_REPLICASET
+    assert error_of(gateway.call, "switchover", name, gateway.name).code == ARGUMENT
+    assert error_of(gateway.call, "switchover", 7).code == ARGUMENT
     replica.kill()
     wait_until(
         lambda: next(i for i in gateway.status()["instances"] if i["name"] == replica.name)["state"] == "Offline",
         "the replica to be offline",
     )
-    assert refused(name) == CONFLICT
+    assert error_of(gateway.call, "switchover", name).code == CONFLICT
     assert cluster.master_of(name) is master
 
 

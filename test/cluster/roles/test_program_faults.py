@@ -10,13 +10,13 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import expect_error
 from harness.programs import (
     CRASH,
     Client,
     deploy,
     keys_on,
     notes,
-    refusal,
     run,
     submit,
     wait_finished,
@@ -145,7 +145,9 @@ def test_a_singleton_role_never_runs_on_two_instances_at_once(factory, tmp_path)
 def test_a_version_that_crashes_its_instance_is_rolled_back(factory):
     cluster = factory.cluster(3).start()
     deploy(cluster[2], "r", WHO)
-    assert "went away" in refusal("ROLE_FAILED", deploy, cluster[2], "r", f"function role.start() {CRASH} end", "2")
+    assert "went away" in expect_error(
+        "ROLE_FAILED", deploy, cluster[2], "r", f"function role.start() {CRASH} end", "2"
+    )
     assert len(cluster.running()) == 2
     cluster[0].start()
     cluster.wait_ready()
@@ -155,7 +157,7 @@ def test_a_version_that_crashes_its_instance_is_rolled_back(factory):
 def test_a_role_that_hangs_in_c_causes_a_failover_and_its_process_exits(factory):
     name, master, replica, db = factory.pairs().pick()
     deploy(db, "r", "function role.functions.hang() return ('a'):rep(30000):find('.-.-.-b') end")
-    refusal("UNKNOWN", db.call, "role.call", "r.hang", [], {"on": master.name})
+    expect_error("UNKNOWN", db.call, "role.call", "r.hang", [], {"on": master.name})
     assert master.exit_code() == 70 and "hangs where it cannot be interrupted" in master.log()
     assert db.replicaset(name)["master"] == replica.name
 
@@ -213,7 +215,7 @@ def test_a_task_does_not_run_before_it_is_replicated(factory):
     with ThreadPoolExecutor() as pool:
         task = pool.submit(run, Client(master), "w.a", key)
         wait_until(lambda: master.eval("return box.space._pico_task_row:len()")[0], "its row")
-        refusal("TIMEOUT", master.call, "task.get", row_id(master), {"timeout": 0.3})
+        expect_error("TIMEOUT", master.call, "task.get", row_id(master), {"timeout": 0.3})
         assert notes(master, "w") == []
         replica.resume()
         assert task.result()["state"] == "done"
@@ -315,7 +317,7 @@ def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(fa
     db.sql("CREATE TABLE g (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
     db.sql("INSERT INTO g VALUES (1)")
     file.write_text("migration.step_done exit")
-    refusal("ROLE_FAILED", deploy, db, "r", more={"migrations/1.sql": "INSERT INTO g VALUES (2), (1)"})
+    expect_error("ROLE_FAILED", deploy, db, "r", more={"migrations/1.sql": "INSERT INTO g VALUES (2), (1)"})
     assert len(cluster.running()) == 3 and db.sql("SELECT id FROM g") == [[1]]
 
 

@@ -3,7 +3,8 @@
 import pytest
 
 from harness import wait_until
-from harness.programs import deploy, refusal
+from harness.errors import expect_error
+from harness.programs import deploy
 
 FAILS = "CREATE INDEX never ON no_such_table (a)"
 
@@ -58,7 +59,7 @@ def test_a_failed_deploy_removes_nothing_that_it_did_not_create(db, case):
     db.sql(f"INSERT INTO {name} VALUES (1, 'kept')")
     own = f"CREATE TABLE {name}_own (id INT PRIMARY KEY);\n-- down\nDELETE FROM {name}_own; DROP TABLE {name}_own"
     files = numbered(f"{up};\n-- down\n{down}", own, FAILS)
-    message = refusal("ROLE_FAILED", deploy, db, name, more=files)
+    message = expect_error("ROLE_FAILED", deploy, db, name, more=files)
     assert words in message and "stays applied" in message, message
     assert applied(db, name) == ["001"] and db.sql(f"SELECT * FROM {name}_v") == [[1, "kept"]]
     # The second file was undone, so it can run again.
@@ -73,7 +74,7 @@ def test_a_failed_file_keeps_the_only_copy_of_rows_that_it_moved(db):
         INSERT INTO no_such_table VALUES (1);
         -- down
         CREATE TABLE source (id INT PRIMARY KEY); INSERT INTO source SELECT * FROM target; DROP TABLE target"""
-    assert 'drop table "target"' in refusal("ROLE_FAILED", deploy, db, "mover", more=numbered(text))
+    assert 'drop table "target"' in expect_error("ROLE_FAILED", deploy, db, "mover", more=numbered(text))
     assert db.sql("SELECT * FROM target") == [[1]]
 
 
@@ -83,7 +84,7 @@ def test_a_failed_deploy_keeps_the_only_copy_of_a_column_that_it_cleared(db):
     text = """ALTER TABLE people ADD email TEXT; UPDATE people SET email = mail, mail = NULL;
         -- down
         ALTER TABLE people DROP COLUMN email"""
-    assert 'drop column "email"' in refusal("ROLE_FAILED", deploy, db, "people", more=numbered(text, FAILS))
+    assert 'drop column "email"' in expect_error("ROLE_FAILED", deploy, db, "people", more=numbered(text, FAILS))
     assert db.sql("SELECT email FROM people") == [["kept"]]
 
 
@@ -97,11 +98,11 @@ def test_unnumbered_files_run_in_a_new_cluster(db):
         ("teardown", "DROP TABLE trail"),
         ("again", texts["V2__a"]),
     ]:
-        assert name in refusal("CONFIG", deploy, db, "trail", more={**files, f"migrations/{name}.sql": text})
+        assert name in expect_error("CONFIG", deploy, db, "trail", more={**files, f"migrations/{name}.sql": text})
     deploy(db, "trail", more=files)
     assert db.sql("SELECT v FROM trail") == [[" v1_step2 v1_step10 V2__a"]]
     late = {**files, "migrations/V2__b.sql": "SELECT 1"}
-    assert "same number" in refusal("ALREADY_EXISTS", deploy, db, "trail", version="2", more=late)
+    assert "same number" in expect_error("ALREADY_EXISTS", deploy, db, "trail", version="2", more=late)
 
 
 def test_files_in_unnumbered_folders_run_in_the_order_of_their_numbers(db):
@@ -115,12 +116,14 @@ def test_files_in_unnumbered_folders_run_in_the_order_of_their_numbers(db):
         ("Archive/000_a", "CONFIG", '"Archive"'),
         ("more/003_a", "ALREADY_EXISTS", "same number"),
     ]:
-        assert words in refusal(code, deploy, db, "sorted", more={**files, f"migrations/{name}.sql": texts["003_a"]})
+        assert words in expect_error(
+            code, deploy, db, "sorted", more={**files, f"migrations/{name}.sql": texts["003_a"]}
+        )
     assert deploy(db, "sorted", more=files)["migrations"][1] == "migrations/002_a.sql (in data)"
     moved = {name.replace("data/", "seed/"): text for name, text in files.items()}
-    assert "has run already" in refusal("ALREADY_EXISTS", deploy, db, "sorted", version="2", more=moved)
+    assert "has run already" in expect_error("ALREADY_EXISTS", deploy, db, "sorted", version="2", more=moved)
     late = {**files, "migrations/data/004_a.sql": "SELECT 1"}
-    assert "lower number" in refusal("CONFIG", deploy, db, "sorted", version="2", more=late)
+    assert "lower number" in expect_error("CONFIG", deploy, db, "sorted", version="2", more=late)
     files["migrations/schema/011_a.sql"] = "ALTER TABLE sorted ADD w INT"
     files["migrations/schema/011_a.down.sql"] = "ALTER TABLE sorted DROP COLUMN w"
     deploy(db, "sorted", version="2", more=files)
@@ -141,7 +144,7 @@ def test_files_in_unnumbered_folders_run_in_the_order_of_their_numbers(db):
 )
 def test_errors_count_lines_from_the_beginning_of_the_file(db, rest, code, place):
     text = "-- A table.\nCREATE TABLE IF NOT EXISTS placed (\n  id INT PRIMARY KEY\n);" + rest
-    assert f"at {place}\n" in refusal(code, deploy, db, "placed", more=numbered(text))
+    assert f"at {place}\n" in expect_error(code, deploy, db, "placed", more=numbered(text))
 
 
 def test_a_renamed_migration_does_not_run_again(db):
@@ -157,7 +160,7 @@ def test_a_renamed_migration_does_not_run_again(db):
         (["005_cnets", "003_cents"], "CONFIG", "lower number"),
     ]:
         files = {**first, **{f"migrations/{name}.sql": cents for name in names}}
-        assert words in refusal(code, deploy, db, "prices", version="2", more=files), names
+        assert words in expect_error(code, deploy, db, "prices", version="2", more=files), names
     assert db.sql("SELECT n FROM price") == [[500]]
 
 
@@ -167,7 +170,7 @@ def test_line_ends_comments_and_layout_do_not_change_a_migration(db):
     same = text.replace("\n", "\r\n").replace("kye", "key").replace("  ", "\t")
     assert deploy(db, "layout", version="2", more=numbered(same))["version"] == "2"
     other = numbered(text.replace("a b", "a  b"))
-    assert "other statements" in refusal("ALREADY_EXISTS", deploy, db, "layout", version="3", more=other)
+    assert "other statements" in expect_error("ALREADY_EXISTS", deploy, db, "layout", version="3", more=other)
 
 
 def test_an_empty_migration_is_not_recorded_until_it_has_statements(db):
@@ -175,7 +178,7 @@ def test_an_empty_migration_is_not_recorded_until_it_has_statements(db):
         assert deploy(db, "draft", more=numbered(text), options={"draft": True})["migrations"] == []
     deploy(db, "draft", more=numbered("CREATE TABLE draft (id INT PRIMARY KEY)"), options={"draft": True})
     assert columns(db, "draft") == ["id"]
-    refusal("ALREADY_EXISTS", deploy, db, "draft", more=numbered(""), options={"draft": True})
+    expect_error("ALREADY_EXISTS", deploy, db, "draft", more=numbered(""), options={"draft": True})
 
 
 @pytest.mark.parametrize(
@@ -189,7 +192,7 @@ def test_an_empty_migration_is_not_recorded_until_it_has_statements(db):
 )
 def test_an_ambiguous_migration_is_refused_before_any_migration_runs(db, text, words):
     files = numbered("CREATE TABLE early (id INT PRIMARY KEY)", text)
-    assert words in refusal("CONFIG", deploy, db, "misread", more=files)
+    assert words in expect_error("CONFIG", deploy, db, "misread", more=files)
     assert db.sql("SELECT name FROM _pico_table WHERE name IN ('early', 'a')") == []
 
 
@@ -209,7 +212,7 @@ def test_rollback_with_down_undoes_migrations_of_failed_or_rolled_back_versions(
     texts += [f"ALTER TABLE wide ADD {name} TEXT;\n-- down\nALTER TABLE wide DROP COLUMN {name}" for name in "ab"]
     deploy(db, "wide", more=numbered(*texts[:1]))
     deploy(db, "wide", version="2", more=numbered(*texts[:2]))
-    refusal("ROLE_FAILED", deploy, db, "wide", "function role.start() error('no') end", "3", more=numbered(*texts))
+    expect_error("ROLE_FAILED", deploy, db, "wide", "function role.start() error('no') end", "3", more=numbered(*texts))
     assert db.call("role.status", "wide")["extra_migrations"] == ["migrations/003_step.sql"]
     assert db.call("role.rollback", "wide", {"down": True})["version"] == "2"
     assert columns(db, "wide") == ["id", "a"]
@@ -226,7 +229,7 @@ def test_migrations_that_were_recorded_before_format_7_are_recognised(factory):
         deploy(db, role, more=more)
     db.call("role.drop", "dropped")
     new_marker = {**files, "migrations/003.sql": "SELECT 1;\n-- !Downs\nDROP TABLE old"}
-    assert "older build" in refusal("CONFIG", deploy, db, "old", version="2", more=new_marker)
+    assert "older build" in expect_error("CONFIG", deploy, db, "old", version="2", more=new_marker)
     db.stop()
     db.env = {}
     db.start()
@@ -235,5 +238,5 @@ def test_migrations_that_were_recorded_before_format_7_are_recognised(factory):
     files["migrations/001_step.sql"] = table.replace("\r\n", "\n").replace("kye", "key")
     deploy(db, "old", version="2", more=files)
     files["migrations/003_renamed.sql"] = files.pop("migrations/002_step.sql")
-    assert "has run already" in refusal("ALREADY_EXISTS", deploy, db, "old", version="3", more=files)
+    assert "has run already" in expect_error("ALREADY_EXISTS", deploy, db, "old", version="3", more=files)
     assert db.sql("SELECT n FROM old") == [[500]]

@@ -6,7 +6,8 @@ import threading
 import pytest
 
 from harness import ports, wait_until
-from harness.programs import deploy, refusal
+from harness.errors import expect_error
+from harness.programs import deploy
 from harness.workers import Worker
 
 # Replies to each line with the version, until the client disconnects.
@@ -85,7 +86,7 @@ def test_an_open_connection_stays_on_its_version_and_a_failed_version_accepts_no
     failing = f" function role.check() note(require('socket').tcp_connect('127.0.0.1', {port})) return false end"
     with connect(port) as old:
         assert version_at(old) == "1"
-        refusal("ROLE_FAILED", deploy, db, "web", serving(port) + STOP + failing, "2")
+        expect_error("ROLE_FAILED", deploy, db, "web", serving(port) + STOP + failing, "2")
         peer = "local peer = notes_web[1] peer:write('\\n') return peer:read('\\n'), peer:close()"
         assert db.eval(peer)[0] == "1\n"
         deploy(db, "web", serving(port) + STOP, "3")
@@ -95,7 +96,7 @@ def test_an_open_connection_stays_on_its_version_and_a_failed_version_accepts_no
 def test_a_port_is_not_shared_with_another_role_and_closes_on_request(db):
     port = ports.take()
     deploy(db, "first", serving(port) + " function role.functions.close() return server:close() end")
-    refusal("ROLE_FAILED", deploy, db, "second", serving(port))
+    expect_error("ROLE_FAILED", deploy, db, "second", serving(port))
     assert db.call("role.call", "first.close") is True and not is_open(port)
 
 
@@ -112,5 +113,5 @@ def test_a_unix_socket_is_upgraded_and_removed(db, tmp_path_factory):
 
 
 def test_a_port_in_use_is_named_in_the_error(db):
-    message = refusal("ROLE_FAILED", deploy, db, "late", serving(db.address.split(":")[1]))
+    message = expect_error("ROLE_FAILED", deploy, db, "late", serving(db.address.split(":")[1]))
     assert "in use" in message and db.address in message, message

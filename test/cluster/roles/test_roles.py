@@ -8,7 +8,8 @@ import pytest
 import tarantool
 
 from harness import wait_until
-from harness.programs import Client, deploy, files, notes, refusal, user
+from harness.errors import expect_error
+from harness.programs import Client, deploy, files, notes, user
 from harness.workers import Worker
 
 WHO = "function role.functions.who() return {me(), VERSION} end\n"
@@ -47,9 +48,9 @@ def test_functions_are_callable_on_every_instance_when_deploy_returns(cluster, d
     masters = {db.call("call", "t", key, "read", "shop.who")[0] for key in range(30)}
     assert masters == {replicaset["master"] for replicaset in db.status()["replicasets"]}
     assert db.sql("SELECT version, state FROM _pico_role WHERE name = 'shop'") == [["1", "healthy"]]
-    assert "shop.who" in refusal("NO_SUCH_FUNCTION", db.call, "role.call", "shop.woh")
-    assert "i1" in refusal("NO_SUCH_INSTANCE", db.call, "role.call", "shop.who", [], {"on": "i11"})
-    refusal("ARGUMENT", db.call, "role.call", "shop.who", 5)
+    assert "shop.who" in expect_error("NO_SUCH_FUNCTION", db.call, "role.call", "shop.woh")
+    assert "i1" in expect_error("NO_SUCH_INSTANCE", db.call, "role.call", "shop.who", [], {"on": "i11"})
+    expect_error("ARGUMENT", db.call, "role.call", "shop.who", 5)
     cluster.wait_one_schema()
 
 
@@ -63,14 +64,14 @@ def test_the_execute_privilege_survives_upgrades_and_is_dropped_with_the_role(db
         lambda: app.call("call", "t", 1, "read", "paid.count"),
     ]
     for call in calls:
-        assert "GRANT EXECUTE ON FUNCTION paid.count TO app" in refusal("ACCESS_DENIED", call)
+        assert "GRANT EXECUTE ON FUNCTION paid.count TO app" in expect_error("ACCESS_DENIED", call)
     db.sql("GRANT EXECUTE ON FUNCTION paid.count TO app")
     deploy(db, "paid", code, "2")
     assert [call() for call in calls] == [0, 0, 0]
     assert "config" not in app.call("role.status", "paid")
     db.call("role.drop", "paid")
     deploy(db, "paid", code)
-    refusal("ACCESS_DENIED", calls[0])
+    expect_error("ACCESS_DENIED", calls[0])
 
 
 def test_roles_have_their_own_globals_and_modules(db):
@@ -90,7 +91,7 @@ def test_the_life_cycle_follows_configuration_upgrade_rollback_and_drop(cluster,
     deploy(db, "life", LIFE + "function role.configure(config) note('now ' .. config.word) end", "2", config=config)
     assert db.call("role.configure", "life", {"word": None})["config"] == {"word": "a"}
     assert db.call("role.rollback", "life")["version"] == "1"
-    refusal("NO_SUCH_ROLE", db.call, "role.rollback", "life")
+    expect_error("NO_SUCH_ROLE", db.call, "role.rollback", "life")
     db.call("role.drop", "life")
     steps = "start 1a, stop 1, start 1b, start 2b, stop 1, now a, start 1b, stop 2, stop 1"
     assert {", ".join(notes(instance, "life")) for instance in cluster} == {steps}
@@ -102,15 +103,17 @@ def test_configuration_is_checked_before_anything_changes_and_secrets_stay_hidde
     function role.start(config) key = config.key note(config.size) assert(config.size ~= 7, 'not with ' .. key) end
     function role.functions.fail() error('no luck with ' .. key) end"""
     config = {"size": {"type": "integer", "default": 1}, "key": {"secret": True, "required": True}}
-    assert "key" in refusal("CONFIG", deploy, db, "conf", code, config=config)
+    assert "key" in expect_error("CONFIG", deploy, db, "conf", code, config=config)
     status = deploy(db, "conf", code, config=config, options={"config": {"key": "s3cr3t"}})
     assert status["config"] == {"size": 1, "key": "***"}
-    assert "integer" in refusal("CONFIG", db.call, "role.configure", "conf", {"size": "1"})
-    assert '"size"' in refusal("CONFIG", db.call, "role.configure", "conf", {"sise": 1})
-    assert "too large for ***" in refusal("CONFIG", db.call, "role.configure", "conf", {"size": 10, "key": "s3cr3t2"})
-    assert "with ***" in refusal("PROCEDURE", db.call, "role.call", "conf.fail")
+    assert "integer" in expect_error("CONFIG", db.call, "role.configure", "conf", {"size": "1"})
+    assert '"size"' in expect_error("CONFIG", db.call, "role.configure", "conf", {"sise": 1})
+    assert "too large for ***" in expect_error(
+        "CONFIG", db.call, "role.configure", "conf", {"size": 10, "key": "s3cr3t2"}
+    )
+    assert "with ***" in expect_error("PROCEDURE", db.call, "role.call", "conf.fail")
     assert notes(db, "conf") == [1]
-    assert "not with ***" in refusal("ROLE_FAILED", db.call, "role.configure", "conf", {"size": 7})
+    assert "not with ***" in expect_error("ROLE_FAILED", db.call, "role.configure", "conf", {"size": 7})
     restored = db.call("role.status", "conf")
     assert (restored["state"], restored["config"]["size"], notes(db, "conf")[-1]) == ("healthy", 1, 1)
     assert db.call("role.configure", "conf", {"size": 2})["state"] == "healthy"
@@ -120,7 +123,7 @@ def test_configuration_is_checked_before_anything_changes_and_secrets_stay_hidde
 def test_a_secret_stays_hidden_in_json_and_in_a_version_that_forgets_to_mark_it(db):
     code, secret = "function role.functions.fail() error(role_config()) end", {"key": 'ab/c"d\\e\nf'}
     deploy(db, "coded", code, config={"key": {"secret": True}}, options={"config": secret})
-    assert '{"key":"***"}' in refusal("PROCEDURE", db.call, "role.call", "coded.fail")
+    assert '{"key":"***"}' in expect_error("PROCEDURE", db.call, "role.call", "coded.fail")
     assert deploy(db, "coded", code, "2", config={"key": {"type": "string"}})["config"] == {"key": "***"}
 
 
@@ -168,9 +171,9 @@ def test_an_invalid_deploy_reports_the_reason_and_keeps_the_old_version(db, case
     deploy(db, "bad", WHO)
     deploy(db, "user", needs=["bad"])
     given, code, words = BAD[case]
-    assert words in refusal(code, db.call, "role.deploy", given, {"settle": 0})
+    assert words in expect_error(code, db.call, "role.deploy", given, {"settle": 0})
     assert versions(db, "bad") == {"1"} and db.call("role.status", "bad")["state"] == "healthy"
-    assert "user" in refusal("IN_USE", db.call, "role.drop", "bad")
+    assert "user" in expect_error("IN_USE", db.call, "role.drop", "bad")
 
 
 def test_a_role_of_the_maximum_size_is_deployed_intact(cluster, db):
@@ -183,7 +186,7 @@ def test_a_role_of_the_maximum_size_is_deployed_intact(cluster, db):
 def test_a_version_that_fails_during_the_settle_time_never_serves(db):
     deploy(db, "sick", WHO)
     fails_later = WHO + "function role.start() fiber.create(function() fiber.sleep(0.2) error('later') end) end"
-    refusal("ROLE_FAILED", deploy, db, "sick", fails_later, "2", {"settle": 20})
+    expect_error("ROLE_FAILED", deploy, db, "sick", fails_later, "2", {"settle": 20})
     failure = db.call("role.status", "sick")["failure"]
     assert (failure["version"], failure["instance"], failure["step"]) == ("2", "i1", "a fiber")
     assert "later" in failure["error"] and versions(db, "sick") == {"1"}
@@ -195,9 +198,9 @@ def test_a_concurrent_deploy_is_refused_and_rollback_aborts_the_running_one(db):
         first = pool.submit(deploy, Client(db), "twice", WHO + LIFE, "2", {"settle": 60})
         wait_until(lambda: notes(db, "twice") == ["start 2"], "the new version to start")
         assert versions(db, "twice") == {"1"}
-        assert "version 2" in refusal("CONFLICT", deploy, db, "twice", WHO, "3")
+        assert "version 2" in expect_error("CONFLICT", deploy, db, "twice", WHO, "3")
         db.call("role.rollback", "twice")
-        assert "on request" in refusal("ROLE_FAILED", first.result)
+        assert "on request" in expect_error("ROLE_FAILED", first.result)
     assert notes(db, "twice") == ["start 2", "stop 2"]
 
 
@@ -214,7 +217,7 @@ def test_running_calls_finish_on_their_version_or_are_interrupted(db):
         assert versions(db, "drain") == {"2"}
         db.eval("rawset(_G, 'a', true)")
         assert ends.result() == "1"
-        assert "interrupted" in refusal("CANCELLED", hangs.result)
+        assert "interrupted" in expect_error("CANCELLED", hangs.result)
 
 
 def test_upgrades_under_load_fail_no_call(cluster, db):
@@ -226,7 +229,7 @@ def test_upgrades_under_load_fail_no_call(cluster, db):
         caller.start()
     for version in "2345":
         deploy(db, "busy", code, version)
-    refusal("ROLE_FAILED", deploy, db, "busy", code + " function role.check() return me() ~= 'i4' end", "6")
+    expect_error("ROLE_FAILED", deploy, db, "busy", code + " function role.check() return me() ~= 'i4' end", "6")
     db.call("role.rollback", "busy")
     for caller in callers:
         caller.finish()
@@ -248,7 +251,7 @@ def test_lua_that_never_yields_is_interrupted_without_a_failover(db, loop):
     before = [(one["master"], one["in_sync"]) for one in db.status()["replicasets"]]
     with ThreadPoolExecutor() as pool:
         for call in [pool.submit(Client(db).call, "call", "t", 1, "write", "spin.f") for _ in range(5)]:
-            assert "lua_busy_max_ms" in refusal("LIMIT_EXCEEDED", call.result)
+            assert "lua_busy_max_ms" in expect_error("LIMIT_EXCEEDED", call.result)
     assert [(one["master"], one["in_sync"]) for one in db.status()["replicasets"]] == before
 
 
@@ -317,7 +320,7 @@ def test_migrations_run_once_and_down_only_on_request(db):
     deploy(db, "m", version="3", more=more)
     assert db.sql("SELECT v FROM m_a ORDER BY id") == [[";x"], ["x"]]
     changed = {**more, "migrations/10_b.sql": "DELETE FROM m_a"}
-    assert "10_b.sql" in refusal("ALREADY_EXISTS", deploy, db, "m", version="4", more=changed)
+    assert "10_b.sql" in expect_error("ALREADY_EXISTS", deploy, db, "m", version="4", more=changed)
 
 
 def test_a_migration_that_fails_undoes_this_deploy_and_nothing_older(db):
@@ -330,7 +333,7 @@ def test_a_migration_that_fails_undoes_this_deploy_and_nothing_older(db):
             DROP TABLE u_c; ALTER TABLE u_old DROP COLUMN kept; ALTER TABLE u_old DROP COLUMN new; DROP TABLE u_old;
             DROP TABLE u_b;""",
     }
-    assert "migrations/2.sql" in refusal("ROLE_FAILED", deploy, db, "u", WHO, more=more)
+    assert "migrations/2.sql" in expect_error("ROLE_FAILED", deploy, db, "u", WHO, more=more)
     assert tables(db, "u_") == ["u_old"] and db.call("role.status", "u")["migrations"] == []
     assert [column["name"] for column in db.call("sql", "SELECT * FROM u_old")["metadata"]] == ["id", "kept"]
     with pytest.raises(tarantool.error.DatabaseError):
@@ -351,7 +354,7 @@ def test_a_partly_run_file_is_undone_only_as_far_as_it_ran(db, up):
     db.sql("INSERT INTO prices VALUES (1, 500)")
     up = up.format(fail="CREATE INDEX by_v ON prices (v)", change="UPDATE prices SET v = v * 100")
     text = up + ";\n-- Down Migration\nUPDATE prices SET v = v / 100; DROP INDEX by_v"
-    refusal("ROLE_FAILED", deploy, db, "half", more={"migrations/1.sql": text})
+    expect_error("ROLE_FAILED", deploy, db, "half", more={"migrations/1.sql": text})
     assert db.sql("SELECT v FROM prices") == [[500]]
     db.sql("DROP INDEX by_v")
 
@@ -371,15 +374,15 @@ def test_a_partly_run_file_is_undone_only_as_far_as_it_ran(db, up):
     ],
 )
 def test_a_risky_migration_fails_with_an_explanation(db, file, text, code, words):
-    assert words in refusal(code, deploy, db, "risky", more={f"migrations/{file}": text})
+    assert words in expect_error(code, deploy, db, "risky", more={f"migrations/{file}": text})
 
 
 def test_a_partly_undone_file_is_not_treated_as_applied(db):
     more = {"migrations/1.sql": "CREATE TABLE torn (id INT PRIMARY KEY);\n-- down\nDROP TABLE torn; DELETE FROM torn"}
     deploy(db, "torn")
     deploy(db, "torn", version="2", more=more)
-    refusal("ROLE_FAILED", db.call, "role.rollback", "torn", {"down": True})
-    assert "only in part" in refusal("ALREADY_EXISTS", deploy, db, "torn", version="2", more=more)
+    expect_error("ROLE_FAILED", db.call, "role.rollback", "torn", {"down": True})
+    assert "only in part" in expect_error("ALREADY_EXISTS", deploy, db, "torn", version="2", more=more)
 
 
 def test_global_lua_functions_keep_working_when_a_role_has_the_same_name(cluster, db):
@@ -425,7 +428,9 @@ def test_a_busy_tcp_server_handler_is_interrupted(db):
 
 
 def test_a_missing_module_is_reported_with_the_line_of_its_require(db):
-    assert "init.lua:5: the role has no lib/x.lua" in refusal("ROLE_FAILED", deploy, db, "lacking", "require('lib.x')")
+    assert "init.lua:5: the role has no lib/x.lua" in expect_error(
+        "ROLE_FAILED", deploy, db, "lacking", "require('lib.x')"
+    )
 
 
 def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(factory):
@@ -461,7 +466,7 @@ def test_a_stuck_deploy_names_the_instance_and_the_reason(factory):
     db, other = factory.cluster(2).start()
     deploy(db, "first", WHO)
     other.eval("package.loaded['picodata.logins'].has_users = function() error('out of order') end")
-    assert "has not reached i2 in time" in refusal("UNKNOWN", deploy, db, "second", WHO, options={"timeout": 1})
+    assert "has not reached i2 in time" in expect_error("UNKNOWN", deploy, db, "second", WHO, options={"timeout": 1})
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(deploy, Client(db), "third", WHO)
         wait_until(lambda: re.search("has not reached i2 yet: .*out of order", db.log()), "a warning")

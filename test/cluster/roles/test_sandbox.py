@@ -8,7 +8,8 @@ import pytest
 import tarantool
 
 from harness import wait_until
-from harness.programs import CODES, deploy, notes, refusal, run, submit, user, wait_finished
+from harness.errors import CODES, expect_error
+from harness.programs import deploy, notes, run, submit, user, wait_finished
 
 NUMBERS = itertools.count(1)
 
@@ -89,7 +90,7 @@ def test_modules_load_as_in_plain_tarantool(db, case):
 
 def test_a_circular_require_is_reported(db):
     more = {"a.lua": "return require('b')", "b.lua": "local a = require('a') return a"}
-    assert "loop in require: module 'a'" in refusal("PROCEDURE", evaluate, db, "require('a')", more)
+    assert "loop in require: module 'a'" in expect_error("PROCEDURE", evaluate, db, "require('a')", more)
 
 
 def test_a_string_method_added_by_a_role_is_private_to_it(db):
@@ -139,7 +140,9 @@ def test_each_version_has_its_own_metatype(db):
     end"""
     deploy(db, "typed", code.replace("MORE", ""))
     assert db.call("role.call", "typed.f") == ["1", 4, "spot 1", 5, 8]
-    refusal("CONFIG", deploy, db, "typed", code.replace("MORE", "") + " function role.validate() return false end", "2")
+    expect_error(
+        "CONFIG", deploy, db, "typed", code.replace("MORE", "") + " function role.validate() return false end", "2"
+    )
     assert db.call("role.call", "typed.f")[0] == "1"
     deploy(db, "typed", code.replace("MORE", "int getpid(void);"), "3")
     assert db.call("role.call", "typed.f") == ["3", 4, "spot 3", 5, 8]
@@ -160,13 +163,13 @@ def test_a_changed_c_type_is_refused(db, before, after):
 
     declare(before)
     declare(before.replace(" ", "  "))
-    assert "give it a new name" in refusal("ROLE_FAILED", declare, after)
+    assert "give it a new name" in expect_error("ROLE_FAILED", declare, after)
 
 
 def test_two_roles_may_spell_one_typedef_differently(db):
     deploy(db, "spelled", "require('ffi').cdef('typedef struct { long a; } shared_t;')")
     assert evaluate(db, "require('ffi').cdef('typedef struct { int64_t a; } shared_t;') return 1") == 1
-    assert "role spelled" in refusal("PROCEDURE", evaluate, db, "require('ffi').cdef('typedef char shared_t;')")
+    assert "role spelled" in expect_error("PROCEDURE", evaluate, db, "require('ffi').cdef('typedef char shared_t;')")
 
 
 def test_fiber_join_returns_results_cancellation_and_errors(db):
@@ -231,7 +234,7 @@ def test_errors_have_tracebacks(db):
     deploy(db, "traced", code, more={"store.lua": store})
 
     def failure(name, function):
-        return refusal(name, db.call, "role.call", f"traced.{function}")
+        return expect_error(name, db.call, "role.call", f"traced.{function}")
 
     assert "(traceback: traced/store.lua:3 in save, traced/init.lua:6)" in failure("WRONG_TYPE", "plain")
     assert "(traceback: traced/store.lua:3 in save, traced/init.lua:7)" in failure("WRONG_TYPE", "atomic")
@@ -274,7 +277,7 @@ def test_a_role_function_knows_its_caller_and_submits_tasks_as_that_user(cluster
     assert db.call("role.call", "asked.who") == "admin" and run(db, "asked.b")["result"] is True
     task = ann.call("role.call", "asked.submit", [], {"on": cluster[1].name})
     assert ann.call("task.get", task)["args"] == ["mine"] and "args" not in bob.call("task.get", task)
-    refusal("ACCESS_DENIED", bob.call, "task.cancel", task)
+    expect_error("ACCESS_DENIED", bob.call, "task.cancel", task)
     assert ann.call("task.cancel", task)["state"] == "cancelled"
     ann.call("role.call", "asked.insert")
     assert ann.sql("SELECT args FROM _pico_task WHERE task = 'asked.a' AND state = 'waiting'") == [['["by sql"]']]
@@ -293,7 +296,7 @@ def test_roles_and_procedures_can_raise_their_own_error_codes(cluster, db):
             call(404)
         assert raised.value.args[:2] == (404, "no such order")
         # Small codes are reserved for Tarantool.
-        refusal("PROCEDURE", call, 3)
+        expect_error("PROCEDURE", call, 3)
 
 
 def test_binary_values_stay_binary_through_functions_and_tasks(cluster, db):
@@ -314,7 +317,7 @@ def test_binary_values_stay_binary_through_functions_and_tasks(cluster, db):
     db.eval("require('picodata').task.submit{task = 'raw.outside', args = {'\\255'}}")
     assert db.call("task.claim", {"queue": "bytes", "wait": 10})[0]["args"] == [b"\xff"]
     table_as_key = "require('picodata').task.submit{task = 'raw.outside', args = {{[{1}] = 2}}}"
-    assert "the key of a map" in refusal("ARGUMENT", db.eval, table_as_key)
+    assert "the key of a map" in expect_error("ARGUMENT", db.eval, table_as_key)
 
 
 def raw_call(instance, function, args):
@@ -343,12 +346,12 @@ def test_deeply_nested_arguments_are_refused(db, level):
 
 @pytest.mark.parametrize("text", ["[" * 100_000, "- " * 100_000, "&a [*a]"], ids=["flow", "block", "alias"])
 def test_a_deeply_nested_manifest_is_refused(db, text):
-    assert "role.yaml" in refusal("CONFIG", db.call, "role.deploy", {"role.yaml": text, "init.lua": "return {}"})
+    assert "role.yaml" in expect_error("CONFIG", db.call, "role.deploy", {"role.yaml": text, "init.lua": "return {}"})
 
 
 def test_a_deeply_nested_result_is_an_error(db):
     body = "local value = {} for _ = 1, 1e5 do value = {value} end return value"
-    assert "cannot be encoded" in refusal("PROCEDURE", evaluate, db, body)
+    assert "cannot be encoded" in expect_error("PROCEDURE", evaluate, db, body)
 
 
 def test_methods_of_a_task_can_be_called_with_a_colon(db):
@@ -373,7 +376,7 @@ def test_a_handler_fails_by_returning_false_and_a_reason(db):
 @pytest.mark.parametrize("hook", ["init", "apply_config", "apply"])
 def test_a_role_written_for_cartridge_or_tarantool_3_is_refused(db, hook):
     code = f"function role.{hook}() note('{hook}') end "
-    assert f'"{hook}" is never called' in refusal("CONFIG", deploy, db, "foreign", code, hook)
+    assert f'"{hook}" is never called' in expect_error("CONFIG", deploy, db, "foreign", code, hook)
     deploy(db, "foreign", code + f"function role.functions.f() role.{hook}() end", hook + "1")
     deploy(db, "foreign", code + f"role.start = role.{hook}", hook + "2")
     assert notes(db, "foreign")[-1] == hook

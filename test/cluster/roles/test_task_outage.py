@@ -4,7 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 from harness import wait_until
-from harness.programs import Client, deploy, keys_on, notes, refusal, submit
+from harness.errors import expect_error
+from harness.programs import Client, deploy, keys_on, notes, submit
 
 ROLE = """
 role.tasks.outside = {}
@@ -29,12 +30,12 @@ def test_waits_claims_and_pauses_survive_an_outage(factory):
         claim = pool.submit(Client(db).call, "task.claim", {"queue": "near", "wait": 80})
         down.kill()
         get = ("task.get", awaited, {"timeout": 1})
-        wait_until(lambda: "no member in sync" in refusal("TIMEOUT", db.call, *get), "requests to fail at once")
-        refusal("TIMEOUT", db.call, "task.wait", awaited, {"timeout": 3})
+        wait_until(lambda: "no member in sync" in expect_error("TIMEOUT", db.call, *get), "requests to fail at once")
+        expect_error("TIMEOUT", db.call, "task.wait", awaited, {"timeout": 3})
         assert db.call("task.claim", {"queue": "empty", "wait": 0.5}) == []
         task = submit(db, "w.outside", near, queue="near")
         assert [claimed["id"] for claimed in claim.result()] == [task]
-        assert "stays paused" in refusal("TIMEOUT", db.call, "schedule.resume", "s")
+        assert "stays paused" in expect_error("TIMEOUT", db.call, "schedule.resume", "s")
 
         down.disconnect()
         down.start()

@@ -7,7 +7,8 @@ from datetime import datetime, timedelta
 import pytest
 
 from harness import wait_until
-from harness.programs import Client, deploy, notes, refusal, run, submit, user, wait_finished, wait_for_state
+from harness.errors import expect_error
+from harness.programs import Client, deploy, notes, run, submit, user, wait_finished, wait_for_state
 
 ROLE = """
 local function store(tx, result) tx.upsert('t', {tx.key, result}, {{'+', 'v', result}}) end
@@ -107,7 +108,7 @@ def test_extend_without_a_duration_reuses_the_last_lease_length(db, queue):
 def test_a_worker_postpones_a_task_without_using_an_attempt(db, queue):
     submit(db, "w.plain", queue=queue, attempts=1)
     token = claim(db, queue)[0]["token"]
-    refusal("ARGUMENT", db.call, "task.fail", token, "busy", {"use_attempt": False})
+    expect_error("ARGUMENT", db.call, "task.fail", token, "busy", {"use_attempt": False})
     assert db.call("task.fail", token, "busy", {"retry_after": 0, "use_attempt": False})["state"] == "waiting"
     assert db.call("task.fail", claim(db, queue, wait=30)[0]["token"], "no", {"retry_after": 0})["state"] == "dead"
 
@@ -129,13 +130,13 @@ def test_a_worker_can_finish_a_task_with_sql_through_any_instance(cluster, db, k
     (claimed,) = claim(cluster[1], "video", max=4)
     assert (claimed["id"], claimed["key"], claimed["args"], claim(db, "video")) == (task, key, ["film"], [])
     token, insert = claimed["token"], "INSERT INTO t VALUES (?, 1)"
-    refusal("INVALID_STATEMENT", db.call, "task.finish", token, 5, {"sql": [[insert, [key]], [insert, [-key]]]})
-    refusal("LIMIT_EXCEEDED", db.call, "task.finish", token, "x" * 600_000)
-    refusal("FOREIGN_CLUSTER", db.call, "task.finish", token[:48] + "0" * 16)
-    refusal("ARGUMENT", db.call, "task.finish", task)
+    expect_error("INVALID_STATEMENT", db.call, "task.finish", token, 5, {"sql": [[insert, [key]], [insert, [-key]]]})
+    expect_error("LIMIT_EXCEEDED", db.call, "task.finish", token, "x" * 600_000)
+    expect_error("FOREIGN_CLUSTER", db.call, "task.finish", token[:48] + "0" * 16)
+    expect_error("ARGUMENT", db.call, "task.finish", task)
     for instance in cluster:
         assert instance.call("task.finish", token, 5, {"sql": [[insert, [key]]]})["state"] == "done"
-    refusal("STALE_TOKEN", db.call, "task.fail", token, "too late")
+    expect_error("STALE_TOKEN", db.call, "task.fail", token, "too late")
     assert db.sql("SELECT v FROM t WHERE id = ?", key) == [[6]]
 
 
@@ -143,7 +144,7 @@ def test_a_late_finish_is_accepted_unless_the_task_was_claimed_again(db, queue):
     task = submit(db, "w.plain", queue=queue)
     (first,) = claim(db, queue, lease=0.05)
     (second,) = claim(db, queue, lease=0.05, wait=30)
-    refusal("STALE_TOKEN", db.call, "task.finish", first["token"])
+    expect_error("STALE_TOKEN", db.call, "task.finish", first["token"])
     wait_for_state(db, task, "waiting")
     assert db.call("task.extend", second["token"], 60)["state"] == "running" and claim(db, queue) == []
     db.call("task.extend", second["token"], 0.01)
@@ -159,9 +160,9 @@ def test_fail_and_cancel_invalidate_the_token(db, key, queue):
     ):
         token = claim(db, queue, wait=30)[0]["token"]
         end(token)
-        refusal("STALE_TOKEN", db.call, "task.finish", token, 1)
+        expect_error("STALE_TOKEN", db.call, "task.finish", token, 1)
     db.call("task.retry", task)
-    assert "apply" in refusal("PROCEDURE", db.call, "task.finish", claim(db, queue)[0]["token"], "no number")
+    assert "apply" in expect_error("PROCEDURE", db.call, "task.finish", claim(db, queue)[0]["token"], "no number")
     assert db.call("task.fail", claim(db, queue, wait=30)[0]["token"], "no", {"give_up": True})["state"] == "dead"
 
 
@@ -199,11 +200,13 @@ def test_a_worker_needs_privileges_for_the_task_and_for_its_statements(db, key, 
     worker = user(db, "hand")
     submit(db, "w.render", key, queue=queue)
     plain = submit(db, "w.plain", key, queue=queue)
-    refusal("ACCESS_DENIED", claim, worker, queue)
+    expect_error("ACCESS_DENIED", claim, worker, queue)
     db.sql("GRANT EXECUTE ON FUNCTION w.plain TO hand")
     (task,) = claim(worker, queue, max=2)
-    refusal("ACCESS_DENIED", worker.call, "task.finish", claim(db, queue)[0]["token"], 1)
-    refusal("ACCESS_DENIED", worker.call, "task.finish", task["token"], 1, {"sql": [f"DELETE FROM t WHERE id = {key}"]})
+    expect_error("ACCESS_DENIED", worker.call, "task.finish", claim(db, queue)[0]["token"], 1)
+    expect_error(
+        "ACCESS_DENIED", worker.call, "task.finish", task["token"], 1, {"sql": [f"DELETE FROM t WHERE id = {key}"]}
+    )
     assert worker.call("task.finish", task["token"], 1) == {"id": plain, "state": "done"}
 
 
@@ -238,9 +241,9 @@ def test_a_roles_schedules_are_replaced_with_each_version(db):
     code = "function role.tasks.a() end"
     deploy(db, "timed", code, schedules={"a": {"task": "timed.a", "every": 0.05}})
     wait_until(lambda: periods(db, "timed.a"), "a period")
-    refusal("ARGUMENT", db.call, "schedule.drop", "timed.a")
+    expect_error("ARGUMENT", db.call, "schedule.drop", "timed.a")
     wrong = {"b": {"task": "timed.a", "every": 1, "table": "nothing", "key": 1}}
-    assert "nothing" in refusal("ROLE_FAILED", deploy, db, "timed", code, "2", schedules=wrong)
+    assert "nothing" in expect_error("ROLE_FAILED", deploy, db, "timed", code, "2", schedules=wrong)
     deploy(db, "timed", code, "2", schedules={"b": {"task": "timed.a", "cron": "0 3 * * *", "zone": "Europe/Berlin"}})
     assert db.sql("SELECT name, zone FROM _pico_schedule WHERE task = 'timed.a'") == [["timed.b", "Europe/Berlin"]]
 
@@ -258,7 +261,7 @@ def test_a_schedule_shows_its_runs_and_the_task_that_blocks_it(cluster, db, queu
     *shown, problem = progress(cluster[1], "held", columns)
     assert shown == [first["id"], True, True] and first["id"] in problem and "next attempt" in problem
     assert sum(instance.log().count("schedule held skips periods") for instance in cluster) == 1
-    refusal("IN_USE", db.call, "schedule.run", "held")
+    expect_error("IN_USE", db.call, "schedule.run", "held")
     db.call("schedule.drop", "held")
 
 
@@ -278,7 +281,7 @@ def test_a_roles_schedule_can_be_paused_and_run_manually(db):
     assert resumed[0] - periods(db, "halted.a")[len(fired)] > timedelta(seconds=0.1)
     db.call("role.drop", "halted", {"force": True})
     for function in ("pause", "resume", "run"):
-        refusal("NO_SUCH_TASK", db.call, f"schedule.{function}", "halted.a")
+        expect_error("NO_SUCH_TASK", db.call, f"schedule.{function}", "halted.a")
 
 
 def test_a_role_is_unhealthy_while_the_table_of_its_schedule_is_missing(db):
@@ -305,8 +308,8 @@ def test_the_schedule_limit_applies_to_roles_too(factory):
 
     for name in "abcd":
         deploy_with(name, 250)
-    assert "1001" in refusal("LIMIT_EXCEEDED", deploy_with, "e", 1)
-    refusal("LIMIT_EXCEEDED", db.call, "schedule.set", "s", {"task": "a.a", "every": 1})
+    assert "1001" in expect_error("LIMIT_EXCEEDED", deploy_with, "e", 1)
+    expect_error("LIMIT_EXCEEDED", db.call, "schedule.set", "s", {"task": "a.a", "every": 1})
     deploy_with("a", 250, "2")
     assert db.sql("SELECT count(next_run_at) FROM _pico_schedule") == [[1000]]
 
@@ -325,8 +328,8 @@ def test_an_invalid_schedule_is_refused_with_the_reason(db):
         ({"cron": "@daily", "every": 5}, "either"),
         ({"every": 0}, "every"),
     ]:
-        assert words in refusal("ARGUMENT", db.call, "schedule.set", "wrong", {"task": "w.tick", **timing})
-    refusal("NO_SUCH_TASK", db.call, "schedule.drop", "wrong")
+        assert words in expect_error("ARGUMENT", db.call, "schedule.set", "wrong", {"task": "w.tick", **timing})
+    expect_error("NO_SUCH_TASK", db.call, "schedule.drop", "wrong")
     assert (
         "18:00:00"
         in db.call("schedule.set", "b", {"task": "w.tick", "cron": "0 3 * * *", "zone": "Asia/Tokyo"})["next_at"]

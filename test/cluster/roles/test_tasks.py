@@ -8,18 +8,8 @@ from decimal import Decimal
 import pytest
 
 from harness import wait_until
-from harness.programs import (
-    deploy,
-    keys_on,
-    notes,
-    refusal,
-    run,
-    submit,
-    task_spec,
-    user,
-    wait_finished,
-    wait_for_state,
-)
+from harness.errors import expect_error
+from harness.programs import deploy, keys_on, notes, run, submit, task_spec, user, wait_finished, wait_for_state
 
 ROLE = """
 local function add(tx, amount) tx.upsert('t', {tx.key, amount}, {{'+', 'v', amount}}) end
@@ -157,7 +147,7 @@ def test_the_handler_controls_retries(db, key):
     run(db, "w.add", key, 9)
     db.call("task.retry", dead["id"])
     assert wait_finished(db, dead["id"])["state"] == "done"
-    refusal("IN_USE", db.call, "task.retry", dead["id"])
+    expect_error("IN_USE", db.call, "task.retry", dead["id"])
     assert db.call("task.cancel", dead["id"])["state"] == "done"
 
 
@@ -188,8 +178,8 @@ def test_cancel_and_retry_accept_lists_of_tasks(db, key):
     assert ([task["id"] for task in retried], unknown["code"]) == (tasks, "NO_SUCH_TASK")
     assert [wait_finished(db, task)["result"] for task in tasks] == list(range(5))
     assert db.call("task.cancel", []) == []
-    refusal("ARGUMENT", db.call, "task.cancel", [tasks[0], 7])
-    refusal("LIMIT_EXCEEDED", db.call, "task.cancel", tasks * 201)
+    expect_error("ARGUMENT", db.call, "task.cancel", [tasks[0], 7])
+    expect_error("LIMIT_EXCEEDED", db.call, "task.cancel", tasks * 201)
 
 
 def test_follow_ups_of_one_transaction_reach_an_ordered_queue_in_order(db, key):
@@ -212,7 +202,7 @@ def test_follow_ups_of_one_transaction_reach_an_ordered_queue_in_order(db, key):
 def test_tasks_can_be_delayed_expire_and_be_cancelled(db, key):
     later = submit(db, "w.add", key, 1, run_at="2100-01-01 00:00:00+01")
     assert db.call("task.get", later)["run_at"].startswith("2099-12-31")
-    assert "run_at" in refusal("TIMEOUT", db.call, "task.wait", later, {"timeout": 0.05})
+    assert "run_at" in expect_error("TIMEOUT", db.call, "task.wait", later, {"timeout": 0.05})
     assert db.call("task.cancel", later)["state"] == "cancelled"
     delayed = run(db, "w.add", key, 2, delay=0.3)["id"]
     waited = "SELECT ended_at > created_at + INTERVAL '0.1' SECOND FROM _pico_task WHERE id = ?"
@@ -227,8 +217,8 @@ def test_the_same_idempotency_key_returns_the_same_task(cluster, db, key):
     assert all(task == tasks[0] for task in tasks) and value(db, key) == 5
     again = db.call("task.submit", task_spec("w.add", [key], 5.0, idempotency_key="a"))
     assert again == {"id": tasks[0]["id"], "state": "done", "result": 5}
-    refusal("IDEMPOTENCY_MISMATCH", submit, db, "w.add", key, 6, idempotency_key="a")
-    refusal("IDEMPOTENCY_MISMATCH", submit, db, "w.echo", key, 5, idempotency_key="a")
+    expect_error("IDEMPOTENCY_MISMATCH", submit, db, "w.add", key, 6, idempotency_key="a")
+    expect_error("IDEMPOTENCY_MISMATCH", submit, db, "w.echo", key, 5, idempotency_key="a")
     assert submit(db, "w.add", key, 5, idempotency_key="a", table="lines") != again["id"]
     same = {submit(db, "w.echo", None, args, idempotency_key="map") for args in ({"a": 1, "b": 2}, {"b": 2, "a": 1})}
     assert len(same) == 1
@@ -261,7 +251,7 @@ def test_a_full_queue_refuses_tasks_and_lets_follow_ups_wait(db, key):
     cause, _, target = keys_on_both_replicasets(db, key)
     db.call("task.set_queue", "small", {"waiting_max": 2, "paused": True})
     first, _ = (submit(db, "w.add", target, 1, queue="small", idempotency_key=k) for k in "ab")
-    assert "limit of 2" in refusal("QUEUE_FULL", submit, db, "w.add", target, 1, queue="small")
+    assert "limit of 2" in expect_error("QUEUE_FULL", submit, db, "w.add", target, 1, queue="small")
     assert submit(db, "w.add", target, 1, queue="small", idempotency_key="a") == first
     assert "resumed" in db.call("task.get", first)["waits_for"]
     late = run(db, "w.then_submit", cause, task_spec("w.add", target, 10, queue="small"))["result"]
@@ -284,7 +274,7 @@ def test_the_task_memory_limit_evicts_history_but_not_idempotency_keys(factory):
             run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key=str(n))
 
     first = wait_until(lambda: run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key="0"), "free capacity")
-    assert "task_memory_percent" in refusal("QUEUE_FULL", fill)
+    assert "task_memory_percent" in expect_error("QUEUE_FULL", fill)
     assert run(db, "w.add", 2, 1, "x" * 10_000, idempotency_key="0") == first
     assert db.sql("INSERT INTO t VALUES (3, 3)") == 1 and value(db, 1) == 400
 
@@ -310,16 +300,16 @@ def test_sql_can_submit_tasks_alone_and_in_transactions(db, key):
     assert wait_finished(db, db.sql(insert + " RETURNING id", f"[{far}]")[0][0])["result"] == 5
     both = f"BEGIN; {insert}; {insert}; INSERT INTO t VALUES (?, 0); COMMIT"
     assert db.sql(both, near, far, own) == 3
-    refusal("DUPLICATE_KEY", db.sql, both, near, far, own)
+    expect_error("DUPLICATE_KEY", db.sql, both, near, far, own)
     many = "INSERT INTO _pico_task (task, on_table, key, args, run_at) SELECT 'w.add', 't', id, '[1]', now() FROM t"
     assert db.sql(many + " WHERE id IN (?, ?)", own, far) == 2
     wait_until(lambda: [value(db, k) for k in (own, near, far)] == [1, 5, 11], "their effects")
-    assert "args" in refusal("WRONG_TYPE", db.sql, insert.replace("[5]", "[5"), own)
-    assert "w.add" in refusal("NO_SUCH_FUNCTION", db.sql, insert.replace("add", "ad"), own)
-    assert "cancel" in refusal("INVALID_STATEMENT", db.sql, "DELETE FROM _pico_task")
+    assert "args" in expect_error("WRONG_TYPE", db.sql, insert.replace("[5]", "[5"), own)
+    assert "w.add" in expect_error("NO_SUCH_FUNCTION", db.sql, insert.replace("add", "ad"), own)
+    assert "cancel" in expect_error("INVALID_STATEMENT", db.sql, "DELETE FROM _pico_task")
     for text in ("DROP TABLE", "TRUNCATE", "DELETE FROM"):
-        refusal("NO_SUCH_TABLE", db.sql, f"{text} _pico_task_row")
-    refusal("ACCESS_DENIED", db.call, "drop_table", "_pico_task_row")
+        expect_error("NO_SUCH_TABLE", db.sql, f"{text} _pico_task_row")
+    expect_error("ACCESS_DENIED", db.call, "drop_table", "_pico_task_row")
 
 
 def test_a_procedure_runs_as_a_task_with_the_same_privileges_as_a_call(db, key):
@@ -336,17 +326,17 @@ def test_a_procedure_runs_as_a_task_with_the_same_privileges_as_a_call(db, key):
 
 def test_task_data_is_visible_only_to_its_submitter_and_operators(db, key):
     ann, bob = user(db, "ann", "EXECUTE ON FUNCTION w.add"), user(db, "bob", "pg_read_all_data")
-    refusal("ACCESS_DENIED", submit, bob, "w.add", key, 1)
-    refusal("ACCESS_DENIED", bob.sql, "INSERT INTO _pico_task (task) VALUES ('w.add')")
+    expect_error("ACCESS_DENIED", submit, bob, "w.add", key, 1)
+    expect_error("ACCESS_DENIED", bob.sql, "INSERT INTO _pico_task (task) VALUES ('w.add')")
     task = run(ann, "w.add", key, 4711)["id"]
     text = "SELECT state, args, result FROM _pico_task WHERE id = ?"
     for reader in (ann, user(db, "olga", "pico_operator")):
         assert reader.sql(text, task) == [["done", "[4711]", "4711"]]
     assert bob.sql(text, task) == [["done", None, None]]
     assert not {"args", "result", "key"} & set(bob.call("task.get", task))
-    refusal("ACCESS_DENIED", bob.call, "task.cancel", task)
-    refusal("ACCESS_DENIED", bob.sql, "SELECT args FROM _pico_task_row")
-    refusal("NO_SUCH_TABLE", bob.call, "crud.select", "_pico_task_row")
+    expect_error("ACCESS_DENIED", bob.call, "task.cancel", task)
+    expect_error("ACCESS_DENIED", bob.sql, "SELECT args FROM _pico_task_row")
+    expect_error("NO_SUCH_TABLE", bob.call, "crud.select", "_pico_task_row")
 
 
 def test_a_task_waits_for_a_version_with_its_handler(db):
@@ -355,7 +345,7 @@ def test_a_task_waits_for_a_version_with_its_handler(db):
     deploy(db, "gone", version="2")
     db.call("task.retry", task)
     assert "a healthy version with the handler gone.a" in wait_for_state(db, task, "waiting")["waits_for"]
-    assert "1 tasks" in refusal("IN_USE", db.call, "role.drop", "gone")
+    assert "1 tasks" in expect_error("IN_USE", db.call, "role.drop", "gone")
     db.call("role.drop", "gone", {"force": True})
     deploy(db, "gone", "function role.tasks.a() return VERSION end", "3")
     assert (wait_finished(db, task)["result"], wait_finished(db, task)["attempt"]) == ("3", 1)
@@ -384,10 +374,10 @@ BAD = [
 
 def test_an_invalid_submit_is_refused_with_the_reason_and_creates_no_task(db):
     for options, code, words in BAD:
-        assert words in refusal(code, db.call, "task.submit", {"task": "w.add", "queue": "never", **options})
-    refusal("ARGUMENT", db.eval, "require('picodata').task.submit{task = 'w.add', args = {print}}")
-    refusal("ARGUMENT", db.call, "task.get", "я" * 16)
-    refusal("NO_SUCH_TASK", db.call, "task.wait", "0" * 32)
+        assert words in expect_error(code, db.call, "task.submit", {"task": "w.add", "queue": "never", **options})
+    expect_error("ARGUMENT", db.eval, "require('picodata').task.submit{task = 'w.add', args = {print}}")
+    expect_error("ARGUMENT", db.call, "task.get", "я" * 16)
+    expect_error("NO_SUCH_TASK", db.call, "task.wait", "0" * 32)
     assert db.sql("SELECT count(*) FROM _pico_task WHERE queue = 'never'") == [[0]]
 
 
@@ -400,7 +390,7 @@ def test_handlers_wait_for_role_start_and_every_instance_has_the_configuration(c
     deploy(db, "late", code, place="masters", config={"n": {"type": "integer", "default": 1}})
     for instance in cluster:
         instance.eval("rawset(_G, 'is_broken', true)")
-    refusal("ROLE_FAILED", db.call, "role.configure", "late", {"n": 13})
+    expect_error("ROLE_FAILED", db.call, "role.configure", "late", {"n": 13})
     task = submit(db, "late.started", semantics="at_most_once")
     assert "healthy version" in db.call("task.get", task)["waits_for"]
     db.call("role.configure", "late", {"n": 2})
@@ -411,5 +401,7 @@ def test_handlers_wait_for_role_start_and_every_instance_has_the_configuration(c
 def test_a_wait_timeout_reports_the_tasks_last_error(db):
     task = submit(db, "w.lua", None, "tx.retry(1000, 'no paper')")
     wait_until(lambda: "error" in db.call("task.get", task), "the first attempt")
-    assert "attempt 2, after PROCEDURE: no paper" in refusal("TIMEOUT", db.call, "task.wait", task, {"timeout": 0.1})
+    assert "attempt 2, after PROCEDURE: no paper" in expect_error(
+        "TIMEOUT", db.call, "task.wait", task, {"timeout": 0.1}
+    )
     db.call("task.cancel", task)

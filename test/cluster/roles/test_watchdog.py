@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import wait_until
+from harness.errors import expect_error
 from harness.instance import START
-from harness.programs import Client, deploy, notes, refusal
+from harness.programs import Client, deploy, notes
 
 OUTSIDE = "local fiber, outside = require('fiber'), getmetatable(_G).__index "
 
@@ -35,7 +36,7 @@ def test_a_procedure_has_its_own_globals(db):
     assert db.sql("CALL other()") == [['["nil","function"]']]
     assert Client(db).sql("SELECT 1") == [[1]]
     procedure(db, "leaving", "os.exit(0)")
-    assert "a procedure cannot stop its instance" in refusal("PROCEDURE", db.sql, "CALL leaving()")
+    assert "a procedure cannot stop its instance" in expect_error("PROCEDURE", db.sql, "CALL leaving()")
 
 
 def test_a_fiber_of_a_procedure_is_interrupted(db):
@@ -89,8 +90,8 @@ def test_an_xpcall_handler_cannot_evade_the_watchdog(db, handler):
     deploy(db, "handled", f"function role.functions.f() {body} end", options={"draft": True})
     procedure(db, "handled", body)
     for _ in range(2):
-        refusal("LIMIT_EXCEEDED", db.call, "role.call", "handled.f")
-        refusal("LIMIT_EXCEEDED", db.sql, "CALL handled()")
+        expect_error("LIMIT_EXCEEDED", db.call, "role.call", "handled.f")
+        expect_error("LIMIT_EXCEEDED", db.sql, "CALL handled()")
 
 
 def test_internal_lua_code_cleans_up_when_its_caller_is_interrupted(db, tmp_path):
@@ -101,7 +102,7 @@ def test_internal_lua_code_cleans_up_when_its_caller_is_interrupted(db, tmp_path
             rawset(_G, 'saving', require('fiber').self()) require('fiber').sleep(1000)
         end)""")
     try:
-        refusal("UNKNOWN", db.call, "role.call", "saver.save", [str(tmp_path / "copy")], {"timeout": 1})
+        expect_error("UNKNOWN", db.call, "role.call", "saver.save", [str(tmp_path / "copy")], {"timeout": 1})
         wait_until(lambda: is_dead(db, "saving"), "the call's end")
     finally:
         db.eval("rawset(box, 'snapshot', snapshot)")
@@ -110,7 +111,7 @@ def test_internal_lua_code_cleans_up_when_its_caller_is_interrupted(db, tmp_path
 
 def test_a_result_is_encoded_under_the_watchdog_and_in_slices(db):
     procedure(db, "endless", "return setmetatable({}, {__serialize = function() while true do end end})")
-    refusal("LIMIT_EXCEEDED", db.sql, "CALL endless()")
+    expect_error("LIMIT_EXCEEDED", db.sql, "CALL endless()")
     body = """local rows = {}
     for n = 1, 30000 do rows[n] = {n, 'a'} if n % 1000 == 0 then fiber.yield() end end
     outside.switches = 0
@@ -137,7 +138,7 @@ def small(factory):
 def test_a_procedure_above_the_memory_limit_is_reset_without_reloading_roles(small):
     grow = "local kept = {} for n = 1, 1000 do kept[n] = ('x'):rep(2e6) .. n outside.held = n fiber.yield() end"
     procedure(small, "growing", grow)
-    assert "lua_memory_max_mb" in refusal("LIMIT_EXCEEDED", small.sql, "CALL growing()")
+    assert "lua_memory_max_mb" in expect_error("LIMIT_EXCEEDED", small.sql, "CALL growing()")
     assert small.eval("return held")[0] < 50
     procedure(small, "hoarding", "kept = kept or {} table.insert(kept, ('y'):rep(4e6) .. #kept) return #kept")
     assert max(int(small.sql("CALL hoarding()")[0][0]) for _ in range(40)) < 20
@@ -171,6 +172,6 @@ def test_signals_and_limits_of_newer_tarantools_are_respected(factory, monkeypat
     db = factory.cluster(1).start()[0]
     assert db.eval("return slice")[0] > 86400
     procedure(db, "spin", "while true do end")
-    refusal("LIMIT_EXCEEDED", db.sql, "CALL spin()")
+    expect_error("LIMIT_EXCEEDED", db.sql, "CALL spin()")
     db.process.send_signal(signal.SIGURG)
     assert db.exit_code() == signal.SIGURG

@@ -8,6 +8,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import error_of
 
 _names = itertools.count(1)
 
@@ -29,12 +30,6 @@ def shop(cluster):
     a.call("crud.insert_many", "orders", [[i, i % 3 + 1, i] for i in range(300)])
     a.call("crud.insert_many", "items", [[i, line, line * 1.5] for i in range(300) for line in range(3)])
     return cluster
-
-
-def error_of(instance, text, *params):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        instance.sql(text, *params)
-    return raised.value.args[0], raised.value.args[1]
 
 
 def is_refused(instance, text, code):
@@ -92,9 +87,9 @@ def test_positional_and_numbered_parameters_are_bound_and_counted(shop):
     for instance in shop:
         assert instance.sql("SELECT id FROM orders WHERE id = ?", 5) == [[5]]
         assert instance.sql("SELECT count(*) FROM orders WHERE id >= $2 AND id < $1", 20, 10) == [[10]]
-    code, message = error_of(shop[0], "SELECT id FROM orders WHERE id = ?")
+    code, message = error_of(shop[0].sql, "SELECT id FROM orders WHERE id = ?")
     assert code == 20002, message
-    code, message = error_of(shop[0], "SELECT id FROM orders WHERE id = ?", 1, 2)
+    code, message = error_of(shop[0].sql, "SELECT id FROM orders WHERE id = ?", 1, 2)
     assert code == 20002, message
 
 
@@ -154,7 +149,7 @@ def test_ddl_is_applied_on_every_instance_when_it_returns(shop):
         instance.sql(f"CREATE INDEX {name}_v ON {name} (v)")
         instance.sql(f"DROP TABLE {name}")
         for other in shop:
-            assert error_of(other, f"SELECT * FROM {name}")[0] == 20101
+            assert error_of(other.sql, f"SELECT * FROM {name}").code == 20101
 
 
 ERRORS = [
@@ -187,7 +182,7 @@ ERRORS = [
 @pytest.mark.parametrize("text, code, words", ERRORS)
 def test_errors_have_codes_and_name_the_object_or_position(shop, text, code, words):
     for instance in shop:
-        found, message = error_of(instance, text)
+        found, message = error_of(instance.sql, text)
         assert found == code, message
         for word in words:
             assert word.lower() in message.lower()

@@ -4,7 +4,8 @@ test_access.py covers invalid UTF-8 and other bytes that no client library sends
 """
 
 import pytest
-import tarantool
+
+from harness.errors import code_or_none
 
 SYNTAX, NO_SUCH_TABLE, NO_SUCH_COLUMN, INVALID, WRONG_TYPE = 20100, 20101, 20102, 20106, 20107
 OUT_OF_RANGE, ZERO, ARGUMENT, LIMIT = 20110, 20111, 20002, 20200
@@ -21,15 +22,6 @@ def loaded(shared_factory):
     cluster[0].sql("CREATE TABLE copy (id INT PRIMARY KEY, v INT, note TEXT)")
     cluster[0].call("crud.insert_many", "t", [[i, i, None] for i in range(ROWS)])
     return cluster
-
-
-def refusal(instance, text, params=(), options=None):
-    """Returns the error code of a statement, or None if it succeeds."""
-    try:
-        instance.call("sql", text, list(params), options)
-    except tarantool.error.DatabaseError as error:
-        return error.args[0]
-    return None
 
 
 def assert_untouched(cluster):
@@ -74,7 +66,7 @@ STATEMENTS = {
 def test_a_bad_statement_fails_with_the_expected_code(loaded, what):
     text, code = STATEMENTS[what]
     for instance in loaded:
-        assert refusal(instance, text) == code
+        assert code_or_none(instance.sql, text) == code
     assert_untouched(loaded)
 
 
@@ -97,7 +89,7 @@ PARAMETERS = {
 def test_bad_parameters_fail_with_the_expected_code(loaded, what):
     text, params, code = PARAMETERS[what]
     for instance in loaded:
-        assert refusal(instance, text, params) == code
+        assert code_or_none(instance.sql, text, *params) == code
     assert_untouched(loaded)
 
 
@@ -111,5 +103,5 @@ def test_a_join_that_exceeds_its_memory_limit_fails_only_that_statement(loaded):
         f"DELETE FROM t WHERE v IN ({join})",
     ]:
         for instance in loaded:
-            assert refusal(instance, text, options={"memory_max_mb": 2}) == LIMIT, text
+            assert code_or_none(instance.call, "sql", text, [], {"memory_max_mb": 2}) == LIMIT, text
     assert_untouched(loaded)

@@ -7,12 +7,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
-
-
-def error_of(instance, text, *params):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        instance.sql(text, *params)
-    return raised.value.args[0], raised.value.args[1]
+from harness.errors import error_of
 
 
 @pytest.fixture
@@ -56,12 +51,12 @@ def test_a_transaction_is_atomic(cluster, table):
         # The SELECT sees the earlier statements of its transaction.
         assert response["results"][2]["rows"] == [[90 - 10 * number]]
     before = cluster[1].sql("SELECT * FROM account ORDER BY owner, name")
-    code, message = error_of(cluster[1], move, 1000, 1000, "never")
+    code, message = error_of(cluster[1].sql, move, 1000, 1000, "never")
     assert code == 20112 and "account_n_check" in message
     duplicate = (
         "BEGIN; DELETE FROM account WHERE owner = 1 AND name = 'b'; INSERT INTO account VALUES (1, 'a', 1); COMMIT"
     )
-    code, message = error_of(cluster[0], duplicate)
+    code, message = error_of(cluster[0].sql, duplicate)
     assert code == 20109, message
     for instance in cluster:
         assert instance.sql("SELECT * FROM account ORDER BY owner, name") == before
@@ -75,7 +70,7 @@ def test_a_transaction_over_several_replicasets_is_refused(cluster, table):
     there = next(i for i in owners if owners[i] != owners[0])
     text = "BEGIN; UPDATE place SET n = 1 WHERE id = {}; UPDATE place SET n = 1 WHERE id = {}; COMMIT"
     assert cluster[2].sql(text.format(here[0], here[1])) == 2
-    code, message = error_of(cluster[1], text.format(here[0], there))
+    code, message = error_of(cluster[1].sql, text.format(here[0], there))
     assert code == 20106 and owners[here[0]] in message and owners[there] in message
     for instance in cluster:
         assert instance.sql("SELECT count(*) FROM place WHERE n = 1") == [[2]]
@@ -99,7 +94,7 @@ REFUSED = [
 def test_an_invalid_transaction_block_is_refused(cluster, table, text, code, words):
     table("place2", ("id INT PRIMARY KEY, n INT", ""))
     for instance in cluster:
-        found, message = error_of(instance, text)
+        found, message = error_of(instance.sql, text)
         assert (found, words in message) == (code, True), message
         assert instance.sql("SELECT count(*) FROM place2") == [[0]]
 
@@ -117,7 +112,7 @@ def test_a_partial_failure_reports_what_each_replicaset_changed(cluster, table):
         f"INSERT INTO part VALUES {values}",
         f"INSERT INTO part SELECT a, b + 0 FROM (VALUES {values}) v (a, b)",
     ):
-        code, message = error_of(cluster[1], text)
+        code, message = error_of(cluster[1].sql, text)
         assert code == 20109, message
         assert f"{other}: {done} rows changed" in message, message
         assert f"{owners[taken]}: nothing changed" in message, message
@@ -221,7 +216,7 @@ def test_concurrent_statements_stay_correct_during_schema_changes(cluster, table
             a.sql("ALTER TABLE busy ADD CONSTRAINT positive CHECK (n > 0)")
             a.sql("ALTER TABLE busy ADD COLUMN gone TEXT")
             a.sql("CREATE INDEX by_n ON busy (n)")
-            assert error_of(cluster[round_], "INSERT INTO busy (id, n) VALUES (-1, -1)")[0] == 20112
+            assert error_of(cluster[round_].sql, "INSERT INTO busy (id, n) VALUES (-1, -1)").code == 20112
             a.sql("ALTER TABLE busy DROP COLUMN gone")
             a.sql("DROP INDEX by_n")
             a.sql("ALTER TABLE busy DROP CONSTRAINT positive")
@@ -253,7 +248,7 @@ def test_a_restart_keeps_definitions_and_never_reuses_sequence_values(factory):
     assert not counted & {i.sql("SELECT nextval('counter')")[0][0] for i in cluster}
     for instance in cluster:
         assert instance.sql("SELECT count(*), min(late) FROM seen") == [[8, "x"]]
-        assert error_of(instance, "INSERT INTO kept (n) VALUES (0)")[0] == 20112
+        assert error_of(instance.sql, "INSERT INTO kept (n) VALUES (0)").code == 20112
 
 
 def test_crud_enforces_the_same_constraints_and_defaults_as_sql(cluster, table):
@@ -291,7 +286,7 @@ def test_a_unique_key_that_includes_the_sharding_key_is_enforced(cluster, table)
     table("visit", ("person TEXT, page TEXT, CONSTRAINT once UNIQUE (person, page)", "DISTRIBUTED BY (person)"))
     cluster[0].sql("INSERT INTO visit VALUES ('ann', '/'), ('bob', '/')")
     for instance in cluster:
-        code, message = error_of(instance, "INSERT INTO visit VALUES ('ann', '/')")
+        code, message = error_of(instance.sql, "INSERT INTO visit VALUES ('ann', '/')")
         assert code == 20109 and "once" in message, message
         assert instance.sql("INSERT INTO visit VALUES ('ann', '/') ON CONFLICT DO NOTHING") == 0
     assert cluster[1].sql("SELECT * FROM visit ORDER BY person") == [["ann", "/"], ["bob", "/"]]

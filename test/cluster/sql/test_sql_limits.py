@@ -9,6 +9,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import error_of
 
 LIMIT_EXCEEDED, TIMEOUT, CANCELLED, ARGUMENT = 20200, 20201, 20203, 20002
 NO_SUCH_INSTANCE, UNREACHABLE, NO_MASTER = 20309, 20305, 20302
@@ -86,12 +87,6 @@ def test_external_sigurg_signals_do_not_affect_a_query(loaded):
         query.join(0.001)
     assert query.outcome() is None
     assert query.result["rows"] == [[ROWS * ROWS - 1]]
-
-
-def error_of(instance, text, options, params=()):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        instance.call("sql", text, list(params), options)
-    return raised.value.args[0]
 
 
 class BackgroundQuery(threading.Thread):
@@ -196,7 +191,7 @@ def test_cancel_refuses_invalid_ids(loaded):
 
 @pytest.mark.parametrize("text", LONG.values(), ids=LONG)
 def test_a_query_stops_on_all_instances_at_its_deadline(loaded, text):
-    assert error_of(loaded[0], text, {"timeout": 0.3}) == TIMEOUT
+    assert error_of(loaded[0].call, "sql", text, [], {"timeout": 0.3}).code == TIMEOUT
     assert_nothing_open(loaded)
 
 
@@ -208,7 +203,7 @@ def test_a_query_is_limited_by_the_memory_max_mb_option(loaded):
         f"SELECT count(*) FROM (SELECT k, count(*) AS n FROM {pairs} x GROUP BY k) y",
         f"SELECT count(*) FROM {pairs} x JOIN {pairs} y ON x.k = y.k",
     ]:
-        assert error_of(loaded[0], text, {"memory_max_mb": 16}) == LIMIT_EXCEEDED, text
+        assert error_of(loaded[0].call, "sql", text, [], {"memory_max_mb": 16}).code == LIMIT_EXCEEDED, text
         assert_nothing_open(loaded)
     assert loaded[0].call("sql", "SELECT count(*) FROM t", [], {"memory_max_mb": 16})["rows"] == [[ROWS]]
 
@@ -236,21 +231,21 @@ def test_large_per_row_strings_are_refused_before_they_are_allocated(loaded, tex
         # Reset the peak resident set size.
         pathlib.Path(f"/proc/{instance.process.pid}/clear_refs").write_text("5")
         before[instance.name] = memory_mb(instance, "VmHWM")
-    assert error_of(loaded[0], text, {"memory_max_mb": 128}) == LIMIT_EXCEEDED
+    assert error_of(loaded[0].call, "sql", text, [], {"memory_max_mb": 128}).code == LIMIT_EXCEEDED
     assert_nothing_open(loaded)
     # A replicaset has a third of the rows: 900 MB.
     assert all(memory_mb(instance, "VmHWM") - before[instance.name] < 600 for instance in loaded)
 
 
 def test_a_result_is_limited_by_the_rows_max_option(loaded):
-    assert error_of(loaded[0], "SELECT id FROM t", {"rows_max": ROWS - 1}) == LIMIT_EXCEEDED
+    assert error_of(loaded[0].call, "sql", "SELECT id FROM t", [], {"rows_max": ROWS - 1}).code == LIMIT_EXCEEDED
     assert len(loaded[0].call("sql", "SELECT id FROM t", [], {"rows_max": ROWS})["rows"]) == ROWS
     assert_nothing_open(loaded)
 
 
 def test_invalid_options_are_refused(loaded):
     for options in [{"rows_max": 0}, {"memory_max_mb": -1}, {"timeout": 0}, {"timeout": 1e9}, {"rows": 1}]:
-        assert error_of(loaded[0], "SELECT 1", options) == ARGUMENT, options
+        assert error_of(loaded[0].call, "sql", "SELECT 1", [], options).code == ARGUMENT, options
 
 
 def test_queries_above_sql_concurrent_max_wait_for_a_slot(loaded):
@@ -305,7 +300,7 @@ def test_a_query_with_a_hung_storage_fails_at_its_deadline(private_cluster, text
     cluster, gateway, victim = private_cluster
     victim.pause()
     try:
-        assert error_of(gateway, text, {"timeout": 1}) in (TIMEOUT, UNREACHABLE, NO_MASTER)
+        assert error_of(gateway.call, "sql", text, [], {"timeout": 1}).code in (TIMEOUT, UNREACHABLE, NO_MASTER)
     finally:
         victim.resume()
     cluster.wait_ready()

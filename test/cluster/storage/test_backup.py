@@ -1,16 +1,10 @@
 """`picodata.backup`: backups of running instances start as a separate cluster at other addresses."""
 
 import pytest
-import tarantool
 
 from harness import wait_until
+from harness.errors import error_of
 from harness.workers import Worker
-
-
-def refused(instance, folder):
-    with pytest.raises(tarantool.error.DatabaseError) as refusal:
-        instance.call("backup", folder)
-    return refusal.value.args[1]
 
 
 def restored(factory, cluster, folder):
@@ -29,7 +23,7 @@ def test_a_running_cluster_is_backed_up_and_restored_at_other_addresses(factory,
     for n in range(200):
         for table in ("t", "g", "cold"):
             cluster[n % 4].sql(f"INSERT INTO {table} VALUES (?, ?)", n, n)
-    assert "picodata set balance off" in refused(cluster[0], str(tmp_path / "b" / "i1"))
+    assert "picodata set balance off" in error_of(cluster[0].call, "backup", str(tmp_path / "b" / "i1")).message
     cluster[0].call("set_setting", "balance", False)
     client = cluster[3].connect()
     writer = Worker(lambda n: client.call("picodata.sql", ("INSERT INTO t VALUES (?, ?)", [1000 + n, n])))
@@ -76,12 +70,12 @@ def test_an_invalid_backup_folder_is_refused(factory, tmp_path):
     (tmp_path / "file").write_text("mine")
     (tmp_path / "dangling").symlink_to(tmp_path / "nothing")
     for folder in ("", "relative/path", "/", 7, None):
-        assert "takes a folder" in refused(instance, folder)
+        assert "takes a folder" in error_of(instance.call, "backup", folder).message
     for name in ("file", "dangling"):
-        assert "already" in refused(instance, str(tmp_path / name))
+        assert "already" in error_of(instance.call, "backup", str(tmp_path / name)).message
     assert (tmp_path / "file").read_text() == "mine"
-    assert "Not a directory" in refused(instance, str(tmp_path / "file" / "below"))
-    assert "writing" in refused(instance, "/proc/backup")
+    assert "Not a directory" in error_of(instance.call, "backup", str(tmp_path / "file" / "below")).message
+    assert "writing" in error_of(instance.call, "backup", "/proc/backup").message
     result = instance.call("backup", str(tmp_path / "Sicherung vom 1. März"))
     assert result["bytes"] > 0
     wait_until(lambda: instance.eval("return box.backup.start() ~= nil, box.backup.stop()")[0], "free files")

@@ -1,21 +1,14 @@
 """Writes that exceed a Raft entry or the available memory are refused with the reason, and everything else keeps
 working."""
 
-import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import expect_error
 
 LIMIT_EXCEEDED, STORAGE = 20200, 20400
 MEMORY_BYTES = 32 << 20
 KIB = "x" * 1000
-
-
-def refused(instance, code, function, *args):
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        instance.call(function, *args)
-    assert raised.value.args[0] == code, raised.value
-    return raised.value.args[1]
 
 
 def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(factory):
@@ -29,10 +22,10 @@ def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(fac
         (f"INSERT INTO g VALUES {', '.join(f'({n}, ?)' for n in range(1500))}", [KIB] * 1500),
         (f"CREATE VIEW w AS SELECT '{'x' * 1_048_400}' AS x", []),
     ]:
-        assert "log" in refused(gateway, LIMIT_EXCEEDED, "sql", text, params), text
-    refused(gateway, LIMIT_EXCEEDED, "crud.insert_many", "g", [[n, KIB] for n in range(1500)])
+        assert "log" in expect_error(LIMIT_EXCEEDED, gateway.call, "sql", text, params), text
+    expect_error(LIMIT_EXCEEDED, gateway.call, "crud.insert_many", "g", [[n, KIB] for n in range(1500)])
     gateway.sql("INSERT INTO g VALUES (1, 'a')")
-    refused(gateway, LIMIT_EXCEEDED, "sql", "UPDATE g SET v = repeat('x', 2000000)")
+    expect_error(LIMIT_EXCEEDED, gateway.call, "sql", "UPDATE g SET v = repeat('x', 2000000)")
     assert all(i.status()["leader"] == leader for i in cluster)
     for instance in cluster:
         wait_until(lambda i=instance: i.sql("SELECT * FROM g") == [[1, "a"]], "the row everywhere")
@@ -69,7 +62,7 @@ def test_an_instance_with_full_memory_refuses_rows_and_keeps_serving(factory):
     leader = gateway.status()["leader"]
     # Every instance must store a global row, so a large one is refused while any of them is full.
     for _ in range(3):
-        refused(gateway, STORAGE, "sql", "INSERT INTO g VALUES (1, ?)", ["x" * 100_000])
+        expect_error(STORAGE, gateway.call, "sql", "INSERT INTO g VALUES (1, ?)", ["x" * 100_000])
     gateway.sql("INSERT INTO g VALUES (2, 'a')")
     gateway.call("set_setting", "sql_rows_max", 999_999)
     assert gateway.sql("SELECT count(*) FROM t") == [[inserted]]

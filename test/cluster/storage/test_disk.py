@@ -9,6 +9,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import expect_error
 
 STORAGE = 20400
 DISK_MB = 48
@@ -55,13 +56,10 @@ def disk(tmp_path):
     subprocess.run(["umount", "--lazy", disk.path], check=True)
 
 
-def refused(instance, function, *args):
+def expect_disk_full(instance, function, *args):
     """Asserts that a call fails for lack of disk space, and returns how many seconds it took."""
     began = time.monotonic()
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        instance.call(function, *args)
-    assert raised.value.args[0] == STORAGE, raised.value
-    assert "data_dir" in raised.value.args[1], raised.value
+    assert "data_dir" in expect_error(STORAGE, instance.call, function, *args)
     return time.monotonic() - began
 
 
@@ -75,18 +73,18 @@ def test_a_full_disk_refuses_writes_until_space_is_freed(factory, disk):
     disk.fill(instance)
     text = "x" * 100
     for table in "tv":
-        refused(instance, "crud.replace", table, [1, text])
-        refused(instance, "crud.replace_many", table, [[1, text], [3, text]])
-        refused(instance, "sql", f"INSERT INTO {table} VALUES (3, ?)", [text])
-        refused(instance, "sql", f"UPDATE {table} SET v = v || ?", [text])
-        refused(instance, "sql", f"DELETE FROM {table} WHERE v = 'a'")
+        expect_disk_full(instance, "crud.replace", table, [1, text])
+        expect_disk_full(instance, "crud.replace_many", table, [[1, text], [3, text]])
+        expect_disk_full(instance, "sql", f"INSERT INTO {table} VALUES (3, ?)", [text])
+        expect_disk_full(instance, "sql", f"UPDATE {table} SET v = v || ?", [text])
+        expect_disk_full(instance, "sql", f"DELETE FROM {table} WHERE v = 'a'")
     # Operations that need Raft fail quickly once Raft has noticed the full disk.
     for _ in range(2):
         with pytest.raises(tarantool.error.DatabaseError):
             instance.call("crud.replace", "g", [1, text])
-    assert refused(instance, "crud.replace", "g", [1, text]) < 5
-    assert refused(instance, "sql", "CREATE TABLE more (id INT PRIMARY KEY)") < 5
-    assert refused(instance, "set_setting", "sql_rows_max", 1000) < 5
+    assert expect_disk_full(instance, "crud.replace", "g", [1, text]) < 5
+    assert expect_disk_full(instance, "sql", "CREATE TABLE more (id INT PRIMARY KEY)") < 5
+    assert expect_disk_full(instance, "set_setting", "sql_rows_max", 1000) < 5
     for table in "tvg":
         assert instance.sql(f"SELECT * FROM {table} ORDER BY id") == [[1, "a"], [2, "b"]]
         assert instance.call("crud.get", table, 1)["rows"] == [[1, "a"]]
@@ -129,7 +127,7 @@ def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(factory, di
     for i in range(1, 20):
         assert others[i % 2].sql("INSERT INTO g VALUES (?, ?)", i, text) == 1
     others[0].call("set_setting", "sql_rows_max", 1000)
-    refused(full, "set_setting", "sql_rows_max", 2000)
+    expect_disk_full(full, "set_setting", "sql_rows_max", 2000)
     disk.free()
     wait_until(lambda: full.sql("SELECT count(*) FROM g WHERE id > 0") == [[19]], "the rows to arrive")
     cluster.wait_ready()

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from harness import TARANTOOL, wait_until
-from harness.programs import CODES, refusal
+from harness.errors import CODES, expect_error
 
 ROWS = 300
 
@@ -64,10 +64,10 @@ def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_th
     wait_until(lambda: "after the backup" in gateway.status()["unserved"][0], "status to tell")
     assert gateway.status()["unserved_buckets"] == gained
     for instance in (gateway, restored):
-        assert "lacks the rows" in refusal("CORRUPTED", instance.sql, "SELECT count(*) FROM t")
-        refusal("CORRUPTED", instance.call, "crud.len", "t")
-        refusal("CORRUPTED", instance.call, "crud.get", "t", min(lost))
-        refusal("CORRUPTED", instance.call, "crud.insert", "t", [min(lost)])
+        assert "lacks the rows" in expect_error("CORRUPTED", instance.sql, "SELECT count(*) FROM t")
+        expect_error("CORRUPTED", instance.call, "crud.len", "t")
+        expect_error("CORRUPTED", instance.call, "crud.get", "t", min(lost))
+        expect_error("CORRUPTED", instance.call, "crud.insert", "t", [min(lost)])
         assert instance.call("crud.get", "t", min(kept))["rows"] == [[min(kept)]]
 
     # The buckets must not move to other replicasets either, which would serve them empty.
@@ -75,8 +75,8 @@ def test_buckets_received_after_the_backup_are_unserved_until_recover_accepts_th
     wait_until(lambda: any("since a restore" in item["why"] for item in gateway.status()["work"]), "moves to wait")
     assert gateway.status()["unserved_buckets"] == gained
 
-    refusal("ARGUMENT", gateway.call, "recover", {"missing": True})
-    refusal("CONFLICT", restored.call, "recover", {"missing": True, "confirm": "yes"})
+    expect_error("ARGUMENT", gateway.call, "recover", {"missing": True})
+    expect_error("CONFLICT", restored.call, "recover", {"missing": True, "confirm": "yes"})
     plan = restored.call("recover", {"missing": True})
     restored.call("recover", {"missing": True, "confirm": plan["confirm"]})
     wait_until(lambda: gateway.replicaset(name)["buckets"] == 0, "the moves to go on")

@@ -4,11 +4,11 @@ Uses four instances in two replicasets, as the tests do. Times are from request 
 operation, summed over all instances, read from /proc in alternating runs.
 """
 
+import argparse
 import concurrent.futures
 import itertools
 import pathlib
 import statistics
-import sys
 import tempfile
 import time
 
@@ -193,7 +193,13 @@ def on_new_cluster(*parts):
             cluster.kill()
 
 
-if __name__ == "__main__":
-    if sys.argv[1:] != ["many"]:
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("part", nargs="?", choices=["many"])
+    if not parser.parse_args().part:
         on_new_cluster(measure_changes, measure_rights, measure_procedures, measure_conversion)
     on_new_cluster(measure_many)
+
+
+if __name__ == "__main__":
+    main()

@@ -4,13 +4,13 @@ If TARANTOOL_VSHARD names a checkout of tarantool/vshard, vshard runs alternatel
 master as the router. vshard has 15 senders, its fastest setting, and its writes do not wait for replicas.
 """
 
+import argparse
 import collections
 import json
 import os
 import pathlib
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 import uuid
@@ -192,11 +192,14 @@ def turn(system, case):
 
 
 def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("cases", nargs="*", type=int, help=f"from 1 to {len(CASES)}; all by default")
+    cases = [CASES[number - 1] for number in parser.parse_args().cases] or CASES
     print(
         f"\n## Moves\n\n{machine()}\n\n{table(['300,000 rows', '', 'medians', 'errors, rows missed or doubled'], [])}"
     )
     systems = [Picodata, Vshard] if "TARANTOOL_VSHARD" in os.environ else [Picodata]
-    for case in [CASES[int(number) - 1] for number in sys.argv[1:]] or CASES:
+    for case in cases:
         turns = [{system: turn(system, case) for system in systems} for _ in range(TURNS)]
         for system in systems:
             figures, errors = zip(*(one[system] for one in turns), strict=True)

@@ -3,6 +3,7 @@
 If TARANTOOL_QUEUE names a checkout of tarantool/queue, its `fifottl` runs alternately for comparison.
 """
 
+import argparse
 import collections
 import contextlib
 import json
@@ -10,7 +11,6 @@ import os
 import pathlib
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 
@@ -234,9 +234,13 @@ def deploys(folder):
 
 
 def main():
+    parts = (rates, two_replicasets, backlog, latencies, failover, deploys)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", help=f"of {', '.join(part.__name__ for part in parts)}; all by default")
+    chosen = parser.parse_args().parts
     print(f"\n## Roles and tasks\n\n{machine()}\n\n{table(['what', 'result'], [])}")
-    for part in (rates, two_replicasets, backlog, latencies, failover, deploys):
-        if part.__name__ in sys.argv or len(sys.argv) == 1:
+    for part in parts:
+        if part.__name__ in chosen or not chosen:
             with tempfile.TemporaryDirectory(prefix="picodata-bench-") as folder:
                 for what, figure in part(pathlib.Path(folder)):
                     print(f"| {what} | {figure} |", flush=True)

@@ -6,6 +6,7 @@ A line has a pattern, and after two spaces each `operands -> type` that the comm
     python -m compat.result_types > FILE     records them for the build of this checkout
 """
 
+import argparse
 import itertools
 import tempfile
 
@@ -80,6 +81,7 @@ def _patterns():
 
 
 def main():
+    argparse.ArgumentParser(description=__doc__).parse_args()
     with tempfile.TemporaryDirectory() as folder:
         cluster = Cluster(folder, 1)
         try:

@@ -13,12 +13,12 @@ standard. The pattern of `statement error` applies to picodata; on PostgreSQL an
     python -m harness.slt FILE...     writes PostgreSQL's results into the files, where a query has an empty expectation
 """
 
+import argparse
 import dataclasses
 import decimal
 import math
 import pathlib
 import re
-import sys
 
 ENGINES = ("picodata", "postgresql")
 
@@ -157,12 +157,15 @@ def complete(path, execute):
     path.write_text("\n".join(lines))
 
 
-def main(paths):
+def main():
     from harness import postgres
 
+    parser = argparse.ArgumentParser(description="Fills empty expectations of .slt files with PostgreSQL's results.")
+    parser.add_argument("files", nargs="+", type=pathlib.Path)
+    paths = parser.parse_args().files
     server = postgres.Server().start()
     try:
-        for path in map(pathlib.Path, paths):
+        for path in paths:
             connection = server.connect("completion")
 
             def execute(record, connection=connection):
@@ -179,4 +182,4 @@ def main(paths):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main()

@@ -4,6 +4,7 @@ python -m tools.conformance           writes the page
 python -m tools.conformance --check   checks that it is up to date
 """
 
+import argparse
 import re
 import sys
 
@@ -64,12 +65,14 @@ def page():
     return text + "".join(f"- {name}: `{' '.join(sql.split())}`\n" for name, sql in refused)
 
 
-def main(words):
-    if words == ["--check"]:
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--check", action="store_true", help="only check that the page is up to date")
+    if parser.parse_args().check:
         return 0 if PAGE.read_text() == page() else 1
     PAGE.write_text(page())
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

@@ -7,6 +7,7 @@ import pytest
 import tarantool
 
 from harness import wait_until
+from harness.errors import error_of, expect_error
 from harness.workers import Worker
 
 LIMIT_EXCEEDED, PROCEDURE, CHECK_VIOLATION = 20200, 20402, 20112
@@ -52,6 +53,15 @@ class Bystander:
         self.worker.finish()
 
 
+def insert_large_rows(instance, keys, **options):
+    """Inserts a batch that is built in Lua, which saves sending hundreds of megabytes from the test."""
+    code = """local keys, bytes, options = ...
+    local large, rows = ('x'):rep(bytes), {}
+    for i, key in ipairs(keys) do rows[i] = {key, large} end
+    require('picodata').crud.insert_many('t', rows, options)"""
+    instance.eval(code, list(keys), len(LARGE), {"noreturn": True, "timeout": 60, **options})
+
+
 def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     gateway, other, remote_keys = pair
     with Bystander(gateway, remote_keys[-1]):
@@ -61,18 +71,13 @@ def test_a_batch_larger_than_a_message_reaches_another_master(pair):
     expected = [[150, 150 * len(LARGE)]]
     assert other.sql("SELECT count(*), sum(length(x)) FROM t WHERE length(x) > 10") == expected
     # The batch is one transaction on that master, so the refused row rolls back the others.
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        rows = [[key, LARGE] for key in [*range(1_000_000, 1_000_300), remote_keys[0]]]
-        gateway.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60, "rollback_on_error": True})
-    assert "of 301 rows were not written" in raised.value.args[1]
+    keys = [*range(1_000_000, 1_000_300), remote_keys[0]]
+    assert "of 301 rows were not written" in error_of(insert_large_rows, gateway, keys, rollback_on_error=True).message
     left = other.eval("local n = 0 for _, t in box.space.t:pairs() do if t[2] >= 1e6 then n = n + 1 end end return n")
     assert left == [0]
     gateway.sql("DELETE FROM t WHERE id >= 1000000")
     # The batch exceeds the master's transaction limit, so no row is written on either master.
-    rows = [[key, LARGE] for key in range(2_000_000, 2_000_600)]
-    with pytest.raises(tarantool.error.DatabaseError) as raised:
-        gateway.call("crud.insert_many", "t", rows, {"noreturn": True, "timeout": 60})
-    assert raised.value.args[0] == LIMIT_EXCEEDED and "accepts 256 MiB" in raised.value.args[1]
+    assert "accepts 256 MiB" in expect_error(LIMIT_EXCEEDED, insert_large_rows, gateway, range(2_000_000, 2_000_600))
     assert gateway.sql("SELECT count(*) FROM t") == [[400]]
     assert gateway.sql("UPDATE t SET x = ''") == 400
 

@@ -1,14 +1,18 @@
 """Writes that exceed a Raft entry or the available memory are refused with the reason, and everything else keeps
 working."""
 
+import itertools
+import re
+
 import tarantool
 
 from harness import wait_until
 from harness.errors import expect_error
 
-LIMIT_EXCEEDED, STORAGE = 20200, 20400
+LIMIT_EXCEEDED, UNKNOWN, STORAGE = 20200, 20202, 20400
 MEMORY_BYTES = 32 << 20
 KIB = "x" * 1000
+BATCH_ROWS = 500
 
 
 def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(factory):
@@ -34,13 +38,24 @@ def test_a_write_larger_than_a_raft_entry_is_refused_without_a_leader_change(fac
     assert gateway.sql("SELECT id, length(v) FROM g ORDER BY id") == [[1, 1], [2, 1_000_000]]
 
 
+def fill_in_batches(instance, keys):
+    """Inserts batches until one fails, and returns how many rows were written."""
+    for inserted in itertools.count(0, BATCH_ROWS):
+        try:
+            instance.call("crud.insert_many", "t", [[next(keys), KIB] for _ in range(BATCH_ROWS)], {"noreturn": True})
+        except tarantool.error.DatabaseError as error:
+            assert error.args[0] in (STORAGE, UNKNOWN) and "memtx_memory" in error.args[1], error
+            failed = re.match(r"(\d+) of \d+ rows were not written", error.args[1])
+            return inserted + (BATCH_ROWS - int(failed[1]) if failed else 0)
+
+
 def fill(instance):
-    """Inserts rows until 50 inserts have failed, and returns how many succeeded."""
-    begins = instance.sql("SELECT coalesce(max(id), 0) + 1 FROM t")[0][0]
-    inserted, refusals = 0, 0
+    """Inserts rows until 50 single inserts have failed, and returns how many rows were written."""
+    keys = itertools.count(instance.sql("SELECT coalesce(max(id), 0) + 1 FROM t")[0][0])
+    inserted, refusals = fill_in_batches(instance, keys), 0
     while refusals < 50:
         try:
-            instance.call("crud.insert", "t", [begins + inserted + refusals, KIB])
+            instance.call("crud.insert", "t", [next(keys), KIB])
             inserted += 1
         except tarantool.error.DatabaseError as error:
             assert error.args[0] == STORAGE, error

@@ -17,9 +17,9 @@ OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
 
-# Number of cluster tests that run in parallel.
-TEST_JOBS ?= 2
-# Extra arguments for pytest, such as TEST='-k restart'.
+# Number of cluster tests that run in parallel. They wait much of the time, so three keep two processors busy.
+TEST_JOBS ?= 3
+# Extra arguments for pytest, such as TEST='-k restart' or TEST='-m sql'.
 TEST ?=
 
 PREFIX ?= /usr/local
@@ -61,12 +61,15 @@ build: deps ## build the module into build/
 	place $(RELEASE)/libpicodata_floor.so $(BUILD)/floor/picodata/core.so; \
 	place $(RELEASE)/libpicodata_trampolines.so $(BUILD)/floor/picodata/peer.so
 
-first-build: old-build-f16df73 ## build the first release, for the upgrade tests
+first-build: $(OLD_BUILDS)/f16df73/build/picodata/core.so ## build the first release, for the upgrade tests
 
-previous-build: old-build-684f1fe ## build the previous release, for the upgrade tests
+previous-build: $(OLD_BUILDS)/684f1fe/build/picodata/core.so ## build the previous release, for the upgrade tests
 
-old-build-%: OLD = $(OLD_BUILDS)/$*
-old-build-%:
+# A release is built once and kept outside the checkout, so that a fresh clone finds it.
+$(OLD_BUILDS)/%/build/picodata/core.so: OLD = $(OLD_BUILDS)/$*
+$(OLD_BUILDS)/%/build/picodata/core.so:
+	@git -C $(ROOT) cat-file -e $* || { echo "This clone lacks commit $*: run git fetch --unshallow."; exit 1; }
+	rm -rf $(OLD)
 	mkdir -p $(OLD)/target/release && cd $(ROOT) && git archive $* | tar x -C $(OLD)
 	@# Use the current profile, so that the old build reuses the compiled dependencies, which are nearly the same.
 	sed -i '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!d}' $(OLD)/Cargo.toml
@@ -109,7 +112,7 @@ run: build ## start four instances, load the demo data, run queries, open an SQL
 stop: ## stop the instances that `make run` started
 	@cd $(ROOT) && lua/bin/picodata demo stop
 
-test: deps-tests build ## run all tests
+test: deps-tests build ## run all tests except the long ones of `make soak`
 	@status=0; $(MAKE) -s test-unit || status=1; $(MAKE) -s test-cluster || status=1; exit $$status
 
 test-unit: ## run the Rust tests
@@ -117,6 +120,20 @@ test-unit: ## run the Rust tests
 
 test-cluster: ## run the tests on real processes; needs `make build`
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest -n $(TEST_JOBS) $(TEST)
+
+.PHONY: soak soak-cluster soak-balance
+# The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
+SOAK_SEEDS ?= 2000
+SOAK ?= soak-cluster soak-balance sim differential random-crud chaos ledger fuzz
+soak: deps-tests build ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
+	@failed=; for part in $(SOAK); do $(MAKE) -s $$part SEEDS=$(SOAK_SEEDS) || failed+=" $$part"; done; \
+	test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
+
+soak-cluster: previous-build ## run the long forms of the cluster tests, and upgrade from the previous release
+	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest -n $(TEST_JOBS) -m soak $(TEST)
+
+soak-balance: ## balance 10,000 random clusters
+	cd $(ROOT) && BALANCE_CASES=10000 cargo test --release --package picodata-governor --test scale
 
 # Number of seeds for `make sim`.
 SEEDS ?= 10000

@@ -10,15 +10,15 @@ from harness.factory import ClusterFactory
 LOG_TAIL_CHARS = 6000
 
 
-_open = []
+_open_factories = []
 
 
 def _factory(folder):
     factory = ClusterFactory(folder)
-    _open.append(factory)
+    _open_factories.append(factory)
     yield factory
     factory.close()
-    _open.remove(factory)
+    _open_factories.remove(factory)
     shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -54,7 +54,7 @@ def server():
 def pytest_runtest_makereport(item, call):
     report = yield
     if report.failed:
-        for instance in [instance for factory in _open for instance in factory.all()]:
+        for instance in [instance for factory in _open_factories for instance in factory.all()]:
             code = instance.process and instance.process.poll()
             state = "running" if instance.is_running() else f"ended with {code}"
             title = f"{instance.name} at {instance.address}, {state}"

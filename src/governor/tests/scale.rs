@@ -1,4 +1,5 @@
 //! Balancing over many clusters, and in large ones. With `--nocapture` the tests print what they have measured.
+//! `BALANCE_CASES` sets the number of random clusters (1000).
 
 mod world;
 
@@ -38,7 +39,8 @@ fn shares(world: &mut World) -> Vec<(f64, f64)> {
 fn random_clusters_converge_and_move_little_more_than_they_must() {
     let (mut dice, mut worst, mut sums) = (dice(), 0f64, (0.0, 0.0));
     let sizes: Vec<World> = (2..=8).map(|replicasets| cluster(replicasets, 1, 600)).collect();
-    for case in 0..10_000 {
+    let cases: u32 = std::env::var("BALANCE_CASES").map_or(1_000, |text| text.parse().expect("a number of cases"));
+    for case in 0..cases {
         let mut world = sizes[dice(7) as usize].clone();
         // Sizes differ by up to 64 times, and some buckets in a row are up to 4 times heavier.
         let (spread, heavy, times) = (1 + dice(6), dice(600) as u32, 1 + dice(4));

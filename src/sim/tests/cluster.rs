@@ -1,4 +1,4 @@
-//! Runs whole clusters on many seeds. `SIM_SEEDS` sets their number (1000), and `SIM_SEED` the first one (1).
+//! Runs whole clusters on many seeds. `SIM_SEEDS` sets their number (up to 200), and `SIM_SEED` the first one (1).
 
 mod common;
 
@@ -38,7 +38,7 @@ impl Total for ClusterReport {
 
 #[test]
 fn all_invariants_hold_on_every_seed() {
-    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000));
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 200));
     let total = run_seeds(first, count, |seed, is_traced| run(Options { is_traced, ..Options::new(seed) }));
     if count >= 100 {
         assert_the_runs_were_eventful(&total, count);
@@ -59,7 +59,7 @@ fn assert_the_runs_were_eventful(total: &ClusterReport, count: u64) {
 
 #[test]
 fn invariants_hold_with_tasks_schedules_and_roles() {
-    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 500));
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 100));
     let with_programs = |seed, is_traced| run(Options { is_traced, has_programs: true, ..Options::new(seed) });
     let total = run_seeds(first, count, with_programs);
     assert!(
@@ -70,7 +70,7 @@ fn invariants_hold_with_tasks_schedules_and_roles() {
 
 #[test]
 fn invariants_hold_with_tier_changes_and_replacements() {
-    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 300));
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 100));
     let total =
         run_seeds(first, count, |seed, is_traced| run(Options { is_traced, has_tiers: true, ..Options::new(seed) }));
     let rarest = total.seals.min(total.transfers).min(total.moves).min(2 * total.expulsions);
@@ -79,7 +79,7 @@ fn invariants_hold_with_tier_changes_and_replacements() {
 
 #[test]
 fn a_founder_that_lost_its_folder_is_not_accepted_under_its_old_identity() {
-    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 200));
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 50));
     let total =
         run_seeds(first, count, |seed, is_traced| run(Options { is_traced, loses_folder: true, ..Options::new(seed) }));
     assert!(count < 20 || total.lost_folders > count / 3 && total.refused_callers > count, "{total:?}");
@@ -95,7 +95,7 @@ fn plans_of_a_deposed_leader_have_no_effect() {
 /// Instances of the first build and of the newest share a cluster, until the last is upgraded.
 #[test]
 fn no_instance_receives_a_format_that_its_build_cannot_read() {
-    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 1000) / 10);
+    let (first, count) = (setting("SIM_SEED", 1), setting("SIM_SEEDS", 200) / 10);
     let upgraded = |seed, is_traced| run(Options { is_traced, are_upgraded: true, ..Options::new(seed) });
     run_seeds(first, count, upgraded);
 }

@@ -11,10 +11,9 @@ import pytest
 import tarantool
 
 from harness import network, wait_until
+from harness.soak import short_and_long
 from harness.users import ACCESS_DENIED, PASSWORD, expect_denied, functions, login, sql
 from harness.workers import Worker
-
-REVOCATIONS = 1_000
 
 
 @pytest.fixture(scope="module")
@@ -264,7 +263,8 @@ def test_every_function_authorizes_its_caller(shop):
 
 
 @pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
-def test_no_call_that_starts_after_a_revoke_succeeds(factory):
+@short_and_long("revocations", 100, 1000)
+def test_no_call_that_starts_after_a_revoke_succeeds(factory, revocations):
     """Also through an instance that is partitioned from the Raft leader but can reach the masters."""
     net = network.Network(5)
     try:
@@ -297,7 +297,7 @@ def test_no_call_that_starts_after_a_revoke_succeeds(factory):
         readers = [reading(instance) for instance in cluster]
         for reader in readers:
             reader.start()
-        for number in range(REVOCATIONS):
+        for number in range(revocations):
             if number == 10:
                 net.partition([hosts[partitioned]], [hosts[leader]])
             leader.sql("GRANT SELECT ON t TO app")

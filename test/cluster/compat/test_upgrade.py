@@ -1,7 +1,7 @@
 """Rolling upgrades, during which instances of an older build and of this one form one cluster.
 
-`make first-build` and `make previous-build` build older releases. Without them, the tests use only processes of this
-build that simulate older ones.
+`make test` uses processes of this build that simulate older ones. `make soak` builds the previous release and upgrades
+from it, and also from the first release if `make first-build` has built that.
 """
 
 import dataclasses
@@ -30,7 +30,7 @@ class OldBuild:
     env: dict
 
 
-@pytest.fixture(params=["simulated", *RELEASES])
+@pytest.fixture(params=["simulated", *(pytest.param(release, marks=pytest.mark.soak) for release in RELEASES)])
 def old(request):
     if request.param == "simulated":
         return OldBuild(request.param, 1, BEHAVES_AS_FIRST)

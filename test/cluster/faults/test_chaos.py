@@ -1,14 +1,11 @@
-"""A short run of faults under load; `make chaos MINUTES=30` is a long one."""
-
-import os
+"""Faults under load, from fixed seeds. `make chaos` and `make ledger` run for longer, with other seeds."""
 
 import pytest
 
 from harness import network
+from harness.soak import short_and_long
 from tools import ledger
 from tools.chaos import OPERATIONS_PER_S_MIN, random_faults, run
-
-SECONDS = float(os.environ.get("CHAOS_SECONDS", "45"))
 
 
 def check(report, seconds):
@@ -21,22 +18,25 @@ def check(report, seconds):
     assert report.broken_registers == []
 
 
-def test_nothing_acknowledged_is_lost_when_instances_die_and_stop(tmp_path):
-    check(run(tmp_path, random_faults(SECONDS), seed=1, with_network=False), SECONDS)
+@short_and_long("seconds", 15, 45)
+def test_nothing_acknowledged_is_lost_when_instances_die_and_stop(tmp_path, seconds):
+    check(run(tmp_path, random_faults(seconds), seed=1, with_network=False), seconds)
 
 
-def test_nothing_acknowledged_is_lost_in_network_partitions(tmp_path):
+@short_and_long("seconds", 12, 45)
+def test_nothing_acknowledged_is_lost_in_network_partitions(tmp_path, seconds):
     reason = network.unavailable_reason()
     if reason:
         pytest.skip(reason)
-    check(run(tmp_path, random_faults(SECONDS), seed=2, with_network=True), SECONDS)
+    check(run(tmp_path, random_faults(seconds, "partitions"), seed=2, with_network=True), seconds)
 
 
-def test_no_row_is_lost_duplicated_or_misplaced_while_weights_tiers_and_rules_change(tmp_path):
+@short_and_long("seconds", 20, 45)
+def test_no_row_is_lost_duplicated_or_misplaced_while_weights_tiers_and_rules_change(tmp_path, seconds):
     report = run(
-        tmp_path, random_faults(SECONDS), seed=3, with_network=not network.unavailable_reason(), has_tiers=True
+        tmp_path, random_faults(seconds), seed=3, with_network=not network.unavailable_reason(), has_tiers=True
     )
-    check(report, SECONDS)
+    check(report, seconds)
     assert report.changes_of_tier and report.changes_of_weight
 
 

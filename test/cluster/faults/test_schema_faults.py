@@ -1,6 +1,6 @@
 """Random changes of schema, privileges and rows from several clients while instances crash, stop or are partitioned.
 
-`SCHEMA_ROUNDS=200` makes a longer run; `SCHEMA_SEED` chooses other changes and faults.
+`SCHEMA_ROUNDS=200` extends the long form; `SCHEMA_SEED` chooses other changes and faults.
 """
 
 import collections
@@ -13,6 +13,7 @@ import pytest
 import tarantool
 
 from harness import network, wait_until
+from harness.soak import short_and_long
 from harness.workers import Worker
 
 ROUNDS = int(os.environ.get("SCHEMA_ROUNDS", "20"))
@@ -110,34 +111,35 @@ class Client:
         self.possible = [found]
 
 
-def cause_fault(cluster, net, rng):
-    """Takes a random instance down until the others mark it offline, then brings it back."""
+def cause_fault(cluster, net, rng, number):
+    """Takes a random instance down until the others mark it offline, then brings it back. The kinds of
+    fault take turns by `number`, so that even a short run has each."""
     host = rng.randrange(len(cluster))
     victim, witness = cluster[host], cluster[host - 1]
     others = set(range(len(cluster))) - {host}
-    begin, end = rng.choice(
-        [
-            (victim.kill, victim.start),
-            (victim.stop, victim.start),
-            (victim.pause, victim.resume),
-            (lambda: net.partition([host], others), net.heal),
-        ]
-    )
+    faults = [
+        (victim.kill, victim.start),
+        (victim.stop, victim.start),
+        (victim.pause, victim.resume),
+        (lambda: net.partition([host], others), net.heal),
+    ]
+    begin, end = faults[number % len(faults)]
     begin()
     wait_until(lambda: witness.state_of(victim) == "Offline", f"{victim.name} to be offline")
     end()
 
 
 @pytest.mark.skipif(network.unavailable_reason() is not None, reason=str(network.unavailable_reason()))
-def test_each_change_is_applied_on_all_instances_or_on_none(factory):
+@short_and_long("rounds", 4, ROUNDS)
+def test_each_change_is_applied_on_all_instances_or_on_none(factory, rounds):
     with contextlib.closing(network.Network(4)) as net:
         cluster, rng = factory.pairs(network=net), random.Random(SEED)
         clients = [Client(cluster, number) for number in range(len(KINDS))]
-        for _ in range(ROUNDS):
+        for number in range(rounds):
             for client in clients:
                 client.start()
             wait_until(lambda: sum(client.worker.rounds for client in clients) > 10, "changes")
-            cause_fault(cluster, net, rng)
+            cause_fault(cluster, net, rng, number)
             for client in clients:
                 client.worker.done.set()
             for client in clients:

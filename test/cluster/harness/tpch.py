@@ -39,8 +39,9 @@ def queries(scale):
     """Returns the 22 queries by number."""
     texts = {int(path.stem[1:]): path.read_text() for path in sorted(FOLDER.glob("q*.sql"))}
     texts = {number: re.sub(r"^--.*\n", "", text).strip() for number, text in texts.items()}
-    # This threshold is a fraction of a total that grows with the scale.
-    return {number: text.replace(":fraction", f"{0.0001 / scale:.10f}") for number, text in texts.items()}
+    # This threshold is a fraction of a total that grows with the scale. Above 0.001 hardly any part reaches it.
+    fraction = 0.0001 / max(scale, 0.1)
+    return {number: text.replace(":fraction", f"{fraction:.10f}") for number, text in texts.items()}
 
 
 def generate(folder, scale):

@@ -24,6 +24,7 @@ from harness.placement import (
     wait_settled,
 )
 from harness.programs import Client, deploy, run, submit, user, wait_finished
+from harness.soak import short_and_long
 
 COUNTRIES = ["AT", "DE", "FR", "US"]
 WAIT = " WAIT APPLIED GLOBALLY"
@@ -102,8 +103,9 @@ def test_no_request_fails_and_no_row_is_missed_during_relocations(tiers, engine)
     db.sql(f"DROP TABLE {name}")
 
 
-def test_random_queries_during_relocations_match_postgresql(tiers, server):
-    db, mover, rng, peer = tiers[0], Client(tiers[3]), random.Random(1), server.connect("moving")
+@short_and_long("queries", 100, 1000)
+def test_random_queries_during_relocations_match_postgresql(tiers, server, queries):
+    db, mover, rng, peer = tiers[0], Client(tiers[3]), random.Random(1), server.connect(f"moving_{queries}")
     rows = customers(db, "m")
     peer.execute("CREATE TABLE m (id INT, v INT, country TEXT)")
     peer.cursor().executemany("INSERT INTO m VALUES (%s, %s, %s)", rows)
@@ -119,7 +121,9 @@ def test_random_queries_during_relocations_match_postgresql(tiers, server):
         return f"{column} {form.format(*sorted(rng.sample(values, 2)))}"
 
     with Loop(move) as moving:
-        for _ in itertools.takewhile(lambda n: n < 1000 or moving.is_alive() and moving.count < 7, itertools.count()):
+        for _ in itertools.takewhile(
+            lambda n: n < queries or moving.is_alive() and moving.count < 7, itertools.count()
+        ):
             where = f"{condition()} {rng.choice(['AND', 'AND', 'OR'])} {condition()}"
             change = f"UPDATE m SET v = (v + 1) % 7 WHERE id = {rng.randrange(500)}"
             assert db.sql(change) == postgres.run(peer, change)

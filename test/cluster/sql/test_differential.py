@@ -8,13 +8,13 @@ import sys
 import pytest
 
 from harness import ROOT
+from harness.soak import short_and_long
 
 sys.path.insert(0, str(ROOT / "test" / "differential"))
 import engines  # noqa: E402
 import run  # noqa: E402
 
 SEED = 20160
-SCHEMAS = 3
 QUERIES_PER_SCHEMA = 120
 
 
@@ -30,10 +30,11 @@ def sides(tmp_path):
             side.stop()
 
 
-def test_random_queries_return_the_same_results_as_postgresql(sides, capsys):
+@short_and_long("schemas", 1, 3)
+def test_random_queries_return_the_same_results_as_postgresql(sides, capsys, schemas):
     *clusters, reference = sides
     tester = run.Tester(SEED, clusters, reference)
-    for number in range(SCHEMAS):
+    for number in range(schemas):
         tester.schema(f"{SEED}/{number}", QUERIES_PER_SCHEMA)
     assert not tester.differences, capsys.readouterr().out
     assert tester.refused * 20 < tester.asked, "most of the queries were refused, so little was compared"

@@ -4,8 +4,7 @@ import pytest
 import tarantool
 
 from harness import postgres, tpch
-
-SCALE = 0.1
+from harness.soak import short_and_long
 
 
 @pytest.fixture
@@ -17,8 +16,9 @@ def server():
         server.stop()
 
 
-def test_all_queries_return_the_same_results_as_postgresql(factory, server, tmp_path):
-    tpch.generate(tmp_path, SCALE)
+@short_and_long("scale", 0.02, 0.1)
+def test_all_queries_return_the_same_results_as_postgresql(factory, server, tmp_path, scale):
+    tpch.generate(tmp_path, scale)
     cluster = factory.cluster(3, memtx_memory=512 << 20).start().wait_balanced()
     connection = server.connect("tpch")
     counts = tpch.load(cluster, tmp_path)
@@ -26,7 +26,7 @@ def test_all_queries_return_the_same_results_as_postgresql(factory, server, tmp_
     for table, count in counts.items():
         assert cluster[0].sql(f"SELECT count(*) FROM {table}") == [[count]]
     wrong = []
-    for number, text in tpch.queries(SCALE).items():
+    for number, text in tpch.queries(scale).items():
         expected = postgres.run(connection, text)
         assert expected, f"query {number} has no answer, so it compares nothing"
         try:

@@ -684,11 +684,11 @@ def kept_on_failure(prefix):
     shutil.rmtree(folder)
 
 
-def random_faults(seconds):
-    """Yields None, meaning a random fault, until `seconds` have passed."""
+def random_faults(seconds, kind=None):
+    """Yields a kind of fault until `seconds` have passed. None means any kind."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
-        yield None
+        yield kind
 
 
 def parse_faults(text):

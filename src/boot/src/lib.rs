@@ -2,6 +2,9 @@
 //!
 //! The inputs are the table passed to `picodata.start` and the responses of peers; the outputs are a validated `Config`
 //! and a `DiscoveryDecision`. Files, sockets and the clock are left to the `module` crate.
+//!
+//! `log_file`, `storage_files`, `memtx` and `version` describe the Tarantool that the process runs in: its files, its
+//! allocator and its version.
 
 pub mod address;
 pub mod config;
@@ -10,6 +13,9 @@ pub mod followed;
 pub mod identity;
 pub mod log_file;
 pub mod member;
+pub mod memtx;
+pub mod storage_files;
+pub mod version;
 pub mod yaml;
 mod yaml_spacing;
 

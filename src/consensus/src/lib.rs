@@ -4,10 +4,11 @@
 //! write, the messages to send before and after that write, and the committed entries to apply. The *driver* (the
 //! module on box spaces, or the simulator on simulated disks) executes each `Ready` and reports back with `persisted`.
 //! The algorithm is TiKV's raft-rs; this crate hides it from the others, validates its input, and defines the on-disk
-//! format.
+//! format. `snapshot_rows` and `deferred_keys` are the parts of the module's driver that need no I/O.
 
 mod codec;
 mod config;
+pub mod deferred_keys;
 mod log;
 mod logger;
 mod membership;
@@ -17,6 +18,7 @@ mod output;
 mod reads;
 mod ready;
 mod rng;
+pub mod snapshot_rows;
 mod status;
 
 pub use config::Config;

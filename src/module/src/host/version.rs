@@ -26,23 +26,5 @@ pub fn has_varbinary_in_lua() -> bool {
 
 fn running_version() -> Option<(u32, u32)> {
     // SAFETY: returns a constant NUL-terminated string.
-    parse_version(&unsafe { CStr::from_ptr(tarantool_version()) }.to_string_lossy())
-}
-
-/// The first two numbers of a version such as `2.6.0-0-g47aa4e01e`.
-fn parse_version(text: &str) -> Option<(u32, u32)> {
-    let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_parsed_and_compared_numerically() {
-        assert_eq!(parse_version("2.6.0-0-g47aa4e01e"), Some((2, 6)));
-        assert!(parse_version("3.10.1-entrypoint") > parse_version("3.6.4"));
-        assert_eq!(parse_version("unknown"), None);
-    }
+    boot::version::parse(&unsafe { CStr::from_ptr(tarantool_version()) }.to_string_lossy())
 }

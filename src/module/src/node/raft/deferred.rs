@@ -8,21 +8,17 @@
 
 use crate::host::clock;
 use crate::local::notes;
+use consensus::deferred_keys::{NotePosition, PREFIX, broken, key, read_key, table_prefix};
 use model::msgpack::{Reader, write_array_len};
-use model::{Code, Error, Result, TableId};
+use model::{Result, TableId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// The key prefix of these notes.
-const PREFIX: &str = "held ";
 /// The approximate size of a note with rows, and of the data applied in one transaction.
 const CHUNK_BYTES: usize = 512 << 10;
 
 const EMPTY_ARRAY: &[u8] = &[0x90];
-
-/// The log index of an entry, and the number of the note within that entry.
-type NotePosition = (u64, u32);
 
 /// The meaning of a note's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +165,7 @@ impl DeferredWrites {
     /// Reads the next batch of a table's deferred writes.
     pub fn next_batch(&self, table: TableId) -> Result<Vec<DeferredWrite>> {
         let (mut notes, mut bytes_len) = (Vec::new(), 0);
-        notes::for_each(&format!("{PREFIX}{table:010} "), |key, bytes| {
+        notes::for_each(&table_prefix(table), |key, bytes| {
             let (_, Some(place)) = read_key(key)? else { return Ok(true) };
             let (kind, bytes) = bytes.split_first().ok_or_else(|| broken(key))?;
             let kind = match kind {
@@ -207,44 +203,5 @@ impl DeferredWrites {
         let Some(waiting) = self.0.borrow_mut().remove(&table) else { return Ok(()) };
         let places = waiting.positions.into_iter().map(Some).chain([None]);
         places.into_iter().try_for_each(|place| notes::delete(&key(table, place)))
-    }
-}
-
-/// Returns the key of a note. Keys sort in log order; the marker of an unreadable table comes last.
-fn key(table: TableId, place: Option<NotePosition>) -> String {
-    match place {
-        Some((index, part)) => format!("{PREFIX}{table:010} {index:020} {part:010}"),
-        None => format!("{PREFIX}{table:010} unreadable"),
-    }
-}
-
-fn read_key(key: &str) -> Result<(TableId, Option<NotePosition>)> {
-    let mut words = key.strip_prefix(PREFIX).unwrap_or_default().split(' ');
-    let table = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| broken(key))?;
-    let place = match (words.next(), words.next()) {
-        (Some(index), Some(part)) => index.parse().ok().zip(part.parse().ok()),
-        _ => None,
-    };
-    Ok((table, place))
-}
-
-fn broken(key: &str) -> Error {
-    Error::new(Code::Corrupted, format!("the note \"{key}\" cannot be read"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn note_keys_sort_in_log_order() {
-        let places = [Some((9, 0)), Some((9, 1)), Some((10, 0)), Some((u64::MAX, u32::MAX)), None];
-        let keys: Vec<String> = places.iter().map(|place| key(1024, *place)).collect();
-        assert!(keys.is_sorted(), "{keys:?}");
-        assert!(keys.last() < Some(&key(1025, Some((0, 0)))));
-        for (key, place) in keys.iter().zip(places) {
-            assert_eq!(read_key(key).unwrap(), (1024, place));
-        }
-        assert!(read_key("held x").is_err());
     }
 }

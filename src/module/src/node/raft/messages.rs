@@ -7,9 +7,10 @@
 use crate::host::{Call, Deadline, fiber};
 use crate::net::protocol::SNAPSHOT_ROWS;
 use crate::net::{CallError, Priority};
-use crate::node::raft::snapshot::{RowChunk, SnapshotRows, read_table};
+use crate::node::raft::snapshot::SnapshotRows;
 use crate::node::{self, Node};
 use boot::Address;
+use consensus::snapshot_rows::{RowChunk, read_table};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, RaftId, Result};
 use std::borrow::Cow;

@@ -1,11 +1,12 @@
 //! The joining instance's side: fetches the files of the copy, and writes its own UUID into the headers that name an
 //! instance.
 
-use super::{BEGIN_RPC, READ_RPC, check_name};
+use super::{BEGIN_RPC, READ_RPC};
 use crate::host::{Deadline, clock, failpoint};
 use crate::local::folder::DataFolder;
 use crate::net::{CallError, InstancePeer, Pool, Priority};
 use crate::node::identity;
+use boot::storage_files::{check_name, has_uuid, replace_uuid};
 use boot::{Address, Config, Identity};
 use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
 use model::{Code, Error, Result};
@@ -13,11 +14,6 @@ use std::time::Duration;
 
 /// How long the master may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(35);
-/// Files whose header must name this instance. Vinyl's run files also name one, but Tarantool ignores it.
-const EXTENSIONS_WITH_UUID: [&str; 2] = [".snap", ".vylog"];
-/// The header line that names the instance; an empty line ends the header.
-const UUID_LINE: &[u8] = b"\nInstance: ";
-const END_OF_HEADER: &[u8] = b"\n\n";
 
 /// Fetches the data of the master at `donor` into an empty folder, as the storage of the instance `placed`.
 ///
@@ -83,7 +79,6 @@ fn begin(peer: &InstancePeer, uuid: &str, donor: &Address) -> Result<Vec<RemoteF
 
 fn fetch_file(peer: &InstancePeer, folder: &DataFolder, uuid: &str, donor: &Address, from: &RemoteFile) -> Result<()> {
     let RemoteFile { name, size } = from;
-    let is_owned = EXTENSIONS_WITH_UUID.iter().any(|ending| name.ends_with(ending));
     let mut file = folder.create_incoming(name)?;
     let (mut offset, mut args) = (0, Vec::new());
     while offset < *size {
@@ -100,7 +95,7 @@ fn fetch_file(peer: &InstancePeer, folder: &DataFolder, uuid: &str, donor: &Addr
             ));
         }
         match offset {
-            0 if is_owned => file.write(&replace_uuid(uuid, &part)?)?,
+            0 if has_uuid(name) => file.write(&replace_uuid(uuid, &part)?)?,
             _ => file.write(&part)?,
         }
         offset += part.len() as u64;
@@ -111,31 +106,4 @@ fn fetch_file(peer: &InstancePeer, folder: &DataFolder, uuid: &str, donor: &Addr
 
 fn call_master(peer: &InstancePeer, endpoint: &str, args: &[u8]) -> Result<Vec<u8>> {
     peer.call(endpoint, args, Priority::Normal, Deadline::after(CALL_TIMEOUT)).map_err(CallError::for_read)
-}
-
-/// Returns the first part of a file with the UUID in its header replaced.
-fn replace_uuid(uuid: &str, part: &[u8]) -> Result<Vec<u8>> {
-    let find = |what: &[u8], from: usize| Some(from + part.get(from..)?.windows(what.len()).position(|at| at == what)?);
-    let bad_header = || Error::new(Code::Corrupted, "the header of a copied file has an unknown format");
-    let owner = find(UUID_LINE, 0).ok_or_else(bad_header)? + UUID_LINE.len();
-    let end = find(b"\n", owner).ok_or_else(bad_header)?;
-    if find(END_OF_HEADER, 0).is_none_or(|head| head < end) {
-        return Err(bad_header());
-    }
-    Ok([&part[..owner], uuid.as_bytes(), &part[end..]].concat())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HEAD: &str = "SNAP\n0.13\nVersion: 2.6.0\nInstance: aaaa\nVClock: {1: 2}\n\nrows\nInstance: b";
-
-    #[test]
-    fn the_instance_uuid_is_replaced_only_in_the_file_header() {
-        let owned = replace_uuid("cc", HEAD.as_bytes()).unwrap();
-        assert_eq!(owned, HEAD.replacen("aaaa", "cc", 1).into_bytes());
-        assert_eq!(replace_uuid("cc", b"SNAP\n0.13\n\nrows\nInstance: b\n").unwrap_err().code, Code::Corrupted);
-        assert_eq!(replace_uuid("cc", b"").unwrap_err().code, Code::Corrupted);
-    }
 }

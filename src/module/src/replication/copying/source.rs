@@ -1,13 +1,14 @@
 //! The master's side: assigns the joining instance a replica id, makes Tarantool write a snapshot, and serves its
 //! files.
 
-use super::{BEGIN_RPC, PART_BYTES, check_name};
+use super::{BEGIN_RPC, PART_BYTES};
 use crate::bridge;
 use crate::host::lua::setup;
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
 use crate::local::restart;
 use crate::node::{self, Node};
 use crate::replication::history::{SPACE_OF_MEMBERS, replica_ids};
+use boot::storage_files::check_name;
 use catalog::{Instance, InstanceState};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Engine, Error, Result};

@@ -1,0 +1,60 @@
+//! The keys of deferred writes: committed writes to a global table that the driver cannot apply yet, and stores as notes
+//! (key-value pairs) beside the log. Keys sort by table and then in log order, so a scan returns the writes in the order
+//! in which they must be applied. They are stored, so their form cannot change.
+
+use model::{Code, Error, Result, TableId};
+
+/// The key prefix of these notes.
+pub const PREFIX: &str = "held ";
+
+/// The log index of an entry, and the number of the note within that entry.
+pub type NotePosition = (u64, u32);
+
+/// Returns the key of a note. Keys sort in log order; the marker of an unreadable table comes last.
+pub fn key(table: TableId, position: Option<NotePosition>) -> String {
+    match position {
+        Some((index, part)) => format!("{PREFIX}{table:010} {index:020} {part:010}"),
+        None => format!("{PREFIX}{table:010} unreadable"),
+    }
+}
+
+/// The prefix of all keys of a table.
+pub fn table_prefix(table: TableId) -> String {
+    format!("{PREFIX}{table:010} ")
+}
+
+/// The inverse of `key`.
+///
+/// Errors: `Corrupted`.
+pub fn read_key(key: &str) -> Result<(TableId, Option<NotePosition>)> {
+    let mut words = key.strip_prefix(PREFIX).unwrap_or_default().split(' ');
+    let table = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| broken(key))?;
+    let position = match (words.next(), words.next()) {
+        (Some(index), Some(part)) => index.parse().ok().zip(part.parse().ok()),
+        _ => None,
+    };
+    Ok((table, position))
+}
+
+/// The error for a note whose key or contents cannot be read.
+pub fn broken(key: &str) -> Error {
+    Error::new(Code::Corrupted, format!("the note \"{key}\" cannot be read"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn note_keys_sort_in_log_order() {
+        let positions = [Some((9, 0)), Some((9, 1)), Some((10, 0)), Some((u64::MAX, u32::MAX)), None];
+        let keys: Vec<String> = positions.iter().map(|position| key(1024, *position)).collect();
+        assert!(keys.is_sorted(), "{keys:?}");
+        assert!(keys.last() < Some(&key(1025, Some((0, 0)))));
+        for (key, position) in keys.iter().zip(positions) {
+            assert_eq!(read_key(key).unwrap(), (1024, position));
+        }
+        assert!(keys.iter().all(|key| key.starts_with(&table_prefix(1024))));
+        assert!(read_key("held x").is_err());
+    }
+}

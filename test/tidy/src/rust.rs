@@ -44,6 +44,9 @@ pub fn check(source: &Source) -> Vec<Finding> {
     if is_production(&source.path) {
         banned(source, &mut findings);
     }
+    if source.path.starts_with("src/module/") {
+        tests_that_never_run(source, &mut findings);
+    }
     findings
 }
 
@@ -85,6 +88,20 @@ fn banned(source: &Source, findings: &mut Vec<Finding>) {
     }
 }
 
+/// The module needs Tarantool's symbols, so no test executable can link it, and cargo skips its tests silently.
+fn tests_that_never_run(source: &Source, findings: &mut Vec<Finding>) {
+    for (at, line) in source.text.lines().enumerate() {
+        let code = line.trim_start();
+        let is_attribute = code.starts_with("#[") || code.starts_with("#![");
+        let outside_of_strings = code.split('"').step_by(2);
+        let mut words = outside_of_strings.flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        if is_attribute && words.any(|word| word == "test") {
+            let what = "tests in src/module never run: move the test and its logic to a crate without Tarantool";
+            findings.push(Finding::new(source, at + 1, what));
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -103,6 +120,19 @@ mod tests {
         assert_eq!(findings("src/sim/src/lib.rs", panics), Vec::<String>::new());
         let long = format!("//! A crate.\npub async fn f() {{\n{}}}\n", "    g();\n".repeat(FUNCTION_LINES_MAX));
         assert_eq!(findings("src/a/src/lib.rs", &long).len(), 1);
+    }
+
+    #[test]
+    fn refuses_tests_in_the_module() {
+        let file = |line: &str| format!("//! A file.\n    {line}\nfn f() {{}}\n");
+        for line in ["#[test]", "#[cfg(test)]", "#![cfg(test)]", "#[cfg(all(test, unix))]", "#[tokio::test]"] {
+            assert_eq!(findings("src/module/src/a.rs", &file(line)).len(), 1, "{line}");
+            assert_eq!(findings("src/module/src/a/tests.rs", &file(line)).len(), 1, "{line}");
+            assert_eq!(findings("src/boot/src/a.rs", &file(line)), [""; 0], "{line}");
+        }
+        for line in ["// No #[test] here.", "#[serde(rename = \"test\")]", "#[derive(Latest)]"] {
+            assert_eq!(findings("src/module/src/a.rs", &file(line)), [""; 0], "{line}");
+        }
     }
 
     #[test]

@@ -330,18 +330,40 @@ proptest! {
     }
 
     #[test]
-    fn corrupted_entries_are_refused(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), flips in any::<[proptest::sample::Index; 3]>()) {
-        let _ = Entry::from_bytes(&bytes, Format::NEWEST);
-        let _ = State::from_bytes(&bytes, Format::NEWEST);
+    fn arbitrary_bytes_are_refused_or_applied_without_a_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), flips in any::<[proptest::sample::Index; 3]>()) {
+        let errors = [Entry::from_bytes(&bytes, Format::NEWEST).err(), State::from_bytes(&bytes, Format::NEWEST).err()];
+        prop_assert!(errors.iter().flatten().all(|error| error.code == Code::Corrupted), "{:?}", errors);
         let mut damaged = Entry::new(bootstrap(2)).to_bytes().unwrap();
         for flip in flips {
             let at = flip.index(damaged.len());
             damaged[at] = bytes.pop().unwrap_or(0);
         }
-        if let Ok(entry) = Entry::from_bytes(&damaged, Format::NEWEST) {
-            State::default().apply(1, &entry);
+        // Checksums belong to the Raft log, so a changed value may still be a valid entry.
+        match Entry::from_bytes(&damaged, Format::NEWEST) {
+            Ok(entry) => _ = State::default().apply(1, &entry),
+            Err(error) => prop_assert_eq!(error.code, Code::Corrupted),
         }
     }
+}
+
+#[test]
+fn corrupted_entries_and_snapshots_are_refused() {
+    fn check(valid: &[u8], refusal: impl Fn(&[u8]) -> Option<Code>) {
+        assert_eq!(refusal(valid), None);
+        for len in 0..valid.len() {
+            assert_eq!(refusal(&valid[..len]), Some(Code::Corrupted), "{len} bytes");
+        }
+        // Unknown formats, and a body that is a number or starts with MessagePack's unused marker.
+        for (at, byte) in [(0, 0), (0, Format::NEWEST.0 + 1), (1, 7), (1, 0xc1)] {
+            let mut damaged = valid.to_vec();
+            damaged[at] = byte;
+            assert_eq!(refusal(&damaged), Some(Code::Corrupted), "{byte:#x} at {at}");
+        }
+    }
+    let (entry, mut state) = (Entry::new(bootstrap(2)), State::default());
+    state.apply(1, &entry);
+    check(&entry.to_bytes().unwrap(), |bytes| Entry::from_bytes(bytes, Format::NEWEST).err().map(|error| error.code));
+    check(&state.to_bytes().unwrap(), |bytes| State::from_bytes(bytes, Format::NEWEST).err().map(|error| error.code));
 }
 
 /// Reproducible random logs for `run`.

@@ -413,19 +413,49 @@ mod tests {
     }
 
     #[test]
-    fn damaged_frames_do_not_panic() {
+    fn frames_with_wrong_counts_or_lengths_are_refused() {
+        let rows = batch(5, 2);
+        let frame = Encoder::new(&rows.schema()).unwrap().batch(&rows).unwrap();
+        let refusal = |frame: Vec<u8>| FrameDecoder::new(rows.schema()).decode(frame).err();
+        assert_eq!(refusal(frame.clone()), None);
+        for count in [4u32, 6] {
+            let mut damaged = frame.clone();
+            damaged[4..8].copy_from_slice(&count.to_le_bytes());
+            assert_eq!(refusal(damaged), Some(malformed()), "{count} rows");
+        }
+        for len in 0..frame.len() {
+            assert_eq!(refusal(frame[..len].to_vec()), Some(malformed()), "{len} bytes");
+        }
+
+        // Each column has a buffer of 40 bytes. Arrow trusts that length, and panics if the body is shorter.
+        let with_long_buffer = |mut bytes: Vec<u8>| {
+            let at = bytes.windows(8).rposition(|number| number == 40u64.to_le_bytes()).unwrap();
+            bytes[at..at + 8].copy_from_slice(&(1u64 << 20).to_le_bytes());
+            bytes
+        };
+        assert_eq!(refusal(with_long_buffer(frame)), Some(malformed()));
+        let broadcast = encode_broadcast(&rows.schema(), std::slice::from_ref(&rows)).unwrap();
+        assert_eq!(decode_broadcast(&with_long_buffer(broadcast)).err(), Some(malformed()));
+    }
+
+    /// Frames have no checksum, so a changed value or padding byte is accepted.
+    #[test]
+    fn frames_with_a_flipped_bit_are_refused_or_keep_their_shape() {
         let rows = batch(5, 2);
         let frame = Encoder::new(&rows.schema()).unwrap().batch(&rows).unwrap();
         for at in HEADER_BYTES..frame.len() {
             let mut damaged = frame.clone();
             damaged[at] ^= 0x20;
-            let _ = FrameDecoder::new(rows.schema()).decode(damaged);
+            match FrameDecoder::new(rows.schema()).decode(damaged) {
+                Ok(Frame::Batch(back)) => assert_eq!((back.schema(), back.num_rows()), (rows.schema(), 5), "byte {at}"),
+                other => assert_eq!(other.err(), Some(malformed()), "byte {at}"),
+            }
         }
-        let shipped = encode_broadcast(&rows.schema(), std::slice::from_ref(&rows)).unwrap();
-        for at in 0..shipped.len() {
-            let mut damaged = shipped.clone();
+        let broadcast = encode_broadcast(&rows.schema(), std::slice::from_ref(&rows)).unwrap();
+        for at in 0..broadcast.len() {
+            let mut damaged = broadcast.clone();
             damaged[at] ^= 0x20;
-            let _ = decode_broadcast(&damaged);
+            assert!(decode_broadcast(&damaged).err().is_none_or(|error| error == malformed()), "byte {at}");
         }
     }
 

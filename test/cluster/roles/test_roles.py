@@ -445,7 +445,7 @@ def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(factory):
         deploy(db, f"r{number}", WHO + "role.tasks.a = {compute = 'checksum.adler32'}")
     compiled = db.eval("return compiled")[0]
     assert compiled
-    assert not {"picodata.logins", "picodata.setup"} & set(compiled)
+    assert not [source for source in compiled if source.startswith("=picodata.internal")]
 
 
 def test_fun_chain_stays_correct_when_it_is_hot(factory):
@@ -465,10 +465,11 @@ def test_fun_chain_stays_correct_when_it_is_hot(factory):
 def test_a_stuck_deploy_names_the_instance_and_the_reason(factory):
     db, other = factory.cluster(2).start()
     deploy(db, "first", WHO)
-    other.eval("package.loaded['picodata.logins'].has_users = function() error('out of order') end")
+    logins = "debug.getregistry()['=picodata.internal.logins']"
+    other.eval(f"{logins}.has_users = function() error('out of order') end")
     assert "has not reached i2 in time" in expect_error("UNKNOWN", deploy, db, "second", WHO, options={"timeout": 1})
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(deploy, Client(db), "third", WHO)
         wait_until(lambda: re.search("has not reached i2 yet: .*out of order", db.log()), "a warning")
-        other.eval("package.loaded['picodata.logins'] = nil")
+        other.eval(f"{logins} = nil")
         assert waiting.result()["state"] == "healthy"

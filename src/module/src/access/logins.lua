@@ -10,6 +10,8 @@
 
 local grants = require('picodata.grants')
 
+jit.off(true, true)
+
 local logins = {}
 
 local SERVICE_USER, REPLICATION_USER = 'pico_service', 'pico_replication'

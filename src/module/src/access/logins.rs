@@ -5,7 +5,7 @@
 
 use crate::access::latest;
 use crate::host::lua::bytes_arg;
-use crate::host::lua::setup;
+use crate::host::lua::script::Script;
 use crate::host::{Deadline, WorkSignal, audit, endpoint, fiber, session, space};
 use crate::node::{self, Node};
 use catalog::State;
@@ -19,7 +19,7 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use wire::message::decode;
 
-const LUA: setup::LuaChunk = setup::LuaChunk { name: "picodata.logins", source: include_str!("logins.lua") };
+static LUA: Script = Script { name: c"=picodata.internal.logins", source: include_str!("logins.lua"), uses: &[] };
 
 /// The pause before a failed attempt is retried.
 const RETRY_MS: u64 = 200;
@@ -76,7 +76,7 @@ fn sync_users(node: &Node) -> Result<()> {
     }
     node.schema_work.run(Deadline::NEVER, || {
         let Some(wanted) = wanted() else { return Ok(()) };
-        setup::call_in(&LUA, "set_users", &users_and_functions(&node.state()))?;
+        LUA.call_msgpack("set_users", &users_and_functions(&node.state()))?;
         WRITTEN.set(Some(wanted));
         Ok(())
     })?;
@@ -96,14 +96,14 @@ pub fn repair(node: &Node) -> Result<()> {
 ///
 /// Errors: Tarantool's.
 pub fn inspect(state: &State) -> Result<(String, Vec<String>)> {
-    decode(&setup::call_in(&LUA, "inspect", &users_and_functions(state))?)
+    decode(&LUA.call_msgpack("inspect", &users_and_functions(state))?)
 }
 
 /// Returns the names of the users that were created manually on this replicaset.
 ///
 /// Errors: Tarantool's.
 pub fn manually_created() -> Result<Vec<String>> {
-    decode(&setup::call_in(&LUA, "made_by_hand", &[0x90])?)
+    decode(&LUA.call_msgpack("made_by_hand", &[0x90])?)
 }
 
 /// The arguments that the functions of `logins.lua` take.
@@ -187,7 +187,7 @@ pub fn await_synced(node: &Node, deadline: Deadline) -> Result<()> {
             return Some(Ok(()));
         }
         let args = users_and_functions(&state);
-        let are_there = setup::call_in(&LUA, "has_users", &args).and_then(|answer| Reader::new(&answer).bool());
+        let are_there = LUA.call_msgpack("has_users", &args).and_then(|answer| Reader::new(&answer).bool());
         are_there.map(|are_there| are_there.then(|| SEEN.set(version))).transpose()
     })?
 }
@@ -199,7 +199,7 @@ fn has_master(node: &Node, state: &State) -> bool {
     master.and_then(|master| state.topology.instances.get(master)).is_some_and(|master| master.is_online())
 }
 
-/// `core.check_login(name, hash)`, for `setup.lua`: raises unless the catalog also accepts the user whom Tarantool has
+/// `core.check_login(name, hash)`, for `authentication.lua`: raises unless the catalog also accepts the user whom Tarantool has
 /// just authenticated with this hash.
 ///
 /// # Safety
@@ -217,7 +217,7 @@ pub unsafe extern "C-unwind" fn check_login(l: *mut lua_State) -> c_int {
     }
 }
 
-/// `core.note_login(name, address, is_accepted)`, for `setup.lua`: records a login in the audit.
+/// `core.note_login(name, address, is_accepted)`, for `authentication.lua`: records a login in the audit.
 ///
 /// # Safety
 /// As `check_login`.

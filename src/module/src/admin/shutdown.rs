@@ -9,7 +9,7 @@
 
 use crate::admin::topology;
 use crate::host::drain::{self, Phase};
-use crate::host::lua::{setup, watchdog};
+use crate::host::lua::{internal, watchdog};
 use crate::host::{Deadline, WaitOutcome, clock, fiber};
 use crate::local::notes;
 use crate::node::{self, Node};
@@ -40,7 +40,7 @@ pub fn prepare(node: &'static Node) -> Result<()> {
     let follow = move || -> Result<()> {
         loop {
             let known_s = drain_s(&node.state());
-            setup::call("set_shutdown_timeout", &encode(&[known_s + MARGIN_S])?)?;
+            internal::BOX_CFG.call_msgpack("set_shutdown_timeout", &encode(&[known_s + MARGIN_S])?)?;
             node.wait_for(Deadline::NEVER, "role_drain_s", |state| (drain_s(state) != known_s).then_some(()))?;
         }
     };

@@ -3,7 +3,7 @@
 //! The leader long-polls for it. A response that would repeat the last one is delayed until something changes or
 //! `PING_MS` passes. So changes reach the leader at once, and silence means that the tx thread is stuck.
 
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Call, Deadline, clock};
 use crate::node::progress;
 use crate::node::{self, Node};
@@ -96,7 +96,7 @@ struct Link {
 
 /// The state of replication by the members' UUIDs.
 fn links() -> Result<BTreeMap<String, Link>> {
-    let bytes = setup::call("links", &[0x90])?;
+    let bytes = internal::REPLICATION.call_msgpack("links", &[0x90])?;
     rmp_serde::from_slice(&bytes).map_err(|e| Error::new(Code::Internal, format!("box.info.replication: {e}")))
 }
 

@@ -1,7 +1,7 @@
 //! The audit file: JSON lines that record who did what. A dedicated thread writes them, so requests never wait for it.
 //! Lines that do not fit in the queue or cannot be written are dropped, and the next line reports their number.
 
-use super::lua::setup;
+use super::lua::internal;
 use super::{fiber, session};
 use model::msgpack::Reader;
 use model::temporal::format_timestamp;
@@ -209,7 +209,7 @@ pub fn client() -> Option<Client> {
     let known = known.or_else(|| CONNECTED.with_borrow(|clients| clients.get(&(session, user)).cloned()));
     known.or_else(|| {
         // If the lookup fails, the client is unknown.
-        let answer = setup::call("client", &[0x90]).ok()?;
+        let answer = internal::AUTHENTICATION.call_msgpack("client", &[0x90]).ok()?;
         let mut reader = Reader::new(&answer);
         let has_client = reader.array_len().ok()? == 2;
         has_client.then_some(())?;

@@ -5,7 +5,7 @@
 //! method is replaced by its older variant, which does not wrap.
 //!
 //! The layout is checked once against symbols that Tarantool exports. Later versions export none of them, and
-//! `setup.lua` configures them not to wrap.
+//! `box_cfg.lua` configures them not to wrap.
 
 use super::symbols::exported;
 use std::ffi::c_void;

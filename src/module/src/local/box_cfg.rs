@@ -1,7 +1,8 @@
 //! Opens Tarantool's log and storage with `box.cfg`, and changes its dynamic options.
 
 use super::notes::{self, SpaceSpec};
-use crate::host::lua::setup;
+use crate::host::lua::internal;
+use crate::host::lua::script::Script;
 use crate::host::{cpu_yield, endpoint};
 use crate::net::follower;
 use boot::config::WalMode;
@@ -45,7 +46,7 @@ pub fn open_log(config: &Config, folder: &Path) -> Result<()> {
     // Relative paths are resolved against the data folder, as in `box.cfg`.
     let before = std::env::current_dir();
     std::env::set_current_dir(folder).map_err(|e| failed(&e, "data_dir takes a folder that this process may enter"))?;
-    let opened = call("open_log", &options.finish());
+    let opened = call(&internal::BOX_CFG, "open_log", &options.finish());
     if let Ok(before) = before {
         // This fails only if the old directory was deleted, which is harmless.
         let _ = std::env::set_current_dir(before);
@@ -76,26 +77,26 @@ pub fn open(config: &Config, folder: &Path, (instance, replicaset): (&str, &str)
     options.uint("replication_connect_quorum", 0);
     options.bool("read_only", !is_first);
     // This reads all of the instance's files in one call, which must not starve other processes on the machine.
-    cpu_yield::with_periodic_yield(|| call("open", &options.finish()))
+    cpu_yield::with_periodic_yield(|| call(&internal::BOX_CFG, "open", &options.finish()))
 }
 
 /// Starts accepting clients. Users and functions must already exist.
 ///
 /// Errors: `Storage` when Tarantool cannot load the libraries of the functions, or listen.
 pub fn listen(config: &Config) -> Result<()> {
-    setup::call("load_libraries", &[0x90]).map_err(|error| {
+    internal::FUNCTIONS.call_msgpack("load_libraries", &[0x90]).map_err(|error| {
         let hint = "set TMPDIR to a folder that has free space and is not mounted noexec";
         error.with_subject("Tarantool could not load picodata's libraries through the temporary folder").with_hint(hint)
     })?;
     crate::host::stored_functions::install();
     let mut listen = Options::default();
     listen.text("listen", &config.listen.to_string());
-    call("configure", &listen.finish())
+    call(&internal::BOX_CFG, "configure", &listen.finish())
 }
 
 /// Whether this process has called `box.cfg`.
 pub fn is_open() -> Result<bool> {
-    Reader::new(&setup::call("is_open", &[0x90])?).bool()
+    Reader::new(&internal::BOX_CFG.call_msgpack("is_open", &[0x90])?).bool()
 }
 
 /// Sets the members that this instance replicates from.
@@ -106,7 +107,7 @@ pub fn set_replication(config: &Config, members: &[Address]) -> Result<()> {
     write_array_len(&mut args, members.len());
     members.iter().for_each(|member| write_str(&mut args, &member.to_string()));
     follower::follow(members.iter().map(|member| member.port).collect());
-    setup::call("follow", &args).map(drop)
+    internal::REPLICATION.call_msgpack("follow", &args).map(drop)
 }
 
 /// Sets whether upstreams that are added from now on also send this instance's own rows. Tarantool requests those only
@@ -116,13 +117,13 @@ pub fn set_fetch_own_rows(is_enabled: bool) -> Result<()> {
     options.uint("replication_connect_quorum", is_enabled.into());
     options.uint("replication_connect_timeout", CONNECT_S);
     options.uint("replication_sync_timeout", OWN_ROWS_SYNC_S);
-    call("configure", &options.finish())
+    call(&internal::BOX_CFG, "configure", &options.finish())
 }
 
 pub fn set_read_only(read_only: bool) -> Result<()> {
     let mut options = Options::default();
     options.bool("read_only", read_only);
-    call("configure", &options.finish())
+    call(&internal::BOX_CFG, "configure", &options.finish())
 }
 
 /// Creates any missing picodata users, functions and spaces, including the `local` spaces, and sets the password of
@@ -170,14 +171,14 @@ pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> R
         write_uint(&mut spec, 1);
         write_str(&mut spec, fields[0].1);
     }
-    call("create", &spec)
+    call(&internal::BOOTSTRAP, "create", &spec)
 }
 
-fn call(name: &str, argument: &[u8]) -> Result<()> {
+fn call(script: &Script, name: &str, argument: &[u8]) -> Result<()> {
     let mut args = Vec::with_capacity(argument.len() + 1);
     write_array_len(&mut args, 1);
     args.extend_from_slice(argument);
-    setup::call(name, &args).map(|_| ())
+    script.call_msgpack(name, &args).map(|_| ())
 }
 
 /// A builder for a map of `box.cfg` options.

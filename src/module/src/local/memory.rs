@@ -6,7 +6,7 @@
 
 use super::notes;
 use crate::host::clock;
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use boot::memtx::{FreeSlots, MemtxStats, TUPLE_BYTES, slab};
 use model::{Code, Error, Result};
 use serde::Deserialize;
@@ -30,18 +30,18 @@ pub fn used_bytes() -> Result<u64> {
     fetch_stats().map(|memory| memory.used as u64)
 }
 
-fn call_setup<T: for<'a> Deserialize<'a>>(function: &str) -> Result<T> {
-    let answer = setup::call(function, &[0x90])?;
+fn fetch<T: for<'a> Deserialize<'a>>(function: &str) -> Result<T> {
+    let answer = internal::MEMORY.call_msgpack(function, &[0x90])?;
     rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("Tarantool's memory: {e}")))
 }
 
 fn fetch_stats() -> Result<MemtxStats> {
-    call_setup("memory")
+    fetch("usage")
 }
 
 /// Refreshes the free slots. Only half of them are counted, because other writers may take some.
 fn refresh_free_slots() -> Result<()> {
-    let slots: Vec<(i64, i64)> = call_setup("places")?;
+    let slots: Vec<(i64, i64)> = fetch("free_slots")?;
     FREE_SLOTS.set(slots.into_iter().map(|(size, free)| (size, free / 2)).collect());
     Ok(())
 }

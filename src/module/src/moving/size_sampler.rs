@@ -5,7 +5,7 @@
 
 use super::sweep::{self, Sweep};
 use super::{relocation, stalls};
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Call, Deadline, WorkSignal, clock, fiber, random};
 use crate::local::{folder, memory, restart};
 use crate::node::Node;
@@ -161,7 +161,7 @@ impl SizeSampler {
                 }
             }
             if !in_memory.is_empty() {
-                bytes += decode::<u64>(&setup::call("tuple_bytes", &encode(&[in_memory])?)?)?;
+                bytes += decode::<u64>(&internal::MEMORY.call_msgpack("tuple_bytes", &encode(&[in_memory])?)?)?;
             }
         }
         Ok((tables.into(), bytes))
@@ -202,7 +202,8 @@ impl SizeSampler {
 
     /// Tarantool 2.6 can crash when a dump of vinyl ends during a read from disk, and building an index dumps.
     fn may_dump(&self) -> Result<bool> {
-        Ok(self.node.state().schema.pending.is_some() || decode(&setup::call("is_dumping", &[0x90])?)?)
+        Ok(self.node.state().schema.pending.is_some()
+            || decode(&internal::MEMORY.call_msgpack("is_dumping", &[0x90])?)?)
     }
 
     /// Measures one cell. Returns false when none is due, or measuring must wait.

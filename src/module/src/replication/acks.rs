@@ -12,7 +12,7 @@
 //! A write that is not acknowledged in time, or before another master takes over, is still in this master's WAL, so its
 //! outcome is unknown.
 
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Deadline, Event, Waiter, clock, event_loop, failpoint, fiber, relays};
 use crate::local::notes;
 use crate::node::Node;
@@ -407,7 +407,7 @@ fn positions() -> impl Fn(&InstanceName, u32) -> u64 {
 }
 
 fn positions_from_lua() -> BTreeMap<u32, u64> {
-    let answer = setup::call("acknowledged", &[0x90]);
+    let answer = internal::REPLICATION.call_msgpack("acknowledged", &[0x90]);
     let positions = answer.and_then(|bytes| {
         rmp_serde::from_slice(&bytes).map_err(|e| Error::internal(format!("positions of replication: {e}")))
     });

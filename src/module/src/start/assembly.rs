@@ -6,7 +6,7 @@ use crate::admin::shutdown;
 use crate::bridge;
 use crate::governor;
 use crate::governor::report;
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Event, FiberMutex, WorkSignal, clock, guard, inbox};
 use crate::local::format;
 use crate::mastership;
@@ -68,7 +68,7 @@ pub fn assemble(config: Config, me: LocalIdentity, bootstrap: bool, joined_in: u
         schema_work: FiberMutex::new("other work on the schema")?,
         storage_changed: Rc::new(Event::new()?),
     })?;
-    setup::call("watch_schema", &[0x90])?;
+    internal::TRIGGERS.call_msgpack("install", &[0x90])?;
     node.pool.subscribe(|_, event| {
         if event == LinkEvent::Up {
             router::wake_waiters();

@@ -2,7 +2,7 @@
 //! reader of the command line's YAML configuration files.
 
 use crate::host::Call;
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::lua::{bytes_arg, return_bytes};
 use boot::config::KEYS;
 use boot::yaml::{self, Variables};
@@ -36,7 +36,7 @@ pub fn serve_options(call: &mut Call<'_>) -> Result<()> {
 
 /// Returns the help text, which the Lua facade builds.
 pub fn serve_help(call: &mut Call<'_>) -> Result<()> {
-    let text = setup::call("help", &call.copy_args())?;
+    let text = internal::FUNCTIONS.call_msgpack("help", &call.copy_args())?;
     call.reply(&text)
 }
 

@@ -1,5 +1,5 @@
 -- Users' programs other than roles: global functions, and the bodies of procedures, each in a sandbox of its own.
-local own, script, sandbox = ...
+local internal, script, sandbox = ...
 local fiber = require('fiber')
 local json = require('picodata.json')
 local msgpack = require('msgpack')
@@ -67,7 +67,7 @@ local function packed_rows(rows, width, pause)
 end
 
 --- Encodes one row that holds a value as JSON. Calls no user code.
-local json_row = own.uninterrupted(function(bytes, pause)
+local json_row = internal.uninterrupted(function(bytes, pause)
     return msgpack.encode({{json.of_msgpack(bytes, pause, SLICE_VALUES)}})
 end)
 

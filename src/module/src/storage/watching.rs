@@ -6,7 +6,7 @@
 
 use super::{columns, read_views, tracker};
 use crate::host::lua as host_lua;
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Transaction, Tuple, fiber, guard, inbox, txn};
 use crate::local::notes;
 use model::msgpack::{Reader, write_array_len, write_uint};
@@ -67,7 +67,7 @@ fn set_trigger(function: &str, table: TableId) -> Result<()> {
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
     write_uint(&mut args, table.into());
-    setup::call(function, &args).map(drop)
+    internal::TRIGGERS.call_msgpack(function, &args).map(drop)
 }
 
 /// Whether every change in memory is either final or will be reported to `invalidate` if rolled back. This is not known

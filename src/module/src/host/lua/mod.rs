@@ -3,10 +3,10 @@
 //!
 //! Errors are raised with `luaT_error`, which unwinds through C frames: no value with a destructor may be alive then.
 
+pub mod internal;
 pub mod memory_limit;
 pub mod sandbox;
 pub mod script;
-pub mod setup;
 pub mod traceback;
 pub mod watchdog;
 

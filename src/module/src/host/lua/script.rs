@@ -1,10 +1,10 @@
-//! Calls from Rust into the embedded Lua scripts that run users' programs. A script is compiled once and called on a
-//! pooled Lua thread; anything that it raises is returned as an error.
+//! Calls from Rust into the Lua scripts that are embedded in the library. A script is compiled at its first call, and
+//! runs on a pooled Lua thread; anything that it raises is returned as an error.
 
 use super::bytes_arg;
 use super::traceback;
 use model::msgpack::Reader;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, nested};
 use std::cell::RefCell;
 use std::ffi::{CStr, c_int};
 use tlua::AsLua;
@@ -21,7 +21,8 @@ pub struct Script {
     pub uses: &'static [&'static Script],
 }
 
-pub static INTERNAL: Script = Script { name: c"=picodata.own", source: include_str!("internal.lua"), uses: &[] };
+pub static INTERNAL: Script =
+    Script { name: c"=picodata.internal", source: include_str!("internal/internal.lua"), uses: &[] };
 pub static COMMON: Script = Script { name: c"=picodata.script", source: include_str!("script.lua"), uses: &[] };
 
 #[derive(Clone, Copy)]
@@ -29,6 +30,24 @@ pub enum Arg<'a> {
     Bytes(&'a [u8]),
     Number(u64),
     Nil,
+    /// A script's table of functions.
+    Script(&'a Script),
+}
+
+impl Arg<'_> {
+    /// Pushes the value; false when it pushes an error instead.
+    unsafe fn push(self, l: *mut lua_State) -> bool {
+        // SAFETY: as in `Script::call`.
+        unsafe {
+            match self {
+                Arg::Bytes(bytes) => lua::lua_pushlstring(l, bytes.as_ptr().cast(), bytes.len()),
+                Arg::Number(number) => lua::lua_pushnumber(l, number as f64),
+                Arg::Nil => lua::lua_pushnil(l),
+                Arg::Script(script) => return script.push(l),
+            }
+        }
+        true
+    }
 }
 
 impl<'a> From<&'a str> for Arg<'a> {
@@ -86,25 +105,27 @@ impl Script {
         // SAFETY: nothing else uses the thread, its stack is empty and has space for 20 values, and all Lua runs in
         // protected calls. Strings are copied before the stack is emptied.
         let result = unsafe {
-            let called = if self.push(l) {
+            let is_pushed = self.push(l) && {
                 lua::lua_getfield(l, -1, function.as_ptr());
-                for arg in args {
-                    match *arg {
-                        Arg::Bytes(bytes) => lua::lua_pushlstring(l, bytes.as_ptr().cast(), bytes.len()),
-                        Arg::Number(number) => lua::lua_pushnumber(l, number as f64),
-                        Arg::Nil => lua::lua_pushnil(l),
-                    }
-                }
-                protected_call(l, args.len() as c_int)
-            } else {
-                Err(error_on_stack(l))
+                args.iter().all(|arg| arg.push(l))
             };
+            let called = if is_pushed { protected_call(l, args.len() as c_int) } else { Err(error_on_stack(l)) };
             let result = called.map(|()| bytes_arg(l, -1).unwrap_or_default().to_vec());
             lua::lua_settop(l, 0);
             result
         };
         IDLE.with_borrow_mut(|idle| idle.push(l));
         result
+    }
+
+    /// Calls a function of an internal script with the elements of the MessagePack array `args` (8 at most), and returns
+    /// its result as MessagePack. May yield.
+    ///
+    /// Errors: `Storage` with Tarantool's message; `LimitExceeded` for arguments that nest too deeply.
+    pub fn call_msgpack(&self, function: &str, args: &[u8]) -> Result<Vec<u8>> {
+        nested::check_depth(args)?;
+        let result = INTERNAL.call(c"call", &[Arg::Script(self), function.into(), Arg::Bytes(args)]);
+        result.map_err(|raised| Error::new(Code::Storage, raised.error.message))
     }
 
     /// Pushes the table of functions; false when it pushes an error instead.

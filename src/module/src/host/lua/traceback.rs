@@ -68,13 +68,13 @@ pub unsafe fn keep(l: *mut lua_State, traceback: String) {
     RAISED_AGAIN.set(Some((unsafe { lua_topointer(l, -1) } as usize, traceback)));
 }
 
-/// Whether a function of one of these chunks is running on the thread.
+/// Whether a function of a chunk whose name starts with `prefix` is running on the thread.
 ///
 /// # Safety
 /// `l` is the running thread.
-pub unsafe fn is_within(l: *mut lua_State, chunks: &[&CStr]) -> bool {
+pub unsafe fn is_within(l: *mut lua_State, prefix: &[u8]) -> bool {
     // SAFETY: guaranteed by the caller.
-    unsafe { frames(l).any(|frame| chunks.contains(&frame.source())) }
+    unsafe { frames(l).any(|frame| frame.source().to_bytes().starts_with(prefix)) }
 }
 
 unsafe extern "C-unwind" fn capture(l: *mut lua_State) -> c_int {

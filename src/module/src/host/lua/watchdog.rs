@@ -11,10 +11,10 @@
 //! ```
 //!
 //! Hooks do not fire in compiled code, so programs are loaded with the JIT off. The hook does not interrupt picodata's
-//! own Lua code, which a marked fiber may be running.
+//! `internal` scripts, which a marked fiber may be running.
 
 use super::script::{self, LuaError};
-use super::{memory_limit, setup, traceback};
+use super::{internal, memory_limit, traceback};
 use crate::host::{Deadline, Event, cpu_yield, event_loop, fiber, guard, inbox};
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
@@ -406,7 +406,7 @@ unsafe extern "C-unwind" fn hook(l: *mut lua_State, _: *mut c_void) {
     let is_condemned = runs().get(&fiber::id()).is_some_and(|run| run.interrupt.is_some());
     // SAFETY: a hook may raise and may remove itself; nothing with a destructor is alive.
     unsafe {
-        if is_condemned && !traceback::is_within(l, &setup::UNINTERRUPTED) {
+        if is_condemned && !traceback::is_within(l, internal::NAME_PREFIX) {
             leave_hook(l);
             lua::lua_pushstring(l, c"interrupted".as_ptr());
             lua::lua_error(l);

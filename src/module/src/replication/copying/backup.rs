@@ -5,7 +5,7 @@
 
 use super::source::copies;
 use crate::bridge;
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Call, Deadline};
 use crate::local::restart;
 use crate::node::{self, Node};
@@ -33,7 +33,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             return Err(error.with_hint("try again when it is in sync"));
         }
         let copied = take_snapshot(node).and_then(|files| copy_all(files, &target));
-        setup::call("release_copy", &[0x90])?;
+        internal::COPIES.call_msgpack("release_copy", &[0x90])?;
         copied
     })?;
     let folder = target.display().to_string();
@@ -94,7 +94,9 @@ fn check_no_moves(state: &State) -> Result<()> {
 /// Makes Tarantool write a snapshot and keep its files. Returns their paths.
 fn take_snapshot(node: &Node) -> Result<Vec<PathBuf>> {
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
-    let answer = node.schema_work.run(Deadline::after_ms(LOCK_TIMEOUT_MS), || setup::call("backup", &[0x90]))?;
+    let answer = node
+        .schema_work
+        .run(Deadline::after_ms(LOCK_TIMEOUT_MS), || internal::COPIES.call_msgpack("backup", &[0x90]))?;
     let mut reader = Reader::new(&answer);
     (0..reader.array_len()?).map(|_| reader.str().map(PathBuf::from)).collect()
 }

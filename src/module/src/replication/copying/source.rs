@@ -3,7 +3,7 @@
 
 use super::{BEGIN_RPC, PART_BYTES};
 use crate::bridge;
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
 use crate::local::restart;
 use crate::node::{self, Node};
@@ -116,7 +116,7 @@ impl Copies {
                 }
                 self.kept_until.set(None);
                 self.latest.take();
-                setup::call("release_copy", &[0x90]).map(drop)
+                internal::COPIES.call_msgpack("release_copy", &[0x90]).map(drop)
             });
             if let Err(error) = released {
                 log::warn!("copying: cannot release the files kept for joining instances: {error}");
@@ -197,7 +197,7 @@ fn create_copy(node: &'static Node) -> Result<Rc<[CopyFile]>> {
     let copies = copies()?;
     let members = register(node)?;
     failpoint::reach("copy.registered");
-    let write = || setup::call("copy", &[0x90]);
+    let write = || internal::COPIES.call_msgpack("copy", &[0x90]);
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = match has_vinyl(node) {
         true => node.schema_work.run(Deadline::after_ms(HANDLER_TIMEOUT_MS), write)?,

@@ -13,7 +13,7 @@ mod follow;
 mod rejoin;
 mod request;
 
-use crate::host::lua::setup;
+use crate::host::lua::internal;
 use crate::host::{Deadline, FiberMutex, WorkSignal, clock, failpoint, fiber};
 use crate::local::notes;
 use crate::local::{folder, restart};
@@ -311,7 +311,7 @@ fn replicaset<'a>(node: &Node, state: &'a State) -> Option<&'a Replicaset> {
 
 /// This instance's replica id and vector clock.
 pub fn clock() -> Result<MemberPosition> {
-    let answer = setup::call("clock", &[0x90])?;
+    let answer = internal::REPLICATION.call_msgpack("clock", &[0x90])?;
     let (number, clock) =
         rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("box.info.vclock: {e}")))?;
     Ok(MemberPosition::new(number, clock))

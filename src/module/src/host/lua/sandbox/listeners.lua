@@ -7,7 +7,7 @@
 --   the role is dropped  `release` finds no server, and closes the socket
 --
 -- A listener is {socket, address, servers, changed}; a server is {owner, key, group, serve, handler}.
-local own = ...
+local internal = ...
 local core = require('picodata.core')
 local errno = require('errno')
 local fiber = require('fiber')
@@ -54,7 +54,7 @@ local function dispatch(listener, ...)
     end
 end
 
-local close_unused = own.uninterrupted(function(owner)
+local close_unused = internal.uninterrupted(function(owner)
     for listener in pairs(owned[owner] or {}) do
         if #prune(listener) == 0 then
             local socket = listener.socket

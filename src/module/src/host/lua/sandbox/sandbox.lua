@@ -2,7 +2,7 @@
 -- mistakes, not against malice: only admin deploys roles and creates Lua procedures.
 --
 -- A sandbox is a table {key, kind, name, owner, env, ...}. `owner`, such as 'role shop', is the same for all versions.
-local own, script, modules, c_types, listeners, sizes = ...
+local internal, script, modules, c_types, listeners, sizes = ...
 local core = require('picodata.core')
 local fiber = require('fiber')
 local log = require('log')
@@ -240,11 +240,11 @@ function sandbox.hold_ports(instance)
     listeners.hold(instance.owner)
 end
 
-sandbox.release_ports = own.uninterrupted(function(kind, name)
+sandbox.release_ports = internal.uninterrupted(function(kind, name)
     listeners.release(kind .. ' ' .. name)
 end)
 
-sandbox.close = own.uninterrupted(function(key)
+sandbox.close = internal.uninterrupted(function(key)
     all[key] = nil
     c_types.forget(key)
 end)

@@ -1,0 +1,116 @@
+-- Runs after Tarantool has checked a password: delays the responses after repeated wrong passwords, checks the login
+-- against the catalog, and records it in the audit.
+
+local users = ...
+local fiber = require('fiber')
+
+jit.off(true, true)
+
+local authentication = {}
+
+--- Failed logins by user and address: their count and the time of the last. There are two generations; the older one is
+--- dropped when the newer is full.
+local failures, older_failures, failures_count = {}, {}, 0
+local FAILURES_FREE, FAILURES_MAX, FAILURE_S, DELAY_S_MAX = 5, 10000, 600, 30
+
+local function recent_failures(key)
+    local failure = failures[key] or older_failures[key]
+    return failure ~= nil and fiber.clock() - failure.at <= FAILURE_S and failure.count or 0
+end
+
+--- Returns the delay of the next login response: 1 s from the sixth wrong password on, doubling each time. Nobody is
+--- locked out.
+local function delay_of(key)
+    local count = recent_failures(key)
+    return count < FAILURES_FREE and 0 or math.min(2 ^ (count - FAILURES_FREE), DELAY_S_MAX)
+end
+
+local function count_login(key, is_known)
+    if is_known then
+        failures[key], older_failures[key] = nil, nil
+        return
+    end
+    local failure = {count = recent_failures(key) + 1, at = fiber.clock()}
+    if failures[key] == nil then
+        if failures_count >= FAILURES_MAX then
+            failures, older_failures, failures_count = {}, failures, 0
+        end
+        failures_count = failures_count + 1
+    end
+    failures[key] = failure
+end
+
+--- The number of delayed responses, by user and address, and in total. Each holds one of Tarantool's message slots.
+local delayed, delayed_count = {}, 0
+local DELAYED_OF_ONE_MAX, DELAYED_MAX = 32, 1000
+
+local function sleep_in_slot(key, delay)
+    delayed[key], delayed_count = (delayed[key] or 0) + 1, delayed_count + 1
+    local is_over, failure = pcall(fiber.sleep, delay)
+    delayed[key], delayed_count = delayed[key] > 1 and delayed[key] - 1 or nil, delayed_count - 1
+    if not is_over then
+        error(failure)
+    end
+end
+
+--- Called after Tarantool has checked a password. Raises if the catalog rejects the login.
+local function on_login(name, is_known)
+    local core, peer = require('picodata.core'), box.session.peer() or ''
+    -- Instances are never delayed by others' failures from the same address: the cluster would lose its connections.
+    if is_known and (name == users.SERVICE or name == users.REPLICATION) then
+        core.note_login(name, peer, 'yes')
+        return
+    end
+    local function refuse(reason)
+        core.note_login(name, peer, 'no')
+        error(reason, 0)
+    end
+    local function find()
+        return box.space._user.index.name:get(name)
+    end
+    local user = box.session.su('admin', find)
+    -- All unknown names share one key, so that they cannot fill the table of failures.
+    local key = (user == nil and '' or name) .. ' ' .. peer:gsub(':%d+$', '')
+    local delay = delay_of(key)
+    -- This applies to any password, so that an immediate response reveals nothing about it.
+    if delay > 0 and (delayed_count >= DELAYED_MAX or (delayed[key] or 0) >= DELAYED_OF_ONE_MAX) then
+        refuse('too many log-ins are waiting after wrong passwords: try again later')
+    end
+    count_login(key, is_known)
+    if delay > 0 then
+        sleep_in_slot(key, delay)
+        local now = box.session.su('admin', find)
+        -- Tarantool continues with the user that it found before the delay.
+        local is_same = now == nil and user == nil or now ~= nil and user ~= nil and now.id == user.id
+            and now.auth['chap-sha1'] == user.auth['chap-sha1']
+        if not is_same then
+            refuse('the user was changed meanwhile: log in again')
+        end
+    end
+    if is_known then
+        local is_accepted, reason = pcall(core.check_login, name, user.auth['chap-sha1'] or '')
+        if not is_accepted then
+            refuse(reason)
+        end
+    end
+    core.note_login(name, peer, is_known and 'yes' or 'no')
+end
+
+--- Installs the trigger for logins.
+function authentication.install()
+    local core = require('picodata.core')
+    box.session.on_auth(function(user, is_known)
+        on_login(user, is_known)
+        if is_known and user == users.REPLICATION then
+            core.follower_connected(box.session.fd())
+        end
+    end)
+end
+
+--- Returns the user and address of the running fiber's connection; nothing for other fibers.
+function authentication.client()
+    local address = box.session.peer()
+    return address and {box.session.user(), address} or {}
+end
+
+return authentication

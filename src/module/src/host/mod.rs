@@ -1,52 +1,41 @@
 //! Thin, safe wrappers over Tarantool's C API. Every other part of the module reaches Tarantool through here.
 //!
-//! Calls arrive from Lua and IPROTO (`endpoint`, `lua`). The other modules wrap box operations (`space`, `tuple`,
-//! `txn`), waits (`fiber`, `clock`), logging (`logger`) and errors (`error`, `guard`). All of it runs on the tx thread;
-//! other threads post closures to the `inbox`.
+//! Calls arrive from Lua and IPROTO (`endpoint`, `calls`, `lua`) on behalf of a user (`session`, `context`, `audit`).
+//! `database` wraps box operations, `scheduling` fibers and waits, `diagnostics` errors and the log, and `abi` whatever
+//! differs between Tarantool's versions. The folders only group files: callers write `host::fiber` or `host::space`.
+//!
+//! All of it runs on the tx thread; other threads post closures to the `inbox`.
 
+mod abi;
 pub mod audit;
-pub mod clock;
-pub mod concurrently;
+mod calls;
 pub mod context;
-pub mod cpu_yield;
-pub mod drain;
+mod database;
+mod diagnostics;
 pub mod endpoint;
-pub mod error;
-pub mod event_loop;
-pub mod failpoint;
-mod ffi;
-pub mod fiber;
-mod fiber_mutex;
-pub mod guard;
-pub mod inbox;
-mod layout;
-pub mod logger;
 pub mod lua;
 pub mod process;
 pub mod random;
-mod raw_memory;
-pub mod readahead;
-mod reassembly;
-pub mod relays;
-mod reply;
+mod scheduling;
 pub mod session;
-pub mod space;
-pub mod stored_functions;
-mod symbols;
-pub mod tuple;
-pub mod txn;
-pub mod version;
-mod work_signal;
+
+pub use abi::version;
+pub use calls::{drain, stored_functions};
+pub use database::{readahead, relays, space, tuple, txn};
+pub use diagnostics::{error, failpoint, guard, logger};
+pub use scheduling::{clock, concurrently, cpu_yield, event_loop, fiber, inbox};
 
 pub use clock::Deadline;
 pub use endpoint::Call;
 pub use fiber::{Event, WaitOutcome, Waiter};
-pub use fiber_mutex::FiberMutex;
+pub use scheduling::fiber_mutex::FiberMutex;
+pub use scheduling::work_signal::WorkSignal;
 pub use space::{IteratorKind, Space, TupleIterator};
 pub use tuple::Tuple;
 pub use txn::Transaction;
-pub use work_signal::WorkSignal;
 
+use abi::{ffi, layout, raw_memory, symbols};
+use calls::{reassembly, reply};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 

@@ -8,8 +8,8 @@
 //! All stored Lua functions share one method table. `install` replaces its `call` method with one that checks the depth
 //! first, and replies with the original MessagePack when a role's result has binary data.
 
-use super::raw_memory::{CheckedMemory, MemoryReader};
-use super::{error, guard, reply, symbols, version};
+use crate::host::raw_memory::{CheckedMemory, MemoryReader};
+use crate::host::{error, guard, reply, symbols, version};
 use model::nested;
 use std::cell::Cell;
 use std::ffi::c_int;

@@ -18,7 +18,7 @@ pub fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
 pub fn guard(f: impl FnOnce() -> Result<()>) -> c_int {
     match contain(f) {
         Ok(()) => 0,
-        Err(error) => super::error::raise(&error),
+        Err(error) => crate::host::error::raise(&error),
     }
 }
 

@@ -58,7 +58,7 @@ fn trigger_if_armed(name: &str) {
         // SAFETY: exits the process without running any handlers.
         (Some("exit"), _) => unsafe { libc::_exit(EXIT_STATUS) },
         (Some("stall"), Some(ms)) => stall(Duration::from_millis(ms.min(STALL_MAX_MS))),
-        (Some("park"), Some(ms)) => super::fiber::sleep(ms as f64 / 1e3),
+        (Some("park"), Some(ms)) => crate::host::fiber::sleep(ms as f64 / 1e3),
         _ => log::error!("a failpoint takes exit, stall MS or park MS, not {text}"),
     }
 }

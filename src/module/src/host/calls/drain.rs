@@ -1,7 +1,7 @@
 //! Tracks the work that is running on this instance, so that a graceful shutdown can refuse new work and wait for the
 //! rest. `admin::shutdown` advances the phases.
 
-use super::{Deadline, Event, fiber, session};
+use crate::host::{Deadline, Event, fiber, session};
 use foldhash::HashMap;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};

@@ -1,6 +1,6 @@
 //! Reassembles large requests that other instances send in parts.
 
-use super::fiber;
+use crate::host::fiber;
 use model::Result;
 use std::cell::RefCell;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! A mutex for fibers: runs one closure at a time, while other fibers wait for their turn.
 
-use super::{Deadline, Event, guard};
+use crate::host::{Deadline, Event, guard};
 use model::Result;
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,6 +1,6 @@
 //! Callbacks that run once in each turn (iteration) of the event loop, before the loop sleeps.
 
-use super::symbols;
+use crate::host::symbols;
 use std::ffi::{c_int, c_void};
 
 /// libev's `ev_prepare`.
@@ -32,7 +32,7 @@ pub fn on_each_turn(run: fn()) {
 unsafe extern "C" fn callback(_: *mut c_void, watcher: *mut PrepareWatcher, _: c_int) {
     // SAFETY: libev passes the watcher that was started, which lives for ever.
     let run = unsafe { (*watcher).run };
-    let _ = super::guard::contain(|| {
+    let _ = crate::host::guard::contain(|| {
         run();
         Ok(())
     });

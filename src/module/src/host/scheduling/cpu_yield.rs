@@ -10,7 +10,7 @@
 //! Threads that park and wake every few microseconds only pay for setting a flag, and threads that yield by themselves
 //! for an occasional signal.
 
-use super::{clock, symbols};
+use crate::host::{clock, symbols};
 use std::cell::OnceCell;
 use std::ptr;
 use std::sync::OnceLock;
@@ -165,7 +165,7 @@ fn cpu_ns() -> u64 {
 /// The action that the signal had before ours.
 static PREVIOUS: OnceLock<libc::sigaction> = OnceLock::new();
 
-pub(super) fn install_handler() {
+pub(in crate::host) fn install_handler() {
     // SAFETY: the structures live on this stack, 0 is a value of all their fields, and the handler has the type that goes
     // with SA_SIGINFO.
     PREVIOUS.get_or_init(|| unsafe {
@@ -182,7 +182,7 @@ pub(super) fn install_handler() {
 ///
 /// # Safety
 /// The thread is alive.
-pub(super) unsafe fn signal_watchdog(tx: libc::pthread_t) {
+pub(in crate::host) unsafe fn signal_watchdog(tx: libc::pthread_t) {
     // SAFETY: guaranteed by the caller.
     unsafe { libc::pthread_sigqueue(tx, SIGNAL, libc::sigval { sival_ptr: watchdog_marker() }) };
 }
@@ -215,7 +215,7 @@ extern "C" fn on_signal(signal: libc::c_int, info: *mut libc::siginfo_t, context
         let errno = libc::__errno_location();
         let before = *errno;
         if (*info).si_code == libc::SI_QUEUE && (*info).si_value().sival_ptr == watchdog_marker() {
-            super::lua::watchdog::on_signal();
+            crate::host::lua::watchdog::on_signal();
         } else if (*info).si_code == libc::SI_TIMER {
             let turns = &*(*info).si_value().sival_ptr.cast::<YieldTimer>();
             if turns.is_parked.load(Ordering::Relaxed) {

@@ -61,7 +61,7 @@ impl Drop for Tuple {
 ///
 /// # Safety
 /// `tuple` is alive.
-pub(super) unsafe fn append_bytes(tuple: *const BoxTuple, out: &mut Vec<u8>) {
+pub(in crate::host) unsafe fn append_bytes(tuple: *const BoxTuple, out: &mut Vec<u8>) {
     // SAFETY: Tarantool writes at most `len` bytes into the spare capacity, and returns how many there are.
     unsafe {
         let len = ffi::box_tuple_bsize(tuple);

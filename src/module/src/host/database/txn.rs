@@ -2,8 +2,8 @@
 //!
 //! memtx aborts a transaction as soon as its fiber yields, so nothing inside one may wait; only `commit` yields.
 
-use super::error;
-use super::ffi::{self as own, TxnSavepoint};
+use crate::host::error;
+use crate::host::ffi::{self as own, TxnSavepoint};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 use std::marker::PhantomData;

@@ -7,7 +7,7 @@
 //! The layout is checked once against symbols that Tarantool exports. Later versions export none of them, and
 //! `box_cfg.lua` configures them not to wrap.
 
-use super::symbols::exported;
+use crate::host::symbols::exported;
 use std::ffi::c_void;
 use std::sync::OnceLock;
 use tarantool::ffi::tarantool::BoxFunctionCtx;

@@ -1,8 +1,8 @@
 //! Named, detached fibers that contain their panics, and two ways for a fiber to wait for another: `Waiter` (one fiber,
 //! no allocation) and `Event` (any number of fibers).
 
-use super::clock::Deadline;
-use super::{TIMEOUT_MAX_S, error, ffi as own, guard};
+use crate::host::clock::Deadline;
+use crate::host::{TIMEOUT_MAX_S, error, ffi as own, guard};
 use model::{Code, Error, Result};
 use std::cell::Cell;
 use std::ffi::{CString, c_int};

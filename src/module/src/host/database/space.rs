@@ -4,11 +4,11 @@
 //! Nothing here works before `box.cfg`. Writes outside a transaction commit by themselves and so yield; reads of memtx
 //! do not yield, reads of vinyl may.
 
-use super::error;
-use super::ffi as own;
-use super::readahead;
-use super::symbols;
-use super::tuple::Tuple;
+use crate::host::error;
+use crate::host::ffi as own;
+use crate::host::readahead;
+use crate::host::symbols;
+use crate::host::tuple::Tuple;
 use model::Result;
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr::null_mut;
@@ -119,7 +119,7 @@ pub struct TupleIterator {
 
 impl TupleIterator {
     /// The address of Tarantool's iterator.
-    pub(super) fn address(&self) -> usize {
+    pub(in crate::host) fn address(&self) -> usize {
         self.iterator as usize
     }
 
@@ -142,7 +142,7 @@ impl TupleIterator {
                 return Ok(false);
             }
             readahead::look_ahead(self.iterator as usize);
-            super::tuple::append_bytes(result, out);
+            crate::host::tuple::append_bytes(result, out);
         }
         Ok(true)
     }

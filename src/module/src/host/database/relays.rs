@@ -5,9 +5,9 @@
 //! Tarantool's relays directly, at offsets that `enable` checks against Lua with reads that cannot fault. Before that,
 //! or if the check fails, it returns nothing and callers fall back to Lua.
 
-use super::layout;
-use super::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
-use super::symbols;
+use crate::host::layout;
+use crate::host::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
+use crate::host::symbols;
 use std::cell::Cell;
 
 /// Byte offsets in a vector clock: the bitmap of replica ids, and the array of their LSNs.

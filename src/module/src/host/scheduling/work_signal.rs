@@ -1,6 +1,6 @@
 //! A "work is pending" flag for a background fiber: the fiber waits on it, and other code sets it to wake the fiber.
 
-use super::{Deadline, Event, WaitOutcome};
+use crate::host::{Deadline, Event, WaitOutcome};
 use model::Result;
 use std::cell::Cell;
 

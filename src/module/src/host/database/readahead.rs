@@ -7,9 +7,9 @@
 //! Tarantool's own iteration, with reads that cannot fault; if they differ, scans run without prefetching. The values
 //! that are read are used only for prefetches.
 
-use super::layout::TREES;
-use super::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
-use super::space::{IteratorKind, Space};
+use crate::host::layout::TREES;
+use crate::host::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
+use crate::host::space::{IteratorKind, Space};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Offsets in a leaf, in bytes: they are the same in all versions.

@@ -1,7 +1,7 @@
 //! Sends records of the `log` crate to Tarantool's log. Records from other threads go through the inbox, because
 //! Tarantool's logger belongs to the tx thread.
 
-use super::inbox;
+use crate::host::inbox;
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use std::ffi::{CString, c_int};
 use tarantool::ffi::tarantool as ffi;
@@ -46,7 +46,7 @@ impl Log for HostLog {
         let level = host_level(record.level());
         let text = format!("picodata: {}", record.args());
         let location = (record.file_static().unwrap_or_default(), record.line().unwrap_or_default());
-        if super::is_tx_thread() {
+        if crate::host::is_tx_thread() {
             say(level, location, text);
         } else {
             inbox::post_droppable(move || say(level, location, text));

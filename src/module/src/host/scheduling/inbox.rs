@@ -4,7 +4,7 @@
 //! A producer pays for the system call only when the fiber is asleep. The fiber gives the event loop a turn after every
 //! `SLICE_NS` of work. No other thread ever calls a function of Tarantool's: this is the only way in.
 
-use super::{clock, fiber, guard};
+use crate::host::{clock, fiber, guard};
 use crossbeam_queue::ArrayQueue;
 use model::{Code, Error, Result};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -118,7 +118,7 @@ fn wait_for_signal(event: RawFd) {
     let mut count: u64 = 0;
     // SAFETY: the descriptor lives as long as the process; the read fills eight bytes of this stack.
     unsafe {
-        coio_wait(event, CoIOFlags::READ.bits(), super::TIMEOUT_MAX_S);
+        coio_wait(event, CoIOFlags::READ.bits(), crate::host::TIMEOUT_MAX_S);
         libc::read(event, (&raw mut count).cast(), 8);
     }
 }

@@ -1,0 +1,7 @@
+//! Tarantool's database (box): spaces, tuples, transactions, and the progress of replication.
+
+pub mod readahead;
+pub mod relays;
+pub mod space;
+pub mod tuple;
+pub mod txn;

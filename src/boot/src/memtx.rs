@@ -1,5 +1,5 @@
-//! A model of Tarantool's memtx allocator: how much of `memtx_memory` a tuple takes, and how much is left for users' rows
-//! beside the reserve for the Raft log.
+//! A model of Tarantool's memtx allocator: how much of `memtx_memory` a tuple takes, and how much is left for users'
+//! rows beside the reserve for the Raft log.
 //!
 //! Tuples of similar size share a slab, and the slot of a deleted tuple is reused only for another of that size. A new
 //! slab is up to 16 MiB, so a large row can take far more memory than its own size.

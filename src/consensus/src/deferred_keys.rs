@@ -1,6 +1,6 @@
-//! The keys of deferred writes: committed writes to a global table that the driver cannot apply yet, and stores as notes
-//! (key-value pairs) beside the log. Keys sort by table and then in log order, so a scan returns the writes in the order
-//! in which they must be applied. They are stored, so their form cannot change.
+//! The keys of deferred writes: committed writes to a global table that the driver cannot apply yet, and stores as
+//! notes (key-value pairs) beside the log. Keys sort by table and then in log order, so a scan returns the writes in
+//! the order in which they must be applied. They are stored, so their form cannot change.
 
 use model::{Code, Error, Result, TableId};
 

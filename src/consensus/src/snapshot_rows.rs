@@ -1,6 +1,6 @@
 //! The receiving side of a snapshot's rows. The leader sends the rows of global tables in numbered chunks, and then
-//! Raft's snapshot message with the number of chunks. The driver collects them here, and steps the node with the message
-//! only if none is missing.
+//! Raft's snapshot message with the number of chunks. The driver collects them here, and steps the node with the
+//! message only if none is missing.
 
 use model::msgpack::Reader;
 use model::{Code, Error, RaftId, Result, TableId};

@@ -199,8 +199,8 @@ fn has_master(node: &Node, state: &State) -> bool {
     master.and_then(|master| state.topology.instances.get(master)).is_some_and(|master| master.is_online())
 }
 
-/// `core.check_login(name, hash)`, for `authentication.lua`: raises unless the catalog also accepts the user whom Tarantool has
-/// just authenticated with this hash.
+/// `core.check_login(name, hash)`, for `authentication.lua`: raises unless the catalog also accepts the user whom
+/// Tarantool has just authenticated with this hash.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.

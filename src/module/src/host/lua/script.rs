@@ -118,8 +118,8 @@ impl Script {
         result
     }
 
-    /// Calls a function of an internal script with the elements of the MessagePack array `args` (8 at most), and returns
-    /// its result as MessagePack. May yield.
+    /// Calls a function of an internal script with the elements of the MessagePack array `args` (8 at most), and
+    /// returns its result as MessagePack. May yield.
     ///
     /// Errors: `Storage` with Tarantool's message; `LimitExceeded` for arguments that nest too deeply.
     pub fn call_msgpack(&self, function: &str, args: &[u8]) -> Result<Vec<u8>> {

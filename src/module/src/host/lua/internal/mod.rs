@@ -1,5 +1,5 @@
-//! Internal scripts: the operations that Tarantool offers only in Lua, one script for each subject. Rust calls them with
-//! `Script::call_msgpack`.
+//! Internal scripts: the operations that Tarantool offers only in Lua, one script for each subject. Rust calls them
+//! with `Script::call_msgpack`.
 //!
 //! Two rules hold for every internal script, here or beside its caller:
 //! - Its name starts with `NAME_PREFIX`, so the watchdog does not interrupt it. It may be loaded, or run as a trigger,

@@ -3,7 +3,7 @@
     python run.py --programs FOLDER --out FOLDER [--minutes N] [DECODER ...]
 
 FOLDER/corpus keeps the inputs that reached new code, for the next run. FOLDER/found has the failing
-inputs; replay one with `FUZZ_TARGET=DECODER fuzz_rooms INPUT`. FOLDER/log.md has a line for each run. Exits with 1
+inputs; replay one with `FUZZ_TARGET=DECODER fuzz_decoders INPUT`. FOLDER/log.md has a line for each run. Exits with 1
 when a failure was found.
 """
 
@@ -22,7 +22,7 @@ RSS_MB_MAX = 2048
 INPUT_SECONDS_MAX = 10
 INPUT_BYTES_MAX = 16384
 # Decoders that run on the tx thread get the stack size of a fiber.
-STACK_BYTES = {"fuzz_rooms": 512 << 10, "fuzz_sql": 8 << 20}
+STACK_BYTES = {"fuzz_decoders": 512 << 10, "fuzz_sql": 8 << 20}
 COLUMNS = ["decoder", "began", "minutes", "CPU minutes", "inputs", "edges", "kept inputs", "largest MB", ""]
 TESTS = Path(__file__).resolve().parent.parent
 LOG_FILES = TESTS / "compat/data-f16df73.tar.gz"

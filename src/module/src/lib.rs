@@ -80,7 +80,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"check_outside_of_task", crud::atomic::check_outside_of_task),
                 (c"group", host::lua::sandbox::group),
                 (c"task", host::lua::sandbox::task),
-                (c"give_way", host::lua::sandbox::give_way),
+                (c"throttle_after_wake", host::lua::sandbox::throttle_after_wake),
                 (c"check_stack", host::lua::sandbox::check_stack),
                 (c"supervise", roles::fibers::supervise),
                 (c"group_state", roles::fibers::group_state),

@@ -61,7 +61,7 @@ fn find_resolver() -> Option<Resolve> {
         if handle.is_null() {
             return None;
         }
-        let symbol = libc::dlsym(handle, c"picodata_resolve_door".as_ptr());
+        let symbol = libc::dlsym(handle, c"picodata_resolve_endpoint".as_ptr());
         if symbol.is_null() { None } else { Some(std::mem::transmute::<*mut c_void, Resolve>(symbol)) }
     }
 }

@@ -235,7 +235,6 @@ class Scenario:
 TRIGGERS = {
     "access": Scenario.change_rights,
     "ack": Scenario.restart_a_replica,
-    "anew": Scenario.diverge_master_without_followed_file,
     "apply": Scenario.change_a_setting,
     "compact": Scenario.fill_the_log,
     "copy": Scenario.diverge_master,
@@ -250,6 +249,7 @@ TRIGGERS = {
     "lead": Scenario.switch_over,
     "move": Scenario.move_buckets,
     "raft": Scenario.change_a_setting,
+    "rejoin": Scenario.diverge_master_without_followed_file,
     "schema": Scenario.change_schema,
     "snapshot": Scenario.force_raft_snapshot,
     "start": Scenario.restart_a_replica,

@@ -149,7 +149,7 @@ def test_a_retried_copy_reuses_the_same_snapshot(factory):
     replica.start()
     cluster.wait_ready()
     cluster.wait_in_sync()
-    assert master.log().count("is made for newcomers") == 1
+    assert master.log().count("copying: created the snapshot") == 1
     assert replica.eval("return box.space.t:count()")[0] == ROWS
 
 

@@ -184,7 +184,7 @@ def test_a_replica_with_a_replication_conflict_leaves_the_in_sync_set_and_rejoin
     assert master.in_sync(name) == {master.name}, "the write did not wait for it any longer"
     wait_until(lambda: uuid(replica) != before, "the replica to rejoin without data")
     wait_until(lambda: gateway.in_sync(name) == {master.name, replica.name}, "the replica to be in sync again")
-    assert "begun again" in replica.log()
+    assert "has stopped; restarting it" in replica.log()
     assert replica.eval("return box.space.t:get(...)", stored[:2])[0][2] == 1
 
 

@@ -79,7 +79,7 @@ def test_an_instance_that_lost_the_end_of_its_wal_recovers_it_from_others(cluste
     assert_all_rows(cluster, 3 * ROWS)
 
 
-@pytest.mark.parametrize("point", ["anew.identity_written", "start.log_cleared"])
+@pytest.mark.parametrize("point", ["rejoin.identity_written", "start.log_cleared"])
 def test_a_second_crash_during_recovery_from_power_loss_loses_nothing(cluster, failpoint, point):
     leader = cluster.leader()
     fill(leader, 0)

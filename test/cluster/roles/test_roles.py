@@ -299,7 +299,7 @@ def test_a_role_that_leaks_is_reloaded_before_memory_runs_out(factory):
         "local kept = {} function role.functions.f(n) table.insert(kept, ('x'):rep(4e6) .. n) return #kept end",
     )
     counts = [db.call("role.call", "leak.f", [n]) for n in range(100)]
-    assert max(counts) < 20 and "role leak: loaded anew" in db.log()
+    assert max(counts) < 20 and "role leak: reloaded" in db.log()
 
 
 def test_migrations_run_once_and_down_only_on_request(db):

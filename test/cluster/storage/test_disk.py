@@ -156,7 +156,9 @@ def test_a_replica_with_a_full_disk_leaves_the_in_sync_set_and_returns_with_its_
     for i in range(100):
         master.call("crud.replace", "t", [i, "x" * 1000])
     assert in_sync() == {i.name for i in others}, "writes did not wait for it any longer"
-    wait_until(lambda: full.log().count("is begun again") > REPAIRS_MAX, "it to keep trying while its disk is full")
+    wait_until(
+        lambda: full.log().count("has stopped; restarting it") > REPAIRS_MAX, "it to keep trying while its disk is full"
+    )
     disk.free()
     wait_until(lambda: len(in_sync()) == 3, "it to be in sync again", 60)
     assert full.eval("return box.info.uuid")[0] == before, "its data was good"

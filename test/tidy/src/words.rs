@@ -5,6 +5,7 @@ use crate::{Finding, Source};
 /// Each rejected word, with the term to use. Words that remain in the names of RPCs, failpoints or fibers, or in
 /// messages, are not listed.
 const REPLACED: &[(&str, &str)] = &[
+    ("anew", "again, or a verb such as recreate"),
     ("asker", "caller"),
     ("bulletin", "placement report"),
     ("crew", "members"),

@@ -76,7 +76,7 @@ impl State {
         );
         if breaks_views {
             let what = format!("table \"{}\" can not be changed so", table.name);
-            self.schema.check_unused(&table.name, &what, "drop the view first and make it anew afterwards")?;
+            self.schema.check_unused(&table.name, &what, "drop the view first and recreate it afterwards")?;
         }
         let mut after = table.clone();
         if let Alteration::RenameTable { to } = &completed {
@@ -194,7 +194,8 @@ fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
         // Older builds cannot alter an existing index.
         Some(index) if format < BATCHES && !column.is_nullable_in_box() => {
             let message = format!("index \"{}\" was made for a column that is NOT NULL", index.name);
-            Err(Error::new(Code::InUse, message).with_hint("drop the index, change the column, make the index anew"))
+            Err(Error::new(Code::InUse, message)
+                .with_hint("drop the index, change the column, then recreate the index"))
         }
         _ => Ok(()),
     }

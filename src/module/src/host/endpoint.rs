@@ -1,8 +1,8 @@
 //! Endpoints: the named functions that users and other instances call, over IPROTO and from Lua.
 //!
 //! An endpoint takes a MessagePack array of arguments and returns one MessagePack object or an error. IPROTO calls
-//! arrive through the trampolines in the crate `trampolines`, which resolve each name once with `picodata_resolve_door`; Lua
-//! calls arrive through `lua::call`.
+//! arrive through the crate `trampolines`, which resolves each name once with `picodata_resolve_endpoint`; Lua calls
+//! arrive through `lua::call`.
 
 use super::audit;
 use super::drain::{self, Work};
@@ -173,7 +173,7 @@ pub fn not_registered_error(name: &str) -> Error {
 /// # Safety
 /// `name` points to `len` bytes.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn picodata_resolve_door(name: *const u8, len: usize) -> *const Endpoint {
+pub unsafe extern "C" fn picodata_resolve_endpoint(name: *const u8, len: usize) -> *const Endpoint {
     let mut found = std::ptr::null();
     let _ = guard::contain(|| {
         // SAFETY: guaranteed by the caller.

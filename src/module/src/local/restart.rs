@@ -96,7 +96,7 @@ fn restart_as(make: impl FnOnce(&Identity) -> Option<Identity>) -> Result<()> {
     let old = identity()?;
     let new = make(&old).ok_or_else(|| Error::internal("cannot restart an instance that is not a member"))?;
     folder.set_identity(&new)?;
-    failpoint::reach("anew.identity_written");
+    failpoint::reach("rejoin.identity_written");
     let error = process::restart();
     folder.set_identity(&old)?;
     Err(error)

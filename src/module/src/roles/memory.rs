@@ -65,7 +65,7 @@ fn free_memory() -> Result<bool> {
 
 fn reload(agent: &Agent, bytes: usize) -> Result<()> {
     let (name, total_mib) = (&agent.name, script::memory_bytes() >> 20);
-    log::warn!("role {name}: loaded anew, as Lua takes {total_mib} MiB; the role holds about {}", bytes >> 20);
+    log::warn!("role {name}: reloaded, as Lua takes {total_mib} MiB; the role holds about {}", bytes >> 20);
     agent.must_reload.set(true);
     agent.due.wake();
     let is_reloaded = || (!agent.must_reload.get() || super::agent(name).is_none()).then_some(());

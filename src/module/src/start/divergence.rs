@@ -121,7 +121,7 @@ impl<'a> DivergenceCheck<'a> {
             }
             None => {
                 let Some(divergence) = self.find_divergence(folder, &answer)? else { return Ok(None) };
-                failpoint::reach("early.stray");
+                failpoint::reach("early.diverged");
                 // Reading the log has taken a while.
                 let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
                 if answer.is_needed {

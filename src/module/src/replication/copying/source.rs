@@ -216,7 +216,7 @@ fn create_copy(node: &'static Node) -> Result<Rc<[CopyFile]>> {
     let files: Rc<[CopyFile]> = bridge::run(Deadline::after_ms(HANDLER_TIMEOUT_MS), measured)?.into();
     failpoint::reach("copy.made");
     let names = files.first().map_or("", |snapshot| &snapshot.name);
-    log::info!("copying: the snapshot {names} is made for newcomers, with {} other files", files.len() - 1);
+    log::info!("copying: created the snapshot {names} for joining instances, with {} other files", files.len() - 1);
     *copies.latest.borrow_mut() =
         Some(FinishedCopy { files: Rc::clone(&files), members, times_served: BTreeMap::new() });
     Ok(files)

@@ -254,7 +254,7 @@ fn repair(node: &'static Node) -> Result<()> {
     if lineage.repairs.get() > REPAIRS_MAX || failure.contains(LOG_GAP) {
         return force_rejoin(node, failure);
     }
-    log::warn!("following the master has ended and is begun again: {failure}");
+    log::warn!("replication from the master has stopped; restarting it: {failure}");
     lineage.work.run(Deadline::NEVER, || follow::restart_following(node))
 }
 

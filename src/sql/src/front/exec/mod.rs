@@ -465,7 +465,7 @@ impl Execution<'_> {
                 );
                 lines.push(explain::writes_to(&selected.table, &owners));
                 if selected.moves {
-                    lines.push("rows whose buckets change with their keys are inserted anew, then deleted".into());
+                    lines.push("rows whose new key is in another bucket are inserted there, then deleted".into());
                 }
                 Some(selected.query)
             }

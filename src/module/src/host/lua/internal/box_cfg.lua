@@ -44,7 +44,6 @@ function box_cfg.open(options)
     configure_newer_versions(options)
     box.cfg(options)
     checkpoints.start()
-    -- No client is connected yet.
     iproto_sql.install()
 end
 

@@ -97,11 +97,11 @@ pub unsafe extern "C-unwind" fn task(l: *mut lua_State) -> c_int {
     unsafe { return_bytes(l, || Ok(context::task().unwrap_or_default().into_bytes())) }
 }
 
-/// `core.give_way()`: see `watchdog::throttle_after_wake`.
+/// `core.throttle_after_wake()`, for `sandbox.lua`: calls the watchdog's function of that name.
 ///
 /// # Safety
 /// As `group`.
-pub unsafe extern "C-unwind" fn give_way(_: *mut lua_State) -> c_int {
+pub unsafe extern "C-unwind" fn throttle_after_wake(_: *mut lua_State) -> c_int {
     let _ = guard::contain(|| {
         watchdog::throttle_after_wake();
         Ok(())

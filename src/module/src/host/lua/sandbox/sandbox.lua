@@ -78,7 +78,7 @@ local function fiber_library(key)
     local function throttled(wait)
         return function(...)
             wait(...)
-            core.give_way()
+            core.throttle_after_wake()
         end
     end
     return overlay(fiber, {

@@ -28,6 +28,12 @@ LUADIR ?= $(PREFIX)/share/lua/5.1
 LIBDIR ?= $(PREFIX)/lib/lua/5.1
 MANDIR ?= $(PREFIX)/share/man/man1
 UNITDIR ?= $(PREFIX)/lib/systemd/system
+DATADIR ?= $(PREFIX)/share
+# The user that the systemd unit runs as.
+SERVICE_USER ?= tarantool
+FILL_IN = sed 's|@BINDIR@|$(BINDIR)|; s|@SERVICE_USER@|$(SERVICE_USER)|g'
+INSTALL_TEXT := install -D -m 644 /dev/stdin
+DIST := $(BUILD)/dist
 # Tarantool loads a separate copy of the trampoline library for each of these packages.
 PACKAGES := crud peer role schedule task
 LUA_FILES := $(notdir $(wildcard $(ROOT)/lua/picodata/*.lua))
@@ -78,28 +84,40 @@ $(OLD_BUILDS)/%/build/picodata/core.so:
 	CARGO_TARGET_DIR=$(OLD)/target $(MAKE) -C $(OLD) build
 	rm -r $(OLD)/target
 
+# `make dist` packages what this target installs.
 install: install-module ## install the output of `make build` under PREFIX (/usr/local)
-	install -d $(DESTDIR)$(MANDIR) $(DESTDIR)$(UNITDIR)
-	sed 's,@BINDIR@,$(BINDIR),' $(ROOT)/share/picodata@.service > $(DESTDIR)$(UNITDIR)/picodata@.service
-	{ printf '.TH PICODATA 1\n.SH NAME\npicodata \\- run and query instances of a distributed SQL database\n.SH COMMANDS\n.nf\n'; \
-		$(ROOT)/lua/bin/picodata --help | sed 's,\\,\\\\,g; s,-,\\-,g'; } > $(DESTDIR)$(MANDIR)/picodata.1
-	chmod 644 $(DESTDIR)$(UNITDIR)/picodata@.service $(DESTDIR)$(MANDIR)/picodata.1
+	$(FILL_IN) $(ROOT)/share/picodata@.service | $(INSTALL_TEXT) "$(DESTDIR)$(UNITDIR)/picodata@.service"
+	$(FILL_IN) $(ROOT)/share/logrotate.conf | $(INSTALL_TEXT) "$(DESTDIR)$(DATADIR)/picodata/logrotate.conf"
+	install -D -m 644 $(ROOT)/share/instance.yaml "$(DESTDIR)$(DATADIR)/picodata/instance.yaml"
+	$(ROOT)/lua/bin/picodata --help | sed 's,\\,\\\\,g; s,-,\\-,g' \
+		| sed -e '/@COMMANDS@/{r /dev/stdin' -e 'd}' $(ROOT)/share/picodata.1 | $(INSTALL_TEXT) "$(DESTDIR)$(MANDIR)/picodata.1"
 
 install-strip: install ## install without symbols: a fifth smaller, but backtraces lack function names
-	strip -s $(DESTDIR)$(LIBDIR)/picodata.so $(DESTDIR)$(LIBDIR)/picodata/*.so
+	strip -s "$(DESTDIR)$(LIBDIR)/picodata.so" "$(DESTDIR)$(LIBDIR)"/picodata/*.so
 
 uninstall: ## remove the files that `make install` installed
-	rm -f $(DESTDIR)$(BINDIR)/picodata $(DESTDIR)$(LIBDIR)/picodata.so $(DESTDIR)$(MANDIR)/picodata.1 \
-		$(DESTDIR)$(UNITDIR)/picodata@.service
-	rm -rf $(DESTDIR)$(LUADIR)/picodata $(DESTDIR)$(LIBDIR)/picodata
+	rm -f "$(DESTDIR)$(BINDIR)/picodata" "$(DESTDIR)$(LIBDIR)/picodata.so" "$(DESTDIR)$(MANDIR)/picodata.1" \
+		"$(DESTDIR)$(UNITDIR)/picodata@.service" "$(DESTDIR)$(DATADIR)"/picodata/{instance.yaml,logrotate.conf}
+	rm -rf "$(DESTDIR)$(LUADIR)/picodata" "$(DESTDIR)$(LIBDIR)/picodata"
+	test ! -d "$(DESTDIR)$(DATADIR)/picodata" || rmdir --ignore-fail-on-non-empty "$(DESTDIR)$(DATADIR)/picodata"
 
 # Installs only the module and the command; luarocks uses this target.
 install-module:
-	install -d $(DESTDIR)$(BINDIR) $(DESTDIR)$(LUADIR)/picodata $(DESTDIR)$(LIBDIR)/picodata
-	install -m 755 $(ROOT)/lua/bin/picodata $(DESTDIR)$(BINDIR)/picodata
-	cd $(ROOT)/lua/picodata && install -m 644 $(LUA_FILES) $(DESTDIR)$(LUADIR)/picodata
-	install -m 755 $(BUILD)/picodata.so $(DESTDIR)$(LIBDIR)
-	cd $(BUILD)/picodata && install -m 755 core.so $(PACKAGES:%=%.so) $(DESTDIR)$(LIBDIR)/picodata
+	@test -e $(BUILD)/picodata/core.so || { echo "There is nothing to install: run 'make build' first." >&2; exit 1; }
+	install -D -m 755 -t "$(DESTDIR)$(BINDIR)" $(ROOT)/lua/bin/picodata
+	install -D -m 644 -t "$(DESTDIR)$(LUADIR)/picodata" $(LUA_FILES:%=$(ROOT)/lua/picodata/%)
+	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)" $(BUILD)/picodata.so
+	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)/picodata" $(BUILD)/picodata/core.so $(PACKAGES:%=$(BUILD)/picodata/%.so)
+
+.PHONY: dist dist-check rockspec
+dist: build ## write a relocatable archive and a Debian package to build/dist
+	$(ROOT)/packaging/dist $(DIST)
+
+dist-check: dist ## as root, try both packages in a clean Debian 12 root; MIRROR=... overrides apt's mirror
+	$(ROOT)/packaging/check $(DIST)
+
+rockspec: ## write a rockspec that installs from a git URL to build/dist; URL=... REF=...
+	@$(ROOT)/packaging/rockspec $(DIST) "$(URL)" "$(REF)"
 
 env: ## print the paths that let tarantool find the build; use as eval "$(make -s env)"
 	@echo "export LUA_PATH='$(LUA_PATH)'"

@@ -1,5 +1,5 @@
--- For Debian's luarocks: `luarocks make --local` in the checkout builds the module with cargo, then installs it with
--- the Lua files and the command `picodata`.
+-- For Debian's luarocks: builds the module with cargo, then installs it with the Lua files and the command `picodata`.
+-- `luarocks make` uses the checkout. `make rockspec` writes a copy for `luarocks install`, whose source is a git URL.
 rockspec_format = '3.0'
 package = 'picodata'
 version = 'scm-1'

@@ -1,4 +1,4 @@
-"""The `picodata` command and the ways to install it."""
+"""The `picodata` command."""
 
 import csv
 import fcntl
@@ -7,7 +7,6 @@ import json
 import os
 import pty
 import select
-import shutil
 import subprocess
 import termios
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import PASSWORD, ROOT, environment, wait_until
-from harness.cli import PROGRAM, address, run
+from harness.cli import PROGRAM, address, plain_environment, run
 from harness.errors import CODES
 
 
@@ -506,65 +505,6 @@ def test_a_folder_with_a_colon_is_not_parsed_as_an_address(folder):
 
 def test_run_refuses_a_folder_as_its_options_file(tmp_path):
     assert run("run", tmp_path) == (1, "", f"picodata: {tmp_path}: Is a directory\n")
-
-
-def plain_environment():
-    """Returns the environment without LUA_PATH and LUA_CPATH."""
-    return {key: value for key, value in os.environ.items() if key not in ("LUA_PATH", "LUA_CPATH")}
-
-
-def make(*words):
-    done = subprocess.run(["make", "-s", "-C", ROOT, *words], env=plain_environment(), capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def test_make_env_lets_any_tarantool_find_the_build(tmp_path):
-    code = "io.write(type(require('picodata').start)) os.exit(0)"
-    script = f'{make("env")}\ntarantool -e "{code}" && command -v picodata'
-    words = ["bash", "-c", script]
-    done = subprocess.run(words, cwd=tmp_path, env=plain_environment(), capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("function") and done.stdout.strip().endswith("/lua/bin/picodata")
-
-
-def test_make_install_produces_a_working_installation(factory, tmp_path):
-    prefix = tmp_path / "prefix"
-    make("install", f"PREFIX={prefix}")
-    program = prefix / "bin" / "picodata"
-    env = plain_environment()
-    instance = factory.instance(name="p1")
-    (tmp_path / "p1.yaml").write_text("\n".join(f"{key}: {value!r}" for key, value in instance.config.items()))
-    process = subprocess.Popen([program, "run", tmp_path / "p1.yaml"], env=env, cwd=tmp_path)
-    try:
-        wait_until(lambda: instance.sql("SELECT 1") == [[1]], "the instance to answer")
-        status, out, err = run("sql", address(instance), "-c", "SELECT 2 AS two", program=program, env=env)
-        assert (status, out.splitlines()[0], err) == (0, " two", "")
-        mapped = (f"/proc/{process.pid}/maps", str(prefix / "lib"))
-        with open(mapped[0]) as maps:
-            assert mapped[1] in maps.read(), "the module is the installed one"
-    finally:
-        process.kill()
-        process.wait()
-
-
-@pytest.mark.timeout(3600)
-def test_luarocks_make_installs_a_loadable_module(tmp_path):
-    if not shutil.which("luarocks"):
-        pytest.skip("luarocks is not installed: apt-get install luarocks")
-    tree = tmp_path / "tree"
-    words = ["luarocks", "--lua-version", "5.1", "--tree", tree, "make", "picodata-scm-1.rockspec"]
-    done = subprocess.run(words, cwd=ROOT, env=plain_environment(), capture_output=True, text=True, timeout=3600)
-    assert done.returncode == 0, done.stdout + done.stderr
-    env = {
-        **plain_environment(),
-        "LUA_PATH": f"{tree}/share/lua/5.1/?.lua;;",
-        "LUA_CPATH": f"{tree}/lib/lua/5.1/?.so;;",
-    }
-    code = "print(type(require('picodata').start), package.loaded['picodata.core'] ~= nil) os.exit(0)"
-    done = subprocess.run(["tarantool", "-e", code], cwd=tmp_path, env=env, capture_output=True, text=True)
-    assert done.stdout == "function\ttrue\n", done.stdout + done.stderr
-    assert run("help", program=tree / "bin" / "picodata", env=plain_environment())[0] == 0
 
 
 def test_status_without_a_leader_warns_that_it_is_stale(factory):

@@ -1,5 +1,6 @@
 """Runs the `picodata` command, and the examples of the documentation."""
 
+import os
 import re
 import subprocess
 
@@ -44,3 +45,8 @@ def run_examples(text, db, folder):
             _, out, err = run("-c", command, program="bash", env=env, cwd=folder)
             pattern, out = ".*".join(re.escape(part.strip()) for part in shown.split("...")), out + err
             assert re.fullmatch(pattern, out.strip(), re.DOTALL), f"{command}\n{out}"
+
+
+def plain_environment():
+    """Returns the environment without LUA_PATH and LUA_CPATH."""
+    return {key: value for key, value in os.environ.items() if key not in ("LUA_PATH", "LUA_CPATH")}

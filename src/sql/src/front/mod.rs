@@ -5,11 +5,13 @@
 //! query without placeholders for the engine, plus the row changes computed from its result. Only `bridge` imports the
 //! engine.
 
+mod body;
 pub mod bridge;
 pub mod cache;
-pub mod ddl;
+mod ddl;
 pub mod dml;
 pub mod exec;
+mod expand;
 pub mod names;
 pub mod params;
 pub mod parse;
@@ -19,7 +21,7 @@ pub mod queries;
 mod rights;
 pub mod routine;
 pub mod statement;
-mod views;
+mod submission;
 
 pub use cache::StatementCache;
 pub use exec::{Executor, Limits, RowSet, StatementContext, StatementResult};

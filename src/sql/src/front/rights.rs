@@ -3,12 +3,12 @@
 //! Views and functions are listed themselves, without the objects that they read: the catalog tracks those.
 
 use crate::cluster::Schema;
-use crate::front::ddl::column::nextval_of;
-use crate::front::dml::template;
 use crate::front::exec::submit;
-use crate::front::routine::function;
+use crate::front::expand::{function, views};
+use crate::front::parse::template::template;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
-use crate::front::views;
+use crate::front::submission::submits;
+use crate::syntax::nextval::nextval_of;
 use crate::syntax::{Name, PUBLIC};
 use generics::walk;
 use model::{Error, PrivilegeTarget, RequiredRights, Result, Rights};
@@ -107,7 +107,7 @@ impl PrivilegeCollector<'_> {
             rights = rights.with(Rights::SELECT);
         }
         // Tasks are authorized one by one, according to their handlers.
-        if !submit::submits(insert, self.schema) {
+        if !submits(insert, self.schema) {
             self.add(table(&insert.table), rights);
         }
         match &insert.source {

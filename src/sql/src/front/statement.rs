@@ -3,13 +3,13 @@
 //! Names are folded to lower case unless they were quoted, and carry their position in the SQL text. Nothing here has
 //! been checked against the schema yet.
 
-use crate::front::ddl::signature::RoutineName;
 use crate::syntax::Name;
+use model::routine::RoutineKind;
 use model::{
     AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, PlacementChange, Routine, Sequence,
     Table, Value,
 };
-use sqlparser::ast::{Expr, Query, SelectItem, TableWithJoins, With};
+use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
 use std::sync::Arc;
 
@@ -116,6 +116,16 @@ pub struct PlacementStatement {
     pub timeout_ms: Option<u64>,
     /// EXPLAIN: only reports which rows would move.
     pub is_dry_run: bool,
+}
+
+/// A routine reference in DROP, ALTER and GRANT, such as `FUNCTION fee(a INT, INT)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RoutineName {
+    pub text: String,
+    /// None for ROUTINE, which names either kind.
+    pub kind: Option<RoutineKind>,
+    /// The types of the parameters, if they were written.
+    pub types: Option<Vec<DataType>>,
 }
 
 /// A change of users, roles or privileges.

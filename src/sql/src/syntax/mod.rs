@@ -4,6 +4,7 @@ pub mod balance;
 pub mod call;
 pub mod dialect;
 pub mod literal;
+pub mod nextval;
 mod operators;
 pub mod parts;
 pub mod position;

@@ -1,8 +1,8 @@
 //! Translates ALTER COLUMN TYPE into catalog changes.
 
-use crate::front::ddl::check_text;
-use crate::front::dml::quoted;
+use crate::front::parse::ddl::check_text;
 use crate::front::program::{ExprContext, Scope, class_of, columns_of, conversion, is_assignable};
+use crate::syntax::parts::quoted;
 use model::conversion::convert;
 use model::program::Step;
 use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};

@@ -1,11 +1,10 @@
 //! Turns a DDL action into a `SchemaChange` and proposes it: resolves names and applies IF EXISTS and IF NOT EXISTS.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::ddl::check_name;
-use crate::front::ddl::check_text;
-use crate::front::ddl::column::default_of;
 use crate::front::ddl::convert;
 use crate::front::names::NameResolver;
+use crate::front::parse::ddl::column::default_of;
+use crate::front::parse::ddl::{check_name, check_text};
 use crate::front::program::columns_of;
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;

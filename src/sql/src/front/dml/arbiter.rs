@@ -5,10 +5,11 @@
 
 use crate::front::dml::literal_rows::{self, NUMBER};
 use crate::front::dml::select::{query_of, target};
-use crate::front::dml::{DmlExecution, coerce_to_column, quoted};
+use crate::front::dml::{DmlExecution, coerce_to_column};
 use crate::front::names::NameResolver;
 use crate::syntax::Name;
 use crate::syntax::literal;
+use crate::syntax::parts::quoted;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::HashSet;

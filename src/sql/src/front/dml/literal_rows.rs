@@ -1,7 +1,8 @@
 //! Turns rows in memory into a relation that the engine can query: a VALUES list cast to the table's column types.
 
-use crate::front::dml::{quoted, template};
+use crate::front::parse::template::template;
 use crate::syntax::literal;
+use crate::syntax::parts::quoted;
 use model::{ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
 

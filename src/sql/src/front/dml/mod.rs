@@ -26,17 +26,15 @@ pub(super) use insert::InsertRows;
 use crate::cluster::{Cluster, RowChange};
 use crate::front::dml::moved::KeyChanges;
 use crate::front::exec::RowSet;
-use crate::front::exec::nextval;
-use crate::front::parse::parse;
+use crate::front::expand::{nextval, views};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
-use crate::front::views;
 use crate::stop::Stop;
 use crate::syntax::literal;
 use crud::column_codec::ColumnCodec;
 use crud::report::PARTLY_APPLIED_PREFIX;
 use model::{Code, ColumnType, Error, Result, Table, Value, text};
-use sqlparser::ast::{Expr, Ident, Query};
+use sqlparser::ast::{Expr, Query};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -237,19 +235,7 @@ fn null_violation(table: &Table, column: usize) -> Error {
     Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
 }
 
-pub(super) fn quoted(name: &str) -> Ident {
-    Ident::with_quote('"', name)
-}
-
 /// The constant default of a column as an expression. NULL stands in for a computed default.
 fn default_expression(table: &Table, column: usize) -> Expr {
     literal::expression(table.columns[column].default.as_ref().unwrap_or(&Value::Null))
-}
-
-/// Parses a query to use as a template, so that the clauses we do not fill in have the parser's defaults.
-pub(super) fn template(text: &str) -> Result<Box<Query>> {
-    match parse(text)?.statement {
-        Statement::Query(query) => Ok(query),
-        other => Err(Error::internal(format!("a template is a query, not {}", other.kind()))),
-    }
 }

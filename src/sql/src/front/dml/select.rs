@@ -4,15 +4,15 @@ use crate::cluster::{RowChange, Schema, WHOLE_TABLE};
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::KeyChanges;
 use crate::front::dml::returning::Returning;
-use crate::front::dml::{
-    DmlExecution, DmlLimits, WritePlan, coerce_to_column, default_expression, null_violation, quoted, template,
-};
+use crate::front::dml::{DmlExecution, DmlLimits, WritePlan, coerce_to_column, default_expression, null_violation};
+use crate::front::expand::views;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
+use crate::front::parse::template::template;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
-use crate::front::views;
 use crate::syntax::Name;
 use crate::syntax::fold;
+use crate::syntax::parts::quoted;
 use crate::syntax::position::error_at;
 use generics::walk;
 use model::{Code, Error, Result, Table, Value};

@@ -5,7 +5,8 @@
 
 pub(crate) mod access;
 pub(crate) mod explain;
-pub(crate) mod nextval;
+mod placement;
+mod routine;
 pub(crate) mod schema;
 pub(crate) mod slots;
 pub(crate) mod submit;
@@ -16,6 +17,7 @@ pub mod transaction;
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
 use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
+use crate::front::expand::{nextval, views};
 use crate::front::params::{substitute, wrong_count};
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
@@ -25,7 +27,7 @@ use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn};
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
-use crate::front::views;
+use crate::front::submission::submits;
 use crate::stop::Stop;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Routine, Value, msgpack};
@@ -319,7 +321,7 @@ impl Execution<'_> {
         match statement {
             Statement::Query(query) => self.rows(self.bind_query(query).await?).await,
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
-            Statement::Insert(insert) if submit::submits(insert, &*self.cluster.schema()) => {
+            Statement::Insert(insert) if submits(insert, &*self.cluster.schema()) => {
                 let mut answers = transaction::run(self, std::slice::from_ref(statement)).await?;
                 answers.pop().ok_or_else(|| Error::internal("a statement has no result"))
             }

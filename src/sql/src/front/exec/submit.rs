@@ -1,6 +1,5 @@
 //! Implements `INSERT INTO _pico_task`: each row becomes the options of a `picodata.task.submit`.
 
-use crate::cluster::Schema;
 use crate::front::exec::{Execution, RowSet, StatementResult};
 use crate::front::names::NameResolver;
 use crate::front::queries::ResultColumn;
@@ -32,16 +31,6 @@ const COLUMNS: [(&str, ColumnType); 14] = [
 ];
 /// The maximum number of tasks per statement or transaction, because one master writes them all without yielding.
 const TASKS_MAX: usize = 1_000;
-
-/// The statement, if it submits tasks.
-pub(in crate::front) fn submission<'s>(statement: &'s Statement, schema: &dyn Schema) -> Option<&'s Insert> {
-    let Statement::Insert(insert) = statement else { return None };
-    submits(insert, schema).then_some(insert)
-}
-
-pub(in crate::front) fn submits(insert: &Insert, schema: &dyn Schema) -> bool {
-    insert.table.text == TASKS && schema.table(TASKS).is_none()
-}
 
 impl Execution<'_> {
     /// Validates the clauses and columns of a submission without evaluating anything.

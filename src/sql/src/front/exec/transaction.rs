@@ -11,6 +11,7 @@ use crate::front::parse::Parsed;
 use crate::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, recognise};
 use crate::front::queries::ResultColumn;
 use crate::front::statement::{Insert, Statement};
+use crate::front::submission::submission;
 use crud::RowWriter;
 use crud::wire::{self, Verb};
 use model::msgpack::Reader;
@@ -37,7 +38,7 @@ pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[State
     Value::Array(params.to_vec()).write_external(&mut raw);
     let (mut parts, mut operations, mut tasks) = (Vec::with_capacity(statements.len()), Vec::new(), Vec::new());
     for (number, statement) in statements.iter().enumerate() {
-        if let Some(insert) = submit::submission(statement, &*schema) {
+        if let Some(insert) = submission(statement, &*schema) {
             let count = execution.tasks_of(statement, insert, &mut tasks).await?;
             parts.push(BoundStatement::Tasks(insert, tasks.len() - count..tasks.len()));
             continue;

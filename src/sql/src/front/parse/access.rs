@@ -1,11 +1,10 @@
 //! Parses statements about users, roles and privileges: CREATE, ALTER and DROP of users and roles, GRANT, REVOKE, OWNER
 //! TO, REASSIGN OWNED and DROP OWNED.
 
-use crate::front::ddl::routine::ROUTINES;
-use crate::front::ddl::signature::RoutineName;
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::routine::ROUTINES;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
-use crate::front::statement::{AccessStatement, Password};
+use crate::front::statement::{AccessStatement, Password, RoutineName};
 use crate::syntax::position::Position;
 use crate::syntax::{Name, PUBLIC};
 use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Rights};

@@ -5,24 +5,25 @@
 //! not `simple` must be parsed on a worker thread.
 
 pub(crate) mod access;
+pub(crate) mod body;
 pub(crate) mod clauses;
+pub(crate) mod ddl;
 pub(crate) mod dml;
 pub mod scan;
 pub mod secrets;
 pub(crate) mod syntax_errors;
+pub(crate) mod template;
 pub mod tokens;
 
-use crate::front::ddl;
-use crate::front::ddl::placement;
-use crate::front::ddl::routine::call;
 use crate::front::parse::access::access_statement;
+use crate::front::parse::ddl::placement;
+use crate::front::parse::ddl::routine::call;
 use crate::front::parse::scan::{Scanned, TextLimits, scan};
 use crate::front::parse::tokens::current_user;
 use crate::front::parse::tokens::identity_options::order_options;
 use crate::front::parse::tokens::interval_precision;
 use crate::front::parse::tokens::named_arguments::make_arguments_positional;
 use crate::front::parse::tokens::parentheses::TokenInsertions;
-use crate::front::routine;
 use crate::front::statement::{PlacementStatement, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
@@ -74,7 +75,7 @@ fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
             let plain = begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true));
             let statement = match plain {
                 Some(Ok(statement)) => statement,
-                _ => Statement::Do(Arc::new(routine::block(text)?)),
+                _ => Statement::Do(Arc::new(body::block(text)?)),
             };
             Ok(Parsed { statement, params_count, uses_current_user: false })
         }
@@ -109,7 +110,7 @@ fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
 /// Parses a DO block as an anonymous procedure; None when the text is not a valid block.
 pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
     let scanned = scan(text, &TextLimits::default()).ok()?;
-    routine::block(block(&scanned.tokens)?).ok().map(Arc::new)
+    body::block(block(&scanned.tokens)?).ok().map(Arc::new)
 }
 
 /// Like `parse`, for text that `scan` has accepted.

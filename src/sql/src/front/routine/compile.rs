@@ -2,16 +2,19 @@
 //! key.
 
 use crate::cluster::Schema;
-use crate::front::ddl::column::nextval_of;
-use crate::front::exec::submit;
+use crate::front::body;
+use crate::front::body::{Body, IntoTarget};
+use crate::front::expand::arguments::order_arguments;
+use crate::front::expand::function;
 use crate::front::names::{NameResolver, Relation};
+use crate::front::parse::template::select_expression;
 use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
 use crate::front::rights;
-use crate::front::routine::body::{self, Body, IntoTarget};
-use crate::front::routine::run::select_expression;
 use crate::front::routine::script::{Action, KeyLookup, ROW, RowDestination, Script, Step, Target};
-use crate::front::routine::{function, metadata, order_arguments, procedure, read, tasks, wrong_width};
+use crate::front::routine::{metadata, procedure, read, tasks, wrong_width};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
+use crate::front::submission::submits;
+use crate::syntax::nextval::nextval_of;
 use crate::syntax::{Name, fold, plain_select};
 use crud::Layout;
 use crud::wire::Verb;
@@ -438,7 +441,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn insert(&mut self, insert: &Insert, frame: &Frame<'_>) -> Result<Action> {
-        if submit::submits(insert, self.schema) {
+        if submits(insert, self.schema) {
             return Err(tasks::unsupported("the task's INSERT within IF or in a procedure that it calls"));
         }
         let table = self.table(&insert.table)?;

@@ -1,31 +1,27 @@
-//! Stored procedures and functions: parsing, compilation and execution.
+//! Stored procedures and functions: compiles them for one version of the schema.
 //!
 //! A procedure that writes is one transaction. It is compiled to a [`Script`], which the master of its rows runs
 //! locally, so that the rows it read are unchanged when it writes; its statements must address rows by primary key. A
 //! procedure that only reads, or has a single statement, is interpreted on the instance that received the call
-//! ([`run`]), and may use any statements. A procedure that submits a task along with other statements runs like `BEGIN;
+//! (`exec::routine`), and may use any statements. A procedure that submits a task along with other statements runs like `BEGIN;
 //! ...; COMMIT` ([`tasks`]).
 
-mod body;
-mod check;
 mod compile;
-pub(super) mod function;
 pub mod lua;
-mod names;
-mod parse;
-pub(super) mod run;
 mod script;
-mod tasks;
-mod typed;
+pub(super) mod tasks;
+pub(super) mod typed;
 
 pub use script::{Script, ScriptInput, ScriptStorage};
 
 use crate::cluster::Schema;
+use crate::front::body::{Body, Step};
+use crate::front::expand::variables;
+use crate::front::parse::body::parse_body;
 use crate::front::point;
 use crate::front::statement::Statement;
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
-use body::{Body, Step};
 use model::error::nearest;
 use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, Value, text};
@@ -77,11 +73,11 @@ fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
         error.message = format!("{} \"{}\": {}", routine.kind, routine.name, error.message);
         error
     };
-    let mut body = parse::parse_body(&routine.body, routine.language, &routine.parameters).map_err(in_routine)?;
+    let mut body = parse_body(&routine.body, routine.language, &routine.parameters).map_err(in_routine)?;
     if routine.language == Language::Sql && matches!(routine.returns, Returns::Rows(_)) {
         return_last_query(&mut body);
     }
-    names::bind(&mut body, &routine.name, schema).map_err(in_routine)?;
+    variables::bind(&mut body, &routine.name, schema).map_err(in_routine)?;
     Ok(body)
 }
 
@@ -93,26 +89,6 @@ fn return_last_query(body: &mut Body) {
     {
         *step = Step::ReturnQuery(query.clone());
     }
-}
-
-/// Builds an anonymous procedure from the body of `DO $$ ... $$`.
-///
-/// Errors: syntax errors in the body.
-pub(super) fn block(text: &str) -> Result<Routine> {
-    parse::parse_body(text, Language::Plpgsql, &[])?;
-    Ok(Routine {
-        id: 0,
-        name: String::new(),
-        kind: RoutineKind::Procedure,
-        language: Language::Plpgsql,
-        parameters: Vec::new(),
-        returns: Returns::Nothing,
-        body: text.to_owned(),
-        place: None,
-        as_owner: false,
-        needs: Vec::new(),
-        version: 0,
-    })
 }
 
 /// Looks up a procedure by name.
@@ -134,7 +110,7 @@ pub(super) fn procedure(name: &Name, text: &str, schema: &dyn Schema) -> Result<
     })
 }
 
-fn calls_itself(kind: &str, name: &str) -> Error {
+pub(super) fn calls_itself(kind: &str, name: &str) -> Error {
     Error::new(Code::InvalidStatement, format!("{kind} \"{name}\" would call itself, perhaps through others"))
 }
 
@@ -196,45 +172,8 @@ impl Counts {
     }
 }
 
-/// Orders the arguments of a call by parameter; None where the default applies.
-///
-/// Errors: `Argument`.
-pub(super) fn order_arguments<'a, T>(
-    routine: &Routine,
-    arguments: &'a [(Option<Name>, T)],
-) -> Result<Vec<Option<&'a T>>> {
-    let wrong = |message: String| {
-        let parameters = routine.parameters.iter().map(|parameter| format!("{} {}", parameter.name, parameter.ty));
-        let hint = format!("the signature is {}({})", routine.name, parameters.collect::<Vec<_>>().join(", "));
-        Err(Error::new(Code::Argument, message).with_hint(hint))
-    };
-    let mut arranged: Vec<Option<&T>> = routine.parameters.iter().map(|_| None).collect();
-    for (at, (name, value)) in arguments.iter().enumerate() {
-        let place = match name {
-            None => Some(at),
-            Some(name) => routine.parameters.iter().position(|parameter| parameter.name == name.text),
-        };
-        match (place.and_then(|place| arranged.get_mut(place)), name) {
-            (Some(slot), _) if slot.is_none() => *slot = Some(value),
-            (_, Some(name)) => return wrong(format!("\"{}\" is not a parameter, or is given twice", name.text)),
-            (_, None) => {
-                let (takes, given) = (routine.parameters.len(), arguments.len());
-                return wrong(format!(
-                    "{} \"{}\" takes {takes} arguments, but {given} are given",
-                    routine.kind, routine.name
-                ));
-            }
-        }
-    }
-    let missing = arranged.iter().zip(&routine.parameters).find(|(given, p)| given.is_none() && p.default.is_none());
-    match missing {
-        Some((_, parameter)) => wrong(format!("parameter \"{}\" has no value", parameter.name)),
-        None => Ok(arranged),
-    }
-}
-
 /// Converts an argument to its parameter's type.
-fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Value> {
+pub(super) fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Value> {
     coerce_variable(value, parameter.ty).map_err(|mut error| {
         error.message = format!("parameter \"{}\": {}", parameter.name, error.message);
         error
@@ -242,12 +181,12 @@ fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Value> {
 }
 
 /// The error for a query with the wrong number of columns.
-fn wrong_width(found: usize, wanted: usize) -> Error {
+pub(super) fn wrong_width(found: usize, wanted: usize) -> Error {
     Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {wanted} are expected"))
 }
 
 /// Converts a value to a variable's type. CHAR padding is removed.
-fn coerce_variable(value: Value, ty: ColumnType) -> Result<Value> {
+pub(super) fn coerce_variable(value: Value, ty: ColumnType) -> Result<Value> {
     text::assignment_cast(value, ty).map(|value| unpadded(value, ty))
 }
 
@@ -259,6 +198,6 @@ fn unpadded(value: Value, ty: ColumnType) -> Value {
 }
 
 /// The metadata of a routine's columns.
-fn metadata(columns: &[(String, ColumnType)]) -> Vec<u8> {
+pub(super) fn metadata(columns: &[(String, ColumnType)]) -> Vec<u8> {
     point::metadata(columns.iter().map(|(name, ty)| (name.as_str(), *ty)))
 }

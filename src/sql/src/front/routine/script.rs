@@ -3,8 +3,8 @@
 //! Each statement finds one row by its full primary key, or inserts rows. Jumps only go forward, so a script always
 //! terminates. The procedures that it calls are inlined.
 
+use crate::front::body::{Raise, display_text};
 use crate::front::dml::coerce_to_column;
-use crate::front::routine::body::{Raise, display_text};
 use crate::front::routine::{coerce_variable, unpadded};
 use crud::wire::{self, Verb};
 use crud::{Layout, RowWriter, update};
@@ -39,7 +39,7 @@ pub struct Script {
     pub(super) returns: Option<Vec<u8>>,
     /// An error that prevents creating the procedure. An already stored procedure runs, and fails only if it reaches
     /// the faulty step.
-    pub(super) creation_error: Option<Error>,
+    pub(in crate::front) creation_error: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl Script {
     }
 
     /// Whether one of its statements is an INSERT of several rows.
-    pub(super) fn inserts_several_rows(&self) -> bool {
+    pub(in crate::front) fn inserts_several_rows(&self) -> bool {
         let is_such =
             |step: &Step| matches!(step, Step::Statement { action: Action::Insert { rows, .. }, .. } if rows.len() > 1);
         self.steps.iter().any(is_such)

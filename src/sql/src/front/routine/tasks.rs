@@ -3,20 +3,20 @@
 //! transaction.
 
 use crate::cluster::Schema;
-use crate::front::exec::submit::submission;
+use crate::front::body::{Body, Step};
 use crate::front::parse::Parsed;
 use crate::front::point::recognise;
 use crate::front::program::{compile_over_variables, variable};
-use crate::front::routine::body::{Body, Step};
 use crate::front::routine::typed::walk_statement;
 use crate::front::statement::Statement;
+use crate::front::submission::submission;
 use generics::walk::{self, RewritingVisitor};
 use model::routine::{Returns, Routine};
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{Expr, Query};
 
 /// The error of a body that submits a task and does more than a transaction can.
-pub(super) fn unsupported(what: &str) -> Error {
+pub(in crate::front) fn unsupported(what: &str) -> Error {
     Error::new(Code::Unsupported, format!("a procedure that submits a task cannot have {what}")).with_hint(
         "use only statements that BEGIN ... COMMIT accepts; leave decisions to the task's handler, or to the \
          caller",

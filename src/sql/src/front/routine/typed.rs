@@ -3,8 +3,8 @@
 //!
 //! All others stay plain literals, which the planner needs in window frames and as some arguments of functions.
 
+use crate::front::expand::function::cast;
 use crate::front::program::variable;
-use crate::front::routine::function::cast;
 use crate::front::statement::{InsertSource, OnConflict, Statement};
 use crate::syntax::literal;
 use generics::walk::{self, RewritingVisitor};
@@ -12,7 +12,7 @@ use model::{ColumnType, Result, Value, text};
 use sqlparser::ast::{BinaryOperator, Expr};
 
 /// The statement with a CAST around each variable whose value would lose its type.
-pub(super) fn with_types(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
+pub(in crate::front) fn with_types(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
     let (mut statement, mut casts) = (statement.clone(), Casts { types, values, usages: Vec::new() });
     // A variable that is assigned as it is takes the type of its target.
     let assigned = walk_statement(&mut statement, &mut casts)?;

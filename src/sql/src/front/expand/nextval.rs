@@ -4,9 +4,9 @@
 //! is rejected where each row would need its own value; a column default serves that purpose.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::ddl::column::nextval_of;
 use crate::syntax::call::body_of;
 use crate::syntax::literal;
+use crate::syntax::nextval::nextval_of;
 use generics::walk;
 use model::error::nearest;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};

@@ -1,8 +1,8 @@
 //! Parses CREATE TABLE ... AS query.
 
-use crate::front::ddl::finish;
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
+use crate::front::parse::ddl::finish;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::{Name, fold};

@@ -5,11 +5,12 @@
 //! and its tables are schema-qualified here, so no name of the outer query can capture them.
 
 use crate::cluster::Schema;
-use crate::front::dml::{quoted, template};
+use crate::front::expand::function;
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
-use crate::front::routine::function;
+use crate::front::parse::template::template;
 use crate::front::statement::Statement;
+use crate::syntax::parts::quoted;
 use crate::syntax::{BARRIER, Name, PUBLIC, fold};
 use generics::walk::{self, RewritingVisitor};
 use model::schema::VIEW_DEPTH_MAX;
@@ -27,7 +28,7 @@ const EXPANDED_BYTES_MAX: usize = 4 << 20;
 /// Replaces references to views with their queries, and attaches the queries of functions to their calls.
 ///
 /// Errors: `LimitExceeded` for too many or too deep views; those of `function::expand`.
-pub(super) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
+pub(in crate::front) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
     let mut functions = function::ExpansionBudget::default();
     function::expand(tree, schema, &mut functions)?;
     if !schema.has_views() {
@@ -38,7 +39,7 @@ pub(super) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<
 }
 
 /// The tables and views that a query names, not those inside views.
-pub(super) fn names_of(query: &Query) -> Result<BTreeSet<String>> {
+pub(in crate::front) fn names_of(query: &Query) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     walk_tables(&mut query.clone(), |_, name| {
         names.insert(name);
@@ -50,7 +51,7 @@ pub(super) fn names_of(query: &Query) -> Result<BTreeSet<String>> {
 /// Calls `on_table` for each table or view in FROM, except common table expressions and `information_schema`.
 ///
 /// Errors: `NoSuchTable` for a schema that does not exist; those of `on_table`.
-pub(super) fn walk_tables(
+pub(in crate::front) fn walk_tables(
     tree: &mut impl walk::Tree,
     on_table: impl FnMut(&mut TableFactor, String) -> Result<()>,
 ) -> Result<()> {
@@ -107,7 +108,7 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> RewritingVisitor for Walk
 }
 
 /// Schema-qualifies a table in FROM, so that no common table expression can hide it.
-pub(super) fn qualify(factor: &mut TableFactor, name: &str) {
+pub(in crate::front) fn qualify(factor: &mut TableFactor, name: &str) {
     let TableFactor::Table { name: written, alias, .. } = factor else { return };
     if written.0.len() == 1 {
         // Without an alias, `t.*` would no longer match the table.
@@ -193,7 +194,7 @@ impl Expansion<'_> {
 }
 
 /// Wraps a query in a security barrier, so that outer expressions never see the rows that it filters out.
-pub(super) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
+pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
     let mut query = template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(BARRIER)))?;
     let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
     if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
@@ -203,7 +204,7 @@ pub(super) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>>
 }
 
 /// Returns the query with LIMIT 0, for finding out its columns.
-pub(super) fn without_rows(query: &Query) -> Result<Box<Query>> {
+pub(in crate::front) fn without_rows(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
     probe.limit_clause = template("SELECT 1 LIMIT 0")?.limit_clause;
     // Keep the forms that the engine rejects, so that a view that could never be read is not created.
@@ -239,7 +240,7 @@ fn to_sql(query: &Query) -> Result<String> {
 /// each column.
 ///
 /// Errors: `InvalidStatement` for unnamed columns and duplicate column names.
-pub(super) fn define(
+pub(in crate::front) fn define(
     name: &Name,
     columns: &[Name],
     query: &Query,

@@ -1,9 +1,9 @@
 //! Parses ALTER TABLE, ALTER INDEX and COMMENT.
 
-use crate::front::ddl::column::column;
-use crate::front::ddl::constraint::{self, key_name};
-use crate::front::ddl::{durability, finish, finish_all, index_columns, no_foreign_keys};
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::column::column;
+use crate::front::parse::ddl::constraint::key_name;
+use crate::front::parse::ddl::{constraint, durability, finish, finish_all, index_columns, no_foreign_keys};
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
 use crate::syntax::{Name, PUBLIC, fold};

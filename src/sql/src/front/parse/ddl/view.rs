@@ -1,8 +1,8 @@
 //! Parses CREATE VIEW.
 
-use crate::front::ddl::finish;
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
+use crate::front::parse::ddl::finish;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::fold;

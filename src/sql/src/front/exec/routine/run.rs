@@ -1,26 +1,25 @@
 //! Executes CALL and DO on a worker thread: sends a script to its master, or interprets the body step by step.
 
 use crate::cluster::Cluster;
-use crate::front::dml::template;
-use crate::front::exec::submit::submission;
+use crate::front::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
 use crate::front::exec::{Execution, RowSet, StatementResult};
+use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
 use crate::front::program::compile_over_variables;
 use crate::front::queries::ResultColumn;
-use crate::front::routine::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{
-    Procedure, Script, ScriptInput, coerce_argument, coerce_variable, metadata, order_arguments, procedure, tasks,
-    wrong_width,
+    Procedure, Script, ScriptInput, coerce_argument, coerce_variable, metadata, procedure, tasks, wrong_width,
 };
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
+use crate::front::submission::submission;
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
 use model::routine::{Language, Returns, Routine};
 use model::{Code, ColumnType, Error, Result, Value, text};
-use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -152,15 +151,6 @@ impl Execution<'_> {
 
 fn only(row: Vec<Value>) -> Result<Value> {
     row.into_iter().next().ok_or_else(|| Error::new(Code::InvalidStatement, "an expression has no value"))
-}
-
-/// `SELECT expr`
-pub(super) fn select_expression(expr: Expr) -> Result<Box<Query>> {
-    let mut query = template("SELECT 1")?;
-    if let SetExpr::Select(select) = &mut *query.body {
-        select.projection = vec![SelectItem::UnnamedExpr(expr)];
-    }
-    Ok(query)
 }
 
 fn now_us() -> i64 {

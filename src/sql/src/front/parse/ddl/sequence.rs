@@ -1,7 +1,7 @@
 //! Parses CREATE SEQUENCE and the sequence options of identity columns.
 
-use crate::front::ddl::finish;
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::finish;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::literal;
 use model::{Code, ColumnType, Error, Result, Sequence, Value};

@@ -5,28 +5,27 @@
 //! `syntax::call`.
 
 use crate::cluster::Schema;
-use crate::front::dml::{quoted, template};
-use crate::front::exec::Execution;
-use crate::front::exec::nextval;
-use crate::front::routine::body::{Body, Step};
-use crate::front::routine::{calls_itself, names, order_arguments, parse, wrong_width};
+use crate::front::body::{Body, Step};
+use crate::front::expand::arguments::order_arguments;
+use crate::front::expand::{variables, views};
+use crate::front::parse::body::parse_body;
+use crate::front::parse::template::template;
 use crate::front::statement::Statement;
-use crate::front::{rights, views};
 use crate::functions;
 use crate::syntax::call::{
     self, AS_NUMERIC, ExprContents, FunctionCall, ONLY_ROW, TRIM_PADDING, builtin, expression_of,
 };
-use crate::syntax::parts::{alias, column, derived, select, without_joins};
+use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
 use crate::syntax::{Name, PUBLIC, fold, literal};
 use generics::walk::{self, RewritingVisitor};
-use model::routine::{CALL_DEPTH_MAX, Language, Returns, Routine, RoutineKind};
+use model::routine::{CALL_DEPTH_MAX, Returns, Routine, RoutineKind};
 use model::types::DECIMAL_PRECISION_MAX;
-use model::{Code, ColumnType, Error, PrivilegeTarget, RequiredRights, Result, Value};
+use model::{Code, ColumnType, Error, Result, Value};
 use sqlparser::ast::{
     self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Query, Select, SelectItem,
     SetExpr, TableAlias, TableAliasColumnDef, TableFactor, ValueWithSpan,
 };
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The fractional digits that a float or a string keeps as a DECIMAL: the scale of a DECIMAL declared without one.
@@ -58,11 +57,22 @@ pub(in crate::front) fn expand(
     walk::change(tree, &mut Expansion { schema, budget, depth: 0 })
 }
 
+/// Expands one call of a function that need not be in the schema yet.
+///
+/// Errors: as `expand`.
+pub(in crate::front) fn expand_call(
+    routine: &Routine,
+    arguments: &[FunctionArg],
+    schema: &dyn Schema,
+) -> Result<FunctionCall> {
+    Expansion { schema, budget: &mut ExpansionBudget::default(), depth: 0 }.call(routine, arguments)
+}
+
 /// Replaces the expanded calls of an expression with the functions' expressions, for a script. A script has no
 /// subqueries or aggregates, so there is no scope in which a name or a row could be mistaken.
 ///
 /// Errors: `Unsupported` for a function with FROM, and for a volatile argument that is read twice; `LimitExceeded`.
-pub(super) fn inline(expr: &mut Expr) -> Result<()> {
+pub(in crate::front) fn inline(expr: &mut Expr) -> Result<()> {
     struct Inliner {
         parts_left: usize,
     }
@@ -276,7 +286,7 @@ fn positional_arguments(routine: &Routine, arguments: &[FunctionArg]) -> Result<
 /// Returns the function's query, with placeholders for its parameters.
 ///
 /// Errors: `Unsupported` for any other body.
-fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
+pub(in crate::front) fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
     /// The number of parameters. The only other placeholder in a body is that of CURRENT_USER.
     struct Parameters(usize);
     impl RewritingVisitor for Parameters {
@@ -291,10 +301,10 @@ fn definition(routine: &Routine, schema: &dyn Schema) -> Result<Box<Query>> {
             Ok(())
         }
     }
-    let Body { mut variables, steps } = parse::parse_body(&routine.body, routine.language, &routine.parameters)?;
+    let Body { mut variables, steps } = parse_body(&routine.body, routine.language, &routine.parameters)?;
     variables.truncate(routine.parameters.len());
     let mut body = Body { variables, steps };
-    names::bind(&mut body, &routine.name, schema)?;
+    variables::bind(&mut body, &routine.name, schema)?;
     if let [Step::Statement { statement, into: None }] = &mut body.steps[..]
         && let Statement::Query(query) = &mut **statement
     {
@@ -334,7 +344,7 @@ fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
 }
 
 /// `CAST((value) AS type)`
-pub(super) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
+pub(in crate::front) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
     let mut template = template(&format!("SELECT CAST(NULL AS {ty})"))?;
     if let SetExpr::Select(select) = &mut *template.body
         && let Some(SelectItem::UnnamedExpr(mut cast)) = select.projection.pop()
@@ -367,7 +377,7 @@ fn as_one_row(mut body: Box<Query>) -> Result<Box<Query>> {
 }
 
 /// The query with these names and types of its columns.
-fn with_columns(query: Query, columns: &[(String, ColumnType)]) -> Result<Box<Query>> {
+pub(in crate::front) fn with_columns(query: Query, columns: &[(String, ColumnType)]) -> Result<Box<Query>> {
     let (mut items, mut inner) = (Vec::with_capacity(columns.len()), alias("f"));
     for (at, (name, ty)) in columns.iter().enumerate() {
         let own = format!("c{at}");
@@ -389,79 +399,4 @@ fn node_count(expr: &Expr) -> usize {
     let mut counter = Counter(0);
     let _ = walk::read(expr, &mut counter);
     counter.0
-}
-
-impl Execution<'_> {
-    /// Validates a new function by planning a call of it, without reading rows. Returns it with the privileges that it
-    /// needs.
-    ///
-    /// Errors: any error in its body.
-    pub(in crate::front) async fn checked_function(&self, routine: &Routine) -> Result<Routine> {
-        if routine.language != Language::Sql {
-            return Err(Error::new(Code::Unsupported, "functions in PL/pgSQL are not supported")
-                .with_hint("write CREATE PROCEDURE, or one SELECT in LANGUAGE sql"));
-        }
-        let engine = &self.executor.engine;
-        if functions::check(&routine.name).is_ok() {
-            let message = format!("\"{}\" is a built-in function", routine.name);
-            return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
-        }
-        let schema = self.cluster.schema();
-        let query = definition(routine, &*schema)?;
-        if let Some(expr) = expression_of(&query)
-            && ExprContents::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
-        {
-            let message = "an aggregate or a window function in a function without FROM is not supported";
-            return Err(Error::new(Code::Unsupported, message));
-        }
-        let needs = rights::needs(&Statement::Query(query), &*schema)?;
-        check_calls(routine, &needs, &*schema)?;
-        // Planning may compute subqueries.
-        self.cluster.authorize(&needs)?;
-        let samples = routine.parameters.iter().map(|parameter| {
-            let sample = literal::expression(&super::check::sample(parameter.ty));
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(sample))
-        });
-        let mut budget = ExpansionBudget::default();
-        let mut expansion = Expansion { schema: &*schema, budget: &mut budget, depth: 0 };
-        let FunctionCall { name, mut body, arguments } = expansion.call(routine, &samples.collect::<Vec<_>>())?;
-        nextval::stub_nextval(&mut body, &*schema)?;
-        views::expand(&mut body, &*schema)?;
-        let found = engine.resolve(&*schema, &mut body.clone())?.len();
-        let columns = match &routine.returns {
-            Returns::Rows(columns) => columns.clone(),
-            Returns::Value(ty) => vec![("value".into(), *ty)],
-            Returns::Nothing => Vec::new(),
-        };
-        if found != columns.len() {
-            return Err(wrong_width(found, columns.len()));
-        }
-        let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
-        let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
-        let probe = views::without_rows(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
-        engine.query(self.cluster, self.input(probe)).await?;
-        Ok(Routine { needs, ..routine.clone() })
-    }
-}
-
-/// Rejects a function that calls itself, directly or indirectly. The schema may hold the version that it replaces.
-fn check_calls(routine: &Routine, needs: &[RequiredRights], schema: &dyn Schema) -> Result<()> {
-    let names = |needs: &[RequiredRights]| -> Vec<String> {
-        needs
-            .iter()
-            .filter_map(|need| if let PrivilegeTarget::Routine(name) = &need.on { Some(name.clone()) } else { None })
-            .collect()
-    };
-    let (mut left, mut seen) = (names(needs), HashSet::new());
-    while let Some(name) = left.pop() {
-        if name == routine.name {
-            return Err(calls_itself("function", &name));
-        }
-        if let Some(called) = schema.routine(&name)
-            && seen.insert(name)
-        {
-            left.extend(names(&called.needs));
-        }
-    }
-    Ok(())
 }

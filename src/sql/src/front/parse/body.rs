@@ -3,16 +3,16 @@
 //! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported PL/pgSQL construct
 //! is rejected with an error that names it.
 
+use crate::front::body::{Body, FOUND, IntoTarget, Raise, Step, Variable, has_returning};
 use crate::front::parse::scan::{TextLimits, scan};
 use crate::front::parse::tokens::current_user::{self, CURRENT_USER};
 use crate::front::parse::{parse_tokens, word_is};
-use crate::front::routine::body::{Body, FOUND, IntoTarget, Raise, Step, Variable, has_returning};
 use crate::front::statement::Statement;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::fold;
 use crate::syntax::position::{Position, error_at, from_parser, syntax};
 use crate::syntax::types::column_type;
-use model::routine::{Language, Parameter};
+use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{Expr, SelectItem, SetExpr};
 use sqlparser::parser::Parser;
@@ -500,4 +500,24 @@ struct OpenIf {
     branches: Vec<(Expr, Vec<Step>)>,
     /// The condition of the branch that is being read; None in ELSE.
     condition: Option<Expr>,
+}
+
+/// Builds an anonymous procedure from the body of `DO $$ ... $$`.
+///
+/// Errors: syntax errors in the body.
+pub(in crate::front) fn block(text: &str) -> Result<Routine> {
+    parse_body(text, Language::Plpgsql, &[])?;
+    Ok(Routine {
+        id: 0,
+        name: String::new(),
+        kind: RoutineKind::Procedure,
+        language: Language::Plpgsql,
+        parameters: Vec::new(),
+        returns: Returns::Nothing,
+        body: text.to_owned(),
+        place: None,
+        as_owner: false,
+        needs: Vec::new(),
+        version: 0,
+    })
 }

@@ -1,10 +1,9 @@
 //! Parses CREATE, ALTER and DROP of procedures and functions, and CALL.
 
-use crate::front::ddl::finish;
-use crate::front::ddl::signature::RoutineName;
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
-use crate::front::statement::{Call, SchemaAction, SchemaStatement, Statement};
+use crate::front::parse::ddl::finish;
+use crate::front::statement::{Call, RoutineName, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
 use model::routine::{Language, OnTableClause, Parameter, Returns, Routine, RoutineKind};

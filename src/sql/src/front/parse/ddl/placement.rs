@@ -1,18 +1,15 @@
-//! Parses and executes CREATE, ALTER and DROP TIER, and the ALTER TABLE forms that change tiers and placement rules.
+//! Parses CREATE, ALTER and DROP TIER, and the ALTER TABLE forms that change tiers and placement rules.
 
-use crate::front::ddl::common_clause;
-use crate::front::exec::{Execution, StatementResult, plan_rows};
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::common_clause;
 use crate::front::statement::{PlacementStatement, TableClauses};
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
-use model::{Code, Error, PlacementChange, Result, TieringChange, Value, ValueSet, msgpack};
+use model::{Code, Error, PlacementChange, Result, TieringChange, Value, ValueSet};
 use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 /// Parses the statement; None, with nothing consumed, when it is of another kind.
 pub(in crate::front) fn statement(source: &mut StatementParser) -> Result<Option<PlacementStatement>> {
@@ -164,27 +161,4 @@ fn comparison(source: &mut StatementParser) -> Result<(String, ValueSet)> {
     };
     source.parser.advance_token();
     Ok((column, values(constant(source)?)))
-}
-
-impl Execution<'_> {
-    pub(in crate::front) async fn placement(&self, statement: &PlacementStatement) -> Result<StatementResult> {
-        let deadline =
-            statement.timeout_ms.map_or(self.deadline, |timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
-        self.context.began_writing.store(!statement.is_dry_run, Ordering::Relaxed);
-        let lines = self.cluster.change_placement(statement.clone(), deadline).await?;
-        if statement.is_dry_run {
-            return Ok(plan_rows(&lines));
-        }
-        if lines.is_empty() {
-            return Ok(StatementResult::Count(0));
-        }
-        let mut out = Vec::new();
-        msgpack::write_map_len(&mut out, 2);
-        msgpack::write_str(&mut out, "row_count");
-        msgpack::write_uint(&mut out, 0);
-        msgpack::write_str(&mut out, "warnings");
-        msgpack::write_array_len(&mut out, lines.len());
-        lines.iter().for_each(|line| msgpack::write_str(&mut out, line));
-        Ok(StatementResult::Encoded(out))
-    }
 }

@@ -1,14 +1,14 @@
 //! Validates an interpreted procedure by planning its statements at creation, so that a wrong name is reported then and
 //! not at a call.
 
+use crate::front::body::Step;
 use crate::front::exec::Execution;
-use crate::front::exec::submit;
+use crate::front::parse::template::select_expression;
 use crate::front::program::compile_over_variables;
 use crate::front::rights;
 use crate::front::routine::Procedure;
-use crate::front::routine::body::Step;
-use crate::front::routine::run::select_expression;
 use crate::front::statement::Statement;
+use crate::front::submission::submission;
 use model::routine::Routine;
 use model::{Code, ColumnType, Decimal, Result, Value};
 use sqlparser::ast::Expr;
@@ -60,7 +60,7 @@ impl Execution<'_> {
                 Err(error) if error.code == Code::AccessDenied => continue,
                 authorized => authorized?,
             }
-            if let Some(insert) = submit::submission(statement, &*self.cluster.schema()) {
+            if let Some(insert) = submission(statement, &*self.cluster.schema()) {
                 inner.check_submission(statement, insert)?;
                 continue;
             }

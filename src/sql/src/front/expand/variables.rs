@@ -4,7 +4,7 @@
 //! silently change its meaning when a table gains a column.
 
 use crate::cluster::Schema;
-use crate::front::routine::body::{Body, Step, Variable};
+use crate::front::body::{Body, Step, Variable};
 use crate::front::statement::{Assignment, Insert, InsertSource, OnConflict, Statement};
 use crate::syntax::{PUBLIC, fold};
 use generics::walk::{self, RewritingVisitor};
@@ -16,7 +16,7 @@ use std::collections::HashSet;
 /// Puts placeholders in place of the variables of a body of the routine `name`.
 ///
 /// Errors: `InvalidStatement` for a name that could also be a column.
-pub(super) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<()> {
+pub(in crate::front) fn bind(body: &mut Body, name: &str, schema: &dyn Schema) -> Result<()> {
     let names = VariableBinder { routine: name, variables: &body.variables, schema };
     let mut left: Vec<&mut Vec<Step>> = vec![&mut body.steps];
     while let Some(steps) = left.pop() {

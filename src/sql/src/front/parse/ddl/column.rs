@@ -1,20 +1,20 @@
 //! Parses a column definition of CREATE TABLE or ALTER TABLE ... ADD COLUMN, including its default.
 
-use crate::front::ddl::constraint;
-use crate::front::ddl::no_foreign_keys;
-use crate::front::ddl::sequence::identity_sequence;
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::sequence::identity_sequence;
+use crate::front::parse::ddl::{constraint, no_foreign_keys};
 use crate::front::program::{ExprContext, Scope, TypeClass, compile, is_assignable};
 use crate::front::statement::{ColumnDraft, DefaultDraft};
 use crate::syntax::literal::default_value;
+use crate::syntax::nextval::nextval_of;
 use crate::syntax::position::error_at;
 use crate::syntax::types::column_type;
-use crate::syntax::{Name, PUBLIC, fold};
+use crate::syntax::{Name, fold};
 use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
 use model::{Code, ColumnType, Error, Generated, Result, Sequence, Value, text};
-use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, FunctionArguments, GeneratedAs};
+use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
 
 /// The number of hidden key values that an instance reserves at a time.
 const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
@@ -155,38 +155,5 @@ struct NoRow;
 impl EvalContext for NoRow {
     fn column(&self, _: usize) -> Result<Value> {
         Err(Error::internal("a default reads a column"))
-    }
-}
-
-/// The name of the sequence in `nextval('name')`.
-pub(in crate::front) fn nextval_of(expr: &Expr) -> Option<String> {
-    let Expr::Function(function) = expr else { return None };
-    let FunctionArguments::List(list) = &function.args else { return None };
-    let [sqlparser::ast::FunctionArg::Unnamed(sqlparser::ast::FunctionArgExpr::Expr(arg))] = &list.args[..] else {
-        return None;
-    };
-    if !function.name.to_string().eq_ignore_ascii_case("nextval") {
-        return None;
-    }
-    let arg = match arg {
-        // 'name'::regclass, as dumps of PostgreSQL have it.
-        Expr::Cast { expr, .. } => expr,
-        other => other,
-    };
-    match crate::syntax::literal::constant(arg) {
-        Some(Ok(Value::Text(name))) => Some(sequence_name(&name)),
-        _ => None,
-    }
-}
-
-/// Case-folds a sequence name given as a string, and strips the schema `public`.
-fn sequence_name(written: &str) -> String {
-    let folded = |name: &str| match name.trim().strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
-        Some(quoted) => quoted.replace("\"\"", "\""),
-        None => name.trim().to_lowercase(),
-    };
-    match written.split_once('.') {
-        Some((schema, name)) if folded(schema) == PUBLIC => folded(name),
-        _ => folded(written),
     }
 }

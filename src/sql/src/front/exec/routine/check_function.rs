@@ -1,0 +1,91 @@
+//! Validates a function at its creation, so that an error in its body is reported then and not at a call.
+
+use crate::cluster::Schema;
+use crate::front::exec::Execution;
+use crate::front::exec::routine::check::sample;
+use crate::front::expand::function::{definition, expand_call, with_columns};
+use crate::front::expand::{nextval, views};
+use crate::front::rights;
+use crate::front::routine::{calls_itself, names, wrong_width};
+use crate::front::statement::Statement;
+use crate::functions;
+use crate::syntax::call::{self, ExprContents, FunctionCall, expression_of};
+use crate::syntax::literal;
+use crate::syntax::parts::{alias, column, select, without_joins};
+use model::routine::{Language, Returns, Routine};
+use model::{Code, Error, PrivilegeTarget, RequiredRights, Result};
+use sqlparser::ast::{FunctionArg, FunctionArgExpr, SelectItem};
+use std::collections::HashSet;
+
+impl Execution<'_> {
+    /// Validates a new function by planning a call of it, without reading rows. Returns it with the privileges that it
+    /// needs.
+    ///
+    /// Errors: any error in its body.
+    pub(in crate::front) async fn checked_function(&self, routine: &Routine) -> Result<Routine> {
+        if routine.language != Language::Sql {
+            return Err(Error::new(Code::Unsupported, "functions in PL/pgSQL are not supported")
+                .with_hint("write CREATE PROCEDURE, or one SELECT in LANGUAGE sql"));
+        }
+        let engine = &self.executor.engine;
+        if functions::check(&routine.name).is_ok() {
+            let message = format!("\"{}\" is a built-in function", routine.name);
+            return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
+        }
+        let schema = self.cluster.schema();
+        let query = definition(routine, &*schema)?;
+        if let Some(expr) = expression_of(&query)
+            && ExprContents::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
+        {
+            let message = "an aggregate or a window function in a function without FROM is not supported";
+            return Err(Error::new(Code::Unsupported, message));
+        }
+        let needs = rights::needs(&Statement::Query(query), &*schema)?;
+        check_calls(routine, &needs, &*schema)?;
+        // Planning may compute subqueries.
+        self.cluster.authorize(&needs)?;
+        let samples = routine.parameters.iter().map(|parameter| {
+            let value = literal::expression(&sample(parameter.ty));
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
+        });
+        let FunctionCall { name, mut body, arguments } = expand_call(routine, &samples.collect::<Vec<_>>(), &*schema)?;
+        nextval::stub_nextval(&mut body, &*schema)?;
+        views::expand(&mut body, &*schema)?;
+        let found = engine.resolve(&*schema, &mut body.clone())?.len();
+        let columns = match &routine.returns {
+            Returns::Rows(columns) => columns.clone(),
+            Returns::Value(ty) => vec![("value".into(), *ty)],
+            Returns::Nothing => Vec::new(),
+        };
+        if found != columns.len() {
+            return Err(wrong_width(found, columns.len()));
+        }
+        let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
+        let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
+        let probe = views::without_rows(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
+        engine.query(self.cluster, self.input(probe)).await?;
+        Ok(Routine { needs, ..routine.clone() })
+    }
+}
+
+/// Rejects a function that calls itself, directly or indirectly. The schema may hold the version that it replaces.
+fn check_calls(routine: &Routine, needs: &[RequiredRights], schema: &dyn Schema) -> Result<()> {
+    let names = |needs: &[RequiredRights]| -> Vec<String> {
+        needs
+            .iter()
+            .filter_map(|need| if let PrivilegeTarget::Routine(name) = &need.on { Some(name.clone()) } else { None })
+            .collect()
+    };
+    let (mut left, mut seen) = (names(needs), HashSet::new());
+    while let Some(name) = left.pop() {
+        if name == routine.name {
+            return Err(calls_itself("function", &name));
+        }
+        if let Some(called) = schema.routine(&name)
+            && seen.insert(name)
+        {
+            left.extend(names(&called.needs));
+        }
+    }
+    Ok(())
+}

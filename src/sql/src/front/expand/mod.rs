@@ -1,0 +1,8 @@
+//! Rewrites a syntax tree before it is planned: replaces the names of views, user-defined functions, variables and
+//! sequences with what they stand for. Views and functions can use each other, so each expands the other.
+
+pub(super) mod arguments;
+pub(super) mod function;
+pub(super) mod nextval;
+pub(super) mod variables;
+pub(super) mod views;

@@ -1,0 +1,550 @@
+//! Parses DDL statements: CREATE and DROP of tables, indexes, views and sequences, ALTER TABLE and TRUNCATE.
+//!
+//! sqlparser reads names, columns and constraints. Our own clauses (USING, DISTRIBUTED, IN TIER, WITH, WAIT APPLIED,
+//! OPTION) are read here from its tokens; they may come in any order, each at most once. CREATE TABLE yields a
+//! complete, validated `model::Table`. Names that need the schema, such as the table and columns of an index, stay
+//! unresolved.
+
+pub(crate) mod alter;
+pub(crate) mod check_text;
+pub(crate) mod column;
+pub(crate) mod constraint;
+pub(crate) mod placement;
+pub(crate) mod routine;
+pub(crate) mod sequence;
+mod signature;
+pub(crate) mod table_as;
+pub(crate) mod view;
+
+use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::alter::{alter_index, alter_table, comment};
+use crate::front::parse::ddl::column::{column, hidden_key};
+use crate::front::parse::ddl::routine::{ROUTINES, alter_routine, create_routine, routine_kind};
+use crate::front::parse::ddl::sequence::create_sequence;
+use crate::front::parse::ddl::table_as::{create_table_as, is_table_as};
+use crate::front::parse::ddl::view::create_view;
+use crate::front::statement::{
+    ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
+    TableClauses,
+};
+use crate::syntax::position::{error_at, syntax};
+use crate::syntax::{Name, PUBLIC, fold};
+use model::error::nearest;
+use model::table::{CHECKS_MAX, COLUMNS_MAX};
+use model::{Check, Code, Column, Distribution, Durability, Engine, Error, Index, Result, Table, TableState};
+use sqlparser::ast::{Expr, IndexColumn, ObjectName, OrderByExpr, SqlOption, TableConstraint};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::Token;
+
+/// The maximum value of OPTION (TIMEOUT = ...): one day.
+const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
+
+/// Parses a statement that begins with CREATE, ALTER, DROP or TRUNCATE.
+pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let at = source.position();
+    if source.take_word("TRUNCATE") {
+        return truncate(source);
+    }
+    if source.take_word("DROP") {
+        return drop(source);
+    }
+    if source.take_word("ALTER") {
+        if let Some(kind) = ROUTINES.into_iter().find(|kind| source.take_word(kind)) {
+            return alter_routine(source, kind);
+        }
+        if source.take_word("INDEX") {
+            return alter_index(source);
+        }
+        return alter_table(source);
+    }
+    if source.is_word("COMMENT") {
+        return comment(source);
+    }
+    source.expect_word("CREATE")?;
+    if source.parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]) {
+        if let Some(kind) = routine_kind(source) {
+            return create_routine(source, kind, true);
+        }
+        source.expect_word("VIEW")?;
+        return create_view(source, true);
+    }
+    if source.take_word("VIEW") {
+        return create_view(source, false);
+    }
+    if let Some(kind) = routine_kind(source) {
+        return create_routine(source, kind, false);
+    }
+    if source.take_word("SCHEMA") {
+        return create_schema(source);
+    }
+    if source.take_word("SEQUENCE") {
+        return create_sequence(source);
+    }
+    if source.take_word("TABLE") {
+        return create_table(source);
+    }
+    if source.take_word("UNIQUE") {
+        source.expect_word("INDEX")?;
+        return create_index(source, true);
+    }
+    if source.take_word("INDEX") {
+        return create_index(source, false);
+    }
+    let what = format!("CREATE {}", source.parser.peek_token_ref().to_string().to_uppercase());
+    Err(source.unsupported(&what, at))
+}
+
+/// Accepts only `CREATE SCHEMA IF NOT EXISTS public`, which tools run to ensure that the schema exists.
+fn create_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
+    let name = source.name()?;
+    if name.text != PUBLIC {
+        let error = source.unsupported("a schema besides \"public\"", name.at);
+        return Err(error.with_hint("use a prefix in table names instead, such as shop_orders"));
+    }
+    if !if_not_exists {
+        return Err(Error::new(Code::AlreadyExists, "schema \"public\" already exists"));
+    }
+    finish_all(source, Vec::new())
+}
+
+fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
+    source.take_word("TABLE");
+    let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
+    let mut actions = Vec::new();
+    loop {
+        // No table inherits from another. ONLY without a name after it is a name itself.
+        if matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_)) {
+            source.take_word("ONLY");
+        }
+        actions.push(SchemaAction::Truncate { table: source.object_name()?, if_exists });
+        if !source.parser.consume_token(&Token::Comma) {
+            break;
+        }
+    }
+    if source.is_word("RESTART") {
+        return Err(source
+            .unsupported("RESTART IDENTITY", source.position())
+            .with_hint("a sequence never repeats a value"));
+    }
+    if source.take_word("CONTINUE") {
+        source.expect_word("IDENTITY")?;
+    }
+    // Both concern foreign keys, which are not supported, so they have no effect.
+    if !source.take_word("CASCADE") {
+        source.take_word("RESTRICT");
+    }
+    finish_all(source, actions)
+}
+
+fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let at = source.position();
+    let kinds = ["TABLE", "INDEX", "VIEW", "SEQUENCE"];
+    let Some(kind) = kinds.into_iter().chain(ROUTINES).find(|kind| source.take_word(kind)) else {
+        let what = format!("DROP {}", source.parser.peek_token_ref().to_string().to_uppercase());
+        return Err(source.unsupported(&what, at));
+    };
+    if kind == "INDEX" {
+        source.take_word("CONCURRENTLY");
+    }
+    let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
+    let is_routine = ROUTINES.contains(&kind);
+    let (mut names, mut actions) = (Vec::new(), Vec::new());
+    loop {
+        let name = source.object_name()?;
+        match is_routine {
+            true => {
+                let name = RoutineName::parse(source, kind, name.text)?;
+                actions.push(SchemaAction::DropRoutine { name, if_exists });
+            }
+            false => names.push(name),
+        }
+        if !source.parser.consume_token(&Token::Comma) {
+            break;
+        }
+    }
+    let table = if kind == "INDEX" && source.take_word("ON") { Some(source.object_name()?) } else { None };
+    let cascade = source.take_word("CASCADE");
+    if !cascade {
+        source.take_word("RESTRICT");
+    }
+    if cascade && (is_routine || kind == "SEQUENCE") {
+        return Err(source.unsupported(&format!("DROP {kind} ... CASCADE"), at));
+    }
+    let action = |name| match kind {
+        "INDEX" => SchemaAction::DropIndex { name, table: table.clone(), if_exists },
+        "VIEW" => SchemaAction::DropView { name, if_exists, cascade },
+        "SEQUENCE" => SchemaAction::DropSequence { name, if_exists },
+        _ => SchemaAction::DropTable { table: name, if_exists, cascade },
+    };
+    actions.extend(names.into_iter().map(action));
+    Ok(SchemaStatement { is_one_drop: true, ..finish_all(source, actions)? })
+}
+
+fn create_index(source: &mut StatementParser, unique: bool) -> Result<SchemaStatement> {
+    // Writers never wait for an index.
+    source.take_word("CONCURRENTLY");
+    let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
+    let is_named = if_not_exists || !source.is_word("ON") || source.is_word_at(1, "ON");
+    let name = is_named.then(|| source.object_name()).transpose()?;
+    source.expect_word("ON")?;
+    let table = source.object_name()?;
+    if source.take_word("USING") && !source.take_word("TREE") && !source.take_word("BTREE") {
+        return Err(source.unsupported("any index but USING TREE", source.position()));
+    }
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    let columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_create_index_expr))?;
+    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    let columns = index_columns(source, &columns)?;
+    let name = name.unwrap_or_else(|| {
+        let parts: Vec<&str> = [&table].into_iter().chain(&columns).map(|name| name.text.as_str()).collect();
+        Name { text: format!("{}_idx", parts.join("_")), at: table.at }
+    });
+    finish(source, SchemaAction::CreateIndex { name, table, columns, unique, if_not_exists })
+}
+
+/// Parses the trailing clauses that any DDL statement may have, and builds the statement.
+pub(super) fn finish(source: &mut StatementParser, action: SchemaAction) -> Result<SchemaStatement> {
+    finish_all(source, vec![action])
+}
+
+pub(super) fn finish_all(source: &mut StatementParser, actions: Vec<SchemaAction>) -> Result<SchemaStatement> {
+    let mut clauses = TableClauses::default();
+    while common_clause(source, &mut clauses)? {}
+    Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, is_one_drop: false })
+}
+
+/// `WAIT APPLIED GLOBALLY | LOCALLY` or `OPTION (TIMEOUT = s)`; false when neither is next.
+pub(super) fn common_clause(source: &mut StatementParser, clauses: &mut TableClauses) -> Result<bool> {
+    if source.take_word("WAIT") {
+        source.expect_word("APPLIED")?;
+        // Every schema change waits for all online instances, which satisfies both GLOBALLY and LOCALLY.
+        clauses.waits_globally = source.take_word("GLOBALLY");
+        if !clauses.waits_globally {
+            source.expect_word("LOCALLY")?;
+        }
+        return Ok(true);
+    }
+    let at = source.position();
+    if !source.take_word("OPTION") {
+        return Ok(false);
+    }
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    source.expect_word("TIMEOUT")?;
+    source.parse_with(|p| p.expect_token(&Token::Eq).map(|_| ()))?;
+    let number = source.parse_with(Parser::parse_number_value)?.to_string();
+    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    let seconds = number.parse::<f64>().ok().filter(|s| *s > 0.0 && *s <= TIMEOUT_SECONDS_MAX);
+    let seconds = seconds.ok_or_else(|| {
+        let message =
+            format!("TIMEOUT = {number}: the timeout must be above 0 and at most {TIMEOUT_SECONDS_MAX} seconds");
+        error_at(Code::InvalidStatement, message, source.text, at)
+    })?;
+    set_once(source, &mut clauses.timeout_ms, (seconds * 1000.0).ceil() as u64, "OPTION")?;
+    Ok(true)
+}
+
+fn set_once<T>(source: &StatementParser, slot: &mut Option<T>, value: T, clause: &str) -> Result<()> {
+    match slot.replace(value) {
+        None => Ok(()),
+        Some(_) => Err(syntax(format!("{clause} was written twice"), source.text, source.position())),
+    }
+}
+
+fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
+    let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
+    let name = source.object_name()?;
+    if is_table_as(source) {
+        return create_table_as(source, name, if_not_exists);
+    }
+    if source.parser.peek_token_ref().token != Token::LParen {
+        return source.expected("the table's columns in parentheses, or AS and a query");
+    }
+    let (definitions, constraints) = source.parse_with(Parser::parse_columns)?;
+    if definitions.len() > COLUMNS_MAX {
+        let message = format!("a table can have at most {COLUMNS_MAX} columns, not {}", definitions.len());
+        return Err(Error::new(Code::InvalidStatement, message));
+    }
+    let mut columns = Vec::with_capacity(definitions.len());
+    for definition in &definitions {
+        columns.push(column(source, definition)?);
+    }
+    let clauses = table_clauses(source)?;
+    let timeout_ms = clauses.timeout_ms;
+    let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
+    Ok(SchemaStatement {
+        actions: vec![SchemaAction::CreateTable { table, if_not_exists }],
+        timeout_ms,
+        is_one_drop: false,
+    })
+}
+
+fn table_clauses(source: &mut StatementParser) -> Result<TableClauses> {
+    let mut clauses = TableClauses::default();
+    loop {
+        if source.take_word("USING") {
+            let engine = match (source.take_word("MEMTX"), source.take_word("VINYL")) {
+                (true, _) => Engine::Memtx,
+                (_, true) => Engine::Vinyl,
+                _ => return source.expected("memtx or vinyl"),
+            };
+            set_once(source, &mut clauses.engine, engine, "USING")?;
+        } else if source.take_word("DISTRIBUTED") {
+            let distribution = distribution(source)?;
+            set_once(source, &mut clauses.distribution, distribution, "DISTRIBUTED")?;
+        } else if source.is_word("WITH") {
+            let options = source.parse_with(|p| p.parse_options(Keyword::WITH))?;
+            set_once(source, &mut clauses.durability, durability(source, &options)?, "WITH")?;
+        } else if !common_clause(source, &mut clauses)? {
+            return Ok(clauses);
+        }
+    }
+}
+
+/// Parses the only table option: `durability = 'replicated' | 'local'`.
+pub(super) fn durability(source: &StatementParser, options: &[SqlOption]) -> Result<Durability> {
+    let refuse = |what: String| {
+        let error = Error::new(Code::InvalidStatement, what);
+        error.with_hint("a table has one option: durability, which is 'replicated' or 'local'")
+    };
+    let [option, others @ ..] = options else { return Err(refuse("no option is given".to_owned())) };
+    let SqlOption::KeyValue { key, value } = option else {
+        return Err(source.unsupported(&format!("the option \"{option}\""), None));
+    };
+    if !key.value.eq_ignore_ascii_case("durability") {
+        return Err(refuse(format!("unknown table option \"{}\"", key.value)));
+    }
+    if let Some(other) = others.first() {
+        return Err(refuse(format!("unexpected extra option \"{other}\"")));
+    }
+    let name = match value {
+        Expr::Value(value) => value.clone().into_string(),
+        Expr::Identifier(name) => Some(name.value.clone()),
+        _ => None,
+    };
+    name.as_deref().and_then(Durability::from_name).ok_or_else(|| refuse(format!("{value} is not a valid durability")))
+}
+
+fn distribution(source: &mut StatementParser) -> Result<DistributionDraft> {
+    if source.take_word("GLOBALLY") {
+        return Ok(DistributionDraft::Globally);
+    }
+    if !source.take_word("BY") {
+        return source.expected("BY (columns) or GLOBALLY");
+    }
+    source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
+    let key = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+    source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
+    let tier = if source.take_word("IN") {
+        source.expect_word("TIER")?;
+        Some(source.name()?)
+    } else {
+        None
+    };
+    Ok(DistributionDraft::By { key, tier })
+}
+
+/// Returns the column names of an index or a key. ASC and DESC are ignored, because an index can be read in both
+/// directions.
+pub(super) fn index_columns(source: &StatementParser, columns: &[IndexColumn]) -> Result<Vec<Name>> {
+    // These operator classes request byte order for strings, which every index uses anyway.
+    let is_usual = |class: &ObjectName| {
+        ["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"].contains(&&*class.to_string().to_lowercase())
+    };
+    let plain = |column: &IndexColumn| match &column.column {
+        OrderByExpr { expr: Expr::Identifier(ident), options: _, with_fill: None }
+            if column.operator_class.as_ref().is_none_or(is_usual) =>
+        {
+            Ok(fold(ident))
+        }
+        other => Err(source.unsupported(&format!("\"{other}\" in an index"), None).with_hint("name plain columns")),
+    };
+    columns.iter().map(plain).collect()
+}
+
+/// Builds a `Table` from the parts of a CREATE TABLE.
+struct CreateTableBuilder<'s, 't> {
+    source: &'s StatementParser<'t>,
+    name: Name,
+    columns: Vec<ColumnDraft>,
+}
+
+impl CreateTableBuilder<'_, '_> {
+    fn table(mut self, constraints: &[TableConstraint], clauses: TableClauses) -> Result<Table> {
+        let (own_key, key_name) = self.primary_key(constraints)?.unzip();
+        let has_own_key = own_key.is_some();
+        let indexes = self.unique_indexes(constraints)?;
+        let distribution = match clauses.distribution {
+            Some(draft) => Some(draft.resolve(|name| self.position(name))?),
+            None if own_key.is_none() => by_unique_columns(&indexes),
+            None => None,
+        };
+        let primary_key = match own_key {
+            Some(key) => key,
+            None => self.add_hidden_key(distribution.as_ref()),
+        };
+        let by_key = || Distribution::Sharded { key: primary_key.clone(), tier: DEFAULT_TIER.into() };
+        let mut table = Table {
+            id: 0,
+            name: self.name.text.clone(),
+            version: 0,
+            engine: clauses.engine.unwrap_or(Engine::Memtx),
+            distribution: distribution.unwrap_or_else(by_key),
+            columns: Vec::with_capacity(self.columns.len()),
+            indexes,
+            primary_key,
+            primary_key_name: constraint::key_name(key_name.flatten())?,
+            state: TableState::Preparing,
+            checks: self.checks(constraints)?,
+            rewrites: Default::default(),
+            location: Default::default(),
+            durability: clauses.durability.unwrap_or_default(),
+        };
+        for (position, draft) in self.columns.into_iter().enumerate() {
+            let in_key = table.primary_key.contains(&position);
+            // PRIMARY KEY overrides an explicit NULL, as in PostgreSQL. For DISTRIBUTED BY that would be a surprise.
+            if in_key && !has_own_key && draft.nullable == Some(true) {
+                let message = format!("column \"{}\" is part of the sharding key and cannot be NULL", draft.name.text);
+                return Err(error_at(Code::InvalidStatement, message, self.source.text, draft.name.at));
+            }
+            table.columns.push(draft.finish(in_key));
+        }
+        table.validate()?;
+        Ok(table)
+    }
+
+    /// Adds a hidden row id column to a table without a primary key. Returns the key: the sharding key, then that
+    /// column.
+    fn add_hidden_key(&mut self, distribution: Option<&Distribution>) -> Vec<usize> {
+        let mut key = match distribution {
+            Some(Distribution::Sharded { key, .. }) => key.clone(),
+            _ => Vec::new(),
+        };
+        key.push(self.columns.len());
+        self.columns.push(hidden_key());
+        key
+    }
+
+    fn checks(&self, constraints: &[TableConstraint]) -> Result<Vec<Check>> {
+        let of_columns =
+            self.columns.iter().flat_map(|column| column.checks.iter().map(|(name, expr)| (name.clone(), expr)));
+        let mut of_table = Vec::new();
+        for constraint in constraints {
+            if let TableConstraint::Check(check) = constraint {
+                of_table.push((constraint::check(self.source, check)?, &*check.expr));
+            }
+        }
+        let columns = self.columns.iter().enumerate();
+        let columns: Vec<_> = columns.map(|(at, column)| (column.name.text.clone(), at, column.ty)).collect();
+        let mut checks: Vec<Check> = Vec::new();
+        // Stop at one over the limit, which `validate` rejects: naming each check scans all earlier ones.
+        for (name, expr) in of_columns.chain(of_table).take(CHECKS_MAX + 1) {
+            let program = check_text::compile(expr, &self.name.text, &columns)?;
+            let name = match name {
+                Some(name) => name.text,
+                None => {
+                    let read: Vec<&str> = program.columns().map(|at| columns[at].0.as_str()).collect();
+                    check_name(&self.name.text, &read, |name| checks.iter().any(|check| check.name == name))
+                }
+            };
+            checks.push(Check { name, program });
+        }
+        Ok(checks)
+    }
+
+    fn position(&self, name: &Name) -> Result<usize> {
+        self.columns.iter().position(|column| column.name.text == name.text).ok_or_else(|| {
+            let message = format!("table \"{}\" has no column \"{}\"", self.name.text, name.text);
+            let error = error_at(Code::NoSuchColumn, message, self.source.text, name.at);
+            match nearest(&name.text, self.columns.iter().map(|column| column.name.text.as_str())) {
+                Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
+                None => error,
+            }
+        })
+    }
+
+    fn positions(&self, columns: &[IndexColumn]) -> Result<Vec<usize>> {
+        index_columns(self.source, columns)?.iter().map(|name| self.position(name)).collect()
+    }
+
+    /// The primary key and its name; None when there is none.
+    fn primary_key(&self, constraints: &[TableConstraint]) -> Result<Option<(Vec<usize>, Option<Name>)>> {
+        let of_columns = self.columns.iter().enumerate();
+        let mut keys: Vec<_> =
+            of_columns.filter_map(|(at, column)| Some((vec![at], column.primary.clone()?))).collect();
+        for constraint in constraints {
+            if let TableConstraint::PrimaryKey(key) = constraint {
+                keys.push((self.positions(&key.columns)?, constraint::primary_key(self.source, key)?));
+            }
+        }
+        if keys.len() > 1 {
+            let message = format!("table \"{}\" has more than one primary key", self.name.text);
+            return Err(error_at(Code::InvalidStatement, message, self.source.text, self.name.at));
+        }
+        Ok(keys.pop())
+    }
+
+    /// UNIQUE constraints are unique indexes; `Table::validate` refuses those that a replicaset cannot enforce alone.
+    fn unique_indexes(&self, constraints: &[TableConstraint]) -> Result<Vec<Index>> {
+        let mut keys: Vec<(Option<String>, Vec<usize>)> = Vec::new();
+        for (position, column) in self.columns.iter().enumerate() {
+            keys.extend(column.unique.clone().map(|name| (name.map(|name| name.text), vec![position])));
+        }
+        for constraint in constraints {
+            match constraint {
+                TableConstraint::PrimaryKey(_) | TableConstraint::Check(_) => {}
+                TableConstraint::ForeignKey(_) => return Err(no_foreign_keys()),
+                TableConstraint::Unique(unique) => {
+                    let name = constraint::unique(self.source, unique)?;
+                    keys.push((name.map(|name| name.text), self.positions(&unique.columns)?));
+                }
+                other => return Err(self.source.unsupported(&format!("the constraint \"{other}\""), None)),
+            }
+        }
+        let index = |(at, (name, columns)): (usize, (Option<String>, Vec<usize>))| {
+            let names: Vec<&str> = columns.iter().map(|at| self.columns[*at].name.text.as_str()).collect();
+            let name = name.unwrap_or_else(|| format!("{}_{}_key", self.name.text, names.join("_")));
+            Index { id: at as u32 + 1, name, columns, unique: true }
+        };
+        Ok(keys.into_iter().enumerate().map(index).collect())
+    }
+}
+
+/// Chooses the distribution of a table that has unique keys but no primary key: by the columns common to all unique
+/// keys, because each replicaset can enforce uniqueness only for its own rows.
+fn by_unique_columns(indexes: &[Index]) -> Option<Distribution> {
+    let (first, others) = indexes.split_first()?;
+    let is_in_all = |column: &&usize| others.iter().all(|index| index.columns.contains(column));
+    let key: Vec<usize> = first.columns.iter().filter(is_in_all).copied().collect();
+    (!key.is_empty()).then(|| Distribution::Sharded { key, tier: DEFAULT_TIER.into() })
+}
+
+/// Generates the name of an unnamed CHECK constraint, as PostgreSQL does.
+pub(in crate::front) fn check_name(table: &str, read: &[&str], is_taken: impl Fn(&str) -> bool) -> String {
+    let base = match read.split_first() {
+        Some((first, others)) if others.iter().all(|other| other == first) => format!("{table}_{first}_check"),
+        _ => format!("{table}_check"),
+    };
+    let numbered = (1..).map(|number| format!("{base}{number}"));
+    std::iter::once(base.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or_default()
+}
+
+pub(super) fn no_foreign_keys() -> Error {
+    let message = "foreign keys are not supported: a row and the row that it refers to may be on different replicasets";
+    Error::new(Code::Unsupported, message).with_hint("leave REFERENCES out, and check in the statement that writes")
+}
+
+impl ColumnDraft {
+    pub(super) fn finish(self, in_key: bool) -> Column {
+        let nullable = self.nullable.unwrap_or(true) && !in_key;
+        let mut column = Column::new(self.name.text, self.ty, nullable);
+        column.hidden = column.name == model::table::ROW_ID;
+        match self.default {
+            Some(DefaultDraft::Constant(value)) => column.default = Some(value).filter(|value| !value.is_null()),
+            Some(DefaultDraft::Generated(generated)) => column.generated = Some(generated),
+            None => {}
+        }
+        column
+    }
+}

@@ -1,0 +1,23 @@
+//! Builds queries from SQL text, so that the clauses which the caller does not fill in have the parser's defaults.
+
+use crate::front::parse::parse;
+use crate::front::statement::Statement;
+use model::{Error, Result, text};
+use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
+
+/// Parses a query to use as a template.
+pub(in crate::front) fn template(text: &str) -> Result<Box<Query>> {
+    match parse(text)?.statement {
+        Statement::Query(query) => Ok(query),
+        other => Err(Error::internal(format!("a template is a query, not {}", other.kind()))),
+    }
+}
+
+/// `SELECT expr`
+pub(in crate::front) fn select_expression(expr: Expr) -> Result<Box<Query>> {
+    let mut query = template("SELECT 1")?;
+    if let SetExpr::Select(select) = &mut *query.body {
+        select.projection = vec![SelectItem::UnnamedExpr(expr)];
+    }
+    Ok(query)
+}

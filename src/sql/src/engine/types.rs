@@ -65,7 +65,7 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
 
 /// Returns the column type in a field's type mark; None for an unmarked field.
 pub fn type_mark_of(field: &Field) -> Option<ColumnType> {
-    field.metadata().get(TYPE_MARK).and_then(|mark| crate::engine::functions::convert::parse_type(mark))
+    field.metadata().get(TYPE_MARK).and_then(|mark| parse_type(mark))
 }
 
 /// Returns the column type that corresponds to an Arrow type.
@@ -205,4 +205,22 @@ pub fn value_of(scalar: &ScalarValue, ty: ColumnType) -> Option<Value> {
 fn text_of(text: &str, ty: ColumnType) -> Option<Value> {
     let is_text = matches!(ty, ColumnType::Text | ColumnType::Varchar { .. } | ColumnType::Char { .. });
     is_text.then(|| Value::Text(text.to_owned()))
+}
+
+/// Parses a type in the form that `ColumnType` prints.
+pub fn parse_type(text: &str) -> Option<ColumnType> {
+    // In Tarantool, an integer has 64 bits.
+    if text == "integer" {
+        return Some(ColumnType::Integer);
+    }
+    let Some((name, rest)) = text.split_once('(') else { return ColumnType::from_name(text) };
+    let numbers: Vec<u32> = rest.strip_suffix(')')?.split(',').map(|n| n.trim().parse().ok()).collect::<Option<_>>()?;
+    Some(match (name, &numbers[..]) {
+        ("char", [length]) => ColumnType::Char { length: *length },
+        ("varchar", [length]) => ColumnType::Varchar { length: *length },
+        ("decimal", [precision, scale]) => {
+            ColumnType::Decimal { precision: u8::try_from(*precision).ok()?, scale: u8::try_from(*scale).ok()? }
+        }
+        _ => return None,
+    })
 }

@@ -26,10 +26,10 @@ mod keys;
 mod order;
 
 use crate::cluster::{BucketRange, Schema};
+use crate::engine::limits::ROW_LIMIT_MAX;
 use crate::engine::plan::physical::partitions::to_one_partition;
 use crate::engine::plan::physical::sorts::window_functions;
 use crate::engine::plan::workarounds::projection_pushdown;
-use crate::engine::run::codec::ROW_LIMIT_MAX;
 use crate::engine::run::gather::{GatherExec, GatherTarget};
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};

@@ -4,10 +4,11 @@
 //! DataFusion infers beyond that (from constants, equalities, joins, groups and window functions) is often wrong, and
 //! nothing may rely on it.
 
+use crate::engine::limits::ROW_LIMIT_MAX;
+use crate::engine::plan::physical::inputs::with_new_inputs;
 use crate::engine::plan::physical::sorts::window_functions;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
-use crate::engine::run::codec::ROW_LIMIT_MAX;
-use crate::engine::run::gather::{GatherExec, with_new_inputs};
+use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;

@@ -10,8 +10,7 @@
 //! | decimals, `/`               | at least 16 digits after the point, rounded half away from zero |
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::{out_of_range, wrong_types};
-use crate::engine::plan::semantics::floats;
+use crate::engine::functions::{floats, out_of_range, wrong_types};
 use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
 use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};

@@ -2,10 +2,10 @@
 //! `{1,2}`.
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::convert::{parse_type, to_text, values_as};
+use crate::engine::functions::convert::{to_text, values_as};
 use crate::engine::functions::{Function, call, nullable, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
-use crate::engine::types::{arrow_type, column_type_of};
+use crate::engine::types::{arrow_type, column_type_of, parse_type};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, ListArray, StringViewArray, StringViewBuilder, UInt32Array,
 };

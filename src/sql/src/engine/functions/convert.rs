@@ -13,7 +13,7 @@ use crate::engine::functions::{
     Function, arrays, bytes, call, casts, interval_text, intervals, nullable, rows, wrong_types,
 };
 use crate::engine::limits::value_size::LimitedStringBuilder;
-use crate::engine::types::{TYPE_MARK, arrow_type, column_type_of, type_mark_of, with_type_mark};
+use crate::engine::types::{TYPE_MARK, arrow_type, column_type_of, parse_type, type_mark_of, with_type_mark};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, Float64Array, Int64Array, PrimitiveArray,
     StringViewArray,
@@ -146,24 +146,6 @@ fn target(field: &Field) -> Option<ColumnType> {
         return Some(ty);
     }
     column_type_of(field.data_type())
-}
-
-/// Parses a type in the form that `ColumnType` prints.
-pub fn parse_type(text: &str) -> Option<ColumnType> {
-    // In Tarantool, an integer has 64 bits.
-    if text == "integer" {
-        return Some(ColumnType::Integer);
-    }
-    let Some((name, rest)) = text.split_once('(') else { return ColumnType::from_name(text) };
-    let numbers: Vec<u32> = rest.strip_suffix(')')?.split(',').map(|n| n.trim().parse().ok()).collect::<Option<_>>()?;
-    Some(match (name, &numbers[..]) {
-        ("char", [length]) => ColumnType::Char { length: *length },
-        ("varchar", [length]) => ColumnType::Varchar { length: *length },
-        ("decimal", [precision, scale]) => {
-            ColumnType::Decimal { precision: u8::try_from(*precision).ok()?, scale: u8::try_from(*scale).ok()? }
-        }
-        _ => return None,
-    })
 }
 
 fn type_from_name(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {

@@ -13,12 +13,14 @@ pub mod concat;
 pub mod convert;
 mod date_trunc;
 mod float_aggregates;
+pub mod floats;
 mod growing_strings;
 mod interval_average;
 pub mod intervals;
 mod json;
 pub mod json_build;
 mod make_date;
+pub mod markers;
 pub mod matches;
 mod numeric;
 pub mod ordered_set;
@@ -40,7 +42,6 @@ pub mod zones;
 use crate::engine::errors::wrap;
 use crate::engine::limits::function_memory;
 use crate::engine::limits::value_size::{LimitedStringBuilder, check as check_bounds};
-use crate::engine::plan::semantics::shared_values;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -57,7 +58,6 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 pub use strings::{byte_length, trim_padding};
 pub use temporal::interval_length;
-use temporal::{date_part, plan as plan_temporal};
 
 /// A scalar function: how its arguments are coerced, the field of its result, and how it computes a batch.
 pub struct Function {
@@ -203,7 +203,7 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         rows::functions(),
         sorted::functions(),
         vec![opaque_predicate()],
-        shared_values::functions(),
+        markers::functions(),
     ]
     .concat()
 }

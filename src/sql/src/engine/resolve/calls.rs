@@ -15,9 +15,8 @@
 //! A long argument that the function reads several times is passed too. Copies would grow exponentially with the depth of
 //! nested calls.
 
+use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS};
 use crate::engine::limits::depth;
-use crate::engine::plan::semantics::shared_values::{ARGUMENT, WITH_ARGUMENTS};
-use crate::engine::plan::workarounds::outer_columns::CALL_PREFIX;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::{apply_alias, planned_name};
 use crate::engine::resolve::order::sorts_of;

@@ -2,7 +2,7 @@
 //! with ANY or ALL of a list, are rewritten to several copies of their operands. So volatile calls in them first become
 //! arguments, which `plan::semantics::shared_values` computes once.
 
-use crate::engine::plan::semantics::shared_values::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS};
 use crate::engine::rewrite::{all_of, array_items, call, null, text};
 use crate::syntax::call::ExprContents;
 use generics::walk;

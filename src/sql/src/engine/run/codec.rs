@@ -24,10 +24,6 @@ use model::msgpack::{Reader, write_array_len, write_bool, write_nil, write_str, 
 use model::{Code, Error, Result, Table, Value};
 use std::sync::Arc;
 
-/// The greatest row limit that filters, scans and limit nodes of a fragment may have. DataFusion's encoding of plans
-/// keeps only 32 bits of it, so a greater limit is left to the router.
-pub const ROW_LIMIT_MAX: usize = u32::MAX as usize;
-
 const SCAN: u64 = 1;
 const SHIPPED: u64 = 2;
 const HIDING: u64 = 3;

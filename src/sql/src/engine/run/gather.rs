@@ -8,6 +8,7 @@
 use crate::cluster::BucketRange;
 use crate::engine::errors::{translate, wrap};
 use crate::engine::limits::value_size::text_bytes;
+use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::run::fragment::{plan_bytes, prepare_fragment};
 use crate::engine::run::frames::{
     FragmentSummary, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, has_too_many_dataless_rows,
@@ -34,8 +35,7 @@ use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
-    ReplaceChildrenOptions, execute_stream,
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
 };
 use futures::{StreamExt, TryStreamExt};
 use generics::Tree;
@@ -64,23 +64,6 @@ pub fn transform_local_nodes(
         .collect::<DfResult<_>>()?;
     let is_same = plan.children().iter().zip(&children).all(|(old, new)| Arc::ptr_eq(old, new));
     change(if is_same { plan } else { with_children(&plan, children)? })
-}
-
-pub fn with_children(
-    node: &Arc<dyn ExecutionPlan>,
-    children: Vec<Arc<dyn ExecutionPlan>>,
-) -> DfResult<Arc<dyn ExecutionPlan>> {
-    node.clone().replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
-}
-
-/// Maps the inputs of a node. Returns the same node if none changes.
-pub fn with_new_inputs(
-    node: Arc<dyn ExecutionPlan>,
-    change: &mut dyn FnMut(Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>>,
-) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let inputs = node.children().into_iter().cloned().map(change).collect::<DfResult<Vec<_>>>()?;
-    let is_same = node.children().iter().zip(&inputs).all(|(old, new)| Arc::ptr_eq(old, new));
-    if is_same { Ok(node) } else { with_children(&node, inputs) }
 }
 
 /// A replicaset that a fragment runs on, and the buckets of each scan there.

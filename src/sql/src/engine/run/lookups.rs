@@ -10,8 +10,9 @@
 //! The join itself is unchanged, so extra rows from the scan do no harm.
 
 use crate::cluster::{Bound, KeyRange};
+use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
-use crate::engine::run::gather::{GatherExec, with_children};
+use crate::engine::run::gather::GatherExec;
 use crate::engine::run::ranges::{self, AccessPath, bucket_of_range, index_columns};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::ExecutionSite;

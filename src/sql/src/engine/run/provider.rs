@@ -3,7 +3,7 @@
 use crate::cluster::{Schema, WHOLE_TABLE};
 use crate::engine::errors::{missing_parameter, wrap};
 use crate::engine::functions::arrays::array_of;
-use crate::engine::run::codec::ROW_LIMIT_MAX;
+use crate::engine::limits::ROW_LIMIT_MAX;
 use crate::engine::run::ranges::{choose_access_path, is_usable};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::series::{self, Series};

@@ -4,8 +4,9 @@
 //! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`.
 
 use crate::engine::limits::value_size::{is_long, size_of as size_of_array, size_of_scalar, split_lengths};
+use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
-use crate::engine::run::gather::{GatherExec, transform_local_nodes, with_children};
+use crate::engine::run::gather::{GatherExec, transform_local_nodes};
 use crate::engine::run::lookups::CollectKeysExec;
 use crate::engine::run::scan::ScanExec;
 use datafusion::arrow::datatypes::Schema;

@@ -4,7 +4,7 @@
 //! input. The budget is 128 units, so with deeper nesting the leaves are never polled: a join of 150 tables would time
 //! out without a row.
 
-use crate::engine::run::gather::with_new_inputs;
+use crate::engine::plan::physical::inputs::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;

@@ -4,8 +4,8 @@
 //! Scans and sorts already got the count from the logical plan. DataFusion's own rules push limits too far, even below
 //! windows that need the rows after the limit.
 
-use crate::engine::run::codec::ROW_LIMIT_MAX;
-use crate::engine::run::gather::with_new_inputs;
+use crate::engine::limits::ROW_LIMIT_MAX;
+use crate::engine::plan::physical::inputs::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;

@@ -5,7 +5,7 @@
 //! running aggregates. They would save little here, because scans are unordered. `distribution::order` removes
 //! redundant sorts.
 
-use crate::engine::run::gather::with_new_inputs;
+use crate::engine::plan::physical::inputs::with_new_inputs;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};

@@ -5,8 +5,7 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::arithmetic::as_decimal;
-use crate::engine::functions::{convert, interval_length, trim_padding};
-use crate::engine::plan::semantics::floats;
+use crate::engine::functions::{convert, floats, interval_length, trim_padding};
 use crate::engine::plan::unnest::has_subquery;
 use crate::engine::types::{column_type_of, type_mark_of};
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};

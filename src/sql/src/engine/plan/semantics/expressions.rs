@@ -29,17 +29,18 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::concat::concatenated;
-use crate::engine::functions::{arithmetic, byte_length, convert, interval_length, is_own_function, json_build};
+use crate::engine::functions::{
+    arithmetic, byte_length, convert, floats, interval_length, is_own_function, json_build, markers,
+};
 use crate::engine::limits::value_size::with_size_limit;
 use crate::engine::plan::semantics::comparisons::{
     check_comparable, coerce_comparison, coerce_to_common_float, field_of, in_list, in_subquery, null_if,
     padded_length, quantified_comparison, restore_padding, unpadded,
 };
-use crate::engine::plan::semantics::evaluation_order;
-use crate::engine::plan::semantics::floats;
 use crate::engine::plan::semantics::range_frames;
 use crate::engine::plan::semantics::set_operations;
 use crate::engine::plan::semantics::shared_values;
+use crate::engine::plan::semantics::{evaluation_order, float_values};
 use crate::engine::plan::unnest::{refresh_outer_types, same_values, subquery_of};
 use crate::engine::types::type_mark_of;
 use crate::syntax::call::AS_NUMERIC;
@@ -104,7 +105,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             check_boolean(&filter.predicate, filter.input.schema())?;
         }
         let node = match &node {
-            LogicalPlan::Values(values) => floats::restore_in_values(values)?.unwrap_or(node),
+            LogicalPlan::Values(values) => float_values::restore_in_values(values)?.unwrap_or(node),
             _ => node,
         };
         let schema = merge_schema(&node.inputs());
@@ -312,7 +313,7 @@ fn rewrite_function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) ->
 fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     match (func.name(), args) {
         ("nullif", args) => null_if(args, schema),
-        (AS_NUMERIC, [value, otherwise]) => shared_values::to_numeric(value, otherwise, schema).map(Some),
+        (AS_NUMERIC, [value, otherwise]) => markers::to_numeric(value, otherwise, schema).map(Some),
         ("character_length", [value]) if value.get_type(schema).is_ok_and(|ty| ty.is_binary()) => {
             Ok(Some(byte_length(value.clone())))
         }

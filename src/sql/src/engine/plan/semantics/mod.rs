@@ -4,7 +4,7 @@
 pub mod comparisons;
 pub mod evaluation_order;
 pub mod expressions;
-pub mod floats;
+pub mod float_values;
 pub mod materialize;
 pub mod range_frames;
 pub mod recursive_types;

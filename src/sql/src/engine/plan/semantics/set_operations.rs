@@ -7,18 +7,15 @@
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::ranks::row_number;
-use crate::engine::functions::{convert, trim_padding};
+use crate::engine::functions::{convert, floats, trim_padding};
 use crate::engine::plan::semantics::comparisons::{is_text, type_category};
-use crate::engine::plan::semantics::floats;
 use crate::engine::types::{column_type_of, type_mark_of};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, NullEquality, TableReference};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
-use datafusion::logical_expr::{
-    Distinct, Expr, ExprFunctionExt, Join, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, Union, cast,
-};
+use datafusion::logical_expr::{Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, Union, cast};
 use generics::Tree;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error};

@@ -11,10 +11,7 @@
 //! volatile subquery that is correlated, or part of a function, also reads a random key of the outer row. This makes it
 //! run for each row, and not once for all rows with equal outer values.
 
-use crate::engine::errors::wrap;
-use crate::engine::functions::arithmetic::as_decimal;
-use crate::engine::functions::convert::{convert_to, parse_type};
-use crate::engine::functions::{Function, wrong_types};
+use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS, unsupported};
 use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_plan, replace_in_subqueries};
 use crate::engine::plan::semantics::evaluation_order::{may_fail, only_where};
@@ -23,83 +20,24 @@ use crate::engine::plan::unnest::{
     OuterColumn, ShortCircuit, has_subquery, lateral_of, outer_columns_of, read_by_subqueries, subquery_of,
     with_subquery,
 };
-use crate::engine::types::arrow_type;
-use crate::syntax::call::AS_NUMERIC;
-use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, JoinType, ScalarValue, Spans, TableReference};
-use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::common::{Column, JoinType, Spans, TableReference};
+use datafusion::error::Result as DfResult;
 use datafusion::functions::string::uuid;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Distinct, Expr, ExprSchemable, Filter, Join, LogicalPlan, LogicalPlanBuilder, Operator,
-    ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, Subquery, cast,
+    Subquery,
 };
 use generics::{Plan, Tree};
-use model::{Code, ColumnType, Error};
-use std::sync::{Arc, LazyLock};
-
-pub const WITH_ARGUMENTS: &str = "with_arguments";
-pub const ARGUMENT: &str = "argument";
+use std::sync::Arc;
 
 /// The prefix of the names of the added columns.
 const COLUMN_PREFIX: &str = "__argument_";
 /// An argument with more expression nodes than this becomes a column instead of being copied to each use.
 const COPIED_NODES_MAX: usize = 32;
-
-static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
-    let any = |types: &[DataType]| Ok(types.to_vec());
-    let first = |args: &ReturnFieldArgs<'_>| match args.arg_fields.first() {
-        Some(field) => Ok(field.as_ref().clone().with_nullable(true)),
-        None => wrong_types(ARGUMENT),
-    };
-    vec![
-        Function::new(WITH_ARGUMENTS, any, first, not_constant).udf(),
-        Function::new(ARGUMENT, any, first, not_constant).udf(),
-        Function::new(AS_NUMERIC, any, numeric_field, not_constant).udf(),
-    ]
-});
-
-pub fn functions() -> Vec<Arc<ScalarUDF>> {
-    FUNCTIONS.clone()
-}
-
-/// The implementation of the marker functions. They never remain in an executed plan, so this is reached only when the
-/// planner evaluates a constant.
-fn not_constant(_: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    Err(unsupported("generate_series in FROM requires constants, but this function argument varies by row"))
-}
-
-fn unsupported(message: &str) -> DataFusionError {
-    wrap(Error::new(Code::Unsupported, message).with_hint("compute the value in a WITH query, and use its column"))
-}
-
-fn type_named(name: Option<&ScalarValue>) -> DfResult<ColumnType> {
-    name.and_then(|name| parse_type(name.try_as_str()??)).map_or_else(|| wrong_types(AS_NUMERIC), Ok)
-}
-
-/// Returns the decimal type that holds all values of an exact numeric type.
-fn exact_decimal_type(ty: &DataType) -> Option<DataType> {
-    as_decimal(ty).filter(|_| !ty.is_null())
-}
-
-fn numeric_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
-    let otherwise = type_named(args.scalar_arguments.get(1).copied().flatten())?;
-    let ty = args.arg_fields.first().and_then(|field| exact_decimal_type(field.data_type()));
-    Ok(Field::new("", ty.unwrap_or_else(|| arrow_type(otherwise)), true))
-}
-
-/// Returns the expression that replaces `as_numeric(value, 'type')`, given the type of the value.
-pub fn to_numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
-    let from = value.get_type(schema)?;
-    Ok(match exact_decimal_type(&from) {
-        Some(ty) if ty == from => value.clone(),
-        Some(ty) => cast(value.clone(), ty),
-        None => convert_to(value.clone(), type_named(otherwise.as_literal())?),
-    })
-}
 
 /// Adds a column to the plan for each value that must be computed once per row.
 ///

@@ -11,10 +11,7 @@
 use crate::engine::functions::casts::double_of;
 use crate::engine::functions::convert::convert_to;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
-use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::Cast;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Values, cast, lit};
+use datafusion::logical_expr::{Expr, cast, lit};
 use model::ColumnType;
 
 /// Returns the widest float among numeric types; None if there is no float, or if a type is not numeric.
@@ -63,30 +60,6 @@ pub fn for_comparison(number: Expr, from: &DataType, other: &DataType) -> Expr {
             _ => Expr::Literal(value, metadata),
         },
         number => number,
-    }
-}
-
-/// Restores floats in columns of VALUES that the planner has cast to a decimal. Returns None if there are none.
-pub fn restore_in_values(values: &Values) -> DfResult<Option<LogicalPlan>> {
-    let schema = DFSchema::empty();
-    let is_decimal = |at: &usize| values.schema.field(*at).data_type().is_decimal();
-    let mut rows: Option<Vec<Vec<Expr>>> = None;
-    for at in (0..values.schema.fields().len()).filter(is_decimal) {
-        let cells: Vec<(&Expr, DataType)> = values.values.iter().map(|row| before_cast(&row[at], &schema)).collect();
-        let Some(float) = common_type(cells.iter().map(|(_, ty)| ty)) else { continue };
-        let cells: Vec<Expr> = cells.into_iter().map(|(cell, ty)| as_float(cell.clone(), &ty, &float)).collect();
-        let rows = rows.get_or_insert_with(|| values.values.clone());
-        rows.iter_mut().zip(cells).for_each(|(row, cell)| row[at] = cell);
-    }
-    rows.map(|rows| LogicalPlanBuilder::values(rows)?.build()).transpose()
-}
-
-/// Returns a cell and its type as they were before the planner cast it to the column's type.
-fn before_cast<'e>(cell: &'e Expr, schema: &DFSchema) -> (&'e Expr, DataType) {
-    let type_of = |expr: &Expr| expr.get_type(schema).unwrap_or(DataType::Null);
-    match cell {
-        Expr::Cast(Cast { expr, .. }) if type_of(expr).is_numeric() => (expr, type_of(expr)),
-        cell => (cell, type_of(cell)),
     }
 }
 

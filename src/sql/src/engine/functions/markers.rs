@@ -1,0 +1,72 @@
+//! Functions that only mark the arguments of user-defined functions in a plan. `resolve::calls` inserts them, and the
+//! rules in `plan::semantics` replace them before the plan runs.
+
+use crate::engine::errors::wrap;
+use crate::engine::functions::arithmetic::as_decimal;
+use crate::engine::functions::convert::convert_to;
+use crate::engine::functions::{Function, wrong_types};
+use crate::engine::types::{arrow_type, parse_type};
+use crate::syntax::call::AS_NUMERIC;
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, cast};
+use model::{Code, ColumnType, Error};
+use std::sync::{Arc, LazyLock};
+
+pub const WITH_ARGUMENTS: &str = "with_arguments";
+pub const ARGUMENT: &str = "argument";
+
+static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
+    let any = |types: &[DataType]| Ok(types.to_vec());
+    let first = |args: &ReturnFieldArgs<'_>| match args.arg_fields.first() {
+        Some(field) => Ok(field.as_ref().clone().with_nullable(true)),
+        None => wrong_types(ARGUMENT),
+    };
+    vec![
+        Function::new(WITH_ARGUMENTS, any, first, not_constant).udf(),
+        Function::new(ARGUMENT, any, first, not_constant).udf(),
+        Function::new(AS_NUMERIC, any, numeric_field, not_constant).udf(),
+    ]
+});
+
+pub fn functions() -> Vec<Arc<ScalarUDF>> {
+    FUNCTIONS.clone()
+}
+
+/// The implementation of the marker functions. They never remain in an executed plan, so this is reached only when the
+/// planner evaluates a constant.
+fn not_constant(_: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
+    Err(unsupported("generate_series in FROM requires constants, but this function argument varies by row"))
+}
+
+/// The error for a value that cannot be computed once per row.
+pub fn unsupported(message: &str) -> DataFusionError {
+    wrap(Error::new(Code::Unsupported, message).with_hint("compute the value in a WITH query, and use its column"))
+}
+
+fn type_named(name: Option<&ScalarValue>) -> DfResult<ColumnType> {
+    name.and_then(|name| parse_type(name.try_as_str()??)).map_or_else(|| wrong_types(AS_NUMERIC), Ok)
+}
+
+/// Returns the decimal type that holds all values of an exact numeric type.
+fn exact_decimal_type(ty: &DataType) -> Option<DataType> {
+    as_decimal(ty).filter(|_| !ty.is_null())
+}
+
+fn numeric_field(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
+    let otherwise = type_named(args.scalar_arguments.get(1).copied().flatten())?;
+    let ty = args.arg_fields.first().and_then(|field| exact_decimal_type(field.data_type()));
+    Ok(Field::new("", ty.unwrap_or_else(|| arrow_type(otherwise)), true))
+}
+
+/// Returns the expression that replaces `as_numeric(value, 'type')`, given the type of the value.
+pub fn to_numeric(value: &Expr, otherwise: &Expr, schema: &DFSchema) -> DfResult<Expr> {
+    let from = value.get_type(schema)?;
+    Ok(match exact_decimal_type(&from) {
+        Some(ty) if ty == from => value.clone(),
+        Some(ty) => cast(value.clone(), ty),
+        None => convert_to(value.clone(), type_named(otherwise.as_literal())?),
+    })
+}

@@ -7,7 +7,7 @@
 use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_str};
 use sql::engine::runtime;
-use sql::front::StatementResult;
+use sql::result::StatementResult;
 use sql::testing::Session;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn encoded(answer: &Result<StatementResult>) -> Vec<u8> {
         Ok(answer) => {
             write_array_len(&mut out, 2);
             write_bool(&mut out, true);
-            answer.write(&mut out);
+            out.extend(answer.clone().into_map());
         }
         Err(error) => {
             write_array_len(&mut out, 3);

@@ -6,6 +6,7 @@
 use crate::columns::ColumnCacheEntry;
 use crate::front::routine::ScriptInput;
 use crate::front::statement::PlacementStatement;
+use crate::result::StatementResult;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, ready};
 use model::{
@@ -362,7 +363,12 @@ pub trait Cluster: Send + Sync + 'static {
     ///
     /// Errors: those of `Script::run`; `SchemaChanged` when the definitions have changed since; `InvalidStatement` when
     /// its rows are on several replicasets.
-    async fn run_script(&self, _of: (&Arc<Routine>, u64), _given: ScriptInput, _deadline: Instant) -> Result<Vec<u8>> {
+    async fn run_script(
+        &self,
+        _of: (&Arc<Routine>, u64),
+        _given: ScriptInput,
+        _deadline: Instant,
+    ) -> Result<StatementResult> {
         Err(for_queries_only())
     }
 

@@ -8,6 +8,7 @@ pub mod columns;
 pub mod engine;
 pub mod front;
 mod functions;
+pub mod result;
 pub mod stop;
 pub mod syntax;
 #[cfg(any(test, feature = "testing"))]

@@ -44,7 +44,11 @@ pub struct Endpoint {
 impl Endpoint {
     /// Runs the function for a caller in this process and returns the encoded reply.
     pub fn run(&self, args: &[u8]) -> Result<Vec<u8>> {
-        let handler = self.handler.get();
+        self.run_with(self.handler.get(), args)
+    }
+
+    /// Like `run`, with another handler behind the same checks and audit: for a protocol that encodes its own reply.
+    pub fn run_with(&self, handler: Handler, args: &[u8]) -> Result<Vec<u8>> {
         guard::contain(|| {
             let mut call = Call { args, name: self.name, replied: false, sink: Sink::Bytes(Vec::new()) };
             self.enter(handler, &mut call)?;

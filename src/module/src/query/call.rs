@@ -32,19 +32,19 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         let message = format!("a procedure takes at most {PARAMETERS_MAX} arguments, {count} are given");
         return Err(Error::new(Code::Argument, message));
     }
-    if let Some(out) = lua::call(name, &params, Deadline::after(timeout))? {
-        return call.reply(&out);
+    if let Some(result) = lua::call(name, &params, Deadline::after(timeout))? {
+        return call.reply(&result.into_map());
     }
     let text = format!("CALL \"{quoted}\"({})", vec!["?"; count].join(", "));
     let params = if count == 0 { &[][..] } else { &params };
     let arguments = Arguments { text: &text, params, timeout, rows_max: usize::MAX, memory_bytes_max: usize::MAX };
-    let out = run_on_threads(
+    let result = run_on_threads(
         Sql::get()?,
         &arguments,
         ModuleCluster::for_caller(access::current_caller()?),
         Deadline::after(timeout),
     )?;
-    call.reply(&out)
+    call.reply(&result.into_map())
 }
 
 fn is_procedure(name: &str) -> bool {

@@ -27,6 +27,7 @@ use sql::cluster::{
 };
 use sql::front::routine::ScriptInput;
 use sql::front::statement::PlacementStatement;
+use sql::result::StatementResult;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -142,7 +143,12 @@ impl Cluster for ModuleCluster {
         Ok(Some(Arc::new(Self { admission, client, has_read, ..Self::default() })))
     }
 
-    async fn run_script(&self, of: (&Arc<Routine>, u64), given: ScriptInput, deadline: Instant) -> Result<Vec<u8>> {
+    async fn run_script(
+        &self,
+        of: (&Arc<Routine>, u64),
+        given: ScriptInput,
+        deadline: Instant,
+    ) -> Result<StatementResult> {
         let (routine, definitions) = (Arc::clone(of.0), of.1);
         bridge::on_tx_fiber(move || scripts::run(&routine, definitions, &given, Deadline::at(deadline))).await
     }

@@ -14,14 +14,16 @@ use model::msgpack::Reader;
 use model::options::items;
 use model::routine::Language;
 use model::{BucketId, Code, Error, Result, Rights, RoleId, Routine, Value};
+use sql::front::exec::transaction::read_result;
 use sql::front::point::{BindOutcome, BoundPlan};
 use sql::front::routine::{Procedure, ScriptInput, ScriptStorage, lua};
+use sql::result::StatementResult;
 use std::sync::Arc;
 
 /// Runs a statement with the rights of a role; `args` are those of `picodata.sql`. Never waits.
 ///
 /// Errors: `Unsupported` for one that is not by key; `AccessDenied`; the statement's.
-pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
+pub fn statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     let (arguments, snapshot) = (Arguments::read(args)?, router::get()?.snapshot());
     let not_by_key = || {
         Error::new(Code::Unsupported, "the transaction of a task takes only valid statements by primary key").with_hint(
@@ -47,11 +49,10 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<Vec<u8>> {
         atomic::check_bucket(&plan.layout.table, bound.item(at).1)?;
         plan.write_operation(&bound, at, &mut operation);
     }
-    let (answers, mut out) = (step(&plan.layout, &operation)?, Vec::new());
-    let mut answers = Reader::new(&answers);
-    answers.array_len().and_then(|_| answers.array_len())?;
-    sql::front::exec::transaction::read_result(plan, &bound, &mut answers)?.write(&mut out);
-    Ok(out)
+    let responses = step(&plan.layout, &operation)?;
+    let mut responses = Reader::new(&responses);
+    responses.array_len().and_then(|_| responses.array_len())?;
+    read_result(plan, &bound, &mut responses)
 }
 
 /// Runs an operation in the task's transaction. No write check is needed: plans and scripts never write global tables.
@@ -63,9 +64,9 @@ fn step(layout: &Layout, operation: &[u8]) -> Result<Vec<u8>> {
 struct TaskSite;
 
 impl ScriptStorage for TaskSite {
-    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
+    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()> {
         atomic::check_bucket(&layout.table, bucket)?;
-        step(layout, operation).map(|bytes| answer.extend(bytes))
+        step(layout, operation).map(|bytes| response.extend(bytes))
     }
 }
 
@@ -111,15 +112,12 @@ impl ProcedureCall {
     }
 
     /// Runs the procedure and returns the same result as CALL.
-    pub fn run(&self) -> Result<Vec<u8>, LuaError> {
-        let mut out = Vec::new();
-        match self {
-            Self::Script(procedure, given) => scripts::script_of(procedure)?.run(given, &mut TaskSite, &mut out)?,
+    pub fn run(&self) -> Result<StatementResult, LuaError> {
+        Ok(match self {
+            Self::Script(procedure, input) => scripts::script_of(procedure)?.run(input, &mut TaskSite)?,
             Self::Lua { routine, args, role } => {
-                let rows = session::acting_as(*role, || programs::run(routine, args))?;
-                lua::decode_result(routine, &rows)?.write(&mut out);
+                lua::decode_result(routine, &session::acting_as(*role, || programs::run(routine, args))?)?
             }
-        }
-        Ok(out)
+        })
     }
 }

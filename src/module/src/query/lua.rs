@@ -10,6 +10,8 @@ use model::access::ADMIN;
 use model::msgpack::{self, Reader};
 use model::routine::{Language, Routine};
 use model::{BucketId, Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, RoleId, TableId, Value};
+use sql::front::routine::lua::{bind_arguments, decode_result};
+use sql::result::StatementResult;
 
 pub const LUA_RPC: &str = "picodata.peer.lua";
 
@@ -52,7 +54,7 @@ pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, 
 /// schema has changed meanwhile.
 ///
 /// Errors: `AccessDenied`; as `run`.
-pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<u8>>> {
+pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<StatementResult>> {
     let Some(schema) = schema::current() else { return Ok(None) };
     let state = &schema.state;
     let Some(routine) = state.schema.routines.get(name).filter(|routine| routine.language == Language::Lua) else {
@@ -72,14 +74,12 @@ pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<Vec<
     let mut reader = Reader::new(params);
     let count = if params == [0x80] { 0 } else { reader.array_len()? };
     let values = (0..count).map(|_| reader.value()).collect::<Result<Vec<_>>>()?;
-    let given = sql::front::routine::lua::bind_arguments(routine, values)?;
-    let returned = match lua_calls::run_here(|| run(routine, state.schema.version, &given, role, deadline)) {
+    let arguments = bind_arguments(routine, values)?;
+    let returned = match lua_calls::run_here(|| run(routine, state.schema.version, &arguments, role, deadline)) {
         Err(error) if error.code == Code::SchemaChanged => return Ok(None),
         returned => returned?,
     };
-    let mut out = Vec::with_capacity(returned.len() + 64);
-    sql::front::routine::lua::decode_result(routine, &returned)?.write(&mut out);
-    Ok(Some(out))
+    decode_result(routine, &returned).map(Some)
 }
 
 /// The bucket of the key that ON TABLE names.

@@ -41,6 +41,7 @@ use sql::engine::Engine;
 use sql::front::bridge::{LimitedEngine, QueryLimits};
 use sql::front::parse::secrets;
 use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, is_simple, parse};
+use sql::result::StatementResult;
 use sql::stop::Stop;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
@@ -101,41 +102,45 @@ fn apply_limits(bounds: &QueryLimits, state: &State) {
 
 /// `picodata.sql(text[, params[, opts]])`.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let result = execute_call(call)?;
+    call.reply(&result.into_map())
+}
+
+/// Executes the statement in the arguments of `picodata.sql`.
+fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
     let bytes = call.copy_args();
     if atomic::is_in_task() {
-        return call.reply(&handlers::statement(&bytes, session::user())?);
+        return handlers::statement(&bytes, session::user());
     }
     let arguments = Arguments::read(&bytes)?;
     let sql = Sql::get()?;
     let deadline = Deadline::after(arguments.timeout);
-    let mut out = Vec::new();
-    if !run_as_point(&arguments, deadline, &mut out)? {
-        out.clear();
-        out = run_on_threads(sql, &arguments, ModuleCluster::for_caller(access::current_caller()?), deadline)?;
+    match run_as_point(&arguments, deadline)? {
+        Some(result) => Ok(result),
+        None => run_on_threads(sql, &arguments, ModuleCluster::for_caller(access::current_caller()?), deadline),
     }
-    call.reply(&out)
 }
 
 /// Runs an internal statement; `args` are those of `picodata.sql`.
-pub fn run_internal(args: &[u8], once: Option<ExactlyOnce>) -> Result<Vec<u8>> {
+pub fn run_internal(args: &[u8], once: Option<ExactlyOnce>) -> Result<StatementResult> {
     let arguments = Arguments::read(args)?;
     run_on_threads(Sql::get()?, &arguments, ModuleCluster::internal(once), Deadline::after(arguments.timeout))
 }
 
-/// Runs the statement on this fiber if it is a point statement; returns false if it is not.
-fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline, out: &mut Vec<u8>) -> Result<bool> {
+/// Runs the statement on this fiber if it is a point statement; returns None if it is not.
+fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline) -> Result<Option<StatementResult>> {
     let snapshot = router::get()?.snapshot();
-    let Some(statement) = point_plan(arguments.text, snapshot.schema_version) else { return Ok(false) };
+    let Some(statement) = point_plan(arguments.text, snapshot.schema_version) else { return Ok(None) };
     match &*statement {
         Some(plan) => {
             access::check(&plan.layout.table, point::rights(plan))?;
-            match point::execute(plan, &snapshot, arguments.params, deadline, out) {
+            match point::execute(plan, &snapshot, arguments.params, deadline) {
                 // Nothing was executed, so the worker threads can compile it again.
-                Err(error) if error.code == Code::SchemaChanged => Ok(false),
+                Err(error) if error.code == Code::SchemaChanged => Ok(None),
                 result => result,
             }
         }
-        None => Ok(false),
+        None => Ok(None),
     }
 }
 
@@ -164,7 +169,7 @@ fn run_on_threads(
     arguments: &Arguments<'_>,
     cluster: ModuleCluster,
     deadline: Deadline,
-) -> Result<Vec<u8>> {
+) -> Result<StatementResult> {
     estimates::refresh(deadline)?;
     let params = match arguments.params {
         [] => Vec::new(),
@@ -183,20 +188,17 @@ fn run_on_threads(
         stop: Stop::default(),
     };
     let stop = context.stop.clone();
-    let (began_writing, obstacle) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
+    let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
     let has_read = cluster.has_read();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let (_running, work) = RunningQuery::register(arguments.text, context.deadline, stop, async move {
-        let answer = sql.executor.execute(&cluster, &text, &params, &context).await?;
-        let mut out = Vec::new();
-        answer.write(&mut out);
-        Ok(out)
+        sql.executor.execute(&cluster, &text, &params, &context).await
     });
-    let answer = bridge::run(deadline, work).and_then(|answer| has_read.settle().map(|()| answer));
-    answer.map_err(|error| {
-        let obstacle = obstacle.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let error = match obstacle {
-            Some(obstacle) if error.code == Code::Timeout => crud::retry::timeout_error(&obstacle),
+    let result = bridge::run(deadline, work).and_then(|result| has_read.settle().map(|()| result));
+    result.map_err(|error| {
+        let retry_cause = retry_cause.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let error = match retry_cause {
+            Some(retry_cause) if error.code == Code::Timeout => crud::retry::timeout_error(&retry_cause),
             _ => error,
         };
         outcome_of_unfinished(error, &began_writing)

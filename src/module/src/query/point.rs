@@ -7,9 +7,10 @@ use crate::router::scatter::{EncodedRows, RowFailure};
 use crate::router::{self, Snapshot, TableRoute};
 use crud::report::WriteReport;
 use crud::wire::{OnRowError, Verb};
-use model::msgpack::{Reader, write_array_len, write_map_len, write_str, write_uint};
+use model::msgpack::Reader;
 use model::{Code, Engine, Result, Rights};
-use sql::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan};
+use sql::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, Select};
+use sql::result::{ResultColumns, RowSet, StatementResult};
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -39,7 +40,7 @@ pub fn rights(plan: &PointPlan) -> Rights {
     }
 }
 
-/// Executes the plan and writes the result to `out`. Returns false when these parameters require DataFusion.
+/// Executes the plan. Returns None when these parameters require DataFusion.
 ///
 /// Errors: as crud's functions.
 pub fn execute(
@@ -47,13 +48,12 @@ pub fn execute(
     snapshot: &Snapshot,
     params: &[u8],
     deadline: Deadline,
-    out: &mut Vec<u8>,
-) -> Result<bool> {
+) -> Result<Option<StatementResult>> {
     let route = Rc::clone(snapshot.table_by_id(plan.layout.table.id)?);
     let mut buffers = SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
     let result = match plan.bind(params, &route.writer(), &mut buffers.bound) {
-        Ok(BindOutcome::Ready) => run(plan, &route, deadline, &mut buffers, out),
-        Ok(BindOutcome::NeedsEngine) => Ok(false),
+        Ok(BindOutcome::Ready) => run(plan, &route, deadline, &mut buffers),
+        Ok(BindOutcome::NeedsEngine) => Ok(None),
         Err(error) => Err(error),
     };
     SPARE.with_borrow_mut(|spare| {
@@ -69,33 +69,33 @@ fn run(
     route: &TableRoute,
     deadline: Deadline,
     buffers: &mut Buffers,
-    out: &mut Vec<u8>,
-) -> Result<bool> {
-    match &plan.action {
-        PointAction::Select(_) if route.tier.is_some() && buffers.bound.len() > 1 => {
-            select_many(plan, route, deadline, &buffers.bound, out)
+) -> Result<Option<StatementResult>> {
+    let (is_sharded, keys) = (route.tier.is_some(), buffers.bound.len());
+    Ok(match &plan.action {
+        PointAction::Select(Select { columns, .. }) if is_sharded && keys > 1 => {
+            select_many(plan, columns, route, deadline, &buffers.bound)?.map(StatementResult::Rows)
         }
-        PointAction::Select(_) => select(plan, route, deadline, buffers, out).map(|()| true),
+        PointAction::Select(Select { columns, .. }) => {
+            Some(StatementResult::Rows(select(plan, columns, route, deadline, buffers)?))
+        }
         // The response to a multi-row batch does not count the skipped rows.
-        PointAction::Insert { verb: Verb::InsertOrSkip, .. } if route.tier.is_some() && buffers.bound.len() > 1 => {
-            Ok(false)
-        }
-        PointAction::Insert { verb, .. } => insert(*verb, route, deadline, buffers, out).map(|()| true),
+        PointAction::Insert { verb: Verb::InsertOrSkip, .. } if is_sharded && keys > 1 => None,
+        PointAction::Insert { verb, .. } => Some(StatementResult::Count(insert(*verb, route, deadline, buffers)?)),
         // Each key would be a separate transaction, so several keys are left to the worker threads, which group them.
-        PointAction::Update { .. } | PointAction::Delete { .. } if route.tier.is_some() && buffers.bound.len() == 1 => {
-            change(plan, route, deadline, buffers, out).map(|()| true)
+        PointAction::Update { .. } | PointAction::Delete { .. } if is_sharded && keys == 1 => {
+            Some(StatementResult::Count(change(plan, route, deadline, buffers)?))
         }
-        PointAction::Update { .. } | PointAction::Delete { .. } => Ok(false),
-    }
+        PointAction::Update { .. } | PointAction::Delete { .. } => None,
+    })
 }
 
 fn select(
     plan: &PointPlan,
+    columns: &ResultColumns,
     route: &TableRoute,
     deadline: Deadline,
     buffers: &mut Buffers,
-    out: &mut Vec<u8>,
-) -> Result<()> {
+) -> Result<RowSet> {
     let Buffers { bound, operation } = buffers;
     let mut rows = Vec::new();
     let mut count = 0;
@@ -116,21 +116,20 @@ fn select(
             count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
         }
     }
-    write_rows(plan, count, &rows, out);
-    Ok(())
+    Ok(RowSet { columns: columns.clone(), rows, count })
 }
 
-/// Reads several keys of a sharded table, in one transaction per replicaset. Returns false to leave the statement to
+/// Reads several keys of a sharded table, in one transaction per replicaset. Returns None to leave the statement to
 /// DataFusion, which has read views for vinyl, and waits for moving buckets and changes of master.
 fn select_many(
     plan: &PointPlan,
+    columns: &ResultColumns,
     route: &TableRoute,
     deadline: Deadline,
     bound: &BoundPlan,
-    out: &mut Vec<u8>,
-) -> Result<bool> {
+) -> Result<Option<RowSet>> {
     if route.layout.table.engine == Engine::Vinyl {
-        return Ok(false);
+        return Ok(None);
     }
     let get = |at: usize| {
         let mut operation = Vec::new();
@@ -138,25 +137,15 @@ fn select_many(
         (bound.item(at).1, operation)
     };
     let gets: Vec<_> = (0..bound.len()).map(get).collect();
-    let Some(tuples) = router::transaction::get_batch(route, &gets, deadline) else { return Ok(false) };
+    let Some(tuples) = router::transaction::get_batch(route, &gets, deadline) else { return Ok(None) };
     let (mut count, mut rows) = (0, Vec::new());
     for tuple in tuples.iter().flatten() {
         count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
     }
-    write_rows(plan, count, &rows, out);
-    Ok(true)
+    Ok(Some(RowSet { columns: columns.clone(), rows, count }))
 }
 
-fn write_rows(plan: &PointPlan, count: usize, rows: &[u8], out: &mut Vec<u8>) {
-    write_map_len(out, 2);
-    write_str(out, "metadata");
-    out.extend_from_slice(plan.metadata().unwrap_or(&[0x90]));
-    write_str(out, "rows");
-    write_array_len(out, count);
-    out.extend_from_slice(rows);
-}
-
-fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers, out: &mut Vec<u8>) -> Result<()> {
+fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers) -> Result<u64> {
     let bound = &buffers.bound;
     let inserted = if route.tier.is_none() {
         let rows: Vec<&[u8]> = (0..bound.len()).map(|at| bound.item(at).0).collect();
@@ -172,8 +161,7 @@ fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buff
     } else {
         insert_many(verb, route, deadline, bound)?
     };
-    write_count(out, inserted);
-    Ok(())
+    Ok(inserted)
 }
 
 /// Inserts rows of several buckets, all or none on each replicaset.
@@ -208,30 +196,17 @@ fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &Bound
     report.into_result(failures.into_iter().next().map(|failure| failure.error))
 }
 
-fn change(
-    plan: &PointPlan,
-    route: &TableRoute,
-    deadline: Deadline,
-    buffers: &mut Buffers,
-    out: &mut Vec<u8>,
-) -> Result<()> {
+fn change(plan: &PointPlan, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers) -> Result<u64> {
     let Buffers { bound, operation } = buffers;
     let (_, bucket) = bound.item(0);
     operation.clear();
     plan.write_operation(bound, 0, operation);
     let request = Request { route, bucket, is_write: true, operation, deadline };
     let reply = router::get()?.execute(&request)?;
-    write_count(out, reply.decode()?.first.is_some().into());
-    Ok(())
+    Ok(reply.decode()?.first.is_some().into())
 }
 
 /// Reads the row count from a response.
-fn count(answer: Option<&[u8]>) -> Result<u64> {
-    Reader::new(answer.unwrap_or(&[0])).uint()
-}
-
-fn write_count(out: &mut Vec<u8>, count: u64) {
-    write_map_len(out, 1);
-    write_str(out, "row_count");
-    write_uint(out, count);
+fn count(response: Option<&[u8]>) -> Result<u64> {
+    Reader::new(response.unwrap_or(&[0])).uint()
 }

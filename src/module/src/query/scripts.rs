@@ -17,6 +17,7 @@ use crud::wire::{self, OpResponse};
 use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_str, write_uint};
 use model::{BucketId, Code, Error, Result, Routine, TableId};
 use sql::front::routine::{Procedure, ScriptInput, ScriptStorage};
+use sql::result::StatementResult;
 use std::sync::Arc;
 
 pub const SCRIPT_RPC: &str = "picodata.peer.script";
@@ -28,18 +29,28 @@ const COMPILE_MS: u64 = 10_000;
 ///
 /// Errors: those of its statements; `SchemaChanged` when the schema version has changed, after which the statement is
 /// authorized again; `InvalidStatement` when its rows are on several replicasets.
-pub fn run(routine: &Arc<Routine>, definitions: u64, given: &ScriptInput, deadline: Deadline) -> Result<Vec<u8>> {
-    run_at_rows(routine, definitions, given, deadline).map_err(|error| match error.code {
+pub fn run(
+    routine: &Arc<Routine>,
+    definitions: u64,
+    input: &ScriptInput,
+    deadline: Deadline,
+) -> Result<StatementResult> {
+    run_at_rows(routine, definitions, input, deadline).map_err(|error| match error.code {
         Code::Conflict => Error { code: Code::SchemaChanged, ..error },
         _ => error,
     })
 }
 
-fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &ScriptInput, deadline: Deadline) -> Result<Vec<u8>> {
+fn run_at_rows(
+    routine: &Arc<Routine>,
+    definitions: u64,
+    input: &ScriptInput,
+    deadline: Deadline,
+) -> Result<StatementResult> {
     let procedure = compiled(routine, schema_at_version(definitions)?)?;
-    let (mut out, mut search) = (Vec::new(), OwnerSearch::default());
-    let is_over = script_of(&procedure)?.run(given, &mut search, &mut out);
-    let Some(place) = search.found else { return is_over.map(|()| out) };
+    let (script, mut search) = (script_of(&procedure)?, OwnerSearch::default());
+    let local_result = script.run(input, &mut search);
+    let Some(place) = search.found else { return local_result };
     let mut args = Vec::with_capacity(128);
     write_array_len(&mut args, 8);
     write_uint(&mut args, definitions);
@@ -49,9 +60,9 @@ fn run_at_rows(routine: &Arc<Routine>, definitions: u64, given: &ScriptInput, de
         0 => write_bin(&mut args, &encode(&**routine)?),
         _ => write_nil(&mut args),
     }
-    given.write(&mut args);
+    input.write(&mut args);
     let function = RemoteFunction { endpoint: SCRIPT_RPC, local: execute, is_write: true };
-    router::get()?.run_at_owner(place, &function, &args, deadline)
+    script.decode_result(&router::get()?.run_at_owner(place, &function, &args, deadline)?)
 }
 
 /// Returns the local schema, which must have the version in which the call was authorized.
@@ -105,7 +116,7 @@ struct OwnerSearch {
 }
 
 impl ScriptStorage for OwnerSearch {
-    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
+    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()> {
         if layout.is_sharded() {
             self.found = Some((layout.table.id, bucket));
             return Err(Error::internal("a script was not forwarded to the owner of its rows"));
@@ -114,7 +125,7 @@ impl ScriptStorage for OwnerSearch {
         if let OpResponse::Refused(error, _) = wire::read_response(&mut Reader::new(&read))? {
             return Err(error);
         }
-        answer.extend(read);
+        response.extend(read);
         Ok(())
     }
 }
@@ -126,9 +137,9 @@ struct MasterSite<'a, 'b> {
 }
 
 impl ScriptStorage for MasterSite<'_, '_> {
-    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()> {
+    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()> {
         let is_first = !layout.is_sharded() || *self.first.get_or_insert(bucket) == bucket;
-        (self.steps)(operation, answer).map_err(|error| match error.code {
+        (self.steps)(operation, response).map_err(|error| match error.code {
             Code::WrongBucket if !is_first => {
                 let message = format!(
                     "the procedure's rows are on several replicasets: one of table \"{}\" is not with the first",
@@ -143,6 +154,7 @@ impl ScriptStorage for MasterSite<'_, '_> {
 }
 
 /// `picodata.peer.script(definitions, name, routine or nil, ...)`, where the rest is the call's encoded inputs.
+/// Returns the result in the form of `picodata.sql`.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let reply = execute(&args)?;
@@ -160,8 +172,11 @@ fn execute(args: &[u8]) -> Result<Vec<u8>> {
     };
     let procedure = compiled(&routine, schema)?;
     let script = script_of(&procedure)?;
-    let given = ScriptInput::read(&mut reader, script)?;
+    let input = ScriptInput::read(&mut reader, script)?;
     let mut out = Vec::new();
-    storage::get()?.run_steps(|steps| script.run(&given, &mut MasterSite { steps, first: None }, &mut out))?;
+    storage::get()?.run_steps(|steps| {
+        out = script.run(&input, &mut MasterSite { steps, first: None })?.into_map();
+        Ok(())
+    })?;
     Ok(out)
 }

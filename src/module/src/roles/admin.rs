@@ -17,7 +17,7 @@ use crud::request::Args;
 use model::error::unknown_name_error;
 use model::options::{EMPTY_MAP, Options};
 use model::{Code, Error, Result};
-use serde::Deserialize;
+use sql::result::StatementResult;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
@@ -185,16 +185,13 @@ pub fn serve_drop(call: &mut Call<'_>) -> Result<()> {
 }
 
 fn check_no_tasks(role: &str) -> Result<()> {
-    #[derive(Deserialize)]
-    struct Counted {
-        rows: [[u64; 1]; 1],
-    }
     let text = "SELECT count(*) FROM _pico_task WHERE starts_with(task, ?) AND state IN ('waiting', 'running')";
-    match decode(&query::run_internal(&encode(&(text, [format!("{role}.")]))?, None)?)? {
-        Counted { rows: [[0]] } => Ok(()),
-        Counted { rows: [[count]] } => {
-            Err(Error::new(Code::InUse, format!("{count} tasks of role \"{role}\" wait or run"))
-                .with_hint("let them end or cancel them; with force they wait for the next deploy"))
-        }
+    let StatementResult::Rows(counted) = query::run_internal(&encode(&(text, [format!("{role}.")]))?, None)? else {
+        return Err(Error::internal("the query that counts tasks returned no rows"));
+    };
+    match decode::<[u64; 1]>(&counted.rows)? {
+        [0] => Ok(()),
+        [count] => Err(Error::new(Code::InUse, format!("{count} tasks of role \"{role}\" wait or run"))
+            .with_hint("let them end or cancel them; with force they wait for the next deploy")),
     }
 }

@@ -17,10 +17,11 @@ use crud::batch::{RESPONSES_BYTES_MAX, response_full_error};
 use model::access::{ADMIN, OPERATOR};
 use model::msgpack::write_array_len;
 use model::{Code, Error, Result, RoleId};
+use sql::result::StatementResult;
 use std::cell::Cell;
 use std::rc::Rc;
 use tasks::request::{Claim, ClaimFilter, Request};
-use tasks::rules::{self, Interruption, TaskStore};
+use tasks::rules::{self, Interruption};
 use tasks::task_index::{Lane, StartObstacle};
 use tasks::{Task, TaskState, TaskToken, encoding};
 use wire::message::{decode, encode};
@@ -228,7 +229,7 @@ impl Job {
             (Some(Err(error)), _) if error.code.is_retryable() => Err(error.clone()),
             (Some(call), _) => ending.run(batch, |_| {
                 begin();
-                call.as_ref().map_err(Error::clone)?.run()
+                call.as_ref().map_err(Error::clone)?.run().map(StatementResult::into_map)
             }),
             (None, Some(loaded)) => ending.run(batch, |task| {
                 begin();

@@ -2,7 +2,6 @@
 //!
 //! Rows are written one by one, but the writer for each column is chosen once per batch.
 
-use crate::engine::QueryOutput;
 use crate::engine::errors::translate;
 use crate::engine::functions::{convert::to_text, interval_text};
 use crate::engine::types::type_mark_of;
@@ -22,19 +21,6 @@ use model::msgpack::{
 };
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Value};
-
-/// Encodes all rows of a result as one MessagePack array of arrays.
-///
-/// Errors: `Internal` when a column's type has no output format.
-pub fn rows_to_msgpack(output: &QueryOutput) -> Result<Vec<u8>> {
-    let rows = output.row_count();
-    let mut out = Vec::with_capacity(rows * output.columns.len() * 8 + 16);
-    write_array_len(&mut out, rows);
-    for batch in &output.batches {
-        write_batch(batch, &mut out)?;
-    }
-    Ok(out)
-}
 
 /// Appends each row of a batch as an array.
 pub fn write_batch(batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {

@@ -31,6 +31,7 @@ pub fn function_names() -> [Vec<String>; 3] {
 }
 
 use crate::cluster::{Cluster, Schema};
+use crate::result::ResultColumn;
 use crate::stop::Stop;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -105,8 +106,7 @@ pub struct QueryInput {
 /// The rows of a result, with the column names and types that users see.
 #[derive(Clone, Debug)]
 pub struct QueryOutput {
-    /// Names and types of the columns.
-    pub columns: Vec<(String, String)>,
+    pub columns: Vec<ResultColumn>,
     pub schema: SchemaRef,
     pub batches: Vec<RecordBatch>,
     /// The memory reservation of the batches; None if the engine did not produce them.
@@ -294,7 +294,8 @@ impl Engine {
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = plan.schema();
         let columns = outputs.into_iter().zip(schema.fields());
-        let columns = columns.map(|(output, field)| (output.name, types::result_type_name(field))).collect();
+        let columns =
+            columns.map(|(output, field)| ResultColumn { name: output.name, ty: types::result_type(field) }).collect();
         Ok((
             QueryOutput { columns, schema, batches: rows.batches, _reservation: Some(Arc::new(rows.reservation)) },
             plan,

@@ -15,6 +15,7 @@
 //! UUIDs are strings here, so that comparisons with literals, LIKE and drivers' string parameters work without special
 //! cases. A type mark in the field's metadata lets results show them as UUIDs again.
 
+use crate::result::ResultType;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use datafusion::common::ScalarValue;
 use model::value::parse_uuid;
@@ -90,32 +91,33 @@ pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
     })
 }
 
-/// Returns the type name that results show for a field.
-pub fn result_type_name(field: &Field) -> String {
+/// Returns the type that results show for a field.
+pub fn result_type(field: &Field) -> ResultType {
     if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = type_mark_of(field) {
-        return ty.to_string();
+        return ty.into();
     }
-    let name = match field.data_type() {
-        DataType::Boolean => "boolean",
-        DataType::Int8 | DataType::Int16 | DataType::UInt8 => "smallint",
-        DataType::Int32 | DataType::UInt16 => "integer",
-        DataType::Int64 | DataType::UInt32 => "bigint",
-        DataType::UInt64 => "unsigned",
-        DataType::Float16 | DataType::Float32 => "real",
-        DataType::Float64 => "double",
+    match field.data_type() {
+        DataType::Boolean => ResultType::Boolean,
+        DataType::Int8 | DataType::Int16 | DataType::UInt8 => ResultType::SmallInt,
+        DataType::Int32 | DataType::UInt16 => ResultType::Integer,
+        DataType::Int64 | DataType::UInt32 => ResultType::BigInt,
+        DataType::UInt64 => ResultType::Unsigned,
+        DataType::Float16 | DataType::Float32 => ResultType::Real,
+        DataType::Float64 => ResultType::Double,
         DataType::Decimal128(..) | DataType::Decimal256(..) | DataType::Decimal32(..) | DataType::Decimal64(..) => {
-            "decimal"
+            ResultType::Decimal
         }
-        DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => "varbinary",
-        DataType::Date32 | DataType::Date64 => "date",
-        DataType::Time32(_) | DataType::Time64(_) => "time",
-        DataType::Timestamp(_, None) => "timestamp",
-        DataType::Timestamp(_, Some(_)) => "timestamptz",
-        DataType::Interval(_) | DataType::Duration(_) => "interval",
-        DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => "array",
-        _ => "text",
-    };
-    name.to_owned()
+        DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => {
+            ResultType::Varbinary
+        }
+        DataType::Date32 | DataType::Date64 => ResultType::Date,
+        DataType::Time32(_) | DataType::Time64(_) => ResultType::Time,
+        DataType::Timestamp(_, None) => ResultType::Timestamp,
+        DataType::Timestamp(_, Some(_)) => ResultType::TimestampTz,
+        DataType::Interval(_) | DataType::Duration(_) => ResultType::Interval,
+        DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => ResultType::Array,
+        _ => ResultType::Text,
+    }
 }
 
 /// Turns -0.0 into 0.0. DataFusion distinguishes them in sorts, ranks and distinct counts, and SQL does not. So this is

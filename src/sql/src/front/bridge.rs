@@ -6,7 +6,8 @@ use crate::engine::limits::value_size::rows_to_copy;
 use crate::engine::types::{column_type_of, type_mark_of};
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, encode};
 use crate::front::exec::slots::QuerySlots;
-use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};
+use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
+use crate::result::ResultColumn;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;
 use model::msgpack::Reader;
@@ -83,23 +84,20 @@ impl QueryEngine for LimitedEngine {
 
 /// A finished query result that is returned one batch at a time.
 struct Batches {
-    columns: Vec<ResultColumn>,
     output: QueryOutput,
 }
 
 impl Batches {
     fn new(mut output: QueryOutput) -> Self {
-        let columns = std::mem::take(&mut output.columns);
-        let columns = columns.into_iter().map(|(name, ty)| ResultColumn { name, ty }).collect();
         output.batches.reverse();
-        Self { columns, output }
+        Self { output }
     }
 }
 
 #[async_trait]
 impl RowStream for Batches {
     fn columns(&self) -> &[ResultColumn] {
-        &self.columns
+        &self.output.columns
     }
 
     fn stored_types(&self) -> Vec<Option<ColumnType>> {

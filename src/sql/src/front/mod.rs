@@ -24,11 +24,11 @@ pub mod statement;
 mod submission;
 
 pub use cache::StatementCache;
-pub use exec::{Executor, Limits, RowSet, StatementContext, StatementResult};
+pub use exec::{Executor, Limits, StatementContext};
 pub use parse::scan::{TextLimits, is_simple};
 pub use parse::{Parsed, parse, parse_with};
 pub use point::PointPlan;
-pub use queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};
+pub use queries::{QueryEngine, QueryRequest, RowStream};
 pub use statement::Statement;
 
 #[cfg(test)]

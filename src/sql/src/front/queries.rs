@@ -3,9 +3,9 @@
 //! The engine implements this; tests of the front implement it with canned rows.
 
 use crate::cluster::{Cluster, Schema};
+use crate::result::ResultColumn;
 use crate::stop::Stop;
 use async_trait::async_trait;
-use model::msgpack::Reader;
 use model::{ColumnType, Result, Value};
 use sqlparser::ast::Query;
 use std::sync::Arc;
@@ -25,31 +25,6 @@ pub struct QueryRequest {
     pub stop: Stop,
 }
 
-/// A column of a result: its name, and its type as metadata shows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResultColumn {
-    pub name: String,
-    pub ty: String,
-}
-
-impl ResultColumn {
-    /// Reads the metadata of a result, an array of `{name, type}`.
-    ///
-    /// Errors: `Argument` when the bytes are something else.
-    pub fn read_all(metadata: &[u8]) -> Result<Vec<ResultColumn>> {
-        let mut reader = Reader::new(metadata);
-        let mut columns = Vec::new();
-        for _ in 0..reader.array_len()? {
-            reader.map_len()?;
-            reader.skip()?;
-            let name = reader.str()?.to_owned();
-            reader.skip()?;
-            columns.push(ResultColumn { name, ty: reader.str()?.to_owned() });
-        }
-        Ok(columns)
-    }
-}
-
 /// A running query. Dropping it ends the query everywhere.
 #[async_trait]
 pub trait RowStream: Send {
@@ -57,7 +32,7 @@ pub trait RowStream: Send {
 
     /// For each column, the table column type that can store its values; None where there is none.
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
-        self.columns().iter().map(|column| ColumnType::from_name(&column.ty)).collect()
+        self.columns().iter().map(|column| ColumnType::from_name(column.ty.name())).collect()
     }
 
     /// Appends the next batch of rows to `out`, each as a MessagePack array in the client format. Returns the number of

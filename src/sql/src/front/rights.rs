@@ -3,7 +3,6 @@
 //! Views and functions are listed themselves, without the objects that they read: the catalog tracks those.
 
 use crate::cluster::Schema;
-use crate::front::exec::submit;
 use crate::front::expand::{function, views};
 use crate::front::parse::template::template;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};

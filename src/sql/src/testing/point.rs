@@ -2,8 +2,9 @@
 
 use super::MemoryCluster;
 use crate::cluster::{Bound, BucketRange, KeyRange, RowChange, ScanRequest};
+use crate::front::parse;
 use crate::front::point::{BindOutcome, BoundPlan, PointPlan, recognise};
-use crate::front::{ResultColumn, RowSet, StatementResult, parse};
+use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
 use crud::wire::{Op, Verb};
 use model::msgpack::Reader;
@@ -61,10 +62,8 @@ impl Point<'_> {
                 changes.extend(self.change(&op, bucket).await?);
             }
         }
-        match self.plan.metadata() {
-            Some(metadata) => {
-                Ok(StatementResult::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count }))
-            }
+        match self.plan.columns() {
+            Some(columns) => Ok(StatementResult::Rows(RowSet { columns: columns.clone(), rows, count })),
             None => self.cluster.node(0).write(self.table(), changes, self.deadline).await.map(StatementResult::Count),
         }
     }

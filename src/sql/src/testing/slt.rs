@@ -4,7 +4,7 @@
 //! (The crate `sqllogictest` would switch features of the query engine's dependencies on and have all of it built
 //! twice.)
 
-use crate::front::{RowSet, StatementResult};
+use crate::result::{RowSet, StatementResult};
 use model::msgpack::Reader;
 use model::{Result, Value};
 
@@ -178,7 +178,7 @@ mod tests {
         let mut rows = Vec::new();
         Value::Array(vec![Value::Integer(1), Value::Text(String::new())]).write_external(&mut rows);
         Value::Array(vec![Value::Integer(2), Value::Text("b".into())]).write_external(&mut rows);
-        let answer = Ok(StatementResult::Rows(RowSet { columns: Vec::new(), rows, count: 2 }));
+        let answer = Ok(StatementResult::Rows(RowSet { columns: Default::default(), rows, count: 2 }));
         assert_eq!(difference(&records[1], &answer), None);
         assert!(difference(&records[0], &Err(Error::internal("x"))).is_some());
         assert_eq!(difference(&records[2], &Ok(StatementResult::Count(3))), None);

@@ -452,7 +452,7 @@ fn decode_boolean(bytes: &[u8], starts: &[u32]) -> Option<ArrayRef> {
 mod tests {
     use super::*;
     use crate::engine::QueryOutput;
-    use crate::engine::encode::rows_to_msgpack;
+    use crate::engine::tests::rows_to_msgpack;
     use crate::engine::types::table_schema;
     use crate::testing::{TableBuilder, encode_tuple};
     use model::msgpack::Reader;
@@ -541,8 +541,7 @@ mod tests {
             let table = table();
             let projection = &order[..kept];
             let batch = decoder(&table, projection).decode(&slice(&table, &rows)).unwrap();
-            let columns = projection.iter().map(|at| (at.to_string(), String::new())).collect();
-            let bytes = rows_to_msgpack(&QueryOutput { columns, schema: batch.schema(), batches: vec![batch], _reservation: None }).unwrap();
+            let bytes = rows_to_msgpack(&QueryOutput { columns: Vec::new(), schema: batch.schema(), batches: vec![batch], _reservation: None }).unwrap();
             let shown = rows.iter().map(|row| Value::Array(projection.iter().map(|at| row[*at].clone()).collect()));
             let mut expected = Vec::new();
             Value::Array(shown.collect()).write_external(&mut expected);

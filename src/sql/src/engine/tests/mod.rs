@@ -10,11 +10,13 @@ mod results;
 mod speed;
 
 use crate::cluster::{Cluster, FragmentFrames};
+use crate::engine::encode::write_batch;
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, runtime};
 use crate::stop::Stop;
 use crate::testing::{MemoryCluster, TableBuilder};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::FutureExt;
+use model::msgpack::write_array_len;
 use model::{ColumnType, Distribution, Result, Table, Value};
 use sqlparser::ast::{Query, Statement};
 use sqlparser::dialect::PostgreSqlDialect;
@@ -186,4 +188,15 @@ pub fn tables() -> Vec<(Table, Vec<Vec<Value>>)> {
         (kind, kinds.collect()),
         (nothing, Vec::new()),
     ]
+}
+
+/// Encodes all rows of a result as one MessagePack array of arrays.
+pub fn rows_to_msgpack(output: &QueryOutput) -> model::Result<Vec<u8>> {
+    let rows = output.row_count();
+    let mut out = Vec::with_capacity(rows * output.columns.len() * 8 + 16);
+    write_array_len(&mut out, rows);
+    for batch in &output.batches {
+        write_batch(batch, &mut out)?;
+    }
+    Ok(out)
 }

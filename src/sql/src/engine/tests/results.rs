@@ -1,6 +1,7 @@
 //! Queries give the same result on any number of replicasets, from any node, and in DataFusion alone.
 
-use crate::engine::tests::{Fixture, input, rows_as_strings};
+use crate::engine::tests::{Fixture, input, rows_as_strings, rows_to_msgpack};
+use crate::result::ResultColumn;
 use model::{Code, Value};
 
 /// One statement per line. The results of those marked `-- ordered` are compared in order.
@@ -85,7 +86,7 @@ fn parameters_are_substituted() {
 fn columns_have_the_names_and_types_that_users_expect() {
     let cluster = Fixture::with_data(2);
     let columns = |sql: &str| {
-        let shown = |(name, ty): (String, String)| format!("{name} {ty}");
+        let shown = |ResultColumn { name, ty }| format!("{name} {ty}");
         cluster.run(sql).unwrap().columns.into_iter().map(shown).collect::<Vec<_>>().join(", ")
     };
     assert_eq!(columns("SELECT * FROM tag"), "word text, kind smallint, code uuid, good boolean");
@@ -110,14 +111,14 @@ fn rows_are_encoded_as_messagepack() {
     let cluster = Fixture::with_data(2);
     let output =
         cluster.run("SELECT code, good, kind FROM tag WHERE word = 'w00' OR word = 'w09' ORDER BY word").unwrap();
-    let bytes = crate::engine::encode::rows_to_msgpack(&output).unwrap();
+    let bytes = rows_to_msgpack(&output).unwrap();
     let rows = Value::read(&mut Reader::new(&bytes)).unwrap();
     let row = |n: u8, good: Value, kind: Value| Value::Array(vec![Value::Uuid([n; 16]), good, kind]);
     let expected = vec![row(0, Value::Null, Value::Null), row(9, Value::Boolean(false), Value::Integer(0))];
     assert_eq!(rows, Value::Array(expected));
     let output =
         cluster.run("SELECT price, day, sent_at FROM item JOIN shipment ON id = order_id WHERE id = 1").unwrap();
-    let bytes = crate::engine::encode::rows_to_msgpack(&output).unwrap();
+    let bytes = rows_to_msgpack(&output).unwrap();
     let rows = Value::read(&mut Reader::new(&bytes)).unwrap();
     let Value::Array(rows) = rows else { panic!("no rows") };
     let Value::Array(row) = &rows[0] else { panic!("no row") };

@@ -25,10 +25,10 @@ pub(super) use insert::InsertRows;
 
 use crate::cluster::{Cluster, RowChange};
 use crate::front::dml::moved::KeyChanges;
-use crate::front::exec::RowSet;
 use crate::front::expand::{nextval, views};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
+use crate::result::RowSet;
 use crate::stop::Stop;
 use crate::syntax::literal;
 use crud::column_codec::ColumnCodec;

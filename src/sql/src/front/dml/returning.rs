@@ -6,11 +6,9 @@
 use crate::front::dml::DmlExecution;
 use crate::front::dml::literal_rows::{self, column};
 use crate::front::dml::select::{columns_read, query_of_items};
-use crate::front::exec::RowSet;
 use crate::front::expand::views;
 use crate::front::params::substitute;
-use crate::front::point::result_type_name;
-use crate::front::queries::ResultColumn;
+use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, ObjectNamePart, SelectItem, SelectItemQualifiedWildcardKind};
@@ -123,13 +121,13 @@ impl Returning {
     fn plain_column(&self, output: &Output) -> Option<ResultColumn> {
         match output {
             Output::Column { at, name } => {
-                Some(ResultColumn { name: name.clone(), ty: result_type_name(self.table.columns[*at].ty) })
+                Some(ResultColumn { name: name.clone(), ty: self.table.columns[*at].ty.into() })
             }
             Output::Computed(_) => None,
         }
     }
 
-    fn plain_columns(&self) -> Option<Vec<ResultColumn>> {
+    fn plain_columns(&self) -> Option<ResultColumns> {
         self.outputs.iter().map(|output| self.plain_column(output)).collect()
     }
 
@@ -152,7 +150,7 @@ impl DmlExecution<'_> {
             rows.iter().for_each(|row| returning.write_plain(row, &mut set.rows));
             return Ok(set);
         }
-        let mut set = RowSet { columns: Vec::new(), rows: Vec::new(), count: 0 };
+        let mut set = RowSet { columns: ResultColumns::default(), rows: Vec::new(), count: 0 };
         // Without rows the engine still checks names and determines types.
         let nothing: [&[Vec<Value>]; 1] = [&[]];
         let chunks: Vec<&[Vec<Value>]> =

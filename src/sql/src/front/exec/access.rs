@@ -1,9 +1,10 @@
 //! Executes changes of users, roles and privileges on a worker thread.
 
 use crate::cluster::Schema;
-use crate::front::exec::{Execution, StatementResult};
+use crate::front::exec::Execution;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::statement::{AccessStatement, Password, RoutineName, SchemaAction};
+use crate::result::StatementResult;
 use crate::syntax::Name;
 use model::{AccessChange, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Value};
 use std::collections::BTreeSet;

@@ -23,14 +23,14 @@ use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::{Parsed, as_block, parse_with};
 use crate::front::point::recognise;
-use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn};
+use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
 use crate::front::submission::submits;
+use crate::result::{RowSet, StatementResult};
 use crate::stop::Stop;
-use model::msgpack::Reader;
-use model::{Code, Error, Result, Routine, Value, msgpack};
+use model::{Code, Error, Result, Routine, Value};
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -93,85 +93,9 @@ impl StatementContext {
         }
     }
 
-    fn set_retry_cause(&self, obstacle: Option<Error>) {
-        *self.retry_cause.lock().unwrap_or_else(PoisonError::into_inner) = obstacle;
+    fn set_retry_cause(&self, cause: Option<Error>) {
+        *self.retry_cause.lock().unwrap_or_else(PoisonError::into_inner) = cause;
     }
-}
-
-/// The result of a statement.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StatementResult {
-    Rows(RowSet),
-    /// Rows changed; 0 for a schema change.
-    Count(u64),
-    /// The results of a transaction's statements.
-    Transaction(Vec<StatementResult>),
-    /// A result that is already encoded in the format of `write`.
-    Encoded(Vec<u8>),
-}
-
-/// A complete result set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RowSet {
-    pub columns: Vec<ResultColumn>,
-    /// The rows, as consecutive MessagePack arrays.
-    pub rows: Vec<u8>,
-    pub count: usize,
-}
-
-impl StatementResult {
-    /// The number of changed rows.
-    pub(super) fn changed_rows(&self) -> u64 {
-        match self {
-            StatementResult::Rows(_) => 0,
-            StatementResult::Count(count) => *count,
-            StatementResult::Transaction(answers) => answers.iter().map(StatementResult::changed_rows).sum(),
-            StatementResult::Encoded(bytes) => written_count(bytes).unwrap_or(0),
-        }
-    }
-
-    /// Appends `{metadata=[{name=, type=}, ...], rows=[...]}`, `{row_count=n}`, or for a transaction
-    /// `{row_count=n, results=[...]}` with one of these for each statement.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        match self {
-            StatementResult::Encoded(bytes) => out.extend_from_slice(bytes),
-            StatementResult::Transaction(answers) => {
-                msgpack::write_map_len(out, 2);
-                msgpack::write_str(out, "row_count");
-                msgpack::write_uint(out, self.changed_rows());
-                msgpack::write_str(out, "results");
-                msgpack::write_array_len(out, answers.len());
-                answers.iter().for_each(|answer| answer.write(out));
-            }
-            StatementResult::Count(count) => {
-                msgpack::write_map_len(out, 1);
-                msgpack::write_str(out, "row_count");
-                msgpack::write_uint(out, *count);
-            }
-            StatementResult::Rows(set) => {
-                msgpack::write_map_len(out, 2);
-                msgpack::write_str(out, "metadata");
-                msgpack::write_array_len(out, set.columns.len());
-                for column in &set.columns {
-                    msgpack::write_map_len(out, 2);
-                    msgpack::write_str(out, "name");
-                    msgpack::write_str(out, &column.name);
-                    msgpack::write_str(out, "type");
-                    msgpack::write_str(out, &column.ty);
-                }
-                msgpack::write_str(out, "rows");
-                msgpack::write_array_len(out, set.count);
-                out.extend_from_slice(&set.rows);
-            }
-        }
-    }
-}
-
-/// The number in `{row_count=n}`.
-fn written_count(bytes: &[u8]) -> Option<u64> {
-    let mut reader = Reader::new(bytes);
-    let is_count = reader.map_len().ok()? == 1 && reader.str().ok()? == "row_count";
-    reader.uint().ok().filter(|_| is_count)
 }
 
 /// Executes statements. All worker threads of an instance share one executor.
@@ -201,9 +125,9 @@ impl Executor {
         cluster: &Arc<dyn Cluster>,
         text: &str,
         params: &[Value],
-        within: &StatementContext,
+        context: &StatementContext,
     ) -> Result<StatementResult> {
-        let deadline = within.deadline;
+        let deadline = context.deadline;
         let parsed = self.parse_cached(text)?;
         if parsed.params_count != params.len() {
             return Err(wrong_count(parsed.params_count, params.len()));
@@ -216,22 +140,22 @@ impl Executor {
                 &with_user
             }
         };
-        let run = Execution { executor: self, cluster, text, params, context: within, deadline };
+        let run = Execution { executor: self, cluster, text, params, context, deadline };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
             match run.statement(&parsed.statement).await {
                 Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
-                    within.set_retry_cause(Some(error.clone()));
+                    context.set_retry_cause(Some(error.clone()));
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
                     }
-                    within.set_retry_cause(None);
+                    context.set_retry_cause(None);
                 }
                 Err(error)
                     if may_be_stale_catalog(error.code)
                         && !has_caught_up
-                        && !within.began_writing.load(Ordering::Relaxed) =>
+                        && !context.began_writing.load(Ordering::Relaxed) =>
                 {
                     has_caught_up = true;
                     if cluster.catch_up(deadline).await.is_err() {
@@ -322,8 +246,8 @@ impl Execution<'_> {
             Statement::Query(query) => self.rows(self.bind_query(query).await?).await,
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
             Statement::Insert(insert) if submits(insert, &*self.cluster.schema()) => {
-                let mut answers = transaction::run(self, std::slice::from_ref(statement)).await?;
-                answers.pop().ok_or_else(|| Error::internal("a statement has no result"))
+                let mut results = transaction::run(self, std::slice::from_ref(statement)).await?;
+                results.pop().ok_or_else(|| Error::internal("a statement has no result"))
             }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                 let DmlResult { count, returned } =
@@ -413,7 +337,7 @@ impl Execution<'_> {
                 return too_large(format!("{} bytes", limits.result_bytes_max));
             }
         }
-        Ok(StatementResult::Rows(RowSet { columns: stream.columns().to_vec(), rows, count }))
+        Ok(StatementResult::Rows(RowSet { columns: stream.columns().iter().cloned().collect(), rows, count }))
     }
 
     /// Returns the plan of a statement, one line per row. The plan of a DML statement includes the query that finds its
@@ -477,17 +401,6 @@ impl Execution<'_> {
             nextval::stub_nextval(&mut query, &*schema)?;
             lines.extend(self.executor.engine.explain(self.cluster, self.input(query), analyze).await?);
         }
-        Ok(plan_rows(&lines))
+        Ok(StatementResult::of_texts("plan", &lines))
     }
-}
-
-/// Builds the result of EXPLAIN from its lines.
-pub(super) fn plan_rows(lines: &[String]) -> StatementResult {
-    let mut rows = Vec::new();
-    for line in lines {
-        msgpack::write_array_len(&mut rows, 1);
-        msgpack::write_str(&mut rows, line);
-    }
-    let columns = vec![ResultColumn { name: "plan".into(), ty: "text".into() }];
-    StatementResult::Rows(RowSet { columns, rows, count: lines.len() })
 }

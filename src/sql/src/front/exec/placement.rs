@@ -1,8 +1,9 @@
 //! Executes the statements that change tiers and placement rules.
 
-use crate::front::exec::{Execution, StatementResult, plan_rows};
+use crate::front::exec::Execution;
 use crate::front::statement::PlacementStatement;
-use model::{Result, msgpack};
+use crate::result::StatementResult;
+use model::Result;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -12,19 +13,10 @@ impl Execution<'_> {
             statement.timeout_ms.map_or(self.deadline, |timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
         self.context.began_writing.store(!statement.is_dry_run, Ordering::Relaxed);
         let lines = self.cluster.change_placement(statement.clone(), deadline).await?;
-        if statement.is_dry_run {
-            return Ok(plan_rows(&lines));
-        }
-        if lines.is_empty() {
-            return Ok(StatementResult::Count(0));
-        }
-        let mut out = Vec::new();
-        msgpack::write_map_len(&mut out, 2);
-        msgpack::write_str(&mut out, "row_count");
-        msgpack::write_uint(&mut out, 0);
-        msgpack::write_str(&mut out, "warnings");
-        msgpack::write_array_len(&mut out, lines.len());
-        lines.iter().for_each(|line| msgpack::write_str(&mut out, line));
-        Ok(StatementResult::Encoded(out))
+        Ok(match lines {
+            plan if statement.is_dry_run => StatementResult::of_texts("plan", &plan),
+            warnings if warnings.is_empty() => StatementResult::Count(0),
+            warnings => StatementResult::Warnings(warnings),
+        })
     }
 }

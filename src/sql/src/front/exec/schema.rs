@@ -3,12 +3,12 @@
 use crate::cluster::Cluster;
 use crate::front::ddl::draft::DraftCluster;
 use crate::front::ddl::schema_change::{self, Context};
-use crate::front::exec::{Execution, StatementContext, StatementResult, may_be_stale_catalog};
+use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::views;
 use crate::front::parse::parse;
-use crate::front::queries::ResultColumn;
 use crate::front::rights;
 use crate::front::statement::{AlterDraft, Insert, InsertSource, OnConflict, SchemaAction, SchemaStatement, Statement};
+use crate::result::{ResultColumn, StatementResult};
 use crate::syntax::parts::quoted;
 use crate::syntax::{self, Name};
 use model::routine::{Language, RoutineKind};

@@ -1,12 +1,12 @@
 //! Implements `INSERT INTO _pico_task`: each row becomes the options of a `picodata.task.submit`.
 
-use crate::front::exec::{Execution, RowSet, StatementResult};
+use crate::front::exec::Execution;
 use crate::front::names::NameResolver;
-use crate::front::queries::ResultColumn;
 use crate::front::statement::{Insert, OnConflict, Statement};
+use crate::result::StatementResult;
 use crate::syntax::fold;
 use model::ColumnType::{self, BigInt, Double, Json, Text, TimestampTz};
-use model::msgpack::{write_array_len, write_map_len, write_str};
+use model::msgpack::{write_map_len, write_str};
 use model::table::TASKS;
 use model::{Code, Column, Distribution, Engine, Error, Result, Table, TableState, Value, text};
 use sqlparser::ast::{Expr, SelectItem};
@@ -127,18 +127,9 @@ fn options(columns: &[usize], row: Vec<Option<Value>>) -> Result<Vec<u8>> {
 }
 
 /// The result of the statement that submitted the tasks with these ids.
-pub(in crate::front) fn answer(insert: &Insert, ids: &[String]) -> StatementResult {
-    if insert.returning.is_none() {
-        return StatementResult::Count(ids.len() as u64);
+pub(in crate::front) fn result(insert: &Insert, ids: &[String]) -> StatementResult {
+    match insert.returning {
+        Some(_) => StatementResult::of_texts("id", ids),
+        None => StatementResult::Count(ids.len() as u64),
     }
-    let mut rows = Vec::new();
-    for id in ids {
-        write_array_len(&mut rows, 1);
-        write_str(&mut rows, id);
-    }
-    StatementResult::Rows(RowSet {
-        columns: vec![ResultColumn { name: "id".into(), ty: "text".into() }],
-        rows,
-        count: ids.len(),
-    })
 }

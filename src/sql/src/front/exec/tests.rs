@@ -1,8 +1,9 @@
 //! Tests of the executor's calls to the engine and the cluster, using a mock engine with scripted results.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::exec::{Executor, Limits, StatementContext, StatementResult};
-use crate::front::queries::{QueryEngine, QueryRequest, ResultColumn, RowStream};
+use crate::front::exec::{Executor, Limits, StatementContext};
+use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
+use crate::result::{ResultColumn, ResultType, StatementResult};
 use crate::testing::MemoryCluster;
 use async_trait::async_trait;
 use futures::executor::block_on;
@@ -50,7 +51,7 @@ impl QueryEngine for MockEngine {
         self.asked.lock().unwrap().push(input.query.to_string());
         let rows = self.answers.lock().unwrap().pop_front().unwrap_or(Ok(Vec::new()))?;
         let width = rows.first().map_or(1, Vec::len);
-        let column = |at| ResultColumn { name: format!("c{at}"), ty: "bigint".into() };
+        let column = |at| ResultColumn { name: format!("c{at}"), ty: ResultType::BigInt };
         Ok(Box::new(CannedRows { columns: (0..width).map(column).collect(), rows: Some(rows) }))
     }
 
@@ -285,12 +286,8 @@ fn explain_shows_the_execution_path() {
 fn results_are_encoded_as_messagepack() {
     let session = Session::new();
     session.answer(vec![integers(&[7])]);
-    let mut out = Vec::new();
-    session.ok("SELECT 7").write(&mut out);
+    let out = session.ok("SELECT 7").into_map();
     assert_eq!(out, b"\x82\xa8metadata\x91\x82\xa4name\xa2c0\xa4type\xa6bigint\xa4rows\x91\x91\x07");
-    out.clear();
-    StatementResult::Count(3).write(&mut out);
-    assert_eq!(out, b"\x81\xa9row_count\x03");
 }
 
 #[test]

@@ -5,13 +5,13 @@
 //! operations in order, so a statement sees the effects of the earlier ones and no other client sees a partial result.
 
 use crate::cluster::Operation;
+use crate::front::exec::Execution;
 use crate::front::exec::submit;
-use crate::front::exec::{Execution, RowSet, StatementResult};
 use crate::front::parse::Parsed;
 use crate::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, recognise};
-use crate::front::queries::ResultColumn;
 use crate::front::statement::{Insert, Statement};
 use crate::front::submission::submission;
+use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
 use crud::wire::{self, Verb};
 use model::msgpack::Reader;
@@ -61,18 +61,18 @@ pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[State
         parts.push(BoundStatement::Rows(plan.into(), bound.into()));
     }
     execution.context.began_writing.store(true, Ordering::Relaxed);
-    let (answers, ids) = match (operations.is_empty(), tasks.is_empty()) {
+    let (responses, ids) = match (operations.is_empty(), tasks.is_empty()) {
         (true, true) => (EMPTY_ARRAY.to_vec(), Vec::new()),
         (false, true) => (cluster.transaction(operations, deadline).await?, Vec::new()),
         (_, false) => cluster.submit(operations, tasks, deadline).await?,
     };
-    let mut reader = Reader::new(&answers);
+    let mut reader = Reader::new(&responses);
     reader.array_len()?;
-    let answer = |part| match part {
+    let result = |part| match part {
         BoundStatement::Rows(plan, bound) => read_result(&plan, &bound, &mut reader),
-        BoundStatement::Tasks(insert, range) => Ok(submit::answer(insert, &ids[range])),
+        BoundStatement::Tasks(insert, range) => Ok(submit::result(insert, &ids[range])),
     };
-    parts.into_iter().map(answer).collect()
+    parts.into_iter().map(result).collect()
 }
 
 fn not_on_keys(number: usize, statement: &Statement) -> Error {
@@ -87,10 +87,10 @@ fn not_on_keys(number: usize, statement: &Statement) -> Error {
 /// Reads the responses to the operations of one statement, and returns its result.
 ///
 /// Errors: the error of a rejected operation.
-pub fn read_result(plan: &PointPlan, bound: &BoundPlan, answers: &mut Reader<'_>) -> Result<StatementResult> {
+pub fn read_result(plan: &PointPlan, bound: &BoundPlan, responses: &mut Reader<'_>) -> Result<StatementResult> {
     let (mut rows, mut count, mut changed) = (Vec::new(), 0, 0);
     for _ in 0..bound.len() {
-        let done = match wire::read_response(answers)? {
+        let done = match wire::read_response(responses)? {
             wire::OpResponse::Done(done) => done,
             wire::OpResponse::Refused(error, _) => return Err(error),
         };
@@ -107,8 +107,8 @@ pub fn read_result(plan: &PointPlan, bound: &BoundPlan, answers: &mut Reader<'_>
             PointAction::Update { .. } | PointAction::Delete { .. } => changed += u64::from(done.first.is_some()),
         }
     }
-    match plan.metadata() {
-        Some(metadata) => Ok(StatementResult::Rows(RowSet { columns: ResultColumn::read_all(metadata)?, rows, count })),
+    match plan.columns() {
+        Some(columns) => Ok(StatementResult::Rows(RowSet { columns: columns.clone(), rows, count })),
         None => Ok(StatementResult::Count(changed)),
     }
 }

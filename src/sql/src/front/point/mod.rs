@@ -15,8 +15,8 @@ mod tests;
 pub use bind::{BindOutcome, BoundPlan};
 pub use exact::{ExactMatch, write_exact};
 pub use recognise::recognise;
-pub(super) use recognise::{metadata, result_type_name};
 
+use crate::result::ResultColumns;
 use crud::request::Projection;
 use crud::wire::Verb;
 use crud::{Layout, selection::Operator};
@@ -58,10 +58,10 @@ pub struct Select {
     /// The keys, each a whole primary key.
     pub keys: Vec<Vec<ValueSource>>,
     pub filters: Vec<Filter>,
-    /// The columns of the result; None for all in their order.
+    /// The stored columns that the result has; None for all in their order.
     pub projection: Option<Projection>,
-    /// MessagePack of `[{name=, type=}, ...]`, as the engine would return it.
-    pub metadata: Vec<u8>,
+    /// The columns of the result, as the engine would return them.
+    pub columns: ResultColumns,
 }
 
 /// The source of a value: a parameter or a constant.
@@ -96,10 +96,10 @@ impl PointPlan {
         !matches!(self.action, PointAction::Select(_))
     }
 
-    /// MessagePack of `[{name=, type=}, ...]`; None for a statement that returns a count.
-    pub fn metadata(&self) -> Option<&[u8]> {
+    /// The columns of the result; None for a statement that returns a count.
+    pub fn columns(&self) -> Option<&ResultColumns> {
         match &self.action {
-            PointAction::Select(select) => Some(&select.metadata),
+            PointAction::Select(select) => Some(&select.columns),
             _ => None,
         }
     }

@@ -9,6 +9,7 @@ use crate::front::point::{
     Assignment, ExactMatch, Filter, KEYS_MAX, PointAction, PointPlan, ROWS_MAX, Select, ValueSource, write_exact,
 };
 use crate::front::statement::{Delete, Insert, InsertSource, OnConflict, Statement, Update};
+use crate::result::{ResultColumn, ResultColumns};
 use crate::syntax::literal;
 use crate::syntax::{Name, fold, plain_select};
 use crud::Layout;
@@ -216,8 +217,8 @@ fn select(query: &ast::Query, schema: &dyn Schema) -> Option<(Arc<Table>, PointA
         }
         Some(_) => return None,
     }
-    let (projection, metadata) = projection(&scope, &select.projection)?;
-    let select = Select { keys: condition.keys, filters: condition.filters, projection, metadata };
+    let (projection, columns) = projection(&scope, &select.projection)?;
+    let select = Select { keys: condition.keys, filters: condition.filters, projection, columns };
     Some((scope.table, PointAction::Select(select)))
 }
 
@@ -247,9 +248,10 @@ fn scope_of(relation: &TableFactor, schema: &dyn Schema) -> Option<Scope> {
     is_plain.then(|| Scope::new(schema, &fold(table), alias.as_ref()))?
 }
 
-/// The output columns, None for all of them as they are, and their metadata.
-fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>, Vec<u8>)> {
+/// The stored columns to return, None for all of them as they are, and the columns of the result.
+fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>, ResultColumns)> {
     let all = &scope.table.columns;
+    let result_column = |name: String, at: usize| ResultColumn { name, ty: all[at].ty.into() };
     if let [SelectItem::Wildcard(options)] = items {
         let is_plain = options.opt_ilike.is_none()
             && options.opt_exclude.is_none()
@@ -257,9 +259,8 @@ fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>
             && options.opt_replace.is_none()
             && options.opt_rename.is_none()
             && options.opt_alias.is_none();
-        let visible: Vec<_> = scope.table.visible_positions().map(|at| (all[at].name.as_str(), all[at].ty)).collect();
-        let metadata = metadata(visible.into_iter());
-        return is_plain.then_some((None, metadata));
+        let visible = scope.table.visible_positions().map(|at| result_column(all[at].name.clone(), at));
+        return is_plain.then(|| (None, visible.collect()));
     }
     let mut columns = Vec::with_capacity(items.len());
     let mut names = Vec::with_capacity(items.len());
@@ -273,33 +274,8 @@ fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>
         names.push(alias.unwrap_or_else(|| all[column].name.clone()));
         columns.push(column);
     }
-    let metadata = metadata(names.iter().zip(&columns).map(|(name, column)| (name.as_str(), all[*column].ty)));
-    (!columns.is_empty()).then(|| (Some(Projection { columns, metadata: metadata.clone() }), metadata))
-}
-
-/// MessagePack of `[{name=, type=}, ...]`.
-pub(crate) fn metadata<'n>(columns: impl ExactSizeIterator<Item = (&'n str, ColumnType)>) -> Vec<u8> {
-    let mut out = Vec::new();
-    msgpack::write_array_len(&mut out, columns.len());
-    for (name, ty) in columns {
-        msgpack::write_map_len(&mut out, 2);
-        msgpack::write_str(&mut out, "name");
-        msgpack::write_str(&mut out, name);
-        msgpack::write_str(&mut out, "type");
-        msgpack::write_str(&mut out, &result_type_name(ty));
-    }
-    out
-}
-
-/// The name of a type in result metadata. Lengths and precisions are omitted, as the engine omits them: a statement's
-/// metadata must not depend on its execution path.
-pub(crate) fn result_type_name(ty: ColumnType) -> String {
-    match ty {
-        ColumnType::Char { .. } | ColumnType::Varchar { .. } => ColumnType::Text.to_string(),
-        ColumnType::Decimal { .. } => "decimal".to_owned(),
-        ColumnType::Unsigned => ColumnType::BigInt.to_string(),
-        other => other.to_string(),
-    }
+    let result: ResultColumns = names.into_iter().zip(&columns).map(|(name, at)| result_column(name, *at)).collect();
+    (!columns.is_empty()).then(|| (Some(Projection { columns, metadata: result.metadata().to_vec() }), result))
 }
 
 fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, PointAction)> {

@@ -236,17 +236,7 @@ fn rows_are_filtered_and_projected() {
     assert_eq!(row(Value::Integer(5), "ab"), None);
     assert_eq!(row(Value::Null, "ab"), None);
     assert_eq!(row(Value::Integer(6), "b"), None);
-    let Value::Array(metadata) = ({
-        // `Value` has no maps, so read the names by hand.
-        let mut reader = Reader::new(plan.metadata().unwrap());
-        let columns = (0..reader.array_len().unwrap()).map(|_| {
-            reader.map_len().unwrap();
-            let texts: Vec<&str> = (0..4).map(|_| reader.str().unwrap()).collect();
-            Value::Text(format!("{} {}", texts[1], texts[3]))
-        });
-        Value::Array(columns.collect())
-    }) else {
-        panic!()
-    };
-    assert_eq!(metadata, [Value::Text("day date".into()), Value::Text("id bigint".into())]);
+    let columns: Vec<String> =
+        plan.columns().unwrap().iter().map(|column| format!("{} {}", column.name, column.ty)).collect();
+    assert_eq!(columns, ["day date", "id bigint"]);
 }

@@ -11,9 +11,10 @@ use crate::front::parse::template::select_expression;
 use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
 use crate::front::rights;
 use crate::front::routine::script::{Action, KeyLookup, ROW, RowDestination, Script, Step, Target};
-use crate::front::routine::{metadata, procedure, read, tasks, wrong_width};
+use crate::front::routine::{procedure, read, tasks, wrong_width};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::submits;
+use crate::result::ResultColumns;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::{Name, fold, plain_select};
 use crud::Layout;
@@ -36,7 +37,7 @@ pub(super) fn script(routine: &Routine, schema: &dyn Schema) -> Result<Script> {
     let mut compiler = Compiler { schema, script: Script::default(), statements: 0, as_role: None };
     compiler.script.parameters = routine.parameters.len();
     if let Returns::Rows(columns) = &routine.returns {
-        compiler.script.returns = Some(metadata(columns));
+        compiler.script.returns = Some(ResultColumns::of_declared(columns));
     }
     let returned = match &routine.returns {
         Returns::Rows(columns) => columns.iter().map(|(_, ty)| *ty).collect(),

@@ -1,9 +1,8 @@
 //! Converts the arguments and the results of Lua procedures. The `module` crate runs their bodies.
 
-use crate::front::exec::{RowSet, StatementResult};
 use crate::front::expand::arguments::order_arguments;
-use crate::front::queries::ResultColumn;
-use crate::front::routine::{coerce_argument, metadata, wrong_width};
+use crate::front::routine::{coerce_argument, wrong_width};
+use crate::result::{ResultColumns, RowSet, StatementResult};
 use crate::syntax::Name;
 use model::msgpack::{Reader, write_array_len};
 use model::routine::{Parameter, Returns, Routine};
@@ -15,8 +14,8 @@ use model::{ColumnType, Result, Value, text};
 pub fn bind_arguments(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value>> {
     let arguments: Vec<(Option<Name>, Value)> = values.into_iter().map(|value| (None, value)).collect();
     let arguments = order_arguments(routine, &arguments)?.into_iter().zip(&routine.parameters);
-    let value = |given: Option<&Value>, parameter: &Parameter| given.or(parameter.default.as_ref()).cloned();
-    arguments.map(|(given, p)| coerce_argument(value(given, p).unwrap_or(Value::Null), p)).collect()
+    let value = |passed: Option<&Value>, parameter: &Parameter| passed.or(parameter.default.as_ref()).cloned();
+    arguments.map(|(passed, p)| coerce_argument(value(passed, p).unwrap_or(Value::Null), p)).collect()
 }
 
 /// Converts the output of `Cluster::run_lua` to a result with the procedure's declared types.
@@ -42,5 +41,5 @@ pub fn decode_result(routine: &Routine, returned: &[u8]) -> Result<StatementResu
                 .write_result(&mut rows);
         }
     }
-    Ok(StatementResult::Rows(RowSet { columns: ResultColumn::read_all(&metadata(columns))?, rows, count }))
+    Ok(StatementResult::Rows(RowSet { columns: ResultColumns::of_declared(columns), rows, count }))
 }

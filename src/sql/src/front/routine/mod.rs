@@ -18,7 +18,6 @@ use crate::cluster::Schema;
 use crate::front::body::{Body, Step};
 use crate::front::expand::variables;
 use crate::front::parse::body::parse_body;
-use crate::front::point;
 use crate::front::statement::Statement;
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
@@ -195,9 +194,4 @@ fn unpadded(value: Value, ty: ColumnType) -> Value {
         (Value::Text(text), ColumnType::Char { .. }) => Value::Text(text.trim_end_matches(' ').to_owned()),
         (value, _) => value,
     }
-}
-
-/// The metadata of a routine's columns.
-pub(super) fn metadata(columns: &[(String, ColumnType)]) -> Vec<u8> {
-    point::metadata(columns.iter().map(|(name, ty)| (name.as_str(), *ty)))
 }

@@ -6,6 +6,7 @@
 use crate::front::body::{Raise, display_text};
 use crate::front::dml::coerce_to_column;
 use crate::front::routine::{coerce_variable, unpadded};
+use crate::result::{ResultColumns, RowSet, StatementResult};
 use crud::wire::{self, Verb};
 use crud::{Layout, RowWriter, update};
 use model::msgpack::{self, Reader};
@@ -35,8 +36,8 @@ pub struct Script {
     /// The maximum number of random UUIDs that it needs.
     pub(super) uuids: usize,
     pub(super) steps: Vec<Step>,
-    /// The result columns as MessagePack metadata; None if it returns the number of changed rows.
-    pub(super) returns: Option<Vec<u8>>,
+    /// The result columns; None if it returns the number of changed rows.
+    pub(super) returns: Option<ResultColumns>,
     /// An error that prevents creating the procedure. An already stored procedure runs, and fails only if it reaches
     /// the faulty step.
     pub(in crate::front) creation_error: Option<Error>,
@@ -107,7 +108,7 @@ pub(super) enum RowDestination {
 /// The storage on which a script runs.
 pub trait ScriptStorage {
     /// Runs a `crud::wire` operation in the script's transaction, and appends the elements of its response.
-    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], answer: &mut Vec<u8>) -> Result<()>;
+    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()>;
 }
 
 /// The inputs of a script. They are fixed in advance, so that retries and the search for its first bucket see the same
@@ -175,20 +176,20 @@ impl Script {
         tables.map(|target| target.layout.table.durability).max().unwrap_or_default()
     }
 
-    /// Runs the script and appends its result, in the format of `StatementResult::write`.
+    /// Runs the script.
     ///
     /// Errors: those of its statements, after which the caller must roll back; `SchemaChanged` when the inputs were
     /// prepared for another version of the procedure.
-    pub fn run(&self, given: &ScriptInput, site: &mut dyn ScriptStorage, out: &mut Vec<u8>) -> Result<()> {
-        let fits = given.arguments.len() == self.parameters
-            && given.uuids.len() == self.uuids * 16
-            && given.numbers.len() == self.sequences.len();
+    pub fn run(&self, input: &ScriptInput, site: &mut dyn ScriptStorage) -> Result<StatementResult> {
+        let fits = input.arguments.len() == self.parameters
+            && input.uuids.len() == self.uuids * 16
+            && input.numbers.len() == self.sequences.len();
         if !fits {
             return Err(Error::new(Code::SchemaChanged, "the procedure was replaced while it was called"));
         }
         let mut run = ScriptRun {
             script: self,
-            given,
+            input,
             site,
             values: Vec::new(),
             uuids: 0.into(),
@@ -197,35 +198,30 @@ impl Script {
             count: 0,
         };
         run.values = vec![Value::Null; self.variables.len()];
-        run.values[..self.parameters].clone_from_slice(&given.arguments);
-        run.values[self.parameters + 1] = Value::Text(given.user.clone());
-        for ((variable, _), number) in self.sequences.iter().zip(&given.numbers) {
+        run.values[..self.parameters].clone_from_slice(&input.arguments);
+        run.values[self.parameters + 1] = Value::Text(input.user.clone());
+        for ((variable, _), number) in self.sequences.iter().zip(&input.numbers) {
             run.values[*variable] = Value::Integer(*number);
         }
         run.steps()?;
         let ScriptRun { rows, count, changed, .. } = run;
-        match &self.returns {
-            Some(metadata) => {
-                msgpack::write_map_len(out, 2);
-                msgpack::write_str(out, "metadata");
-                out.extend_from_slice(metadata);
-                msgpack::write_str(out, "rows");
-                msgpack::write_array_len(out, count);
-                out.extend_from_slice(&rows);
-            }
-            None => {
-                msgpack::write_map_len(out, 1);
-                msgpack::write_str(out, "row_count");
-                msgpack::write_uint(out, changed);
-            }
-        }
-        Ok(())
+        Ok(match &self.returns {
+            Some(columns) => StatementResult::Rows(RowSet { columns: columns.clone(), rows, count }),
+            None => StatementResult::Count(changed),
+        })
+    }
+
+    /// Decodes the result of this script as another instance sent it.
+    ///
+    /// Errors: `Argument` when the bytes are something else.
+    pub fn decode_result(&self, map: &[u8]) -> Result<StatementResult> {
+        StatementResult::from_map(map, self.returns.as_ref())
     }
 }
 
 struct ScriptRun<'a> {
     script: &'a Script,
-    given: &'a ScriptInput,
+    input: &'a ScriptInput,
     site: &'a mut dyn ScriptStorage,
     values: Vec<Value>,
     /// The number of UUIDs used so far.
@@ -248,7 +244,7 @@ struct FoundRow {
 struct Frame<'a> {
     values: &'a [Value],
     row: Option<(&'a Layout, &'a [u8])>,
-    given: &'a ScriptInput,
+    input: &'a ScriptInput,
     uuids: &'a std::cell::Cell<usize>,
 }
 
@@ -265,12 +261,12 @@ impl EvalContext for Frame<'_> {
     }
 
     fn now(&self) -> Result<i64> {
-        Ok(self.given.now_us)
+        Ok(self.input.now_us)
     }
 
     fn new_uuid(&self) -> Result<[u8; 16]> {
         let at = self.uuids.replace(self.uuids.get() + 1) * 16;
-        let bytes = self.given.uuids.get(at..at + 16).and_then(|bytes| bytes.try_into().ok());
+        let bytes = self.input.uuids.get(at..at + 16).and_then(|bytes| bytes.try_into().ok());
         let mut uuid: [u8; 16] = bytes.ok_or_else(|| Error::internal("a procedure was given too few UUIDs"))?;
         // Version 4, the variant of RFC 9562.
         uuid[6] = (uuid[6] & 0x0f) | 0x40;
@@ -281,7 +277,7 @@ impl EvalContext for Frame<'_> {
 
 impl ScriptRun<'_> {
     fn value(&self, program: &Program, row: Option<(&Layout, &[u8])>) -> Result<Value> {
-        program.evaluate(&Frame { values: &self.values, row, given: self.given, uuids: &self.uuids })
+        program.evaluate(&Frame { values: &self.values, row, input: self.input, uuids: &self.uuids })
     }
 
     fn assign(&mut self, to: usize, value: Value) -> Result<()> {
@@ -368,9 +364,9 @@ impl ScriptRun<'_> {
 
     /// Runs an operation; returns the first element of its response.
     fn operate(&mut self, target: &Target, bucket: BucketId, operation: &[u8]) -> Result<Option<Vec<u8>>> {
-        let mut answer = Vec::new();
-        self.site.operate(&target.layout, bucket, operation, &mut answer)?;
-        let mut reader = Reader::new(&answer);
+        let mut response = Vec::new();
+        self.site.operate(&target.layout, bucket, operation, &mut response)?;
+        let mut reader = Reader::new(&response);
         Ok(if reader.array_len()? == 0 { None } else { Some(reader.raw()?.to_vec()) })
     }
 
@@ -463,8 +459,8 @@ impl ScriptRun<'_> {
         let mut operation = Vec::with_capacity(64);
         wire::write_op_head(&mut operation, verb, wire::FLAG_NO_RETURN, table, 1);
         let bucket = RowWriter::new(&target.layout, target.buckets).row_of_values(&values, &mut operation)?;
-        let answer = self.operate(target, bucket, &operation)?;
-        match answer.filter(|_| verb == Verb::InsertOrSkip) {
+        let response = self.operate(target, bucket, &operation)?;
+        match response.filter(|_| verb == Verb::InsertOrSkip) {
             Some(count) => Reader::new(&count).uint(),
             None => Ok(1),
         }

@@ -6,7 +6,7 @@ use crate::front::exec::routine::check::sample;
 use crate::front::expand::function::{definition, expand_call, with_columns};
 use crate::front::expand::{nextval, views};
 use crate::front::rights;
-use crate::front::routine::{calls_itself, names, wrong_width};
+use crate::front::routine::{calls_itself, wrong_width};
 use crate::front::statement::Statement;
 use crate::functions;
 use crate::syntax::call::{self, ExprContents, FunctionCall, expression_of};

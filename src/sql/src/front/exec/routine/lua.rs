@@ -1,7 +1,8 @@
 //! Validates and calls Lua procedures. The `module` crate runs their bodies.
 
-use crate::front::exec::{Execution, StatementResult};
+use crate::front::exec::Execution;
 use crate::front::routine::lua::decode_result;
+use crate::result::StatementResult;
 use model::routine::Routine;
 use model::{Code, Error, Result, Value};
 use std::sync::Arc;

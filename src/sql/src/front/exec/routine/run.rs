@@ -2,17 +2,17 @@
 
 use crate::cluster::Cluster;
 use crate::front::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
-use crate::front::exec::{Execution, RowSet, StatementResult};
+use crate::front::exec::Execution;
 use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
 use crate::front::program::compile_over_variables;
-use crate::front::queries::ResultColumn;
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{
-    Procedure, Script, ScriptInput, coerce_argument, coerce_variable, metadata, procedure, tasks, wrong_width,
+    Procedure, Script, ScriptInput, coerce_argument, coerce_variable, procedure, tasks, wrong_width,
 };
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::submission;
+use crate::result::{ResultColumns, RowSet, StatementResult};
 use crate::syntax::literal;
 use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
@@ -89,16 +89,16 @@ impl Execution<'_> {
             owner.as_ref().unwrap_or(self.cluster).authorize(needs)?;
         }
         let (user, now_us) = (self.cluster.user(), now_us());
-        let mut given = ScriptInput { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };
+        let mut input = ScriptInput { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };
         for _ in 0..script.uuids() {
-            given.uuids.extend(self.cluster.random()?);
+            input.uuids.extend(self.cluster.random()?);
         }
         for (_, sequence) in &script.sequences {
-            given.numbers.extend(self.cluster.next_sequence_values(sequence, 1, self.deadline).await?);
+            input.numbers.extend(self.cluster.next_sequence_values(sequence, 1, self.deadline).await?);
         }
         // From here on only the router may retry, not the executor.
         self.context.began_writing.store(true, Ordering::Relaxed);
-        self.cluster.run_script((routine, definitions), given, self.deadline).await.map(StatementResult::Encoded)
+        self.cluster.run_script((routine, definitions), input, self.deadline).await
     }
 
     /// Interprets a body on this instance.
@@ -125,7 +125,7 @@ impl Execution<'_> {
         run.steps(&procedure.body.steps).await?;
         Ok(match &routine.returns {
             Returns::Rows(columns) => StatementResult::Rows(RowSet {
-                columns: ResultColumn::read_all(&metadata(columns))?,
+                columns: ResultColumns::of_declared(columns),
                 rows: run.rows,
                 count: run.count,
             }),
@@ -286,10 +286,10 @@ impl Interpreter<'_> {
                     Step::Return => return Ok(false),
                     Step::ReturnQuery(query) => {
                         let query = self.typed(&Statement::Query(query.clone()))?;
-                        let answer = self.inner().statement(&query).await?;
-                        let is_found = matches!(&answer, StatementResult::Rows(set) if set.count > 0);
+                        let result = self.inner().statement(&query).await?;
+                        let is_found = matches!(&result, StatementResult::Rows(set) if set.count > 0);
                         self.values[self.routine.parameters.len()] = Value::Boolean(is_found);
-                        self.append_rows(&answer)?;
+                        self.append_rows(&result)?;
                     }
                 }
             }
@@ -314,18 +314,19 @@ impl Interpreter<'_> {
 
     async fn statement(&mut self, statement: &Statement, into: Option<&IntoTarget>) -> Result<()> {
         // A LANGUAGE sql body with RETURNING has only that statement, and its rows are the result.
-        let is_answer = self.routine.language == Language::Sql && into.is_none() && has_returning(statement);
+        let is_result = self.routine.language == Language::Sql && into.is_none() && has_returning(statement);
         let check = |set: &RowSet| match into {
             Some(into) => self.row_for(into, set).map(|_| ()),
-            None if is_answer => self.declared_rows(set, &mut Vec::new()),
+            None if is_result => self.declared_rows(set, &mut Vec::new()),
             None => Ok(()),
         };
         if let Some(insert) = submission(statement, &*self.cluster.schema()) {
-            self.check_task_ids(insert, into, is_answer)?;
+            self.check_task_ids(insert, into, is_result)?;
         }
         let typed = self.typed(statement)?;
-        let answer = self.inner().checked_statement(&typed, &check).await?;
-        let found = match &answer {
+        let result = self.inner().checked_statement(&typed, &check).await?;
+        let found = match &result {
+            StatementResult::Rows(_) if self.calls_script(statement) => 0,
             StatementResult::Rows(set) => set.count as u64,
             other => other.changed_rows(),
         };
@@ -335,16 +336,25 @@ impl Interpreter<'_> {
         if !matches!(statement, Statement::Call(_)) {
             self.values[self.routine.parameters.len()] = Value::Boolean(found > 0);
         }
-        match (into, &answer) {
+        match (into, &result) {
             (Some(into), StatementResult::Rows(set)) => {
                 let row = self.row_for(into, set)?;
                 into.variables.iter().zip(row).for_each(|(variable, value)| self.values[*variable] = value);
                 Ok(())
             }
             (Some(_), _) => Err(Error::internal("INTO of a statement without rows")),
-            (None, _) if is_answer => self.append_rows(&answer),
+            (None, _) if is_result => self.append_rows(&result),
             (None, _) => Ok(()),
         }
+    }
+
+    /// Whether a statement calls a procedure that runs as a script. The rows that it returns do not count as changed.
+    fn calls_script(&self, statement: &Statement) -> bool {
+        let Statement::Call(call) = statement else { return false };
+        let schema = self.cluster.schema();
+        let callee = schema.routine(&call.name.text).filter(|routine| routine.language != Language::Lua);
+        let compiled = callee.and_then(|routine| self.execution.executor.procedure(&routine, &*schema).ok());
+        compiled.is_some_and(|procedure| procedure.script.is_some())
     }
 
     /// The values that INTO assigns from these rows, converted to the types of its variables.
@@ -363,14 +373,14 @@ impl Interpreter<'_> {
 
     /// Checks the target of a task's `RETURNING id` in advance. The ids are known only after the tasks are stored, so
     /// assigning them must not fail.
-    fn check_task_ids(&self, insert: &Insert, into: Option<&IntoTarget>, is_answer: bool) -> Result<()> {
+    fn check_task_ids(&self, insert: &Insert, into: Option<&IntoTarget>, is_result: bool) -> Result<()> {
         let is_one_row = matches!(&insert.source, InsertSource::Values(rows) if rows.len() == 1);
         let types: Vec<ColumnType> = match (into, &self.routine.returns) {
             (Some(into), _) if into.is_strict && !is_one_row => {
                 return Err(tasks::unsupported("INTO STRICT with anything but one row of VALUES"));
             }
             (Some(into), _) => into.variables.iter().map(|variable| self.types[*variable]).collect(),
-            (None, Returns::Rows(columns)) if is_answer => columns.iter().map(|(_, ty)| *ty).collect(),
+            (None, Returns::Rows(columns)) if is_result => columns.iter().map(|(_, ty)| *ty).collect(),
             (None, _) => return Ok(()),
         };
         match types[..] {
@@ -380,8 +390,8 @@ impl Interpreter<'_> {
     }
 
     /// Adds rows to the result.
-    fn append_rows(&mut self, answer: &StatementResult) -> Result<()> {
-        let (StatementResult::Rows(set), Returns::Rows(_)) = (answer, &self.routine.returns) else { return Ok(()) };
+    fn append_rows(&mut self, result: &StatementResult) -> Result<()> {
+        let (StatementResult::Rows(set), Returns::Rows(_)) = (result, &self.routine.returns) else { return Ok(()) };
         let mut rows = std::mem::take(&mut self.rows);
         self.declared_rows(set, &mut rows)?;
         (self.rows, self.count) = (rows, self.count + set.count);

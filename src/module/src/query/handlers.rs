@@ -14,9 +14,10 @@ use model::msgpack::Reader;
 use model::options::items;
 use model::routine::Language;
 use model::{BucketId, Code, Error, Result, Rights, RoleId, Routine, Value};
+use sql::cluster::ScriptInput;
 use sql::front::exec::transaction::read_result;
 use sql::front::point::{BindOutcome, BoundPlan};
-use sql::front::routine::{Procedure, ScriptInput, ScriptStorage, lua};
+use sql::front::routine::{Procedure, ScriptStorage, lua};
 use sql::result::StatementResult;
 use std::sync::Arc;
 

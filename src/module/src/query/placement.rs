@@ -7,7 +7,7 @@ use crate::placement::plan::Plan;
 use crate::router;
 use catalog::{Op, State};
 use model::{Code, Error, PlacementChange, Result, RoleId};
-use sql::front::statement::PlacementStatement;
+use sql::cluster::PlacementStatement;
 
 /// The statement stops waiting this long before its deadline, so that its own error can say that rows are still moving.
 const MARGIN_MS: u64 = 100;

@@ -16,7 +16,8 @@ use crud::batch::StepRunner;
 use crud::wire::{self, OpResponse};
 use model::msgpack::{Reader, write_array_len, write_bin, write_nil, write_str, write_uint};
 use model::{BucketId, Code, Error, Result, Routine, TableId};
-use sql::front::routine::{Procedure, ScriptInput, ScriptStorage};
+use sql::cluster::ScriptInput;
+use sql::front::routine::{Procedure, ScriptStorage};
 use sql::result::StatementResult;
 use std::sync::Arc;
 
@@ -172,7 +173,7 @@ fn execute(args: &[u8]) -> Result<Vec<u8>> {
     };
     let procedure = compiled(&routine, schema)?;
     let script = script_of(&procedure)?;
-    let input = ScriptInput::read(&mut reader, script)?;
+    let input = script.read_input(&mut reader)?;
     let mut out = Vec::new();
     storage::get()?.run_steps(|steps| {
         out = script.run(&input, &mut MasterSite { steps, first: None })?.into_map();

@@ -1,6 +1,6 @@
 //! The query engine: plans a query, runs it across the cluster and returns its rows.
 //!
-//! The input is a syntax tree with its parameters, limits and a `Cluster`. The output is Arrow batches with the column
+//! The input is a syntax tree with its parameters, limits and a `DataReader`. The output is Arrow batches with the column
 //! names and types that users see. DataFusion plans and computes. This module adds name resolution (`resolve`,
 //! `rewrite`), PostgreSQL's semantics (`plan`, `functions`), the choice of where each part of a plan runs
 //! (`distribution`), and table scans and the exchange of rows between instances (`run`).
@@ -30,7 +30,7 @@ pub fn function_names() -> [Vec<String>; 3] {
     Session::new().function_names().map(|names| names.into_iter().cloned().collect())
 }
 
-use crate::cluster::{Cluster, Schema};
+use crate::cluster::{DataReader, Schema};
 use crate::result::ResultColumn;
 use crate::stop::Stop;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -200,7 +200,7 @@ impl Engine {
     }
 
     /// Runs a query. Dropping the future cancels it everywhere.
-    pub async fn query(&self, cluster: Arc<dyn Cluster>, input: QueryInput) -> Result<QueryOutput> {
+    pub async fn query(&self, cluster: Arc<dyn DataReader>, input: QueryInput) -> Result<QueryOutput> {
         let limits = input.limits;
         let query = async {
             let mut running = self.start(cluster, &input, false);
@@ -222,7 +222,7 @@ impl Engine {
     }
 
     /// Describes the plan of a query. Its scalar subqueries do run, since the plan depends on their values.
-    pub async fn explain(&self, cluster: Arc<dyn Cluster>, input: QueryInput) -> Result<Vec<String>> {
+    pub async fn explain(&self, cluster: Arc<dyn DataReader>, input: QueryInput) -> Result<Vec<String>> {
         let limits = input.limits;
         let explain = async {
             let mut running = self.start(cluster, &input, false);
@@ -236,7 +236,7 @@ impl Engine {
     }
 
     /// Runs a query and returns its plan with row counts and times, by stage and replicaset.
-    pub async fn explain_analyze(&self, cluster: Arc<dyn Cluster>, input: QueryInput) -> Result<Vec<String>> {
+    pub async fn explain_analyze(&self, cluster: Arc<dyn DataReader>, input: QueryInput) -> Result<Vec<String>> {
         let (limits, began) = (input.limits, Instant::now());
         let analyze = async {
             let mut running = self.start(cluster, &input, true);
@@ -252,14 +252,19 @@ impl Engine {
     }
 
     /// Starts a fragment on its storage. Errors during execution are returned as frames of the stream.
-    pub async fn run_fragment(&self, cluster: Arc<dyn Cluster>, request: Vec<u8>, stop: Stop) -> Result<FrameStream> {
+    pub async fn run_fragment(
+        &self,
+        cluster: Arc<dyn DataReader>,
+        request: Vec<u8>,
+        stop: Stop,
+    ) -> Result<FrameStream> {
         let request = Request::decode(&request)?;
         let site = Arc::new(fragment::site_of(cluster, &request, stop).await?);
         let context = self.session.task_context(site.clone(), &self.pool);
         FrameStream::start(&request.plan, context, &site)
     }
 
-    fn start(&self, cluster: Arc<dyn Cluster>, input: &QueryInput, analyze: bool) -> RunningQuery {
+    fn start(&self, cluster: Arc<dyn DataReader>, input: &QueryInput, analyze: bool) -> RunningQuery {
         let limits = input.limits;
         let site = ExecutionSite {
             schema: cluster.schema(),

@@ -3,11 +3,11 @@
 //! Names are folded to lower case unless they were quoted, and carry their position in the SQL text. Nothing here has
 //! been checked against the schema yet.
 
+use crate::cluster::PlacementStatement;
 use crate::syntax::Name;
 use model::routine::RoutineKind;
 use model::{
-    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, PlacementChange, Routine, Sequence,
-    Table, Value,
+    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, Routine, Sequence, Table, Value,
 };
 use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -105,17 +105,6 @@ pub struct Delete {
     pub using: Vec<TableWithJoins>,
     pub selection: Option<Expr>,
     pub returning: Option<Vec<SelectItem>>,
-}
-
-/// A change of tiers or rules.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PlacementStatement {
-    pub change: PlacementChange,
-    /// WAIT APPLIED GLOBALLY: it returns when the rows have moved.
-    pub waits: bool,
-    pub timeout_ms: Option<u64>,
-    /// EXPLAIN: only reports which rows would move.
-    pub is_dry_run: bool,
 }
 
 /// A routine reference in DROP, ALTER and GRANT, such as `FUNCTION fee(a INT, INT)`.

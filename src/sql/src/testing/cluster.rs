@@ -4,12 +4,16 @@ use super::catalog::Catalog;
 use super::schema::MemorySchema;
 use super::store::Store;
 use crate::cluster::{
-    BucketRange, Cluster, FragmentFrames, OwnedRange, ReadView, RowChange, Scan, ScanRequest, Schema, TupleBatch,
+    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, Operation, OwnedRange,
+    PlacementStatement, ReadView, RoutineRunner, RowChange, Scan, ScanRequest, Schema, ScriptInput, TupleBatch,
     move_row,
 };
+use crate::result::StatementResult;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use model::{AccessChange, BucketId, Code, Error, ReplicasetName, Result, SchemaChange, Sequence, Table, Value};
+use model::{
+    AccessChange, BucketId, Code, Error, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, Value,
+};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -246,9 +250,11 @@ fn take(
     Ok(store.remove(table, bucket, key))
 }
 
+crate::testing::serves_admin!(MemoryNode);
+
 #[async_trait]
-impl Cluster for MemoryNode {
-    crate::testing::serves_admin!();
+impl DataReader for MemoryNode {
+    crate::testing::scans_in_one_step!();
 
     fn schema(&self) -> Arc<dyn Schema> {
         let catalog = lock(&self.shared.catalog);
@@ -304,6 +310,21 @@ impl Cluster for MemoryNode {
         keys.into_iter().map(row).collect()
     }
 
+    async fn catch_up(&self, _deadline: Instant) -> Result<()> {
+        Ok(())
+    }
+
+    async fn wait_for_change(&self, _attempt: u32, _deadline: Instant) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl DataWriter for MemoryNode {
+    fn requires_single_write(&self) -> bool {
+        false
+    }
+
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, _deadline: Instant) -> Result<u64> {
         self.shared.write(table, changes)
     }
@@ -312,12 +333,12 @@ impl Cluster for MemoryNode {
         move_row(table, old, new, |change| self.shared.write(table, vec![change]))
     }
 
-    async fn change_schema(&self, change: SchemaChange, _deadline: Instant) -> Result<()> {
-        self.shared.change_schema(change)
+    async fn transaction(&self, _: Vec<Operation>, _: Instant) -> Result<Vec<u8>> {
+        Err(unsupported("transactions"))
     }
 
-    async fn change_access(&self, change: AccessChange, _deadline: Instant) -> Result<()> {
-        lock(&self.shared.catalog).change_access(change)
+    async fn submit(&self, _: Vec<Operation>, _: Vec<Vec<u8>>, _: Instant) -> Result<(Vec<u8>, Vec<String>)> {
+        Err(unsupported("tasks"))
     }
 
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, _deadline: Instant) -> Result<Vec<i64>> {
@@ -330,14 +351,40 @@ impl Cluster for MemoryNode {
         let number = LAST.fetch_add(1, Ordering::Relaxed) as u128;
         Ok(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes())
     }
+}
 
-    async fn catch_up(&self, _deadline: Instant) -> Result<()> {
-        Ok(())
+#[async_trait]
+impl CatalogWriter for MemoryNode {
+    async fn change_schema(&self, change: SchemaChange, _deadline: Instant) -> Result<()> {
+        self.shared.change_schema(change)
     }
 
-    async fn wait_for_change(&self, _attempt: u32, _deadline: Instant) -> Result<()> {
-        Ok(())
+    async fn change_access(&self, change: AccessChange, _deadline: Instant) -> Result<()> {
+        lock(&self.shared.catalog).change_access(change)
     }
+
+    async fn change_placement(&self, _: PlacementStatement, _: Instant) -> Result<Vec<String>> {
+        Err(unsupported("tiers"))
+    }
+}
+
+#[async_trait]
+impl RoutineRunner for MemoryNode {
+    async fn run_script(&self, _: (&Arc<Routine>, u64), _: ScriptInput, _: Instant) -> Result<StatementResult> {
+        Err(unsupported("scripts"))
+    }
+
+    async fn run_lua(&self, _: (&Arc<Routine>, u64), _: Vec<Value>, _: Instant) -> Result<Vec<u8>> {
+        Err(unsupported("Lua procedures"))
+    }
+
+    async fn check_lua(&self, _: &Arc<Routine>) -> Result<()> {
+        Err(unsupported("Lua procedures"))
+    }
+}
+
+fn unsupported(feature: &str) -> Error {
+    Error::new(Code::Unsupported, format!("the in-memory cluster does not support {feature}"))
 }
 
 struct MemoryScan {

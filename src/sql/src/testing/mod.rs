@@ -3,17 +3,17 @@
 //!
 //! Tests build the same tables on one, two and three replicasets and expect the same results.
 
-mod admin;
 mod catalog;
 mod cluster;
+mod doubles;
 pub mod point;
 mod schema;
 mod session;
 pub mod slt;
 mod store;
 
-pub(crate) use admin::serves_admin;
 pub use cluster::{FragmentRunner, MemoryCluster, MemoryNode};
+pub(crate) use doubles::{scans_in_one_step, serves_admin};
 pub use schema::{MemorySchema, TIER, TableBuilder};
 pub use session::Session;
 pub use store::{Store, encode as encode_tuple};

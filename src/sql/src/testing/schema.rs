@@ -29,6 +29,14 @@ impl Schema for MemorySchema {
         self.state.version
     }
 
+    fn definitions_version(&self) -> u64 {
+        self.version()
+    }
+
+    fn supports_ddl_batches(&self) -> bool {
+        true
+    }
+
     fn table(&self, name: &str) -> Option<Arc<Table>> {
         self.state.schema.operable(name)
     }

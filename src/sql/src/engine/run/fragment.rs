@@ -1,6 +1,6 @@
 //! Runs a fragment on its storage: turns the bytes of a request into a stream of frames.
 
-use crate::cluster::{Cluster, FRAME_BYTES_MAX, FragmentFrames};
+use crate::cluster::{DataReader, FRAME_BYTES_MAX, FragmentFrames};
 use crate::engine::errors::{translate, wrap};
 use crate::engine::limits::function_memory;
 use crate::engine::limits::value_size::rows_to_copy;
@@ -33,7 +33,7 @@ pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
 }
 
 /// Builds the site of a fragment from its request. Waits for the catalog version that it was planned on.
-pub async fn site_of(cluster: Arc<dyn Cluster>, request: &Request, stop: Stop) -> Result<ExecutionSite> {
+pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: Stop) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
     if schema.version() < request.catalog_version {

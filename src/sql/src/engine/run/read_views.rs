@@ -5,7 +5,7 @@
 //! key. The first part to reach a storage opens a read view there for all tables of the query, and later parts reuse
 //! it.
 
-use crate::cluster::{Cluster, QueryKey, ReadView};
+use crate::cluster::{DataReader, QueryKey, ReadView};
 use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::ExecutionSite;
@@ -25,14 +25,14 @@ pub struct SharedReadViews {
 
 /// The router's state for closing the read views.
 struct Owner {
-    cluster: Arc<dyn Cluster>,
+    cluster: Arc<dyn DataReader>,
     /// The replicasets on which parts of the query ran.
     replicasets: Mutex<BTreeSet<ReplicasetName>>,
 }
 
 impl SharedReadViews {
     /// Creates the router's value, with a new query key.
-    pub fn new(cluster: Arc<dyn Cluster>, tables: Vec<TableId>) -> Self {
+    pub fn new(cluster: Arc<dyn DataReader>, tables: Vec<TableId>) -> Self {
         let key = cluster.query_key();
         Self { key, tables, owner: Some(Owner { cluster, replicasets: Mutex::default() }) }
     }

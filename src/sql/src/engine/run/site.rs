@@ -1,6 +1,6 @@
 //! The execution context of a plan in this process, which its leaves get from DataFusion's task context.
 
-use crate::cluster::{BucketRange, Cluster, ReadView, Schema};
+use crate::cluster::{BucketRange, DataReader, ReadView, Schema};
 use crate::engine::errors::wrap;
 use crate::engine::run::read_views::{self, SharedReadViews};
 use crate::stop::Stop;
@@ -16,7 +16,7 @@ use std::time::Instant;
 
 /// The context in which a plan runs: the router's for a whole query, or a storage's for one fragment.
 pub struct ExecutionSite {
-    pub cluster: Arc<dyn Cluster>,
+    pub cluster: Arc<dyn DataReader>,
     pub schema: Arc<dyn Schema>,
     pub deadline: Instant,
     pub memory_bytes_max: usize,

@@ -1,10 +1,10 @@
 //! Queries whose storages hang, disconnect, send garbage or fail, and queries that their callers abandon.
 
-use crate::cluster::{Cluster, FragmentFrames, ReadView, RowChange, Scan, ScanRequest, Schema};
+use crate::cluster::{DataReader, FragmentFrames, ReadView, Scan, ScanRequest, Schema};
 use crate::engine::tests::{Fixture, input, threads};
 use crate::stop::Stop;
 use async_trait::async_trait;
-use model::{Code, Error, ReplicasetName, Result, SchemaChange, Table};
+use model::{Code, Error, ReplicasetName, Result, Table, Value};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ enum Fault {
 
 /// A node of a healthy cluster, with faulty connections to the others.
 struct Faulty {
-    inner: Arc<dyn Cluster>,
+    inner: Arc<dyn DataReader>,
     fault: Fault,
     open: Arc<AtomicUsize>,
     waiting: Arc<Notify>,
@@ -62,9 +62,11 @@ impl FragmentFrames for FaultyFrames {
     }
 }
 
+crate::testing::serves_admin!(Faulty);
+
 #[async_trait]
-impl Cluster for Faulty {
-    crate::testing::serves_admin!();
+impl DataReader for Faulty {
+    crate::testing::scans_in_one_step!();
 
     fn schema(&self) -> Arc<dyn Schema> {
         self.inner.schema()
@@ -93,12 +95,8 @@ impl Cluster for Faulty {
         Ok(Box::new(FaultyFrames { inner, fault: self.fault, open, waiting, taken: 0 }))
     }
 
-    async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
-        self.inner.write(table, changes, deadline).await
-    }
-
-    async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
-        self.inner.change_schema(change, deadline).await
+    async fn rows(&self, _: &Arc<Table>, _: Vec<Vec<Value>>, _: Instant) -> Result<Vec<Option<Vec<Value>>>> {
+        unreachable!("queries look up no rows by key")
     }
 
     async fn catch_up(&self, deadline: Instant) -> Result<()> {
@@ -112,7 +110,7 @@ impl Cluster for Faulty {
 
 struct FaultyFixture {
     fixture: Fixture,
-    cluster: Arc<dyn Cluster>,
+    cluster: Arc<dyn DataReader>,
     open: Arc<AtomicUsize>,
     waiting: Arc<Notify>,
 }
@@ -200,10 +198,12 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
     tables.reverse();
     tables.into_iter().for_each(|(table, rows)| other.cluster.create(table, rows));
     // The router and the storage have different catalogs.
-    struct Crossed(Arc<dyn Cluster>, Arc<dyn Cluster>);
+    struct Crossed(Arc<dyn DataReader>, Arc<dyn DataReader>);
+    crate::testing::serves_admin!(Crossed);
+
     #[async_trait]
-    impl Cluster for Crossed {
-        crate::testing::serves_admin!();
+    impl DataReader for Crossed {
+        crate::testing::scans_in_one_step!();
 
         fn schema(&self) -> Arc<dyn Schema> {
             self.0.schema()
@@ -222,12 +222,10 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
         ) -> Result<Box<dyn FragmentFrames>> {
             self.1.fragment(to, request, by).await
         }
-        async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
-            Ok(0)
+        async fn rows(&self, _: &Arc<Table>, _: Vec<Vec<Value>>, _: Instant) -> Result<Vec<Option<Vec<Value>>>> {
+            unreachable!("queries look up no rows by key")
         }
-        async fn change_schema(&self, _: SchemaChange, _: Instant) -> Result<()> {
-            Ok(())
-        }
+
         async fn catch_up(&self, _: Instant) -> Result<()> {
             Ok(())
         }

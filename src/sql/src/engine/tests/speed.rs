@@ -1,11 +1,11 @@
 //! Benchmark of scans: a million stored tuples from memory, decoded and aggregated on one thread. Run with
 //! `cargo test --release -p picodata-sql speed -- --ignored --nocapture`.
 
-use crate::cluster::{Cluster, FragmentFrames, ReadView, RowChange, Scan, ScanRequest, Schema, TupleBatch};
+use crate::cluster::{DataReader, FragmentFrames, ReadView, Scan, ScanRequest, Schema, TupleBatch};
 use crate::engine::tests::{Fixture, input, threads};
 use crate::testing::{MemoryCluster, TIER, TableBuilder, encode_tuple};
 use async_trait::async_trait;
-use model::{ColumnType, Decimal, ReplicasetName, Result, SchemaChange, Table, TierName, Value};
+use model::{ColumnType, Decimal, ReplicasetName, Result, Table, TierName, Value};
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -32,9 +32,11 @@ impl Scan for Slices {
     }
 }
 
+crate::testing::serves_admin!(Prepared);
+
 #[async_trait]
-impl Cluster for Prepared {
-    crate::testing::serves_admin!();
+impl DataReader for Prepared {
+    crate::testing::scans_in_one_step!();
 
     fn schema(&self) -> Arc<dyn Schema> {
         self.schema.clone()
@@ -52,16 +54,12 @@ impl Cluster for Prepared {
         unreachable!("the only replicaset is here")
     }
 
-    async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
-        unreachable!("nothing is written")
-    }
-
-    async fn change_schema(&self, _: SchemaChange, _: Instant) -> Result<()> {
-        unreachable!("nothing is changed")
-    }
-
     async fn wait_for_change(&self, _: u32, _: Instant) -> Result<()> {
         Ok(())
+    }
+
+    async fn rows(&self, _: &Arc<Table>, _: Vec<Vec<Value>>, _: Instant) -> Result<Vec<Option<Vec<Value>>>> {
+        unreachable!("queries look up no rows by key")
     }
 
     async fn catch_up(&self, _: Instant) -> Result<()> {
@@ -104,7 +102,7 @@ fn prepared() -> Prepared {
 #[test]
 #[ignore = "a measurement"]
 fn speed_of_a_million_tuples() {
-    let cluster: Arc<dyn Cluster> = Arc::new(prepared());
+    let cluster: Arc<dyn DataReader> = Arc::new(prepared());
     let engine = Fixture::new(1).engine;
     for sql in [
         "SELECT k % 100, count(*), sum(price), avg(price) FROM t GROUP BY k % 100",

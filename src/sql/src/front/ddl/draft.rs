@@ -3,10 +3,16 @@
 //! rows while the batch is pending.
 
 use crate::cluster::{
-    Cluster, FragmentFrames, ReadView, RequiredPrivilegesFn, RowChange, Scan, ScanRequest, Schema, TupleBatch,
+    Authorizer, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, Operation, PlacementStatement,
+    QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, Scan, ScanRequest, Schema, ScriptInput,
+    TupleBatch,
 };
+use crate::result::StatementResult;
 use async_trait::async_trait;
-use model::{Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Table, TableId};
+use model::{
+    AccessChange, Code, Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
+    Value,
+};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -26,8 +32,8 @@ struct RecordedChanges {
 impl DraftCluster {
     pub fn new(cluster: &Arc<dyn Cluster>) -> Self {
         let base = cluster.schema();
-        let noted = Mutex::new(RecordedChanges { changes: Vec::new(), schema: Arc::clone(&base) });
-        Self { cluster: Arc::clone(cluster), base, recorded: noted }
+        let recorded = Mutex::new(RecordedChanges { changes: Vec::new(), schema: Arc::clone(&base) });
+        Self { cluster: Arc::clone(cluster), base, recorded }
     }
 
     /// Returns the recorded changes as one batch; None when IF EXISTS or IF NOT EXISTS skipped all of them.
@@ -43,12 +49,7 @@ impl DraftCluster {
     }
 }
 
-#[async_trait]
-impl Cluster for DraftCluster {
-    fn schema(&self) -> Arc<dyn Schema> {
-        Arc::clone(&self.recorded().schema)
-    }
-
+impl Authorizer for DraftCluster {
     fn user(&self) -> String {
         self.cluster.user()
     }
@@ -73,22 +74,27 @@ impl Cluster for DraftCluster {
     fn as_role(&self, _: &str) -> Result<Option<Arc<dyn Cluster>>> {
         Err(Error::internal("a schema draft cannot run a routine"))
     }
+}
 
-    async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
-        self.cluster.check_lua(routine).await
-    }
-
-    async fn change_schema(&self, change: SchemaChange, _: Instant) -> Result<()> {
-        let mut noted = self.recorded();
-        noted.schema =
-            change.parts().iter().try_fold(Arc::clone(&noted.schema), |schema, part| schema.with_change(part))?;
-        noted.changes.extend_from_slice(change.parts());
-        Ok(())
+#[async_trait]
+impl DataReader for DraftCluster {
+    fn schema(&self) -> Arc<dyn Schema> {
+        Arc::clone(&self.recorded().schema)
     }
 
     fn is_master_of(&self, _: &ReplicasetName) -> bool {
         true
     }
+
+    fn read_view(&self, tables: Vec<TableId>, scans: usize, _: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
+        Arc::new(ReadView::new(0, tables, scans, |_| ()))
+    }
+
+    fn query_key(&self) -> QueryKey {
+        QueryKey { router: self.schema().local_instance(), number: 0 }
+    }
+
+    fn end_query(&self, _: &QueryKey, _: Vec<ReplicasetName>) {}
 
     async fn scan(&self, _: ScanRequest, _: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         Ok(Box::new(NoRows))
@@ -98,8 +104,8 @@ impl Cluster for DraftCluster {
         Err(Error::internal("a schema draft cannot query another instance"))
     }
 
-    async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
-        Err(Error::internal("a schema draft cannot write rows"))
+    async fn rows(&self, _: &Arc<Table>, _: Vec<Vec<Value>>, _: Instant) -> Result<Vec<Option<Vec<Value>>>> {
+        Err(unsupported("read rows"))
     }
 
     async fn catch_up(&self, _: Instant) -> Result<()> {
@@ -109,6 +115,75 @@ impl Cluster for DraftCluster {
     async fn wait_for_change(&self, attempt: u32, deadline: Instant) -> Result<()> {
         self.cluster.wait_for_change(attempt, deadline).await
     }
+}
+
+#[async_trait]
+impl DataWriter for DraftCluster {
+    fn requires_single_write(&self) -> bool {
+        false
+    }
+
+    async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
+        Err(Error::internal("a schema draft cannot write rows"))
+    }
+
+    async fn move_row(&self, _: &Arc<Table>, _: RowChange, _: RowChange, _: Instant) -> Result<()> {
+        Err(unsupported("write rows"))
+    }
+
+    async fn transaction(&self, _: Vec<Operation>, _: Instant) -> Result<Vec<u8>> {
+        Err(unsupported("write rows"))
+    }
+
+    async fn submit(&self, _: Vec<Operation>, _: Vec<Vec<u8>>, _: Instant) -> Result<(Vec<u8>, Vec<String>)> {
+        Err(unsupported("submit tasks"))
+    }
+
+    async fn next_sequence_values(&self, _: &Sequence, _: usize, _: Instant) -> Result<Vec<i64>> {
+        Err(unsupported("use sequences"))
+    }
+
+    fn random(&self) -> Result<[u8; 16]> {
+        Err(unsupported("generate random values"))
+    }
+}
+
+#[async_trait]
+impl CatalogWriter for DraftCluster {
+    async fn change_schema(&self, change: SchemaChange, _: Instant) -> Result<()> {
+        let mut recorded = self.recorded();
+        recorded.schema =
+            change.parts().iter().try_fold(Arc::clone(&recorded.schema), |schema, part| schema.with_change(part))?;
+        recorded.changes.extend_from_slice(change.parts());
+        Ok(())
+    }
+
+    async fn change_access(&self, _: AccessChange, _: Instant) -> Result<()> {
+        Err(unsupported("change users or privileges"))
+    }
+
+    async fn change_placement(&self, _: PlacementStatement, _: Instant) -> Result<Vec<String>> {
+        Err(unsupported("change tiers or placement rules"))
+    }
+}
+
+#[async_trait]
+impl RoutineRunner for DraftCluster {
+    async fn run_script(&self, _: (&Arc<Routine>, u64), _: ScriptInput, _: Instant) -> Result<StatementResult> {
+        Err(unsupported("call procedures"))
+    }
+
+    async fn run_lua(&self, _: (&Arc<Routine>, u64), _: Vec<Value>, _: Instant) -> Result<Vec<u8>> {
+        Err(unsupported("call procedures"))
+    }
+
+    async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
+        self.cluster.check_lua(routine).await
+    }
+}
+
+fn unsupported(action: &str) -> Error {
+    Error::new(Code::Unsupported, format!("a batch of schema changes cannot {action}"))
 }
 
 struct NoRows;

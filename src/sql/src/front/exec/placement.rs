@@ -1,7 +1,7 @@
 //! Executes the statements that change tiers and placement rules.
 
+use crate::cluster::PlacementStatement;
 use crate::front::exec::Execution;
-use crate::front::statement::PlacementStatement;
 use crate::result::StatementResult;
 use model::Result;
 use std::sync::atomic::Ordering;

@@ -15,6 +15,7 @@ pub(crate) mod syntax_errors;
 pub(crate) mod template;
 pub mod tokens;
 
+use crate::cluster::PlacementStatement;
 use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;
@@ -24,7 +25,7 @@ use crate::front::parse::tokens::identity_options::order_options;
 use crate::front::parse::tokens::interval_precision;
 use crate::front::parse::tokens::named_arguments::make_arguments_positional;
 use crate::front::parse::tokens::parentheses::TokenInsertions;
-use crate::front::statement::{PlacementStatement, SchemaAction, SchemaStatement, Statement};
+use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax};

@@ -1,19 +1,56 @@
 //! Tests of which statements take the point path, and of the operations that they are bound to.
 
 use super::*;
-use crate::cluster::{OwnedRange, Schema};
+use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
 use crate::front::parse;
 use crud::RowWriter;
 use crud::wire::Op;
 use model::msgpack::Reader;
 use model::{
-    AccessChange, Code, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Table, TableId, TierName, Value,
+    AccessChange, Code, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Routine, SchemaChange, Sequence,
+    Table, TableId, TierName, Value, View,
 };
 
 #[derive(Debug)]
 struct Tables(Vec<Arc<Table>>);
 
 impl Schema for Tables {
+    fn definitions_version(&self) -> u64 {
+        self.version()
+    }
+    fn view(&self, _name: &str) -> Option<Arc<View>> {
+        None
+    }
+    fn system_columns(&self, _schema: &str, _name: &str) -> Option<SystemColumns> {
+        None
+    }
+    fn system_rows(&self, _schema: &str, _name: &str) -> SystemRows {
+        unreachable!("there are no system tables")
+    }
+    fn supports_ddl_batches(&self) -> bool {
+        true
+    }
+    fn with_change(&self, _change: &SchemaChange) -> model::Result<Arc<dyn Schema>> {
+        unreachable!("the schema is not changed")
+    }
+    fn has_views(&self) -> bool {
+        false
+    }
+    fn sequence(&self, _name: &str) -> Option<Sequence> {
+        None
+    }
+    fn sequence_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+    fn routine(&self, _name: &str) -> Option<Arc<Routine>> {
+        None
+    }
+    fn has_routines(&self) -> bool {
+        false
+    }
+    fn routine_names(&self) -> Vec<String> {
+        Vec::new()
+    }
     fn version(&self) -> u64 {
         1
     }

@@ -12,7 +12,7 @@ mod script;
 pub(super) mod tasks;
 pub(super) mod typed;
 
-pub use script::{Script, ScriptInput, ScriptStorage};
+pub use script::{Script, ScriptStorage};
 
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step};

@@ -3,6 +3,7 @@
 //! Each statement finds one row by its full primary key, or inserts rows. Jumps only go forward, so a script always
 //! terminates. The procedures that it calls are inlined.
 
+use crate::cluster::ScriptInput;
 use crate::front::body::{Raise, display_text};
 use crate::front::dml::coerce_to_column;
 use crate::front::routine::{coerce_variable, unpadded};
@@ -111,48 +112,6 @@ pub trait ScriptStorage {
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()>;
 }
 
-/// The inputs of a script. They are fixed in advance, so that retries and the search for its first bucket see the same
-/// values.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ScriptInput {
-    /// Values of the parameters, of their types.
-    pub arguments: Vec<Value>,
-    pub user: String,
-    /// Microseconds since 1970-01-01 UTC.
-    pub now_us: i64,
-    /// Sixteen random bytes for each UUID.
-    pub uuids: Vec<u8>,
-    /// One number for each sequence.
-    pub numbers: Vec<i64>,
-}
-
-impl ScriptInput {
-    /// Writes five values.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        msgpack::write_array_len(out, self.arguments.len());
-        self.arguments.iter().for_each(|argument| argument.write_stored(out));
-        msgpack::write_str(out, &self.user);
-        msgpack::write_int(out, self.now_us);
-        msgpack::write_bin(out, &self.uuids);
-        msgpack::write_array_len(out, self.numbers.len());
-        self.numbers.iter().for_each(|number| msgpack::write_int(out, *number));
-    }
-
-    /// Reads what `write` wrote, for this script.
-    ///
-    /// Errors: `Argument`.
-    pub fn read(reader: &mut Reader<'_>, script: &Script) -> Result<ScriptInput> {
-        let count = reader.array_len()?;
-        let types = script.variables.iter().take(count);
-        // Older builds send dates and times as strings.
-        let arguments =
-            types.map(|ty| coerce_variable(Value::read_stored(reader, *ty)?, *ty)).collect::<Result<_>>()?;
-        let (user, now_us, uuids) = (reader.str()?.to_owned(), reader.int()?, reader.bin()?.to_vec());
-        let numbers = (0..reader.array_len()?).map(|_| reader.int()).collect::<Result<_>>()?;
-        Ok(ScriptInput { arguments, user, now_us, uuids, numbers })
-    }
-}
-
 impl Script {
     /// The number of random UUIDs that it needs as input.
     pub fn uuids(&self) -> usize {
@@ -174,6 +133,20 @@ impl Script {
             _ => None,
         });
         tables.map(|target| target.layout.table.durability).max().unwrap_or_default()
+    }
+
+    /// Reads what `ScriptInput::write` wrote for this script.
+    ///
+    /// Errors: `Argument`.
+    pub fn read_input(&self, reader: &mut Reader<'_>) -> Result<ScriptInput> {
+        let count = reader.array_len()?;
+        let types = self.variables.iter().take(count);
+        // Older builds send dates and times as strings.
+        let arguments =
+            types.map(|ty| coerce_variable(Value::read_stored(reader, *ty)?, *ty)).collect::<Result<_>>()?;
+        let (user, now_us, uuids) = (reader.str()?.to_owned(), reader.int()?, reader.bin()?.to_vec());
+        let numbers = (0..reader.array_len()?).map(|_| reader.int()).collect::<Result<_>>()?;
+        Ok(ScriptInput { arguments, user, now_us, uuids, numbers })
     }
 
     /// Runs the script.

@@ -1,15 +1,13 @@
 //! Executes CALL and DO on a worker thread: sends a script to its master, or interprets the body step by step.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ScriptInput};
 use crate::front::body::{Body, IntoTarget, Raise, Step, display_text, has_returning};
 use crate::front::exec::Execution;
 use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
 use crate::front::program::compile_over_variables;
 use crate::front::routine::typed::with_types;
-use crate::front::routine::{
-    Procedure, Script, ScriptInput, coerce_argument, coerce_variable, procedure, tasks, wrong_width,
-};
+use crate::front::routine::{Procedure, Script, coerce_argument, coerce_variable, procedure, tasks, wrong_width};
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::submission;
 use crate::result::{ResultColumns, RowSet, StatementResult};

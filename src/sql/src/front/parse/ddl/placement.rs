@@ -1,8 +1,9 @@
 //! Parses CREATE, ALTER and DROP TIER, and the ALTER TABLE forms that change tiers and placement rules.
 
+use crate::cluster::PlacementStatement;
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::common_clause;
-use crate::front::statement::{PlacementStatement, TableClauses};
+use crate::front::statement::TableClauses;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
 use model::{Code, Error, PlacementChange, Result, TieringChange, Value, ValueSet};

@@ -1,0 +1,35 @@
+//! Authorizes the statements of one user; `Admission` keeps the state.
+
+use super::ModuleCluster;
+use model::{RequiredRights, Result, Rights, TableId};
+use sql::cluster::{Authorizer, Cluster, RequiredPrivilegesFn};
+use std::sync::Arc;
+
+impl Authorizer for ModuleCluster {
+    fn user(&self) -> String {
+        self.admission.user().map_or_else(|| "admin".into(), |user| user.name.clone())
+    }
+
+    fn is_admin(&self) -> bool {
+        self.admission.is_admin()
+    }
+
+    fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
+        self.admission.admit(needs)
+    }
+
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
+        self.admission.extend(needs)
+    }
+
+    fn check_scans(&self, tables: &[TableId]) -> Result<()> {
+        // UPDATE and DELETE scan their table, and INSERT its unique indexes, without the right to SELECT.
+        tables.iter().try_for_each(|table| self.admission.check(*table, Rights::ALL))
+    }
+
+    fn as_role(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
+        let admission = self.admission.acting_as(role)?;
+        let (client, has_read) = (self.client.clone(), self.has_read.clone());
+        Ok(Some(Arc::new(Self { admission, client, has_read, ..Self::default() })))
+    }
+}

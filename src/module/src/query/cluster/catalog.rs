@@ -1,0 +1,44 @@
+//! Proposes the catalog changes of statements.
+
+use super::ModuleCluster;
+use crate::access;
+use crate::bridge;
+use crate::host::Deadline;
+use crate::host::audit;
+use crate::node::propose;
+use crate::node::schema_change;
+use crate::query::placement;
+use async_trait::async_trait;
+use model::{AccessChange, Result, SchemaChange};
+use sql::cluster::{CatalogWriter, PlacementStatement};
+use std::time::Instant;
+
+impl ModuleCluster {
+    /// Runs a function that proposes a catalog change for the statement, on the tx thread.
+    async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+        let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
+        bridge::on_tx_fiber(move || audit::for_client(client, || propose::with_guard(guard, change))).await
+    }
+}
+
+#[async_trait]
+impl CatalogWriter for ModuleCluster {
+    async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
+        let by = self.role();
+        let change = move || schema_change::change(change, by, Deadline::at(deadline));
+        self.propose(change).await?;
+        // The rest of the statement may use the objects that it has just created.
+        self.admission.renew()
+    }
+
+    async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {
+        let by = self.role();
+        let change = move || access::change::change(change, by, Deadline::at(deadline));
+        self.propose(change).await
+    }
+
+    async fn change_placement(&self, statement: PlacementStatement, deadline: Instant) -> Result<Vec<String>> {
+        let by = self.role();
+        self.propose(move || placement::change(&statement, by, Deadline::at(deadline))).await
+    }
+}

@@ -1,0 +1,81 @@
+//! Implements the traits of `sql::cluster`, one in each file, on top of the catalog, the storage, the router and the
+//! connections.
+
+mod authorizer;
+mod catalog;
+mod reader;
+mod routines;
+mod writer;
+
+use crate::access::Caller;
+use crate::host::audit::{self, Client};
+use crate::host::context;
+use crate::query::admission::Admission;
+use crate::storage;
+use ::catalog::Guard;
+use model::access::ADMIN;
+use model::{Result, RoleId};
+use sql::cluster::QueryKey;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The interface to the cluster for one SQL statement or fragment that runs on worker threads.
+#[derive(Default)]
+pub struct ModuleCluster {
+    /// The user who sent the statement, and what it is authorized for.
+    admission: Admission,
+    /// The client to name in audit events.
+    client: Option<Client>,
+    has_read: UnsettledReads,
+    /// The caller of the role's function that sent the statement: its tasks belong to that user.
+    caller: Option<RoleId>,
+    /// The key of the fragment, when running part of another instance's query.
+    fragment: Option<QueryKey>,
+    once: Option<ExactlyOnce>,
+    /// Whether the statement has used sequence values or random numbers.
+    has_generated_values: AtomicBool,
+}
+
+/// Prevents a statement of a migration from taking effect twice.
+#[derive(Clone)]
+pub struct ExactlyOnce {
+    /// The guard for its Raft entries.
+    pub guard: Guard,
+    /// The receipt stored in each bucket that it changes.
+    pub receipt: i64,
+}
+
+/// Whether the statement read local rows that may not be replicated yet, so that its response must wait.
+#[derive(Clone, Default)]
+pub struct UnsettledReads(Arc<AtomicBool>);
+
+impl UnsettledReads {
+    /// Waits until the rows that were read are replicated. Must run on a fiber of the tx thread.
+    ///
+    /// Errors: `Timeout`.
+    pub fn settle(&self) -> Result<()> {
+        if self.0.load(Ordering::Acquire) { storage::get()?.settle_all() } else { Ok(()) }
+    }
+}
+
+impl ModuleCluster {
+    pub fn for_caller(user: Option<Caller>) -> Self {
+        Self { admission: Admission::of(user), client: audit::client(), caller: context::caller(), ..Self::default() }
+    }
+
+    pub fn for_fragment(key: QueryKey) -> Self {
+        Self { fragment: Some(key), ..Self::default() }
+    }
+
+    pub fn internal(once: Option<ExactlyOnce>) -> Self {
+        Self { once, ..Self::default() }
+    }
+
+    fn role(&self) -> RoleId {
+        self.admission.user().map_or(ADMIN, |user| user.identity.role)
+    }
+
+    pub fn has_read(&self) -> UnsettledReads {
+        self.has_read.clone()
+    }
+}

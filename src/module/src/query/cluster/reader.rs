@@ -1,0 +1,92 @@
+//! Reads rows for worker threads, from the local storage and from other instances.
+
+use super::ModuleCluster;
+use crate::bridge;
+use crate::host::Deadline;
+use crate::node;
+use crate::query::{fragments, read_views, scans, schema};
+use crate::router;
+use async_trait::async_trait;
+use catalog::State;
+use model::{Code, Durability, Error, InstanceName, ReplicasetName, Result, Rights, Table, TableId, Value};
+use sql::cluster::{DataReader, FragmentFrames, QueryKey, ReadView, Scan, ScanRequest, Schema};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+/// The first and the maximum pause before a statement is retried.
+const PAUSE_FIRST_MS: u64 = 2;
+const PAUSE_MAX_MS: u64 = 200;
+
+#[async_trait]
+impl DataReader for ModuleCluster {
+    fn schema(&self) -> Arc<dyn Schema> {
+        self.admission.schema()
+    }
+
+    fn is_master_of(&self, replicaset: &ReplicasetName) -> bool {
+        let is_master = |state: &State, me: &InstanceName| {
+            state.topology.replicasets.get(replicaset).is_some_and(|record| record.master.as_ref() == Some(me))
+        };
+        schema::current().is_some_and(|schema| is_master(&schema.state, &schema.me))
+    }
+
+    fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
+        let is_wanted = || self.fragment.as_ref().is_none_or(fragments::is_known);
+        read_views::begin(tables, scans, query, is_wanted)
+    }
+
+    fn query_key(&self) -> QueryKey {
+        let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
+        QueryKey { router, number: read_views::next_query() }
+    }
+
+    fn end_query(&self, query: &QueryKey, replicasets: Vec<ReplicasetName>) {
+        let others = replicasets.into_iter().filter(|replicaset| !self.is_master_of(replicaset));
+        read_views::end_everywhere(query, others.collect());
+    }
+
+    async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
+        if !request.table.is_global() && request.table.durability == Durability::Replicated {
+            self.has_read.0.store(true, Ordering::Release);
+        }
+        scans::open(request, read_view).await
+    }
+
+    async fn fragment(
+        &self,
+        to: &ReplicasetName,
+        request: Vec<u8>,
+        deadline: Instant,
+    ) -> Result<Box<dyn FragmentFrames>> {
+        fragments::start(to, request, deadline).await
+    }
+
+    async fn rows(
+        &self,
+        table: &Arc<Table>,
+        keys: Vec<Vec<Value>>,
+        deadline: Instant,
+    ) -> Result<Vec<Option<Vec<Value>>>> {
+        self.admission.check(table.id, Rights::ALL)?;
+        let table = Arc::clone(table);
+        bridge::on_tx_fiber(move || router::get()?.get_rows(&table, keys, Deadline::at(deadline))).await
+    }
+
+    async fn catch_up(&self, deadline: Instant) -> Result<()> {
+        bridge::on_tx_fiber(move || node::get()?.catch_up(Deadline::at(deadline))).await
+    }
+
+    async fn wait_for_change(&self, attempt: u32, deadline: Instant) -> Result<()> {
+        let pause_ms = (PAUSE_FIRST_MS << attempt.clamp(1, 16)).min(PAUSE_MAX_MS);
+        bridge::on_tx_fiber(move || {
+            if router::execute::has_no_leader() {
+                return Err(Error::new(Code::NoLeader, "the cluster has no Raft leader that a majority follows"));
+            }
+            let until = Deadline::at(deadline).min(Deadline::after_ms(pause_ms));
+            router::get()?.changed.wait(until);
+            Ok(())
+        })
+        .await
+    }
+}

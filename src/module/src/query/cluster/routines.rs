@@ -1,0 +1,39 @@
+//! Runs procedures for worker threads.
+
+use super::ModuleCluster;
+use crate::bridge;
+use crate::host::Deadline;
+use crate::host::audit;
+use crate::query::{lua, lua_calls, scripts};
+use crate::storage;
+use async_trait::async_trait;
+use model::{Result, Routine, Value};
+use sql::cluster::{RoutineRunner, ScriptInput};
+use sql::result::StatementResult;
+use std::sync::Arc;
+use std::time::Instant;
+
+#[async_trait]
+impl RoutineRunner for ModuleCluster {
+    async fn run_script(
+        &self,
+        of: (&Arc<Routine>, u64),
+        input: ScriptInput,
+        deadline: Instant,
+    ) -> Result<StatementResult> {
+        let (routine, definitions) = (Arc::clone(of.0), of.1);
+        bridge::on_tx_fiber(move || scripts::run(&routine, definitions, &input, Deadline::at(deadline))).await
+    }
+
+    async fn run_lua(&self, of: (&Arc<Routine>, u64), arguments: Vec<Value>, deadline: Instant) -> Result<Vec<u8>> {
+        let (routine, definitions, role) = (Arc::clone(of.0), of.1, self.role());
+        let client = self.client.clone();
+        let run = move || lua::run(&routine, definitions, &arguments, role, Deadline::at(deadline));
+        lua_calls::run(move || audit::for_client(client, run)).await
+    }
+
+    async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
+        let routine = Arc::clone(routine);
+        bridge::on_tx_fiber(move || storage::programs::compile(&routine)).await
+    }
+}

@@ -1,0 +1,27 @@
+//! The interfaces through which the `sql` crate reaches the cluster, with one trait for each kind of work.
+//!
+//! `module` implements these traits over box, the bucket map and the connections; tests implement them in memory, so
+//! that the same statements run on both. No method has a default that an implementation could inherit by mistake.
+
+mod authorizer;
+mod catalog;
+mod reader;
+mod routines;
+mod schema;
+mod writer;
+
+pub use self::catalog::{CatalogWriter, PlacementStatement};
+pub use authorizer::{Authorizer, RequiredPrivilegesFn};
+pub use reader::{
+    Bound, CachedColumns, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, ReadView, Scan, ScanRequest,
+    TupleBatch,
+};
+pub use routines::{RoutineRunner, ScriptInput};
+pub use schema::{INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, WHOLE_TABLE};
+pub use sharding::{BucketRange, OwnedRange};
+pub use writer::{DataWriter, Operation, RowChange, move_row, sequence_exhausted};
+
+/// The cluster, accessed as one user: everything that a statement may need.
+pub trait Cluster: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner {}
+
+impl<T: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner> Cluster for T {}

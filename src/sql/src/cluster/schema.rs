@@ -1,0 +1,85 @@
+//! One version of the catalog, as a statement sees it.
+
+use futures::future::BoxFuture;
+use model::{
+    AccessChange, ColumnType, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine,
+    SchemaChange, Sequence, Table, TableId, TierName, Value, View,
+};
+use sharding::OwnedRange;
+use std::sync::Arc;
+
+/// The schema name under which internal queries see a table with its hidden columns.
+pub const WHOLE_TABLE: &str = "pico$whole";
+
+/// The standard SQL schema that describes tables.
+pub const INFORMATION_SCHEMA: &str = "information_schema";
+
+/// The names and types of a system table's columns.
+pub type SystemColumns = &'static [(&'static str, ColumnType)];
+
+/// The rows of a system table. A future, because they may have to be requested from other instances.
+pub type SystemRows = BoxFuture<'static, Result<Vec<Vec<Value>>>>;
+
+/// One version of the schema and of the placement of data. It does not change while a statement holds it.
+pub trait Schema: Send + Sync + std::fmt::Debug {
+    /// The catalog version; plans are cached under it.
+    fn version(&self) -> u64;
+    /// The version of the table, view and routine definitions.
+    fn definitions_version(&self) -> u64;
+    /// An operable table by its exact name.
+    fn table(&self, name: &str) -> Option<Arc<Table>>;
+    /// A view by its exact name.
+    fn view(&self, name: &str) -> Option<Arc<View>>;
+    /// The columns of a system table in `public` or `information_schema`.
+    fn system_columns(&self, schema: &str, name: &str) -> Option<SystemColumns>;
+    /// The rows of a system table that are visible to the caller.
+    fn system_rows(&self, schema: &str, name: &str) -> SystemRows;
+    /// Whether all instances support batches of schema changes.
+    fn supports_ddl_batches(&self) -> bool;
+    /// Returns the schema as it would be if the caller made this change.
+    ///
+    /// Errors: those that would reject the change.
+    fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>>;
+    /// Errors: `AccessDenied` when the caller lacks one of the privileges in this schema.
+    fn authorize(&self, needs: &[RequiredRights]) -> Result<()>;
+    /// Errors: `AccessDenied` when the object exists and the user does not own it.
+    fn require_ownership(&self, of: &PrivilegeTarget) -> Result<()>;
+    /// Checks a privilege change as the user, without applying it.
+    ///
+    /// Errors: those that would reject the change.
+    fn check_access_change(&self, change: &AccessChange) -> Result<()>;
+    /// Whether any view exists.
+    fn has_views(&self) -> bool;
+    /// Looks up a sequence created by CREATE SEQUENCE.
+    fn sequence(&self, name: &str) -> Option<Sequence>;
+    /// The names of the sequences created by CREATE SEQUENCE, for hints.
+    fn sequence_names(&self) -> Vec<String>;
+    /// The names of all operable tables, for hints.
+    fn table_names(&self) -> Vec<String>;
+    /// The number of buckets in the tier; None when there is no such tier.
+    fn bucket_count(&self, tier: &TierName) -> Option<u32>;
+    /// The owners of all buckets of the tier, in order of buckets, without gaps.
+    fn placement(&self, tier: &TierName) -> Vec<OwnedRange>;
+    /// The owners of all buckets that a table can have rows in.
+    fn owners(&self, table: &Table) -> Vec<OwnedRange> {
+        table.tiers().into_iter().flat_map(|tier| self.placement(tier)).collect()
+    }
+    /// The replicaset that this instance is part of.
+    fn local_replicaset(&self) -> Option<ReplicasetName>;
+    /// The name of this instance, for EXPLAIN.
+    fn local_instance(&self) -> InstanceName;
+    /// A procedure or function by its exact name.
+    fn routine(&self, name: &str) -> Option<Arc<Routine>>;
+    /// Whether any procedure or function exists.
+    fn has_routines(&self) -> bool;
+    /// The names of all procedures and functions, for hints.
+    fn routine_names(&self) -> Vec<String>;
+    /// The name of the role that owns a routine.
+    fn owner_of_routine(&self, name: &str) -> String;
+    /// The objects that a role owns.
+    fn owned_by(&self, role: &str) -> Vec<PrivilegeTarget>;
+    /// The minimum length of a password, in characters.
+    fn password_length_min(&self) -> usize;
+    /// The estimated number of rows in the table across the cluster.
+    fn row_count(&self, table: TableId) -> Option<u64>;
+}

@@ -1,0 +1,118 @@
+//! Writing rows and tasks, and generating the values that new rows need.
+
+use async_trait::async_trait;
+use model::{BucketId, Code, Error, Result, Sequence, Table, Value};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Writes rows as one user.
+#[async_trait]
+pub trait DataWriter: Send + Sync {
+    /// Whether all changes of a statement must be sent in one `write`, because a second would be treated as a retry.
+    fn requires_single_write(&self) -> bool;
+
+    /// Applies changes to one table, in one transaction per replicaset, with replicasets running in parallel. Returns
+    /// the number of changed rows. If a replicaset fails, the error says which changes were applied where.
+    async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64>;
+
+    /// Changes a row's key to one in another bucket with the function `move_row`. Runs to completion even if the caller
+    /// stops waiting.
+    async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, deadline: Instant) -> Result<()>;
+
+    /// Runs operations in order in one atomic transaction; each sees the effects of the earlier ones. Returns an array
+    /// of their results.
+    ///
+    /// Errors: `InvalidStatement` when their buckets are not all on one replicaset.
+    async fn transaction(&self, operations: Vec<Operation>, deadline: Instant) -> Result<Vec<u8>>;
+
+    /// Like `transaction`, but also submits tasks, which are created only if it commits, and returns their ids. Each
+    /// task is the MessagePack options of `picodata.task.submit`.
+    async fn submit(
+        &self,
+        operations: Vec<Operation>,
+        tasks: Vec<Vec<u8>>,
+        deadline: Instant,
+    ) -> Result<(Vec<u8>, Vec<String>)>;
+
+    /// Allocates the next `count` values of a sequence. No other instance ever gets the same values.
+    async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>>;
+
+    /// Sixteen random bytes.
+    fn random(&self) -> Result<[u8; 16]>;
+}
+
+/// A change of one row, computed by a statement. Rows and keys are complete and already coerced to the column types.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RowChange {
+    /// Inserts a row; `DuplicateKey` when a row with the key is there.
+    Insert {
+        row: Vec<Value>,
+    },
+    /// Inserts a row whose key the statement found absent; `Conflict` when it exists now, so that the statement
+    /// retries.
+    InsertAbsent {
+        row: Vec<Value>,
+    },
+    /// Inserts a row; counts as unchanged when a row with the key is there.
+    InsertOrSkip {
+        row: Vec<Value>,
+    },
+    Replace {
+        row: Vec<Value>,
+    },
+    /// Changes the row at `key` when it still has the values of `expected` (column position, value): otherwise the
+    /// whole request is refused with `Conflict` and the statement computes its changes again.
+    Update {
+        key: Vec<Value>,
+        expected: Vec<(usize, Value)>,
+        set: Vec<(usize, Value)>,
+    },
+    Delete {
+        key: Vec<Value>,
+        expected: Vec<(usize, Value)>,
+    },
+}
+
+/// An operation on one key, encoded by `crud::wire`.
+#[derive(Clone, Debug)]
+pub struct Operation {
+    pub table: Arc<Table>,
+    /// The operation's bucket; 0 for a global table, which any replicaset can read.
+    pub bucket: BucketId,
+    pub bytes: Vec<u8>,
+}
+
+/// Changes a row's key to one in another bucket, using `write` for each single change. The new row is inserted first,
+/// so that the row is never missing, and is deleted again if the old row cannot be deleted.
+///
+/// Errors: those of `write` when nothing was changed; `Unknown` when the row may exist under both keys.
+pub fn move_row(
+    table: &Table,
+    old: RowChange,
+    new: RowChange,
+    mut write: impl FnMut(RowChange) -> Result<u64>,
+) -> Result<()> {
+    let row: Vec<Value> = if let RowChange::Insert { row } = &new { row.clone() } else { Vec::new() };
+    let value = |at: usize| row.get(at).cloned().unwrap_or(Value::Null);
+    let others = (0..table.columns.len()).filter(|at| !table.primary_key.contains(at) && !table.columns[*at].hidden);
+    let undo = RowChange::Delete {
+        key: table.primary_key.iter().map(|at| value(*at)).collect(),
+        expected: others.map(|at| (at, value(at))).collect(),
+    };
+    write(new)?;
+    let Err(error) = write(old) else { return Ok(()) };
+    let may_be_gone = error.code == Code::Unknown;
+    match if may_be_gone { None } else { write(undo).ok() } {
+        Some(_) => Err(error),
+        None => {
+            let message = format!("a row may exist under both its old and its new key: {}", error.message);
+            Err(Error::new(Code::Unknown, message).with_hint("look up both keys and delete one of the rows"))
+        }
+    }
+}
+
+/// The error for an exhausted sequence.
+pub fn sequence_exhausted(sequence: &Sequence) -> Error {
+    let end = if sequence.increment > 0 { sequence.max } else { sequence.min };
+    Error::new(Code::ValueOutOfRange, format!("the sequence has reached its limit, {end}"))
+}

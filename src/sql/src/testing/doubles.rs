@@ -1,0 +1,54 @@
+//! The parts that all test clusters share: their only user is `admin`, and they need no read views.
+
+/// Implements `Authorizer` for a type by allowing everything.
+macro_rules! serves_admin {
+    ($cluster:ty) => {
+        impl $crate::cluster::Authorizer for $cluster {
+            fn user(&self) -> String {
+                "admin".into()
+            }
+
+            fn is_admin(&self) -> bool {
+                true
+            }
+
+            fn admit(&self, _: $crate::cluster::RequiredPrivilegesFn<'_>) -> model::Result<()> {
+                Ok(())
+            }
+
+            fn authorize(&self, _: &[model::RequiredRights]) -> model::Result<()> {
+                Ok(())
+            }
+
+            fn check_scans(&self, _: &[model::TableId]) -> model::Result<()> {
+                Ok(())
+            }
+
+            fn as_role(&self, _: &str) -> model::Result<Option<std::sync::Arc<dyn $crate::cluster::Cluster>>> {
+                Ok(None)
+            }
+        }
+    };
+}
+
+/// Implements the methods of `DataReader` for read views, in a cluster that reads each scan in one step.
+macro_rules! scans_in_one_step {
+    () => {
+        fn read_view(
+            &self,
+            tables: Vec<model::TableId>,
+            scans: usize,
+            _: Option<($crate::cluster::QueryKey, std::time::Instant)>,
+        ) -> std::sync::Arc<$crate::cluster::ReadView> {
+            std::sync::Arc::new($crate::cluster::ReadView::new(0, tables, scans, |_| ()))
+        }
+
+        fn query_key(&self) -> $crate::cluster::QueryKey {
+            $crate::cluster::QueryKey { router: self.schema().local_instance(), number: 0 }
+        }
+
+        fn end_query(&self, _: &$crate::cluster::QueryKey, _: Vec<model::ReplicasetName>) {}
+    };
+}
+
+pub(crate) use {scans_in_one_step, serves_admin};

@@ -174,10 +174,10 @@ const STARTUP_RPCS: [&str; 4] = [
 pub fn register_all() {
     USER_FUNCTIONS
         .iter()
-        .for_each(|(name, handler, admits)| endpoint::register_with_check(name, *handler, Some(*admits)));
+        .for_each(|(name, handler, access_check)| endpoint::register_with_check(name, *handler, Some(*access_check)));
     PEER_RPCS.iter().for_each(|(name, handler)| endpoint::register(name, *handler));
     DRAINED.iter().for_each(|(name, work)| endpoint::set_work(name, *work));
-    endpoint::set_peer_check(
-        |name| if STARTUP_RPCS.contains(&name) { Ok(()) } else { node::identity::check_accepted() },
-    );
+    endpoint::set_peer_check(|session, name| {
+        if STARTUP_RPCS.contains(&name) { Ok(()) } else { node::identity::check_accepted(session) }
+    });
 }

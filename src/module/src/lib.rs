@@ -74,7 +74,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"row_changed", storage::watching::row_changed),
                 (c"space_truncated", storage::watching::space_truncated),
                 (c"index_begins", storage::undo::index_begins),
-                (c"execute", query::execute::execute),
+                (c"execute", query::iproto::execute),
                 (c"atomic", crud::atomic::atomic),
                 (c"call_in_task", crud::atomic::call_in_task),
                 (c"check_outside_of_task", crud::atomic::check_outside_of_task),

@@ -1,6 +1,6 @@
 //! Writes the statements of audited users (`ALTER USER ... SET audit`) to the audit file.
 
-use crate::host::{audit, endpoint, session};
+use crate::host::{Session, audit, endpoint};
 use catalog::State;
 use model::msgpack::Reader;
 use model::options::{entries, items};
@@ -36,8 +36,8 @@ pub fn on_change(state: &State) {
     endpoint::set_observer(is_wanted.then_some(observe));
 }
 
-fn observe(function: &'static str, args: &[u8]) {
-    let user = session::user();
+fn observe(session: &Session, function: &'static str, args: &[u8]) {
+    let user = session.user();
     let Some(audited) = AUDITED.with_borrow(|users| users.get(&user).copied()) else { return };
     let is_audited =
         |is_read: Option<bool>| is_read.is_none_or(|is_read| if is_read { audited.reads } else { audited.writes });
@@ -48,7 +48,7 @@ fn observe(function: &'static str, args: &[u8]) {
             let text = prefix(first, TextLimits::default().bytes_max);
             if audited.reads && audited.writes || is_audited(is_read_only(text)) {
                 let statement = audit::Statement { text: text.to_owned(), mask_passwords: secrets::mask_passwords };
-                audit::record_statement(&[("function", function.into())], statement);
+                audit::record_statement(session, &[("function", function.into())], statement);
             }
             return;
         }
@@ -64,7 +64,11 @@ fn observe(function: &'static str, args: &[u8]) {
         Some("task.claim") => (Some(false), ("queue", option_at(args, "queue"))),
         Some("task.cancel" | "task.retry") if is_audited(Some(false)) && first.is_empty() => {
             let ids = task_ids(args).join(",");
-            return audit::record_for_client("statement", &[("function", function.into()), ("id", ids.into())]);
+            return audit::record_for_session(
+                session,
+                "statement",
+                &[("function", function.into()), ("id", ids.into())],
+            );
         }
         Some(name @ ("task.get" | "task.wait" | "task.cancel" | "task.retry" | "task.finish" | "task.fail")) => {
             (Some(matches!(name, "task.get" | "task.wait")), ("id", task_id(first)))
@@ -75,7 +79,7 @@ fn observe(function: &'static str, args: &[u8]) {
     };
     if is_audited(is_read) {
         let name = prefix(name, NAME_BYTES_MAX);
-        audit::record_for_client("statement", &[("function", function.into()), (key, name.into())]);
+        audit::record_for_session(session, "statement", &[("function", function.into()), (key, name.into())]);
     }
 }
 
@@ -106,7 +110,7 @@ fn string_at(args: &[u8], at: usize) -> &str {
 /// Returns an option of the first argument if it is a string, and "" otherwise.
 fn option_at<'a>(args: &'a [u8], name: &str) -> &'a str {
     let options = items(args).ok().and_then(|args| entries(args.first()?).ok()).unwrap_or_default();
-    let value = options.into_iter().find(|(given, _)| *given == name);
+    let value = options.into_iter().find(|(key, _)| *key == name);
     value.and_then(|(_, value)| Reader::new(value).str().ok()).unwrap_or_default()
 }
 

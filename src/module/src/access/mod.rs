@@ -1,4 +1,4 @@
-//! Identifies callers and checks their privileges.
+//! Identifies the user of a session and checks its privileges.
 //!
 //! A call is authorized once, by this instance, when it begins. Users are distinguished by their Tarantool ids:
 //!
@@ -16,7 +16,7 @@ pub mod latest;
 pub mod logins;
 pub mod password;
 
-use crate::host::session;
+use crate::host::{Session, session};
 use crate::node;
 use catalog::access::TablePermits;
 use catalog::{Identity, State};
@@ -47,13 +47,13 @@ pub struct Caller {
     view: AccessView,
 }
 
-/// Returns the calling cluster user; None for `admin` and manually created users, who may do everything.
+/// Returns the cluster user of a session; None for `admin` and manually created users, who may do everything.
 ///
 /// Errors: `AccessDenied` when the user was dropped or may not log in any more.
-pub fn current_caller() -> Result<Option<Caller>> {
-    let user = session::user();
+pub fn caller(session: &Session) -> Result<Option<Caller>> {
+    let user = session.user();
     match session::is_cluster_user(user) {
-        true => caller_for(user, latest::access_view()?).map(Some),
+        true => caller_for(session, latest::access_view()?).map(Some),
         false => check_manual_user(user).map(|()| None),
     }
 }
@@ -67,15 +67,12 @@ fn dropped_user_error() -> Error {
     Error::new(Code::AccessDenied, "this user was dropped, or may not log in any more")
 }
 
-fn caller_for(user: RoleId, basis: AccessView) -> Result<Caller> {
-    let access = &basis.state.access;
-    let role = access
-        .roles
-        .get(&user)
-        .filter(|role| role.can_log_in || session::is_acting())
-        .ok_or_else(dropped_user_error)?;
+fn caller_for(session: &Session, view: AccessView) -> Result<Caller> {
+    let (user, access) = (session.user(), &view.state.access);
+    let role =
+        access.roles.get(&user).filter(|role| role.can_log_in || session.is_acting()).ok_or_else(dropped_user_error)?;
     let identity = access.identity(user).ok_or_else(dropped_user_error)?;
-    Ok(Caller { identity, name: role.name.clone(), view: basis })
+    Ok(Caller { identity, name: role.name.clone(), view })
 }
 
 impl Caller {
@@ -115,25 +112,25 @@ impl Caller {
     pub fn acting_as(state: &Arc<State>, role: &str) -> Result<Option<Caller>> {
         let role = state.access.role(role)?;
         let identity = state.access.identity(role.id).ok_or_else(dropped_user_error)?;
-        let basis = AccessView { state: Arc::clone(state), is_up_to_date: true };
-        Ok((role.id != ADMIN).then(|| Caller { identity, name: role.name.clone(), view: basis }))
+        let view = AccessView { state: Arc::clone(state), is_up_to_date: true };
+        Ok((role.id != ADMIN).then(|| Caller { identity, name: role.name.clone(), view }))
     }
 }
 
 /// Returns the role on whose behalf a change is made.
 ///
 /// Errors: `AccessDenied` when the user was dropped.
-pub fn role() -> Result<RoleId> {
-    Ok(current_caller()?.map_or(ADMIN, |caller| caller.identity.role))
+pub fn role(session: &Session) -> Result<RoleId> {
+    Ok(caller(session)?.map_or(ADMIN, |caller| caller.identity.role))
 }
 
 /// Checks that the caller has the given privileges on a table.
 ///
 /// Errors: `AccessDenied`.
 #[inline]
-pub fn check(table: &Table, needed: Rights) -> Result<()> {
-    let user = session::user();
-    if user == ADMIN || is_cached(user, table.id, needed) { Ok(()) } else { check_in_catalog(user, table, needed) }
+pub fn check(session: &Session, table: &Table, needed: Rights) -> Result<()> {
+    let user = session.user();
+    if user == ADMIN || is_cached(user, table.id, needed) { Ok(()) } else { check_in_catalog(session, table, needed) }
 }
 
 fn is_cached(user: RoleId, table: TableId, needed: Rights) -> bool {
@@ -146,13 +143,14 @@ fn is_cached(user: RoleId, table: TableId, needed: Rights) -> bool {
 
 /// Checks the privileges in the catalog and caches them. A denial is checked again after catching up with the cluster,
 /// because the privilege may have just been granted.
-fn check_in_catalog(user: u32, table: &Table, needed: Rights) -> Result<()> {
+fn check_in_catalog(session: &Session, table: &Table, needed: Rights) -> Result<()> {
+    let user = session.user();
     if !session::is_cluster_user(user) {
         return check_manual_user(user);
     }
-    let authorize = |basis: AccessView| -> Result<u64> {
-        basis.check(table.id)?;
-        let caller = caller_for(user, basis)?;
+    let authorize = |view: AccessView| -> Result<u64> {
+        view.check(table.id)?;
+        let caller = caller_for(session, view)?;
         let state = &caller.view.state;
         state.check_table_privileges(&caller.identity, table, needed).map(|()| state.access.version)
     };
@@ -172,39 +170,39 @@ fn check_in_catalog(user: u32, table: &Table, needed: Rights) -> Result<()> {
 }
 
 /// The access check for functions whose handlers check the objects named in their arguments.
-pub fn by_names(_: &str) -> Result<()> {
+pub fn by_names(_: &Session, _: &str) -> Result<()> {
     Ok(())
 }
 
 /// The access check for functions that any user who can log in may call.
-pub fn all(_: &str) -> Result<()> {
+pub fn all(session: &Session, _: &str) -> Result<()> {
     // Before this instance is a member, only `admin` can be connected.
-    if node::get().is_ok() { current_caller().map(drop) } else { Ok(()) }
+    if node::get().is_ok() { caller(session).map(drop) } else { Ok(()) }
 }
 
 /// Whether the caller has a predefined role.
-fn is_member(role: RoleId) -> Result<bool> {
-    Ok(current_caller()?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has(role)))
+fn is_member(session: &Session, role: RoleId) -> Result<bool> {
+    Ok(caller(session)?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has(role)))
 }
 
 /// Whether the caller may see other users' activity.
-pub fn is_monitor() -> Result<bool> {
-    is_member(MONITOR)
+pub fn is_monitor(session: &Session) -> Result<bool> {
+    is_member(session, MONITOR)
 }
 
 /// Whether the caller may operate the cluster.
-pub fn is_operator() -> Result<bool> {
-    is_member(OPERATOR)
+pub fn is_operator(session: &Session) -> Result<bool> {
+    is_member(session, OPERATOR)
 }
 
 /// The access check for functions that need the role `pico_operator`.
-pub fn operator(function: &str) -> Result<()> {
-    if is_operator()? { Ok(()) } else { Err(denied(function, "pico_operator")) }
+pub fn operator(session: &Session, function: &str) -> Result<()> {
+    if is_operator(session)? { Ok(()) } else { Err(denied(function, "pico_operator")) }
 }
 
-pub fn admin(function: &str) -> Result<()> {
+pub fn admin(session: &Session, function: &str) -> Result<()> {
     // Before this instance is a member, only `admin` can be connected.
-    match session::is_cluster_user(session::user()) && !is_member(ADMIN)? {
+    match session::is_cluster_user(session.user()) && !is_member(session, ADMIN)? {
         true => Err(denied(function, "admin")),
         false => Ok(()),
     }

@@ -148,12 +148,15 @@ fn change(call: &mut Call<'_>, change: SchemaChange, ignored: Option<Code>, time
     if !(seconds > 0.0 && seconds <= 3600.0) {
         return Err(Error::new(Code::Argument, "timeout must be a number of seconds, more than 0 and at most 3600"));
     }
-    let changed =
-        match schema_change::change(change, access::role()?, Deadline::after(Duration::from_secs_f64(seconds))) {
-            Ok(()) => true,
-            Err(error) if Some(error.code) == ignored => false,
-            Err(error) => return Err(error),
-        };
+    let changed = match schema_change::change(
+        change,
+        access::role(call.session())?,
+        Deadline::after(Duration::from_secs_f64(seconds)),
+    ) {
+        Ok(()) => true,
+        Err(error) if Some(error.code) == ignored => false,
+        Err(error) => return Err(error),
+    };
     let mut reply = Vec::new();
     write_bool(&mut reply, changed);
     call.reply(&reply)

@@ -2,7 +2,7 @@
 
 use super::{read_options, table_of};
 use crate::access;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, Session};
 use crate::node::schema_change;
 use crate::router::execute::RemoteFunction;
 use crate::router::{self, TableRoute};
@@ -24,7 +24,7 @@ pub struct KeyCall<'a> {
 /// Runs a global Lua function on the master that owns the key and returns its first result.
 pub fn call(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
-    let at = parse_key_call(Args::new(call.name(), &bytes)?)?;
+    let at = parse_key_call(call.session(), Args::new(call.name(), &bytes)?)?;
     let request =
         |key: &[u8], switched| Ok(procedure::write_args(key, at.is_write, at.function, at.arguments, switched));
     let function =
@@ -33,8 +33,8 @@ pub fn call(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Errors: `Argument`, `NoSuchTable`, those of a key.
-pub fn parse_key_call(mut args: Args<'_>) -> Result<KeyCall<'_>> {
-    let route = table_of(&mut args, Rights::NONE)?;
+pub fn parse_key_call<'a>(session: &Session, mut args: Args<'a>) -> Result<KeyCall<'a>> {
+    let route = table_of(session, &mut args, Rights::NONE)?;
     let key = args.required("the key")?;
     let is_write = match args.text("the mode")? {
         "read" => false,
@@ -70,7 +70,7 @@ fn bucket_of_key(route: &TableRoute, key: &[u8], stored: &mut Vec<u8>) -> Result
 /// `bucket_id(table, key)`
 pub fn bucket_id(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, Rights::NONE)?;
+    let route = table_of(call.session(), &mut args, Rights::NONE)?;
     let key = args.required("the key")?;
     args.options()?;
     if route.tier.is_none() {
@@ -87,11 +87,11 @@ pub fn bucket_id(call: &mut Call<'_>) -> Result<()> {
 pub fn truncate(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_of(&mut args, Rights::TRUNCATE)?;
+    let route = table_of(call.session(), &mut args, Rights::TRUNCATE)?;
     let (deadline, _) = read_options(&args.options()?, &route)?;
     schema_change::change(
         SchemaChange::Truncate { table: route.layout.table.name.clone() },
-        access::role()?,
+        access::role(call.session())?,
         deadline,
     )?;
     call.reply(&[0xc3])

@@ -49,7 +49,7 @@ pub fn upsert_object_many(call: &mut Call<'_>) -> Result<()> {
 /// `*_many(table, rows[, opts])`, where a row of an upsert is `{row, operations}`.
 fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_for(verb))?;
+    let route = table_of(call.session(), &mut args, rights_for(verb))?;
     let list = args.required("the rows")?;
     let options = args.options()?;
     let mode = mode_of(&options);

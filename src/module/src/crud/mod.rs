@@ -10,7 +10,7 @@ pub mod one;
 pub mod select;
 
 use crate::access;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, Session};
 use crate::router::{self, Snapshot, TableRoute};
 use ::crud::request::{Args, Options, Projection};
 use ::crud::wire::Verb;
@@ -21,11 +21,11 @@ use std::rc::Rc;
 /// privileges.
 ///
 /// Errors: `Argument`, `NoSuchTable`, `AccessDenied`.
-fn table_of(args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
+fn table_of(session: &Session, args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
     let name = args.text("the name of a table")?;
     let snapshot: Rc<Snapshot> = router::get()?.snapshot();
     let route = snapshot.table(name)?;
-    access::check(&route.layout.table, needed)?;
+    access::check(session, &route.layout.table, needed)?;
     atomic::check_table_allowed(&route.layout.table, needed)?;
     Ok(Rc::clone(route))
 }

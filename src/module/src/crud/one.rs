@@ -88,7 +88,7 @@ impl PreparedOperation {
 /// `insert(table, row[, opts])`, `replace(table, row[, opts])` and their forms with objects.
 fn write_row(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_for(verb))?;
+    let route = table_of(call.session(), &mut args, rights_for(verb))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;
     let mut prepared = PreparedOperation::new(route, deadline, shape);
@@ -127,7 +127,7 @@ fn append_key(prepared: &mut PreparedOperation, key: &[u8]) -> Result<Option<Ran
 pub fn get(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(&mut args, Rights::SELECT)?;
+        let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let key = args.required("the key")?;
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut prepared = PreparedOperation::new(route, deadline, shape);
@@ -148,7 +148,7 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
 pub fn delete(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(&mut args, rights_for(Verb::Delete))?;
+        let route = table_of(call.session(), &mut args, rights_for(Verb::Delete))?;
         let key = args.required("the key")?;
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut prepared = PreparedOperation::new(route, deadline, shape);
@@ -168,7 +168,7 @@ pub fn delete(call: &mut Call<'_>) -> Result<()> {
 pub fn update(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(&mut args, rights_for(Verb::Update))?;
+        let route = table_of(call.session(), &mut args, rights_for(Verb::Update))?;
         let (key, operations) = (args.required("the key")?, args.required("the operations")?);
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut translated = Vec::new();
@@ -191,7 +191,7 @@ pub fn update(call: &mut Call<'_>) -> Result<()> {
 /// `upsert(table, row, operations[, opts])`. Returns no rows, because it is not known whether it inserted or updated.
 fn upsert_row(call: &mut Call<'_>, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(&mut args, rights_for(Verb::Upsert))?;
+    let route = table_of(call.session(), &mut args, rights_for(Verb::Upsert))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
     let operations = args.required("the operations")?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;

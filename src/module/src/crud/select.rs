@@ -5,7 +5,6 @@ use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
 use crate::storage::{self, BoxWalk};
 use crud::Selection;
-use crud::batch::Tables;
 use crud::conditions::read_index;
 use crud::request::Args;
 use crud::result_set::{self, write_result};
@@ -44,7 +43,7 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
-        let route = table_of(&mut args, Rights::SELECT)?;
+        let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
         let options = args.options()?;
         let (deadline, shape) = read_options(&options, &route)?;
@@ -77,7 +76,7 @@ pub fn count(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
-        let route = table_of(&mut args, Rights::SELECT)?;
+        let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
         let options = args.options()?;
         let (deadline, _) = read_options(&options, &route)?;
@@ -94,7 +93,7 @@ pub fn len(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
-        let route = table_of(&mut args, Rights::SELECT)?;
+        let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let (deadline, _) = read_options(&args.options()?, &route)?;
         reply_count(call, find(&route, Selection::default(), true, deadline)?.count)
     })
@@ -119,7 +118,7 @@ pub fn max(call: &mut Call<'_>) -> Result<()> {
 fn min_or_max(call: &mut Call<'_>, descending: bool) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
-    let route = table_of(&mut args, Rights::SELECT)?;
+    let route = table_of(call.session(), &mut args, Rights::SELECT)?;
     let index = args.optional()?.map(|bytes| read_index(&route.layout, &mut Reader::new(bytes))).transpose()?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;
     let selection =

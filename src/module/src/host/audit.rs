@@ -2,7 +2,7 @@
 //! Lines that do not fit in the queue or cannot be written are dropped, and the next line reports their number.
 
 use super::lua::internal;
-use super::{fiber, session};
+use super::{Session, fiber, session};
 use model::msgpack::Reader;
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
@@ -12,7 +12,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -205,7 +204,7 @@ pub fn client() -> Option<Client> {
         return None;
     }
     let known = FOR_CLIENTS.with_borrow(|clients| clients.get(&fiber::id()).cloned());
-    let (session, user) = (session::id(), session::user());
+    let (session, user) = (session::id(), Session::of_running_fiber().user());
     let known = known.or_else(|| CONNECTED.with_borrow(|clients| clients.get(&(session, user)).cloned()));
     known.or_else(|| {
         // If the lookup fails, the client is unknown.
@@ -258,10 +257,17 @@ pub fn record_for_client(event: &'static str, details: &[(&'static str, Value)])
     }
 }
 
-/// Like `record_for_client`, for an SQL statement.
-pub fn record_statement(details: &[(&'static str, Value)], statement: Statement) {
-    if let Some(client) = client() {
-        send("statement", Some(&client), details, Some(statement));
+/// Records an event with the user and address of a session's client. Does nothing for internal work.
+pub fn record_for_session(session: &Session, event: &'static str, details: &[(&'static str, Value)]) {
+    if let Some(client) = &session.origin().client {
+        send(event, Some(client), details, None);
+    }
+}
+
+/// Like `record_for_session`, for an SQL statement.
+pub fn record_statement(session: &Session, details: &[(&'static str, Value)], statement: Statement) {
+    if let Some(client) = &session.origin().client {
+        send("statement", Some(client), details, Some(statement));
     }
 }
 

@@ -9,7 +9,7 @@ use super::drain::{self, Work};
 use super::error;
 use super::guard;
 use super::reassembly::{self, Reassembly};
-use super::session;
+use super::session::{self, Session};
 use super::txn;
 use model::{Code, Error, Result};
 use std::cell::{Cell, RefCell};
@@ -21,10 +21,13 @@ use tarantool::ffi::tarantool::{self as ffi, BoxFunctionCtx};
 pub type Handler = fn(&mut Call<'_>) -> Result<()>;
 
 /// Checks that the caller may call the named function. Handlers check access to the objects in their arguments.
-pub type AccessCheck = fn(&str) -> Result<()>;
+pub type AccessCheck = fn(&Session, &str) -> Result<()>;
 
-/// A callback that receives the name and arguments of each call of a user-facing function.
-pub type Observer = fn(&'static str, &[u8]);
+/// Checks that the named function may be called in the transaction that the running fiber has open.
+pub type Restriction = fn(&str) -> Result<()>;
+
+/// A callback that receives the session, name and arguments of each call of a user-facing function.
+pub type Observer = fn(&Session, &'static str, &[u8]);
 
 /// A registered function. The first field is the binary interface to the crate `trampolines`. An `Endpoint` lives as long as
 /// the process.
@@ -50,7 +53,8 @@ impl Endpoint {
     /// Like `run`, with another handler behind the same checks and audit: for a protocol that encodes its own reply.
     pub fn run_with(&self, handler: Handler, args: &[u8]) -> Result<Vec<u8>> {
         guard::contain(|| {
-            let mut call = Call { args, name: self.name, replied: false, sink: Sink::Bytes(Vec::new()) };
+            let session = &Session::of_running_fiber();
+            let mut call = Call { args, name: self.name, session, replied: false, sink: Sink::Bytes(Vec::new()) };
             self.enter(handler, &mut call)?;
             match call.sink {
                 Sink::Bytes(bytes) if call.replied => Ok(bytes),
@@ -65,16 +69,17 @@ impl Endpoint {
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
         let _tracked = self.work.get().map(drain::admit).transpose()?;
         if let (Some(observer), Some(_)) = (OBSERVER.get(), self.access_check) {
-            observer(self.name, call.args);
+            observer(call.session, self.name, call.args);
         }
-        let restriction = self.access_check.map(|_| RESTRICTION.get().unwrap_or(check_no_transaction));
-        let mut admissions = self.access_check.into_iter().chain(restriction);
-        let admitted = admissions.try_for_each(|admits| admits(self.name));
-        admitted.and_then(|()| handler(call)).inspect_err(|error| {
+        let checked = self.access_check.map_or(Ok(()), |access_check| {
+            access_check(call.session, self.name)?;
+            RESTRICTION.get().unwrap_or(check_no_transaction)(self.name)
+        });
+        checked.and_then(|()| handler(call)).inspect_err(|error| {
             // A denied RPC is audited on the calling instance, which knows the user.
             if error.code == Code::AccessDenied && !self.is_for_peers {
                 let about = [("function", self.name.into()), ("message", error.message.as_str().into())];
-                audit::record_for_client("denied", &about);
+                audit::record_for_session(call.session, "denied", &about);
             }
         })
     }
@@ -91,13 +96,13 @@ const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
 thread_local! {
     static ENDPOINTS: RefCell<HashMap<&'static str, &'static Endpoint>> = RefCell::new(HashMap::new());
     static OBSERVER: Cell<Option<Observer>> = const { Cell::new(None) };
-    static RESTRICTION: Cell<Option<AccessCheck>> = const { Cell::new(None) };
+    static RESTRICTION: Cell<Option<Restriction>> = const { Cell::new(None) };
     static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
 }
 
 /// Sets a check that runs before each RPC from another instance.
-pub fn set_peer_check(admits: AccessCheck) {
-    PEER_CHECK.set(Some(admits));
+pub fn set_peer_check(access_check: AccessCheck) {
+    PEER_CHECK.set(Some(access_check));
 }
 
 /// Errors: `InvalidStatement` inside a transaction that the caller began with Tarantool's own functions. A request
@@ -112,8 +117,8 @@ pub fn check_no_transaction(function: &str) -> Result<()> {
 }
 
 /// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
-pub fn set_restriction(admits: Option<AccessCheck>) {
-    RESTRICTION.set(admits);
+pub fn set_restriction(restriction: Option<Restriction>) {
+    RESTRICTION.set(restriction);
 }
 
 /// Sets or clears the observer of user-facing calls.
@@ -128,17 +133,17 @@ pub fn register(name: &'static str, handler: Handler) {
 }
 
 /// Like `register`, with a check of the caller's privileges.
-pub fn register_with_check(name: &'static str, handler: Handler, admits: Option<AccessCheck>) {
+pub fn register_with_check(name: &'static str, handler: Handler, access_check: Option<AccessCheck>) {
     ENDPOINTS.with_borrow_mut(|endpoints| {
         let endpoint = endpoints.entry(name).or_insert_with(|| {
             let is_for_peers = name.starts_with(PEER_PREFIX);
             Box::leak(Box::new(Endpoint {
                 enter: enter_from_iproto,
                 handler: Cell::new(handler),
-                access_check: admits,
+                access_check,
                 name,
                 is_for_peers,
-                work: Cell::new(admits.map(|_| Work::Client)),
+                work: Cell::new(access_check.map(|_| Work::Client)),
             }))
         });
         endpoint.handler.set(handler);
@@ -204,8 +209,9 @@ unsafe extern "C" fn enter_from_iproto(
         };
         // SAFETY: the context of the call that has just begun.
         unsafe { super::reply::unwrap(ctx) };
-        if let Some(admits) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
-            admits(endpoint.name)?;
+        let session = &Session::of_running_fiber();
+        if let Some(access_check) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
+            access_check(session, endpoint.name)?;
         }
         let arrived = if endpoint.is_for_peers { reassembly::receive(args)? } else { Reassembly::Unsplit };
         let args = match &arrived {
@@ -214,10 +220,10 @@ unsafe extern "C" fn enter_from_iproto(
             Reassembly::Complete(whole) => whole,
         };
         // Authorizing a user may yield, which invalidates Tarantool's argument buffer.
-        let needs_authorization = endpoint.access_check.is_some() && session::is_cluster_user(session::user());
+        let needs_authorization = endpoint.access_check.is_some() && session::is_cluster_user(session.user());
         let kept = if needs_authorization { args.to_vec() } else { Vec::new() };
         let args = if needs_authorization { &kept } else { args };
-        let mut call = Call { args, name: endpoint.name, replied: false, sink: Sink::Iproto(ctx) };
+        let mut call = Call { args, name: endpoint.name, session, replied: false, sink: Sink::Iproto(ctx) };
         if matches!(arrived, Reassembly::Incomplete) {
             return call.reply(&[NIL]);
         }
@@ -235,11 +241,17 @@ enum Sink {
 pub struct Call<'a> {
     args: &'a [u8],
     name: &'static str,
+    session: &'a Session,
     replied: bool,
     sink: Sink,
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    /// The session in which the call is made.
+    pub fn session(&self) -> &'a Session {
+        self.session
+    }
+
     /// The name that was called.
     pub fn name(&self) -> &'static str {
         self.name
@@ -259,7 +271,7 @@ impl Call<'_> {
     /// Runs a handler on the given copy of the arguments, which stays valid across yields.
     pub fn with_args(&mut self, args: &[u8], handler: impl FnOnce(&mut Call<'_>) -> Result<()>) -> Result<()> {
         let sink = std::mem::replace(&mut self.sink, Sink::Bytes(Vec::new()));
-        let mut inner = Call { args, name: self.name, replied: self.replied, sink };
+        let mut inner = Call { args, name: self.name, session: self.session, replied: self.replied, sink };
         let result = handler(&mut inner);
         (self.sink, self.replied) = (inner.sink, inner.replied);
         result

@@ -30,6 +30,7 @@ pub use endpoint::Call;
 pub use fiber::{Event, WaitOutcome, Waiter};
 pub use scheduling::fiber_mutex::FiberMutex;
 pub use scheduling::work_signal::WorkSignal;
+pub use session::Session;
 pub use space::{IteratorKind, Space, TupleIterator};
 pub use tuple::Tuple;
 pub use txn::Transaction;

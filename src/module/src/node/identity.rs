@@ -8,7 +8,7 @@
 //! Builds before format 7 do not introduce themselves, so they are served without it until the cluster has that format.
 //! As servers they answer with their cluster id, and Tarantool's greeting has their UUID.
 
-use crate::host::{Deadline, session};
+use crate::host::{Deadline, Session, session};
 use crate::local::format;
 use crate::net::{Pool, SERVICE_USER, Verifier};
 use crate::node;
@@ -154,9 +154,9 @@ pub fn mark_accepted() {
 }
 
 /// Errors: `NotReady` on a connection whose caller had to introduce itself and has not.
-pub fn check_accepted() -> Result<()> {
+pub fn check_accepted(session: &Session) -> Result<()> {
     let session_at = |socket| ACCEPTED.with_borrow(|accepted| accepted.get(&socket).copied());
-    if session::socket().and_then(session_at) == Some(session::id()) || session::user() == ADMIN_UID {
+    if session::socket().and_then(session_at) == Some(session::id()) || session.user() == ADMIN_UID {
         return Ok(());
     }
     let node = node::get()?;

@@ -1,6 +1,5 @@
 //! `picodata.call`: a procedure of the cluster by its name, or a Lua function on the master that owns a key.
 
-use super::arguments::Arguments;
 use super::{ModuleCluster, Sql, lua, run_on_threads, schema};
 use crate::access;
 use crate::crud;
@@ -14,13 +13,14 @@ use std::time::Duration;
 /// `call(table, key, 'read'|'write', name, args[, opts])`. A procedure is routed by its own definition, so the key is
 /// ignored for it. Only `admin` may call Lua functions.
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
+    let session = call.session();
     let mut args = Args::new(call.name(), call.args())?;
     for _ in 0..3 {
         args.optional()?;
     }
     let name = args.optional()?.and_then(|bytes| Reader::new(bytes).str().ok());
     let Some(name) = name.filter(|name| is_procedure(name)) else {
-        access::admin(call.name())?;
+        access::admin(session, call.name())?;
         return crud::call::call(call);
     };
     let quoted = name.replace('"', "\"\"");
@@ -32,18 +32,13 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         let message = format!("a procedure takes at most {PARAMETERS_MAX} arguments, {count} are given");
         return Err(Error::new(Code::Argument, message));
     }
-    if let Some(result) = lua::call(name, &params, Deadline::after(timeout))? {
+    if let Some(result) = lua::call(session, name, &params, Deadline::after(timeout))? {
         return call.reply(&result.into_map());
     }
     let text = format!("CALL \"{quoted}\"({})", vec!["?"; count].join(", "));
     let params = if count == 0 { &[][..] } else { &params };
-    let arguments = Arguments { text: &text, params, timeout, rows_max: usize::MAX, memory_bytes_max: usize::MAX };
-    let result = run_on_threads(
-        Sql::get()?,
-        &arguments,
-        ModuleCluster::for_caller(access::current_caller()?),
-        Deadline::after(timeout),
-    )?;
+    let cluster = ModuleCluster::for_session(session)?;
+    let result = run_on_threads(Sql::get()?, session, &text, params, cluster, Deadline::after(timeout))?;
     call.reply(&result.into_map())
 }
 

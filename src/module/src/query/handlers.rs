@@ -4,6 +4,7 @@ use super::arguments::Arguments;
 use super::{point, point_plan, schema, scripts};
 use crate::crud::atomic;
 use crate::host::lua::script::LuaError;
+use crate::host::session::Settings;
 use crate::host::{Deadline, clock, random, session};
 use crate::node::{self, TIMEOUT_DEFAULT, sequences};
 use crate::router;
@@ -25,14 +26,15 @@ use std::sync::Arc;
 ///
 /// Errors: `Unsupported` for one that is not by key; `AccessDenied`; the statement's.
 pub fn statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
-    let (arguments, snapshot) = (Arguments::read(args)?, router::get()?.snapshot());
+    let Arguments { text, params, .. } = Arguments::read(args, Settings::default())?;
+    let snapshot = router::get()?.snapshot();
     let not_by_key = || {
         Error::new(Code::Unsupported, "the transaction of a task takes only valid statements by primary key").with_hint(
             "try it between BEGIN and COMMIT, which takes the same; run other statements in `compute`, and submit \
              tasks with tx.submit",
         )
     };
-    let compiled = point_plan(arguments.text, snapshot.schema_version).ok_or_else(not_by_key)?;
+    let compiled = point_plan(text, snapshot.schema_version).ok_or_else(not_by_key)?;
     let plan = compiled.as_ref().as_ref().ok_or_else(not_by_key)?;
     if by != ADMIN {
         let state = node::get()?.state();
@@ -40,7 +42,7 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     }
     let mut bound = BoundPlan::default();
     let writer = snapshot.table_by_id(plan.layout.table.id)?.writer();
-    if plan.bind(arguments.params, &writer, &mut bound)? == BindOutcome::NeedsEngine {
+    if plan.bind(params, &writer, &mut bound)? == BindOutcome::NeedsEngine {
         return Err(not_by_key().with_hint("pass values of the columns' own types"));
     }
     // Send one operation, so that a statement on several rows fails as a whole.

@@ -3,7 +3,7 @@
 use super::scripts::{routine_of, schema_at_version};
 use super::{lua_calls, schema};
 use crate::access;
-use crate::host::{Call, Deadline, audit};
+use crate::host::{Call, Deadline, Session, audit};
 use crate::router::{self, execute::RemoteFunction};
 use crate::storage::{self, programs};
 use model::access::ADMIN;
@@ -54,13 +54,13 @@ pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, 
 /// schema has changed meanwhile.
 ///
 /// Errors: `AccessDenied`; as `run`.
-pub fn call(name: &str, params: &[u8], deadline: Deadline) -> Result<Option<StatementResult>> {
+pub fn call(session: &Session, name: &str, params: &[u8], deadline: Deadline) -> Result<Option<StatementResult>> {
     let Some(schema) = schema::current() else { return Ok(None) };
     let state = &schema.state;
     let Some(routine) = state.schema.routines.get(name).filter(|routine| routine.language == Language::Lua) else {
         return Ok(None);
     };
-    let caller = access::current_caller()?;
+    let caller = access::caller(session)?;
     if let Some(caller) = &caller {
         caller.check_privileges(
             state,

@@ -1,5 +1,7 @@
 //! Runs SQL statements: `picodata.sql` and the RPCs that other instances use for it.
 //!
+//! Every protocol calls `execute` with a session, and encodes the result that it returns.
+//!
 //! A statement on one or a few keys is compiled once and runs on the fiber that received it (`point`). Every other
 //! statement runs on worker threads, which access the cluster through `cluster`, `scans` and `fragments`.
 
@@ -8,9 +10,9 @@ mod arguments;
 pub mod call;
 mod cluster;
 pub mod estimates;
-pub mod execute;
 pub mod fragments;
 pub mod handlers;
+pub mod iproto;
 pub mod lua;
 mod lua_calls;
 mod placement;
@@ -26,7 +28,7 @@ pub mod scripts;
 use crate::access;
 use crate::bridge;
 use crate::crud::atomic;
-use crate::host::{Call, Deadline, session};
+use crate::host::{Call, Deadline, Session};
 use crate::node::{self, Node};
 use crate::router;
 use arguments::Arguments;
@@ -46,6 +48,7 @@ use sql::stop::Stop;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, PoisonError};
+use std::time::Duration;
 
 /// Limits of the statement cache on the tx thread: the number of statements, and the total size of their SQL text.
 const STATEMENTS_MAX: usize = 4_096;
@@ -108,33 +111,53 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 
 /// Executes the statement in the arguments of `picodata.sql`.
 fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
-    let bytes = call.copy_args();
+    let (session, bytes) = (call.session(), call.copy_args());
     if atomic::is_in_task() {
-        return handlers::statement(&bytes, session::user());
+        return handlers::statement(&bytes, session.user());
     }
-    let arguments = Arguments::read(&bytes)?;
-    let sql = Sql::get()?;
-    let deadline = Deadline::after(arguments.timeout);
-    match run_as_point(&arguments, deadline)? {
+    let Arguments { text, params, settings } = Arguments::read(&bytes, session.settings())?;
+    execute(&session.with_settings(settings), text, params)
+}
+
+/// Executes a statement with the privileges and settings of a session. `params` is a MessagePack array, or empty.
+/// Runs on a fiber of the tx thread, and yields.
+///
+/// Errors: any statement error; see docs/sql.md.
+pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<StatementResult> {
+    let (sql, deadline) = (Sql::get()?, deadline_of(session));
+    match run_as_point(session, text, params, deadline)? {
         Some(result) => Ok(result),
-        None => run_on_threads(sql, &arguments, ModuleCluster::for_caller(access::current_caller()?), deadline),
+        None => run_on_threads(sql, session, text, params, ModuleCluster::for_session(session)?, deadline),
     }
 }
 
-/// Runs an internal statement; `args` are those of `picodata.sql`.
-pub fn run_internal(args: &[u8], once: Option<ExactlyOnce>) -> Result<StatementResult> {
-    let arguments = Arguments::read(args)?;
-    run_on_threads(Sql::get()?, &arguments, ModuleCluster::internal(once), Deadline::after(arguments.timeout))
+/// Executes a statement of picodata's own with the privileges of `admin`. The session only supplies the settings, and
+/// owns the statement in `picodata.queries`.
+pub fn run_internal(
+    session: &Session,
+    text: &str,
+    params: &[u8],
+    once: Option<ExactlyOnce>,
+) -> Result<StatementResult> {
+    run_on_threads(Sql::get()?, session, text, params, ModuleCluster::internal(once), deadline_of(session))
+}
+
+/// The deadline of a statement that begins now.
+fn deadline_of(session: &Session) -> Deadline {
+    Deadline::after(session.settings().timeout.unwrap_or_else(|| {
+        let seconds = schema::current().map_or(60, |schema| schema.state.settings.count(Setting::SqlTimeoutS) as u64);
+        Duration::from_secs(seconds)
+    }))
 }
 
 /// Runs the statement on this fiber if it is a point statement; returns None if it is not.
-fn run_as_point(arguments: &Arguments<'_>, deadline: Deadline) -> Result<Option<StatementResult>> {
+fn run_as_point(session: &Session, text: &str, params: &[u8], deadline: Deadline) -> Result<Option<StatementResult>> {
     let snapshot = router::get()?.snapshot();
-    let Some(statement) = point_plan(arguments.text, snapshot.schema_version) else { return Ok(None) };
+    let Some(statement) = point_plan(text, snapshot.schema_version) else { return Ok(None) };
     match &*statement {
         Some(plan) => {
-            access::check(&plan.layout.table, point::rights(plan))?;
-            match point::execute(plan, &snapshot, arguments.params, deadline) {
+            access::check(session, &plan.layout.table, point::rights(plan))?;
+            match point::execute(plan, &snapshot, params, deadline) {
                 // Nothing was executed, so the worker threads can compile it again.
                 Err(error) if error.code == Code::SchemaChanged => Ok(None),
                 result => result,
@@ -166,23 +189,25 @@ fn point_plan(text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
 
 fn run_on_threads(
     sql: &'static Sql,
-    arguments: &Arguments<'_>,
+    session: &Session,
+    text: &str,
+    params: &[u8],
     cluster: ModuleCluster,
     deadline: Deadline,
 ) -> Result<StatementResult> {
     estimates::refresh(deadline)?;
-    let params = match arguments.params {
+    let params = match params {
         [] => Vec::new(),
         bytes => match Reader::new(bytes).value()? {
             Value::Array(values) => values,
             _ => return Err(Error::new(Code::Argument, "the parameters of picodata.sql must be an array")),
         },
     };
-    let (text, params): (Arc<str>, Arc<[Value]>) = (arguments.text.into(), params.into());
+    let (shared_text, params): (Arc<str>, Arc<[Value]>) = (text.into(), params.into());
     let context = StatementContext {
         deadline: deadline.instant(),
-        rows_max: arguments.rows_max,
-        memory_bytes_max: arguments.memory_bytes_max,
+        rows_max: session.settings().rows_max,
+        memory_bytes_max: session.settings().memory_bytes_max,
         began_writing: Arc::default(),
         retry_cause: Arc::default(),
         stop: Stop::default(),
@@ -191,8 +216,8 @@ fn run_on_threads(
     let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
     let has_read = cluster.has_read();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
-    let (_running, work) = RunningQuery::register(arguments.text, context.deadline, stop, async move {
-        sql.executor.execute(&cluster, &text, &params, &context).await
+    let (_running, work) = RunningQuery::register(session, text, context.deadline, stop, async move {
+        sql.executor.execute(&cluster, &shared_text, &params, &context).await
     });
     let result = bridge::run(deadline, work).and_then(|result| has_read.settle().map(|()| result));
     result.map_err(|error| {

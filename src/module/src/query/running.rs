@@ -7,7 +7,7 @@ use super::{Sql, fragments, read_views, scans};
 use crate::access;
 use crate::bridge::threads;
 use crate::host::concurrently::{self, Task};
-use crate::host::{Call, Deadline, session};
+use crate::host::{Call, Deadline, Session};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
 use crate::storage::columns;
@@ -59,6 +59,7 @@ pub struct RunningQuery(u64);
 impl RunningQuery {
     /// Registers `work`, so that it is listed and can be cancelled. Called on the tx thread.
     pub fn register<T, F: Future<Output = Result<T>>>(
+        session: &Session,
         text: &str,
         deadline: Instant,
         stop: Stop,
@@ -69,8 +70,8 @@ impl RunningQuery {
         let shown = text.chars().take(SHOWN_CHARS_MAX).collect();
         let entry = Entry {
             text: shown,
-            session: session::id(),
-            user: session::user(),
+            session: session.origin().id,
+            user: session.user(),
             began: Instant::now(),
             deadline,
             abort,
@@ -112,7 +113,8 @@ fn id(node: &Node, number: u64) -> String {
 /// `{name=, fragments=, scans=, moments=, memory_bytes=, columnar_bytes=}` for each instance. One that does not answer
 /// has a name and an `error`.
 pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
-    let user_filter = if access::is_monitor()? { None } else { Some(session::user()) };
+    let session = call.session();
+    let user_filter = if access::is_monitor(session)? { None } else { Some(session.user()) };
     let answers = list_all(user_filter)?;
     let (mut queries, mut count) = (Vec::new(), 0);
     let mut instances = Vec::new();
@@ -134,7 +136,7 @@ pub fn serve_list(call: &mut Call<'_>) -> Result<()> {
     let mut out = Vec::with_capacity(queries.len() + instances.len() + 64);
     write_map_len(&mut out, 3);
     write_str(&mut out, "session");
-    write_uint(&mut out, session::id());
+    write_uint(&mut out, session.origin().id);
     write_str(&mut out, "queries");
     write_array_len(&mut out, count);
     out.extend_from_slice(&queries);
@@ -239,7 +241,8 @@ pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let (instance, number) = parse_query_id(&bytes)?;
     let node = node::get()?;
-    let user_filter = if access::is_operator()? { None } else { Some(session::user()) };
+    let session = call.session();
+    let user_filter = if access::is_operator(session)? { None } else { Some(session.user()) };
     let was_running = if instance == node.me.name.as_str() {
         cancel(number, user_filter)
     } else {

@@ -5,7 +5,7 @@ use super::loaded::{KIND, LoadedRole};
 use super::package::Package;
 use super::{migrate, status};
 use crate::host::lua::sandbox;
-use crate::host::{Call, Deadline, clock};
+use crate::host::{Call, Deadline, Session, clock};
 use crate::node::{self, Node, propose};
 use crate::query;
 use crate::router;
@@ -64,7 +64,7 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
         }
         roll_out(node, &name, RoleChange::Deploy { release: Box::new(release), settle_ms }, deadline)?;
     }
-    call.reply(&status::role_status(&node.state(), &name)?)
+    call.reply(&status::role_status(call.session(), &node.state(), &name)?)
 }
 
 /// Loads a version temporarily, to list its functions, tasks and hooks, run `check` on it, and let it validate its
@@ -130,7 +130,7 @@ pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
     }
     let change = RoleChange::Rollback { down, at: node.me.name.clone(), now_us: clock::wall_us() };
     roll_out(node, name, change, deadline)?;
-    call.reply(&status::role_status(&node.state(), name)?)
+    call.reply(&status::role_status(call.session(), &node.state(), name)?)
 }
 
 /// `configure(name, changes[, {timeout=}])`: returns the role's status. A configuration that makes the role fail is
@@ -159,7 +159,7 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     // Prefer an instance that was healthy before: only then is restoring the old configuration an improvement.
     let failures = state.programs.role(name)?.current_errors(&state);
     let Some((instance, failure)) = failures.min_by_key(|(instance, _)| failed_before.contains_key(*instance)) else {
-        return call.reply(&status::role_status(&state, name)?);
+        return call.reply(&status::role_status(call.session(), &state, name)?);
     };
     let hint = match (!failed_before.contains_key(instance)).then(|| configure(&config, &before)) {
         Some(Ok(())) => "the previous configuration is restored".to_owned(),
@@ -178,15 +178,16 @@ pub fn serve_drop(call: &mut Call<'_>) -> Result<()> {
     let (options, deadline) = read_options(node, args, &["force", "forget_migrations"])?;
     node.state().programs.role(name)?;
     if options.flag("force")? != Some(true) {
-        check_no_tasks(name)?;
+        check_no_tasks(call.session(), name)?;
     }
     let change = RoleChange::Drop { forgets_migrations: options.flag("forget_migrations")?.unwrap_or(false) };
     super::change(ProgramChange::Role { name: name.into(), change }, deadline)
 }
 
-fn check_no_tasks(role: &str) -> Result<()> {
+fn check_no_tasks(session: &Session, role: &str) -> Result<()> {
     let text = "SELECT count(*) FROM _pico_task WHERE starts_with(task, ?) AND state IN ('waiting', 'running')";
-    let StatementResult::Rows(counted) = query::run_internal(&encode(&(text, [format!("{role}.")]))?, None)? else {
+    let StatementResult::Rows(counted) = query::run_internal(session, text, &encode(&[format!("{role}.")])?, None)?
+    else {
         return Err(Error::internal("the query that counts tasks returned no rows"));
     };
     match decode::<[u64; 1]>(&counted.rows)? {

@@ -3,9 +3,9 @@
 use super::LoadedRole;
 use crate::access;
 use crate::crud;
-use crate::host::audit::{self, Client};
 use crate::host::concurrently::{self, Task};
-use crate::host::{Call, Deadline, context, random, stored_functions};
+use crate::host::{Call, Deadline, random, stored_functions};
+use crate::host::{Session, audit, audit::Client};
 use crate::node::{self, Node};
 use crate::query;
 use crate::router::{self, execute::RemoteFunction, peer};
@@ -113,11 +113,11 @@ fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
 /// Authorizes a call and returns the calling user. A function that calls another passes on its own caller.
 ///
 /// Errors: `NoSuchFunction` with the nearest name, `AccessDenied`, `Argument`, `LimitExceeded`.
-fn authorize_call(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
+fn authorize_call(session: &Session, node: &Node, name: &str, args: &[u8], deadline: Deadline) -> Result<RoleId> {
     items(args).map_err(|_| Error::new(Code::Argument, format!("the arguments of {name} must be an array")))?;
     nested::check_depth(args)?;
     let check = || {
-        let (user, state) = (access::current_caller()?, node.state());
+        let (user, state) = (access::caller(session)?, node.state());
         let has = |role: &Role| role.active_releases().any(|release| release.manifest.functions.contains(name));
         if !state.programs.role_of(name).is_some_and(|role| has(role)) {
             return Err(unknown_name_error(
@@ -127,7 +127,7 @@ fn authorize_call(node: &Node, name: &str, args: &[u8], deadline: Deadline) -> R
                 state.programs.functions().into_iter(),
             ));
         }
-        let Some(by) = user else { return Ok(context::caller().unwrap_or(ADMIN)) };
+        let Some(by) = user else { return Ok(session.origin().function_caller.unwrap_or(ADMIN)) };
         by.check_privileges(
             &state,
             &[RequiredRights { on: PrivilegeTarget::Routine(name.into()), rights: Rights::EXECUTE }],
@@ -145,8 +145,8 @@ pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
         return query::call::serve(call);
     }
     let bytes = call.copy_args();
-    let at = crud::call::parse_key_call(Args::new(call.name(), &bytes)?)?;
-    let caller = match authorize_call(node, at.function, at.arguments, at.deadline) {
+    let at = crud::call::parse_key_call(call.session(), Args::new(call.name(), &bytes)?)?;
+    let caller = match authorize_call(call.session(), node, at.function, at.arguments, at.deadline) {
         // A global function may begin with the name of a role.
         Err(unknown) if unknown.code == Code::NoSuchFunction => {
             return query::call::serve(call).map_err(|error| if error.code == unknown.code { unknown } else { error });
@@ -170,7 +170,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     given.end()?;
     let timeout_ms = options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_DEFAULT_MS);
     let deadline = Deadline::after_ms(timeout_ms);
-    let caller = authorize_call(node, name, args, deadline)?;
+    let caller = authorize_call(call.session(), node, name, args, deadline)?;
     let request = |site| request(name, args, site, caller, deadline);
     let result = match options.name("on")?.unwrap_or("any") {
         "any" => send(node, || any_holder(node, name), &request(CallTarget::Holder)?, deadline)?,

@@ -5,6 +5,7 @@ use super::loaded::role_error;
 use super::package::Package;
 use super::steps::{self, Effect, LocatedStatement, Step};
 use super::undo::CreatedObjects;
+use crate::host::session::{Origin, Session};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::local::notes;
 use crate::node::{Node, TIMEOUT_DEFAULT};
@@ -12,6 +13,7 @@ use crate::query::{self, ExactlyOnce};
 use catalog::programs::migration::{MigrationProgress, MigrationScript, StepReceipt};
 use catalog::programs::{ProgramChange, RoleChange};
 use catalog::{Guard, Op, Setting, State};
+use model::access::ADMIN;
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
 use wire::message::encode;
@@ -193,7 +195,7 @@ impl<'a> MigrationRunner<'a> {
         }
         let receipt = xxh3_64(&encode(&(self.rollout, file, is_down, step))?) as i64;
         let once = ExactlyOnce { guard: Guard::Migration { role: self.role.to_owned(), ticket }, receipt };
-        query::run_internal(&encode(&[text])?, Some(once)).map(drop)
+        query::run_internal(&Session::new(ADMIN, Origin::default()), text, &[], Some(once)).map(drop)
     }
 }
 

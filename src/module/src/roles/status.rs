@@ -2,7 +2,7 @@
 
 use super::migrate;
 use crate::access;
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, Session};
 use crate::node;
 use catalog::programs::{Release, Role};
 use catalog::{Instance, InstanceState, Shared, State};
@@ -24,19 +24,23 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let _ = node.catch_up(Deadline::after_ms(CATCH_UP_MS));
     let state = node.state();
     if let Some(name) = name {
-        return call.reply(&role_status(&state, &name)?);
+        return call.reply(&role_status(call.session(), &state, &name)?);
     }
     let mut out = Vec::new();
     write_array_len(&mut out, state.programs.roles.len());
-    state.programs.roles.keys().try_for_each(|name| role_status(&state, name).map(|role| out.extend(role)))?;
+    state
+        .programs
+        .roles
+        .keys()
+        .try_for_each(|name| role_status(call.session(), &state, name).map(|role| out.extend(role)))?;
     call.reply(&out)
 }
 
 /// Errors: `NoSuchRole`.
-pub(super) fn role_status(state: &State, name: &str) -> Result<Vec<u8>> {
+pub(super) fn role_status(session: &Session, state: &State, name: &str) -> Result<Vec<u8>> {
     let role = state.programs.role(name)?;
     let manifest = role.current.as_ref().map(|release| &release.manifest);
-    let may_see = access::is_monitor()? || access::is_operator()?;
+    let may_see = access::is_monitor(session)? || access::is_operator(session)?;
     let config = manifest
         .filter(|_| may_see)
         .map(|manifest| crud::json::display_text(&manifest.config.pack_masked()))

@@ -1,7 +1,7 @@
 //! Operators' functions for queues and schedules. Each returns when all online instances have applied the change.
 
 use crate::access;
-use crate::host::{Call, Deadline, clock};
+use crate::host::{Call, Deadline, Session, clock};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::roles;
 use crate::router::{self, submission::policy_of};
@@ -43,7 +43,7 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     let (node, router, bytes) = (node::get()?, router::get()?, call.copy_args());
     let (mut args, deadline) = (Args::new(call.name(), &bytes)?, Deadline::after(TIMEOUT_DEFAULT));
     let name = args.text("the name of a schedule")?;
-    let schedule = Schedule::read(args.required("the schedule")?, access::role()?, clock::wall_us())?;
+    let schedule = Schedule::read(args.required("the schedule")?, access::role(call.session())?, clock::wall_us())?;
     args.end()?;
     node.catch_up(deadline)?;
     let state = node.state();
@@ -79,13 +79,13 @@ pub fn pause_schedule(call: &mut Call<'_>) -> Result<()> {
 /// `schedule.resume(name)`
 pub fn resume_schedule(call: &mut Call<'_>) -> Result<()> {
     let (name, deadline) = (schedule_name(call)?, Deadline::after(TIMEOUT_DEFAULT));
-    skip_paused_periods(&name, deadline)?;
+    skip_paused_periods(call.session(), &name, deadline)?;
     roles::change(ProgramChange::PauseSchedule { name, is_paused: false }, deadline)
 }
 
 /// Makes the schedule's master skip the periods of the pause. The catalog does not record when a pause ended, so a
 /// master that was down during the pause would otherwise treat those periods as missed.
-fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
+fn skip_paused_periods(session: &Session, name: &str, deadline: Deadline) -> Result<()> {
     let (node, router) = (node::get()?, router::get()?);
     node.catch_up(deadline)?;
     let state = node.state();
@@ -94,7 +94,7 @@ fn skip_paused_periods(name: &str, deadline: Deadline) -> Result<()> {
     }
     // A schedule whose table or time zone is missing has no master to notify.
     let Ok(cursor) = router.cursor_of(name, state.programs.schedule(name)?) else { return Ok(()) };
-    match router.task_request(access::role()?, &Request::SkipPausedPeriods(cursor), deadline) {
+    match router.task_request(access::role(session)?, &Request::SkipPausedPeriods(cursor), deadline) {
         // The schedule has no cursor yet, or its master has an older build that cannot decode this request.
         Err(error) if matches!(error.code, Code::NoSuchTask | Code::Argument) => Ok(()),
         answer => answer.map(drop).map_err(|error| error.with_subject(format!("schedule \"{name}\" stays paused"))),
@@ -108,7 +108,7 @@ pub fn run_schedule(call: &mut Call<'_>) -> Result<()> {
     node.catch_up(deadline)?;
     require_format_7("schedule.run")?;
     let cursor = router.cursor_of(&name, node.state().programs.schedule(&name)?)?;
-    call.reply(&router.task_request(access::role()?, &Request::RunSchedule(cursor), deadline)?)
+    call.reply(&router.task_request(access::role(call.session())?, &Request::RunSchedule(cursor), deadline)?)
 }
 
 /// Errors: `NotReady` while a master may be of a build that lacks this feature.

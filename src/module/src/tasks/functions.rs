@@ -58,11 +58,11 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
     let map = args.required("the task")?;
     let (_, deadline) = options(args, &[], TIMEOUT_DEFAULT_MS)?;
     if atomic::is_in_task() {
-        let task = router::get()?.build_task(map, session::user())?;
+        let task = router::get()?.build_task(map, call.session().user())?;
         call.reply(&encoding::encode_summary(&task, true))?;
         return atomic::add_follow_up(task);
     }
-    call.reply(&submit_task(map, access::role()?, deadline)?.1)
+    call.reply(&submit_task(map, access::role(call.session())?, deadline)?.1)
 }
 
 /// `run(task[, {timeout=}])`: submits and waits.
@@ -70,7 +70,8 @@ pub fn run(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;
-    let ((_, deadline), by, _slot) = (options(args, &[], WAIT_MS_DEFAULT)?, access::role()?, WaitSlot::take()?);
+    let ((_, deadline), by, _slot) =
+        (options(args, &[], WAIT_MS_DEFAULT)?, access::role(call.session())?, WaitSlot::take()?);
     let (id, _) = submit_task(map, by, deadline)?;
     let ended = await_end(id, by, deadline).map_err(|error| {
         Error::new(Code::Unknown, error.message)
@@ -82,7 +83,7 @@ pub fn run(call: &mut Call<'_>) -> Result<()> {
 /// `wait(id[, {timeout=}])`
 pub fn wait(call: &mut Call<'_>) -> Result<()> {
     let ((id, deadline), _slot) = (id_of(call, WAIT_MS_DEFAULT)?, WaitSlot::take()?);
-    call.reply(&await_end(id, access::role()?, deadline)?)
+    call.reply(&await_end(id, access::role(call.session())?, deadline)?)
 }
 
 /// Returns a predicate for whether a waiting caller should still be served: its connection is open, and this instance
@@ -144,7 +145,7 @@ fn id_of(call: &Call<'_>, default_ms: u64) -> Result<(TaskId, Deadline)> {
 }
 
 fn send_request(call: &mut Call<'_>, request: &Request, deadline: Deadline) -> Result<()> {
-    call.reply(&router::get()?.task_request(access::role()?, request, deadline)?)
+    call.reply(&router::get()?.task_request(access::role(call.session())?, request, deadline)?)
 }
 
 /// `get(id[, {timeout=}])`
@@ -180,14 +181,14 @@ fn for_each_id(call: &mut Call<'_>, act: fn(TaskId, RoleId, Deadline) -> Result<
     let mut args = Args::new(call.name(), &bytes)?;
     let Ok(list) = items(args.required("the id of a task")?) else {
         let (id, deadline) = id_of(call, TIMEOUT_DEFAULT_MS)?;
-        return call.reply(&act(id, access::role()?, deadline)?);
+        return call.reply(&act(id, access::role(call.session())?, deadline)?);
     };
     if list.len() > LIST_MAX {
         return Err(Error::new(Code::LimitExceeded, format!("a list has at most {LIST_MAX} tasks")));
     }
     let id = |item: &&[u8]| TaskId::parse(Reader::new(item).str().unwrap_or_default());
     let ids: Vec<TaskId> = list.iter().map(id).collect::<Result<_>>()?;
-    let ((_, deadline), by) = (options(args, &[], TIMEOUT_DEFAULT_MS)?, access::role()?);
+    let ((_, deadline), by) = (options(args, &[], TIMEOUT_DEFAULT_MS)?, access::role(call.session())?);
     let work = |id: TaskId| -> Task<Result<Vec<u8>>> {
         let failed = move |error: Error| {
             encode(&serde_json::json!({"id": id.to_string(), "code": error.code.name(), "message": error.to_string()}))
@@ -204,7 +205,7 @@ fn for_each_id(call: &mut Call<'_>, act: fn(TaskId, RoleId, Deadline) -> Result<
 
 /// `claim([{queue=, max=, wait=, lease=, worker=}])`: an array of tasks, each with its token.
 pub fn claim(call: &mut Call<'_>) -> Result<()> {
-    let (node, bytes, by) = (node::get()?, call.copy_args(), access::role()?);
+    let (node, bytes, by) = (node::get()?, call.copy_args(), access::role(call.session())?);
     let mut args = Args::new(call.name(), &bytes)?;
     let options = Options::read(args.optional()?, &[&["queue", "max", "wait", "lease", "worker"]])?;
     args.end()?;

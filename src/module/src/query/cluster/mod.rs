@@ -7,9 +7,8 @@ mod reader;
 mod routines;
 mod writer;
 
-use crate::access::Caller;
-use crate::host::audit::{self, Client};
-use crate::host::context;
+use crate::access;
+use crate::host::{Session, audit::Client};
 use crate::query::admission::Admission;
 use crate::storage;
 use ::catalog::Guard;
@@ -59,8 +58,11 @@ impl UnsettledReads {
 }
 
 impl ModuleCluster {
-    pub fn for_caller(user: Option<Caller>) -> Self {
-        Self { admission: Admission::of(user), client: audit::client(), caller: context::caller(), ..Self::default() }
+    /// Errors: `AccessDenied` when the session's user was dropped or may not log in any more.
+    pub fn for_session(session: &Session) -> Result<Self> {
+        let admission = Admission::of(access::caller(session)?);
+        let origin = session.origin();
+        Ok(Self { admission, client: origin.client.clone(), caller: origin.function_caller, ..Self::default() })
     }
 
     pub fn for_fragment(key: QueryKey) -> Self {

@@ -1,14 +1,13 @@
 //! The Tarantool session of the running fiber, which is either a client's connection or an internal fiber, and the user
 //! that the fiber acts as.
 
-use super::{Space, fiber};
+use crate::host::{Space, fiber};
 use model::Result;
 use model::access::{ROLE_ID_FIRST, ROLE_ID_STEP};
 use model::msgpack::{write_array_len, write_uint};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_int};
-use tlua::AsLua;
 use tlua::ffi::{self as lua, lua_CFunction, lua_State};
 
 unsafe extern "C-unwind" {
@@ -33,11 +32,11 @@ thread_local! {
 
 /// Returns the user that the running fiber acts as, if that overrides the connection's user.
 #[inline]
-fn acting() -> Option<u32> {
+pub(super) fn acting() -> Option<u32> {
     if ACTING_COUNT.get() == 0 { None } else { ACTING.with_borrow(|acting| acting.get(&fiber::id()).copied()) }
 }
 
-/// Runs `f` with the privileges of the given user or role instead of those of the connection's user.
+/// Runs `f` so that the calls it makes have the privileges of a user or role instead of those of the connection's user.
 pub fn acting_as<T>(role: u32, f: impl FnOnce() -> T) -> T {
     /// Restores the previous user, also after a panic: another fiber may get the same id later.
     struct PreviousUser(usize, Option<u32>);
@@ -61,11 +60,6 @@ pub fn acting_as<T>(role: u32, f: impl FnOnce() -> T) -> T {
     f()
 }
 
-/// Whether the running fiber acts for a role that is not its connection's user, and may not be able to log in.
-pub fn is_acting() -> bool {
-    acting().is_some()
-}
-
 /// Returns `box.session.id()`, or 0 if it is unavailable. Call on the tx thread, after `box.cfg`.
 pub fn id() -> u64 {
     call_getter(&ID, c"id").unwrap_or(0)
@@ -81,15 +75,11 @@ pub fn socket() -> Option<u64> {
     call_getter(&SOCKET, c"fd").filter(|socket| *socket > 0)
 }
 
-/// Returns the id of the role that the fiber acts as, or else of the logged-in user (`box.session.uid()`, which ignores
-/// setuid). That is `admin` for internal fibers, and `guest` if it is unavailable. Call on the tx thread, after
-/// `box.cfg`.
+/// Returns the id of the logged-in user (`box.session.uid()`, which ignores setuid). That is `admin` for internal
+/// fibers, and `guest` if it is unavailable. Call on the tx thread.
 #[inline]
-pub fn user() -> u32 {
+pub(super) fn logged_in_user() -> u32 {
     const GUEST: u64 = 0;
-    if let Some(role) = acting() {
-        return role;
-    }
     call_getter(&USER, c"uid").unwrap_or(GUEST) as u32
 }
 

@@ -1,0 +1,92 @@
+//! The session of a call: who makes it, and with which settings.
+//!
+//! An endpoint builds the session when a call enters, and passes it to every access check and to SQL. Only
+//! `Session::of_running_fiber` asks Tarantool for the user, so code that takes a session also works for a client that
+//! Tarantool does not know.
+
+mod fiber_session;
+
+pub use fiber_session::{acting_as, id, is_cluster_user, is_connected, socket, user_exists};
+
+use crate::host::audit::{self, Client};
+use crate::host::context;
+use model::RoleId;
+use std::cell::OnceCell;
+use std::time::Duration;
+
+/// The user, the settings and the origin of a call. Over IPROTO and from Lua, a session lasts for one call.
+#[derive(Clone)]
+pub struct Session {
+    user: u32,
+    is_acting: bool,
+    settings: Settings,
+    /// Looked up on first use, because operations by key do not need it.
+    origin: OnceCell<Origin>,
+}
+
+/// The limits of a session's statements. The cluster's own limits apply as well.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// None for the cluster's `sql_timeout_s`.
+    pub timeout: Option<Duration>,
+    /// The maximum number of rows in a result.
+    pub rows_max: usize,
+    /// The memory limit of each query on each instance.
+    pub memory_bytes_max: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self { timeout: None, rows_max: usize::MAX, memory_bytes_max: usize::MAX }
+    }
+}
+
+/// Where a session's calls come from. The default is this instance itself.
+#[derive(Clone, Default)]
+pub struct Origin {
+    /// The number of the session in `picodata.queries`.
+    pub id: u64,
+    /// The client to name in audit events; None for internal work, or when auditing is off.
+    pub client: Option<Client>,
+    /// The user who called the role's function that makes the calls. Its tasks belong to that user.
+    pub function_caller: Option<RoleId>,
+}
+
+impl Session {
+    /// Creates a session that does not depend on Tarantool's, with the default settings.
+    pub fn new(user: u32, origin: Origin) -> Self {
+        Self { user, is_acting: false, settings: Settings::default(), origin: origin.into() }
+    }
+
+    /// Creates the session of a call on the running fiber: as the role of `acting_as` if there is one, otherwise as the
+    /// logged-in user. It must be used on this fiber only.
+    #[inline]
+    pub(in crate::host) fn of_running_fiber() -> Self {
+        let acting = fiber_session::acting();
+        let user = acting.unwrap_or_else(fiber_session::logged_in_user);
+        Self { user, is_acting: acting.is_some(), settings: Settings::default(), origin: OnceCell::new() }
+    }
+
+    /// Returns the same session with other settings, for a call that has options.
+    pub fn with_settings(&self, settings: Settings) -> Self {
+        Self { settings, ..self.clone() }
+    }
+
+    /// The id of the user or role whose privileges apply.
+    pub fn user(&self) -> u32 {
+        self.user
+    }
+
+    /// Whether a procedure acts as the role, which then need not be able to log in.
+    pub fn is_acting(&self) -> bool {
+        self.is_acting
+    }
+
+    pub fn settings(&self) -> Settings {
+        self.settings
+    }
+
+    pub fn origin(&self) -> &Origin {
+        self.origin.get_or_init(|| Origin { id: id(), client: audit::client(), function_caller: context::caller() })
+    }
+}

@@ -3,8 +3,10 @@
 //! `frame` encodes and decodes requests and responses, and `inbound` and `outbound` buffer them. `greeting` and
 //! `scramble` implement the handshake, and `verifier` password hashes. `message` serialises structures, `batch` packs
 //! many operations into one call, `parts` splits large requests, and `slots` tracks requests in flight.
+//! `execute` decodes the SQL request of connectors.
 
 pub mod batch;
+pub mod execute;
 pub mod frame;
 pub mod greeting;
 pub mod inbound;

@@ -5,6 +5,7 @@ use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
 use crate::storage::{self, BoxWalk};
 use crud::Selection;
+use crud::batch::Tables;
 use crud::conditions::read_index;
 use crud::request::Args;
 use crud::result_set::{self, write_result};

@@ -21,7 +21,7 @@ use sql::result::StatementResult;
 use std::cell::Cell;
 use std::rc::Rc;
 use tasks::request::{Claim, ClaimFilter, Request};
-use tasks::rules::{self, Interruption};
+use tasks::rules::{self, Interruption, TaskStore};
 use tasks::task_index::{Lane, StartObstacle};
 use tasks::{Task, TaskState, TaskToken, encoding};
 use wire::message::{decode, encode};

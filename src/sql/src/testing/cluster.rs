@@ -24,7 +24,7 @@ const BUCKET_COUNT: u32 = 60;
 
 /// Runs a fragment at a node: `Engine::run_fragment`.
 pub type FragmentRunner =
-    Arc<dyn Fn(Arc<dyn Cluster>, Vec<u8>) -> BoxFuture<'static, Result<Box<dyn FragmentFrames>>> + Send + Sync>;
+    Arc<dyn Fn(Arc<dyn DataReader>, Vec<u8>) -> BoxFuture<'static, Result<Box<dyn FragmentFrames>>> + Send + Sync>;
 
 /// The state that the nodes share.
 struct Shared {

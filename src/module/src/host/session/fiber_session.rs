@@ -8,6 +8,7 @@ use model::msgpack::{write_array_len, write_uint};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_int};
+use tlua::AsLua;
 use tlua::ffi::{self as lua, lua_CFunction, lua_State};
 
 unsafe extern "C-unwind" {

@@ -3,7 +3,7 @@
 use super::ModuleCluster;
 use crate::bridge;
 use crate::host::Deadline;
-use crate::host::context::{self, CallContext};
+use crate::host::context::CallContext;
 use crate::host::random;
 use crate::node::propose;
 use crate::node::sequences;

@@ -58,6 +58,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 pub use strings::{byte_length, trim_padding};
 pub use temporal::interval_length;
+use temporal::{date_part, plan as plan_temporal};
 
 /// A scalar function: how its arguments are coerced, the field of its result, and how it computes a batch.
 pub struct Function {

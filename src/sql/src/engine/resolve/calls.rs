@@ -17,6 +17,7 @@
 
 use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS};
 use crate::engine::limits::depth;
+use crate::engine::plan::workarounds::outer_columns::CALL_PREFIX;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::{apply_alias, planned_name};
 use crate::engine::resolve::order::sorts_of;

@@ -9,7 +9,7 @@ mod resource_limits;
 mod results;
 mod speed;
 
-use crate::cluster::{Cluster, FragmentFrames};
+use crate::cluster::{DataReader, FragmentFrames};
 use crate::engine::encode::write_batch;
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, runtime};
 use crate::stop::Stop;
@@ -41,7 +41,7 @@ impl Fixture {
     pub fn new(replicasets: usize) -> Self {
         let engine = Arc::new(Engine::new(256 << 20));
         let storage = engine.clone();
-        let runner = move |cluster: Arc<dyn Cluster>, request: Vec<u8>| {
+        let runner = move |cluster: Arc<dyn DataReader>, request: Vec<u8>| {
             let engine = storage.clone();
             async move {
                 Ok(Box::new(engine.run_fragment(cluster, request, Stop::default()).await?) as Box<dyn FragmentFrames>)

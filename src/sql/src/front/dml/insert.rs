@@ -6,6 +6,7 @@ use crate::front::dml::returning::Returning;
 use crate::front::dml::{DmlExecution, WritePlan};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
+use crate::front::parse::template::template;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
 use model::{Code, Error, Result, Table, Value};
@@ -146,7 +147,7 @@ impl DmlExecution<'_> {
                 }
             }
         }
-        let mut query = crate::front::dml::template("VALUES (1)")?;
+        let mut query = template("VALUES (1)")?;
         let SetExpr::Values(values) = &mut *query.body else { return Err(Error::internal("a template is not VALUES")) };
         let Some(pattern) = values.rows.pop() else { return Err(Error::internal("a template has no row")) };
         for row in rows {

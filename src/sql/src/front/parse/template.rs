@@ -2,7 +2,7 @@
 
 use crate::front::parse::parse;
 use crate::front::statement::Statement;
-use model::{Error, Result, text};
+use model::{Error, Result};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 
 /// Parses a query to use as a template.

@@ -15,7 +15,9 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, NullEquality, TableReference};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::type_coercion::binary::type_union_coercion;
-use datafusion::logical_expr::{Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, Union, cast};
+use datafusion::logical_expr::{
+    Distinct, Expr, ExprFunctionExt, Join, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, Union, cast,
+};
 use generics::Tree;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error};

@@ -9,7 +9,7 @@ use crate::front::rights;
 use crate::front::routine::{calls_itself, wrong_width};
 use crate::front::statement::Statement;
 use crate::functions;
-use crate::syntax::call::{self, ExprContents, FunctionCall, expression_of};
+use crate::syntax::call::{ExprContents, FunctionCall, expression_of};
 use crate::syntax::literal;
 use crate::syntax::parts::{alias, column, select, without_joins};
 use model::routine::{Language, Returns, Routine};

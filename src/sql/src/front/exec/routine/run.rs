@@ -5,6 +5,7 @@ use crate::front::body::{Body, IntoTarget, Raise, Step, display_text, has_return
 use crate::front::exec::Execution;
 use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
+use crate::front::parse::template::select_expression;
 use crate::front::program::compile_over_variables;
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{Procedure, Script, coerce_argument, coerce_variable, procedure, tasks, wrong_width};

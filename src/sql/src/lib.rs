@@ -1,7 +1,46 @@
 //! SQL execution: SQL text -> statement -> plan -> distributed plan -> rows.
 //!
-//! `front` parses statements and runs queries on the `engine`, only through `front::bridge`. Both use `syntax`, and
-//! both reach stored rows only through the traits in `cluster`.
+//! Each folder imports only from folders below it in these lists; a test enforces that:
+//!
+//! | | |
+//! |---|---|
+//! | `testing` | a cluster in memory |
+//! | `front` | parses statements and drives their execution; reaches the engine only through `front::bridge` |
+//! | `engine` | plans queries and runs them across the cluster |
+//! | `cluster` | the traits through which both reach the catalog and stored rows |
+//! | `result` | the result of a statement, and its encodings |
+//! | `columns` | the column cache |
+//! | `functions` | the list of built-in functions |
+//! | `syntax` | the dialect, names, types and literals |
+//! | `stop` | the flag that cancels a query |
+//!
+//! | in `front` | |
+//! |---|---|
+//! | `bridge` | implements `QueryEngine` with the engine |
+//! | `exec` | executes a statement of any kind on a worker thread, and retries it |
+//! | `routine` | compiles procedures, and runs their scripts |
+//! | `rights` | the privileges that a statement needs |
+//! | `dml`, `ddl` | compute and write row changes; compute schema changes |
+//! | `point` | plans for statements on one or a few keys |
+//! | `expand` | replaces the names of views, functions, variables and sequences |
+//! | `submission` | recognises the INSERT of a task |
+//! | `parse` | from text to a statement or a routine's body |
+//! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
+//! | `program` | compiles expressions that run without the engine |
+//! | `names`, `params` | look up tables and columns; substitute parameters |
+//! | `queries`, `cache` | the trait `QueryEngine`; the cache of statements |
+//!
+//! | in `engine` | |
+//! |---|---|
+//! | `session` | DataFusion's rules and settings |
+//! | `explain`, `encode` | format plans and rows |
+//! | `distribution` | decides where each part of a plan runs |
+//! | `run` | scans, fragments and the exchange of rows |
+//! | `resolve`, `rewrite` | resolve names; replace syntax that DataFusion does not accept |
+//! | `plan` | transformations of logical and physical plans |
+//! | `functions` | SQL functions and conversions |
+//! | `limits` | limits on memory, sizes and depth |
+//! | `types`, `errors` | convert types and errors between DataFusion and picodata |
 
 pub mod cluster;
 pub mod columns;

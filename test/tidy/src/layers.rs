@@ -1,58 +1,185 @@
-//! Checks that each folder of the module imports only from lower layers.
+//! Checks that the folders of the module and of the crate `sql` import only from lower layers, so that they have no
+//! import cycles. Test code may import anything.
 
 use crate::{Finding, Source};
 
-const MODULE: &str = "src/module/src/";
-
-/// The layers from top to bottom; `src/module/src/lib.rs` describes each.
-const LAYERS: [&str; 22] = [
-    "lib",
-    "functions",
-    "start",
-    "governor",
-    "mastership",
-    "admin",
-    "tasks",
-    "roles",
-    "query",
-    "crud",
-    "schema",
-    "placement",
-    "moving",
-    "router",
-    "storage",
-    "access",
-    "replication",
-    "node",
-    "local",
-    "net",
-    "bridge",
-    "host",
-];
-
-fn rank(folder: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| *layer == folder)
+/// The folders and files directly below one module of a crate. That module's own file is above all of them.
+struct Layers {
+    /// The crate's source folder.
+    root: &'static str,
+    /// The module's path within the crate.
+    parent: &'static [&'static str],
+    /// From top to bottom; the crate's `lib.rs` describes each.
+    order: &'static [&'static str],
 }
 
+const MODULE: &str = "src/module/src/";
+const SQL: &str = "src/sql/src/";
+
+const LAYERS: [Layers; 4] = [
+    Layers {
+        root: MODULE,
+        parent: &[],
+        order: &[
+            "functions",
+            "start",
+            "governor",
+            "mastership",
+            "admin",
+            "tasks",
+            "roles",
+            "query",
+            "crud",
+            "schema",
+            "placement",
+            "moving",
+            "router",
+            "storage",
+            "access",
+            "replication",
+            "node",
+            "local",
+            "net",
+            "bridge",
+            "host",
+        ],
+    },
+    Layers {
+        root: SQL,
+        parent: &[],
+        order: &["testing", "front", "engine", "cluster", "result", "columns", "functions", "syntax", "stop"],
+    },
+    Layers {
+        root: SQL,
+        parent: &["front"],
+        order: &[
+            "bridge",
+            "exec",
+            "routine",
+            "rights",
+            "dml",
+            "ddl",
+            "point",
+            "expand",
+            "submission",
+            "parse",
+            "body",
+            "statement",
+            "program",
+            "names",
+            "params",
+            "queries",
+            "cache",
+        ],
+    },
+    Layers {
+        root: SQL,
+        parent: &["engine"],
+        order: &[
+            "session",
+            "explain",
+            "encode",
+            "distribution",
+            "run",
+            "resolve",
+            "rewrite",
+            "plan",
+            "functions",
+            "limits",
+            "types",
+            "errors",
+        ],
+    },
+];
+
 pub fn check(source: &Source) -> Vec<Finding> {
-    let Some(path) = source.path.strip_prefix(MODULE).filter(|_| source.extension() == "rs") else { return Vec::new() };
-    let folder = path.split('/').next().unwrap_or(path).trim_end_matches(".rs");
-    let Some(own) = rank(folder) else {
-        return vec![Finding::new(source, 1, format!("{folder} has no place among the layers"))];
-    };
-    let mut findings = Vec::new();
-    for (at, line) in source.text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//")) {
-        for (start, word) in line.match_indices("crate::") {
-            let rest = &line[start + word.len()..];
-            let name = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or("");
-            if rest.starts_with('{') {
-                findings.push(Finding::new(source, at + 1, "name one folder in each use crate::"));
-            } else if rank(name).is_some_and(|other| other < own) {
-                findings.push(Finding::new(source, at + 1, format!("{name} stands above {folder}")));
-            }
+    LAYERS.iter().flat_map(|layers| layers.check(source)).collect()
+}
+
+impl Layers {
+    fn check(&self, source: &Source) -> Vec<Finding> {
+        let Some(module) = source.path.strip_prefix(self.root).and_then(module_of) else { return Vec::new() };
+        let Some(own) = self.layer_of(&module).filter(|_| !module.contains(&"tests")) else { return Vec::new() };
+        let Some(own_rank) = self.rank(own) else {
+            return vec![Finding::new(
+                source,
+                1,
+                format!("{own} is missing from the layers in test/tidy/src/layers.rs"),
+            )];
+        };
+        let code = production_code(&source.text);
+        let mut findings = Vec::new();
+        for (start, path) in imports(&code, &module) {
+            let Some(other) = self.layer_of(&path) else { continue };
+            let message = match self.rank(other) {
+                Some(rank) if rank >= own_rank => continue,
+                Some(_) => format!("{own} imports {other}, which is a higher layer"),
+                None => format!("{own} imports {other} from its parent module, which is above all its layers"),
+            };
+            findings.push(Finding::new(source, code[..start].matches('\n').count() + 1, message));
+        }
+        findings
+    }
+
+    /// The segment of a path that follows the parent module; None for a path outside of it.
+    fn layer_of<'a>(&self, path: &[&'a str]) -> Option<&'a str> {
+        let (parent, rest) = path.split_at_checked(self.parent.len())?;
+        rest.first().copied().filter(|_| parent == self.parent)
+    }
+
+    fn rank(&self, layer: &str) -> Option<usize> {
+        self.order.iter().position(|known| *known == layer)
+    }
+}
+
+/// The module path of a file below a crate's source folder; None if it is not Rust.
+fn module_of(file: &str) -> Option<Vec<&str>> {
+    Some(file.strip_suffix(".rs")?.split('/').filter(|segment| !matches!(*segment, "mod" | "lib")).collect())
+}
+
+/// The text before the inline test module, with comment lines left empty.
+fn production_code(text: &str) -> String {
+    let code = text.split_once("#[cfg(test)]\nmod tests {").map_or(text, |(code, _)| code);
+    code.lines().map(|line| if line.trim_start().starts_with("//") { "" } else { line }).collect::<Vec<_>>().join("\n")
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+/// Finds the paths that begin with `crate` or `super`, in `use` declarations and inline. Returns the offset of each,
+/// and its segments from the crate's root.
+fn imports<'a>(code: &'a str, module: &[&'a str]) -> Vec<(usize, Vec<&'a str>)> {
+    let mut found = Vec::new();
+    for (start, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+        if !code[..start].ends_with(is_in_name) && !code[..start].ends_with("::") {
+            read_tree(&code[start..], module.to_vec(), &mut |path| found.push((start, path)));
         }
     }
-    findings
+    found
+}
+
+/// Reads a path that continues `path` and may end in a group, such as `a::{b, c::{d, e}}`. Returns the text after it.
+fn read_tree<'a>(mut text: &'a str, mut path: Vec<&'a str>, on_path: &mut dyn FnMut(Vec<&'a str>)) -> &'a str {
+    while !text.starts_with('{') {
+        let (name, rest) = text.split_at(text.find(|c| !is_in_name(c) && c != '*').unwrap_or(text.len()));
+        match name {
+            "crate" => path.clear(),
+            "super" => _ = path.pop(),
+            "self" | "" => {}
+            name => path.push(name),
+        }
+        let Some(next) = rest.strip_prefix("::") else {
+            on_path(path);
+            return rest;
+        };
+        text = next;
+    }
+    // Each item follows the opening brace or a comma, and may be renamed with `as`.
+    while let Some(item) = text.strip_prefix(['{', ',']) {
+        text = read_tree(item.trim_start(), path.clone(), on_path).trim_start_matches(|c| c != ',' && c != '}');
+    }
+    text.strip_prefix('}').unwrap_or(text)
 }
 
 #[cfg(test)]
@@ -61,17 +188,55 @@ mod tests {
 
     fn findings(path: &str, text: &str) -> Vec<String> {
         let source = Source { path: path.to_owned(), text: text.to_owned() };
-        check(&source).into_iter().map(|finding| finding.what).collect()
+        check(&source).into_iter().map(|finding| format!("{}: {}", finding.line, finding.what)).collect()
     }
 
     #[test]
     fn reports_only_imports_from_higher_layers() {
         let down = "use crate::host::Event;\nuse crate::storage::rows;\n// See crate::router.\n";
         assert_eq!(findings("src/module/src/storage/mod.rs", down), [""; 0]);
-        assert_eq!(findings("src/module/src/storage/mod.rs", "use crate::router;"), ["router stands above storage"]);
-        assert_eq!(findings("src/module/src/mastership.rs", "crate::start::run()"), ["start stands above mastership"]);
-        assert_eq!(findings("src/module/src/new/mod.rs", ""), ["new has no place among the layers"]);
-        assert_eq!(findings("src/module/src/lib.rs", "use crate::{host, net};").len(), 1);
-        assert_eq!(findings("src/sql/src/lib.rs", "use crate::{front};"), [""; 0]);
+        let up = format!("{down}use crate::router;");
+        assert_eq!(
+            findings("src/module/src/storage/mod.rs", &up),
+            ["4: storage imports router, which is a higher layer"]
+        );
+        assert_eq!(findings("src/module/src/lib.rs", "use crate::{host, net};"), [""; 0]);
+        assert_eq!(findings("src/sql/src/cluster/mod.rs", "use crate::front::Statement;").len(), 1);
+        assert_eq!(findings("src/sql/src/engine/types.rs", "use crate::engine::functions::convert;").len(), 1);
+        assert_eq!(findings("src/sql/src/front/dml/mod.rs", "pub(in crate::front) fn f() {}"), [""; 0]);
+    }
+
+    #[test]
+    fn finds_every_form_of_import() {
+        for text in [
+            "crate::front::exec::run()",
+            "use crate::front::{names::{A as B, C}, exec as e};",
+            "use crate::{\n    front::exec,\n    stop,\n};",
+            "use super::super::exec::Execution;",
+            "use super::{super::exec, select};",
+        ] {
+            let expected = ["1: dml imports exec, which is a higher layer"];
+            assert_eq!(findings("src/sql/src/front/dml/insert.rs", text), expected, "{text}");
+        }
+        assert_eq!(findings("src/sql/src/front/dml/mod.rs", "use super::exec;").len(), 1);
+        assert_eq!(findings("src/sql/src/front/dml/insert.rs", "use super::exec;"), [""; 0]);
+    }
+
+    #[test]
+    fn reports_imports_from_the_parent_and_unlisted_layers() {
+        assert_eq!(
+            findings("src/sql/src/engine/encode.rs", "use crate::engine::QueryOutput;"),
+            ["1: encode imports QueryOutput from its parent module, which is above all its layers"]
+        );
+        assert_eq!(
+            findings("src/module/src/new/mod.rs", ""),
+            ["1: new is missing from the layers in test/tidy/src/layers.rs"]
+        );
+    }
+
+    #[test]
+    fn test_code_may_import_anything() {
+        assert_eq!(findings("src/sql/src/engine/tests/mod.rs", "use crate::front;"), [""; 0]);
+        assert_eq!(findings("src/sql/src/stop.rs", "#[cfg(test)]\nmod tests {\n    use crate::front;\n}"), [""; 0]);
     }
 }

@@ -9,7 +9,7 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use wire::execute::arguments;
 
-/// `core.execute(body)`, for `setup.lua`.
+/// `core.execute(body)`, for `iproto_sql.lua`.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.

@@ -3,9 +3,10 @@
 use super::LoadedRole;
 use crate::access;
 use crate::crud;
+use crate::host::audit::Client;
 use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, random, stored_functions};
-use crate::host::{Session, audit, audit::Client};
+use crate::host::{Session, audit};
 use crate::node::{self, Node};
 use crate::query;
 use crate::router::{self, execute::RemoteFunction, peer};

@@ -8,7 +8,8 @@ mod routines;
 mod writer;
 
 use crate::access;
-use crate::host::{Session, audit::Client};
+use crate::host::Session;
+use crate::host::audit::Client;
 use crate::query::admission::Admission;
 use crate::storage;
 use ::catalog::Guard;

@@ -25,7 +25,7 @@ pub(in crate::front) struct Context {
 
 /// Executes an action. An action that IF EXISTS or IF NOT EXISTS skips is not an error.
 ///
-/// Errors: `AlreadyExists`, `NoSuchTable`, `NoSuchColumn`, `NoSuchIndex`, and those of `Cluster::change_schema`.
+/// Errors: `AlreadyExists`, `NoSuchTable`, `NoSuchColumn`, `NoSuchIndex`, and those of `CatalogWriter::change_schema`.
 pub(in crate::front) async fn run(
     action: &SchemaAction,
     context: Context,

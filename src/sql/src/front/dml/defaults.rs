@@ -39,7 +39,7 @@ impl EvalContext for CompleteRow<'_> {
 impl DmlExecution<'_> {
     /// The default of a column, for `count` rows.
     ///
-    /// Errors: those of the expression; those of `Cluster::next_sequence_values`.
+    /// Errors: those of the expression; those of `DataWriter::next_sequence_values`.
     pub(super) async fn defaults(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
         let column = &table.columns[position];
         match &column.generated {

@@ -18,7 +18,7 @@ use std::time::Instant;
 /// Replaces every `nextval` in a query with a newly allocated value.
 ///
 /// Errors: `NoSuchTable` for an unknown sequence, `Unsupported` where it would be evaluated per row, and those of
-/// `Cluster::next_sequence_values`.
+/// `DataWriter::next_sequence_values`.
 pub(in crate::front) async fn evaluate_nextval(
     query: &mut Query,
     schema: &dyn Schema,

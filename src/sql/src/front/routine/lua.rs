@@ -18,7 +18,7 @@ pub fn bind_arguments(routine: &Routine, values: Vec<Value>) -> Result<Vec<Value
     arguments.map(|(passed, p)| coerce_argument(value(passed, p).unwrap_or(Value::Null), p)).collect()
 }
 
-/// Converts the output of `Cluster::run_lua` to a result with the procedure's declared types.
+/// Converts the output of `RoutineRunner::run_lua` to a result with the procedure's declared types.
 ///
 /// Errors: rows that do not match those types.
 pub fn decode_result(routine: &Routine, returned: &[u8]) -> Result<StatementResult> {

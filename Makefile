@@ -175,7 +175,7 @@ conformance: deps ## write docs/conformance.md from the SQL tests
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.conformance
 
 functions: ## write docs/functions.md from the code
-	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_page_is_up_to_date
+	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_function_reference_page_is_up_to_date
 
 verify: deps-tests build ## check formatting, lints, style and symbols without changing files
 	cd $(ROOT) && cargo fmt --all --check

@@ -65,7 +65,7 @@ impl FromStr for Address {
     /// lower-case form, the only one that Tarantool accepts.
     fn from_str(text: &str) -> Result<Self> {
         if let Some((_, address)) = text.rsplit_once('@') {
-            let message = format!("\"...@{address}\" is not an address: it begins with a user");
+            let message = format!("\"...@{address}\" is not an address: it begins with a user name");
             return Err(Error::new(Code::Config, message).with_hint("write it as 127.0.0.1:3301"));
         }
         let bad = |why: &str| {

@@ -268,7 +268,7 @@ impl RawOptions {
         match self.values.remove(key)? {
             RawOption::Scalar(Value::Null) => None,
             RawOption::Scalar(value) => Some(value),
-            // The kinds are fixed by `read`.
+            // Unreachable for a scalar key: `read` decodes only list and map options into these variants.
             RawOption::Strings(_) | RawOption::Map(_) => None,
         }
     }

@@ -206,10 +206,10 @@ impl Discovery {
     }
 }
 
-/// The error of a process whose `advertise` leads to another instance.
+/// Returns the error for an `advertise` address at which another instance is running.
 pub fn address_in_use(address: &Address, by: Option<&str>) -> Error {
     let other = by.map_or_else(|| "another instance".to_owned(), |name| format!("instance \"{name}\""));
-    Error::new(Code::Config, format!("advertise is {address}, but {other} runs at that address"))
+    Error::new(Code::Config, format!("option advertise is {address}, but {other} runs at that address"))
         .with_hint("set advertise to the address at which others reach this instance")
 }
 
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_that_a_member_expects_does_not_found_a_cluster() {
+    fn an_instance_known_to_an_existing_cluster_does_not_bootstrap_a_new_one() {
         let call = |expected: &str| {
             let caller = Member { cluster_id: "id".into(), name: "i2".into(), uuid: "u".into(), raft_id: 2 };
             let introduction = Some(Introduction { caller, expects: [expected.to_owned()].into() });

@@ -11,7 +11,8 @@ pub const FILE_NAME: &str = "picodata.followed";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastFollowed {
-    /// The last term whose master the instance followed or was, or a later one.
+    /// The last master term in which this instance was the master or replicated from it. It may be ahead of the data,
+    /// never behind.
     pub term: u64,
     /// Identifies the machine's boot during which this was written. The file is not synced, so after a power loss it
     /// may be outdated and is ignored.

@@ -60,8 +60,8 @@ pub struct Identity {
     /// to be kept.
     #[serde(default)]
     pub is_making_storage: bool,
-    /// A member of an existing cluster that contacted this instance after it had founded another cluster by mistake. It
-    /// counts as one of `peers`.
+    /// The address of a member of the existing cluster, which contacted this instance after the instance had
+    /// bootstrapped a separate cluster by mistake. It is used as one of `peers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub called_by: Option<Address>,
     /// The folder was written by `picodata.backup` and has not been online since: it may lack acknowledged rows.

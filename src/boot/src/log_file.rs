@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_row_of_each_member_counts() {
+    fn the_final_vclock_has_the_last_lsn_of_each_member() {
         let all = BTreeMap::from([(0, 9), (1, 8), (2, 1), (3, 7)]);
         assert_eq!(final_vclock(&file()[..]).unwrap(), all);
         let ended = [&file()[..], &[0xd5, 0x10, 0xad, 0xed]].concat();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_refused() {
+    fn invalid_wal_files_are_reported_as_corrupted() {
         let broken: [&[u8]; 4] =
             [b"", b"XLOG\n0.14\nVClock: {}\n\n", b"XLOG\n0.13\nVClock: 1\n\n", b"XLOG\n0.13\n\nVClock: {}\n\n"];
         for file in broken {
@@ -185,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_cause_a_panic(at in 0..file().len(), byte: u8, cut in 0..file().len()) {
+        fn arbitrary_file_contents_do_not_cause_a_panic(at in 0..file().len(), byte: u8, cut in 0..file().len()) {
             let mut bytes = file();
             bytes[at] = byte;
             let _ = final_vclock(&bytes[..bytes.len() - cut]);

@@ -7,7 +7,8 @@
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// The reserve is `memtx_memory` divided by this, up to a limit in bytes. An entry and its rows are at most 1 MiB each.
+/// The memory reserved for the Raft log is `memtx_memory` divided by this, and at most `RESERVED_BYTES_MAX`. A Raft
+/// entry and its rows are at most 1 MiB each.
 const RESERVED_SHARE: i64 = 16;
 const RESERVED_BYTES_MAX: i64 = 8 << 20;
 /// Tarantool's arena hands out memory in blocks of this size; tuples and indexes never share a block.
@@ -91,7 +92,7 @@ mod tests {
     const MIB: i64 = 1 << 20;
 
     #[test]
-    fn user_rows_cannot_take_the_reserve() {
+    fn user_rows_cannot_use_the_reserved_memory() {
         let memory = |items, items_used, used| MemtxStats { quota: 48 * MIB, items, items_used, used };
         assert_eq!(memory(0, 0, 0).left(), 29 * MIB);
         assert_eq!(memory(20 * MIB, 20 * MIB, 26 * MIB).left(), 7 * MIB);

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn spellings_of_one_value_are_read_alike() {
+    fn equivalent_yaml_notations_parse_to_the_same_value() {
         for (text, same) in [
             ("[True, FALSE, yes, NO, Null, 007, 1e3, 0x10]", "[true, false, true, 'NO', ~, 7, 1000, 16]"),
             ("s: [007, 1.10, True, null]", "s: ['007', '1.10', 'True', ~]"),

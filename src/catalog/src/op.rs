@@ -76,7 +76,7 @@ pub enum Op {
         replicaset: ReplicasetName,
         term: u64,
         master: Option<InstanceName>,
-        /// The rows that the new master starts its term with; None for the first master.
+        /// The new master's vector clock at the start of its term; None for the first master.
         kept: Option<MemberPosition>,
     },
     /// The members whose acknowledgement a write needs.
@@ -84,8 +84,8 @@ pub enum Op {
         replicaset: ReplicasetName,
         term: u64,
         in_sync: BTreeSet<InstanceName>,
-        /// For each added member: the version of its record since which the master waits for it before acknowledging a
-        /// write.
+        /// For each added member: the version of its catalog record when the master began to wait for its
+        /// acknowledgements.
         promised: BTreeMap<InstanceName, u64>,
     },
     /// Requests a switchover to this member, which must be in sync and online.
@@ -272,7 +272,8 @@ pub enum Guard {
     Catalog(u64),
     /// A part is at this version; 0 means that it does not exist.
     Part { part: StatePart, version: u64 },
-    /// The entry is a step of a role's migration, and this ticket is still current: see `programs::migration`.
+    /// The entry is a step of a role's migration, and `ticket`, its fencing token, is still current: see
+    /// `programs::migration`.
     Migration { role: String, ticket: u64 },
 }
 

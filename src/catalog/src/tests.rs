@@ -378,7 +378,7 @@ pub(crate) fn random_logs(count: usize) -> impl Iterator<Item = Vec<[u8; 4]>> {
 
 /// Checks that the random logs cover every operation.
 #[test]
-fn random_logs_reach_every_operation() {
+fn random_logs_exercise_every_operation() {
     let mut seen: BTreeMap<String, [u32; 2]> = BTreeMap::new();
     for bytes in random_logs(200) {
         let (_, log, outcomes) = run(&bytes);
@@ -474,7 +474,7 @@ fn a_joining_instance_waits_for_a_master_to_copy_unless_it_is_the_first() {
 }
 
 #[test]
-fn a_name_belongs_to_its_data_until_it_is_expelled() {
+fn an_instance_name_cannot_be_reused_with_other_data_until_it_is_expelled() {
     let mut asked = TestCluster::new(2);
     asked.join(2, "b");
     let join = |n, data| Op::Join { instance: joining_instance(n, data, "b"), tier: "default".into(), replaces: None };

@@ -4,7 +4,7 @@
 
 use model::{Code, Error, Result, TableId};
 
-/// The key prefix of these notes.
+/// The key prefix of deferred writes in the local key-value store (`notes`).
 pub const PREFIX: &str = "held ";
 
 /// The log index of an entry, and the number of the note within that entry.
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn note_keys_sort_in_log_order() {
+    fn keys_of_deferred_writes_sort_in_log_order() {
         let positions = [Some((9, 0)), Some((9, 1)), Some((10, 0)), Some((u64::MAX, u32::MAX)), None];
         let keys: Vec<String> = positions.iter().map(|position| key(1024, *position)).collect();
         assert!(keys.is_sorted(), "{keys:?}");

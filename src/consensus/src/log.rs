@@ -217,7 +217,8 @@ impl Log {
         self.offer.is_some()
     }
 
-    /// Returns the offered snapshot, if the log continues from it and it lists the follower as a member.
+    /// Returns the snapshot kept for lagging followers, if no entry after it is compacted and it lists this follower as
+    /// a member.
     fn offer_for(&self, to: RaftId) -> Option<&Snapshot> {
         self.offer.as_ref().filter(|snapshot| {
             let metadata = snapshot.get_metadata();
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn appending_replaces_and_compacting_drops() {
+    fn append_overwrites_conflicting_entries_and_compaction_drops_old_ones() {
         let mut log = Log::restore(rows(4..=7), state(3, 3, LogPosition { index: 3, term: 1 })).unwrap();
         log.append(vec![entry(6, 5), entry(7, 5), entry(8, 5)]);
         assert_eq!(log.last(), LogPosition { index: 8, term: 5 });

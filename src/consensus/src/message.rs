@@ -80,7 +80,7 @@ fn check_kind(kind: MessageType, message: &Message, receiver: Receiver) -> Resul
         MsgHeartbeat if message.term >= receiver.term && message.commit > receiver.last_index => Err(Error::new(
             Code::Corrupted,
             format!(
-                "entries up to {} were acknowledged by this instance, its log ends at {}",
+                "entries up to {} were acknowledged by this instance, but its log ends at {}",
                 message.commit, receiver.last_index
             ),
         )

@@ -46,7 +46,7 @@ pub struct Node {
     /// For each follower that a snapshot was sent to, the ticks left until the transfer times out.
     pub(crate) snapshots: BTreeMap<RaftId, u32>,
     offer_ticks_left: u32,
-    /// The size of the part of the offered snapshot that the driver sends outside the Raft message.
+    /// The bytes of the current snapshot that the driver sends outside the Raft message.
     pub(crate) offer_extra_bytes: usize,
     /// Whether a `Ready` has requested a snapshot; reset on each tick, so that the request is repeated.
     pub(crate) is_snapshot_announced: bool,
@@ -219,7 +219,7 @@ impl Node {
         self.guarded(|node| {
             node.check_leader()?;
             if to == node.config.raft_id || !node.membership.voters.contains(&to) {
-                return Err(Error::new(Code::Argument, format!("{to} is not another voter")));
+                return Err(Error::new(Code::Argument, format!("Raft id {to} is not another voter")));
             }
             node.raw.transfer_leader(to);
             Ok(())

@@ -8,7 +8,7 @@ use crate::rng::Rng;
 use model::{Code, Error, RaftId, Result};
 use std::collections::VecDeque;
 
-/// The length of a request's ticket on the wire: Raft id, nonce of this start, request number.
+/// The length of the id (ticket) of a ReadIndex request: the Raft id, a nonce of this process, and the request number.
 pub(crate) const TICKET_BYTES: usize = 24;
 
 #[derive(Debug)]
@@ -20,9 +20,10 @@ pub(crate) struct Reads {
     /// The number of the last request sent.
     last_request: u64,
     ticks_since_request: u32,
-    /// (number of the covering request, context), oldest first. Requests above `last_request` are not sent yet.
+    /// Reads that wait for the leader, oldest first, as (ReadIndex request number, context). Requests above
+    /// `last_request` are not sent yet.
     waiting: VecDeque<(u64, u64)>,
-    /// (index that must be applied first, context).
+    /// Reads that the leader has confirmed, as (log index that must be applied first, context).
     answered: Vec<(u64, u64)>,
 }
 
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_tickets_are_ignored_and_reads_are_bounded() {
+    fn responses_to_unknown_requests_are_ignored_and_pending_reads_are_limited() {
         let (mut ours, mut restarted) = (reads(1), reads(2));
         ours.add(1).unwrap();
         restarted.add(2).unwrap();

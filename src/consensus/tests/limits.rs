@@ -42,7 +42,7 @@ fn propose_20(node: &mut Node) {
 }
 
 #[test]
-fn the_sizes_of_messages_and_readies_are_limited() {
+fn the_sizes_of_messages_and_ready_batches_are_limited() {
     let mut node = lonely_leader(|config| config.message_bytes_max = 100);
     propose_20(&mut node);
     let ready = node.ready().unwrap();

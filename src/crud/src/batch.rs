@@ -445,7 +445,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             self.store.delete(space, key, None)?;
             false
         } else if layout.table.engine == Engine::Vinyl {
-            // Vinyl deletes without looking.
+            // Vinyl's delete does not return the old tuple, so read it first.
             let is_found = self.store.get(space, key, out)?;
             if is_found {
                 self.store.delete(space, key, None)?;
@@ -712,7 +712,7 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
 
 /// Returns the error for an operation that was not run because the response is already too large.
 pub fn response_full_error() -> Error {
-    Error::new(Code::NotReady, "the response to this batch of requests is full")
+    Error::new(Code::NotReady, "the response to this batch of requests has reached its size limit")
 }
 
 fn conflict_error(layout: &Layout) -> Error {

@@ -29,8 +29,8 @@ pub struct Layout {
     pub hidden_filter: Option<fn(&Layout, &[u8]) -> bool>,
     /// The highest bucket of the table's tiers; 0 when the table has always been in the first tier.
     pub(crate) bucket_last: u32,
-    /// The interim definition that preceded this one. It completes whole-row writes that were in flight during the
-    /// change.
+    /// The layout in effect while the last column type conversion was pending. Inserts and replaces built before the
+    /// commit still run with it.
     interim: Option<Arc<Layout>>,
     /// Whether rows have constraints that box does not check.
     has_constraints: bool,

@@ -13,7 +13,8 @@ fn columns(stored: &[u8]) -> Result<(Reader<'_>, usize)> {
     reader.skip().map(|()| (reader, len))
 }
 
-/// Returns a function that finds a part of the sharding key in `columns`, given the positions of the parts.
+/// Returns a function that gives a reader at the n-th column of the sharding key. `positions` are the key's positions
+/// in `columns`.
 pub(crate) fn parts<'a>(columns: Reader<'a>, positions: &'a [usize]) -> impl Fn(usize) -> Result<Reader<'a>> {
     move |part| {
         let mut at = columns;

@@ -184,7 +184,7 @@ impl<'a> Options<'a> {
         let mut reader = Reader::new(bytes);
         let len = reader.array_len().map_err(malformed)?;
         if len > model::table::COLUMNS_MAX {
-            return Err(Error::new(Code::LimitExceeded, format!("option \"fields\" names {len} columns")));
+            return Err(Error::new(Code::LimitExceeded, format!("option \"fields\" has too many columns: {len}")));
         }
         let mut columns = Vec::with_capacity(len);
         for _ in 0..len {

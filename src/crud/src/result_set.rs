@@ -98,7 +98,7 @@ pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8],
 ///
 /// Errors: `Argument` for malformed arguments, `NoSuchColumn` for a column that the rows do not have.
 pub fn cut_rows(rows: &[u8], metadata: Option<&[u8]>, fields: &[u8], out: &mut Vec<u8>) -> Result<()> {
-    let malformed = |_| Error::new(Code::Argument, "cut_rows takes the rows and the metadata of a result, and names");
+    let malformed = |_| Error::new(Code::Argument, "cut_rows takes result rows, their metadata and column names");
     let mut fields = Reader::new(fields);
     let names = (0..fields.array_len().map_err(malformed)?).map(|_| fields.str());
     let names: Vec<&str> = names.collect::<Result<_>>().map_err(malformed)?;

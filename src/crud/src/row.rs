@@ -276,7 +276,7 @@ impl<'a> RowWriter<'a> {
         let table = &self.layout.table;
         let column = &table.columns[position];
         if column.hidden {
-            let message = format!("table \"{}\" has no primary key of its own", table.name);
+            let message = format!("table \"{}\" has no declared primary key", table.name);
             return Error::new(Code::Unsupported, message).with_hint("insert into it with SQL");
         }
         let message = format!("the default of column \"{}\" of table \"{}\" is computed", column.name, table.name);

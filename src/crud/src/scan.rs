@@ -115,7 +115,7 @@ struct Search<'a, W> {
 #[derive(PartialEq, Eq)]
 enum TupleMatch {
     Wanted,
-    /// Not wanted, but a later one of the run may be.
+    /// The tuple does not match, but a later one of the same sorted run may.
     Skipped,
     /// This tuple and all later ones of the run are past the range.
     Beyond,

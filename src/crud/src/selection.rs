@@ -162,7 +162,7 @@ impl Selection {
         }
     }
 
-    /// Whether the condition closes the end of the range that is open, on the same columns as the closed one.
+    /// Whether the condition supplies the range's missing bound, on the same columns as its existing bound.
     fn can_bound(&self, condition: &Condition) -> bool {
         let (taken, other) = match condition.operator {
             Operator::Greater | Operator::GreaterOrEqual => (&self.lower, &self.upper),

@@ -85,7 +85,7 @@ fn column(layout: &Layout, reader: &mut Reader<'_>) -> Result<usize> {
     let index = if number < 0 { width + number } else { number - 1 };
     let position = usize::try_from(index).ok().and_then(|index| layout.visible.get(index));
     position.copied().ok_or_else(|| {
-        let message = format!("table \"{}\" has {width} columns, none has the number {number}", layout.table.name);
+        let message = format!("table \"{}\" has {width} columns and no column {number}", layout.table.name);
         Error::new(Code::NoSuchColumn, message)
     })
 }
@@ -145,7 +145,7 @@ fn operand(layout: &Layout, position: usize, cell: ColumnCodec, value: Value, ou
     if value.is_null() {
         return Err(Error::new(
             Code::WrongType,
-            format!("column \"{}\": null cannot be added", name(layout, position)),
+            format!("column \"{}\": cannot add or subtract null", name(layout, position)),
         ));
     }
     value.write_stored(out);

@@ -265,8 +265,9 @@ impl<'a> Arrangement<'a> {
         })
     }
 
-    /// The best path for a released instance: it completes one of `ends`, if any, either directly or by replacing a
-    /// member of one of `stops`, which then does.
+    /// Returns the best chain of transfers for an instance that leaves its replicaset. It either joins one of `ends`,
+    /// or replaces a member of one of `stops`, which then joins one of `ends`. Without `ends`, the last instance
+    /// becomes a spare.
     fn best_path(&self, instance: &Instance, stops: &[&Group<'a>], ends: &[&Group<'a>]) -> TransferPath<'a> {
         let end = |last: &Instance| {
             let direct =
@@ -339,8 +340,8 @@ impl<'a> Arrangement<'a> {
         spares.into_iter().take(SPARES_MAX).find_map(best_of)
     }
 
-    /// Finds a failure domain and value that holds more of a group's copies than an even spread over the tier's values
-    /// would.
+    /// Finds a failure domain, such as `rack = 7`, that holds more of a replicaset's members than an even spread over
+    /// the tier would put there.
     pub fn crowded_domain(&self, group: &Group<'a>) -> Option<(&'a String, &'a String)> {
         let apart = &self.tier.policy.apart;
         let mut domains = group.members.iter().flat_map(|member| &member.failure_domain);

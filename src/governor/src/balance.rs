@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 /// The share of `memtx_memory` up to which moves fill a replicaset.
 const FILL_PERCENT: u64 = 85;
-/// Tarantool gives memory to rows or to indexes in blocks of this size, so about one is of no use to rows.
+/// The size of the blocks that Tarantool allocates to either rows or indexes. About one block is therefore unavailable
+/// for rows.
 const BLOCK_BYTES: u64 = 16 << 20;
 /// Tarantool rounds the size of a row up by at most 1/20.
 const ROUNDING_DIVISOR: u64 = 20;
@@ -87,7 +88,8 @@ impl<'a> TierBalance<'a> {
         !self.view.state.schema.tables.values().any(|table| table.tiers().contains(&&self.tier.name))
     }
 
-    /// The size and the load of some buckets, cell by cell, where they are known.
+    /// Splits a bucket range into its measured subranges (cells), and returns each with its size and request rate, if
+    /// known.
     fn cells(&self, range: BucketRange) -> impl Iterator<Item = (BucketRange, Option<(Size, u32)>)> {
         let (grid, cells) = (CellGrid::new(self.map.buckets()), self.view.survey.tiers.get(&self.tier.name));
         grid.split(range).map(move |(cell, part)| {
@@ -125,9 +127,9 @@ impl<'a> TierBalance<'a> {
         (pieces, is_measured)
     }
 
-    /// Computes each replicaset's weight. One that is incomplete, or whose members may be needed elsewhere, gets no
-    /// first share unless there is no other. Default weights are proportional to memory and average 1. Being offline
-    /// changes no weight.
+    /// Computes each replicaset's weight. A replicaset without buckets gets none while it is incomplete or its members
+    /// may still be transferred, unless there is no other. Default weights are proportional to memory and average 1.
+    /// Being offline changes no weight.
     fn weights(&self, pieces: &[BucketGroup]) -> Vec<f64> {
         let (state, topology) = (self.view.state, &self.view.state.topology);
         let mut owns = vec![false; self.replicasets.len()];
@@ -169,7 +171,7 @@ impl<'a> TierBalance<'a> {
             || pieces.iter().all(|piece| piece.bytes <= EMPTY_BYTES) && self.participants().all(is_fit)
     }
 
-    /// Whether moves have begun, or a replicaset must get its first buckets or lose its last.
+    /// Whether balancing has begun or must begin now, because a replicaset is empty or has weight 0.
     pub fn is_under_way(&self) -> bool {
         let is_due = |at: usize| self.balancer.replicasets[at].weight == 0.0 || self.balancer.bytes[at] == 0;
         self.view.state.placement.balancing.contains_key(&self.tier.name)

@@ -44,7 +44,8 @@ pub struct Leader {
     survey: Arc<SizeSurvey>,
     /// The latest version among each tier's records, and the time when it was first seen.
     calm_since: BTreeMap<TierName, (u64, u64)>,
-    /// The catalog version, number of busy steps and second at which the placement rules last returned no step.
+    /// The inputs with which the placement rules last returned no step: (catalog version, number of busy steps, time in
+    /// seconds).
     idle: Option<(u64, usize, u64)>,
 }
 
@@ -124,7 +125,7 @@ impl Leader {
         self.instances.retain(|name, _| stays(name));
     }
 
-    /// The timestamp to return to an instance with the next request; 0 if there is none.
+    /// Returns the instance's own timestamp to echo in the next request, which renews its lease; 0 if there is none.
     pub fn stamp(&mut self, name: &InstanceName) -> u64 {
         let Some(known) = self.instances.get_mut(name) else { return 0 };
         known.grants.on_confirmed(self.confirmed);
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_the_leader_does_not_count_as_silence_of_others() {
+    fn a_pause_of_the_leader_does_not_make_other_instances_look_unresponsive() {
         let mut leader = leader();
         assert_eq!(look(&mut leader, LOOK).silent_ms, 50);
         assert_eq!(look(&mut leader, LOOK + 900 * MS).silent_ms, 50);
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_change_does_not_age_while_the_machine_is_suspended() {
+    fn a_schema_change_does_not_time_out_while_the_machine_is_suspended() {
         let change = SchemaChange::DropTable { table: "t".into(), cascade: false };
         let pending = PendingChange { id: 1, change, table: 1024, index: 1, timeout_ms: 100, staging: None };
         let mut schema = Schema::default();

@@ -137,7 +137,8 @@ impl PlacementPlan {
         let is_stuck = |at: &usize| after.replicasets[*at].weight == 0.0 && after.bytes[*at] > 0;
         let stuck: Vec<usize> = balance.participants().filter(is_stuck).collect();
         let lack = capacity_shortage(tier, &after, !stuck.is_empty());
-        // Buckets that are moving or unavailable are only temporarily stuck, so in that case use the totals.
+        // The forecast per replicaset is exact only if no bucket is moving or unavailable; otherwise cap it by the
+        // tier's total shortfall.
         let is_exact = balance.moves.is_empty() && balance.participants().all(|at| after.replicasets[at].is_available);
         let excess = |at: usize| if is_exact { after.bytes[at] } else { after.bytes[at].min(after.shortfall()) };
         let overflowing = stuck.iter().filter(|at| excess(**at) > 0);
@@ -280,7 +281,8 @@ impl PlacementPlan {
     }
 }
 
-/// Finds a name in `apart` that no instance of the tier has, but that resembles one in use.
+/// Returns a warning if the tier's `apart` option names a failure domain that no instance has, but that resembles an
+/// existing one.
 fn misspelt_domain(view: &View<'_>, tier: &Tier) -> Option<String> {
     let known = || view.state.topology.instances_of(&tier.name).flat_map(|one| one.failure_domain.keys());
     tier.policy.apart.iter().filter(|name| !known().any(|known| known == *name)).find_map(|name| {
@@ -317,7 +319,7 @@ fn catching_up(view: &View<'_>, member: &Instance) -> WorkStatus {
         _ if view.is_disk_full(member) => Err(format!("the disk of {name} is full")),
         _ if view.lacks_memory(member) => Err(format!("{name} has no memory for the rows of its master")),
         _ if is_silent && view.is_replaceable(member) => Err(format!("{name} does not answer; start or expel it")),
-        // It does not listen until it has loaded its copy.
+        // A joining instance does not accept connections until it has loaded its master's data.
         _ if is_silent => Ok(format!("{name} does not answer yet: it is copying its master's rows, or has stopped")),
         _ => Ok(format!("{name} is catching up")),
     }

@@ -42,7 +42,7 @@ pub struct SizeReport {
 #[derive(Clone, Debug, Default)]
 pub struct TierSizes {
     pub grid: CellGrid,
-    /// Size, and requests a second.
+    /// The size and the requests per second of each cell; None if it is not measured yet.
     pub known: Vec<Option<(Size, u32)>>,
     pub is_steady: bool,
     /// The total size at the last round.

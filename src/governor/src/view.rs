@@ -60,7 +60,7 @@ pub struct InstanceReport {
     pub assignment_version: u64,
     /// Whether the instance has all its data, has applied its own catalog record and, as a replica, follows its master.
     pub ready: bool,
-    /// Whether the instance has diverged: it has rows that a change of master did not keep.
+    /// Whether the instance has diverged: it has rows that were discarded in a change of master.
     pub diverged: bool,
     /// Whether the instance's disk is full: its log has taken no write for a second or longer.
     pub disk_full: bool,
@@ -74,7 +74,7 @@ pub struct InstanceReport {
     pub follows: Option<Upstream>,
     /// The instance's progress with the pending schema change.
     pub schema: Option<SchemaReport>,
-    /// Set when the instance has stopped following the master before this term.
+    /// Set once the instance is fenced: it has stopped replicating from the previous term's master.
     pub fenced: Option<FenceReport>,
     /// As a master: members in sync that do not acknowledge writes, for longer than `offline_after_ms`.
     pub stuck: BTreeSet<InstanceName>,
@@ -113,7 +113,7 @@ pub struct SchemaReport {
 pub struct FenceReport {
     /// The master term that begins with this fence.
     pub term: u64,
-    /// The rows that the instance has, and would start with as master.
+    /// The instance's vector clock, with which it would start the term as master.
     pub kept: MemberPosition,
 }
 

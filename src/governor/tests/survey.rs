@@ -20,7 +20,7 @@ fn steadiness(surveys: &[(SurveyReason, u64)]) -> Vec<bool> {
 }
 
 #[test]
-fn frequent_on_demand_surveys_do_not_hide_a_bulk_load() {
+fn frequent_on_demand_size_reports_do_not_hide_a_bulk_load() {
     use SurveyReason::{OnDemand, Periodic};
     let surveys =
         [(Periodic, 1000), (OnDemand, 1010), (OnDemand, 1020), (OnDemand, 1030), (Periodic, 1040), (Periodic, 1045)];
@@ -28,7 +28,7 @@ fn frequent_on_demand_surveys_do_not_hide_a_bulk_load() {
 }
 
 #[test]
-fn an_on_demand_survey_detects_a_bulk_load_before_the_next_round() {
+fn an_on_demand_size_report_detects_a_bulk_load_before_the_periodic_one() {
     use SurveyReason::{OnDemand, Periodic};
     let surveys = [(Periodic, 1000), (Periodic, 1000), (OnDemand, 1010), (OnDemand, 2000)];
     assert_eq!(steadiness(&surveys), [false, true, true, false]);

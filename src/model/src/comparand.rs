@@ -197,7 +197,7 @@ mod tests {
     proptest! {
         /// The comparands of two numbers never have the opposite order of the numbers.
         #[test]
-        fn the_order_is_kept(a in -4_000i64..4_000, b in -4_000i64..4_000, shrink in 0u8..3) {
+        fn conversion_to_the_column_type_preserves_numeric_order(a in -4_000i64..4_000, b in -4_000i64..4_000, shrink in 0u8..3) {
             let number = |unscaled: i64| Value::Decimal(Decimal::new(unscaled.into(), shrink));
             for ty in [ColumnType::Integer, ColumnType::Decimal { precision: 3, scale: 1 }] {
                 let [x, y] = [a, b].map(|unscaled| Comparand::new(number(unscaled), ty).unwrap());

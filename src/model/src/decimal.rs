@@ -66,7 +66,8 @@ impl Decimal {
         }
         let beyond = if number < 0.0 { Ordering::Less } else { Ordering::Greater };
         let places = text.find('.').map(|point| (point + 1 + DIGITS_MAX).min(text.len()));
-        // A fraction with too many places; any other number has too many digits before the point.
+        // A number below 1 has too many fractional digits, so truncate it. Any other number is too large, and
+        // saturates.
         if let Some(Ok(cut)) = places.filter(|_| number.abs() < 1.0).map(|end| text[..end].parse()) {
             return (cut, beyond);
         }

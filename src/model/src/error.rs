@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn nearest_matches_only_typos() {
+    fn a_name_is_suggested_only_for_a_likely_typo() {
         let columns = ["price", "quantity", "name"];
         assert_eq!(nearest("pirce", columns), Some("price"));
         assert_eq!(nearest("prise", columns), Some("price"));

@@ -209,7 +209,7 @@ pub struct TableLocation {
     pub shadow: Option<Box<Tiering>>,
     /// The table's version when rows last changed their buckets.
     pub switched: u64,
-    /// The first and last of a run of table versions that differ only in this record.
+    /// The range of table versions, first and last, whose definitions differ only in tier placement.
     pub alike: (u64, u64),
 }
 
@@ -299,7 +299,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn overlaps_and_tiers_agree_with_single_values(rule in sets(), queried in sets()) {
+        fn set_overlap_and_tier_lookup_agree_with_checking_each_value(rule in sets(), queried in sets()) {
             let values: Vec<Value> = (-1..12).map(Value::Integer).filter(|value| queried.contains(value)).collect();
             prop_assert_eq!(rule.overlaps(&queried), values.iter().any(|value| rule.contains(value)));
             let buckets = |tier: &str, offset| TierBuckets { tier: tier.into(), offset, count: 10 };

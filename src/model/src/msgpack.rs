@@ -410,7 +410,7 @@ mod tests {
         }
 
         #[test]
-        fn raw_consumes_what_value_consumes(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn reading_a_value_raw_consumes_the_same_bytes_as_decoding_it(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let (mut a, mut b) = (Reader::new(&bytes), Reader::new(&bytes));
             if a.value().is_ok() {
                 b.raw().unwrap();

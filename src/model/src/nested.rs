@@ -152,7 +152,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_handled_and_one_conversion_is_enough(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_do_not_panic_and_conversion_to_binary_is_idempotent(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let _ = (check_depth(&bytes), check_keys(&bytes), has_binary(&bytes));
             if let Ok(value) = Reader::new(&bytes).raw() {
                 let converted = invalid_text_as_binary(value);

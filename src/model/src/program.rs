@@ -178,7 +178,7 @@ fn pop(stack: &mut Vec<Result<Value>>) -> Result<Result<Value>> {
 }
 
 fn malformed_program() -> Error {
-    Error::internal("an expression of a table's definition is broken")
+    Error::internal("a compiled expression in a table's definition is malformed")
 }
 
 fn too_long() -> Error {
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_is_neither_true_nor_false() {
+    fn boolean_operators_follow_three_valued_logic() {
         let truth = [Value::Boolean(true), Value::Boolean(false), Value::Null];
         for a in &truth {
             for b in &truth {
@@ -591,7 +591,7 @@ mod tests {
     }
 
     #[test]
-    fn like_finds_patterns() {
+    fn like_matches_wildcard_patterns() {
         for (text, pattern, wanted) in [
             ("", "", true),
             ("", "%", true),

@@ -98,7 +98,7 @@ pub enum Alteration {
     RenameTable {
         to: String,
     },
-    /// Without either: DROP DEFAULT.
+    /// SET DEFAULT, or DROP DEFAULT if both `default` and `generated` are None.
     SetDefault {
         column: String,
         default: Option<Value>,

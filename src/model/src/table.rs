@@ -183,7 +183,7 @@ pub struct Index {
 /// The state of a table. Only an operable one can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableState {
-    /// Announced; the masters are creating its space.
+    /// Its creation is pending: the masters are creating its space.
     Preparing,
     Operable,
     /// Being dropped; some masters may have dropped its space already.
@@ -374,7 +374,7 @@ impl Table {
             }
         }
         for check in &self.checks {
-            // Unknown is not false.
+            // A CHECK that evaluates to NULL passes.
             if check.program.evaluate(row)? == Value::Boolean(false) {
                 return Err(check.violation(&self.name));
             }
@@ -435,7 +435,7 @@ impl Table {
             }
         }
         if self.is_global() && self.durability == Durability::Local {
-            let message = "a global table is written through the log of the cluster: its durability is 'replicated'";
+            let message = "a global table is written through the Raft log: its durability must be 'replicated'";
             return Err(Error::new(Code::InvalidStatement, message));
         }
         self.validate_checks()?;

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_wait_for_in_sync_members_and_promised_followers() {
+    fn writes_wait_for_in_sync_members_and_for_followers_joining_the_in_sync_set() {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME, "i2"]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 0, 0);
         assert_eq!(acks.acknowledged(|_, _| 7), 7);

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_own_rows_of_a_replica_past_the_last_switch_point_are_late_writes() {
+    fn only_rows_a_replica_wrote_itself_after_the_last_switch_point_are_late_writes() {
         let rows = |number, first, second| MemberPosition::new(number, [(1, first), (2, second)].into_iter().collect());
         let mut history = History::default();
         history.begin_term(2, rows(2, 7, 0), false);

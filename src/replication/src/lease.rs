@@ -18,17 +18,17 @@ const DRIFT: u64 = 20;
 /// instance's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseGrants {
-    /// A stamp that awaits a confirmation round, and the time it was received.
+    /// A timestamp from the instance that waits for a leadership confirmation round, and the time it was received.
     pending: Option<(u64, u64)>,
-    /// The last stamp that may be sent back.
+    /// The instance's latest confirmed timestamp. Echoing it back grants a lease.
     stamp: u64,
     /// The time at which `stamp` was received.
     received_at: u64,
 }
 
 impl LeaseGrants {
-    /// Records the stamp of a response. An older pending stamp is kept, so that newer ones cannot postpone its
-    /// confirmation forever.
+    /// Records the timestamp in an instance's response. An older pending timestamp is kept, so that newer ones cannot
+    /// postpone its confirmation forever.
     pub fn on_stamp(&mut self, stamp: u64, now: u64) {
         self.pending.get_or_insert((stamp, now));
     }
@@ -41,7 +41,7 @@ impl LeaseGrants {
         }
     }
 
-    /// The stamp to send back; 0 when there is none.
+    /// Returns the timestamp to echo back to the instance as its lease grant; 0 when there is none.
     pub fn stamp(&self) -> u64 {
         self.stamp
     }
@@ -66,7 +66,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_stamp_is_sent_back_after_a_round_that_began_later() {
+    fn a_lease_is_granted_only_after_a_quorum_round_that_began_after_its_request() {
         let mut grants = LeaseGrants::default();
         grants.on_stamp(1_000, 50);
         grants.on_confirmed(49);

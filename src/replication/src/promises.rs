@@ -53,9 +53,10 @@ impl<N> Default for Promises<N> {
 }
 
 impl<N: Ord + Clone> Promises<N> {
-    /// Gives a promise to each follower that has reached the master's position as of its previous check. A follower
-    /// that is far behind or stalled gets none, because it would block every write. `master` and `clock` are the
-    /// master's number and vector clock; `is_required` tells whether writes already wait for a member.
+    /// Makes writes wait for each follower that has reached the master's position as of its previous check, by giving
+    /// it a promise. A follower that is far behind or stalled gets none, because it would block every write. `master`
+    /// and `clock` are the master's number and vector clock; `is_required` tells whether writes already wait for a
+    /// member.
     pub fn give(&mut self, followers: &[Follower<N>], master: u32, clock: &Vclock, is_required: impl Fn(&N) -> bool) {
         let written = clock.get(master);
         self.behind.retain(|name, _| followers.iter().any(|follower| follower.name == *name));
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lagging_follower_gets_no_promise_until_it_catches_up() {
+    fn writes_do_not_wait_for_a_lagging_follower_until_it_catches_up() {
         let mut promises = Promises::default();
         promises.give(&[follower(10)], 1, &written(100), |_| false);
         assert_eq!(promises.names().count(), 0);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_ends_when_the_followers_record_changes() {
+    fn writes_stop_waiting_for_an_in_sync_candidate_when_its_catalog_record_changes() {
         let mut promises = Promises::default();
         promises.give(&[follower(5)], 1, &written(5), |_| false);
         promises.retain(|_, version| version == 7);
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_with_different_rows_of_other_members_gets_no_promise() {
+    fn a_follower_whose_vclock_differs_for_other_members_is_not_an_in_sync_candidate() {
         for rows in [(3, 29), (3, 31), (2, 1)] {
             let (mut promises, mut follower) = (Promises::default(), follower(0));
             follower.clock.set(rows.0, rows.1);
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_already_required_member_needs_no_promise() {
+    fn a_member_that_writes_already_wait_for_counts_as_caught_up() {
         let mut promises = Promises::default();
         promises.give(&[follower(5)], 1, &written(5), |_| true);
         assert_eq!(promises.names().count(), 0);

@@ -146,7 +146,7 @@ proptest! {
 
     /// After any events, the log of a member that may follow the master is a prefix of the master's log.
     #[test]
-    fn a_member_that_may_follow_has_a_prefix_of_the_masters_log(events in proptest::collection::vec(any::<[u8; 4]>(), 1..80)) {
+    fn a_member_allowed_to_replicate_has_a_prefix_of_the_masters_log(events in proptest::collection::vec(any::<[u8; 4]>(), 1..80)) {
         let mut set = Replicaset::default();
         set.promote(1);
         set.write(3);

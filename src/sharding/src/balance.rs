@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_follow_weights() {
+    fn bucket_counts_are_proportional_to_weights() {
         let counts = |total, weights: &[u32], owner| {
             let map = BucketMap::new(total, name(owner)).unwrap();
             target_counts(total, &shares(&map, weights)).into_values().collect::<Vec<_>>()

@@ -9,7 +9,8 @@ use std::cmp::Reverse;
 /// The gap between the fullest and the emptiest replicaset, relative to the mean, at which balancing starts and stops.
 pub const START_SPREAD: f64 = 0.10;
 pub const STOP_SPREAD: f64 = 0.02;
-/// The nominal size of an empty cell, so that the buckets of a new table are spread too.
+/// The nominal size of an empty cell (a group of adjacent buckets), so that the buckets of a new table are balanced
+/// too.
 pub const EMPTY_BYTES: u64 = 512;
 
 /// A group above this fraction of the mean replicaset size is placed before the small ones, which then fill the gaps.

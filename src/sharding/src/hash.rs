@@ -80,7 +80,7 @@ pub fn hash_row(row: &[u8], key: &[usize]) -> Result<u64> {
     let mut hasher = KeyHasher::default();
     for &position in key {
         if position >= len {
-            let message = format!("a row of {len} values lacks the sharding key's value number {}", position + 1);
+            let message = format!("a row of {len} values lacks sharding key column {}", position + 1);
             return Err(Error::new(Code::Argument, message));
         }
         if position < at {

@@ -183,7 +183,7 @@ impl BucketMap {
     /// Errors: `Argument` when the range is not inside the map.
     pub fn assign(&mut self, buckets: BucketRange, owner: &ReplicasetName) -> Result<Epoch> {
         if !self.covers(buckets) {
-            let message = format!("buckets {buckets} are not among the {} of the tier", self.bucket_count());
+            let message = format!("buckets {buckets} are not among the tier's {} buckets", self.bucket_count());
             return Err(Error::new(Code::Argument, message));
         }
         let epoch = self.epoch_of(buckets).saturating_add(1);

@@ -37,7 +37,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
         self.0.iter().map(|(first, (last, value))| (BucketRange::new(*first, *last), *value))
     }
 
-    /// The ranges that `other` does not have with the same ends and value.
+    /// Returns the entries of this map that have no identical entry (same bounds and value) in `other`.
     pub fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (BucketRange, T)> {
         self.iter().filter(|(buckets, value)| other.0.get(&buckets.first) != Some(&(buckets.last, *value)))
     }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn data_from_before_a_move_lacks_its_buckets() {
+    fn received_buckets_are_missing_from_data_restored_from_before_the_move() {
         let received = [(3, 12, ())];
         assert_eq!(missing_with(&received, &[]), "[3-10]");
         assert_eq!(missing_with(&received, &[(5, 6, Receipt::Stored(3))]), "[3-4][7-10]");
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_that_began_empty_need_no_receipt() {
+    fn initially_assigned_buckets_are_not_reported_as_missing() {
         assert_eq!(missing_with(&[], &[]), "");
         assert_eq!(missing_with(&[], &[(1, 4, Receipt::Deleted(2)), (5, 9, Receipt::Deleted(0))]), "");
     }

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_attributed_to_the_written_cells() {
+    fn size_growth_is_attributed_to_the_bucket_ranges_that_were_written() {
         let mut tally = three_empty_cells();
         tally.count_requests(&[3, 0, 1].map(|writes| Traffic { reads: 9, writes }), 1);
         tally.adjust_to_total(0, 4_000);

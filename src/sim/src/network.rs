@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_is_one_way_and_a_partition_is_two_way() {
+    fn a_cut_link_blocks_one_direction_and_a_partition_blocks_both() {
         let mut network = Network::new(LinkQuality::GOOD);
         network.cut(1, 2);
         assert!(network.is_cut(1, 2) && !network.is_cut(2, 1));

@@ -11,7 +11,8 @@ pub struct Options {
     pub defect: Option<Defect>,
     /// Whether the trace is kept for reading.
     pub is_traced: bool,
-    /// Whether instances start on the first build and are upgraded to the newest at some restart.
+    /// Whether the run includes a rolling upgrade: instances start on the oldest build, and switch to the newest at
+    /// some restart.
     pub are_upgraded: bool,
     /// Whether the cluster also runs tasks, schedules and a role.
     pub has_programs: bool,
@@ -98,7 +99,8 @@ pub enum Defect {
     SkipsLeaseWait,
     /// Rows from another tier are stored even if they arrive after their relocation has ended.
     StoresLateRows,
-    /// A source skips the seal, and serves its rows until it learns that they have changed tier.
+    /// The source of a relocation does not block access to its rows, and serves them until it learns that they have
+    /// changed tier.
     SwitchesUnsealed,
     /// No spare is sent to a replicaset that lacks a member.
     OverlooksSpares,

@@ -56,7 +56,7 @@ fn a_stale_incarnation_keeps_an_instance_offline() {
 }
 
 #[test]
-fn writes_to_a_closed_move_source_are_lost() {
+fn writes_accepted_by_a_move_source_during_the_handover_are_lost() {
     assert_detected(Defect::WritesWhileClosed, 1..=300, "acknowledged");
 }
 
@@ -91,7 +91,7 @@ fn comparing_only_the_masters_own_rows_marks_a_lagging_member_in_sync() {
 
 /// Needs two of three voters to diverge at once, which few seeds do.
 #[test]
-fn wiping_on_a_stale_view_of_the_voters_loses_the_majority() {
+fn discarding_data_based_on_a_stale_voter_list_loses_the_majority() {
     assert_detected(Defect::WipesAtOnce, 401..=600, "liveness");
 }
 
@@ -103,7 +103,7 @@ fn treating_a_restart_as_the_first_start_loses_the_majority() {
 }
 
 #[test]
-fn committing_done_separately_duplicates_effects() {
+fn committing_task_completion_separately_from_its_effects_duplicates_them() {
     assert_detected(Defect::CommitsDoneSeparately, 1..=500, "once: effect");
 }
 
@@ -138,12 +138,12 @@ fn not_waiting_for_the_old_singleton_lease_gives_two_holders() {
 }
 
 #[test]
-fn storing_late_rows_leaves_them_in_the_wrong_tier() {
+fn storing_rows_that_arrive_after_a_relocation_leaves_them_in_the_wrong_tier() {
     assert_detected(Defect::StoresLateRows, 1..=500, "in_tier");
 }
 
 #[test]
-fn switching_without_a_seal_lets_two_tiers_accept_writes() {
+fn switching_tiers_without_blocking_the_source_lets_both_accept_writes() {
     assert_detected(Defect::SwitchesUnsealed, 1..=500, "one_owner");
 }
 
@@ -153,7 +153,7 @@ fn unused_spares_leave_rows_under_replicated() {
 }
 
 #[test]
-fn sizes_that_depend_on_the_last_move_keep_buckets_moving() {
+fn inflated_size_reports_after_a_move_keep_buckets_moving_forever() {
     assert_detected(Defect::InflatesSizes, 1..=500, "rest");
 }
 

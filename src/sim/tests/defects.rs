@@ -23,7 +23,7 @@ fn assert_detected(defect: Defect, seeds_max: u64, invariants: &[&str]) {
 }
 
 #[test]
-fn a_forgotten_vote_elects_two_leaders() {
+fn a_vote_that_is_not_persisted_allows_two_leaders() {
     assert_detected(Defect::ForgetsVote, 2000, &["one_leader"]);
 }
 

@@ -41,26 +41,26 @@ fn check(replicasets: usize, point_path: bool) {
 }
 
 #[test]
-fn one_replicaset() {
+fn sql_logic_tests_pass_on_one_replicaset() {
     check(1, true);
 }
 
 #[test]
-fn two_replicasets() {
+fn sql_logic_tests_pass_on_two_replicasets() {
     check(2, true);
 }
 
 #[test]
-fn three_replicasets() {
+fn sql_logic_tests_pass_on_three_replicasets() {
     check(3, true);
 }
 
 #[test]
-fn one_replicaset_without_the_point_path() {
+fn sql_logic_tests_pass_on_one_replicaset_without_the_point_query_fast_path() {
     check(1, false);
 }
 
 #[test]
-fn three_replicasets_without_the_point_path() {
+fn sql_logic_tests_pass_on_three_replicasets_without_the_point_query_fast_path() {
     check(3, false);
 }

@@ -9,7 +9,8 @@ use model::error::unknown_name_error;
 use model::{Code, Error, Result};
 use zones::Zone;
 
-/// The longest time without a fifth Sunday in February.
+/// The number of days to search for the next firing time. It covers the longest gap of a rare expression: between two
+/// fifth Sundays in February.
 const DAYS_MAX: usize = 40 * 366;
 /// No zone has skipped more than a day.
 const GAP_MINUTES_MAX: i64 = 24 * 60;
@@ -92,9 +93,9 @@ struct Expression {
     days_from_end: u64,
     months: u64,
     weekdays: u64,
-    /// `fri#2`: the weekdays of each seven days of the month.
+    /// The weekday bits of items like `fri#2` (the second Friday), indexed by the occurrence within the month.
     nth_weekdays: [u64; 5],
-    /// `friL`: the weekdays of its last seven days.
+    /// The weekday bits of items like `friL` (the last Friday of the month).
     last_weekdays: u64,
     /// If both days and weekdays are restricted, matching either is enough, as in POSIX.
     takes_either: bool,

@@ -29,7 +29,7 @@ impl TaskId {
 
     /// Errors: `Argument`.
     pub fn parse(text: &str) -> Result<TaskId> {
-        let wrong = || Error::new(Code::Argument, "the id of a task has 32 hexadecimal digits, as submit returns it");
+        let wrong = || Error::new(Code::Argument, "a task id must be 32 hexadecimal digits, as submit returns it");
         parse_hex_words(text).map(|[home, number]| TaskId { home, number }).ok_or_else(wrong)
     }
 }
@@ -61,7 +61,7 @@ impl TaskToken {
             }
             Some(_) => Err(Error::new(Code::ForeignCluster, "the token belongs to another cluster")
                 .with_hint("finish a task in the cluster that it was claimed from")),
-            None => Err(Error::new(Code::Argument, "a token has 64 hexadecimal digits, as claim returns it")),
+            None => Err(Error::new(Code::Argument, "a token must be 64 hexadecimal digits, as claim returns it")),
         }
     }
 }

@@ -1,13 +1,14 @@
-//! The order in which follow-ups for ordered queues leave a master.
+//! The order in which a master sends follow-up tasks to ordered queues.
 //!
-//! Follow-ups with the same cause key, own key and queue form a stream. Each is sent only after the previous one has
-//! arrived, so the destination can simply order tasks by arrival.
+//! Follow-ups form a stream if they have the same key and queue, and were submitted under the same key. Each is sent
+//! only after the previous one has arrived, so the destination can simply order tasks by arrival.
 
 use crate::id::hash;
 use crate::{Task, TaskId};
 use std::collections::BTreeSet;
 
-/// The key hashes of the cause and of the follow-up, and the hash of the queue.
+/// The hashes that identify a stream: of the key under which a follow-up was submitted, of its own key, and of its
+/// queue.
 type StreamKey = (i64, i64, i64);
 
 /// Outgoing rows by stream, write time and number.

@@ -36,7 +36,7 @@ pub enum Request {
         claim: Claim,
         nonce: i64,
     },
-    /// Undoes, on the master of `at`, a claim whose response was lost. Returns nil.
+    /// Undoes a claim whose response was lost. `at` routes the request to the master that got the claim. Returns nil.
     Unclaim {
         at: TaskId,
         nonce: i64,
@@ -73,7 +73,7 @@ pub enum Request {
         operation: ByteBuf,
         follow_ups: Vec<Task>,
     },
-    /// Runs an operation of `crud::wire` unless its receipt exists. Returns nil.
+    /// Runs an operation of `crud::wire` at most once: it is skipped if the row `receipt` already exists. Returns nil.
     Once {
         receipt: TaskId,
         operation: ByteBuf,

@@ -91,12 +91,12 @@ pub fn submit(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     }
 }
 
-/// Submits tasks within a transaction in the bucket of `cause`. Those that cannot be submitted locally now are written
-/// to that bucket as outgoing rows with increasing times, and delivered later.
+/// Submits follow-up tasks within a transaction in the bucket of `cause`, which submits them. Those that cannot be
+/// submitted locally now are written to that bucket as outgoing rows with increasing timestamps, and delivered later.
 pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Task]) -> Result<()> {
     let mut deferred = BTreeSet::new();
     for (created_us, task) in (store.now_us()..).zip(tasks) {
-        // It must not overtake an earlier one with its key and queue.
+        // A task must not overtake an earlier, deferred one with the same key and queue.
         let line = (task.home, task.queue());
         if deferred.contains(&line) || submit(store, task).is_err() {
             deferred.insert(line);
@@ -198,7 +198,7 @@ pub fn extend(store: &mut impl TaskStore, task: &Task, lease_ms: Option<u64>) ->
     let requested_ms = lease_ms.or(task.details.as_ref().and_then(|details| details.lease_ms));
     let until_us = store.now_us() + requested_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MS;
     change(store, task, |task| {
-        // A claim of an older build has not stored its length.
+        // Never shorten the lease on a plain renewal: a claim made by an older build did not store its lease duration.
         let until_us = if lease_ms.is_none() { until_us.max(task.at_us) } else { until_us };
         (task.state, task.at_us) = (TaskState::Running, until_us);
         task.edit_details(|details| details.lease_ms = requested_ms);
@@ -210,7 +210,7 @@ pub fn as_unclaimed_attempt(task: &Task) -> Task {
     Task { attempt: task.attempt.saturating_add(1), nonce: None, worker: None, incarnation: None, ..task.clone() }
 }
 
-/// Writes `done` over `old`, in the transaction of the attempt's effects.
+/// Marks a task as done, replacing the row `old`, in the same transaction as the attempt's writes.
 ///
 /// Errors: those of `payload::check`.
 pub fn complete(store: &mut impl TaskStore, old: &Task, attempt: Task, result: Vec<u8>) -> Result<Task> {
@@ -223,9 +223,9 @@ pub fn complete(store: &mut impl TaskStore, old: &Task, attempt: Task, result: V
     store.write(Some(old), Some(&done)).map(|()| done)
 }
 
-/// Writes the failure of an attempt over `old`: the task waits for the next one, or is dead.
+/// Records a failed attempt, replacing the row `old`. The task then waits for a retry, or becomes dead.
 ///
-/// Errors: `StaleToken` when it is done.
+/// Errors: `StaleToken` when the task is already done.
 pub fn fail(store: &mut impl TaskStore, old: &Task, attempt: Task, failure: &TaskFailure) -> Result<Task> {
     if old.state == TaskState::Done {
         return Err(stale_token_error(old.id()));
@@ -303,7 +303,7 @@ fn mark_dead(task: Task, now_us: i64) -> Task {
     Task { state: TaskState::Dead, at_us: now_us, nonce: None, error: Some(error.into()), ..task }
 }
 
-/// Counts the previous master's death as a crash of a task that may have run there without a claim.
+/// Counts one crash for a task that may have been running without a claim when the previous master died.
 pub fn count_inherited_crash(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     if task.crashes > 0 { Ok(task.clone()) } else { change(store, task, |task| task.crashes = 1) }
 }

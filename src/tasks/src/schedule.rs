@@ -75,7 +75,7 @@ impl Schedule {
             }
             (None, None, Some(interval_ms)) => Timing::Every { interval_ms },
             _ => {
-                let message = "a schedule has either \"cron\", perhaps with a \"zone\", or \"every\"";
+                let message = "a schedule needs either \"cron\", with an optional \"zone\", or \"every\"";
                 return Err(Error::new(Code::Argument, message));
             }
         };
@@ -95,7 +95,7 @@ impl Schedule {
         hash(name) ^ self.since_us
     }
 
-    /// The id of its cursor. `home` is that of the schedule's key, if it has one.
+    /// Returns the id of the schedule's cursor row. `home` is the location of the schedule's key, if it has one.
     pub fn cursor(&self, name: &str, home: Option<KeyLocation>) -> TaskId {
         TaskId { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
     }
@@ -158,14 +158,17 @@ pub struct ScheduleRunner {
     pub cursor: TaskId,
     /// Whether periods pass without submitting tasks.
     pub is_paused: bool,
-    /// False while the store drops a cursor's `ScheduleProgress`: without it a cursor that went back could fire periods twice.
+    /// Whether the cursor may follow the clock backwards. False while the storage format cannot keep
+    /// `ScheduleProgress`, without which periods could fire twice.
     pub may_rewind: bool,
     table_id: Option<TableId>,
     cron: Option<Cron>,
 }
 
 impl ScheduleRunner {
-    /// `home` is that of the schedule's key, if it has one. Errors: `Argument` for a zone that this build does not know.
+    /// Creates the runner of a schedule. `home` is the location of the schedule's key, if it has one.
+    ///
+    /// Errors: `Argument` for a time zone that this build does not know.
     pub fn new(name: &str, schedule: Arc<Schedule>, home: Option<KeyLocation>) -> Result<ScheduleRunner> {
         let cron = match &schedule.timing {
             Timing::Cron { line, zone } => Some(Cron::parse(line, zone)?),
@@ -234,13 +237,15 @@ impl ScheduleRunner {
         in_gap.unwrap_or_else(|| self.period_after(cursor.period_us))
     }
 
-    /// Moves the cursor after a correction of the clock, and back when the correction turns out to be the mistake.
+    /// Rewinds the cursor after a large backward jump of the clock, and restores it if the clock later jumps forward
+    /// again.
     fn follow_clock(&self, cursor: &mut Cursor, now_us: i64) {
         let Cursor { period_us, progress, .. } = cursor;
         if self.may_rewind && *period_us - now_us > CLOCK_CORRECTION_US {
             progress.rewound_from_us.insert(0, *period_us);
             progress.rewound_from_us.truncate(REWINDS_MAX);
-            // A gap that has ended is that of an earlier outage: the periods after it have fired.
+            // Ignore a range of skipped periods that lies in the past: it comes from an earlier outage, and the periods
+            // after it have fired.
             let gap = progress.gap.take().filter(|(_, end_us)| now_us < *end_us);
             *period_us = gap.map_or(now_us, |(start_us, _)| start_us.min(now_us));
             progress.last_skipped_us.take_if(|at_us| *at_us > now_us);
@@ -260,7 +265,8 @@ impl ScheduleRunner {
         if period_us < cursor.period_us {
             return gap.iter_mut().for_each(|(start_us, _)| *start_us = period_us);
         }
-        // While the clock is still wrong, a small gap caused by load must not replace the gap of the jump.
+        // While the clock is still wrong, keep the range of periods that its jump skipped: a smaller range skipped
+        // under load must not replace it.
         let is_superseded = |(start_us, end_us): (i64, i64)| {
             end_us - start_us < period_us - cursor.period_us || period_us - end_us > CLOCK_CORRECTION_US
         };
@@ -350,7 +356,7 @@ impl ScheduleRunner {
         let (old, now_us) = (store.get(self.cursor)?, store.now_us());
         let mut cursor = self.cursor_of(old.as_ref());
         if let Some(last) = self.blocker(store, &cursor)? {
-            let message = format!("the last task of schedule \"{}\", {}, is not over", self.name, last.id());
+            let message = format!("the last task of schedule \"{}\", {}, has not finished", self.name, last.id());
             return Err(Error::new(Code::InUse, message).with_hint("wait for that task, retry it or cancel it"));
         }
         let task = self.submit(store, defaults, &mut cursor, now_us)?;

@@ -147,7 +147,7 @@ fn read_table_and_key(options: &Options<'_>) -> Result<Option<(String, ByteBuf)>
             let head: &[u8] = if Reader::new(key).array_len().is_ok() { &[] } else { &[0x91] };
             Ok(Some((table.to_owned(), [head, key].concat().into())))
         }
-        _ => Err(Error::new(Code::Argument, "a task has both \"table\" and \"key\", or neither")),
+        _ => Err(Error::new(Code::Argument, "a task needs both \"table\" and \"key\", or neither")),
     }
 }
 

@@ -24,7 +24,8 @@ pub enum TaskState {
     Cancelled = 4,
     Expired = 5,
     Lost = 6,
-    /// An undelivered follow-up, stored in the bucket of its cause. `link` is its id at the destination.
+    /// An undelivered follow-up task, stored in the bucket of the transaction that submitted it. `link` is its id at
+    /// the destination.
     Outgoing = 7,
     /// Not a task: holds the last period of a schedule in `at_us`, and its last task in `link`.
     Cursor = 8,

@@ -136,7 +136,7 @@ pub enum StartObstacle {
 #[derive(Debug, Default)]
 pub struct TaskIndex {
     bucket_count: u32,
-    /// The buckets that this master writes, each with the id up to which its rows were read.
+    /// The buckets that are writable on this master, each with the id up to which its rows are loaded.
     read: BTreeMap<BucketId, TaskId>,
     unread: BTreeSet<BucketId>,
     settings: BTreeMap<String, Queue>,
@@ -147,7 +147,8 @@ pub struct TaskIndex {
     outgoing_bytes: BucketTally,
     outbox: Outbox,
     arrived_us: i64,
-    /// The last arrival time by the corrected clock, while `arrived_us` is far ahead of it.
+    /// The last arrival time assigned from the current clock. It is used while `arrived_us` is far ahead, after the
+    /// clock was set back.
     corrected_us: i64,
     /// The latest arrival among the rows that were read.
     inherited_us: i64,
@@ -367,13 +368,13 @@ impl TaskIndex {
             return Err(still_loading_error());
         }
         if self.queues.get(queue).map_or(0, |backlog| backlog.waiting.total) + more >= waiting_max {
-            let message = format!("queue \"{queue}\" has its limit of {waiting_max} waiting tasks on a replicaset");
+            let message = format!("queue \"{queue}\" is full: {waiting_max} tasks are waiting on a replicaset");
             return Err(Error::new(Code::QueueFull, message).with_hint("submit later, or raise its waiting_max"));
         }
         if !self.queues.contains_key(queue) {
             self.queues.retain(|_, backlog| backlog.waiting.total + backlog.running.len() > 0);
             if self.queues.len() >= QUEUES_MAX && task.queue.is_some() && !self.settings.contains_key(queue) {
-                let message = format!("a replicaset has tasks in its limit of {QUEUES_MAX} queues");
+                let message = format!("a replicaset can have tasks in at most {QUEUES_MAX} queues");
                 return Err(Error::new(Code::QueueFull, message).with_hint("use fewer queues"));
             }
         }
@@ -381,7 +382,7 @@ impl TaskIndex {
         if ordered || self.arrived_us - now_us <= CLOCK_CORRECTION_US {
             return Ok(self.arrived_us);
         }
-        // The clock was far ahead. Only ordered queues must continue from that time.
+        // The clock was set back by a lot. Only ordered queues must continue from the old, later time.
         self.corrected_us = now_us.max(self.corrected_us + 1);
         Ok(self.corrected_us)
     }
@@ -445,7 +446,8 @@ impl TaskIndex {
         }
     }
 
-    /// The tasks that run under the nonce of one claim. Errors: `NotReady` until all rows are read.
+    /// Returns the tokens of the tasks started by the claim with this nonce. Errors: `NotReady` until all rows are
+    /// loaded.
     pub fn claimed_under(&self, nonce: i64) -> Result<Vec<TaskToken>> {
         let claimed =
             self.claims.range((nonce, TaskId::MIN)..=(nonce, TaskId::MAX)).map(|&(nonce, id)| TaskToken { id, nonce });

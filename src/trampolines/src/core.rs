@@ -4,7 +4,7 @@ use super::{Endpoint, package};
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::ptr::null_mut;
 
-/// The end of the core's path in any installation.
+/// The path suffix of the core library, which is the same in every installation.
 const CORE_SUFFIX: &[u8] = b"picodata/core.so";
 /// The maximum length of a function name.
 const NAME_BYTES_MAX: usize = 128;
@@ -34,7 +34,7 @@ pub fn resolve(symbol: &'static str) -> Option<*mut Endpoint> {
     Some(endpoint)
 }
 
-/// Sets Tarantool's last error. `format` consumes a length and a string, which ends there or at a zero byte.
+/// Sets Tarantool's last error and returns None. `format` is a printf format with one `%.*s`, which receives `text`.
 fn refuse<T>(format: &CStr, text: &[u8]) -> Option<T> {
     // SAFETY: Tarantool formats into a buffer of its own at once.
     unsafe {

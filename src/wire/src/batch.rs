@@ -57,7 +57,7 @@ impl BatchArgs {
 pub fn operations(args: &[u8]) -> Result<Vec<&[u8]>> {
     let mut reader = Reader::new(args);
     if reader.array_len()? != 1 {
-        return Err(Error::new(Code::Argument, "a batch has one argument"));
+        return Err(Error::new(Code::Argument, "a batch request takes exactly one argument"));
     }
     objects(&mut reader)
 }
@@ -70,7 +70,7 @@ pub fn split_results(value: &[u8]) -> Result<Vec<&[u8]>> {
 fn objects<'a>(reader: &mut Reader<'a>) -> Result<Vec<&'a [u8]>> {
     let count = reader.array_len()?;
     if count > BATCH_OPERATIONS_MAX {
-        let message = format!("a batch of {count} is larger than the {BATCH_OPERATIONS_MAX} that are allowed");
+        let message = format!("a batch of {count} operations exceeds the limit of {BATCH_OPERATIONS_MAX}");
         return Err(Error::new(Code::LimitExceeded, message));
     }
     (0..count).map(|_| reader.raw()).collect()

@@ -204,7 +204,7 @@ impl<'a> Frame<'a> {
                 _ => reader.skip()?,
             }
         }
-        let function = function.ok_or_else(|| Error::new(Code::Argument, "a call without a function's name"))?;
+        let function = function.ok_or_else(|| Error::new(Code::Argument, "the call has no function name"))?;
         Ok((function, args))
     }
 

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn urgent_frames_overtake_but_never_cut_into_a_frame() {
+    fn urgent_frames_are_sent_first_but_never_in_the_middle_of_another_frame() {
         let mut out = Outbound::default();
         let normal = out.push(Priority::Normal, |bytes| bytes.extend_from_slice(b"normal "));
         let mut sink = Vec::new();

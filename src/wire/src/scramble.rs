@@ -6,7 +6,7 @@ use sha1::{Digest, Sha1};
 pub const METHOD: &str = "chap-sha1";
 pub const SCRAMBLE_BYTES: usize = 20;
 
-/// A salt, as far as the method uses it, or a scramble.
+/// A `chap-sha1` scramble, or the first 20 bytes of a salt, which are all that the method uses.
 pub type Scramble = [u8; SCRAMBLE_BYTES];
 
 fn sha1(parts: &[&[u8]]) -> Scramble {
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_password_verifies() {
+    fn a_scramble_is_accepted_only_for_the_right_password_and_salt() {
         let salt = [7; SCRAMBLE_BYTES];
         let answer = scramble("secret", &salt);
         assert!(verify("secret", &salt, &answer));

@@ -17,7 +17,7 @@ const CHAP: &str = "chap-sha1";
 ///
 /// Errors: `Internal`, which no password causes.
 pub fn from_password(password: &[u8], salt: &[u8; SALT_BYTES]) -> Result<PasswordVerifier> {
-    let broken = |_| Error::internal("HMAC refuses a key");
+    let broken = |_| Error::internal("invalid HMAC key length");
     // As in PostgreSQL, a password that is not UTF-8, or that SASLprep (RFC 4013) refuses, is used unchanged.
     let prepared = std::str::from_utf8(password).ok().and_then(|text| stringprep::saslprep(text).ok());
     let prepared = prepared.as_deref().filter(|text| !text.is_empty()).map_or(password, str::as_bytes);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn scram_takes_the_prepared_password_and_tarantool_the_typed_one() {
+    fn scram_hashes_the_saslprep_password_and_chap_sha1_the_raw_one() {
         let of = |password: &str| from_password(password.as_bytes(), &[0; SALT_BYTES]).unwrap();
         for (typed, prepared) in [("gru\u{308}n", "gr\u{fc}n"), ("a\u{a0}b", "a b"), ("\u{ff21}\u{ad}b", "Ab")] {
             assert_eq!(of(typed).scram_sha_256, of(prepared).scram_sha_256, "{typed}");

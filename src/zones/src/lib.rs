@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_newer_release_is_read() {
+    fn installed_tzdata_is_used_only_if_newer_than_the_built_in_one() {
         assert_eq!(database("2999a").unwrap().zones.keys().collect::<Vec<_>>(), ["a/b", "c"]);
         assert!(database("2999b-rearguard").is_some());
         for version in ["2019c", BUILT_IN_VERSION, &format!("{BUILT_IN_VERSION}-dirty"), "unknown", ""] {

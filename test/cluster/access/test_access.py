@@ -43,7 +43,7 @@ def test_guest_can_do_nothing(cluster):
 
 @pytest.mark.skipif(TARANTOOL >= (2, 11), reason="picodata answers there")
 @pytest.mark.parametrize("who", [{}, {"user": "admin", "password": PASSWORD}], ids=["guest", "admin"])
-def test_tarantools_own_sql_is_disabled_for_all_users(cluster, who):
+def test_tarantool_built_in_sql_is_disabled_for_all_users(cluster, who):
     """It would see only one replicaset's rows, and some of its statements can crash the instance."""
     connection = tarantool.Connection("127.0.0.1", cluster[0].port, fetch_schema=False, reconnect_max_attempts=0, **who)
     with pytest.raises(tarantool.error.DatabaseError) as raised:

@@ -147,7 +147,7 @@ def matrix(cluster):
     return Matrix(cluster)
 
 
-def test_the_matrix_covers_every_function_authorized_by_name():
+def test_the_privilege_matrix_covers_every_function_with_per_object_checks():
     tried = {call[0] for call in GRANTABLE + OWNER_ONLY} | set(PROGRAMS)
     assert tried == {name for name, asks in functions() if asks == "by_names"}
 

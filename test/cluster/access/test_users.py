@@ -143,7 +143,7 @@ def test_password_changes_apply_everywhere_and_passwords_are_never_stored(shop):
             assert b"the first secret" not in content and b"the third secret" not in content, file
 
 
-def test_the_prompt_computes_the_rfc_5802_verifier(shop):
+def test_the_cli_computes_a_scram_verifier_as_in_rfc_5802(shop):
     """The password is normalized with SASLprep; the loop also covers the one salt in sixteen with a zero byte."""
     for _ in range(300):
         verifier = shop[0].eval("return require('picodata.password').verifier(...)", "gru\u0308ne Wiese")[0]

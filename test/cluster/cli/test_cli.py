@@ -86,7 +86,7 @@ def test_an_address_may_be_only_a_port_or_precede_the_arguments(shop):
     assert run("set", shop[0].address, "sql_rows_max", "default", env=env)[0] == 0
 
 
-def test_c_options_run_in_order_until_the_first_error(shop):
+def test_statements_given_with_dash_c_run_in_order_until_the_first_error(shop):
     texts = ["-c", "SELECT 1 AS a", "-c", "SELEC", "-c", "SELECT 3 AS c"]
     assert run("sql", address(shop[0]), "--csv", *texts)[:2] == (1, "a\n1\n")
     assert run("sql", address(shop[0]), "--csv", "--force", *texts)[:2] == (1, "a\n1\nc\n3\n")
@@ -141,7 +141,7 @@ def test_a_closed_output_pipe_prints_no_error(shop):
     assert (done.returncode, done.stderr) == (1, "")
 
 
-def test_a_transaction_has_no_dry_run(shop):
+def test_dry_run_refuses_a_transaction_block(shop):
     status, _, err = run("sql", address(shop[0]), "--dry-run", "-c", "BEGIN; DELETE FROM t WHERE id = 1; COMMIT")
     assert status == 1 and "without BEGIN and COMMIT" in err
     assert shop[0].sql("SELECT name FROM t WHERE id = 1") == [["one"]]

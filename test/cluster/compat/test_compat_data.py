@@ -115,7 +115,7 @@ def test_sequences_continue_after_their_last_values(cluster):
     assert cluster[0].sql("DELETE FROM orders WHERE code LIKE 'new%'") == len(cluster)
 
 
-def test_everything_can_be_written_and_changed(cluster):
+def test_tables_from_an_older_version_accept_writes_and_ddl(cluster):
     for table in TABLES:
         assert cluster[0].sql(f"INSERT INTO {table} (id, t) VALUES (900000, 'new')") == 1
         assert cluster[0].sql(f"UPDATE {table} SET t = 'newer' WHERE id = 900000") == 1

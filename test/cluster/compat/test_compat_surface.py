@@ -37,7 +37,7 @@ def one(shared_factory):
     return instance
 
 
-def test_every_kind_of_surface_line_is_covered():
+def test_every_kind_of_public_api_entry_has_a_compatibility_test():
     looked_at = {
         "function", "start option", "setting", "function option", "crud operation", "crud condition", "answer field",
         "command line", "environment", "prompt command", "file in data_dir", "make", "make variable", "error",

@@ -133,7 +133,7 @@ def test_peer_calls_work_before_box_cfg(tmp_path):
     )
 
 
-def test_the_early_server_requires_the_cluster_secret(tmp_path):
+def test_the_discovery_server_requires_the_cluster_secret(tmp_path):
     port = ports.take()
     run(
         f"""

@@ -129,7 +129,7 @@ def test_procedures_that_ignore_errors_are_interrupted(factory):
     assert db.exit_code() == 0
 
 
-def test_an_at_most_once_compute_finishes_before_its_instance_stops(cluster):
+def test_the_compute_step_of_an_at_most_once_task_finishes_before_shutdown(cluster):
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, semantics="at_most_once")
     worker = cluster.by_name(wait_for_state(cluster[0], task, "running")["worker"])
@@ -140,7 +140,7 @@ def test_an_at_most_once_compute_finishes_before_its_instance_stops(cluster):
     assert (wait_finished(db, task)["result"], worker.exit_code()) == (worker.name, 0)
 
 
-def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
+def test_a_role_placed_on_masters_is_not_stopped_while_a_task_is_computing(cluster):
     code = """
     function role.start() role.is_open = true end
     function role.stop() role.is_open = false end
@@ -159,7 +159,7 @@ def test_a_role_on_masters_is_not_stopped_before_its_compute_ends(cluster):
     db.call("role.drop", "m")
 
 
-def test_a_compute_that_outlasts_the_drain_is_retried_without_using_an_attempt(cluster):
+def test_a_compute_step_interrupted_by_shutdown_is_retried_without_using_an_attempt(cluster):
     cluster[0].call("set_setting", "role_drain_s", 1)
     key = next(NUMBERS)
     task = submit(cluster[0], "w.export", None, key, attempts=1)

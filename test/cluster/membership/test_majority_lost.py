@@ -238,7 +238,7 @@ def states(instance):
     return {i["name"]: i["state"] for i in instance.status()["instances"]}
 
 
-def test_a_lease_stamp_from_another_process_grants_no_lease(factory):
+def test_a_lease_timestamp_from_another_process_grants_no_lease(factory):
     """The leader may echo a stamp from an earlier process at this address, issued before the machine rebooted."""
     cluster = factory.cluster(3, replication_factor=3).start()
     cluster.wait_in_sync()

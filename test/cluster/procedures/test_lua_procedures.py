@@ -103,7 +103,7 @@ def test_a_procedure_returns_rows_or_json(bank):
     ("body", "words"),
     [
         ("for bank = 1, 8 do picodata.crud.update('accounts', {bank, 10}, {{'=', 'balance', 1}}) end", "ON TABLE"),
-        ("picodata.crud.update('accounts', {b, 10}, {{'=', 'balance', 1}}) require('fiber').sleep(0.01)", "waited"),
+        ("picodata.crud.update('accounts', {b, 10}, {{'=', 'balance', 1}}) require('fiber').sleep(0.01)", "yielded"),
         ("picodata.crud.delete('accounts', {b, 10}) picodata.sql('UPDATE rates SET rate = 9')", "within"),
         ("picodata.crud.select('accounts', {{'=', 'bank', b}})", "cannot be called within"),
         ("picodata.crud.insert('rates', {'b', 1})", "is global"),

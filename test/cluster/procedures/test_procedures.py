@@ -175,7 +175,7 @@ def test_a_body_that_writes_to_several_replicasets_is_refused(bank):
     assert bank[0].sql("SELECT sum(balance) FROM accounts") == total
 
 
-def test_do_runs_a_body_once(bank):
+def test_a_do_block_runs_once(bank):
     assert (
         bank[1].sql(
             "DO $$ DECLARE n INT := 2; BEGIN IF n = 2 THEN INSERT INTO notes (who) VALUES ('do'); END IF; END $$"
@@ -361,7 +361,7 @@ def test_expressions_in_bodies_are_checked_for_privileges(bank):
     admin.sql("DROP USER curious")
 
 
-def test_comparisons_and_found_in_a_body_follow_sql_rules(bank):
+def test_comparisons_and_the_found_variable_in_a_procedure_follow_sql_rules(bank):
     admin = bank[0]
     admin.sql("CREATE TABLE days (day DATE PRIMARY KEY, state CHAR(4))")
     admin.sql("INSERT INTO days VALUES ('2024-05-01', 'ok')")

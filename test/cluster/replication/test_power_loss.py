@@ -117,7 +117,7 @@ def test_an_unreplicated_instance_keeps_its_remaining_rows(factory):
     assert victim.sql("SELECT count(*) FROM later WHERE id >= 100") == [[ROWS]]
 
 
-def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(factory):
+def test_recovery_after_power_loss_uses_the_wal_mode_that_the_wal_was_written_with(factory):
     """The current `wal_mode` is irrelevant: the replica must not become master while the complete copy is
     offline."""
     cluster = factory.cluster(6, replication_factor=2).start().wait_balanced()
@@ -138,7 +138,7 @@ def test_trust_in_a_wal_depends_on_the_wal_mode_it_was_written_with(factory):
     assert gateway.sql("SELECT count(*), sum(v) FROM t") == [[ROWS, ROWS * (ROWS - 1) // 2]]
 
 
-def test_the_only_voter_can_restart_behind_its_learner(factory):
+def test_the_only_voter_can_restart_with_a_shorter_raft_log_than_its_learner(factory):
     """Catalog changes that only the voter committed are lost, but rows are not; the learner adopts the voter's
     catalog."""
     cluster = factory.cluster(2, replication_factor=2).start().wait_balanced()

@@ -138,7 +138,7 @@ def bucket_of(instance, key):
     return instance.call("bucket_id", "t", key)
 
 
-def test_an_under_replicated_write_is_unknown_and_other_buckets_stay_readable(factory):
+def test_an_under_replicated_write_has_an_unknown_outcome_and_other_buckets_stay_readable(factory):
     cluster = factory.cluster(3, replication_factor=3).start()
     gateway = cluster[0]
     name = gateway.status()["replicasets"][0]["name"]

@@ -97,7 +97,7 @@ def test_role_placement_follows_labels_failure_domains_and_crashes(factory):
     wait_until(lambda: running_on(db, "r") == {"i1", "i2", "i3"} - {victim.name}, "a replacement")
 
 
-def test_a_role_on_masters_moves_with_them_and_stops_with_its_process(factory):
+def test_a_role_placed_on_masters_follows_a_switchover_and_stops_at_shutdown(factory):
     cluster = factory.pairs()
     name, master, replica, db = cluster.pick()
     code = "function role.start() note('start') end function role.stop() note('stop') require('log').info('bye') end"
@@ -229,7 +229,7 @@ def row_id(master):
 
 
 @pytest.mark.parametrize("event", ["death", "move"])
-def test_tokens_idempotency_keys_computes_and_schedules_survive_a_failover_or_move(factory, event):
+def test_running_tasks_idempotency_keys_and_schedules_survive_a_failover_or_bucket_move(factory, event):
     name, master, _, db = factory.pairs().pick()
     db.call("set_labels", db.name, {"kind": "compute"})
     deploy(db, "w", ADD + "function role.tasks.tick() end", place={"labels": {"kind": "compute"}})
@@ -321,7 +321,7 @@ def test_a_failed_global_write_is_not_recorded_as_migrated_by_the_next_leader(fa
     assert len(cluster.running()) == 3 and db.sql("SELECT id FROM g") == [[1]]
 
 
-def test_a_singleton_role_moves_with_its_computes_and_upgrades_at_its_new_placement(factory):
+def test_a_singleton_role_moves_with_its_running_tasks_and_upgrades_on_its_new_instance(factory):
     db, other = factory.cluster(2).start()
     code = """role.tasks.a = {compute = function()
         rawset(outside, 'computing', fiber.self())

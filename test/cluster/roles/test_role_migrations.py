@@ -67,7 +67,7 @@ def test_a_failed_deploy_removes_nothing_that_it_did_not_create(db, case):
     assert db.sql(f"SELECT * FROM {name}") == [[1, "kept"]]
 
 
-def test_a_failed_file_keeps_the_only_copy_of_rows_that_it_moved(db):
+def test_a_failed_migration_keeps_the_only_copy_of_rows_that_it_moved(db):
     db.sql("CREATE TABLE source (id INT PRIMARY KEY)")
     db.sql("INSERT INTO source VALUES (1)")
     text = """CREATE TABLE target (id INT PRIMARY KEY); INSERT INTO target SELECT * FROM source; DROP TABLE source;

@@ -161,7 +161,7 @@ BAD = {
     "a wrong cron": (broken(schedules={"a": {"task": "bad.a", "cron": "61 * * * *"}}), "CONFIG", "valid minute"),
     "an unknown task": (broken(schedules={"a": {"task": "bad.a", "every": 1}}), "NO_SUCH_FUNCTION", "bad.a"),
     "wrong SQL": (broken(more={"migrations/1.sql": "SELECT 1; CREAT x"}), "SYNTAX", "1.sql: statement 2"),
-    "a call": (broken(more={"migrations/1.sql": "CALL p()"}), "UNSUPPORTED", "takes no CALL"),
+    "a call": (broken(more={"migrations/1.sql": "CALL p()"}), "UNSUPPORTED", "cannot contain CALL"),
     "too much": (broken(more={"a": "x" * (16 << 20)}), "LIMIT_EXCEEDED", "16 MiB"),
 }
 
@@ -347,7 +347,7 @@ def test_a_migration_can_change_more_rows_than_fit_in_one_write(db):
 
 
 @pytest.mark.parametrize("up", ["SELECT 1; {fail}; {change}", "{change}; {fail}"])
-def test_a_partly_run_file_is_undone_only_as_far_as_it_ran(db, up):
+def test_a_partly_applied_migration_is_undone_only_as_far_as_it_ran(db, up):
     db.sql(
         "DROP TABLE IF EXISTS prices; CREATE TABLE prices (id INT PRIMARY KEY, v INT); CREATE INDEX by_v ON prices (v)"
     )
@@ -377,7 +377,7 @@ def test_a_risky_migration_fails_with_an_explanation(db, file, text, code, words
     assert words in expect_error(code, deploy, db, "risky", more={f"migrations/{file}": text})
 
 
-def test_a_partly_undone_file_is_not_treated_as_applied(db):
+def test_a_partly_undone_migration_is_not_treated_as_applied(db):
     more = {"migrations/1.sql": "CREATE TABLE torn (id INT PRIMARY KEY);\n-- down\nDROP TABLE torn; DELETE FROM torn"}
     deploy(db, "torn")
     deploy(db, "torn", version="2", more=more)
@@ -448,7 +448,7 @@ def test_lua_code_that_applies_the_catalog_is_not_jit_compiled(factory):
     assert not [source for source in compiled if source.startswith("=picodata.internal")]
 
 
-def test_fun_chain_stays_correct_when_it_is_hot(factory):
+def test_luafun_chain_stays_correct_when_jit_compiled(factory):
     db = factory.cluster(1).start()[0]
     code = """function role.functions.count()
         local count = 0

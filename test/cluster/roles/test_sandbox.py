@@ -120,7 +120,7 @@ def test_compiling_a_large_file_does_not_block_other_fibers(db):
         assert db.eval("counter:cancel() return turns")[0] > 200
 
 
-def test_each_version_has_its_own_metatype(db):
+def test_each_role_version_has_its_own_ffi_metatype(db):
     code = """local ffi = require('ffi')
     ffi.cdef[[
         /* A point; with a semicolon. */

@@ -13,7 +13,7 @@ function role.tasks.tick(tx) note(tx.idempotency_key) end
 """
 
 
-def test_waits_claims_and_pauses_survive_an_outage(factory):
+def test_task_waits_worker_claims_and_queue_pauses_survive_an_outage(factory):
     cluster = factory.cluster(3).start().wait_balanced()
     db = cluster.leader()
     db.sql("CREATE TABLE t (id INT PRIMARY KEY)")

@@ -54,7 +54,7 @@ def waiting_calls(instance):
     return instance.eval("return box.stat.net().REQUESTS.current")[0]
 
 
-def test_compute_runs_where_the_role_is_placed_and_apply_at_the_key(db, key):
+def test_the_compute_step_runs_on_the_roles_instance_and_apply_on_the_keys_master(db, key):
     assert run(db, "w.square", key, 12)["result"] == 144
     assert db.sql("SELECT v FROM t WHERE id = ?", key) == [[144]]
     task = run(db, "w.lua", None, "if task.attempt == 1 then task.retry(0) end return {me(), task.id}")
@@ -62,14 +62,14 @@ def test_compute_runs_where_the_role_is_placed_and_apply_at_the_key(db, key):
     assert "VALUE_OUT_OF_RANGE" in run(db, "w.square", key, 10**6, attempts=1)["error"]
 
 
-def test_compute_that_takes_too_long_is_interrupted(db):
+def test_a_compute_step_that_takes_too_long_is_interrupted(db):
     hangs = "while true do pcall(fiber.sleep, 100) end"
     assert "timed out waiting" in run(db, "w.lua", None, hangs, timeout=0.1, attempts=1)["error"]
     lost = run(db, "w.lua", None, hangs, timeout=0.1, semantics="at_most_once")
     assert (lost["state"], lost["worker"], lost["attempt"]) == ("lost", "i4", 1)
 
 
-def test_cancel_stops_a_compute_before_the_next_task_of_its_key_begins(cluster, db, key, queue):
+def test_cancel_stops_a_compute_step_before_the_next_task_of_its_key_begins(cluster, db, key, queue):
     db.call("task.set_queue", queue, {"ordered": True})
     endless = "while true do note(task.id) pcall(fiber.sleep, 0.01) end"
     first = submit(db, "w.lua", key, endless, queue=queue)
@@ -81,7 +81,7 @@ def test_cancel_stops_a_compute_before_the_next_task_of_its_key_begins(cluster, 
     assert steps[steps.index(second) :] == [second, second]
 
 
-def test_an_upgrade_that_interrupts_a_compute_uses_no_attempt(db):
+def test_a_compute_step_interrupted_by_an_upgrade_does_not_count_as_an_attempt(db):
     code = "role.tasks.long = {compute = function() if VERSION == '1' then fiber.sleep(1000) end return VERSION end}"
     db.call("set_setting", "role_drain_s", 1)
     deploy(db, "renewed", code)

@@ -57,7 +57,7 @@ def keys_on_both_replicasets(db, key):
     return [*keys_on(db, "default_1", 2, key * 1000), *keys_on(db, "default_2", 1, key * 1000)]
 
 
-def test_a_task_runs_at_its_key_from_any_instance(cluster, db, key):
+def test_a_task_submitted_on_any_instance_runs_on_the_master_that_owns_its_key(cluster, db, key):
     assert [run(instance, "w.add", key, 5)["result"] for instance in cluster] == [5, 10, 15, 20]
     task = run(db, "w.add", [key], 1, semantics="at_most_once")
     assert db.call("task.get", task["id"]) == task
@@ -68,7 +68,7 @@ def test_a_task_runs_at_its_key_from_any_instance(cluster, db, key):
     assert shown == [["w.add", "done", "t", f"[{key}]", "[1]", "21", "at_most_once"]]
 
 
-def test_tx_reads_and_writes_its_bucket_and_reads_global_tables(db, key):
+def test_a_task_transaction_reads_and_writes_its_bucket_and_reads_global_tables(db, key):
     code = """tx.insert('lines', {tx.key, 1}) tx.replace_object('lines', {id = tx.key, n = 2})
     tx.sql('INSERT INTO lines VALUES (?, 3), (?, 4)', {tx.key, tx.key}) tx.delete('lines', {tx.key, 2})
     assert(not pcall(tx.sql, 'INSERT INTO lines VALUES (?, 5), (?, 1)', {tx.key, tx.key}))

@@ -109,7 +109,7 @@ def test_internal_lua_code_cleans_up_when_its_caller_is_interrupted(db, tmp_path
     assert not any(checkpoint["references"] for checkpoint in db.eval("return box.info.gc().checkpoints")[0])
 
 
-def test_a_result_is_encoded_under_the_watchdog_and_in_slices(db):
+def test_encoding_a_result_is_time_limited_and_yields_to_other_fibers(db):
     procedure(db, "endless", "return setmetatable({}, {__serialize = function() while true do end end})")
     expect_error("LIMIT_EXCEEDED", db.sql, "CALL endless()")
     body = """local rows = {}

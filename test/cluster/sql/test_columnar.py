@@ -238,7 +238,7 @@ def test_a_copy_stays_correct_while_buckets_move(factory):
     wait_until_copied(cluster, TOTALS, rows)
 
 
-def test_a_global_table_has_a_copy_on_each_instance_that_reads_it(factory):
+def test_a_global_table_gets_a_columnar_copy_on_each_instance_that_reads_it(factory):
     cluster = factory.cluster(2, replication_factor=2).start().wait_balanced()
     cluster[0].sql("CREATE TABLE t (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
     for first in range(0, ROWS, 3000):

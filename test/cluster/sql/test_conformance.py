@@ -3,7 +3,7 @@
 from tools import conformance
 
 
-def test_the_page_is_up_to_date():
+def test_the_sql_conformance_page_is_up_to_date():
     assert conformance.PAGE.read_text() == conformance.page(), "run `make conformance`"
 
 

@@ -74,7 +74,7 @@ def run_on_postgresql(record, connection):
 
 
 @pytest.mark.parametrize("path", [p for p in FILES if slt.parse(p, "postgresql")], ids=lambda p: p.stem)
-def test_file_on_postgresql(server, path):
+def test_sql_logic_file_passes_on_postgresql(server, path):
     records = slt.parse(path, "postgresql")
     connection = server.connect("slt_" + re.sub(r"\W", "_", path.stem))
     wrong = []

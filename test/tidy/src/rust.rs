@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_past_the_declaration_of_a_test_module() {
+    fn code_after_a_test_module_declaration_is_still_checked() {
         let declares = "//! A crate.\n#[cfg(test)]\nmod tests;\nfn f() {\n    g().unwrap();\n}\n";
         assert_eq!(findings("src/a/src/lib.rs", declares).len(), 1);
         let both = format!("{declares}#[cfg(test)]\nmod more {{\n    fn t() {{\n        g().unwrap();\n    }}\n}}\n");

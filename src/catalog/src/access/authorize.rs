@@ -106,7 +106,8 @@ impl State {
         }
     }
 
-    /// The privileges that a view or a function needs itself, and whether its owner must hold them.
+    /// Returns the privileges that the body of a view or function requires, and whether they are checked against its
+    /// owner instead of the caller.
     fn inner_needs(&self, object: &Object) -> (Vec<RequiredRights>, bool) {
         match object {
             Object::View(name) => {

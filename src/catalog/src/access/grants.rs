@@ -318,7 +318,7 @@ fn grantors(access: &Access, by: &Identity, aim: &GrantItem) -> Result<BTreeMap<
         }
     }
     if grantors.is_empty() {
-        let message = format!("user \"{}\" may not pass on the right to {rights} on {target}", access.name_of(by.role));
+        let message = format!("user \"{}\" may not grant the right to {rights} on {target}", access.name_of(by.role));
         return Err(Error::new(Code::AccessDenied, message).with_hint("the owner can grant it WITH GRANT OPTION"));
     }
     Ok(grantors)
@@ -374,7 +374,7 @@ fn revoke_dependent_grants(
         let found = access.roles.values().map(|role| (role.id, orphans(role))).filter(|(_, held)| !held.is_empty());
         let found: Vec<(RoleId, Vec<(RoleId, GrantedRights)>)> = found.collect();
         if let Some((first, _)) = found.first().filter(|_| !cascade) {
-            let message = format!("the right to {right} on {target} was passed on, to \"{}\"", access.name_of(*first));
+            let message = format!("the right to {right} on {target} was regranted to \"{}\"", access.name_of(*first));
             return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE revokes that too"));
         }
         for (id, orphans) in found {

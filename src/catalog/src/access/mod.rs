@@ -304,7 +304,7 @@ impl State {
             PrivilegeTarget::AllOfRole(role) => self.programs.role(role).map(|_| Object::AllOfRole(role.clone())),
             PrivilegeTarget::Schema => Ok(Object::Schema),
             PrivilegeTarget::Database => Ok(Object::Database),
-            other => Err(Error::internal(format!("{other} is no single object"))),
+            other => Err(Error::internal(format!("{other} is not a single object"))),
         }
     }
 

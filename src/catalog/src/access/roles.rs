@@ -352,7 +352,7 @@ fn revoke_dependent_memberships(access: &mut Access, role: &Role, cascade: bool)
     let members: Vec<RoleId> = access.roles.values().filter(has_orphans).map(|member| member.id).collect();
     if let Some(first) = members.first().filter(|_| !cascade) {
         let member = access.name_of(*first);
-        let message = format!("the membership in \"{}\" was passed on, to \"{member}\"", role.name);
+        let message = format!("the membership in \"{}\" was regranted to \"{member}\"", role.name);
         return Err(Error::new(Code::InUse, message).with_hint("REVOKE ... CASCADE revokes that too"));
     }
     for id in members {

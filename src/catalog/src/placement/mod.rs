@@ -62,7 +62,8 @@ pub struct Placement {
     /// The last relocations that were cancelled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cancelled: Vec<u64>,
-    /// The buckets that reached their owner by a move in format 7 or later. The owner's data has a receipt for them.
+    /// The buckets that reached their owner by a move in format 7 or later. The owner stores a record of their arrival
+    /// (a receipt) with its rows.
     #[serde(default, skip_serializing_if = "RangeMap::is_empty")]
     pub received: RangeMap<()>,
 }

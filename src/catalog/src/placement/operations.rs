@@ -38,7 +38,7 @@ pub enum PlacementOp {
     DropBuckets(TierName),
     /// Records that a master has finished its part of a relocation phase.
     PhaseDone { stage: RelocationStage, replicaset: ReplicasetName, tenure: Tenure },
-    /// Returns a relocation to copying, so that its sealed tables are served again.
+    /// Returns a relocation from `Sealing` to `Copying`, so that the sources serve its tables again.
     Reopen { id: u64, round: u32 },
 }
 
@@ -87,7 +87,8 @@ impl State {
                 Ok(vec![Change::Replicaset(replicaset.clone())])
             }
             PlacementOp::SetMemory { instance, bytes } => {
-                // Keep the record's version, so that masters' promises and leases that refer to it stay valid.
+                // Keep the record's version: leases and pending additions to the in-sync set refer to it, and must stay
+                // valid.
                 let unchanged = self.topology.instance(instance)?.version;
                 self.topology
                     .make_mut()

@@ -43,7 +43,7 @@ pub struct Relocation {
     pub from: BTreeSet<TierName>,
     pub to: BTreeSet<TierName>,
     pub phase: RelocationPhase,
-    /// The number of times that sealing was abandoned.
+    /// The number of times that the relocation has fallen back from `Sealing` to `Copying`.
     pub round: u32,
     /// The replicasets that have done their part of the phase.
     pub done: BTreeMap<ReplicasetName, Tenure>,
@@ -57,7 +57,7 @@ impl Relocation {
         (self.id, self.round, self.phase)
     }
 
-    /// Whether the relocation has neither switched nor been cancelled.
+    /// Whether the relocation can still be cancelled: it is in the phase `Copying` or `Sealing`.
     pub fn is_undecided(&self) -> bool {
         matches!(self.phase, RelocationPhase::Copying | RelocationPhase::Sealing)
     }
@@ -192,7 +192,8 @@ impl State {
                 false => "its leftovers are being deleted; `picodata status` shows the progress",
             }));
         }
-        // A migration keeps its receipts in the buckets that it has changed.
+        // A running migration records its completed steps in the buckets that it changes, so rows must not change
+        // buckets.
         if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.script().is_some()) {
             return Err(Error::new(Code::InUse, format!("the migrations of role \"{name}\" are running")));
         }
@@ -275,7 +276,8 @@ impl State {
         Ok(vec![Change::Relocation])
     }
 
-    /// Cancels an undecided relocation, and ends one that has no replicaset left to wait for.
+    /// Cancels the relocation unless its tables have already switched tiers, and ends it if no replicaset has work
+    /// left.
     pub(crate) fn abandon_relocation(&mut self, version: u64) {
         let placement = self.placement.make_mut();
         if let Some(relocation) = placement.relocation.as_mut().filter(|relocation| relocation.is_undecided()) {

@@ -89,8 +89,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Builds a configuration from this schema, the values of `earlier` that it has fields for, and a MessagePack map
-    /// of changes. Nil resets a value.
+    /// Builds a configuration with this schema: keeps the values of `earlier` whose fields still exist, then applies
+    /// `changes`, a MessagePack map. Nil resets a value.
     ///
     /// Errors: `Config`, `Argument`, `LimitExceeded`.
     pub fn with(&self, earlier: Option<&Config>, changes: &[u8]) -> Result<Config> {

@@ -21,8 +21,8 @@ impl AbandonedRelease {
     }
 }
 
-/// The number of a migration, which may have parts: `V1.2__add.sql` has 1 and 2. Those of its folders come first.
-/// None if it has no number, or is in a folder without one: see `recorded_name`.
+/// Parses a migration's version number from its path: `V1.2__add.sql` gives `[1, 2]`, preceded by the numbers of its
+/// folders. None if the path has no number, or a folder has none: see `recorded_name`.
 pub fn number_of(path: &str) -> Option<Vec<u128>> {
     let mut names = path.split_once('/').map_or(path, |(_, inner)| inner).split('/');
     let file = first_number(names.next_back()?);
@@ -64,7 +64,7 @@ fn first_number(name: &str) -> Vec<u128> {
     [first].into_iter().chain(more).map_while(|digits| digits.parse().ok()).collect()
 }
 
-/// Checks that the unapplied files can run after the applied ones. Unless they are copies, new files may share a
+/// Checks that the unapplied migrations can run after the applied ones. New files with different contents may share a
 /// number, and unnumbered files may come before all others: earlier releases accepted such roles, so they must stay
 /// deployable to a new cluster.
 ///
@@ -80,7 +80,7 @@ pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
     for Migration { name, digest, .. } in files.iter().filter(|file| !applied_names.contains(file.name.as_str())) {
         let refused = |code, message: String, hint: &str| Err(Error::new(code, message).with_hint(hint));
         if let Some(old) = missing.iter().find(|old| old.digest == *digest && !old.is_half_undone) {
-            let message = format!("{name} has run already as {}", old.name);
+            let message = format!("migration {name} has run already as {}", old.name);
             return refused(Code::AlreadyExists, message, "give the file its old name back");
         }
         let Some(number) = number_of(name) else {
@@ -99,7 +99,7 @@ pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
                 return refused(Code::AlreadyExists, message, "remove it if it is a copy, or give it a higher number");
             }
             Some((highest, other)) if number < highest => {
-                let message = format!("{name} has not run, and has a lower number than {other}, which has");
+                let message = format!("new migration {name} has a lower number than {other}, which is applied");
                 return refused(Code::Config, message, "remove it if it is a copy, or give it a higher number");
             }
             _ => last = Some((number, name)),
@@ -129,7 +129,8 @@ impl Programs {
         last.map_while(|file| abandoned.release.migration(&file.name)).collect()
     }
 
-    /// Lists the files that a new version is about to apply, or inherits from a failed version before it.
+    /// Returns the record to keep if this version fails: the migrations that it is about to apply, and those left
+    /// applied by an earlier failed version.
     pub(super) fn abandoned_if_it_fails(&self, role: &Role, release: &Shared<Release>) -> AbandonedRelease {
         let applied = names_of(self.applied_migrations(&role.name));
         let new = release.migrations.iter().filter(|file| !applied.contains(file.name.as_str()));
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_with_new_and_higher_numbers_run() {
+    fn only_migrations_with_new_and_higher_numbers_run() {
         let applied = [("1_a", 1), ("3_b", 3)];
         assert_eq!(check(&applied, &[("1_a", 1), ("3_b", 3), ("4_a_again", 1), ("10_c", 10)]), "");
         assert_eq!(check(&applied, &[("4_only", 4)]), "");
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_have_run_are_accepted_whatever_their_names() {
+    fn applied_migrations_are_accepted_whatever_their_file_names() {
         let applied = [("seed", 1), ("2_a", 2), ("2_a copy", 2), ("old/9", 3)];
         assert_eq!(check(&applied, &[&applied[..], &[("3_new", 4)]].concat()), "");
     }

@@ -46,7 +46,7 @@ impl Handler {
         let has_apply = has("apply")?;
         let kind = match (has("run")?, native.is_some() || has("compute")?) {
             (true, false) if !has_apply => HandlerKind::Transaction,
-            (true, _) => return Err(Error::new(Code::Argument, "a task has either run, or compute and apply")),
+            (true, _) => return Err(Error::new(Code::Argument, "a task needs either run, or compute and apply")),
             (false, true) => HandlerKind::Compute,
             (false, false) => HandlerKind::Outside,
         };

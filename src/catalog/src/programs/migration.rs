@@ -23,7 +23,7 @@ pub struct Migration {
     pub is_half_undone: bool,
 }
 
-/// Proof that the current step has reached the log.
+/// The record that the current migration step's entry was applied, so that a new leader does not repeat the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepReceipt {
     Applied,
@@ -35,7 +35,7 @@ pub enum StepReceipt {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MigrationProgress {
-    /// A leader takes over.
+    /// A Raft leader has taken over running the migrations.
     Resumed,
     Stepped,
     FileDone,
@@ -92,7 +92,7 @@ impl MigrationScript {
         let known = |file: &Migration| migrated?.iter().find(|known| known.name == file.name);
         let differs = |file: &&Migration| known(file).is_some_and(|known| known.digest != file.digest);
         if let Some(file) = release.migrations.iter().find(differs) {
-            let error = Error::new(Code::AlreadyExists, format!("{} has run with other statements", file.name));
+            let error = Error::new(Code::AlreadyExists, format!("{} was applied with other statements", file.name));
             return Err(error.with_hint("leave it as it was, and put the change into a new file"));
         }
         if let Some(file) = release.migrations.iter().filter_map(known).find(|known| known.is_half_undone) {
@@ -109,7 +109,7 @@ impl MigrationScript {
     /// Builds a script that undoes these files in this order. Errors: `Unsupported` for a file without a down part.
     pub(super) fn down(state: &State, from: &Release, files: Vec<&Migration>) -> Result<Option<MigrationScript>> {
         if let Some(file) = files.iter().find(|file| !file.has_down) {
-            let error = Error::new(Code::Unsupported, format!("{} has no part `-- down`", file.name));
+            let error = Error::new(Code::Unsupported, format!("{} has no `-- down` section", file.name));
             return Err(error.with_hint("roll back without down"));
         }
         Ok(MigrationScript::new(state, from.archive, true, files.into_iter().cloned().collect()))
@@ -239,7 +239,7 @@ impl State {
         let script = script.filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?;
         let parts = if let Op::SchemaPrepare { change, .. } = op { change.parts() } else { &[] };
         match parts.iter().find(|part| script.failed_step.is_some() && script.older.is_harmed_by(self, part)) {
-            Some(part) => Err(Error::new(Code::InUse, format!("\"{}\" is older than the migration", part.subject()))),
+            Some(part) => Err(Error::new(Code::InUse, format!("\"{}\" existed before the migration", part.subject()))),
             None => Ok(()),
         }
     }

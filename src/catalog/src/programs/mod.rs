@@ -203,7 +203,7 @@ impl Programs {
 
     fn set_labels(&mut self, instance: &InstanceName, labels: &Labels, are_given: bool) -> Result<()> {
         if labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > LABELS_BYTES_MAX {
-            return Err(Error::new(Code::LimitExceeded, format!("labels have {LABELS_BYTES_MAX} bytes at most")));
+            return Err(Error::new(Code::LimitExceeded, format!("labels exceed {LABELS_BYTES_MAX} bytes in total")));
         }
         self.labels.insert(instance.clone(), labels.clone());
         if are_given {
@@ -216,7 +216,7 @@ impl Programs {
         model::table::check_name("queue", name)?;
         let queue = change.applied_to(self.queues.remove(name).unwrap_or_default());
         if self.queues.len() >= QUEUES_MAX {
-            return Err(Error::new(Code::LimitExceeded, format!("{QUEUES_MAX} queues have settings already")));
+            return Err(Error::new(Code::LimitExceeded, format!("at most {QUEUES_MAX} queues can have settings")));
         }
         self.queues.extend((queue != Queue::default()).then(|| (name.to_owned(), queue)));
         Ok(())
@@ -249,8 +249,10 @@ impl Programs {
         Ok(())
     }
 
-    /// Errors: `LimitExceeded` when a version of a role adds schedules, and the cluster would have too many. Other
-    /// rollouts count with the larger of their versions.
+    /// Checks the cluster's limit on schedules. A role that is being rolled out counts with whichever of its versions
+    /// has more.
+    ///
+    /// Errors: `LimitExceeded` when this version adds schedules and the total would exceed the limit.
     fn check_schedule_count(&self, state: &State, manifest: &Manifest) -> Result<()> {
         let count_of =
             |role: &Role| role.active_releases().map(|release| release.manifest.schedules.len()).max().unwrap_or(0);

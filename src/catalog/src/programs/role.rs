@@ -323,7 +323,8 @@ impl Role {
         self.rollout.insert(Rollout { id, to, stage, settle_ms, turn: None, switched, afterwards: None })
     }
 
-    /// Returns the rollout with this id if instance `of` has the turn, or for None if no instance has it.
+    /// Returns the rollout with this id if it is the turn of instance `of` to switch versions. With `of` None, it must
+    /// be no instance's turn.
     fn require_turn(&mut self, id: u64, of: Option<&InstanceName>) -> Result<&mut Rollout> {
         let has_turn = |rollout: &Rollout| rollout.turn.as_ref().map(|(instance, _)| instance) == of;
         let rollout =
@@ -410,7 +411,7 @@ impl Programs {
         if let Some(role) = self.roles.get(name) {
             role.check_no_rollout()?;
             if role.versions.iter().any(|(known, digest)| known == version && *digest != release.archive.digest) {
-                let message = format!("version {version} of role \"{name}\" exists with other files");
+                let message = format!("version {version} of role \"{name}\" already exists with other files");
                 return Err(Error::new(Code::AlreadyExists, message).with_hint("raise the version in role.yaml"));
             }
         } else if self.roles.len() >= ROLES_MAX {
@@ -472,7 +473,8 @@ impl Programs {
             abandoned.files.extend(beyond.iter().map(|file| file.name.clone()));
         }
         let afterwards = if down { MigrationScript::down(state, current, beyond)? } else { None };
-        // A restored schedule has lost its cursor, and must not fire for its past periods again.
+        // A restored schedule has no record of its last run, so start it from now: it must not fire for past periods
+        // again.
         previous.make_mut().manifest.schedules.values_mut().for_each(|schedule| schedule.since_us = now_us);
         role.roll_out(previous, RolloutStage::Switching, 0, version).afterwards = afterwards;
         Ok(())

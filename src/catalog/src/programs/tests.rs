@@ -141,7 +141,7 @@ fn only_the_files_of_the_last_two_versions_are_kept() {
 }
 
 #[test]
-fn a_new_leader_finds_the_migration_receipt_and_invalidates_the_old_ticket() {
+fn a_new_leader_sees_the_applied_migration_step_and_fences_the_old_leader() {
     let mut cluster = Cluster::new();
     cluster.deploy(1, &[("1", true)]).unwrap();
     let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().script().unwrap().ticket };
@@ -204,7 +204,7 @@ impl Cluster {
 }
 
 #[test]
-fn down_first_undoes_what_a_failed_version_left() {
+fn a_rollback_with_down_first_undoes_the_migrations_of_a_failed_version() {
     let mut cluster = Cluster::after_failed_upgrade();
     cluster.roll_back(true).unwrap();
     assert_eq!((cluster.run_script(), cluster.version()), (vec!["3".to_owned()], "2"));
@@ -215,7 +215,7 @@ fn down_first_undoes_what_a_failed_version_left() {
 }
 
 #[test]
-fn down_may_follow_a_plain_rollback() {
+fn down_migrations_can_still_run_after_a_rollback_without_them() {
     let mut cluster = Cluster::after_failed_upgrade();
     cluster.roll_back(false).unwrap();
     cluster.switch_all();
@@ -225,7 +225,7 @@ fn down_may_follow_a_plain_rollback() {
 }
 
 #[test]
-fn a_file_cannot_be_undone_while_a_later_one_is_applied() {
+fn a_migration_cannot_be_undone_while_a_later_one_is_applied() {
     let mut cluster = Cluster::after_failed_upgrade();
     cluster.deploy(4, &[("1", true), ("2", true)]).unwrap();
     cluster.roll_back(false).unwrap();
@@ -233,7 +233,7 @@ fn a_file_cannot_be_undone_while_a_later_one_is_applied() {
 }
 
 #[test]
-fn files_from_before_a_drop_do_not_count_as_left_by_a_failed_version() {
+fn a_rollback_does_not_undo_migrations_applied_before_the_role_was_dropped() {
     let mut cluster = Cluster::after_failed_upgrade();
     cluster.change(RoleChange::Drop { forgets_migrations: false }).unwrap();
     cluster.migrate_to(4);

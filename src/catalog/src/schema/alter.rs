@@ -96,7 +96,7 @@ fn validate_new_column(table: &Table, column: &mut Column) -> Result<()> {
             .with_hint("add it with a constant default or none, UPDATE the rows, then SET DEFAULT"));
     }
     if !column.nullable && column.default.is_none() {
-        let message = format!("column \"{}\" is NOT NULL and has no default for the rows that are there", column.name);
+        let message = format!("column \"{}\" is NOT NULL and has no default for the existing rows", column.name);
         return Err(Error::new(Code::NullViolation, message).with_hint("give it a DEFAULT"));
     }
     column.added = Some(column.default.clone().unwrap_or(Value::Null));
@@ -124,7 +124,7 @@ fn check_unused_column(table: &Table, name: &str) -> Result<()> {
     }
     check_unconstrained(table, at)?;
     if table.visible_positions().count() == 1 {
-        let message = format!("column \"{name}\" is the only one of table \"{}\"", table.name);
+        let message = format!("column \"{name}\" is the only column of table \"{}\"", table.name);
         return Err(Error::new(Code::InvalidStatement, message));
     }
     Ok(())
@@ -193,7 +193,7 @@ fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
     match table.indexes.iter().find(|index| index.columns.contains(&at)) {
         // Older builds cannot alter an existing index.
         Some(index) if format < BATCHES && !column.is_nullable_in_box() => {
-            let message = format!("index \"{}\" was made for a column that is NOT NULL", index.name);
+            let message = format!("index \"{}\" requires the column to be NOT NULL", index.name);
             Err(Error::new(Code::InUse, message)
                 .with_hint("drop the index, change the column, then recreate the index"))
         }
@@ -258,7 +258,7 @@ impl Schema {
         });
     }
 
-    /// Commits an announced alteration; returns the sequences that are no longer needed.
+    /// Commits a pending alteration; returns the sequences that are no longer needed.
     pub(crate) fn commit_alteration(&mut self, name: &str, alteration: &Alteration, version: u64) -> Vec<SequenceId> {
         if let Alteration::SetComment { column, comment } = alteration {
             self.set_comment(name, column.as_deref(), comment.as_ref());
@@ -274,7 +274,7 @@ impl Schema {
             };
             let before = sequences(table);
             match alteration {
-                // The constraint is in force since it was announced.
+                // The constraint has been enforced since the change became pending.
                 Alteration::AddCheck { .. } => {}
                 other => {
                     retract(table, other);

@@ -280,7 +280,7 @@ impl State {
             self.schema.check_functions_of_views(change)?;
         }
         match change {
-            SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "a batch within a batch")),
+            SchemaChange::Batch { .. } => Err(Error::new(Code::InvalidStatement, "DDL batches cannot be nested")),
             SchemaChange::CreateTable { table } => {
                 let table = self.validate_new_table(table, version)?;
                 let id = table.id;
@@ -362,7 +362,7 @@ impl State {
                 match user {
                     None => Ok((change.clone(), 0)),
                     Some(table) => {
-                        let message = format!("sequence \"{name}\" is a default of table \"{}\"", table.name);
+                        let message = format!("sequence \"{name}\" is used in a default of table \"{}\"", table.name);
                         Err(Error::new(Code::InUse, message).with_hint("drop the default or the table first"))
                     }
                 }
@@ -451,7 +451,7 @@ impl State {
         Ok(parts.into_iter().flat_map(changes).collect())
     }
 
-    /// Applies the committed effects of an announced change, and returns the change.
+    /// Applies the effects that a pending change has at commit, and returns the change.
     pub(crate) fn take_effect(&mut self, pending: PendingChange, version: u64) -> PendingChange {
         let schema = self.schema.make_mut();
         schema.version = version;

@@ -54,7 +54,7 @@ impl Schema {
                 self.routines.get(to).map_or_else(|| Ok(change.clone()), |known| Err(exists(known)))
             }
             SchemaChange::DropRoutine { name } => self.routine(name).map(|_| change.clone()),
-            other => Err(Error::internal(format!("the change of \"{}\" is about no routine", other.subject()))),
+            other => Err(Error::internal(format!("the change of \"{}\" is not a routine change", other.subject()))),
         }
     }
 
@@ -87,7 +87,7 @@ impl Schema {
             let message = format!("a cluster has {ROUTINES_MAX} procedures and functions at most");
             return Err(Error::new(Code::LimitExceeded, message));
         }
-        self.routine_id_last.checked_add(1).ok_or_else(|| Error::internal("the numbers of routines are used up"))
+        self.routine_id_last.checked_add(1).ok_or_else(|| Error::internal("routine ids are exhausted"))
     }
 
     /// Applies a change that `validate_routine_change` accepted; returns the dropped object, if any.
@@ -114,7 +114,7 @@ impl Schema {
     }
 }
 
-/// Whether every call of `old` is a call of `new` too, with a result of the same type.
+/// Whether `new` accepts every argument list that `old` does, and has the same return type.
 fn is_call_compatible(new: &Routine, old: &Routine) -> bool {
     let keeps =
         |(old, new): (&Parameter, &Parameter)| old.ty == new.ty && (old.default.is_none() || new.default.is_some());

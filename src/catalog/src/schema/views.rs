@@ -64,7 +64,7 @@ impl Schema {
         }
         let depths: Option<Vec<usize>> = view.uses.iter().map(|used| self.depth(used, VIEW_DEPTH_MAX - 1)).collect();
         if depths.is_none() {
-            let message = format!("views over views are at most {VIEW_DEPTH_MAX} deep");
+            let message = format!("views can be nested at most {VIEW_DEPTH_MAX} deep");
             return Err(Error::new(Code::LimitExceeded, message));
         }
         Ok(())

@@ -252,7 +252,7 @@ fn columns_of(state: &State, table: &Table) -> Rows {
         let (length, precision, scale) = match column.ty {
             ColumnType::Char { length } | ColumnType::Varchar { length } => (number(length), Value::Null, Value::Null),
             ColumnType::Decimal { precision, scale } => (Value::Null, number(precision), number(scale)),
-            // Binary digits, as PostgreSQL counts them.
+            // The precision of integers and floats is in bits, as in PostgreSQL.
             ColumnType::SmallInt => (Value::Null, number(16), number(0)),
             ColumnType::Integer => (Value::Null, number(32), number(0)),
             ColumnType::BigInt | ColumnType::Unsigned => (Value::Null, number(64), number(0)),

@@ -16,7 +16,7 @@ fn with_rule() -> State {
 }
 
 #[test]
-fn rows_fit_their_columns() {
+fn system_table_rows_match_their_column_definitions() {
     let mut without_rows: BTreeSet<(&str, &str)> = all().map(|table| (table.schema, table.name)).collect();
     assert_eq!(without_rows.len(), all().count(), "two tables have one name");
     let states = random_logs(200).map(|log| run(&log).0);

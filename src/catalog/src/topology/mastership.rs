@@ -122,7 +122,8 @@ impl State {
         if let Some(other) = in_sync.difference(&replicaset.in_sync).find(absent) {
             return Err(conflict(format!("instance \"{other}\" is not online and cannot join the in-sync set")));
         }
-        // The member may have been offline since the master promised to wait for it.
+        // A changed record means that the member may have been offline since the master began to wait for its
+        // acknowledgements.
         let is_stale = |name: &&InstanceName| {
             self.topology.instances.get(*name).map(|instance| instance.version) != promised.get(*name).copied()
         };

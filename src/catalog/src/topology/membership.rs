@@ -246,9 +246,9 @@ impl State {
         Ok(changes)
     }
 
-    /// Gives a new Raft id to an instance that kept its rows but lost the end of its Raft log, and so its promises to
-    /// Raft. Its rows may be incomplete too, so it leaves the in-sync set if other members are in it. A duplicate or
-    /// late request changes nothing.
+    /// Gives a new Raft id to an instance that kept its rows but lost the end of its Raft log, and with it votes and
+    /// entries that it had acknowledged. Its rows may be incomplete too, so it leaves the in-sync set if other members
+    /// are in it. A duplicate or late request changes nothing.
     pub(crate) fn renumber(
         &mut self,
         joining: &JoiningInstance,

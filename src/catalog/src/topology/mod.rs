@@ -46,8 +46,8 @@ pub struct Tier {
     pub replicasets_made: u64,
     /// The catalog version that last changed this record.
     pub version: u64,
-    /// The id before the tier's first bucket. A multiple of `bucket_count`, so that a bucket id minus 1 hashes to that
-    /// bucket.
+    /// The tier's first bucket id minus 1. It is a multiple of `bucket_count`, so that `bucket id - 1`, used as a hash,
+    /// maps to that same bucket.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bucket_offset: u32,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -76,7 +76,7 @@ impl Tier {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoiningInstance {
     pub name: InstanceName,
-    /// The UUID of the instance's box. Distinguishes a restart from another instance with the same name.
+    /// Tarantool's instance UUID. Distinguishes a restart from another instance with the same name.
     pub uuid: String,
     /// The address where others reach the instance: `host:port`.
     pub address: String,
@@ -176,7 +176,7 @@ pub enum ReplicasetState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicaset {
     pub name: ReplicasetName,
-    /// The UUID of the replicaset's box, derived from the cluster's id and the name.
+    /// Tarantool's replicaset UUID, derived from the cluster's id and the name.
     pub uuid: String,
     pub tier: TierName,
     pub master: Option<InstanceName>,

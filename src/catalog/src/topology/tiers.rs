@@ -68,8 +68,8 @@ pub struct TierPolicy {
 }
 
 impl TierPolicy {
-    /// The cost of placing two replicas in these failure domains; 0 if they share no relevant one. Sums over a few
-    /// replicasets preserve the priority order of `apart`.
+    /// Returns the penalty for the failure domains that two replicas share; 0 if they share no relevant one. Earlier
+    /// domains in `apart` weigh so much more that their priority holds even in a sum over a few replicasets.
     pub fn domain_overlap(&self, a: &Pairs, b: &Pairs) -> i64 {
         let is_shared = |name: &String| i64::from(a.get(name).is_some_and(|value| b.get(name) == Some(value)));
         match self.apart.is_empty() {
@@ -191,7 +191,7 @@ impl State {
         Ok(vec![Change::Tier(name.clone())])
     }
 
-    /// Errors: `Argument` unless one of the matching instances stays and may vote.
+    /// Checks that at least one matching instance may vote and is not being expelled. Errors: `Argument`.
     pub(crate) fn require_voter(&self, among: impl Fn(&Instance) -> bool) -> Result<()> {
         let may_vote = |instance: &Instance| self.topology.tiers.get(&instance.tier).is_some_and(|tier| tier.can_vote);
         if self.topology.instances.values().any(|instance| !instance.expelling && may_vote(instance) && among(instance))
@@ -212,7 +212,7 @@ impl State {
         if self.topology.active_tier(name)?.is_initial() {
             return Err(Error::new(
                 Code::InUse,
-                format!("the cluster was founded with tier \"{name}\", which keeps tasks without a key"),
+                format!("tier \"{name}\" is the cluster's initial tier, and stores the tasks without a key"),
             ));
         }
         self.require_voter(|instance| instance.tier != *name)?;
@@ -308,7 +308,7 @@ impl Tier {
         let has: Vec<String> = [domains].into_iter().chain(labels).flat_map(format_pairs).collect();
         let has = if has.is_empty() { "no failure domain or label".into() } else { has.join(", ") };
         let message =
-            format!("tier \"{}\" is inside {}, and instance \"{name}\" has {has}", self.name, self.policy.inside);
+            format!("tier \"{}\" is inside {}, but instance \"{name}\" has {has}", self.name, self.policy.inside);
         Err(Error::new(Code::Config, message)
             .with_hint("correct the instance's failure_domain or labels, or the tier's `inside`"))
     }

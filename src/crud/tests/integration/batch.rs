@@ -144,7 +144,7 @@ fn an_update_that_overflows_its_column_type_changes_nothing() {
 }
 
 #[test]
-fn a_failed_row_affects_the_other_rows_according_to_the_mode() {
+fn a_failed_row_skips_stops_or_rolls_back_according_to_the_error_mode() {
     let tuples = [ann(), ann(), bob()];
     for (mode, answer, left) in [
         (OnRowError::Continue, "count 2 [1: DUPLICATE_KEY]", vec!["1 'ann' 30", "2 'bob' 40"]),

@@ -196,7 +196,7 @@ fn equality_on_the_whole_sharding_key_selects_one_bucket() {
 }
 
 #[test]
-fn after_accepts_whole_rows_projected_rows_and_maps() {
+fn the_after_option_accepts_whole_rows_projected_rows_and_maps() {
     let layout = users();
     let writer = RowWriter::new(&layout, BUCKETS);
     let by_age = selection(&layout, &[(">", "age", int(0))]).unwrap();
@@ -230,7 +230,7 @@ fn after_accepts_whole_rows_projected_rows_and_maps() {
 }
 
 #[test]
-fn a_condition_without_a_value_only_orders() {
+fn a_condition_without_a_value_sets_the_order_but_does_not_filter() {
     let layout = users();
     let pair = |operator: &str, name: &str| pack(&[text(operator), text(name)]);
     let two = [&[0x92][..], &pair("<", "age"), &pair("==", "name")].concat();

@@ -16,8 +16,8 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     view.state.topology.tiers.values().filter_map(step).collect()
 }
 
-/// Drops the buckets of a dropped tier once it is empty. It has no tables, but may still have follow-up tasks to
-/// deliver.
+/// Deletes the bucket map of a dropped tier once the tier has no rows. It has no tables, but may still store follow-up
+/// tasks that must be delivered.
 fn abandon(view: &View<'_>, tier: &Tier) -> Option<Step> {
     let is_empty = |name: &ReplicasetName| {
         view.survey.masters.get(name).is_some_and(|report| report.version >= tier.version && report.row_bytes == 0)

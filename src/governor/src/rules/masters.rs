@@ -41,8 +41,9 @@ fn choose_first_master(view: &View<'_>, replicaset: &Replicaset) -> Option<Step>
     first.is_online().then(|| set_master(view, replicaset, replicaset.master_term + 1, Some((first, None))))
 }
 
-/// Begins a term without a master if a suitable successor exists: any, if the master is offline or its disk is full;
-/// one that stays, if the master is leaving; the requested one, for a switchover.
+/// Deposes the master, by beginning a term without one, if a suitable successor exists. Any candidate will do if the
+/// master is offline or its disk is full. A leaving master needs a candidate that is not leaving, and a switchover
+/// needs the requested one.
 fn depose(view: &View<'_>, replicaset: &Replicaset, master: &InstanceName) -> Option<Step> {
     let present = view.state.topology.instances.get(master)?;
     let replaces = |candidate: &Instance| {
@@ -108,7 +109,7 @@ fn candidates<'a>(view: &'a View<'_>, replicaset: &'a Replicaset) -> impl Iterat
         .filter(|member| member.is_online() && replicaset.in_sync.contains(&member.name) && !view.is_disk_full(member))
 }
 
-/// The new master, if any, and the rows that it starts with.
+/// The new master, if any, and its vector clock at the start of its term.
 type Chosen<'a> = Option<(&'a Instance, Option<&'a MemberPosition>)>;
 
 fn set_master(view: &View<'_>, replicaset: &Replicaset, term: u64, chosen: Chosen<'_>) -> Step {

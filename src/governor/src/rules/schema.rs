@@ -23,7 +23,8 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
         return vec![Step::ApplySchema { id, instances: masters }];
     }
     let replicas = behind(view, pending, |i| i.is_online() && !is_exempt(view, &i.replicaset));
-    // A replica that reported before its master had checked the rows would count as done if it became master.
+    // Contact replicas only when every replicaset has a master. Otherwise a replica could report success, be promoted,
+    // and count as done although no master has validated the rows.
     let have_masters =
         view.state.topology.replicasets.keys().all(|name| view.live_master(name).is_some() || is_exempt(view, name));
     if have_masters && !replicas.is_empty() {

@@ -24,8 +24,8 @@ pub const ACCESS_RPC: &str = "picodata.peer.access";
 const WAIT_MS: u64 = 1_000;
 /// The most masters that are queried concurrently.
 const FIBERS_MAX: usize = 16;
-/// The margins added to the lease of an instance that went offline: a twentieth for clock drift, and the time for the
-/// news to reach the leader and this instance.
+/// The margins added to the lease of an instance that went offline: 1/20 of the lease for clock drift, and the time
+/// that the leader and this instance need to learn of the change.
 const DRIFT: u64 = 20;
 const PROPAGATION_MS: u64 = 200;
 

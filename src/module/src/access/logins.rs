@@ -23,7 +23,7 @@ static LUA: Script = Script { name: c"=picodata.internal.logins", source: includ
 
 /// The pause before a failed attempt is retried.
 const RETRY_MS: u64 = 200;
-/// The pools of connectors call it to find the instances that are running.
+/// The function that the connection pools of client drivers call to find the running instances.
 const BOX_INFO: &str = "box.info";
 
 thread_local! {
@@ -108,7 +108,8 @@ pub fn manually_created() -> Result<Vec<String>> {
 
 /// The arguments that the functions of `logins.lua` take.
 fn users_and_functions(state: &State) -> Vec<u8> {
-    // Older builds expect a grant to each user on each function of a role, and would write those back.
+    // Before format 7, grant each function of a role to each user: older builds expect those grants and would recreate
+    // them.
     let is_shared = state.format >= FORMAT_7;
     let mut args = Vec::new();
     write_array_len(&mut args, 5);

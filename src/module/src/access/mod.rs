@@ -85,8 +85,8 @@ impl Caller {
         self.authorize(state, needs).map(drop)
     }
 
-    /// Like `check_privileges`, and returns the tables that the needs resolve to: none for members of `admin`, who need
-    /// no permits.
+    /// Like `check_privileges`, but also returns the tables that the statement may use. The result is empty for members
+    /// of `admin`, who may use all.
     pub fn authorize(&self, state: &State, needs: &[RequiredRights]) -> Result<TablePermits> {
         let authorize = |state: &State, by: &Identity| match by.is_admin() && self.identity.is_admin() {
             true => Ok(TablePermits::default()),

@@ -14,7 +14,7 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use wire::verifier;
 
-/// The key of the note with the hash of the configured password at the last start.
+/// The key in the local store (`notes`) of the hash of the password that was configured at the last start.
 const KEY: &str = "admin_password";
 const TIMEOUT_MS: u64 = 10_000;
 

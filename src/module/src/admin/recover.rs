@@ -171,7 +171,7 @@ fn plan_of_majority(node: &Node, state: &State, lost: &BTreeSet<InstanceName>, l
     let refuse = |message: String| Error::new(Code::Argument, message);
     if losses == RecoveryLosses::default() {
         let message = "the cluster has a majority of its voters, and other instances have all rows of the lost ones: \
-            nothing has to be given up";
+            recovery is not needed";
         let hint = "picodata.expel removes an instance that does not come back";
         return Err(refuse(message.into()).with_hint(hint));
     }

@@ -69,7 +69,7 @@ pub fn hand_over(
     if master == to {
         return Ok(to);
     }
-    Err(Error::new(Code::Conflict, format!("instance \"{to}\" did not keep up: \"{master}\" is the master")))
+    Err(Error::new(Code::Conflict, format!("instance \"{to}\" did not catch up: \"{master}\" is the master")))
 }
 
 /// `picodata.set_setting(name, value)`; nil resets it to its default.

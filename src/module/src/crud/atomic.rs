@@ -99,7 +99,7 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
     }
     let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {
-        true => Error::new(Code::InvalidStatement, "the function of picodata.atomic waited, so nothing of it was kept")
+        true => Error::new(Code::InvalidStatement, "the function of picodata.atomic yielded and was rolled back")
             .with_hint(HINT),
         false => error,
     })
@@ -160,7 +160,7 @@ pub fn add_follow_up(task: Task) -> Result<()> {
 
 /// The error for an action that is not allowed inside a task's transaction.
 pub fn forbidden_in_task(what: &str) -> Error {
-    Error::new(Code::InvalidStatement, format!("{what} within the transaction of a task, so nothing of it was kept"))
+    Error::new(Code::InvalidStatement, format!("{what} within the transaction of a task, so it was rolled back"))
         .with_hint("do that in the task's `compute`, and write its result in `apply`")
 }
 
@@ -222,7 +222,7 @@ pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
     Some(result.map(|()| answer).map_err(|error| match error.code {
         Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.abort(error),
         Code::WrongBucket | Code::NoMaster => {
-            let message = format!("a row of table \"{}\" is not on this replicaset, so nothing was kept", table.name);
+            let message = format!("a row of table \"{}\" is not on this replicaset; rolled back", table.name);
             let hint = "have the procedure run where its rows are: ON TABLE name (parameters with the sharding key)";
             running.abort(Error::new(Code::InvalidStatement, message).with_hint(hint))
         }

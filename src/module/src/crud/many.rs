@@ -173,7 +173,7 @@ fn write_global(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> R
         return global::write_rows(&route.layout, rows.verb, elements, deadline).map(|_| Vec::new());
     }
     if rows.mode == OnRowError::Atomic {
-        let message = format!("upserts of the global table \"{}\" cannot be undone together", route.layout.table.name);
+        let message = format!("upserts of the global table \"{}\" cannot be atomic", route.layout.table.name);
         return Err(
             Error::new(Code::Unsupported, message).with_hint("leave out rollback_on_error, or use replace_many")
         );

@@ -100,7 +100,8 @@ impl Term {
             while !is_over(node, number) && !fiber::is_cancelled() {
                 let began_ns = clock::since_boot_ns();
                 let is_confirmed = node.raft.catch_up(Deadline::after_ms(ROUND_TIMEOUT_MS)).is_ok();
-                // If it led in this term both before and after, it led throughout, so no other leader served the read.
+                // This instance was the leader of this term before and after the read, so it served the read itself and
+                // a majority confirmed it.
                 if is_confirmed && !is_over(node, number) {
                     leader.borrow_mut().confirmed(began_ns);
                 }

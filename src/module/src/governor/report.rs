@@ -43,7 +43,7 @@ pub struct Report {
     /// The term that this instance was fenced for, and the rows that it has.
     pub fenced: Option<(u64, MemberPosition)>,
     pub stuck: BTreeSet<InstanceName>,
-    /// The term, and the versions of the members' records.
+    /// As a master: its term, and the replicas that have caught up, each with the version of its catalog record.
     pub in_step: Option<(u64, BTreeMap<InstanceName, u64>)>,
 }
 
@@ -97,7 +97,7 @@ struct Link {
 /// The state of replication by the members' UUIDs.
 fn links() -> Result<BTreeMap<String, Link>> {
     let bytes = internal::REPLICATION.call_msgpack("links", &[0x90])?;
-    rmp_serde::from_slice(&bytes).map_err(|e| Error::new(Code::Internal, format!("box.info.replication: {e}")))
+    rmp_serde::from_slice(&bytes).map_err(|e| Error::new(Code::Internal, format!("invalid box.info.replication: {e}")))
 }
 
 /// Builds this instance's current report.

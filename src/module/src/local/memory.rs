@@ -32,7 +32,7 @@ pub fn used_bytes() -> Result<u64> {
 
 fn fetch<T: for<'a> Deserialize<'a>>(function: &str) -> Result<T> {
     let answer = internal::MEMORY.call_msgpack(function, &[0x90])?;
-    rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("Tarantool's memory: {e}")))
+    rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("cannot decode memory statistics: {e}")))
 }
 
 fn fetch_stats() -> Result<MemtxStats> {

@@ -10,8 +10,8 @@ pub type SpaceSpec = (u32, &'static str, &'static [(&'static str, &'static str)]
 /// The space of notes. It is not replicated.
 pub const NOTES: Space = Space(515);
 pub const LOCAL: SpaceSpec = (NOTES.0, "_pico_marks", &[("key", "string"), ("value", "varbinary")]);
-/// The last truncation applied to each table that was ever truncated; replicated with the rows. It also holds the
-/// receipts of bucket moves.
+/// The space that records the last TRUNCATE applied to each table, and which buckets moves have added or deleted here.
+/// It is replicated with the rows.
 pub const TRUNCATIONS: Space = Space(516);
 pub const REPLICATED: SpaceSpec =
     (TRUNCATIONS.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]);
@@ -92,7 +92,8 @@ pub fn probe(bytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// Writes the first row of a master's term, under a table id that no table has.
+/// Writes the replicated marker row that begins a master term. It is stored in `TRUNCATIONS` under the unused table id
+/// 0.
 ///
 /// Errors: Tarantool's.
 pub fn begin_term(term: u64) -> Result<()> {

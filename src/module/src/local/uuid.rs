@@ -8,7 +8,7 @@ use std::io::Read;
 pub fn random() -> Result<String> {
     let mut bytes = [0u8; 16];
     let read = File::open("/dev/urandom").and_then(|mut source| source.read_exact(&mut bytes));
-    read.map_err(|e| Error::new(Code::Storage, format!("no random numbers: {e}")))?;
+    read.map_err(|e| Error::new(Code::Storage, format!("cannot read /dev/urandom: {e}")))?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     Ok(model::Value::Uuid(bytes).to_string())

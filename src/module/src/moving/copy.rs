@@ -90,8 +90,8 @@ impl MoveCopy {
         Ok(())
     }
 
-    /// Returns the response `[pulled, catalog version, payload]`, and how many of its bytes are sent for the first
-    /// time. Only a slice read while the buckets are closed can be the last.
+    /// Returns the encoded response `[PullResponse, catalog version, payload]`, and how many of its bytes are sent for
+    /// the first time. Only a slice read while writes to the buckets are blocked can be the last.
     pub fn serve_pull(
         &mut self,
         view: &MoveView,

@@ -154,7 +154,7 @@ impl Worker {
             }
             let next = self.with_retries(|| self.request_part(pull, number))?;
             if next.pulled != part.pulled {
-                return Err(Error::new(Code::Conflict, "the source has moved on to another slice"));
+                return Err(Error::new(Code::Conflict, "the source replied with part of a different slice"));
             }
             part = next;
         }

@@ -59,7 +59,8 @@ fn check_tenure(node: &Node, tenure: &Tenure) -> Result<()> {
     if lasts { Ok(()) } else { Err(Error::new(Code::Conflict, format!("{tenure} is not the master any more"))) }
 }
 
-/// Deletes all rows of a move's buckets here, while the move and the tenure last. `epoch` goes into the receipt.
+/// Deletes the local rows of a move's buckets, and stops if the move or the tenure ends. The deletion is first recorded
+/// with `epoch`.
 fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Result<()> {
     let is_wanted = || match node.state().placement.moves.contains_key(&record.id) {
         true => check_tenure(node, tenure),

@@ -43,11 +43,12 @@ const TABLES_PER_CALL: usize = 200;
 #[derive(Default)]
 struct SizeEstimates {
     tally: CellEstimates,
-    /// The versions of the placement and the schema that the tally is based on.
+    /// The versions of the bucket placement and the schema that the estimates are based on.
     versions: (u64, u64),
     /// The tables that have rows.
     tables: Rc<[Arc<Layout>]>,
-    /// Their bytes in memory at the last count (None if rows of moves were included), and the time of that count.
+    /// The memory used by those tables at the last count, and the time of that count. None if it included rows of
+    /// buckets that are not served here.
     bytes: Option<u64>,
     counted_s: f64,
     /// The estimated and the measured total size of the cells sampled since the last report.
@@ -200,7 +201,8 @@ impl SizeSampler {
         })
     }
 
-    /// Tarantool 2.6 can crash when a dump of vinyl ends during a read from disk, and building an index dumps.
+    /// Whether a vinyl dump is running, or an index build may start one. Tarantool 2.6 can crash when a dump ends
+    /// during a read from disk.
     fn may_dump(&self) -> Result<bool> {
         Ok(self.node.state().schema.pending.is_some()
             || decode(&internal::MEMORY.call_msgpack("is_dumping", &[0x90])?)?)

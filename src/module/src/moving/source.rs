@@ -196,7 +196,8 @@ thread_local! {
 static DELETING: Result<Rc<FiberMutex>> = FiberMutex::new("the leftovers of other moves");
 }
 
-/// Drops all outgoing moves: this instance is no longer master, so its promises are void.
+/// Drops all outgoing moves: this instance is no longer master, so the guarantees that it gave their destinations have
+/// expired.
 pub fn forget_all() {
     OUTGOING.with_borrow_mut(HashMap::clear);
 }

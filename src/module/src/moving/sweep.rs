@@ -17,7 +17,8 @@ const READ_ROWS: usize = 1_024;
 pub const WRITE_ROWS: usize = 128;
 pub const SLICE_BYTES: usize = 128 << 10;
 
-/// After each transaction, deletion sleeps for as long as it worked, up to this limit: a slow network is pause enough.
+/// The longest pause between two deleting transactions. The pause equals the last transaction's duration up to this
+/// limit: waiting for slow replicas already leaves the CPU idle.
 const DELETE_PAUSE_S_MAX: f64 = 0.002;
 
 pub const ALL_BUCKETS: BucketRange = BucketRange { first: 1, last: BucketId::MAX };

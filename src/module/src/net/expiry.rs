@@ -70,7 +70,7 @@ impl Expiry {
 
 impl Drop for Expiry {
     fn drop(&mut self) {
-        // The fiber finds its weak reference dead and ends.
+        // Wake the timeout fiber, which exits when it cannot upgrade its weak reference.
         self.wake();
     }
 }

@@ -14,7 +14,8 @@ use std::collections::BTreeSet;
 use std::ffi::c_int;
 use tarantool::ffi::lua::lua_State;
 
-/// With a longer round trip, the added delay outweighs the saving.
+/// The round-trip time below which TCP_NODELAY is turned off. Above it, the added delay outweighs the gain from
+/// batching rows.
 const NEAR_US: u32 = 500;
 
 /// `core.follower_connected(fd)`, called by Tarantool's trigger when a connection is known to be a follower's.

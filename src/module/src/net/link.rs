@@ -33,7 +33,7 @@ const OUTBOUND_BYTES_MAX: usize = 64 << 20;
 const FULL_READS_MAX: usize = 8;
 /// The size limit of one frame's arguments, and so of any request to an older version that does not accept parts.
 pub const ARGS_BYTES_MAX: usize = wire::FRAME_BYTES_MAX / 2;
-/// The sync of one-way messages: no fiber waits for their responses.
+/// The IPROTO sync (request id) of one-way messages: no fiber waits for their responses.
 const NO_SYNC: Key = 0;
 
 type Outcome = Result<Vec<u8>, CallError>;

@@ -28,7 +28,7 @@ pub const DISCOVER_RPC: &str = "picodata.peer.discover";
 
 /// Tarantool's number of `admin`, who may call any function.
 const ADMIN_UID: u32 = 1;
-/// A refused caller tries again several times a second; the log has one line in this time.
+/// The minimum interval between log lines about refused callers, which retry several times a second.
 const LOG_PAUSE_MS: u64 = 60_000;
 
 thread_local! {
@@ -69,7 +69,7 @@ pub fn own() -> Result<Member> {
     OWN.with_borrow(Clone::clone).ok_or_else(|| Error::new(Code::NotReady, "this instance is starting"))
 }
 
-/// False in processes that behave as an older build, for tests.
+/// Whether members exchange identities when they connect. False only in tests that simulate an older build.
 pub fn is_exchanged() -> bool {
     format::newest_readable() >= FORMAT_7
 }
@@ -113,7 +113,7 @@ impl Verifier for Client {
             // An older build cannot name its cluster before Raft has sent it the catalog, over this connection.
             _ if !names_of(|instance| instance.uuid == greeted_as).is_empty() => Ok(greeted_as.into()),
             Err(error) => Err(error),
-            Ok(_) => Err(Error::new(Code::NotReady, "the instance there is starting")),
+            Ok(_) => Err(Error::new(Code::NotReady, "the remote instance is starting")),
         };
         // Requests treat this like an instance that is down, and wait for its successor.
         identified.map_err(|error| Error::new(Code::Unreachable, error.message))

@@ -188,7 +188,7 @@ pub fn propose_here(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Result<P
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     if reader.array_len()? != 2 {
-        return Err(Error::new(Code::Argument, "propose takes an entry and seconds"));
+        return Err(Error::new(Code::Argument, "propose takes a Raft entry and a timeout in seconds"));
     }
     let entry = reader.bin()?.to_vec();
     let deadline = Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 3600.0)));

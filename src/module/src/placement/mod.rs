@@ -37,7 +37,7 @@ pub struct PlacementReport {
     /// The catalog version that the report describes.
     version: u64,
     pub work: Vec<PendingWork>,
-    /// For each replicaset the bytes of memory that its master uses, and those of its buckets.
+    /// For each replicaset: the bytes of memory that its master uses, and the total size of its buckets.
     pub bytes: BTreeMap<ReplicasetName, (u64, u64)>,
 }
 
@@ -115,8 +115,8 @@ fn recent_report() -> Option<PlacementReport> {
     LATEST.with_borrow(|(report, at_s)| decode(report).ok().filter(|_| clock::now_s() - at_s < REPORT_AGE_S_MAX))
 }
 
-/// Returns the leader's latest report. Its list of work is never empty while the leader has not seen this instance's
-/// catalog changes.
+/// Returns the leader's latest report. If the report lists no work but predates a catalog change applied here, a
+/// placeholder item is added, so that the cluster does not look idle.
 pub fn latest_report(state: &State) -> PlacementReport {
     let topology = &state.topology;
     let instances = topology.instances.values().map(|instance| topology.assignment_version(instance));

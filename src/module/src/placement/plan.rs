@@ -39,7 +39,7 @@ impl Plan {
     /// Errors: those that `op` would fail with; `NoLeader`; `NotReady` during an upgrade.
     pub fn after(node: &'static Node, op: Option<&Op>, deadline: Deadline) -> Result<Plan> {
         if !node.state().has_tiers() {
-            return Err(Error::new(Code::NotReady, "there are no plans before all instances run this version"));
+            return Err(Error::new(Code::NotReady, "placement plans need all instances upgraded"));
         }
         let (mut plan, measured) = super::request_plan(node, op, deadline)?;
         let state = node.state();
@@ -79,7 +79,7 @@ impl Plan {
             .find(|(name, _)| after.topology.is_draining(name) && !state.topology.is_draining(name));
         let overflow = overflow.map(|(name, bytes)| {
             let message =
-                format!("{} of {name} would fit nowhere: the others have no memory left for moves", mib(*bytes));
+                format!("{} of {name} would fit nowhere: other replicasets have no memory left for moves", mib(*bytes));
             Error::new(Code::LimitExceeded, message).with_hint("add a replicaset first, or expel fewer instances")
         });
         let lines = plan.moves.iter().map(line).chain([total]).chain(reasons.clone()).collect();

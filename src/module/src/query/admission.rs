@@ -69,7 +69,7 @@ impl Admission {
         self.admitted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The schema that the statement was admitted in; otherwise the newest, as the user may see it.
+    /// Returns the schema in which the statement was authorized; before that, the newest schema as the user may see it.
     pub fn schema(&self) -> Arc<CatalogSchema> {
         if let Some(admitted) = &*self.admitted() {
             return Arc::clone(&admitted.schema);
@@ -94,7 +94,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Admits the statement again after it has changed the schema.
+    /// Authorizes the statement again after it has changed the schema.
     ///
     /// Errors: as `admit`.
     pub fn renew(&self) -> Result<()> {
@@ -102,7 +102,7 @@ impl Admission {
         needs.map_or(Ok(()), |needs| self.admit(&|_| Ok(needs.clone())))
     }
 
-    /// Authorizes additional needs in the statement's schema.
+    /// Checks additional privileges in the statement's schema, and allows it to use their tables.
     ///
     /// Errors: those of `Caller::authorize`.
     pub fn extend(&self, needs: &[RequiredRights]) -> Result<()> {
@@ -134,7 +134,7 @@ impl Admission {
             .with_hint("if a view or a function reads the table, CREATE OR REPLACE it"))
     }
 
-    /// The admission of a routine's body that runs with the rights of its owner.
+    /// Returns the authorization state for a routine's body that runs with its owner's privileges.
     ///
     /// Errors: `NoSuchRole`, `AccessDenied` when there is no such role any more.
     pub fn acting_as(&self, role: &str) -> Result<Self> {

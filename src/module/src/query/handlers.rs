@@ -1,4 +1,5 @@
-//! SQL within the transaction of a task: statements by key, and procedures as handlers.
+//! SQL inside a task's transaction: statements that address rows by primary key, and procedures that serve as task
+//! handlers.
 
 use super::arguments::Arguments;
 use super::{point, point_plan, schema, scripts};
@@ -22,9 +23,9 @@ use sql::front::routine::{Procedure, ScriptStorage, lua};
 use sql::result::StatementResult;
 use std::sync::Arc;
 
-/// Runs a statement with the rights of a role; `args` are those of `picodata.sql`. Never waits.
+/// Runs a statement with the privileges of a role; `args` are those of `picodata.sql`. Never waits.
 ///
-/// Errors: `Unsupported` for one that is not by key; `AccessDenied`; the statement's.
+/// Errors: `Unsupported` unless it addresses rows by primary key; `AccessDenied`; the statement's own.
 pub fn statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     let Arguments { text, params, .. } = Arguments::read(args, Settings::default())?;
     let snapshot = router::get()?.snapshot();

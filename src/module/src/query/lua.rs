@@ -92,7 +92,7 @@ fn target_bucket(routine: &Routine, values: &[Value]) -> Result<Option<(TableId,
     let table = &route.layout.table;
     let key = table.sharding_key().filter(|key| key.len() == place.parameters.len()).ok_or_else(|| {
         let message =
-            format!("table \"{}\" has a different sharding key than procedure \"{}\" names", table.name, routine.name);
+            format!("the sharding key of \"{}\" does not match ON TABLE of procedure \"{}\"", table.name, routine.name);
         Error::new(Code::InvalidStatement, message).with_hint("CREATE OR REPLACE the procedure")
     })?;
     let mut stored = Vec::with_capacity(key.len());

@@ -27,7 +27,7 @@ struct CallSlot;
 impl CallSlot {
     fn take() -> Result<CallSlot> {
         if COUNT.get() >= CALLS_MAX {
-            let message = format!("{CALLS_MAX} procedures in Lua run or wait on this instance already");
+            let message = format!("this instance has reached its limit of {CALLS_MAX} concurrent Lua procedures");
             return Err(Error::new(Code::LimitExceeded, message));
         }
         COUNT.set(COUNT.get() + 1);

@@ -73,7 +73,8 @@ fn open_watched(request: &ScanRequest, view: &cluster::ReadView) -> Result<Curso
     storage::get()?.open_scan(request, watched).map(register)
 }
 
-/// Opens a scan of a table that does not yield, and reads its first slice. The cursor is None if that was all rows.
+/// Opens a scan of a table whose reads do not yield (memtx), and reads the first slice. The cursor is None if no rows
+/// remain.
 fn open_and_read(
     request: &ScanRequest,
     view: &cluster::ReadView,

@@ -143,7 +143,7 @@ impl ScriptStorage for MasterSite<'_, '_> {
         (self.steps)(operation, response).map_err(|error| match error.code {
             Code::WrongBucket if !is_first => {
                 let message = format!(
-                    "the procedure's rows are on several replicasets: one of table \"{}\" is not with the first",
+                    "the procedure's rows are on several replicasets: a row of table \"{}\" is not with the first row",
                     layout.table.name
                 );
                 Error::new(Code::InvalidStatement, message)

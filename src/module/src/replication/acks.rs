@@ -212,8 +212,7 @@ impl ReplicaIds {
     }
 }
 
-/// The number of rows from the instance with this replica id that all members in sync had when the current master took
-/// over.
+/// Returns the LSN of this replica id that all members in sync had reached when the current master took over.
 fn rows_shared_at_switch(number: Option<u32>, replicaset: &Replicaset) -> u64 {
     replicaset.history.last().map_or(0, |switch_point| switch_point.kept.shared.get(number.unwrap_or(0)))
 }
@@ -409,7 +408,7 @@ fn positions() -> impl Fn(&InstanceName, u32) -> u64 {
 fn positions_from_lua() -> BTreeMap<u32, u64> {
     let answer = internal::REPLICATION.call_msgpack("acknowledged", &[0x90]);
     let positions = answer.and_then(|bytes| {
-        rmp_serde::from_slice(&bytes).map_err(|e| Error::internal(format!("positions of replication: {e}")))
+        rmp_serde::from_slice(&bytes).map_err(|e| Error::internal(format!("cannot decode replica positions: {e}")))
     });
     positions.unwrap_or_else(|error| {
         log::error!("{error}");

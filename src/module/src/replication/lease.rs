@@ -11,7 +11,7 @@ use std::cell::Cell;
 thread_local! {
     static END_NS: Cell<u64> = const { Cell::new(0) };
     static LEASE_COUNT: Cell<u64> = const { Cell::new(0) };
-    /// The approximate start time of this process: none of its own stamps is older.
+    /// The approximate start time of this process. An older lease timestamp cannot be its own.
     static PROCESS_START_NS: u64 = clock::since_boot_ns();
 }
 

@@ -140,7 +140,7 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), &bytes)?;
     let (name, changes) = (args.text("the name of a role")?, args.required("the configuration")?);
     let ((_, deadline), state) = (read_options(node, args, &[])?, node.state());
-    let no_version = || Error::new(Code::NoSuchRole, format!("role \"{name}\" has no version that runs"));
+    let no_version = || Error::new(Code::NoSuchRole, format!("role \"{name}\" has no running version"));
     let mut release = Release::clone(state.programs.role(name)?.current.as_ref().ok_or_else(no_version)?);
     let config = release.manifest.config.with(None, changes)?;
     let before = std::mem::replace(&mut release.manifest.config, config.clone());
@@ -192,7 +192,7 @@ fn check_no_tasks(session: &Session, role: &str) -> Result<()> {
     };
     match decode::<[u64; 1]>(&counted.rows)? {
         [0] => Ok(()),
-        [count] => Err(Error::new(Code::InUse, format!("{count} tasks of role \"{role}\" wait or run"))
+        [count] => Err(Error::new(Code::InUse, format!("{count} tasks of role \"{role}\" are waiting or running"))
             .with_hint("let them end or cancel them; with force they wait for the next deploy")),
     }
 }

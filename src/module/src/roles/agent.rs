@@ -47,7 +47,7 @@ pub struct Agent {
 struct Trial {
     rollout: u64,
     loaded: Result<Rc<LoadedRole>, RoleError>,
-    /// The time at which it will have been healthy for long enough; None until it runs.
+    /// The time at which the new version passes its trial if it stays healthy; None until it runs.
     settled: Option<Deadline>,
 }
 
@@ -161,7 +161,8 @@ impl Agent {
 
     fn unload_all(&self) {
         let all: Vec<Rc<LoadedRole>> = self.loaded().collect();
-        // Stop them while they are still listed, so that the lease's fiber can find them.
+        // Stop the versions before unregistering them, so that the fiber that enforces the singleton lease can still
+        // interrupt them.
         all.iter().for_each(|loaded| loaded.stop());
         self.serving.take();
         self.retiring.take();
@@ -214,7 +215,7 @@ impl Agent {
         let mark = is_first.then(|| StartMark::set(self));
         let (served, first_ms) = match mark.as_ref().is_some_and(|mark| mark.was_there) {
             true => (
-                Err(role_error("start", &Error::internal("the last process ended while it started the role"))),
+                Err(role_error("start", &Error::internal("the previous process exited while starting the role"))),
                 PAUSE_MAX_MS,
             ),
             false => (self.serve(state, role, release), PAUSE_FIRST_MS),
@@ -242,7 +243,8 @@ impl Agent {
             Some(serving) => self.apply_placement(state, role, release, &serving),
             None => {
                 let loaded = self.obtain(state, release)?;
-                // List it temporarily, so that the lease's fiber can find it while it starts.
+                // Register the version as retiring while it starts, so that the fiber that enforces the singleton lease
+                // can interrupt it.
                 self.retiring.replace(Some((Rc::clone(&loaded), Deadline::NEVER)));
                 let tended = self.apply_placement(state, role, release, &loaded);
                 self.retiring.take();

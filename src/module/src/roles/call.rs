@@ -105,7 +105,7 @@ fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
     };
     let loaded = super::changed()?.wait_until(Deadline::after_ms(READY_TIMEOUT_MS), "", ready).map_err(|_| {
         let cause = last_error().map_or_else(String::new, |failure| format!(": {}", failure.error));
-        Error::new(Code::NotReady, format!("{name} is not ready on the instance that it is to run on{cause}"))
+        Error::new(Code::NotReady, format!("{name} is not ready on the target instance{cause}"))
             .with_hint("see picodata.role.status()")
     })?;
     loaded.check_capacity().map(|()| loaded)
@@ -209,7 +209,7 @@ fn holders(state: &State, name: &str) -> Result<Vec<InstanceName>> {
     Ok(found)
 }
 
-/// Picks this instance if it runs the role, otherwise a random holder, preferably a healthy one.
+/// Picks this instance if it runs the role, otherwise a random instance that does, preferably a healthy one.
 fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
     if super::serving(name).is_some_and(|here| here.is_started() && here.manifest().functions.contains(name)) {
         return Ok(node.me.name.clone());
@@ -218,14 +218,14 @@ fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
     let is_unhealthy =
         |one: &InstanceName| state.programs.role_of(name).is_some_and(|role| role.errors.contains_key(one));
     let best = holders(&state, name)?.into_iter().min_by_key(|one| (is_unhealthy(one), random::number()));
-    best.ok_or_else(|| Error::internal("no instance was chosen among the role's holders"))
+    best.ok_or_else(|| Error::internal("no instance is available to run the role"))
 }
 
-/// Calls the function on all holders, and returns a map from their names to their results. Errors: the first error,
-/// after all calls have ended.
+/// Calls the function on all instances that run its role, and returns a map from their names to their results. Errors:
+/// the first error, after all calls have ended.
 fn call_on_all(node: &'static Node, name: &str, request: Rc<[u8]>, deadline: Deadline) -> Result<Vec<u8>> {
     let holders = holders(&node.state(), name)?;
-    // An instance that stops before the call starts there is no longer a holder, and is skipped.
+    // An instance that goes offline before the call starts there is skipped.
     let offline = || Error::new(Code::NoSuchInstance, "the instance is offline");
     let task = |instance: &InstanceName| -> Task<Result<Vec<u8>>> {
         let (instance, request) = (instance.clone(), Rc::clone(&request));

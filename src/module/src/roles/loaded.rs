@@ -122,7 +122,7 @@ impl LoadedRole {
         Ok(self.run((self.group, CallContext::default()), c"check_hooks", "", Vec::new(), deadline).map(drop)?)
     }
 
-    /// Stops it, and interrupts what still runs.
+    /// Stops this version of the role, and interrupts its Lua code that is still running.
     pub(super) fn unload(&self) {
         self.stop();
         sandbox::close(self.group);
@@ -149,7 +149,7 @@ impl LoadedRole {
         LUA.call(c"set_config", &[Arg::Number(self.group.0), Arg::Bytes(&config.pack_with_secrets())]).map(drop)
     }
 
-    /// Ensures that it is stopped, but loaded with this configuration.
+    /// Ensures that this version is stopped, but stays loaded with this configuration.
     pub(super) fn keep_stopped(&self, config: &Config) -> Result<(), RoleError> {
         self.stop();
         self.is_placed.set(false);
@@ -266,8 +266,9 @@ impl LoadedRole {
         self.calls.get() == 0 && self.connections.get() == 0
     }
 
-    /// Whether it stays started so that its calls can finish during a graceful shutdown. The shutdown first hands over
-    /// the master role, which would end a placement on `masters`. A role with a lease cannot stay.
+    /// Whether this version must keep running during a graceful shutdown so that its calls can finish. The shutdown
+    /// begins with a switchover, which would otherwise stop a role placed on `masters`. Always false for a singleton
+    /// role.
     pub(super) fn is_finishing(&self) -> bool {
         drain::is_stopping() && self.is_started() && self.calls.get() > 0 && !self.release.is_exclusive()
     }
@@ -284,7 +285,7 @@ impl LoadedRole {
         if self.calls.get() >= CALLS_MAX {
             return Err(Error::new(
                 Code::NotReady,
-                format!("{CALLS_MAX} calls of the role run on this instance already"),
+                format!("the role has reached its limit of {CALLS_MAX} concurrent calls on this instance"),
             ));
         }
         Ok(())

@@ -82,7 +82,7 @@ impl<'a> MigrationRunner<'a> {
         runner.advance(MigrationProgress::Resumed).map(|()| runner)
     }
 
-    /// Proposes a progress record, and returns the next ticket.
+    /// Proposes a progress record, and returns the fencing token (ticket) for the next step.
     fn record_progress(&self, progress: MigrationProgress) -> Result<u64> {
         let change = RoleChange::Migrate { ticket: self.script.ticket, progress };
         let op = Op::Programs(ProgramChange::Role { name: self.role.to_owned(), change });
@@ -204,8 +204,8 @@ fn has(steps: &[Step], effect: Effect) -> bool {
 }
 
 /// Returns the down steps for a file that failed at step `failed`. They run one by one, because each may find nothing
-/// to undo. It is not known which down statement undoes which up statement, so those on rows, and those on privileges,
-/// run only if all up statements of their kind ran.
+/// to undo. Down statements cannot be matched to up statements, so those that change rows run only if all up statements
+/// that change rows ran; likewise for privileges.
 fn partial_down_steps(up: &[Step], failed: usize, down: Vec<LocatedStatement>) -> Result<Vec<Step>> {
     let (done, left) = up.split_at(failed.min(up.len()));
     let mut down = steps::parse_steps(down, false)?;
@@ -221,7 +221,7 @@ fn current_script(node: &Node, role: &str) -> Result<(u64, MigrationScript)> {
 }
 
 fn taken_over_error() -> Error {
-    Error::new(Code::Cancelled, "another instance has taken it over")
+    Error::new(Code::Cancelled, "another instance has taken the migration over")
 }
 
 /// Whether the Raft entry at `index` wrote its rows. Errors: `Unknown` when this instance received the rows in a

@@ -132,7 +132,7 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     } else if let Some(earlier) = package.earlier_up(path)?.filter(|earlier| has_texts(&up, earlier)) {
         (path.to_owned(), digest_of(&earlier.join(";")))
     } else {
-        let message = "instances of the older build would read it differently";
+        let message = "instances of the older build would read this migration file differently";
         return refused(message, "finish the upgrade of the cluster first");
     };
     let (steps_up, has_down) = (steps::parse_steps(up, true)?, down.is_some());

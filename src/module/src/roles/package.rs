@@ -45,7 +45,7 @@ impl Package {
         if bytes > FILES_BYTES_MAX || files.len() > FILES_MAX {
             let (count, mib) = (files.len(), FILES_BYTES_MAX >> 20);
             let message =
-                format!("{count} files of {bytes} bytes: a role has at most {FILES_MAX} of {mib} MiB together");
+                format!("{count} files of {bytes} bytes: a role can have {FILES_MAX} files and {mib} MiB at most");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("list what it does not need in .roleignore"));
         }
         let mut packed = Vec::with_capacity(bytes + files.len() * 10 + 5);

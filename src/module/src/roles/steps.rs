@@ -160,7 +160,7 @@ fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
         Statement::Access(access) => (Effect::Rights, access_actions(&access.change)),
         Statement::Query(_) => (Effect::Nothing, vec![Action::Reads]),
         _ => {
-            let message = "a migration takes no CALL, DO, CREATE TABLE AS, transactions, tasks or changes of tiers";
+            let message = "a migration cannot contain CALL, DO, CREATE TABLE AS, transactions, tasks or tier changes";
             return Err(Error::new(Code::Unsupported, message)
                 .with_hint("write changes of the schema, of rights and of rows as plain statements"));
         }

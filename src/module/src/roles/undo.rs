@@ -91,8 +91,8 @@ impl CreatedObjects {
         None
     }
 
-    /// Whether a name refers to no object, or to one that this deploy created. The target of a rename since `state` may
-    /// refer to anything.
+    /// Whether the undo may drop the named object: it does not exist, or this deploy created it. False for names in
+    /// `renamed`, which may refer to any object by then.
     fn may_remove(&self, state: &State, name: &ObjectName, renamed: &[&str]) -> bool {
         !renamed.iter().any(|new| mentions(name, new))
             && find(state, name).is_none_or(|object| self.objects.contains(&object))

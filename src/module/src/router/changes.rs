@@ -91,11 +91,11 @@ impl Router {
         report.into_result(result.err().map(|error| explain_error(&route, &remaining, error)))
     }
 
-    /// Applies changes to a sharded table bucket by bucket. Each bucket stores `receipt`, and buckets that already have
-    /// it are skipped, so a repeated statement changes no row twice.
+    /// Applies changes to a sharded table bucket by bucket. Each bucket stores `receipt`, an idempotency marker, and
+    /// buckets that already have it are skipped, so a repeated statement changes no row twice.
     ///
     /// Errors: the first error of any bucket; `Unsupported` for vinyl, which cannot share a transaction with the
-    /// receipts.
+    /// markers.
     pub fn write_once(
         &'static self,
         table: &Table,

@@ -97,7 +97,7 @@ pub struct Snapshot {
     pub schema_version: u64,
     /// Whether a schema change is pending.
     pub has_pending_schema_change: bool,
-    /// `Placement::switched`.
+    /// The catalog version at which rows last changed their tier (`Placement::switched`).
     pub switched: u64,
     by_name: HashMap<Box<str>, Rc<TableRoute>>,
     by_id: HashMap<TableId, Rc<TableRoute>>,

@@ -53,7 +53,7 @@ impl Router {
         Ok(Some(KeyLocation { table, hash, scope: whole ^ u64::from(table) }))
     }
 
-    /// The id of a schedule's cursor. Errors: as `home_of`.
+    /// Returns the id of the task row that records a schedule's progress (its cursor). Errors: as `home_of`.
     pub fn cursor_of(&self, name: &str, schedule: &Schedule) -> Result<TaskId> {
         self.home_of(&schedule.submission).map(|home| schedule.cursor(name, home))
     }
@@ -85,7 +85,8 @@ impl Router {
         let ids = follow_ups.iter().map(|task| task.id().to_string()).collect();
         self.ensure_task_table(deadline)?;
         let at = match (operations.iter().find(|operation| !operation.table.is_global()), &follow_ups[..]) {
-            // A single submission is not a follow-up: a full queue or a duplicate key is an error.
+            // Submit a lone task directly instead of as a follow-up, so that a full queue or a duplicate key is
+            // reported as an error.
             (None, [task]) if operations.is_empty() => {
                 return self
                     .task_request(caller, &Request::Submit(Box::new(task.clone())), deadline)

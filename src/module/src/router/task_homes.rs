@@ -79,7 +79,7 @@ impl Router {
                 let tier = follow_ups.first().and_then(|task| snapshot.tier_of_task(task));
                 snapshot.master_in(tier.or(snapshot.tier_of_tasks(None)), id)?
             }
-            // The ids of these requests come from `TaskId::in_bucket`.
+            // These ids come from `TaskId::in_bucket`, so `home` is the bucket id minus 1.
             Request::Transact { .. } | Request::Once { .. } | Request::Unclaim { .. } => {
                 snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(AttemptFailure::NotSent)?
             }
@@ -135,7 +135,7 @@ impl Router {
             node.catch_up(deadline).map_err(AttemptFailure::NotSent)?;
             let has_moved = self.snapshot().switched != snapshot.switched;
             inconclusive = has_moved
-                .then(|| AttemptFailure::Refused(Error::new(Code::WrongBucket, "tasks have changed their tier"), 0));
+                .then(|| AttemptFailure::Refused(Error::new(Code::WrongBucket, "tasks moved to another tier"), 0));
         }
         Err(inconclusive.unwrap_or(not_found))
     }

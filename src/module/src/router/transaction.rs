@@ -83,7 +83,7 @@ impl Router {
             if route.has_switched_since(&op.table) {
                 return Err(Error::new(
                     Code::SchemaChanged,
-                    format!("rows of table \"{}\" have changed their tier", op.table.name),
+                    format!("rows of table \"{}\" have moved to another tier", op.table.name),
                 ));
             }
             if op.table.engine == Engine::Vinyl {

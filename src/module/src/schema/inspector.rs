@@ -112,7 +112,7 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
 struct Findings {
     digest: Xxh3,
     differs: Vec<String>,
-    /// How many of the differences are lost tables.
+    /// The number of entries in `differs` that are tables whose space is missing.
     lost: usize,
 }
 

@@ -23,7 +23,7 @@ use std::fmt::Display;
 const RETRY_MS: u64 = 200;
 /// How long lagging members may delay dropping an index of a global table.
 const MEMBERS_TIMEOUT_MS: u64 = 1_000;
-/// Tables that are compared with their spaces in one turn of the loop.
+/// The number of tables compared with their spaces in one event loop iteration.
 pub(super) const SLICE_TABLES: usize = 100;
 
 thread_local! {
@@ -121,7 +121,7 @@ fn apply_catalog(node: &Node) -> Result<()> {
     }
     storage.truncations.pending(state).into_iter().try_for_each(|(table, change)| {
         match state.schema.table_by_id(table).is_some_and(|table| table.is_global()) {
-            // Each instance has emptied its own copy.
+            // A global table needs only the truncation mark, because each instance has already emptied its own copy.
             true => truncation::set_mark(table, change),
             false => storage.truncations.empty(table, change),
         }
@@ -129,16 +129,17 @@ fn apply_catalog(node: &Node) -> Result<()> {
     failures.first_transient.map_or(Ok(()), Err)
 }
 
-/// The failures of one pass over the tables. One table never keeps the others from following the catalog.
+/// The errors of one reconciliation pass. An error in one table does not stop the other tables from being reconciled.
 #[derive(Default)]
 struct Failures {
-    /// Makes the whole pass run again.
+    /// The first transient error. If set, the whole pass is retried.
     first_transient: Option<Error>,
 }
 
 impl Failures {
-    /// Trying again does not help when Tarantool refuses a name, or rows do not fit their definition. The inspector shows
-    /// such a table in `status`, and later schema changes do not wait for it.
+    /// Records a transient error for a retry, and only logs a permanent one, such as a name that Tarantool rejects or
+    /// rows that do not fit their definition. The inspector shows such a table in `status`, and later schema changes do
+    /// not wait for it.
     fn record(&mut self, subject: impl Display, result: Result<()>) {
         let Err(error) = result else { return };
         if error.code.is_retryable() || matches!(error.code, Code::Storage | Code::Cancelled) {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Limits of one slice, after which the fiber yields.
 const SLICE_ROWS: usize = 256;
 const SLICE_BYTES: usize = 256 << 10;
-/// How long to wait for Raft entries before the leader must repeat its request.
+/// The timeout for Raft entries to be applied here. After it, the leader must repeat its request.
 const LOG_TIMEOUT_MS: u64 = 5_000;
 
 /// Validates the existing rows and fills in their missing columns, as `work` requires.
@@ -27,7 +27,8 @@ pub fn prepare(node: &Node, change: SchemaId, work: &TableWork) -> Result<()> {
         return Ok(());
     }
     storage::get()?.await_operations()?;
-    // Leftover rows of moves are not updated, and could fail validation for no reason.
+    // Wait until rows left over from bucket moves are deleted: they are not updated, and could fail validation
+    // needlessly.
     let are_gone =
         |state: &State| (!state.schema_change_blocks_moves() || state.placement.moves.is_empty()).then_some(());
     node.wait_for(Deadline::after_ms(LOG_TIMEOUT_MS), "moves to be cleaned up", are_gone)?;
@@ -107,7 +108,8 @@ fn backfill_through_raft(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Res
     }
     let state = node.state();
     if state.topology.replicasets.keys().next() != Some(&state.topology.instance(&node.me.name)?.replicaset) {
-        // Check the rows themselves: that replicaset may leave the cluster before it has finished.
+        // Wait for the rows themselves to be backfilled, because the first replicaset may leave the cluster before it
+        // has finished.
         let is_short = |key: &Vec<u8>| {
             let row = Space(work.table.id).get(0, key).ok().flatten();
             row.is_some_and(|row| field_of(&row.to_vec(), work.table.columns.len() - 1).is_none())

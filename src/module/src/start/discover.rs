@@ -30,8 +30,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The retry interval for unreachable peers; there is no notification when they come up.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a process that knows of no other listens before it founds a cluster. If it has lost its data folder, the
-/// members of its cluster connect within this time (`governor::observer`, `node::raft::leader_watch`).
+/// The time for which an instance with no known peers listens before it founds a cluster. If it has lost its data
+/// folder, the members of its old cluster connect within this time (`governor::observer`, `node::raft::leader_watch`).
 const LISTEN_ALONE: Duration = Duration::from_millis(300);
 /// The timeout for probing this instance's own `advertise` address, which may never respond behind a NAT.
 const ADVERTISE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -300,7 +300,7 @@ fn request_join(
         succeeds: config.replaces.clone().filter(|_| identity.stage == JoinStage::Joining),
         reads: format::newest_readable(),
     })?;
-    let mut last = Error::new(Code::Unreachable, "the cluster named no members");
+    let mut last = Error::new(Code::Unreachable, "the cluster returned an empty list of members");
     for member in members {
         match call_peer(pool, member, JOIN_RPC, &request, Deadline::after(JOIN_TIMEOUT)) {
             Ok(answer) => return decode(&answer),

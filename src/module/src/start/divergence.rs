@@ -37,9 +37,11 @@ use wire::message::{decode, encode};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for the governor to stop depending on a diverged instance.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for an instance with unreadable storage, which has no alternative to waiting.
+/// The time that an instance with unreadable storage waits for the governor to stop depending on it. It is long,
+/// because such an instance cannot start otherwise.
 const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest that a member delays its response while waiting for that.
+/// The long-poll timeout: the longest that a member delays its response while the cluster still depends on this
+/// instance.
 const WAIT_MS: u64 = 1_000;
 const SERVER_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most members that are queried at once.
@@ -72,7 +74,7 @@ struct DivergenceCheck<'a> {
     pool: Rc<Pool>,
     request: HistoryRequest,
     members: BTreeSet<Address>,
-    /// The last term whose master this instance followed or was, or a later one.
+    /// An upper bound on the last master term in which this instance was a follower or the master.
     seen: u64,
     /// The error with which Tarantool failed to read the storage, if it did.
     unreadable: Option<&'static str>,
@@ -122,7 +124,7 @@ impl<'a> DivergenceCheck<'a> {
             None => {
                 let Some(divergence) = self.find_divergence(folder, &answer)? else { return Ok(None) };
                 failpoint::reach("early.diverged");
-                // Reading the log has taken a while.
+                // Fetch the history again, because it may have changed while the WAL was being read.
                 let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
                 if answer.is_needed {
                     return Ok(None);
@@ -186,7 +188,7 @@ impl<'a> DivergenceCheck<'a> {
             match self.fetch_history(WAIT_MS, deadline) {
                 Ok(answer) if answer.is_dispensable() => break Ok(()),
                 Ok(answer) if (answer.is_needed && is_readable) || deadline.has_passed() || fiber::is_cancelled() => {
-                    break Err(Error::new(Code::Timeout, "timed out waiting for the cluster to stop depending on it"));
+                    break Err(Error::new(Code::Timeout, "timed out waiting until this instance is not needed"));
                 }
                 Ok(answer) => incarnation.set(answer.incarnation),
                 Err(error) => break Err(error),
@@ -231,7 +233,7 @@ fn starting() -> Error {
     Error::new(Code::NotReady, "this instance is starting")
 }
 
-/// Handles the leader's exchange of identities.
+/// Handles the handshake in which the Raft leader and this instance exchange their identities.
 fn serve_introduction(args: &[u8]) -> Result<Vec<u8>> {
     let mut reader = Reader::new(args);
     reader.array_len()?;

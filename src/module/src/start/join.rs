@@ -18,7 +18,8 @@ pub struct JoinRequest {
     /// The UUID of the data that this instance has discarded.
     #[serde(default)]
     pub replaces: Option<String>,
-    /// The Raft id to give up, because its log has lost its tail; the instance keeps its data.
+    /// The instance's old Raft id, to be replaced because the end of its Raft log was lost. The instance keeps its
+    /// data.
     #[serde(default)]
     pub forgets: Option<u64>,
     /// The newest format that this instance's build reads.

@@ -18,9 +18,9 @@ use std::collections::BTreeSet;
 pub const MEMBERSHIP_RPC: &str = "picodata.peer.standing";
 const TIMEOUT_MS: u64 = 500;
 
-/// Runs before Raft starts on existing data. Fails if any member knows that this instance was expelled, declared lost
-/// or replaced: with others like it, it could take itself for the cluster. Also fails if this data is a copy of a
-/// running instance's, because it would receive that instance's messages.
+/// Checks that this instance is still a member, before Raft starts on existing data. Fails if any member knows that it
+/// was expelled, declared lost or replaced, because several such instances could form a stale majority. Also fails if
+/// this data is a copy of a running instance's, because it would receive that instance's messages.
 ///
 /// Restarts the process without its Raft log if the log belongs to a Raft id that the instance has since given up.
 pub fn check(config: &Config, me: &LocalIdentity, state: &State) -> Result<()> {
@@ -60,7 +60,7 @@ pub fn check(config: &Config, me: &LocalIdentity, state: &State) -> Result<()> {
         return Err(expelled_error(&me.name));
     }
     if let Some(address) = answers.iter().find_map(|answer| answer.runs_at.as_ref()) {
-        let message = format!("instance \"{}\" runs at {address}, and this data is a copy of its data", me.name);
+        let message = format!("instance \"{}\" runs at {address}, and data_dir holds a copy of its data", me.name);
         return Err(Error::new(Code::NameTaken, message)
             .with_hint("stop that one first, or start the copies where they cannot reach the original cluster"));
     }

@@ -95,7 +95,8 @@ fn passwords(config: &Config) -> Passwords {
     Passwords { service: config.cluster_secret.clone(), admin: config.admin_password.clone() }
 }
 
-/// Enables the reads of Tarantool's own structures, where their layout is known.
+/// Enables the fast paths that read Tarantool's internal structures directly, if their memory layout is known for this
+/// build.
 fn enable_fast_paths() {
     if !crate::host::readahead::enable() {
         log::warn!("this build of Tarantool has an unknown tree layout; scans do not prefetch");
@@ -224,7 +225,8 @@ fn open(
     origin: StorageOrigin,
 ) -> Result<()> {
     let keep_identity = || {
-        // Sync the WAL first: after a crash the new identity must not meet the old Raft log, or miss a new one.
+        // Sync the WAL first, so that a crash cannot leave the new identity with the old Raft log, or without the new
+        // one.
         folder.sync_wal()?;
         folder.set_identity(identity)
     };
@@ -412,12 +414,12 @@ fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
     if was_synced && !is_synced {
         record_synced(false)?;
     }
-    // Joining has registered the first incarnation. Every later one is registered here, even if the local catalog is so
-    // old that it still shows this instance as joining.
+    // The join request has already registered the first incarnation. Every later one is registered here, even if the
+    // local catalog is so stale that it still shows this instance as joining.
     let is_counted = is_founder || is_new && known == InstanceState::Joining;
     let is_backup = restart::identity()?.is_backup;
     if !is_counted {
-        // The writes that may be lost are those of earlier incarnations, so their WAL mode is what matters.
+        // Use the WAL mode of the previous run, because only its writes may have been lost.
         let lost_power = !was_synced && notes::read_number(notes::BOOT_ID_KEY)? != restart::boot_id()?;
         let instance =
             JoiningInstance { lost_power: lost_power || is_backup, ..joining_instance(&node.config, &node.me.uuid) };
@@ -451,8 +453,8 @@ fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
     Ok(())
 }
 
-/// Records whether all of this instance's writes are synced to disk. Syncs before and after: earlier writes must be
-/// durable first, and a power loss must not lose the note together with the first unsynced rows.
+/// Records whether all of this instance's writes are synced to disk. Syncs the WAL before, so that earlier writes are
+/// durable, and after, so that a power loss cannot lose this record together with the first unsynced rows.
 fn record_synced(is_synced: bool) -> Result<()> {
     restart::sync_wal()?;
     notes::write_number(notes::SYNCED_KEY, is_synced.into())?;

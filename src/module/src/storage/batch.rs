@@ -20,7 +20,7 @@ const CONCURRENCY_MAX: usize = 16;
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     if reader.array_len()? != 1 {
-        return Err(Error::new(Code::Argument, "a batch has one argument"));
+        return Err(Error::new(Code::Argument, "a batch request takes exactly one argument"));
     }
     let len = reader.array_len()?;
     if len > OPERATIONS_MAX {

@@ -18,8 +18,8 @@ use sharding::receipts::{self, RangeMap, Receipt};
 use sharding::{BucketMap, BucketRange};
 use std::cell::Cell;
 
-/// A receipt is the row `[KEY_BASE + first bucket, last bucket, epoch, is stored]` in the replicated space of
-/// truncations, whose other keys are ids of tables.
+/// The key offset of bucket move receipts. A receipt is the row `[KEY_BASE + first bucket, last bucket, epoch, is
+/// stored]` in the replicated space of truncation marks, whose other keys are table ids.
 const KEY_BASE: u64 = 1 << 32;
 /// Index look-ups between two yields.
 const LOOKUPS_PER_YIELD: usize = 500;
@@ -83,9 +83,10 @@ pub fn record_receipts(new: impl IntoIterator<Item = (BucketRange, Receipt)>) ->
     acks::settle()
 }
 
-/// Accepts the missing buckets as they are, empty or with the rows of the backup. The next `install` serves them.
+/// Accepts the data loss in owned buckets whose data is missing: they stay empty, or keep the rows of the backup. They
+/// are served again after the next `install`.
 ///
-/// Errors: as `record`.
+/// Errors: as `record_receipts`.
 pub fn accept_missing(state: &State, me: &Instance) -> Result<()> {
     let storage = get()?;
     let Some(map) = state.placement.map(&me.tier) else { return Ok(()) };
@@ -134,7 +135,8 @@ impl Storage {
         self.bucket_audit.has_only_own_rows.set(false);
         let look = move || -> Result<()> {
             let storage = get()?;
-            // Rows of other tables are always counted one by one.
+            // Check only sharded memtx tables: vinyl rows are always counted by a scan, which skips the buckets of
+            // other replicasets.
             let tables = storage.tables();
             let tables = tables.iter().filter(|layout| layout.is_sharded() && layout.table.engine == Engine::Memtx);
             let lookups = tables.flat_map(|layout| foreign.iter().map(move |buckets| (&layout.table, *buckets)));
@@ -163,7 +165,7 @@ impl Storage {
     }
 }
 
-/// The buckets of other replicasets, except those of moves, which delete their own leftovers.
+/// Returns the buckets of other replicasets, except those being moved: a move deletes its own leftover rows.
 pub(super) fn foreign(map: &BucketMap, home: &ReplicasetName, moving: &[BucketRange]) -> Vec<BucketRange> {
     let mut foreign = RangeMap::default();
     foreign.set(map.buckets(), Some(()));

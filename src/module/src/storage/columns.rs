@@ -22,12 +22,13 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-/// Writes that a copy survives between two scans: a base number, plus a number per chunk.
+/// The number of writes between two scans at which a columnar copy is dropped: this base, plus `WRITES_PER_CHUNK_MAX`
+/// for each chunk.
 const WRITES_MAX: usize = 1_024;
 const WRITES_PER_CHUNK_MAX: usize = 512;
 /// When memory is short, a copy is evicted if it was not read during this many scans of any table.
 const SCANS_UNUSED_MAX: u64 = 256;
-/// A copy of a different set of buckets than the one now scanned is kept for this many scans.
+/// The number of scans for which a columnar copy is kept when it covers different buckets than the scan requests.
 const SCANS_OF_OTHER_BUCKETS_MAX: u64 = 16;
 
 static BUDGET: LazyLock<Arc<ColumnCacheBudget>> = LazyLock::new(Arc::default);
@@ -47,9 +48,9 @@ struct Copies {
 
 struct ColumnarCopy {
     chunks: ChunkCache<ChunkColumns>,
-    /// The last scan that read it.
+    /// The sequence number of the last scan that read this copy.
     last_scan: u64,
-    /// Writes since then.
+    /// The number of writes to the table since the last scan.
     writes: usize,
     /// Whether the copy is about to be dropped.
     is_being_dropped: bool,
@@ -196,7 +197,7 @@ pub fn next_slice(
 pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now: u64) {
     let is_too_much = COPIES.with_borrow_mut(|copies| {
         let Some(copy) = copies.by_table.get_mut(&table) else { return false };
-        // Both have the same primary key.
+        // Either tuple identifies the chunk, because the old and the new one have the same primary key.
         old.or(new).into_iter().for_each(|tuple| copy.chunks.invalidate(tuple, now));
         copy.writes += 1;
         !copy.is_being_dropped && copy.writes >= WRITES_MAX + copy.chunks.count() * WRITES_PER_CHUNK_MAX

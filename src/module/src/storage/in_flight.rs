@@ -6,7 +6,8 @@ use std::rc::{Rc, Weak};
 
 #[derive(Default)]
 pub struct InFlightWrites {
-    /// Each transaction holds a clone of this; barriers replace it.
+    /// A reference count of the transactions begun since the last barrier. Each holds a clone, and each barrier starts
+    /// a new count.
     cohort: RefCell<Rc<()>>,
     earlier: RefCell<Vec<Weak<()>>>,
     /// Users' functions may run for long, so a barrier waits only for those of selected buckets.

@@ -112,7 +112,7 @@ impl Tables for TableSet {
 
 /// The error for requests to a table whose space was dropped outside picodata.
 pub fn lost_table_error(table: &str) -> Error {
-    Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space, and its rows with it, on a replicaset"))
+    Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space and its rows on a replicaset"))
         .with_hint("picodata.status() says where; restore a backup, or accept the loss of all rows with TRUNCATE")
 }
 

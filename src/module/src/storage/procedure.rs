@@ -11,8 +11,9 @@ use sharding::BucketRange;
 
 pub const PROCEDURE_RPC: &str = "picodata.peer.procedure";
 
-/// Arguments: the stored key, whether the function writes, its name, its arguments, and `Placement::switched` unless
-/// that is 0. Returns the function's first result.
+/// Handles a function call from a router, and returns the function's first result. Arguments: the stored key, whether
+/// the function writes, its name, its arguments and, unless it is 0, the catalog version of the last relocation
+/// (`Placement::switched`).
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let reply = execute(&args)?;
@@ -43,7 +44,8 @@ pub fn mark_not_retryable(error: Error) -> Error {
 }
 
 impl Storage {
-    /// Runs a function of a user while this instance owns the bucket; one that writes keeps the bucket from moving.
+    /// Runs a user's function while this instance owns the bucket. A writing function blocks moves of the bucket until
+    /// it returns.
     ///
     /// Errors: `NoMaster`, `WrongBucket`, `BucketLocked`, `NotReady`, and those of `run`.
     pub fn run_function(
@@ -89,7 +91,7 @@ impl Storage {
 /// Errors: those of `programs::global`.
 pub fn run(name: &str, args: &[u8]) -> Result<Vec<u8>> {
     if Reader::new(args).array_len().is_err() {
-        return Err(Error::new(Code::Argument, format!("the arguments of {name} are an array")));
+        return Err(Error::new(Code::Argument, format!("the arguments of {name} must be an array")));
     }
     programs::call_global(name, args)
 }

@@ -130,7 +130,7 @@ fn width_of(routine: &Routine) -> Arg<'static> {
 
 /// Runs a procedure on this fiber, within the transaction of a task, and returns its rows.
 ///
-/// Errors: as `global`; `Syntax`; `LimitExceeded` when it ran too long without yielding, used too much memory or
+/// Errors: as `call_global`; `Syntax`; `LimitExceeded` when it ran too long without yielding, used too much memory or
 /// returned too much.
 pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, LuaError> {
     let body = body_of(routine)?;

@@ -23,7 +23,8 @@ thread_local! {
     static SEAL: Cell<Option<(RelocationStage, Seal)>> = const { Cell::new(None) };
 }
 
-/// Returns a stored tuple's buckets under the present and the shadow tiering, if they differ.
+/// Returns a tuple's bucket under the table's current placement, and the bucket of its hidden copy during a relocation;
+/// None unless they differ.
 pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     let both = |of: &Layout, bucket: &dyn Fn(&Tiering) -> Result<BucketId>| {
         let (shadow, present) = (of.table.location.shadow.as_ref()?, of.table.location.present.as_ref()?);
@@ -34,7 +35,8 @@ pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     }
     let (task, state, tables) = (Task::from_tuple(tuple).ok()?, node::get().ok()?.state(), super::get().ok()?.tables());
     let (table, key) = match task.state {
-        // An outgoing task has the key of its destination, and is delivered from its current bucket.
+        // An undelivered follow-up task is not relocated: its key is that of its destination, and it is delivered from
+        // its current bucket.
         tasks::TaskState::Outgoing => return None,
         tasks::TaskState::Cursor => state.schedule_key(state.programs.schedules.get(&task.name)?)?,
         _ => task.table_and_key()?,
@@ -65,18 +67,19 @@ pub fn check_not_sealed(layout: &Layout) -> Result<()> {
     if layout.table.is_relocating() && SEAL.get().is_some_and(|(_, seal)| seal == Seal::Tables) {
         return Err(Error::new(
             Code::BucketLocked,
-            format!("rows of table \"{}\" are changing their tier", layout.table.name),
+            format!("rows of table \"{}\" are moving to another tier", layout.table.name),
         ));
     }
     Ok(())
 }
 
-/// Checks a call of a function, which may use any table. `switched` is `Placement::switched` of its router.
+/// Rejects a function call, which may use any table, while rows are switching tier or if the router's placement differs
+/// from ours. `switched` is the catalog version of the last relocation that the router knows.
 ///
 /// Errors: `BucketLocked`.
 pub(super) fn check_call(switched: u64) -> Result<()> {
     if SEAL.get().is_some() || node::get()?.state().placement.switched != switched {
-        return Err(Error::new(Code::BucketLocked, "rows are changing their tier"));
+        return Err(Error::new(Code::BucketLocked, "rows are moving to another tier"));
     }
     Ok(())
 }

@@ -46,8 +46,8 @@ impl ScanCursor {
             return Err(Error::new(Code::NoMaster, "this master has lost contact with the Raft leader"));
         }
         if let Err(error) = self.storage.check_definition(&self.table) {
-            // The read view survives a relocation, but the columnar copy does not. Scans of the task table do not
-            // either: the current catalog decides which tasks are hidden.
+            // After a relocation the scan can continue on its read view, but without the columnar copy. A scan of the
+            // task table must fail, because the current catalog decides which tasks are hidden.
             let served = self.storage.served();
             served
                 .get(self.table.id)

@@ -144,7 +144,7 @@ pub fn create_or_update(table: &Table) -> Result<()> {
     match find_space(table.id)? {
         Some(space) if name_of(&space)? == table.name => {}
         Some(space) => {
-            let message = format!("space {} is \"{}\" already, not \"{}\"", table.id, name_of(&space)?, table.name);
+            let message = format!("space {} is named \"{}\", not \"{}\"", table.id, name_of(&space)?, table.name);
             return Err(Error::new(Code::AlreadyExists, message));
         }
         None => return create_all(table),
@@ -224,7 +224,7 @@ pub fn is_table_space(space: TableId) -> Result<bool> {
     Ok(truncation::mark(space).is_some() || find_space(space)?.is_some_and(has_buckets))
 }
 
-/// Whether the table's space existed on this replicaset and is now missing, and no TRUNCATE has accepted the loss.
+/// Whether the table's space existed on this replicaset and is now missing. A later TRUNCATE clears this state.
 ///
 /// Errors: any Tarantool error.
 pub fn is_lost(table: TableId, truncated: Option<SchemaId>) -> Result<bool> {

@@ -39,7 +39,7 @@ impl Store for BoxStore {
 
     fn commit(&mut self, durability: Durability) -> Result<()> {
         let Some(transaction) = self.transaction.take() else {
-            return Err(Error::internal("a commit without a transaction"));
+            return Err(Error::internal("there is no transaction to commit"));
         };
         let commit = acks::begin_commit()?;
         transaction.commit().map_err(translate_error)?;
@@ -59,7 +59,8 @@ impl Store for BoxStore {
     }
 
     fn savepoint(&mut self) -> Result<Self::Savepoint> {
-        // A caller's transaction writes global tables, which are on memtx.
+        // Keep undo records during an index build even in the caller's transaction: it writes global tables, which are
+        // on memtx.
         if self.transaction.is_none() && self.undo.is_none() && undo::is_needed() {
             self.undo = Some(Vec::new());
         }

@@ -21,7 +21,7 @@ pub struct RowKey {
     pub table: TableId,
     /// The key in the primary index.
     pub key: Vec<u8>,
-    /// The bucket of the copy.
+    /// The row's bucket at the destination.
     pub bucket: BucketId,
 }
 

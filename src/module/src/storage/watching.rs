@@ -24,8 +24,8 @@ thread_local! {
     static SUBSCRIBERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     /// A logical clock: counts the reported row changes.
     static CLOCK: Cell<u64> = const { Cell::new(1) };
-    /// The clock of the last change whose rollback would not be reported, and the clock up to which such changes have
-    /// ended.
+    /// The logical time of the last change whose rollback would not fire a trigger. `SETTLED` is the time up to which
+    /// all such changes are committed or rolled back.
     static UNSETTLED: Cell<u64> = const { Cell::new(0) };
     static SETTLED: Cell<u64> = const { Cell::new(0) };
     static IS_SETTLING: Cell<bool> = const { Cell::new(false) };

@@ -53,9 +53,10 @@ pub struct BatchEffects {
     counts: Vec<(String, usize, usize)>,
     /// Tasks that have become due.
     pub due: Vec<Task>,
-    /// Tasks whose offers were taken from the task index.
+    /// Tasks that this transaction has taken from the task index to run.
     picked: Vec<TaskId>,
-    /// Tasks whose handlers have run, and whether the last one must never run again, or has yielded.
+    /// Tasks whose handlers have run. The next two flags tell whether the last handler must never run again, and
+    /// whether it has yielded.
     pub handled: Vec<TaskId>,
     pub is_irrevocable: bool,
     pub has_yielded: bool,
@@ -216,7 +217,8 @@ impl TaskStore for Subtransaction<'_, '_> {
         let Some(id) = old.or(new).map(Task::id) else { return Ok(()) };
         let (ledger, bytes) = (&mut *self.effects, new.map_or(0, Task::bytes));
         let growth = bytes.saturating_sub(old.map_or(0, Task::bytes));
-        // Existing tasks may use more memory than new ones, which `admit` has checked.
+        // Updates and outgoing follow-ups may exceed the memory limit by half. New tasks were already checked by
+        // `admit`.
         let is_outgoing = new.is_some_and(|new| new.state == TaskState::Outgoing);
         if is_outgoing || old.is_some() && growth > GROWTH_BYTES_FREE {
             ledger.check_memory(growth, ledger.bytes_max / 2)?;
@@ -226,7 +228,8 @@ impl TaskStore for Subtransaction<'_, '_> {
         if let Some(new) = new.as_mut().filter(|_| ledger.state.format < FORMAT_7) {
             new.details = None;
         }
-        // Shrink history when memory is short. A follow-up must be kept for a while, but its arguments need not be.
+        // When memory is short, drop the arguments of a finished follow-up. Its row must be kept for a while, but they
+        // are not needed.
         if let Some(done) = new.as_mut().filter(|new| new.state == TaskState::Done && new.link().is_some()) {
             done.args.take_if(|_| ledger.master.index.borrow().bytes() > ledger.bytes_max / 2);
         }
@@ -254,7 +257,8 @@ impl TaskStore for Subtransaction<'_, '_> {
         if router::get()?.snapshot().tier_of_task(task).is_some_and(|tier| !tier.contains(ledger.bucket(task.id()))) {
             return Err(master::wrong_tier_error(task.id()));
         }
-        // Outgoing follow-ups must not block incoming ones: they may be the same tasks.
+        // Exclude outgoing follow-ups from the limit for an incoming one, which may be one of them and could then never
+        // be delivered.
         let excess = task.link().map_or(0, |_| ledger.master.index.borrow().outgoing_bytes());
         ledger.check_memory(task.bytes(), excess)?;
         ledger.master.index.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
@@ -272,8 +276,8 @@ struct JobQueue<T, F> {
     changed: Event,
 }
 
-/// Runs `job` for each number below `count`, and returns the results once all members in sync have the rows written or
-/// read. A failed job keeps its successful attempts. Yields.
+/// Runs `job` for each index below `count`, and returns the results once all members in sync have the rows written or
+/// read. A failed job keeps the writes of its successful subtransactions. Yields.
 ///
 /// Errors: `Cancelled`, `Storage`.
 pub fn run<T: 'static>(

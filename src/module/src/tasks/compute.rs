@@ -34,8 +34,7 @@ pub struct ComputePool {
     node: &'static Node,
     /// The attempts whose results are not reported yet, each with the fiber that computes it.
     running: RefCell<BTreeMap<TaskToken, FiberHandle>>,
-    /// Recent attempts that were cancelled before they were known here: the response to their claim may still be in
-    /// flight.
+    /// Recent attempts whose cancellation arrived before the response to their claim.
     stopped_early: RefCell<VecDeque<TaskToken>>,
     is_claiming: Cell<bool>,
     /// Whether a task that is suspected of crashing processes must run alone.

@@ -112,7 +112,7 @@ fn start_runner(runners: &FiberPool) -> bool {
         true => (1, true, runners.size),
     };
     let may_start = count > 0 && runners.busy.get() + slots <= runners.size && master.node.is_online(&state);
-    // A claim and its handler are two steps, and an orderly stop must not come between them.
+    // Track the whole run, so that a graceful shutdown cannot come between claiming a task and running its handler.
     let may_start = may_start && drain::accepts(Work::Program);
     let run = move || {
         let _tracked = drain::track(Work::Program);

@@ -105,7 +105,8 @@ fn await_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
         if !is_present() {
             return Err(drain::stopping_error());
         }
-        // A round fails without yielding when the task's replicaset has been down for long.
+        // Pause to avoid a busy loop: the request fails without yielding when the task's replicaset has been down for a
+        // long time.
         router::get()?.changed.wait(until);
     }
 }
@@ -127,7 +128,8 @@ fn await_end_until(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>
                 answered_by,
             ),
         };
-        // A master that lacks the task waits a second for it to arrive, so find its holder first.
+        // With several tiers, first find the replicaset that stores the task: any other master would wait a second for
+        // it to arrive.
         let has_tiers = router.task_table().is_some_and(|tasks| tasks.tiers.len() > 1);
         match has_tiers.then(|| router.holder_of(id, answered_by)).transpose()?.flatten().map(|holder| wait(&holder)) {
             None | Some(Err(AttemptFailure::Refused(Error { code: Code::NoSuchTask, .. }, _))) => {
@@ -164,7 +166,7 @@ pub fn cancel(call: &mut Call<'_>) -> Result<()> {
         }
         let stopped = WaitSlot::take().and_then(|_slot| await_end(id, by, deadline));
         stopped.map_err(|error| {
-            let message = format!("the compute of the task is not known to have stopped: {}", error.message);
+            let message = format!("the task's compute function may still be running: {}", error.message);
             Error::new(Code::Unknown, message).with_hint("the task is cancelled when it stops: wait for it")
         })
     })
@@ -258,7 +260,7 @@ pub fn extend(call: &mut Call<'_>) -> Result<()> {
     let lease_ms = match args.optional()?.map(|seconds| Reader::new(seconds).number()) {
         None => require_format_7("extend").map_or(LEASE_MS_DEFAULT, |()| 0),
         Some(Ok(seconds)) if (0.001..=7.0 * DAY_S).contains(&seconds) => (seconds * 1e3) as u64,
-        Some(_) => return Err(Error::new(Code::Argument, "a lease is a number of seconds, up to 7 days")),
+        Some(_) => return Err(Error::new(Code::Argument, "a lease must be a number of seconds, up to 7 days")),
     };
     args.end()?;
     send_request(call, &Request::Extend { token, lease_ms }, Deadline::after(TIMEOUT_DEFAULT))
@@ -273,7 +275,7 @@ pub fn finish(call: &mut Call<'_>) -> Result<()> {
     payload::check("the statements", options.array("sql")?)?;
     let (given, mut statements) = (items(options.array("sql")?)?, Vec::new());
     if given.len() > STATEMENTS_MAX {
-        return Err(Error::new(Code::LimitExceeded, format!("a task ends with {STATEMENTS_MAX} statements at most")));
+        return Err(Error::new(Code::LimitExceeded, format!("\"sql\" takes {STATEMENTS_MAX} statements at most")));
     }
     write_array_len(&mut statements, given.len());
     for statement in given {

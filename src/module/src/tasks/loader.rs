@@ -55,10 +55,10 @@ fn read_slice(master: &TaskMaster) -> Result<Vec<Task>> {
             match task.state {
                 TaskState::Waiting if task.at_us == 0 => due.push(task),
                 TaskState::Running if is_orphan() => index.timers.set(0, task.id()),
-                // The previous master may not have notified the worker. If the cancellation is later lost, the attempt
-                // is only repeated.
+                // Repeat the stop request, which the previous master may not have sent. If a failover later loses the
+                // cancellation, the task just runs again.
                 TaskState::Running if task.is_cancelling() => compute::request_stop(master.node, &task),
-                // Its schedule may have been dropped.
+                // Check the cursor at once, because its schedule may have been dropped.
                 TaskState::Cursor => index.timers.set(0, task.id()),
                 _ => {}
             }

@@ -1,5 +1,5 @@
-//! Lets workers wait for tasks. For all workers that want the same kind of task, their instance keeps one long-polling
-//! call at each master that had none. Its response wakes one worker, and each worker that stops waiting wakes the next.
+//! Long polling for workers that wait for tasks. Workers that want the same kind of task share one long-polling call to
+//! each master that had no such task. Its response wakes one worker, and each worker that stops waiting wakes the next.
 
 use super::report;
 use super::waiting::OFFER_RPC;
@@ -20,7 +20,8 @@ const POLLERS_MAX: usize = 512;
 const WATCH_MS: u64 = 300_000;
 /// Maximum pause before a failed master is polled again.
 const PAUSE_MS: u64 = 200;
-/// The timeout for each further master once tasks are claimed, because their leases are already running.
+/// The timeout for claiming more tasks from another master. It is short, because the leases of the tasks claimed so far
+/// are already running.
 const FILL_MS: u64 = 500;
 
 pub struct TaskPoller {
@@ -28,7 +29,7 @@ pub struct TaskPoller {
     user: RoleId,
     /// The replicasets that had no tasks and are being long-polled.
     watched: RefCell<BTreeSet<ReplicasetName>>,
-    /// Whether one of them has reported available tasks.
+    /// Whether a polled replicaset has reported available tasks.
     has_offer: Cell<bool>,
     changed: Event,
 }
@@ -63,7 +64,7 @@ impl TaskPoller {
             }
             all.retain(|_, exchange| exchange.strong_count() > 0);
             if all.len() >= POLLERS_MAX && matches!(want, ClaimFilter::Outside { .. }) {
-                return Err(Error::new(Code::LimitExceeded, format!("workers wait for {POLLERS_MAX} queues here")));
+                return Err(Error::new(Code::LimitExceeded, format!("at most {POLLERS_MAX} queues can be polled")));
             }
             let (watched, has_offer) = Default::default();
             let exchange =

@@ -60,7 +60,7 @@ pub fn wake() {
     long_poll::wake_all();
 }
 
-/// This process as a worker.
+/// Returns the worker identity of this process: its instance name and incarnation.
 fn as_worker(node: &Node) -> Worker {
     Worker { name: node.me.name.to_string(), incarnation: Some(node.status.incarnation.get()) }
 }

@@ -35,7 +35,8 @@ pub fn post(request: Request) {
     });
 }
 
-/// Undoes a claim that got no response, and may have been written at the master of `at`.
+/// Releases the tasks of a claim that got no response but may have been committed. `at` is a task id that routes the
+/// request to the master that got the claim.
 pub fn unclaim(at: TaskId, nonce: i64) {
     post(Request::Unclaim { at, nonce });
 }

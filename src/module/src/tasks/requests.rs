@@ -80,7 +80,8 @@ fn is_on_probation(batch: &Batch<'_>, request: &Request) -> bool {
     master.index.borrow().has_inherited_token(token.id) && peek(master, *token).is_some_and(applies)
 }
 
-/// Runs such a request, one at a time, after counting a crash for it in advance and replicating that count.
+/// Runs a request whose handler may have crashed the previous master. Such requests run one at a time, and the task's
+/// crash count is incremented and replicated beforehand.
 fn run_on_probation(master: &'static TaskMaster, jobs: &Rc<[Job]>, at: usize) -> Result<Vec<u8>> {
     let Job { caller: by, request: Request::Finish { token, .. }, .. } = jobs[at] else {
         return Err(response_full_error());
@@ -138,7 +139,9 @@ impl Job {
             Request::Get(id) => return Ok(describe(part.effects.master, &rules::find(part, *id)?, by)),
             Request::Cancel(id) => match rules::find(part, *id)? {
                 task if is_trusted(&state, by, &task) => cancel(part, task)?,
-                _ => return Err(Error::new(Code::AccessDenied, "only its submitter and pico_operator cancel a task")),
+                _ => {
+                    return Err(Error::new(Code::AccessDenied, "only the submitter or pico_operator can cancel tasks"));
+                }
             },
             Request::Retry(id) => rules::find(part, *id).and_then(|task| rules::retry(part, &task))?,
             Request::Extend { token, lease_ms } => {
@@ -185,7 +188,7 @@ impl Job {
                 return Ok(nothing(()));
             }
             Request::Claim { .. } | Request::Run(_) | Request::Finish { .. } => {
-                return Err(Error::internal("the request is not a simple change"));
+                return Err(Error::internal("a claim, run or finish request is unexpected here"));
             }
         };
         Ok(encoding::encode_summary(&task, is_trusted(&state, by, &task)))
@@ -262,7 +265,7 @@ impl Job {
 }
 
 fn not_loaded(task: &Task) -> Error {
-    Error::new(Code::NotReady, format!("the master of the task has no healthy version with {} just now", task.name))
+    Error::new(Code::NotReady, format!("the task's master has no healthy role version with handler {}", task.name))
 }
 
 /// Returns a predicate for the lanes that a worker of this user may claim from.

@@ -28,7 +28,7 @@ pub fn expired_history(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
     index.history.take(now_us - if is_too_much || is_too_large { SECOND } else { HISTORY_US }, ROWS_MAX)
 }
 
-/// Runs a job for each row, and schedules failed rows for a review soon. Errors: the first failure.
+/// Runs a job for each task row, and sets a short retry timer for the rows that fail. Errors: the first failure.
 pub fn for_each(
     master: &'static TaskMaster,
     ids: Vec<TaskId>,

@@ -57,8 +57,8 @@ pub fn plan_of(part: &Subtransaction<'_, '_>, cursor: TaskId) -> Result<Rc<Sched
     plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the schedule is not known to its master: see the master's log"))
 }
 
-/// The policy of a schedule's handler, or the default if the handler is missing: the task then waits for it, and shows
-/// that.
+/// Returns the policy of a schedule's handler, or the default if the handler is not deployed. The task then waits for
+/// its handler, and reports that as the reason.
 pub fn handler_policy(state: &State, plan: &ScheduleRunner) -> TaskPolicy {
     policy_of(state, &plan.schedule.submission.task).cloned().unwrap_or_default()
 }

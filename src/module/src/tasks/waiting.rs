@@ -40,7 +40,7 @@ impl WaitSlot {
 
     fn take_up_to(count_max: usize) -> Result<WaitSlot> {
         if WAITING.get() >= count_max {
-            let error = Error::new(Code::LimitExceeded, format!("{WAITING_MAX} calls wait for tasks on an instance"));
+            let error = Error::new(Code::LimitExceeded, format!("at most {WAITING_MAX} calls can wait for tasks"));
             return Err(error.with_hint("spread workers over instances, or claim several tasks in one call"));
         }
         WAITING.set(WAITING.get() + 1);

@@ -7,7 +7,7 @@ use super::{CopyId, MovePhase, MoveView, PullRequest, PullResponse, Tenure};
 pub enum DestinationState {
     /// Deleting the local rows of the buckets, before a copy begins or after the move was aborted.
     Wiping,
-    /// Waiting for the slice after `have`.
+    /// Waiting for the next slice of rows; `have` is the number of the last stored slice.
     Pulling { have: u64 },
     /// Storing a slice on all in-sync members.
     Storing { number: u64, last: bool },
@@ -51,11 +51,11 @@ pub struct Destination {
     state: DestinationState,
     /// The current copy attempt of this tenure.
     copy: CopyId,
-    /// The source's master according to the locally applied log. Slices from other tenures are ignored: those of an
-    /// older one are invalid, and with a newer one `MoveFinish` could be proposed before this side knows of that
-    /// tenure.
+    /// The tenure of the source's master according to the locally applied log. Slices from other tenures are ignored:
+    /// those of an older one are invalid, and those of a newer one could lead to `MoveFinish` before this instance
+    /// knows of that tenure.
     master: Option<Tenure>,
-    /// The source whose slices the copy holds.
+    /// The tenure of the source master that sent the slices copied so far.
     source: Option<Tenure>,
     aborted: bool,
 }

@@ -88,13 +88,13 @@ mod tests {
     }
 
     #[test]
-    fn shrinking_rounds_continue_until_few_rows_are_left() {
+    fn catch_up_rounds_continue_while_the_backlog_shrinks_until_few_rows_are_left() {
         let (slices, touched) = copy(&mut CatchUpRounds::default(), 4096, |round| 4096 >> round);
         assert_eq!((slices, touched), (1024 + 512 + 256 + 128, TOUCHED_FEW));
     }
 
     #[test]
-    fn writes_are_paused_after_a_round_that_does_not_shrink() {
+    fn writes_are_paused_after_a_round_that_does_not_reduce_the_backlog() {
         assert_eq!(copy(&mut CatchUpRounds::default(), 1000, |_| 1000), (250, 1000));
     }
 

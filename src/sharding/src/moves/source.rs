@@ -33,7 +33,8 @@ pub enum SourceCommand {
 /// The source's reaction to a pull.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum PullAction<K> {
-    /// Send this response with the scanned rows and the rows of the changed keys. Keep a slice until the next one.
+    /// Send this response with the scanned rows and the rows of the changed keys. Keep the slice for resending until
+    /// the next one is sent.
     Send(PullResponse<K>),
     /// Resend the last slice, with either the old or the current rows: later changes follow in the next slice.
     SendAgain,
@@ -182,7 +183,8 @@ impl<K: Ord + Clone, C> Source<K, C> {
         self.latest = 0;
         self.cursor = Cursor::Start;
         self.changed = BTreeSet::new();
-        // Closed stays closed: an earlier copy of this tenure may be finishing.
+        // Buckets that are closed for writes stay closed, because an earlier copy attempt in this tenure may still
+        // finish the move.
         if self.state == SourceState::Active {
             self.state = SourceState::Sending;
         }

@@ -25,7 +25,7 @@ impl World {
         let (seed, now_us) = (self.rng.draw(), self.now_us);
         let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_up()) else { return Ok(()) };
         node.starts += 1;
-        // On some machines the first process has the newest build, on others the fourth.
+        // Each machine is upgraded to the newest build at one of its first four starts, depending on the seed.
         if self.options.are_upgraded && node.starts > (self.options.seed + 5 * number) % 4 {
             node.reads = Format::NEWEST;
         }

@@ -117,7 +117,7 @@ impl World {
         let known = process.state.topology.instances.values().filter(|i| i.state != InstanceState::Expelled);
         let known: BTreeSet<InstanceName> = known.map(|instance| instance.name.clone()).collect();
         let Some(office) = &mut process.leader_state else { return };
-        // The leader needs no message for its own lease: the confirmed round is its timestamp.
+        // The leader renews its own lease without a message, from the time of the last confirmed round.
         let confirmed_us = office.leader.confirmed_at() / NS_IN_US;
         process.lease_end_us = process.lease_end_us.max(lease::end(confirmed_us, lease_us));
         office.leader.retain(|name| known.contains(name));
@@ -150,7 +150,7 @@ impl World {
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(office) = &mut process.leader_state else { return Ok(()) };
         if office.take_pending_call(&name, call) {
-            // Its own lease is not renewed by messages.
+            // Ignore the timestamp in the leader's own report: its lease is not renewed by messages.
             let stamp = (from != number).then_some(stamp_us);
             office.leader.record_report(&name, report, stamp, &process.state.topology, clock_us * NS_IN_US);
         }

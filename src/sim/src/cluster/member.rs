@@ -95,8 +95,8 @@ impl World {
         false
     }
 
-    /// Discards the data of a diverged instance once it is not needed and has no vote. An incarnation that reported
-    /// ready may be about to get a vote, so it restarts first.
+    /// Discards the data of a diverged instance once the cluster does not need it and it is not a voter. A process that
+    /// reported ready may be about to become a voter, so it restarts first.
     pub fn wipe_if_diverged(&mut self, number: u64) -> CheckResult {
         let is_trusting = self.options.defect == Some(Defect::WipesAtOnce);
         let Some(process) = self.process(number).filter(|process| process.is_diverged) else { return Ok(()) };
@@ -139,7 +139,8 @@ impl World {
         process.store.last_term = process.store.last_term.max(term);
         process.is_writable = process.master_term().is_some();
         if process.is_writable {
-            // A member that has this row has all data from before the term, so reads wait for it.
+            // Write a marker row for the new term. Reads wait until it is replicated, because a member that has it also
+            // has all earlier data.
             self.write_rows(number, vec![Change::Term(term)], OnDurable::Written);
             self.changes_of_master += 1;
             self.trace.log(self.now_us, || format!("i{number} accepts writes as the master of term {term}"));

@@ -24,7 +24,7 @@ const CHANGED_MAX: usize = 2;
 /// One in this many slices is truncated on its first delivery.
 const TRUNCATE_EVERY: u64 = 5;
 
-/// Keys with their lists, or None where there is nothing.
+/// Keys with their lists of writes; None for a key without a row.
 pub type Rows = Vec<(Key, Option<Vec<WriteId>>)>;
 
 /// A step whose rows wait for the in-sync members.
@@ -120,7 +120,7 @@ fn view(state: &State, record: &Move) -> MoveView {
     }
 }
 
-/// The keys that would lie in the buckets of a move, whichever tier they are in now.
+/// Returns the keys that hash to the buckets of a move, regardless of the tier that stores them now.
 fn keys_of(state: &State, record: &Move) -> Vec<Key> {
     let Some(tier) = state.topology.tiers.get(&record.tier).map(catalog::Tier::buckets) else { return vec![] };
     (0..KEYS).filter(|key| record.buckets.contains(sharding::bucket_in(&tier, *key))).collect()

@@ -57,7 +57,7 @@ pub struct Node {
 
 pub enum ProcessState {
     Down,
-    /// A process without data asks for its replicaset, then for a copy.
+    /// The process has no data yet. It requests a replicaset assignment, then a copy of the master's rows.
     Joining(Joining),
     Member(Box<Process>),
 }
@@ -119,7 +119,8 @@ pub enum ProposalOrigin {
     Announcement,
 }
 
-/// A fence that waits for the rows of the old master; one at a time.
+/// The state of a member that is being fenced for a change of master, and waits for the old master's last rows. A
+/// member has at most one.
 #[derive(Clone, Debug)]
 pub struct Fencing {
     pub term: u64,

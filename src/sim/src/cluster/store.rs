@@ -25,7 +25,7 @@ pub enum Change {
         key: Key,
         id: WriteId,
     },
-    /// A bucket that was moved here: the whole list.
+    /// Stores a key's whole list of writes, after its bucket was moved here.
     Put {
         key: Key,
         list: Vec<WriteId>,

@@ -60,7 +60,7 @@ struct Transaction {
     rng: Rng,
     defect: Option<Defect>,
     has_written: bool,
-    /// The partial state that a defect commits as a separate transaction.
+    /// The first half of the changes, which an injected bug commits as a separate transaction.
     first_half: Option<KeyTasks>,
     next: Vec<TaskAction>,
 }

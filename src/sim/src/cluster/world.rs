@@ -84,8 +84,8 @@ pub enum Event {
         start: u64,
         input: RaftInput,
     },
-    /// A message arrives. `start` is the process start that its connection belongs to; None for Raft messages, which
-    /// any process accepts.
+    /// A message arrives. `start` identifies the run of the process that its connection belongs to; None for Raft
+    /// messages, which any run accepts.
     Deliver {
         from: u64,
         to: u64,

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn recovery_has_a_limit() {
+    fn a_recovery_that_exceeds_the_time_limit_is_detected() {
         let invariant = Liveness::new(1000);
         invariant.check(1000 + RECOVERY_MAX_US, Some("there is no leader")).unwrap();
         invariant.check(1001 + RECOVERY_MAX_US, None).unwrap();

@@ -48,7 +48,8 @@ pub struct ScriptInput {
 }
 
 impl ScriptInput {
-    /// Writes five values.
+    /// Appends the inputs as five MessagePack values: the arguments, the user, the time, the UUIDs and the sequence
+    /// values.
     pub fn write(&self, out: &mut Vec<u8>) {
         msgpack::write_array_len(out, self.arguments.len());
         self.arguments.iter().for_each(|argument| argument.write_stored(out));

@@ -1,4 +1,4 @@
-//! Encodes result batches as MessagePack rows, in the form that users see (the rules of `model::Value::write_shown`).
+//! Encodes result batches as MessagePack rows, in the form that users see (the rules of `model::Value::write_result`).
 //!
 //! Rows are written one by one, but the writer for each column is chosen once per batch.
 
@@ -135,7 +135,7 @@ where
 
 fn decimal_writer(array: &ArrayRef, scale: i8) -> Result<Writer<'_>> {
     let array: &Decimal128Array = array.as_primitive();
-    let scale = u8::try_from(scale).map_err(|_| Error::internal("a decimal with a negative scale"))?;
+    let scale = u8::try_from(scale).map_err(|_| Error::internal("a decimal has a negative scale"))?;
     Ok(Box::new(move |row, out| Decimal { unscaled: array.value(row), scale }.write_result(out)))
 }
 

@@ -379,8 +379,8 @@ impl Engine {
         }
     }
 
-    /// Turns correlated subqueries into joins, and runs the domains that are too large to be part of the plan. Returns
-    /// the plan and the memory of their rows.
+    /// Turns correlated subqueries into joins, and materializes the domains (distinct outer values) whose subplans are
+    /// too large to inline. Returns the plan and the memory reservations of those rows.
     async fn decorrelate(
         &self,
         running: &RunningQuery,

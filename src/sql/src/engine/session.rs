@@ -230,7 +230,8 @@ impl Session {
         SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(translate)
     }
 
-    /// Creates the task context for running a plan at a site, with the query's share of the instance's memory.
+    /// Creates DataFusion's task context for running a plan in this process, with the query's share of the instance's
+    /// memory.
     pub fn task_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
         let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));

@@ -122,7 +122,7 @@ impl RowStream for Batches {
         let mut reader = Reader::new(&encoded);
         let row = |_| match reader.value()? {
             Value::Array(row) => Ok(row),
-            other => Err(Error::internal(format!("a row of the engine is {}", other.kind()))),
+            other => Err(Error::internal(format!("the query engine returned {} instead of a row", other.kind()))),
         };
         (0..count).map(row).collect::<Result<_>>().map(Some)
     }

@@ -368,7 +368,7 @@ impl SchemaAction {
 pub(super) const DEFAULT_TIER: &str = "default";
 
 impl DistributionDraft {
-    /// The distribution with its columns found by `position`.
+    /// Resolves the distribution, using `position` to map column names to positions.
     pub(super) fn resolve<E>(self, mut position: impl FnMut(&Name) -> Result<usize, E>) -> Result<Distribution, E> {
         Ok(match self {
             DistributionDraft::Globally => Distribution::Global,

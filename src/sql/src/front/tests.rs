@@ -27,7 +27,7 @@ fn created(text: &str) -> Table {
 }
 
 #[test]
-fn create_table_has_all_its_clauses() {
+fn create_table_keeps_all_its_clauses_when_parsed() {
     let table = created(
         r#"CREATE TABLE IF NOT EXISTS Flights (
             id BIGINT, "Carrier" CHARACTER VARYING(2) NOT NULL DEFAULT 'AA', price NUMERIC(8, 2) DEFAULT 1.005,
@@ -325,7 +325,7 @@ fn deep_and_long_statements_parse_or_fail_cleanly() {
 }
 
 #[test]
-fn long_chains_become_shallow() {
+fn long_operator_chains_are_parsed_into_balanced_trees() {
     let Statement::Query(query) = statement(&format!("SELECT * FROM t WHERE a = 0{}", " OR a = 1".repeat(9_999)))
     else {
         panic!()

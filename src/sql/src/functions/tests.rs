@@ -79,7 +79,7 @@ fn page() -> String {
 }
 
 #[test]
-fn the_page_is_up_to_date() {
+fn the_function_reference_page_is_up_to_date() {
     let path =
         PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("../../docs/functions.md");
     if std::env::var_os("WRITE_FUNCTIONS").is_some() {
@@ -89,7 +89,7 @@ fn the_page_is_up_to_date() {
 }
 
 #[test]
-fn lines_have_four_columns_and_names_are_unique() {
+fn function_list_lines_have_four_columns_and_unique_names() {
     for line in GROUPS.iter().flat_map(|(_, lines)| lines.lines()).filter(|line| !line.is_empty()) {
         assert_eq!(line.matches('|').count(), 3, "{line}");
     }

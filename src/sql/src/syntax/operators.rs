@@ -29,9 +29,9 @@ use sqlparser::tokenizer::Token;
 
 type Parsed<T = Expr> = Result<T, ParserError>;
 
-/// With this precedence an operand takes every operator that follows it.
+/// The lowest precedence: an operand parsed with it includes all operators that follow.
 const LOWEST: u8 = 0;
-/// With this precedence an operand takes no following operator.
+/// The highest precedence: an operand parsed with it ends before the next operator.
 const HIGHEST: u8 = u8::MAX;
 
 /// The maximum depth of a left operand that has to be copied.
@@ -214,7 +214,7 @@ fn may_have_copied(expr: &Expr) -> bool {
     )
 }
 
-/// An operand that ends at AND and OR.
+/// Parses an operand up to the next AND or OR.
 fn up_to_and(parser: &mut Parser) -> Parsed<Box<Expr>> {
     parser.parse_subexpr(level(Precedence::UnaryNot)).map(Box::new)
 }

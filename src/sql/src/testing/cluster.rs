@@ -213,7 +213,7 @@ fn apply(store: &mut Store, table: &Table, bucket: BucketId, change: RowChange) 
     match change {
         RowChange::Insert { row } => store.insert(table, bucket, row).map(|()| (1, 1)),
         RowChange::InsertAbsent { row } => match store.get(table, bucket, &key_of(&row)) {
-            Some(_) => Err(Error::new(Code::Conflict, "a row appeared under the statement")),
+            Some(_) => Err(Error::new(Code::Conflict, "a row was inserted while the statement ran")),
             None => store.insert(table, bucket, row).map(|()| (1, 1)),
         },
         RowChange::InsertOrSkip { row } => match store.get(table, bucket, &key_of(&row)) {
@@ -245,7 +245,7 @@ fn take(
 ) -> Result<Option<Vec<Value>>> {
     let Some(row) = store.get(table, bucket, key) else { return Ok(None) };
     if expected.iter().any(|(at, value)| row[*at] != *value) {
-        return Err(Error::new(Code::Conflict, "a row changed under the statement"));
+        return Err(Error::new(Code::Conflict, "a row changed while the statement ran"));
     }
     Ok(store.remove(table, bucket, key))
 }

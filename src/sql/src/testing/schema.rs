@@ -202,7 +202,7 @@ impl TableBuilder {
     }
 }
 
-/// Short names of values for test data.
+/// Shorthand constructors of values for test data.
 impl TableBuilder {
     pub fn int(value: i64) -> Value {
         Value::Integer(value)

@@ -112,7 +112,7 @@ fn packed(value: &Value) -> Vec<u8> {
 }
 
 #[test]
-fn the_table_has_a_column_for_each_field_of_a_row() {
+fn the_task_table_has_a_column_for_each_task_field() {
     let mut tuple = Vec::new();
     Task::default().write_tuple(&mut tuple).unwrap();
     let columns = tasks::table::definition("default".into()).columns;

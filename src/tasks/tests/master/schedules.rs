@@ -118,7 +118,7 @@ fn a_schedule_continues_after_the_clock_was_ahead() {
 }
 
 #[test]
-fn a_corrected_clock_does_not_return_to_an_earlier_outage() {
+fn a_clock_correction_does_not_fire_periods_missed_in_an_earlier_outage() {
     const HOUR: i64 = 3_600;
     // Days 2 and 3 are an outage. On day 5 the clock is 12 hours ahead for a moment.
     let clock = [24, 96, 120, 132, 144, 132, 144].map(|hours| hours * HOUR);

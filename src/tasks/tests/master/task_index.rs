@@ -64,7 +64,7 @@ proptest! {
 }
 
 #[test]
-fn arrival_times_recover_after_the_clock_was_far_ahead() {
+fn task_creation_times_are_correct_again_after_the_clock_was_far_ahead() {
     let mut master = Master::new();
     let right_us = std::mem::replace(&mut master.now_us, 1 << 50);
     master.submit(1, json!({})).unwrap();

@@ -59,7 +59,8 @@ pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: boo
     work
 }
 
-/// Builds a check that rejects NaN, which cannot be indexed. In a program NaN is the only value distinct from itself.
+/// Builds a CHECK constraint that rejects NaN, which cannot be indexed. It relies on NaN being the only value that
+/// `Step::IsDistinct` finds distinct from itself.
 fn not_nan(table: &Table, position: usize) -> Option<Check> {
     let column =
         table.columns.get(position).filter(|column| matches!(column.ty, ColumnType::Real | ColumnType::Double))?;

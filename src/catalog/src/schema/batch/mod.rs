@@ -73,7 +73,7 @@ impl State {
             columns += after.schema.tables.get(change.subject()).map_or(0, |table| table.columns.len());
             if columns > COLUMNS_MAX {
                 let message =
-                    format!("at most {} changes of such wide tables can take effect together", parts.len() - 1);
+                    format!("at most {} changes of such wide tables fit in one schema change batch", parts.len() - 1);
                 return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
             }
         }
@@ -142,8 +142,7 @@ impl Schema {
     fn check_batch(&self, batch: &SchemaChange) -> Result<()> {
         let SchemaChange::Batch { changes, based_on } = batch else { return Ok(()) };
         if !(1..=BATCH_CHANGES_MAX).contains(&changes.len()) {
-            let message =
-                format!("1 to {BATCH_CHANGES_MAX} schema changes take effect together, not {}", changes.len());
+            let message = format!("a batch must have 1 to {BATCH_CHANGES_MAX} schema changes, not {}", changes.len());
             return Err(Error::new(Code::LimitExceeded, message).with_hint("send them in several texts"));
         }
         match based_on.iter().find(|(name, version)| self.tables.get(name).is_none_or(|now| now.version != *version)) {
@@ -181,15 +180,15 @@ impl Schema {
         }
     }
 
-    /// Undoes an announced batch. New columns stay as dropped ones, because rows may have them. Ids are not reused,
-    /// because masters drop the objects with these ids.
+    /// Rolls back the pending batch. New columns remain as dropped columns, because rows may have them. Table and index
+    /// ids are not reused, because masters drop the objects with these ids.
     pub(crate) fn abort_batch(&mut self, staging: &StagedBatch, version: u64) {
         for TableWork { table: built, .. } in &staging.work {
             self.table_id_last = self.table_id_last.max(built.id);
             let Some(before) = staging.before.get(&built.id) else { continue };
             let last = self.index_id_last.entry(built.id).or_default();
             let added = built.indexes.iter().skip(before.indexes.len()).map(|index| index.id);
-            // Ids wrap around: the last one is the farthest from the starting point.
+            // Index ids wrap around, so an id at or below the previous last one was assigned after all those above it.
             *last = added.max_by_key(|id| (*id <= *last, *id)).unwrap_or(*last);
             self.edit(&before.name, version, |table| {
                 table.checks.clone_from(&before.checks);

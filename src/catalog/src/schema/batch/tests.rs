@@ -40,7 +40,7 @@ fn visible_schema(state: &State, passes: fn(&str) -> bool) -> Vec<Vec<Vec<Value>
 
 proptest! {
     #[test]
-    fn a_batch_is_all_of_its_changes_or_none(bytes in proptest::collection::vec(any::<[u8; 3]>(), 40)) {
+    fn a_ddl_batch_applies_all_of_its_changes_or_none(bytes in proptest::collection::vec(any::<[u8; 3]>(), 40)) {
         // Half of the changes alter a table.
         let change = |[a, b, c]: &[u8; 3]| schema_change(format!("t{}", a % 3), if *a > 127 { 15 } else { *b }, *c);
         let mut before = with_tables();
@@ -77,7 +77,7 @@ proptest! {
 }
 
 #[test]
-fn a_batch_made_for_another_definition_is_refused() {
+fn a_ddl_batch_based_on_an_outdated_table_version_is_refused() {
     let mut state = with_tables();
     let based_on = vec![("t0".into(), state.schema.tables["t0"].version)];
     make(&mut state, schema_change("t0".into(), 15, 0)).unwrap();
@@ -86,7 +86,7 @@ fn a_batch_made_for_another_definition_is_refused() {
 }
 
 #[test]
-fn the_name_of_a_primary_key_is_kept_only_once_all_builds_keep_it() {
+fn a_primary_key_name_is_stored_only_from_format_7_on() {
     let create = |name: &str| SchemaChange::CreateTable {
         table: model::Table { primary_key_name: Some("own".into()), ..table(name, false) },
     };

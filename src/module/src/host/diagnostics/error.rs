@@ -132,7 +132,7 @@ fn map_code(number: u32) -> Code {
                 Host::NoSuchFieldNo,
             ],
         ),
-        // The crate's `Unused` is decimal overflow.
+        // The `tarantool` crate names the code for decimal overflow `Unused`.
         (Code::ValueOutOfRange, &[Host::UpdateIntegerOverflow, Host::Unused, Host::KeyPartIsTooLong]),
         (Code::LimitExceeded, &[Host::MemtxMaxTupleSize, Host::VinylMaxTupleSize, Host::TupleFormatLimit]),
         (Code::NoSuchTable, &[Host::NoSuchSpace]),

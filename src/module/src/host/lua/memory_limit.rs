@@ -68,7 +68,8 @@ pub fn notify() {
     SIGNALS.get().inspect(|signals| signals.changed.notify_all());
 }
 
-/// Runs an inspection: work that spans many loop turns and waits for no program, such as garbage collection.
+/// Runs a memory inspection, such as garbage collection, during which Lua programs may be paused. The work may span
+/// many event loop turns, but must not wait for a program.
 pub fn inspect<T>(work: impl FnOnce() -> T) -> T {
     IS_INSPECTED.set(true);
     let result = work();

@@ -84,7 +84,7 @@ static BUSY_MAX_MS: AtomicU64 = AtomicU64::new(200);
 thread_local! {
     static IS_STARTED: Cell<bool> = const { Cell::new(false) };
     static GROUP_LAST: Cell<u64> = const { Cell::new(0) };
-    /// The open groups, each with its root.
+    /// The program groups that are not closed, each with the root group that identifies its sandbox.
     static OPEN: RefCell<BTreeMap<ProgramGroup, ProgramGroup>> = const { RefCell::new(BTreeMap::new()) };
     /// Fibers that must not yield, and have not so far.
     static MUST_NOT_YIELD: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
@@ -349,7 +349,7 @@ fn watch(tx: libc::pthread_t) {
         let (turn, signalled, mut runs) = (TURNS.load(Relaxed), SIGNALLED.swap(0, Relaxed), runs());
         if asked != Some(turn) {
             shares.clear();
-            // An idle loop does not turn by itself.
+            // Wake the event loop with an empty job, so that an idle loop is not mistaken for a blocked one.
             asked = (!runs.is_empty() && inbox::post(|| ())).then_some(turn);
             continue;
         }

@@ -232,7 +232,7 @@ impl Event {
             if parked != WaitOutcome::Woken {
                 return match done() {
                     Some(value) => Ok(value),
-                    None => Err(parked.or_error(what).err().unwrap_or_else(|| Error::internal("woken"))),
+                    None => Err(parked.or_error(what).err().unwrap_or_else(|| Error::internal("spurious wakeup"))),
                 };
             }
         }

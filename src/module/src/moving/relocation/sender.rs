@@ -27,7 +27,8 @@ const CHANGED_MAX: usize = 512;
 const ROUNDS_MAX: u32 = 16;
 /// How long changes are gathered while other sources are still copying.
 const GATHER_MS: u64 = 10;
-/// How long tables stay sealed in the first attempt, and how often that doubles.
+/// How long the tables may stay blocked (sealed) in the first attempt to switch tiers, and how many times retries may
+/// double that.
 const SEALED_MS: u64 = 200;
 const DOUBLINGS_MAX: u32 = 8;
 
@@ -85,7 +86,7 @@ pub(super) fn run(participant: &Participant) -> Result<()> {
 fn check_undecided(participant: &Participant) -> Result<Relocation> {
     Some(participant.relocation()?)
         .filter(Relocation::is_undecided)
-        .ok_or_else(|| Error::new(Code::Conflict, "the relocation is decided"))
+        .ok_or_else(|| Error::new(Code::Conflict, "the relocation has left its copying and sealing phases"))
 }
 
 fn sealed_ms(round: u32) -> u64 {
@@ -176,7 +177,8 @@ impl Sender<'_> {
     fn deliver(&self, to: &ReplicasetName, content: &Content<'_>, deadline: Deadline) -> Result<Vec<u8>> {
         let Participant { node, id, replicaset, tenure } = self.participant;
         let attempt = |state: &State| {
-            let receiver = state.topology.tenure(to).ok_or_else(|| Error::new(Code::NoMaster, "it has no master"))?;
+            let receiver =
+                state.topology.tenure(to).ok_or_else(|| Error::new(Code::NoMaster, "target has no master"))?;
             let (master, number) = (receiver.instance.clone(), REQUEST_NUMBER.replace(REQUEST_NUMBER.get() + 1));
             let envelope = RelocationHeader {
                 relocation: *id,
@@ -202,7 +204,7 @@ impl Sender<'_> {
     /// Keeps the copy up to date until all sources have caught up.
     fn catch_up(&mut self) -> Result<RelocationStage> {
         let (party, round) = (self.participant, check_undecided(self.participant)?.round);
-        // Between two seals, leave the tables open for longer than they were sealed.
+        // After a failed attempt, serve the tables for longer than they were blocked before trying again.
         let not_before = Deadline::after_ms(if round == 0 { 0 } else { sealed_ms(round) });
         let mut rounds = 0;
         loop {
@@ -231,7 +233,8 @@ impl Sender<'_> {
         let mut finish = || {
             storage::get()?.seal(stage, deadline)?;
             failpoint::reach("relocation.sealed");
-            // Once the seal is lifted, writes resume and keys are no longer ready immediately.
+            // The stage may have ended already. Writes have then resumed, so the changed keys cannot be assumed to be
+            // committed.
             self.send_changes(!is_over(), 0, deadline)?;
             acks::settle()?;
             party.report_phase_done(stage, deadline)?;

@@ -103,7 +103,7 @@ impl Link {
             }
             in_flight.push_back(self.push_call(procedure, &bytes, priority, deadline)?);
         }
-        Err(CallError::not_sent(Error::internal("a request without arguments")))
+        Err(CallError::not_sent(Error::internal("a multi-part request has no parts")))
     }
 
     /// Waits until a part is acknowledged. A failure counts as `NotSent`: nothing runs until the last part arrives.

@@ -236,8 +236,8 @@ impl StateMachine {
         Ok(written)
     }
 
-    /// Applies one entry's changes to a table. The inner result, including rejections, is the same on every instance.
-    /// Running out of memory is not, so it is the outer error: instances must not diverge.
+    /// Applies one entry's changes to a table. The inner result is deterministic, including rejections. A local
+    /// failure, such as running out of memory, is the outer error, so that instances do not diverge.
     fn write_rows(&self, table: Arc<Table>, changes: &[u8]) -> Result<Result<Vec<u8>>> {
         match self.rows.write(table, changes) {
             Err(error) if error.code == Code::Storage => Err(error),
@@ -247,7 +247,7 @@ impl StateMachine {
 
     fn definition(&self, table: TableId) -> Result<Arc<Table>> {
         let found = self.state.schema.table_by_id(table).map(Shared::arc);
-        found.ok_or_else(|| Error::internal("rows for a table that the catalog does not have"))
+        found.ok_or_else(|| Error::internal("received rows for a table that is not in the catalog"))
     }
 
     fn write_all(

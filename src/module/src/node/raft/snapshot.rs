@@ -97,7 +97,7 @@ impl<'a> SnapshotContents<'a> {
         let portions = match portions {
             _ if !reader.take_nil() => reader.bin().and_then(split_inlined).map_err(broken)?,
             Some(portions) => portions,
-            None => return Err(broken(Error::internal("its rows did not arrive"))),
+            None => return Err(broken(Error::internal("the snapshot's rows did not arrive"))),
         };
         Ok(Self { index: snapshot.position.index, state, portions })
     }

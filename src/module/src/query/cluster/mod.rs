@@ -41,7 +41,7 @@ pub struct ModuleCluster {
 pub struct ExactlyOnce {
     /// The guard for its Raft entries.
     pub guard: Guard,
-    /// The receipt stored in each bucket that it changes.
+    /// The idempotency marker stored in each bucket that the statement changes; a retry skips buckets that have it.
     pub receipt: i64,
 }
 

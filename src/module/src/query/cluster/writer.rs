@@ -58,7 +58,8 @@ impl DataWriter for ModuleCluster {
                 writes += 1;
                 // The definition may have changed since the row was read.
                 let present = schema::current().and_then(|schema| schema.state.schema.table_by_id(table.id).cloned());
-                // After a column conversion only the third write may proceed: it removes the new row again.
+                // If a column type has changed meanwhile, allow only the third write, which undoes the insert of the
+                // new row.
                 let present = present.filter(|present| writes == 3 || present.check_request(table.version).is_ok());
                 let written =
                     router::get()?.write_changes(present.as_deref().unwrap_or(&table), vec![change], deadline);
@@ -105,8 +106,8 @@ fn shortly_before(deadline: Instant) -> Deadline {
     Deadline::at(deadline - margin)
 }
 
-/// Errors: `Unsupported` if a repeated migration would generate different keys for these rows, in buckets without a
-/// receipt.
+/// Checks that a migration does not insert rows with generated sharding keys: a retry would generate other keys, and
+/// insert the rows again in other buckets. Errors: `Unsupported`.
 fn check_repeatable(table: &Table, changes: &[RowChange]) -> Result<()> {
     let model::Distribution::Sharded { key, .. } = &table.distribution else { return Ok(()) };
     let inserts = changes.iter().any(|change| !matches!(change, RowChange::Update { .. } | RowChange::Delete { .. }));

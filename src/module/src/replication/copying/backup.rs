@@ -29,7 +29,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let copies = copies()?;
     let bytes = copies.work.run(Deadline::after_ms(LOCK_TIMEOUT_MS), || {
         if copies.is_being_read() {
-            let error = Error::new(Code::Conflict, "a new member copies the files of this instance");
+            let error = Error::new(Code::Conflict, "a new member is copying the files of this instance");
             return Err(error.with_hint("try again when it is in sync"));
         }
         let copied = take_snapshot(node).and_then(|files| copy_all(files, &target));

@@ -142,7 +142,7 @@ pub fn serve_begin(call: &mut Call<'_>) -> Result<()> {
     };
     copies.extend_retention();
     copies.count_served(&joining);
-    let Some((snapshot, others)) = files.split_first() else { return Err(Error::internal("a copy without files")) };
+    let Some((snapshot, others)) = files.split_first() else { return Err(Error::internal("no files to copy")) };
     if !takes_vinyl && has_vinyl(node) {
         let message = format!("instance \"{}\" runs an older version, which cannot copy vinyl tables", joining.name);
         return Err(Error::new(Code::Unsupported, message).with_hint("start it with the version of its master"));

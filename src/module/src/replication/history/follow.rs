@@ -175,7 +175,7 @@ fn await_term(node: &Node, replicaset: &ReplicasetName, term: u64, deadline: Dea
 }
 
 fn stale_term_error(replicaset: &ReplicasetName, term: u64) -> Error {
-    Error::new(Code::Conflict, format!("replicaset \"{replicaset}\" is past the change of master to term {term}"))
+    Error::new(Code::Conflict, format!("replicaset \"{replicaset}\" is no longer switching to master term {term}"))
 }
 
 /// Stops replicating from all members, and records the term that required it.

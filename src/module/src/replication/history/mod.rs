@@ -48,7 +48,7 @@ struct Lineage {
     last_term: Cell<u64>,
     /// The reason why this instance has diverged, if it has.
     divergence: RefCell<Option<String>>,
-    /// Whether the cause is rows in its WAL, which the next incarnation would find too.
+    /// Whether the divergence is caused by rows in the local WAL, and so would be found again after a restart.
     has_diverged_wal: Cell<bool>,
     /// How many instances the catalog knew at its last change.
     members: Cell<usize>,
@@ -95,7 +95,7 @@ fn get() -> Result<&'static Lineage> {
         .ok_or_else(|| Error::new(Code::NotReady, "this instance has no history yet"))
 }
 
-/// Whether this instance has rows that are not of its replicaset's history.
+/// Whether this instance has diverged: it has rows that its replicaset discarded in a change of master.
 pub fn is_diverged() -> bool {
     get().is_ok_and(Lineage::is_diverged)
 }
@@ -313,7 +313,7 @@ fn replicaset<'a>(node: &Node, state: &'a State) -> Option<&'a Replicaset> {
 pub fn clock() -> Result<MemberPosition> {
     let answer = internal::REPLICATION.call_msgpack("clock", &[0x90])?;
     let (number, clock) =
-        rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("box.info.vclock: {e}")))?;
+        rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("cannot decode box.info.vclock: {e}")))?;
     Ok(MemberPosition::new(number, clock))
 }
 

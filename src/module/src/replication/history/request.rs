@@ -24,7 +24,7 @@ pub struct HistoryRequest {
     pub name: String,
     pub instance_uuid: String,
     pub raft_id: u64,
-    /// How long the response may wait for the instance to become dispensable.
+    /// How long the response may be delayed until the cluster no longer needs the instance's data or Raft log.
     pub wait_ms: u64,
 }
 

@@ -75,7 +75,7 @@ impl DistributionPlanner<'_> {
         let mut children =
             children.into_iter().map(|child| self.gather_if_limited(child)).collect::<DfResult<Vec<_>>>()?;
         let (Some(right), Some(left)) = (children.pop(), children.pop()) else {
-            return Err(wrap(Error::internal("a join without two sides")));
+            return Err(wrap(Error::internal("a join node must have two inputs")));
         };
         let left_columns = left.plan.schema().fields().len();
         match (left, right) {

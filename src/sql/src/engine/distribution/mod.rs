@@ -165,13 +165,13 @@ impl DistributionPlanner<'_> {
         spread: RowDistribution,
     ) -> DfResult<PlacedPlan> {
         if plan.is::<CooperativeExec>() && join::is_join(&*input) {
-            // This node belongs to the join, even if the join has a limit.
+            // Keep a join's yield node directly above the join, even if the join has a limit.
             return Ok(PlacedPlan { plan: rebuild(plan, vec![input])?, location: PlanLocation::Storages(spread) });
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let keys = keys::through_projection(&spread.keys, projection);
             let projected = rebuild(plan.clone(), vec![input.clone()])?;
-            // The router drops most rows that pass a storage's limit, and no expression may fail on those.
+            // Do not compute expressions before the router's limit: they could fail on rows that the limit discards.
             let is_too_early = spread.limit.is_some() && projection_pushdown::computes_expressions(&*plan);
             // The columns by which the gather will merge the rows must be kept.
             let keeps_order = order::required_order(&*projected).is_some() || order::required_order(&*input).is_none();

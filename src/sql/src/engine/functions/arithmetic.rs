@@ -455,7 +455,8 @@ fn shift_of(op: &BinaryOperator) -> Option<Operator> {
     }
 }
 
-/// Builds a bit shift in the width of its left operand; None if DataFusion's own already is one.
+/// Builds a bit shift whose result has the integer type of its left operand; None if DataFusion's own shift already
+/// does.
 fn shifted(value: Expr, operator: Operator, by: Expr, left: &DataType, right: &DataType) -> Option<Expr> {
     if !right.is_integer() || !matches!(left, DataType::Int16 | DataType::Int32) {
         return None;
@@ -501,7 +502,8 @@ impl ExprPlanner for OperatorPlanner {
             return Ok(PlannerResult::Original(expr));
         };
         crate::engine::functions::json::check_operator(&expr, &left, &right, schema)?;
-        // The planner knows the type of other comparisons, and `semantics::comparisons` handles them.
+        // Only comparisons with a boolean need their literal converted here. The planner can infer the type of the
+        // others, and `semantics::comparisons` handles them.
         let is_of_boolean = [&left, &right].contains(&&DataType::Boolean) && is_comparison(&expr.op);
         if (Operation::of(&expr.op).is_some() || expr.op == BinaryOperator::Modulo || is_of_boolean)
             && let Some(typed) = crate::engine::functions::string_literals::coerce_literal(&expr, &left, &right)?

@@ -70,7 +70,7 @@ pub fn array_of(element: DataType, depth: usize) -> DataType {
 }
 
 /// Rewrites a CAST to an array as a call of our function; None if DataFusion's own is correct. The number of dimensions
-/// is not part of the type: an array keeps its own, and a string gets that of the CAST.
+/// is not part of the type: an array keeps its dimensions, and a string is parsed with those written in the CAST.
 pub fn replace(value: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
     let ((from_depth, wanted), (depth, element)) = (leaf_of(from), leaf_of(to));
     if from_depth > 0 && from_depth != depth && wanted == element {

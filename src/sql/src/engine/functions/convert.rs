@@ -252,7 +252,7 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
             let mut out = LimitedStringBuilder::new(texts.len());
             for text in texts {
                 let text = text.map(|text| as_text(text, ty, is_padded)).transpose()?;
-                // Padding may make it far longer.
+                // Check the size limit, because CHAR(n) padding may make the string far longer.
                 out.reserve(text.as_ref().map_or(0, String::len))?;
                 out.builder.append_option(text);
             }

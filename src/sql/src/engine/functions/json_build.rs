@@ -37,7 +37,7 @@ pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
     let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
     match value.to_field(schema) {
         Ok((_, field)) if !is_cast_to_json && type_mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
-        // `string_agg` has this type as well.
+        // The result of `string_agg` has the same Arrow type as JSON, so cast it to a plain string.
         Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
         _ => value,
     }

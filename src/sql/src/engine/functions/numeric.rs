@@ -56,7 +56,7 @@ fn is_number(ty: &DataType) -> bool {
     ty.is_numeric() || ty.is_null()
 }
 
-/// Widens a numeric type that columns do not have to the next one that they do.
+/// Widens an Arrow numeric type that has no SQL column type, such as `UInt8`, to the nearest one that has.
 fn number(ty: &DataType) -> DataType {
     match ty {
         DataType::Null => DataType::Float64,

@@ -187,7 +187,7 @@ fn lists(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
         let before = numbers.len();
         for number in series_range(&values)?.into_iter().flat_map(SeriesRange::numbers) {
             if numbers.len().is_power_of_two() {
-                // Reserve for the next doubling, when the limit is checked again.
+                // Check the memory limit each time the length doubles, for the values up to the next check.
                 check_allocation(numbers.len() * size_of::<i64>())?;
             }
             numbers.push(number);

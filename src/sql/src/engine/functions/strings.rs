@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn custom_escapes_become_backslashes() {
+    fn a_custom_like_escape_character_is_rewritten_to_a_backslash() {
         let rewrite = |pattern, escape| like_pattern(pattern, escape).unwrap();
         assert_eq!(rewrite("50!%", "!"), "50\\%");
         assert_eq!(rewrite("a!!b", "!"), "a!b");

@@ -238,7 +238,7 @@ enum ExtractField {
     /// Seconds with their fraction, times a power of ten.
     Seconds(u32),
     Epoch,
-    /// Years divided by this number.
+    /// A decade, century or millennium, with its length in years.
     Years(i32),
 }
 

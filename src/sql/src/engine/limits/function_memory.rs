@@ -94,7 +94,7 @@ impl FunctionMemory {
             check_allocation(size.total().saturating_mul(rows))?;
         }
         let column = match ty.is_nested() {
-            // DataFusion copies it for each row when it needs a column.
+            // Return a nested value as a scalar. DataFusion copies it for each row only when it needs a column.
             true => ScalarValue::try_from_array(&one, 0).map(ColumnarValue::Scalar)?,
             false => ColumnarValue::Array(take(&one, &UInt32Array::from_value(0, rows), None)?),
         };
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_value_counts_until_it_is_dropped() {
+    fn a_long_value_counts_toward_the_memory_limit_until_it_is_dropped() {
         let account = account();
         with_account(&account, || {
             let column = make(LONG, 100).unwrap();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_function_of_a_shared_value_is_called_for_one_row() {
+    fn a_function_is_evaluated_once_when_all_rows_share_its_argument() {
         with_account(&account(), || {
             let mut lengths = args(vec![make(LONG, 8192).unwrap(), text(1)], 8192);
             lengths.return_field = Arc::new(Field::new("", DataType::Int64, true));

@@ -35,7 +35,7 @@ use sqlparser::ast::{
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The most subexpressions that the copies of one argument may add to a call.
+/// The maximum number of expression nodes that copying one argument into a function's body may add.
 const COPIED_PARTS_MAX: usize = 128;
 
 impl Resolver<'_> {
@@ -167,7 +167,7 @@ impl Resolver<'_> {
     }
 }
 
-/// The planned table names that occur in resolved arguments.
+/// The planner's names of the tables that resolved arguments reference.
 #[derive(Default)]
 struct ArgumentNames {
     /// The tables and CTEs in their subqueries.

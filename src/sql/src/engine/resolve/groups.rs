@@ -156,7 +156,8 @@ fn is_grouped(relation: &Relation, keys: &[Expr]) -> bool {
 pub struct UngroupedColumns<'a> {
     grouped: &'a [&'a str],
     is_aggregate: &'a dyn Fn(&str) -> bool,
-    /// The current depth in aggregates, and that of each enclosing query.
+    /// The number of aggregate calls around the current expression. `around` saves that number for each enclosing
+    /// query.
     inside: usize,
     around: Vec<usize>,
     columns: Vec<Expr>,

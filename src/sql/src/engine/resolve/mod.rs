@@ -74,21 +74,21 @@ struct Resolver<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
     /// The visible scopes, from the outermost query inwards.
     levels: Vec<QueryLevel>,
-    /// Planned names of the tables before a derived table in its FROM. The derived table cannot see them, but the
-    /// planner searches them for names in a LATERAL within it.
+    /// The planner's names of the tables that precede a derived table in its FROM. The derived table cannot see them,
+    /// but the planner searches them for names in a LATERAL within it.
     hidden: Vec<String>,
     /// The visible CTEs.
     ctes: Vec<CteDefinition>,
     /// The number of operands so far in the set operation that is being resolved.
     operands: usize,
-    /// Planned names of all recursive CTEs so far. They are unique, so that a plan can be matched with its CTE.
+    /// The planner's names of all recursive CTEs so far. They are unique, so that a plan can be matched with its CTE.
     recursive: BTreeSet<String>,
     is_in_recursive_term: bool,
     /// The number of CTEs and arguments so far that are marked to run once.
     once_count: usize,
     /// The nesting depth in the queries of user-defined functions.
     function_depth: usize,
-    /// Planned names of the tables that the planner would mistake for columns.
+    /// The internal names of the tables that must be renamed, because the planner would mistake them for columns.
     tables_to_rename: BTreeSet<String>,
     copies: CopyBudget,
 }

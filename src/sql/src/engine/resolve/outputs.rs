@@ -33,8 +33,8 @@ pub enum Naming<'n> {
 }
 
 impl Naming<'_> {
-    /// Names the columns of a query with this FROM. A name that `is_taken` is used only for the source column of that
-    /// name.
+    /// Chooses unique planner names for the output columns of a query. A name for which `is_taken` holds is given only
+    /// to the input column that already has it.
     pub fn apply(self, columns: &[Column], from: &QueryLevel, is_taken: impl Fn(&str) -> bool) -> Vec<Output> {
         let mut outputs: Vec<Output> = Vec::with_capacity(columns.len());
         let (mut planned, mut numbers) = (HashSet::new(), HashMap::new());

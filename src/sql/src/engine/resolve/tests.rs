@@ -20,7 +20,7 @@ fn resolved(text: &str) -> Result<String> {
 }
 
 #[test]
-fn names_are_written_in_full() {
+fn column_references_are_rewritten_as_qualified_names() {
     for (written, planned) in [
         ("SELECT id, N AS x FROM a", "SELECT a.id, a.n AS x FROM a"),
         ("SELECT * FROM a JOIN b USING (id)", "SELECT a.id, a.n, a.m, b.a FROM a JOIN b ON a.id = b.id"),

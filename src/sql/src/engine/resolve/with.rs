@@ -114,7 +114,8 @@ impl Resolver<'_> {
                 return Err(Error::new(Code::Unsupported, message).with_hint("write them in the query that reads it"));
             }
             (true, false) => {}
-            // The planner would ignore everything but the terms of the UNION, so wrap the query.
+            // Wrap a non-recursive query in parentheses. Otherwise the planner would keep only the terms of its UNION,
+            // and ignore the other clauses.
             (false, _) => {
                 let whole = std::mem::replace(&mut *cte.query, query(SetExpr::Values(no_values())));
                 *cte.query.body = SetExpr::Query(Box::new(whole));

@@ -14,7 +14,7 @@ pub fn as_calls(query: &mut Query) -> Result<()> {
 struct Arrays {
     /// The number of columns and subqueries seen so far.
     names: usize,
-    /// That number at the start of each enclosing array.
+    /// The value of `names` at the start of each enclosing array.
     before: Vec<usize>,
 }
 

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_name_their_units() {
+    fn interval_literals_are_rewritten_with_explicit_units() {
         for (text, spelled) in [
             ("INTERVAL '-1-2' YEAR TO MONTH", "-14 months 0 days 0.000000 seconds"),
             ("INTERVAL '3 04:05:06.5' DAY TO SECOND", "0 months 3 days 14706.500000 seconds"),

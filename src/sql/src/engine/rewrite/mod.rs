@@ -80,8 +80,8 @@ impl walk::RewritingVisitor for QueryRewriter {
         lateral::merge_join_chain(&mut select.from);
         if let ast::GroupByExpr::Expressions(groups, _) = &mut select.group_by {
             let is_grouped = !groups.is_empty();
-            // `(a, b)` are two keys, and `()` is none. Nor is `GROUPING SETS (())`: DataFusion's encoding of plans
-            // loses a set if no set has a key, and the storages would return no rows.
+            // Flatten `(a, b)` into two grouping keys, and `()` into none. Remove `GROUPING SETS (())` too:
+            // DataFusion's plan serialization loses a set if no set has a key, and the storages would return no rows.
             let flatten = |group| match group {
                 Expr::Tuple(items) => items,
                 Expr::GroupingSets(sets) if matches!(&sets[..], [set] if set.is_empty()) => Vec::new(),
@@ -394,7 +394,8 @@ fn hide_groups(query: &mut Query) {
     *query = parts::select(items, vec![parts::without_joins(inner)], None);
 }
 
-/// Wraps `row_number`, which the planner takes for a unique key, with the effect that `hide_column` describes.
+/// Wraps `row_number` in an identity function. Otherwise the planner treats it as a unique key and infers false
+/// functional dependencies: see `hide_column`.
 fn hide_row_number(expr: &mut Expr) {
     if let Expr::Function(function) = expr
         && let Some(name) = function.name.0.last().and_then(|part| part.as_ident())

@@ -125,8 +125,8 @@ impl QueryRewriter {
         Ok(Some(negated_if(negated, membership)))
     }
 
-    /// Builds the test that a row compares by `op` with any row of a subquery or, if `negated`, fails to for any row.
-    /// It is true if that holds for some row, and NULL if it is unknown for some row.
+    /// Builds `row op ANY (subquery)` or, if `negated`, the same test with each row comparison negated. The result is
+    /// true if the comparison holds for some row, and otherwise NULL if it is unknown for some row.
     fn compare_with_any_row(
         &mut self,
         row: &[Expr],

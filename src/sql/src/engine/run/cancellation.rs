@@ -25,7 +25,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Adds cancellation checks to the joins that run at this site. Skips the fragments of gathers.
+/// Adds cancellation checks to the joins that run in this process. Skips the fragments below gather nodes.
 pub fn make_joins_cancellable(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {

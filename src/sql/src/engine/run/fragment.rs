@@ -32,7 +32,7 @@ pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
     Ok(physical_plan_to_bytes_with_extension_codec(plan, &PlanCodec)?.to_vec())
 }
 
-/// Builds the site of a fragment from its request. Waits for the catalog version that it was planned on.
+/// Builds the execution context of a fragment from its request. Waits for the catalog version that it was planned on.
 pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: Stop) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
@@ -62,7 +62,7 @@ pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: Stop
     })
 }
 
-/// Prepares a fragment to run at a site: adds join lookups, batch splitting and cancellation checks.
+/// Prepares a fragment for execution: adds index lookups to joins, batch splitting and cancellation checks.
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     cancellation::make_joins_cancellable(
         split_batches::split_before_copying(lookups::enable_lookups(plan, site)?)?,

@@ -382,7 +382,7 @@ impl ExecutionPlan for GatherExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
         let mut children = children.into_iter();
-        let fragment = children.next().ok_or_else(|| wrap(Error::internal("a gather without a fragment")))?;
+        let fragment = children.next().ok_or_else(|| wrap(Error::internal("a gather node has no fragment")))?;
         let shipped = self.broadcasts.iter().zip(children).map(|((id, _), plan)| (*id, plan)).collect();
         Ok(Arc::new(Self { fragment, broadcasts: shipped, ..Self::clone(&self) }))
     }

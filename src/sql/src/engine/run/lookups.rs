@@ -134,7 +134,7 @@ pub fn compare(a: &[Value], b: &[Value]) -> Ordering {
     a.iter().zip(b).map(|(a, b)| ranges::compare(a, b)).find(|order| order.is_ne()).unwrap_or(a.len().cmp(&b.len()))
 }
 
-/// Enables index lookups in the joins of a plan that can use them at this site.
+/// Enables index lookups in those joins of a plan that can use them on this instance.
 pub fn enable_lookups(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let prepared = plan.transform_up(&mut |node| match join_with_lookup(&node, site)? {
         Some(join) => Ok(Transformed::yes(join)),

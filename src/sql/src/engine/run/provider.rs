@@ -105,7 +105,8 @@ impl TypePlanner for CastTypePlanner {
         }
         let ty = column_type(ty).map_err(wrap)?;
         let field = Field::new("", arrow_type(ty), true);
-        // Mark only types that Arrow does not distinguish: the rows of VALUES must agree in their marks.
+        // Add type metadata only for types that Arrow does not distinguish, because all rows of VALUES must have the
+        // same metadata.
         let is_plain = !matches!(ty, T::Char { .. } | T::Varchar { .. } | T::Uuid | T::Json);
         let mark = || [(TYPE_MARK.to_owned(), ty.to_string())].into();
         Ok(Some(Arc::new(if is_plain { field } else { field.with_metadata(mark()) })))

@@ -31,7 +31,7 @@ struct Owner {
 }
 
 impl SharedReadViews {
-    /// Creates the router's value, with a new query key.
+    /// Creates the router's handle, which owns the read views, with a new query key.
     pub fn new(cluster: Arc<dyn DataReader>, tables: Vec<TableId>) -> Self {
         let key = cluster.query_key();
         Self { key, tables, owner: Some(Owner { cluster, replicasets: Mutex::default() }) }
@@ -65,7 +65,7 @@ impl std::fmt::Debug for SharedReadViews {
     }
 }
 
-/// Opens the read view in which `plan` runs at a site; None if it scans nothing there.
+/// Opens the read view for running `plan` in this process; None if it scans no table here.
 pub fn begin(site: &ExecutionSite, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<ReadView>> {
     let scans = local_scans(plan);
     if scans.is_empty() {

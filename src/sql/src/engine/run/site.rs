@@ -48,7 +48,7 @@ impl ExecutionSite {
         site.ok_or_else(|| wrap(Error::internal("a plan has no execution site")))
     }
 
-    /// Creates the site for one fragment in this process.
+    /// Creates the execution context for one fragment in this process.
     pub fn for_fragment(
         &self,
         buckets: BTreeMap<u32, Vec<BucketRange>>,
@@ -76,7 +76,7 @@ impl ExecutionSite {
     }
 }
 
-/// Returns a copy of the task context with another site.
+/// Returns a copy of DataFusion's task context with another `ExecutionSite`.
 pub fn context_with_site(context: &TaskContext, site: ExecutionSite) -> Arc<TaskContext> {
     let config = context.session_config().clone().with_extension(Arc::new(site));
     Arc::new(TaskContext::new(

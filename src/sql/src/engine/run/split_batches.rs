@@ -101,7 +101,7 @@ fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
     if !schema.fields().iter().any(|field| is_long(field.data_type())) {
         return Ok(false);
     }
-    // Each row of these nodes has its own copy.
+    // Scans and aggregates output a separate copy of the string for each row.
     if node.is::<ScanExec>() || node.is::<AggregateExec>() {
         return Ok(false);
     }

@@ -101,7 +101,7 @@ fn prepared() -> Prepared {
 
 #[test]
 #[ignore = "a measurement"]
-fn speed_of_a_million_tuples() {
+fn benchmark_queries_over_a_million_rows() {
     let cluster: Arc<dyn DataReader> = Arc::new(prepared());
     let engine = Fixture::new(1).engine;
     for sql in [
@@ -130,7 +130,7 @@ fn speed_of_a_million_tuples() {
 
 #[test]
 #[ignore = "a measurement"]
-fn speed_of_planning() {
+fn benchmark_query_planning() {
     let fixture = Fixture::with_data(3);
     for sql in [
         "SELECT price FROM item WHERE id = 17",

@@ -47,8 +47,8 @@ pub(in crate::front) fn alterations(
     Ok(alterations)
 }
 
-/// Returns the table's columns, each at the position that holds its value from before the conversions made since
-/// `original`. Rows keep those values until the batch is committed.
+/// Returns the table's columns with the positions and types that they had in `original`, before this statement's type
+/// conversions. Rows keep the old values there until the schema change is committed.
 fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
     let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
         while at >= original.columns.len() && table.rewrites.derived.contains_key(&at) {

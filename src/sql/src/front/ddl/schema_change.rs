@@ -80,7 +80,7 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             }
             SchemaChange::CreateTable { table: table.clone() }
         }
-        SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS takes several steps")),
+        SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a single change")),
         SchemaAction::DropTable { table, cascade, .. } => {
             SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
         }

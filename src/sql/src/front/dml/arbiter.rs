@@ -100,7 +100,7 @@ impl DmlExecution<'_> {
                 let values = row.split_off(1);
                 let old = values.into_iter().enumerate().map(|(at, value)| coerce_to_column(table, at, value));
                 let Some(Value::Integer(number)) = row.first() else {
-                    return Err(Error::internal("a row came back without its number"));
+                    return Err(Error::internal("the query returned a row without its row number"));
                 };
                 let place = usize::try_from(*number).ok().and_then(|number| found.get_mut(first + number));
                 *place.ok_or_else(|| Error::internal("the query returned an unknown row number"))? =

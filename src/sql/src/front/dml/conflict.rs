@@ -140,7 +140,7 @@ impl DmlExecution<'_> {
         let query = crate::front::dml::select::query_of(items, vec![old, excluded], Some(condition))?;
         let split = |mut row: Vec<Value>| match row.remove(0) {
             Value::Integer(number) => Ok((number as usize, row)),
-            other => Err(Error::internal(format!("a row's number is {other}"))),
+            other => Err(Error::internal(format!("the row number {other} is not an integer"))),
         };
         self.rows(query, width).await?.into_iter().map(split).collect()
     }

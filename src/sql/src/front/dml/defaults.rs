@@ -11,7 +11,7 @@ struct DefaultInputs<'a> {
 
 impl EvalContext for DefaultInputs<'_> {
     fn column(&self, _: usize) -> Result<Value> {
-        Err(Error::internal("a default reads a column"))
+        Err(Error::internal("a DEFAULT expression cannot read a column"))
     }
 
     fn now(&self) -> Result<i64> {

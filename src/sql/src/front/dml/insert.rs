@@ -27,7 +27,7 @@ pub(in crate::front) enum InsertRows {
     Constant(Vec<GivenRow>),
     Query {
         query: Box<Query>,
-        /// The row and position of each value that was written as DEFAULT. The query has a stand-in there.
+        /// The row and column index of each value that was written as DEFAULT. The query has a placeholder value there.
         defaults: Vec<(usize, usize)>,
     },
 }
@@ -78,7 +78,7 @@ impl DmlExecution<'_> {
         Ok(match rows {
             InsertRows::Constant(rows) => rows,
             InsertRows::Query { query, defaults } => {
-                // Without a list of columns, those at the end may be missing.
+                // Without a column list, the values of trailing columns may be omitted.
                 let least = if insert.columns.is_some() { width } else { 1 };
                 let rows = self.rows_of_widths(query, least..=width).await?;
                 let mut given: Vec<GivenRow> =
@@ -149,7 +149,7 @@ impl DmlExecution<'_> {
         }
         let mut query = template("VALUES (1)")?;
         let SetExpr::Values(values) = &mut *query.body else { return Err(Error::internal("a template is not VALUES")) };
-        let Some(pattern) = values.rows.pop() else { return Err(Error::internal("a template has no row")) };
+        let Some(pattern) = values.rows.pop() else { return Err(Error::internal("a query template has no row")) };
         for row in rows {
             let mut parens = pattern.clone();
             parens.content = row.into_iter().flatten().collect();

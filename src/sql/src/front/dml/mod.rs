@@ -140,7 +140,7 @@ impl DmlExecution<'_> {
         match statement {
             Statement::Insert(insert) => self.plan_insert(insert).await,
             Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement).await,
-            other => Err(Error::internal(format!("{} changes no rows", other.kind()))),
+            other => Err(Error::internal(format!("expected INSERT, UPDATE or DELETE, found {}", other.kind()))),
         }
     }
 

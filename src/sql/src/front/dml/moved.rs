@@ -21,7 +21,7 @@ impl KeyChanges {
     /// Adds an `Update`, which must carry the old value of every column.
     pub fn push(&mut self, table: &Table, change: RowChange) -> Result<()> {
         let RowChange::Update { key, expected, set } = change else {
-            return Err(Error::internal("only an update moves a row"));
+            return Err(Error::internal("only an UPDATE can move a row to another bucket"));
         };
         let mut before = vec![Value::Null; table.columns.len()];
         table.primary_key.iter().zip(&key).for_each(|(at, value)| before[*at] = value.clone());

@@ -31,7 +31,7 @@ pub(in crate::front) struct TargetRowsQuery {
     pub selection: Option<Expr>,
     /// Columns whose old values follow the primary key in each row.
     read: Vec<usize>,
-    /// Columns whose new values follow those; None for a DELETE.
+    /// The assigned columns, whose new values follow the old values in each row; None for a DELETE.
     set: Option<Vec<usize>>,
     /// The positions in `set` of columns that are assigned a computed default.
     defaults: Vec<usize>,
@@ -76,7 +76,7 @@ impl<'s> DmlClauses<'s> {
                 selection: selection.as_ref(),
                 returning: returning.as_deref(),
             }),
-            other => Err(Error::internal(format!("{} selects nothing to change", other.kind()))),
+            other => Err(Error::internal(format!("expected UPDATE or DELETE, found {}", other.kind()))),
         }
     }
 }
@@ -222,7 +222,7 @@ impl TargetRowsQuery {
         let (key, expected, set) = match change {
             RowChange::Update { key, expected, set } => (key, expected, &set[..]),
             RowChange::Delete { key, expected } => (key, expected, &[][..]),
-            _ => return Err(Error::internal("a selected row is updated or deleted")),
+            _ => return Err(Error::internal("the change of a selected row must be an update or a delete")),
         };
         let mut row = vec![Value::Null; self.table.columns.len()];
         self.table.primary_key.iter().zip(key).for_each(|(at, value)| row[*at] = value.clone());

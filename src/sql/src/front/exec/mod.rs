@@ -238,7 +238,7 @@ impl Execution<'_> {
         statement: &Statement,
         check: RowCheck<'_>,
     ) -> Result<StatementResult> {
-        // A procedure's statements are admitted as they run.
+        // A CALL by an administrator needs no check here: a procedure's statements are authorized as they run.
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
             self.cluster.admit(&|schema| rights::needs(statement, schema))?;
         }

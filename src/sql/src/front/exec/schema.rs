@@ -314,7 +314,7 @@ fn definition(name: &Name, names: &[Name], found: Vec<(&str, Option<ColumnType>)
     let column = |(at, (inner, ty)): (usize, (&str, Option<ColumnType>))| {
         let name = names.get(at).map_or(inner, |name| name.text.as_str());
         let ty = ty.ok_or_else(|| {
-            let message = format!("no column can have the type of \"{name}\"");
+            let message = format!("the type of \"{name}\" cannot be used for a table column");
             Error::new(Code::Unsupported, message).with_hint("CAST it in the query")
         })?;
         Ok(format!("{} {ty}", quoted(name)))

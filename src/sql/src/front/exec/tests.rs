@@ -122,7 +122,7 @@ fn integers(values: &[i64]) -> Vec<Value> {
 }
 
 #[test]
-fn constant_rows_go_straight_to_the_cluster() {
+fn an_insert_of_constant_rows_bypasses_the_query_engine() {
     let session = Session::new();
     let inserted = session.run("INSERT INTO t (n, id) VALUES (?, ?), (3, 4)", &integers(&[1, 2])).unwrap();
     assert_eq!(inserted, StatementResult::Count(2));
@@ -291,7 +291,7 @@ fn results_are_encoded_as_messagepack() {
 }
 
 #[test]
-fn executions_may_move_between_threads() {
+fn the_future_of_a_statement_can_be_sent_between_threads() {
     fn is_send<T: Send>(_: &T) {}
     let session = Session::new();
     is_send(&session.executor.execute(&session.cluster, "SELECT 1", &[], &StatementContext::until(Instant::now())));

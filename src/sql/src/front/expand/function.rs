@@ -92,7 +92,7 @@ pub(in crate::front) fn inline(expr: &mut Expr) -> Result<()> {
                     return Err(unsupported("reads a volatile argument twice", "assign the argument to a variable"));
                 }
                 self.parts_left = self.parts_left.checked_sub(node_count(argument)).ok_or_else(|| {
-                    Error::new(Code::LimitExceeded, "the arguments of functions are too long, or read too often")
+                    Error::new(Code::LimitExceeded, "function arguments are too long, or are used too many times")
                 })?;
                 Ok(argument.clone())
             })?;
@@ -236,7 +236,8 @@ impl RewritingVisitor for Expansion<'_> {
 }
 
 impl Expansion<'_> {
-    /// A call with the function's query, whose own calls are expanded. Those in the arguments are left to the walk.
+    /// Builds a call with the function's query attached, and expands the calls within that query. Calls in the
+    /// arguments are expanded later by the tree walk.
     fn call(&mut self, routine: &Routine, arguments: &[FunctionArg]) -> Result<FunctionCall> {
         let limit = |message: String| Err(Error::new(Code::LimitExceeded, message));
         if self.depth >= CALL_DEPTH_MAX {
@@ -312,7 +313,7 @@ pub(in crate::front) fn definition(routine: &Routine, schema: &dyn Schema) -> Re
         let hides_rows = routine.as_owner && matches!(routine.returns, Returns::Rows(_));
         return if hides_rows { views::with_security_barrier(query.clone()) } else { Ok(query.clone()) };
     }
-    let error = Error::new(Code::Unsupported, "a function that is anything but one query is not supported");
+    let error = Error::new(Code::Unsupported, "a function body other than one query is not supported");
     Err(error.with_hint("write CREATE PROCEDURE, or one SELECT"))
 }
 
@@ -356,8 +357,9 @@ pub(in crate::front) fn cast(value: Expr, ty: ColumnType) -> Result<Expr> {
     Err(Error::internal(format!("no value can be cast to {ty}")))
 }
 
-/// The query of a function that returns a value, with exactly one row: NULL if it has none, an error if it has several.
-/// No condition of the caller is pushed below the aggregate, so it is a security barrier too.
+/// Wraps the query of a scalar function so that it returns exactly one row: NULL if it has none, an error if it has
+/// several. The wrapper is an aggregate, below which no condition of the caller is pushed, so it is also a security
+/// barrier.
 fn as_one_row(mut body: Box<Query>) -> Result<Box<Query>> {
     let is_plain = |value: &Expr| !ExprContents::of(value, &|_| false).returns_rows;
     if expression_of(&body).is_some_and(is_plain) {

@@ -97,7 +97,9 @@ struct Finder {
 }
 
 impl Finder {
-    /// Errors: `Unsupported` for a call in a function that would be computed for rows.
+    /// Returns the `nextval` calls of a query.
+    ///
+    /// Errors: `Unsupported` for a call inside a function that would be evaluated once per row.
     fn of(query: &Query, is_function: bool) -> Result<Vec<Call>> {
         let mut finder = Finder { found: Vec::new(), around: Vec::new(), is_function_next: is_function };
         walk::read(query, &mut finder)?;

@@ -101,7 +101,7 @@ impl VariableBinder<'_> {
                 walk::change(&mut delete.returning, &mut visitor)
             }
             Statement::Call(call) => call.arguments.iter_mut().try_for_each(|(_, value)| self.bind_standalone(value)),
-            other => Err(Error::internal(format!("{} is in a body", other.kind()))),
+            other => Err(Error::internal(format!("{} is not allowed in a routine body", other.kind()))),
         }
     }
 
@@ -224,7 +224,7 @@ impl RewritingVisitor for Placeholders<'_> {
         };
         let Some(at) = self.names.variables.iter().position(|variable| variable.name == name) else { return Ok(()) };
         if !is_qualified && self.columns.contains(&name) {
-            let message = format!("\"{name}\" is a variable of \"{}\", and could be a column", self.names.routine);
+            let message = format!("\"{name}\" is ambiguous: a variable of \"{}\" or a column", self.names.routine);
             let hint = format!("write {}.{name} for the variable, or rename it", self.names.routine);
             return Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
         }

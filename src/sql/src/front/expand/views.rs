@@ -76,7 +76,7 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> RewritingVisitor for Walk
                 names.extend(all);
             }
             for cte in &mut with.cte_tables {
-                // The expression sees those before it, and itself where it may be recursive.
+                // A CTE sees the earlier CTEs and, with RECURSIVE, also itself.
                 self.scopes.push(names.clone());
                 let walked = walk::change(&mut cte.query, self);
                 self.scopes.pop();
@@ -215,7 +215,7 @@ pub(in crate::front) fn without_rows(query: &Query) -> Result<Box<Query>> {
 fn parse_view_query(text: &str) -> Result<Box<Query>> {
     match parse_stored(text)? {
         Statement::Query(query) => Ok(query),
-        other => Err(Error::internal(format!("a view is a query, not {}", other.kind()))),
+        other => Err(Error::internal(format!("a view must be a query, not {}", other.kind()))),
     }
 }
 

@@ -165,7 +165,7 @@ fn targets(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Res
     }
     if is_kind(source, &ROUTINES) {
         source.parser.next_token();
-        // FUNCTION may name a procedure here, as it does for one that handles tasks.
+        // Accept either kind of routine: FUNCTION may name a procedure here, such as a task handler.
         return list(source, |source| routine(source, "ROUTINE", routines).map(PrivilegeTarget::Routine));
     }
     const OTHERS: [&str; 6] = ["LANGUAGE", "TYPE", "DOMAIN", "TABLESPACE", "FOREIGN", "PARAMETER"];

@@ -48,7 +48,7 @@ pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> R
     let steps = match language {
         Language::Sql => body.statements(&[])?,
         Language::Plpgsql => body.block()?,
-        Language::Lua => return Err(Error::internal("Lua was given to the parser of SQL")),
+        Language::Lua => return Err(Error::internal("a Lua body was passed to the SQL parser")),
     };
     Ok(Body { variables: body.variables, steps })
 }
@@ -455,7 +455,7 @@ impl BodyParser<'_> {
         self.parsed(tokens)
     }
 
-    /// Removes `INTO [MUST_NOT_YIELD] name, ...` from the next statement and returns it.
+    /// Removes `INTO [STRICT] name, ...` from the next statement and returns it.
     fn into(&mut self) -> Result<Option<IntoTarget>> {
         let start = self.at;
         let is_target = |tokens: &[TokenWithSpan], at: usize| {

@@ -129,7 +129,7 @@ impl walk::RewritingVisitor for Clauses {
                         **root = call;
                     }
                 }
-                // Only a field's name can follow a dot otherwise.
+                // Apart from the schema-qualified call above, only a field name may follow a dot.
                 refuse(
                     access_chain.iter().any(|part| matches!(part, AccessExpr::Dot(Expr::Function(_)))),
                     "a call after a dot",
@@ -140,7 +140,8 @@ impl walk::RewritingVisitor for Clauses {
                 modifiers.iter().any(|modifier| modifier.parse::<u64>().is_err()),
                 &format!("the type {name}(...)"),
             ),
-            // Elsewhere a string with an invalid escape stands for its own bytes. In a cast it can only be a mistake.
+            // Reject an invalid escape in a cast to VARBINARY, where it can only be a mistake. Elsewhere such a string
+            // is taken as raw bytes.
             Expr::Cast { expr: value, data_type, .. } if !self.stored => match literal::constant(value) {
                 Some(Ok(Value::Text(written)))
                     if column_type(data_type).is_ok_and(|ty| ty == ColumnType::Varbinary) =>
@@ -223,7 +224,7 @@ mod tests {
     use model::Code;
 
     #[test]
-    fn a_call_with_a_subscript_gets_its_schema_once() {
+    fn a_subscripted_function_call_is_schema_qualified_only_once() {
         let qualified = r#"SELECT "public".f(1)[2]"#;
         for text in ["SELECT f(1)[2]", qualified] {
             let crate::front::Statement::Query(query) = crate::front::parse(text).unwrap().statement else {

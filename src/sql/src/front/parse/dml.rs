@@ -257,7 +257,7 @@ fn has_query(tree: &impl walk::Tree) -> bool {
     struct Queries;
     impl walk::ReadingVisitor for Queries {
         fn enter_query(&mut self, _: &Query) -> Result<()> {
-            Err(Error::internal("found"))
+            Err(Error::internal("the expression contains a subquery"))
         }
     }
     walk::read(tree, &mut Queries).is_err()

@@ -160,19 +160,19 @@ fn number_params(tokens: &mut [TokenWithSpan], text: &str, limits: &TextLimits) 
 /// The nesting counters of one depth of parentheses, since the last comma at that depth.
 #[derive(Clone, Copy, Default)]
 struct Level {
-    /// Set operations nest over commas, so nothing resets them.
+    /// The number of set operations, such as UNION. A comma does not reset it, because their operands contain commas.
     sets: usize,
     /// ANDs and ORs.
     links: usize,
     /// Other operators and words since the last AND, OR or comma.
     chain: usize,
-    /// BETWEENs that still wait for their AND, which links nothing.
+    /// The number of BETWEENs whose AND has not been seen yet. That AND is not counted as a logical operator.
     betweens: usize,
     /// Whether the current tokens are in a FROM clause, and whether this level's parenthesis is ambiguous.
     in_from: bool,
     fork: bool,
     intervals: usize,
-    /// Dots of the name that the tokens here belong to.
+    /// The number of dots so far in the current qualified name.
     dots: usize,
 }
 
@@ -342,8 +342,8 @@ fn begins_simple(token: &Token) -> bool {
     matches!(token, Token::Word(word) if matches!(word.keyword, K::SELECT | K::INSERT | K::UPDATE | K::DELETE))
 }
 
-/// The tokens of flat statements after their first word: names, literals, comparisons, simple arithmetic, the words of
-/// their clauses. Any keyword that can begin a nested expression or query is none of them.
+/// Whether a token may follow the first word of a statement without nesting: names, literals, comparisons, simple
+/// arithmetic and clause keywords. Keywords that can begin a nested expression or query are excluded.
 fn is_simple_token(token: &Token) -> bool {
     match token {
         Token::Word(word) => !begins_nesting(word.keyword),
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn point_statements_are_simple() {
+    fn point_statements_are_classified_as_simple() {
         for text in [
             "SELECT * FROM t WHERE id = ?",
             "select a, \"B\" from t where id=$1 and part = 'x' limit 1;",
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_statements_are_not_simple() {
+    fn nested_statements_are_not_classified_as_simple() {
         for text in [
             "",
             "?",

@@ -13,7 +13,7 @@ use model::{Code, Error};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use std::ops::Range;
 
-/// The kinds of objects that CREATE and ALTER take without passwords.
+/// The kinds of objects whose CREATE and ALTER statements never contain a password.
 const KINDS_WITHOUT_PASSWORDS: [&str; 14] = [
     "table",
     "index",

@@ -251,7 +251,8 @@ impl PointPlan {
         Ok(ExactMatch::Equal)
     }
 
-    /// Appends the primary index's key of the parts in the scratch; returns the bucket.
+    /// Builds a primary index key from the parts in `bound.scratch` and appends it to `bound.items`. Returns its
+    /// bucket.
     fn write_key(&self, writer: &RowWriter<'_>, bound: &mut BoundPlan) -> Result<BucketId> {
         let parts = bound.parts.len();
         if !self.layout.is_sharded() {

@@ -85,7 +85,8 @@ fn comparison_value(expr: &Expr, ty: ColumnType) -> Option<Option<ValueSource>> 
         return Some(Some(ValueSource::Param(at)));
     }
     let value = literal::constant(expr)?.ok()?;
-    // Typed literals have no form of their own in MessagePack.
+    // MessagePack does not keep the type of a date or time literal, so use one only if converting it to the column's
+    // type changes nothing.
     let is_temporal = matches!(value, Value::Date(_) | Value::Time(_) | Value::Timestamp(_) | Value::TimestampTz(_));
     if is_temporal && value.clone().coerce(ty).ok()? != value {
         return None;
@@ -162,7 +163,7 @@ fn condition(scope: &Scope, selection: Option<&Expr>) -> Option<Condition> {
         Some(_) => return None,
         None => {
             let parts: Option<Vec<_>> = fixed.into_iter().collect();
-            // One part that equals nothing leaves no key.
+            // If any key column is compared with a value that no row can have, the list of keys is empty.
             parts?.into_iter().collect::<Option<Vec<ValueSource>>>().into_iter().collect()
         }
     };
@@ -285,7 +286,7 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, PointActi
         return None;
     }
     let columns: Vec<usize> = match &insert.columns {
-        // Those at the end may be missing.
+        // Without a column list, the values of trailing columns may be omitted.
         None => table.visible_positions().take(values.first().map_or(0, Vec::len)).collect(),
         Some(names) => names.iter().map(|name| table.column_position(&name.text)).collect::<Option<_>>()?,
     };

@@ -211,7 +211,7 @@ fn other_statements_go_to_the_engine() {
 }
 
 #[test]
-fn keys_are_bound_exactly() {
+fn key_parameters_are_bound_without_rounding() {
     let get = "SELECT * FROM t WHERE id = ?";
     assert_eq!(bound(get, &[Value::Integer(7)]).unwrap(), "[7]");
     assert_eq!(bound(get, &[Value::Integer(-700_000)]).unwrap(), "[-700000]");
@@ -231,7 +231,7 @@ fn keys_are_bound_exactly() {
 }
 
 #[test]
-fn rows_are_complete_and_checked() {
+fn inserted_rows_get_defaults_and_are_validated() {
     let insert = "INSERT INTO t (n, id, d) VALUES (?, ?, '1970-01-03'), (1, 2, NULL)";
     assert_eq!(
         bound(insert, &[Value::Integer(9), Value::Integer(1)]).unwrap(),

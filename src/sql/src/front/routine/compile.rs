@@ -68,7 +68,7 @@ struct Frame<'a> {
     depth: usize,
 }
 
-/// A table as the expressions of one statement see it.
+/// The table of one statement, with the columns that its expressions may reference.
 struct Row {
     target: Target,
     qualifier: String,
@@ -85,7 +85,7 @@ fn not_on_keys(what: impl Into<String>) -> Error {
 impl<'a> Compiler<'a> {
     fn body(&mut self, routine: &Routine, returned: Option<Vec<ColumnType>>, depth: usize) -> Result<()> {
         if depth >= CALL_DEPTH_MAX {
-            let message = format!("procedures call one another at most {CALL_DEPTH_MAX} deep");
+            let message = format!("procedure calls can be nested at most {CALL_DEPTH_MAX} deep");
             return Err(Error::new(Code::LimitExceeded, message));
         }
         let body = read(routine, self.schema)?;

@@ -131,7 +131,7 @@ impl Counts {
     fn add(&mut self, body: &Body, (schema, outermost): (&dyn Schema, &str), depth: usize) -> Result<()> {
         self.bodies += 1;
         if depth >= CALL_DEPTH_MAX || self.bodies > Self::BODIES_MAX {
-            let message = format!("procedures call one another at most {CALL_DEPTH_MAX} deep");
+            let message = format!("procedure calls can be nested at most {CALL_DEPTH_MAX} deep");
             return Err(Error::new(Code::LimitExceeded, message).with_hint("a procedure cannot call itself"));
         }
         self.steps += body.variables.iter().filter(|variable| variable.initial.is_some()).count();

@@ -14,14 +14,14 @@ use sqlparser::ast::{BinaryOperator, Expr};
 /// The statement with a CAST around each variable whose value would lose its type.
 pub(in crate::front) fn with_types(statement: &Statement, types: &[ColumnType], values: &[Value]) -> Result<Statement> {
     let (mut statement, mut casts) = (statement.clone(), Casts { types, values, usages: Vec::new() });
-    // A variable that is assigned as it is takes the type of its target.
+    // A variable that is assigned directly needs no CAST, because it takes the type of its target.
     let assigned = walk_statement(&mut statement, &mut casts)?;
     let mut computed = assigned.into_iter().filter(|value| variable(value).is_none());
     computed.try_for_each(|value| walk::change(value, &mut casts))?;
     Ok(statement)
 }
 
-/// Walks the expressions of a statement, but returns those that are assigned to a column or a parameter.
+/// Visits the expressions of a statement, except those assigned to a column or a parameter, which are returned instead.
 pub(super) fn walk_statement<'s>(
     statement: &'s mut Statement,
     changer: &mut dyn RewritingVisitor,

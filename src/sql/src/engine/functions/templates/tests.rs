@@ -8,7 +8,7 @@ use model::Decimal;
 use model::temporal::{format_timestamp, parse_timestamp};
 
 #[test]
-fn times_are_written_by_their_templates() {
+fn times_are_formatted_according_to_a_template() {
     let at = TimeParts::timestamp(parse_timestamp("2024-02-03 13:05:06.789").unwrap(), "UTC");
     for (template, text) in [
         ("YYYY-MM-DD HH24:MI:SS.MS", "2024-02-03 13:05:06.789"),
@@ -44,7 +44,7 @@ fn intervals_are_formatted_but_reject_calendar_patterns() {
 }
 
 #[test]
-fn times_are_read_by_their_templates() {
+fn times_are_parsed_according_to_a_template() {
     for (text, template, expected) in [
         ("03.02.2024", "DD.MM.YYYY", Some("2024-02-03 00:00:00")),
         ("2024-02-03 13:05:06.789", "YYYY-MM-DD HH24:MI:SS.MS", Some("2024-02-03 13:05:06.789")),
@@ -82,7 +82,7 @@ fn number(text: &str) -> Decimal {
 }
 
 #[test]
-fn numbers_are_written_by_their_templates() {
+fn numbers_are_formatted_according_to_a_template() {
     for (value, template, text) in [
         ("1234.5", "9,999.99", " 1,234.50"),
         ("1234.5", "FM9,999.00", "1,234.50"),
@@ -125,7 +125,7 @@ fn doubles_show_no_more_digits_than_they_have() {
 }
 
 #[test]
-fn numbers_are_read_by_their_templates() {
+fn numbers_are_parsed_according_to_a_template() {
     for (text, template, value) in [
         ("12,454.8-", "99G999D9S", Some("-12454.8")),
         ("-34,338,492.654,878", "99G999G999D999G999", Some("-34338492.654878")),

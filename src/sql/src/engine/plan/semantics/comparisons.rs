@@ -144,8 +144,8 @@ fn at_midnight(expr: Expr, schema: &DFSchema) -> Expr {
 
 pub fn in_list(expr: Expr, mut list: Vec<Expr>, negated: bool, schema: &DFSchema) -> DfResult<Expr> {
     if list.len() > 1 && matches!(expr.get_type(schema), Ok(DataType::Float32)) {
-        // PostgreSQL puts several constants into an array of the common type of them and the tested value. Columns of
-        // outer queries count as constants.
+        // As in PostgreSQL, two or more constants of an IN list are converted to the common type of the constants and
+        // the left operand. Columns of outer queries count as constants.
         let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().partition(|item| !item.any_column_refs());
         let types: Vec<DataType> =
             constants.iter().map(|item| item.get_type(schema).unwrap_or(DataType::Null)).collect();
@@ -323,7 +323,7 @@ pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DF
     common
 }
 
-/// Restores the CHAR(n) padding of a value that was chosen among trimmed ones.
+/// Restores the CHAR(n) padding of a result, such as that of CASE or `coalesce`, whose operands were trimmed.
 pub fn restore_padding(chosen: Expr, length: Option<u32>) -> Expr {
     match length {
         Some(length) => convert::convert_to(chosen, ColumnType::Char { length }),

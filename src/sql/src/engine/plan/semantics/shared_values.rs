@@ -174,7 +174,7 @@ impl Binder {
             return Ok(node);
         }
         match node {
-            // Their expressions have no input to add a column to.
+            // VALUES and LIMIT have no input that a column could be added to, so the expression becomes a subquery.
             LogicalPlan::Values(_) | LogicalPlan::Limit(_) => {
                 map_keeping_names(node, &mut |expr| if has_shared(&expr) { self.as_subquery(expr) } else { Ok(expr) })
             }
@@ -211,7 +211,8 @@ impl Binder {
         with_wider_inputs(node, inputs, visible)
     }
 
-    /// Binds the shared values of an expression. Outer calls go first: the arguments of inner calls may read theirs.
+    /// Replaces the values that an expression must compute only once with columns of its inputs. Outer calls go first,
+    /// because the arguments of inner calls may refer to their arguments.
     fn bind_expr(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         if let Some([body, passed @ ..]) = arguments_of(&expr, WITH_ARGUMENTS) {
             return self.bind_call(body.clone(), passed, inputs);
@@ -378,7 +379,7 @@ impl Binder {
             return Ok(Transformed::no(node));
         }
         let node = match node {
-            // Its other conditions are computed below the subqueries.
+            // Move the conditions without correlated subqueries to a separate filter below.
             LogicalPlan::Filter(filter) if filter.predicate.is_volatile() => {
                 let (correlated, others): (Vec<Expr>, Vec<Expr>) =
                     split_conjunction_owned(filter.predicate).into_iter().partition(has_correlated_subquery);
@@ -455,8 +456,8 @@ fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
     part.is_volatile_node().then(|| Expr::Case(Case::new(None, branch(), None)))
 }
 
-/// Whether a subquery is volatile and correlated, and does not yet read a key of the outer row, as those in functions
-/// do.
+/// Whether a subquery is volatile and correlated, and still needs a reference to a key of the outer row. Subqueries of
+/// user-defined functions already have one.
 fn needs_row_key(subquery: &Subquery) -> bool {
     let is_without_key =
         |outer: Vec<OuterColumn>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_argument(column));

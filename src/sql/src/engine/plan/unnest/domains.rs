@@ -14,7 +14,8 @@ use datafusion::logical_expr::{Distinct, EmptyRelation, Expr, LogicalPlan, Logic
 use generics::Plan;
 use std::sync::Arc;
 
-/// The most nodes of a domain that is copied into its subquery. A copy can run on the storages, next to the rows.
+/// The maximum number of plan nodes in a domain (the distinct outer values) that is inlined into its subquery. An
+/// inlined domain can run on the storages, next to the rows.
 const COPIED_NODES_MAX: usize = 48;
 
 impl Unnester {

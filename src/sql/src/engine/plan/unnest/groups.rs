@@ -62,7 +62,8 @@ impl Unnester {
         self.union_of(parts, &columns, domain)
     }
 
-    /// Builds one row for each combination of the domain, with aggregates over all its rows.
+    /// Decorrelates an aggregate without GROUP BY: builds one row for each combination of outer values, even if it has
+    /// no input rows.
     fn total(
         &mut self,
         (input, keys): DecorrelatedPlan,

@@ -67,7 +67,7 @@ pub fn unnest(plan: LogicalPlan) -> DfResult<(LogicalPlan, Vec<SharedSubplan>)> 
 struct Unnester {
     /// The number of names generated so far.
     name_count: usize,
-    /// The domains that the plan has placeholders for.
+    /// The subplans of distinct outer values that must be materialized first. The plan has placeholders for them.
     domains: Vec<SharedSubplan>,
 }
 
@@ -157,7 +157,7 @@ impl Unnester {
     }
 
     fn plan(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-        // LATERAL goes first and from the outside: the subqueries within it may read the left side of its join.
+        // Rewrite LATERAL joins first, top-down, because the subqueries within them may read the left side of the join.
         let plan = plan.transform_down(&mut |node| match node {
             LogicalPlan::Join(mut join) if lateral_of(&join).is_some() => {
                 join.left = Arc::new(self.plan(Arc::unwrap_or_clone(join.left))?);

@@ -44,7 +44,7 @@ impl Domain {
         Ok(outer_columns_of(plan)?.iter().any(|(_, column)| self.position(column).is_some()))
     }
 
-    /// Whether a node's own expressions reference the domain.
+    /// Whether a node's own expressions reference any outer column of this domain.
     fn is_referenced_at(&self, node: &LogicalPlan) -> DfResult<bool> {
         let here = merge_schema(&node.inputs());
         let mut seen = false;
@@ -101,7 +101,7 @@ impl Domain {
 }
 
 impl Unnester {
-    /// Returns a copy of the domain with new column names.
+    /// Returns a copy of the plan of distinct outer values, with new column names.
     pub(super) fn copy_domain(&mut self, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         let names: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let columns = domain.plan.schema().columns();
@@ -167,7 +167,7 @@ impl Unnester {
 
     /// Applies LIMIT to each combination of outer values, by numbering the rows within it.
     fn push_limit(&mut self, limit: &Limit, domain: &Domain) -> DfResult<DecorrelatedPlan> {
-        // A projection above the sort gives the same rows.
+        // Move the limit below a projection, toward the sort. The result is the same.
         if let LogicalPlan::Projection(projection) = &*limit.input {
             let below = LogicalPlan::Limit(Limit { input: projection.input.clone(), ..limit.clone() });
             let swapped =

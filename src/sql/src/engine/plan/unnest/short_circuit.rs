@@ -17,9 +17,9 @@ use std::sync::Arc;
 #[derive(Clone, Copy)]
 pub enum ShortCircuit {
     Never,
-    /// AND and OR: unless the first operand has this value.
+    /// AND and OR: the second operand is evaluated unless the first has this value.
     Unless(bool),
-    /// `coalesce`: while all operands are NULL.
+    /// `coalesce`: an operand is evaluated only if all earlier ones are NULL.
     WhileNull,
     /// `CASE WHEN` with this number of branches.
     ByBranch(usize),

@@ -80,7 +80,7 @@ fn rewrite_aggregate(aggregate: Aggregate) -> DfResult<LogicalPlan> {
     }
     let mut outputs: Vec<Expr> = columns.iter().cloned().map(Expr::Column).collect();
     for (at, list) in lists {
-        // The nodes above were planned for this type.
+        // Cast to the aggregate's original type, which the parent nodes expect.
         let list = list.cast_to(schema.field(at).data_type(), unordered.schema())?;
         outputs[at] = list.alias_qualified(columns[at].relation.clone(), &columns[at].name);
     }

@@ -67,7 +67,7 @@ impl OptimizerRule for GuardedSimplify {
     }
 }
 
-/// Whether a node has an expression that may need protection. Most have none.
+/// Whether a node has an expression that DataFusion's simplifier may get wrong. Most nodes have none.
 fn has_candidates(plan: &LogicalPlan) -> DfResult<bool> {
     let mut found = false;
     plan.apply_exprs(&mut |expr| {
@@ -85,7 +85,7 @@ fn protect(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             && has_zero_or_one_operand(expr)
             && expr.get_type(schema).is_ok_and(|ty| ty == *field.data_type())
         {
-            // Such a CAST is there already.
+            // The operation is already wrapped in a CAST to its own type, so do not wrap it again.
             return Ok(Transformed::new(part, false, TreeNodeRecursion::Jump));
         }
         if has_zero_or_one_operand(&part)

@@ -14,7 +14,7 @@ impl Execution<'_> {
     /// Errors: `AccessDenied` for anyone but `admin`; `Syntax` when it does not compile; errors in ON TABLE.
     pub(in crate::front) async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {
         if !self.cluster.is_admin() {
-            let error = Error::new(Code::AccessDenied, "LANGUAGE lua is for admin: such a procedure can do anything");
+            let error = Error::new(Code::AccessDenied, "only admin can create a procedure in LANGUAGE lua");
             return Err(error.with_hint("use LANGUAGE plpgsql, or let admin create it and GRANT EXECUTE"));
         }
         if let Some(place) = &routine.place {
@@ -22,7 +22,7 @@ impl Execution<'_> {
             let no_table = || Error::new(Code::NoSuchTable, format!("there is no table \"{}\"", place.table));
             let table = table.ok_or_else(no_table)?;
             let Some(key) = table.sharding_key() else {
-                let message = format!("table \"{}\" is global: its rows are everywhere", table.name);
+                let message = format!("table \"{}\" is global: it has no sharding key for ON TABLE", table.name);
                 return Err(Error::new(Code::InvalidStatement, message).with_hint("leave ON TABLE out"));
             };
             if key.len() != place.parameters.len() {

@@ -50,7 +50,8 @@ impl Execution<'_> {
         self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
     }
 
-    /// `BEGIN ... END` as a block. Its rows have to be on one replicaset, also when it is a single INSERT.
+    /// Runs `BEGIN ... END` as an anonymous procedure in one transaction. Its rows must be on one replicaset, even if
+    /// it is a single INSERT.
     pub(in crate::front) async fn atomic_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let procedure = Procedure { is_single: false, ..Procedure::compile(Arc::clone(block), &*schema)? };
@@ -160,7 +161,7 @@ fn now_us() -> i64 {
 fn first_row(set: &RowSet) -> Result<Vec<Value>> {
     match Reader::new(&set.rows).value()? {
         Value::Array(row) => Ok(row),
-        other => Err(Error::internal(format!("a row of a result is {}", other.kind()))),
+        other => Err(Error::internal(format!("the result has {} instead of a row", other.kind()))),
     }
 }
 
@@ -341,7 +342,7 @@ impl Interpreter<'_> {
                 into.variables.iter().zip(row).for_each(|(variable, value)| self.values[*variable] = value);
                 Ok(())
             }
-            (Some(_), _) => Err(Error::internal("INTO of a statement without rows")),
+            (Some(_), _) => Err(Error::internal("INTO is used with a statement that returns no rows")),
             (None, _) if is_result => self.append_rows(&result),
             (None, _) => Ok(()),
         }

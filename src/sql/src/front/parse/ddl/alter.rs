@@ -56,7 +56,7 @@ pub(in crate::front) fn alter_index(source: &mut StatementParser) -> Result<Sche
     finish(source, SchemaAction::RenameIndex { name, to, if_exists })
 }
 
-/// Parses `COMMENT ON TABLE name IS 'text'` and `COMMENT ON COLUMN_PREFIX table.name IS 'text'`.
+/// Parses `COMMENT ON TABLE name IS 'text'` and `COMMENT ON COLUMN table.name IS 'text'`.
 pub(in crate::front) fn comment(source: &mut StatementParser) -> Result<SchemaStatement> {
     source.expect_word("COMMENT")?;
     source.expect_word("ON")?;

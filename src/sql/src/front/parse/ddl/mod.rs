@@ -114,7 +114,7 @@ fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
     let mut actions = Vec::new();
     loop {
-        // No table inherits from another. ONLY without a name after it is a name itself.
+        // ONLY has no effect, because there is no table inheritance. If no name follows it, it is the table's name.
         if matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_)) {
             source.take_word("ONLY");
         }
@@ -131,7 +131,7 @@ fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
     if source.take_word("CONTINUE") {
         source.expect_word("IDENTITY")?;
     }
-    // Both concern foreign keys, which are not supported, so they have no effect.
+    // CASCADE and RESTRICT have no effect, because foreign keys are not supported.
     if !source.take_word("CASCADE") {
         source.take_word("RESTRICT");
     }
@@ -403,7 +403,8 @@ impl CreateTableBuilder<'_, '_> {
         };
         for (position, draft) in self.columns.into_iter().enumerate() {
             let in_key = table.primary_key.contains(&position);
-            // PRIMARY KEY overrides an explicit NULL, as in PostgreSQL. For DISTRIBUTED BY that would be a surprise.
+            // A PRIMARY KEY silently overrides an explicit NULL, as in PostgreSQL. Users would not expect that of
+            // DISTRIBUTED BY, so reject it.
             if in_key && !has_own_key && draft.nullable == Some(true) {
                 let message = format!("column \"{}\" is part of the sharding key and cannot be NULL", draft.name.text);
                 return Err(error_at(Code::InvalidStatement, message, self.source.text, draft.name.at));

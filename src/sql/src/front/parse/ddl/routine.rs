@@ -49,7 +49,7 @@ pub(in crate::front) fn create_routine(
                     .with_hint("the languages are sql, plpgsql and lua")
             })?);
         } else if IGNORED_ATTRIBUTES.into_iter().any(|word| source.take_word(word)) {
-            // Nothing depends on it.
+            // The attribute is accepted and ignored.
         } else if source.take_word("PARALLEL") || source.take_word("COST") || source.take_word("ROWS") {
             source.parser.next_token();
         } else if source.is_word("STRICT") || source.is_word("RETURNS") {

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 pub const CURRENT_USER: &str = "current_user";
 
 const WORDS: [&str; 3] = [CURRENT_USER, "session_user", "current_role"];
-/// Statements in which the words are names of roles.
+/// The statements in which CURRENT_USER and its synonyms are role names, not expressions.
 const ABOUT_ROLES: [&str; 5] = ["grant", "revoke", "reassign", "alter", "drop"];
 
 /// Replaces each of these words with a placeholder numbered after the last parameter. Returns whether any was found.

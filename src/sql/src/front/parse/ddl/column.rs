@@ -154,6 +154,6 @@ struct NoRow;
 
 impl EvalContext for NoRow {
     fn column(&self, _: usize) -> Result<Value> {
-        Err(Error::internal("a default reads a column"))
+        Err(Error::internal("a DEFAULT expression cannot read a column"))
     }
 }

@@ -29,7 +29,7 @@ impl Address {
 
     /// Returns the other members, starting after this address and wrapping around. If only the first few are contacted,
     /// each instance then picks different ones.
-    pub fn others<'a>(&'a self, members: &'a BTreeSet<Address>) -> impl Iterator<Item = &'a Address> {
+    pub fn other_members<'a>(&'a self, members: &'a BTreeSet<Address>) -> impl Iterator<Item = &'a Address> {
         members.range((Excluded(self), Unbounded)).chain(members.range(..self))
     }
 }
@@ -100,7 +100,7 @@ mod tests {
         let members: BTreeSet<Address> = (1..5).map(|port| format!("a:{port}").parse().unwrap()).collect();
         let ports = |me: &str| {
             let me: Address = me.parse().unwrap();
-            me.others(&members).map(|other| other.port).collect::<Vec<_>>()
+            me.other_members(&members).map(|other| other.port).collect::<Vec<_>>()
         };
         assert_eq!(ports("a:3"), [4, 1, 2]);
         assert_eq!(ports("a:4"), [1, 2, 3]);

@@ -4,7 +4,7 @@
 
 use crate::address::Address;
 use crate::yaml;
-use model::error::nearest;
+use model::error::closest_name;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
 use std::collections::BTreeMap;
@@ -245,7 +245,7 @@ impl RawOptions {
                 reader.str().map_err(|_| Error::new(Code::Config, "picodata.start: option names must be strings"))?;
             let Some(known) = KEYS.iter().find(|k| k.name == key) else {
                 let error = Error::new(Code::Config, format!("picodata.start: there is no option \"{key}\""));
-                return Err(match nearest(key, KEYS.iter().map(|k| k.name)) {
+                return Err(match closest_name(key, KEYS.iter().map(|k| k.name)) {
                     Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                     None => error.with_hint("picodata.help('start') lists them"),
                 });

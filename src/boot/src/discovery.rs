@@ -132,7 +132,7 @@ impl Discovery {
             return Err(Error::new(Code::NotReady, format!("instance \"{}\" is starting without data", self.name)));
         }
         if hello.name != self.name && hello.address == self.address {
-            return Err(address_in_use(&self.address, Some(&self.name)));
+            return Err(address_in_use_error(&self.address, Some(&self.name)));
         }
         if hello.name == self.name && hello.address != self.address {
             return Err(Error::new(
@@ -207,7 +207,7 @@ impl Discovery {
 }
 
 /// Returns the error for an `advertise` address at which another instance is running.
-pub fn address_in_use(address: &Address, by: Option<&str>) -> Error {
+pub fn address_in_use_error(address: &Address, by: Option<&str>) -> Error {
     let other = by.map_or_else(|| "another instance".to_owned(), |name| format!("instance \"{name}\""));
     Error::new(Code::Config, format!("option advertise is {address}, but {other} runs at that address"))
         .with_hint("set advertise to the address at which others reach this instance")

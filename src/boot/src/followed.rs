@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub const FILE_NAME: &str = "picodata.followed";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LastFollowed {
+pub struct LastFollowedMaster {
     /// The last master term in which this instance was the master or replicated from it. It may be ahead of the data,
     /// never behind.
     pub term: u64,
@@ -21,7 +21,7 @@ pub struct LastFollowed {
     pub members: BTreeSet<Address>,
 }
 
-impl LastFollowed {
+impl LastFollowedMaster {
     pub fn to_bytes(&self) -> Result<Vec<u8>> {
         rmp_serde::to_vec_named(self).map_err(|e| Error::internal(format!("{FILE_NAME} cannot be encoded: {e}")))
     }
@@ -39,10 +39,10 @@ mod tests {
     #[test]
     fn the_file_round_trips_and_invalid_bytes_are_ignored() {
         let members = BTreeSet::from(["localhost:3301".parse().unwrap()]);
-        let followed = LastFollowed { term: 7, machine: u64::MAX >> 4, members };
+        let followed = LastFollowedMaster { term: 7, machine: u64::MAX >> 4, members };
         let bytes = followed.to_bytes().unwrap();
-        assert_eq!(LastFollowed::from_bytes(&bytes), Some(followed));
-        assert_eq!(LastFollowed::from_bytes(&bytes[..bytes.len() - 3]), None);
-        assert_eq!(LastFollowed::from_bytes(b"junk"), None);
+        assert_eq!(LastFollowedMaster::from_bytes(&bytes), Some(followed));
+        assert_eq!(LastFollowedMaster::from_bytes(&bytes[..bytes.len() - 3]), None);
+        assert_eq!(LastFollowedMaster::from_bytes(b"junk"), None);
     }
 }

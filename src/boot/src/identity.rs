@@ -115,7 +115,7 @@ impl Identity {
 
     /// Returns this member's identity after its Raft log became unusable; None if it is not a member. `raft_id` is the
     /// id that the cluster knows it by.
-    pub fn without_log(&self, raft_id: u64, members: BTreeSet<Address>) -> Option<Self> {
+    pub fn after_raft_log_loss(&self, raft_id: u64, members: BTreeSet<Address>) -> Option<Self> {
         let JoinStage::Member { cluster_id, replicaset_uuid, joined_in, .. } = self.stage.clone() else {
             return None;
         };
@@ -166,10 +166,10 @@ mod tests {
             Identity { cluster: "x".into(), ..back.clone() }.check(&config).unwrap_err().code,
             Code::ForeignCluster
         );
-        let without_log = back.without_log(3, BTreeSet::new()).unwrap();
+        let without_log = back.after_raft_log_loss(3, BTreeSet::new()).unwrap();
         assert!(matches!(&without_log.stage, JoinStage::WithoutLog { joined_in: 2, .. }));
         assert_eq!(read(&without_log).unwrap(), without_log);
-        assert_eq!(without_log.without_log(3, BTreeSet::new()), None);
+        assert_eq!(without_log.after_raft_log_loss(3, BTreeSet::new()), None);
         let of_format = |number| read(&Identity { version: Format(number), ..back.clone() });
         assert_eq!(of_format(2).unwrap().version, Format(2));
         assert_eq!(

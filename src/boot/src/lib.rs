@@ -22,6 +22,6 @@ mod yaml_spacing;
 pub use address::Address;
 pub use config::Config;
 pub use discovery::{Discovery, DiscoveryDecision, Hello, HelloResponse, Introduction};
-pub use followed::LastFollowed;
+pub use followed::LastFollowedMaster;
 pub use identity::Identity;
 pub use member::Member;

@@ -1,7 +1,7 @@
 //! Parses hand-written YAML files: the options of an instance, and the manifest and configuration of a role.
 //!
-//! Input that a general YAML reader would drop silently is refused: unknown tags, repeated keys, further documents. No error quotes a
-//! value, which may be a password.
+//! Input that a general YAML reader would drop silently is refused: unknown tags, repeated keys, further documents. No
+//! error quotes a value, which may be a password.
 
 use crate::yaml_spacing;
 use base64::Engine;
@@ -35,7 +35,7 @@ pub enum Node {
 ///
 /// Errors: `Config`, with the line.
 pub fn parse(text: &str, variables: Option<Variables<'_>>) -> Result<Node> {
-    let text = yaml_spacing::with_missing_spaces(text);
+    let text = yaml_spacing::insert_missing_spaces(text);
     let mut reader = Reader {
         parser: Parser::new_from_str(&text),
         variables,
@@ -84,7 +84,11 @@ impl<'a> Reader<'a> {
         let Some(next) = self.parser.next_event() else { return Ok(Event::StreamEnd) };
         let (event, span) = next.map_err(|error| {
             let invalid = line_error(error.marker().line(), &format!("invalid YAML: {}", error.info()));
-            if yaml_spacing::is_about_tabs(&error) { invalid.with_hint("indent with spaces") } else { invalid }
+            if yaml_spacing::is_tab_indentation_error(&error) {
+                invalid.with_hint("indent with spaces")
+            } else {
+                invalid
+            }
         })?;
         self.line = span.start.line();
         Ok(event)

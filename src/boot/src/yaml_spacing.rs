@@ -1,9 +1,9 @@
 //! Adds indentation that our YAML parser requires and Tarantool's does not, so that files written for Tarantool stay
 //! valid.
 //!
-//! Most often this is a closing bracket at the beginning of a line, or a list in brackets that is indented with tabs. Spaces
-//! are added only where the parser reports that they are missing: at the beginning of a line within brackets or quotes. They
-//! mean nothing there, and line numbers stay the same.
+//! Most often this is a closing bracket at the beginning of a line, or a list in brackets that is indented with tabs.
+//! Spaces are added only where the parser reports that they are missing: at the beginning of a line within brackets or
+//! quotes. They mean nothing there, and line numbers stay the same.
 
 use saphyr_parser::{Parser, ScanError};
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ const INDENT: usize = 128;
 const PARSED_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the text with the missing spaces added. Other errors are left for the caller's own parse.
-pub(crate) fn with_missing_spaces(text: &str) -> String {
+pub(crate) fn insert_missing_spaces(text: &str) -> String {
     let mut lines: Vec<String> = text.replace("\r\n", "\n").split(['\n', '\r']).map(str::to_owned).collect();
     let (mut indented, mut parsed_bytes) = (BTreeSet::new(), 0);
     loop {
@@ -36,7 +36,7 @@ fn add_spaces(lines: &mut [String], indented: &mut BTreeSet<usize>, error: &Scan
         "invalid indentation" | "invalid indentation in flow construct" => reported,
         // The parser reports where the string begins.
         "invalid indentation in quoted scalar" => (reported + 1..lines.len()).find(|at| !indented.contains(at))?,
-        _ if is_about_tabs(error) => {
+        _ if is_tab_indentation_error(error) => {
             let has_tab = |at: &usize| lines[*at].trim_start_matches(' ').starts_with('\t');
             let at = (reported..lines.len()).find(|at| !indented.contains(at) && has_tab(at))?;
             // Outside of brackets and quotes the width of a tab would decide the nesting.
@@ -49,7 +49,7 @@ fn add_spaces(lines: &mut [String], indented: &mut BTreeSet<usize>, error: &Scan
 }
 
 /// Whether the parser has refused a tab as indentation.
-pub(crate) fn is_about_tabs(error: &ScanError) -> bool {
+pub(crate) fn is_tab_indentation_error(error: &ScanError) -> bool {
     let messages =
         ["tabs disallowed", "tab cannot be used as indentation", "while scanning a plain scalar, found a tab"];
     messages.iter().any(|message| error.info().starts_with(message))

@@ -5,7 +5,7 @@
 
 use crate::op::{Entry, Guard, Op, StatePart};
 use crate::placement::MoveId;
-use crate::schema::{PendingChange, SchemaId};
+use crate::schema::{PendingChange, SchemaChangeId};
 use crate::settings::Setting;
 use crate::state::State;
 use model::{Code, Error, Format, InstanceName, ReplicasetName, Result, SequenceId, TableId, TierName};
@@ -47,7 +47,7 @@ pub enum Change {
     Replicaset(ReplicasetName),
     /// A table's definition or state.
     Table(TableId),
-    SchemaPending(SchemaId),
+    SchemaPending(SchemaChangeId),
     /// Masters now perform the destructive part of the change (drop, truncate).
     SchemaCommitted(Arc<PendingChange>),
     /// Masters now drop the spaces and indexes that they built for the change.
@@ -91,7 +91,7 @@ impl State {
         match self.check_guard(entry).and_then(|()| self.apply_op(index, &entry.op)) {
             Ok(mut changes) => {
                 if let Guard::Migration { role, .. } = &entry.guard {
-                    self.write_receipt(role, &entry.op);
+                    self.record_migration_step(role, &entry.op);
                     changes.push(Change::Programs);
                 }
                 if changes.iter().any(Change::bumps_version) {
@@ -112,7 +112,9 @@ impl State {
                 self.bootstrap((cluster, id), instance, tier, settings, version)
             }
             Op::Join { instance, tier, replaces } => self.join(instance, tier, replaces.as_deref(), version),
-            Op::Renumber { instance, tier, old_raft_id: forgets } => self.renumber(instance, tier, *forgets, version),
+            Op::Renumber { instance, tier, old_raft_id: forgets } => {
+                self.assign_new_raft_id(instance, tier, *forgets, version)
+            }
             Op::SetInstanceState { instance, incarnation, state } => {
                 self.set_instance_state(instance, *incarnation, *state, version)
             }
@@ -126,7 +128,7 @@ impl State {
             Op::SetInSync { replicaset, term, in_sync, promised } => {
                 self.set_in_sync(replicaset, *term, (in_sync, promised), version)
             }
-            Op::HandOver { replicaset, to } => self.hand_over(replicaset, to, version),
+            Op::HandOver { replicaset, to } => self.begin_switchover(replicaset, to, version),
             Op::Recover { lost } => self.recover(lost, version),
             Op::RaiseFormat { format } => self.raise_format(*format),
             Op::SetWeight { replicaset, weight } => self.set_weight(replicaset, (*weight, self.has_tiers()), version),
@@ -134,7 +136,7 @@ impl State {
             Op::PutSetting { name, value } => self.put_setting(name, value, version),
             // Older builds skip unknown fields, and all builds must apply the entry identically.
             Op::SchemaPrepare { change, timeout_ms, by } if self.format < crate::op::FORMAT_7 => {
-                self.schema_prepare((index, *by), &change.clone().without_descriptions(), *timeout_ms, version)
+                self.schema_prepare((index, *by), &change.clone().without_format_7_metadata(), *timeout_ms, version)
             }
             Op::SchemaPrepare { change, timeout_ms, by } => {
                 self.schema_prepare((index, *by), change, *timeout_ms, version)
@@ -146,12 +148,12 @@ impl State {
             Op::SchemaCommit { id } => self.schema_commit(*id, version),
             Op::SchemaAbort { id, reason } => self.schema_abort(*id, reason, version),
             Op::AssignBuckets { tier, owners } => self.assign_buckets(tier, owners, version),
-            Op::MoveStart { tier, buckets, from, to } => self.move_start(tier, *buckets, (from, to), version),
-            Op::MoveFinish { id, source, destination } => self.move_finish(*id, source, destination, version),
-            Op::MoveAbort { id, reason: _ } => self.move_abort(*id, version),
-            Op::MoveDone { id } => self.move_done(*id),
+            Op::MoveStart { tier, buckets, from, to } => self.start_move(tier, *buckets, (from, to), version),
+            Op::MoveFinish { id, source, destination } => self.commit_move(*id, source, destination, version),
+            Op::MoveAbort { id, reason: _ } => self.abort_move(*id, version),
+            Op::MoveDone { id } => self.remove_ended_move(*id),
             Op::SequenceLease { id, from, count } => self.sequence_lease(*id, *from, *count),
-            Op::GlobalWrite { table, table_version, changes: _ } => self.global_write(*table, *table_version),
+            Op::GlobalWrite { table, table_version, changes: _ } => self.validate_global_write(*table, *table_version),
         }
     }
 
@@ -174,7 +176,7 @@ impl State {
 
     fn check_guard(&self, entry: &Entry) -> Result<()> {
         match &entry.guard {
-            Guard::Migration { role, ticket } => self.check_ticket(role, *ticket, &entry.op),
+            Guard::Migration { role, ticket } => self.check_migration_guard(role, *ticket, &entry.op),
             Guard::None => Ok(()),
             Guard::Catalog(version) if *version == self.version => Ok(()),
             Guard::Catalog(version) => {

@@ -30,9 +30,11 @@ impl fmt::Display for Op {
             Op::SetMaster { replicaset, term, master: None, .. } => {
                 write!(f, "{replicaset} begins term {term} without a master")
             }
-            Op::SetInSync { replicaset, in_sync, .. } => write!(f, "{replicaset} has in sync: {}", list(in_sync)),
+            Op::SetInSync { replicaset, in_sync, .. } => {
+                write!(f, "{replicaset} has in sync: {}", join_with_spaces(in_sync))
+            }
             Op::HandOver { replicaset, to } => write!(f, "{replicaset} is to be handed over to {to}"),
-            Op::Recover { lost } => write!(f, "recover without {}", list(lost)),
+            Op::Recover { lost } => write!(f, "recover without {}", join_with_spaces(lost)),
             Op::RaiseFormat { format } => write!(f, "all instances read format {format}"),
             Op::SetWeight { replicaset, weight } => write!(f, "{replicaset} has weight {weight}"),
             Op::AddTier { tier } => write!(f, "add tier {}", tier.name),
@@ -103,6 +105,6 @@ fn describe_alteration(alteration: &Alteration) -> String {
     }
 }
 
-pub(crate) fn list<T: fmt::Display>(items: &BTreeSet<T>) -> String {
+pub(crate) fn join_with_spaces<T: fmt::Display>(items: &BTreeSet<T>) -> String {
     items.iter().map(T::to_string).collect::<Vec<_>>().join(" ")
 }

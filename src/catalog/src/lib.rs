@@ -25,7 +25,7 @@ pub use placement::relocation::Relocation;
 pub use placement::{Move, MoveId, Placement};
 pub use schema::sequences::{SequenceState, Sequences};
 pub use schema::work::{RowWork, TableWork};
-pub use schema::{PendingChange, Schema, SchemaId};
+pub use schema::{PendingChange, Schema, SchemaChangeId};
 pub use settings::{Setting, Settings};
 pub use shared::Shared;
 pub use state::{Cluster, State};

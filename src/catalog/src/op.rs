@@ -3,7 +3,7 @@
 use crate::placement::MoveId;
 use crate::placement::operations::PlacementOp;
 use crate::programs::ProgramChange;
-use crate::schema::SchemaId;
+use crate::schema::SchemaChangeId;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, JoiningInstance, TierSpec};
 use model::access::ADMIN;
@@ -17,13 +17,13 @@ use sharding::{BucketRange, Tenure};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first format with users, roles, privileges and routines.
-pub const ACCESS: Format = Format(3);
+pub const FORMAT_WITH_USERS: Format = Format(3);
 /// The first format with batches of schema changes and column type conversion.
-pub const BATCHES: Format = Format(4);
+pub const FORMAT_WITH_DDL_BATCHES: Format = Format(4);
 /// The first format with roles, tasks, schedules and labels.
-pub const PROGRAMS: Format = Format(5);
+pub const FORMAT_WITH_PROGRAMS: Format = Format(5);
 /// The first format with several tiers, placement rules and balancing by memory usage.
-pub const TIERS: Format = Format(6);
+pub const FORMAT_WITH_TIERS: Format = Format(6);
 /// The first format with the log entries and fields that `docs/architecture/catalog.md` lists for it.
 pub const FORMAT_7: Format = Format(7);
 
@@ -136,10 +136,10 @@ pub enum Op {
     #[serde(rename = "Upkeep")]
     Placement(PlacementOp),
     SchemaCommit {
-        id: SchemaId,
+        id: SchemaChangeId,
     },
     SchemaAbort {
-        id: SchemaId,
+        id: SchemaChangeId,
         reason: String,
     },
     /// The first distribution of a tier's buckets: all of them, in order, without gaps.
@@ -232,16 +232,20 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
-            Op::ChangePlacement { .. } | Op::Placement(_) => TIERS,
-            Op::Join { instance, .. } if instance.predecessor.is_some() => TIERS,
+            Op::ChangePlacement { .. } | Op::Placement(_) => FORMAT_WITH_TIERS,
+            Op::Join { instance, .. } if instance.predecessor.is_some() => FORMAT_WITH_TIERS,
             Op::Programs(ProgramChange::PauseSchedule { .. }) => FORMAT_7,
-            Op::Programs(_) => PROGRAMS,
-            Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => PROGRAMS,
+            Op::Programs(_) => FORMAT_WITH_PROGRAMS,
+            Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, .. } if table.is_internal() => {
+                FORMAT_WITH_PROGRAMS
+            }
             Op::ChangeAccess { change, .. } if change.needs_format_7() => FORMAT_7,
-            Op::ChangeAccess { .. } => ACCESS,
+            Op::ChangeAccess { .. } => FORMAT_WITH_USERS,
             Op::PutSetting { name, .. } => Setting::from_name(name).map_or(Format::FIRST, Setting::format),
-            Op::SchemaPrepare { change, .. } if change.is_batch() || change.has_converting_program() => BATCHES,
-            Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.needs_users_format() => ACCESS,
+            Op::SchemaPrepare { change, .. } if change.is_batch() || change.has_convert_step() => {
+                FORMAT_WITH_DDL_BATCHES
+            }
+            Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.needs_users_format() => FORMAT_WITH_USERS,
             _ => Format::FIRST,
         }
     }

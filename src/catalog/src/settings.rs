@@ -2,8 +2,8 @@
 //!
 //! Only explicitly set values are stored, so that a new default also reaches existing clusters.
 
-use crate::op::{ACCESS, PROGRAMS, TIERS};
-use model::error::nearest;
+use crate::op::{FORMAT_WITH_PROGRAMS, FORMAT_WITH_TIERS, FORMAT_WITH_USERS};
+use model::error::closest_name;
 use model::{Code, Error, Format, Result, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -38,13 +38,13 @@ macro_rules! settings {
             /// The first format with this setting: builds that do not know it refuse the log's entry.
             pub fn format(self) -> Format {
                 match self {
-                    Setting::PasswordLengthMin | Setting::LuaBusyMaxMs => ACCESS,
+                    Setting::PasswordLengthMin | Setting::LuaBusyMaxMs => FORMAT_WITH_USERS,
                     Setting::LuaMemoryMaxMb
                     | Setting::RoleDrainS
                     | Setting::TaskComputeMax
                     | Setting::TaskHistoryMax
-                    | Setting::TaskMemoryPercent => PROGRAMS,
-                    Setting::MoveMibPerS | Setting::ReplaceAfterS => TIERS,
+                    | Setting::TaskMemoryPercent => FORMAT_WITH_PROGRAMS,
+                    Setting::MoveMibPerS | Setting::ReplaceAfterS => FORMAT_WITH_TIERS,
                     _ => Format::FIRST,
                 }
             }
@@ -117,7 +117,7 @@ impl Setting {
     pub fn from_name(name: &str) -> Result<Self> {
         Self::ALL.iter().copied().find(|setting| setting.name() == name).ok_or_else(|| {
             let error = Error::new(Code::Config, format!("there is no setting \"{name}\""));
-            match nearest(name, Self::ALL.iter().map(|setting| setting.name())) {
+            match closest_name(name, Self::ALL.iter().map(|setting| setting.name())) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error.with_hint("`picodata settings` lists them"),
             }

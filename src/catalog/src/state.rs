@@ -46,7 +46,7 @@ pub struct State {
 }
 
 fn is_untouched(access: &Shared<Access>) -> bool {
-    access.is_untouched()
+    access.is_initial()
 }
 
 fn has_no_programs(programs: &Shared<Programs>) -> bool {
@@ -56,7 +56,7 @@ fn has_no_programs(programs: &Shared<Programs>) -> bool {
 impl State {
     /// Whether the cluster's format supports tiers, placement rules and balancing by memory usage.
     pub fn has_tiers(&self) -> bool {
-        self.format >= crate::op::TIERS
+        self.format >= crate::op::FORMAT_WITH_TIERS
     }
 
     /// Encodes the state for a snapshot.

@@ -504,11 +504,11 @@ fn new_objects_are_usable_after_a_commit_and_dropped_after_an_abort() {
         by: ADMIN,
     };
     asked.ok(create("t"));
-    assert!(asked.0.schema.operable("t").is_none());
+    assert!(asked.0.schema.operable_table("t").is_none());
     assert_eq!(asked.0.schema.table("t").unwrap().id, schema::TABLE_ID_FIRST);
     assert_eq!(asked.error(create("u")).0, Code::Conflict);
     asked.ok(Op::SchemaCommit { id: 1 });
-    let made = asked.0.schema.operable("t").unwrap();
+    let made = asked.0.schema.operable_table("t").unwrap();
     assert_eq!(asked.error(Op::SchemaCommit { id: 1 }).0, Code::Conflict);
     assert_eq!(asked.error(create("t")).0, Code::AlreadyExists);
     let write = |table_version| Op::GlobalWrite { table: made.id, table_version, changes: vec![1] };
@@ -530,7 +530,7 @@ fn new_objects_are_usable_after_a_commit_and_dropped_after_an_abort() {
     assert_eq!(asked.error(drop("tt")), (Code::NoSuchTable, "there is no table \"tt\"".into()));
     asked.ok(drop("t"));
     asked.ok(Op::SchemaAbort { id: 3, reason: "late".into() });
-    assert!(asked.0.schema.operable("t").is_some());
+    assert!(asked.0.schema.operable_table("t").is_some());
     asked.ok(create("v"));
     assert_eq!(asked.0.schema.table("v").unwrap().id, schema::TABLE_ID_FIRST + 2, "ids are not reused");
 }
@@ -545,13 +545,13 @@ fn a_constraint_applies_while_pending_and_is_removed_by_an_abort() {
     asked.ok(change(SchemaChange::CreateTable { table: nullable }));
     asked.ok(Op::SchemaCommit { id: 1 });
     asked.ok(alter(Alteration::SetNotNull { column: "note".into() }));
-    let pending = asked.0.schema.operable("t").unwrap();
+    let pending = asked.0.schema.operable_table("t").unwrap();
     assert!(pending.checks.len() == 1 && pending.columns[1].nullable, "queries still see NULLs");
     asked.ok(Op::SchemaAbort { id: 2, reason: "a row has none".into() });
-    assert_eq!(asked.0.schema.operable("t").unwrap().checks, []);
+    assert_eq!(asked.0.schema.operable_table("t").unwrap().checks, []);
     asked.ok(alter(Alteration::SetNotNull { column: "note".into() }));
     asked.ok(Op::SchemaCommit { id: 3 });
-    let made = asked.0.schema.operable("t").unwrap();
+    let made = asked.0.schema.operable_table("t").unwrap();
     assert!(made.checks.is_empty() && !made.columns[1].nullable && made.columns[1].loose);
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry> {
         let entry_type = match reader.uint()? {
             kind if kind == EntryType::EntryNormal as u64 => EntryType::EntryNormal,
             kind if kind == EntryType::EntryConfChangeV2 as u64 => EntryType::EntryConfChangeV2,
-            _ => return Err(corrupted("an entry is of an unknown kind")),
+            _ => return Err(corrupted_log_error("an entry is of an unknown kind")),
         };
         let (data, context) = (reader.bin()?.to_vec(), reader.bin()?.to_vec());
         Ok(Entry { entry_type: entry_type as i32, term, index, data, context, ..Entry::default() })
@@ -82,7 +82,7 @@ pub(crate) fn decode_membership(bytes: &[u8]) -> Result<Membership> {
             learners_next: ids(reader)?,
             auto_leave: reader.bool()?,
         };
-        membership.check().map_err(corrupted)?;
+        membership.check().map_err(corrupted_log_error)?;
         Ok(membership)
     })
 }
@@ -106,7 +106,7 @@ pub(crate) fn decode_applied(bytes: &[u8]) -> Result<u64> {
     open(Kind::Applied, bytes, number)
 }
 
-pub(crate) fn corrupted(what: &str) -> Error {
+pub(crate) fn corrupted_log_error(what: &str) -> Error {
     Error::new(Code::Corrupted, format!("the Raft log on disk is damaged: {what}"))
         .with_hint("restore the data folder from a backup, or expel this instance and let a new one join")
 }
@@ -122,21 +122,21 @@ fn record(kind: Kind, payload_bytes: usize, write: impl FnOnce(&mut Vec<u8>)) ->
 
 fn open<T>(kind: Kind, bytes: &[u8], read: impl FnOnce(&mut Reader<'_>) -> Result<T>) -> Result<T> {
     let Some((header, payload)) = bytes.split_at_checked(HEADER_BYTES) else {
-        return Err(corrupted("a record is truncated"));
+        return Err(corrupted_log_error("a record is truncated"));
     };
     if header[0] != VERSION {
-        return Err(corrupted(&format!("a record has version {}, this build supports {VERSION}", header[0])));
+        return Err(corrupted_log_error(&format!("a record has version {}, this build supports {VERSION}", header[0])));
     }
     if header[1] != kind as u8 || header[2..] != checksum(kind, payload) {
-        return Err(corrupted("a checksum does not match"));
+        return Err(corrupted_log_error("a checksum does not match"));
     }
     let mut reader = Reader::new(payload);
     let value = read(&mut reader).map_err(|error| match error.code {
         Code::Corrupted => error,
-        _ => corrupted(&error.message),
+        _ => corrupted_log_error(&error.message),
     })?;
     if !reader.rest().is_empty() {
-        return Err(corrupted("a record is longer than it should be"));
+        return Err(corrupted_log_error("a record is longer than it should be"));
     }
     Ok(value)
 }
@@ -149,7 +149,7 @@ fn checksum(kind: Kind, payload: &[u8]) -> [u8; 4] {
 fn number(reader: &mut Reader<'_>) -> Result<u64> {
     match reader.uint()? {
         number if number < NUMBER_MAX => Ok(number),
-        _ => Err(corrupted("a number is out of range")),
+        _ => Err(corrupted_log_error("a number is out of range")),
     }
 }
 

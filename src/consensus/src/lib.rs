@@ -27,7 +27,7 @@ pub use membership::Membership;
 pub use message::{describe, with_snapshot_data};
 pub use node::Node;
 pub use ready::{
-    CommittedEntry, EntryPayload, LogPosition, LogRow, OutgoingMessage, Persist, Ready, Snapshot, StateKey,
+    CommittedEntry, EntryPayload, LogPosition, LogRow, OutgoingMessage, Ready, Snapshot, StateKey, WriteBatch,
 };
 pub use rng::Rng;
 pub use status::{FollowerProgress, FollowerState, Role, Status};

@@ -6,7 +6,7 @@
 
 use crate::codec;
 use crate::membership::Membership;
-use crate::ready::{CommittedEntry, EntryPayload, LogPosition, LogRow, Persist, StateKey};
+use crate::ready::{CommittedEntry, EntryPayload, LogPosition, LogRow, StateKey, WriteBatch};
 use model::{RaftId, Result};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -28,7 +28,7 @@ pub struct Log {
     /// The total size of the data and contexts of `entries`.
     bytes: u64,
     /// A snapshot for followers that are too far behind, while one is needed.
-    offer: Option<Snapshot>,
+    set_outgoing_snapshot: Option<Snapshot>,
     /// The followers for which raft-rs requested an unavailable snapshot. A cell, because raft-rs calls through
     /// `&self`.
     snapshot_waiters: RefCell<BTreeSet<RaftId>>,
@@ -43,14 +43,14 @@ impl Log {
     /// Returns the log of a cluster's first instance, and the data to persist before a node starts on it. The log
     /// begins as if entry 1 had been compacted, so every other instance must start from a snapshot, which includes the
     /// members.
-    pub fn bootstrap(raft_id: RaftId) -> (Self, Persist) {
+    pub fn bootstrap(raft_id: RaftId) -> (Self, WriteBatch) {
         Self::begin_at(LogPosition { index: 1, term: 1 }, Membership::new([raft_id], []))
     }
 
     /// Returns a log that is compacted up to a position and has these members, and the data to persist before a node
     /// starts on it. No other log may have an entry at that position, so that every other member starts from a snapshot
     /// and learns the members from it.
-    pub fn begin_at(compacted: LogPosition, membership: Membership) -> (Self, Persist) {
+    pub fn begin_at(compacted: LogPosition, membership: Membership) -> (Self, WriteBatch) {
         let log = Self {
             hard_state: HardState { term: compacted.term, vote: 0, commit: compacted.index },
             membership,
@@ -64,7 +64,7 @@ impl Log {
             (StateKey::Compacted, codec::encode_compacted(log.compacted)),
             (StateKey::Applied, codec::encode_applied(log.applied)),
         ];
-        (log, Persist { state, ..Persist::default() })
+        (log, WriteBatch { state, ..WriteBatch::default() })
     }
 
     /// Restores the log from stored rows, given in index order. Errors: `Corrupted` if they are inconsistent.
@@ -84,11 +84,11 @@ impl Log {
         for row in rows {
             let entry = codec::decode_entry(&row.bytes)?;
             if (entry.index, entry.term) != (row.index, row.term) {
-                return Err(codec::corrupted("an entry is stored under the wrong index or term"));
+                return Err(codec::corrupted_log_error("an entry is stored under the wrong index or term"));
             }
             let last = log.last();
             if entry.index != last.index + 1 || entry.term < last.term {
-                return Err(codec::corrupted("the entries are not in sequence"));
+                return Err(codec::corrupted_log_error("the entries are not in sequence"));
             }
             log.push(entry);
         }
@@ -109,7 +109,7 @@ impl Log {
         } else {
             return Ok(());
         };
-        Err(codec::corrupted(wrong))
+        Err(codec::corrupted_log_error(wrong))
     }
 
     /// Returns the applied index when the log was restored: `Ready::committed` starts after it.
@@ -121,15 +121,15 @@ impl Log {
     /// if some of them are compacted.
     pub fn replay(&self, index: u64) -> Result<impl Iterator<Item = CommittedEntry> + '_> {
         if index < self.compacted.index {
-            return Err(codec::corrupted("entries that the state lacks are compacted"));
+            return Err(codec::corrupted_log_error("entries that the state lacks are compacted"));
         }
         let is_missing = move |entry: &&Entry| entry.index > index && entry.index <= self.applied;
-        Ok(self.entries.iter().filter(is_missing).cloned().map(committed))
+        Ok(self.entries.iter().filter(is_missing).cloned().map(to_committed_entry))
     }
 
     /// Returns the entries after `index`, committed or not.
     pub(crate) fn entries_after(&self, index: u64) -> Vec<CommittedEntry> {
-        self.entries.iter().filter(|entry| entry.index > index).cloned().map(committed).collect()
+        self.entries.iter().filter(|entry| entry.index > index).cloned().map(to_committed_entry).collect()
     }
 
     pub(crate) fn compacted(&self) -> LogPosition {
@@ -180,11 +180,11 @@ impl Log {
     }
 
     /// Restarts the log after a snapshot from the leader.
-    pub(crate) fn install(&mut self, position: LogPosition) {
+    pub(crate) fn reset_to_snapshot(&mut self, position: LogPosition) {
         self.entries.clear();
         self.bytes = 0;
         self.compacted = position;
-        self.offer = None;
+        self.set_outgoing_snapshot = None;
     }
 
     /// Whether raft-rs requested a snapshot that was not available.
@@ -200,27 +200,27 @@ impl Log {
         self.snapshot_waiters.borrow_mut().extend(followers);
     }
 
-    pub(crate) fn offer(&mut self, position: LogPosition, membership: &Membership, data: Vec<u8>) {
+    pub(crate) fn set_outgoing_snapshot(&mut self, position: LogPosition, membership: &Membership, data: Vec<u8>) {
         let metadata = SnapshotMetadata {
             conf_state: Some(ConfState::from(membership)),
             index: position.index,
             term: position.term,
         };
-        self.offer = Some(Snapshot { data, metadata: Some(metadata) });
+        self.set_outgoing_snapshot = Some(Snapshot { data, metadata: Some(metadata) });
     }
 
-    pub(crate) fn withdraw_offer(&mut self) {
-        self.offer = None;
+    pub(crate) fn clear_outgoing_snapshot(&mut self) {
+        self.set_outgoing_snapshot = None;
     }
 
-    pub(crate) fn has_offer(&self) -> bool {
-        self.offer.is_some()
+    pub(crate) fn has_outgoing_snapshot(&self) -> bool {
+        self.set_outgoing_snapshot.is_some()
     }
 
     /// Returns the snapshot kept for lagging followers, if no entry after it is compacted and it lists this follower as
     /// a member.
     fn offer_for(&self, to: RaftId) -> Option<&Snapshot> {
-        self.offer.as_ref().filter(|snapshot| {
+        self.set_outgoing_snapshot.as_ref().filter(|snapshot| {
             let metadata = snapshot.get_metadata();
             metadata.index >= self.compacted.index && Membership::from(metadata.get_conf_state()).contains(to)
         })
@@ -289,7 +289,7 @@ fn entry_bytes(entry: &Entry) -> u64 {
 }
 
 /// Converts an entry to the driver's representation.
-pub(crate) fn committed(entry: Entry) -> CommittedEntry {
+pub(crate) fn to_committed_entry(entry: Entry) -> CommittedEntry {
     let Entry { entry_type, term, index, data, context, .. } = entry;
     let payload = if entry_type == EntryType::EntryConfChangeV2 as i32 {
         EntryPayload::Members { context }
@@ -301,7 +301,7 @@ pub(crate) fn committed(entry: Entry) -> CommittedEntry {
     CommittedEntry { position: LogPosition { index, term }, payload }
 }
 
-pub(crate) fn row(entry: &Entry) -> LogRow {
+pub(crate) fn to_log_row(entry: &Entry) -> LogRow {
     LogRow { index: entry.index, term: entry.term, bytes: codec::encode_entry(entry) }
 }
 
@@ -324,7 +324,7 @@ mod tests {
     }
 
     fn rows(range: std::ops::RangeInclusive<u64>) -> Vec<LogRow> {
-        range.map(|index| row(&entry(index, 2))).collect()
+        range.map(|index| to_log_row(&entry(index, 2))).collect()
     }
 
     #[test]

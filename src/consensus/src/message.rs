@@ -196,7 +196,7 @@ pub fn describe(bytes: &[u8]) -> String {
             line += &format!(" [{}]", entries.join(", "));
         }
     }
-    if message.context.len() == crate::reads::TICKET_BYTES {
+    if message.context.len() == crate::reads::READ_REQUEST_ID_BYTES {
         line += " read";
     }
     line

@@ -6,7 +6,7 @@ use crate::logger::logger;
 use crate::membership::Membership;
 use crate::message::{self, Receiver};
 use crate::output::OutstandingReady;
-use crate::reads::Reads;
+use crate::reads::PendingReads;
 use crate::ready::{CommittedEntry, LogPosition};
 use crate::rng::Rng;
 use crate::status::{FollowerProgress, Role, Status};
@@ -26,7 +26,7 @@ const ELECTION_STAGGER_TICKS: usize = 2;
 pub struct Node {
     pub(crate) config: Config,
     pub(crate) raw: RawNode<Log>,
-    pub(crate) reads: Reads,
+    pub(crate) reads: PendingReads,
     rng: Rng,
     /// The ticks without a leader after which this node starts an election; randomised again for each election.
     election_timeout_ticks: u32,
@@ -61,7 +61,7 @@ impl Node {
         let raw = RawNode::new(&config.to_raft(applied), log, &logger(&config))
             .map_err(|error| Error::new(Code::Config, format!("raft: {error}")))?;
         let mut rng = Rng::new(config.seed);
-        let reads = Reads::new(&config, &mut rng);
+        let reads = PendingReads::new(&config, &mut rng);
         let mut node = Self {
             raw,
             reads,
@@ -89,7 +89,7 @@ impl Node {
     /// correct node sends; `Corrupted` if the leader relies on entries that this node lost, or has lost entries that
     /// are committed here.
     pub fn step(&mut self, bytes: &[u8]) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             let message = message::decode(bytes, node.receiver())?;
             node.check_committed(&message)?;
             let is_vote = matches!(
@@ -111,7 +111,7 @@ impl Node {
 
     /// Advances the node's clock by one tick.
     pub fn tick(&mut self) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             if node.reads.tick(node.config.heartbeat_ticks) {
                 node.request_read_index();
             }
@@ -132,7 +132,7 @@ impl Node {
     /// entry on every node. Errors, with nothing appended: `NoLeader` if this node is not the leader or has no
     /// majority, `LimitExceeded`, `Argument`.
     pub fn propose(&mut self, data: Vec<u8>, context: Vec<u8>) -> Result<LogPosition> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             node.check_leader()?;
             let bytes = data.len() + context.len();
             if bytes == 0 {
@@ -159,7 +159,7 @@ impl Node {
         learners: &[RaftId],
         context: Vec<u8>,
     ) -> Result<Option<LogPosition>> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             node.check_leader()?;
             if node.membership.is_joint() || node.raw.raft.has_pending_conf() {
                 return Err(Error::new(Code::Conflict, "another change of the Raft members is in progress"));
@@ -177,7 +177,7 @@ impl Node {
     /// everything that was committed anywhere before this call. Without a majority the read waits. Errors:
     /// `LimitExceeded`.
     pub fn read_index(&mut self, context: u64) -> Result<()> {
-        self.guarded(|node| node.reads.add(context))
+        self.run_with_panic_guard(|node| node.reads.add(context))
     }
 
     /// Drops a read that nobody waits for any more, so that it causes no further requests to the leader.
@@ -187,7 +187,7 @@ impl Node {
 
     /// Starts an election now. Errors: `NotReady` if this node is not a voter or its log is not on disk yet.
     pub fn campaign(&mut self) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             if node.raw.raft.state == StateRole::Leader {
                 return Ok(());
             }
@@ -201,7 +201,7 @@ impl Node {
     /// Reports that the leader's process has exited, so that this node need not wait for the election timeout. It
     /// grants votes from now on, and starts an election in a few ticks, staggered by Raft id.
     pub fn on_leader_exit(&mut self, leader: RaftId) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             if node.raw.raft.state != StateRole::Follower || node.raw.raft.leader_id != leader {
                 return Ok(());
             }
@@ -216,7 +216,7 @@ impl Node {
     /// Transfers the leadership to another voter as soon as that has the whole log. Proposals are refused meanwhile;
     /// the attempt is abandoned after an election timeout. Errors: `NoLeader`, `Argument`.
     pub fn transfer_leader(&mut self, to: RaftId) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             node.check_leader()?;
             if to == node.config.raft_id || !node.membership.voters.contains(&to) {
                 return Err(Error::new(Code::Argument, format!("Raft id {to} is not another voter")));
@@ -227,8 +227,8 @@ impl Node {
     }
 
     /// Reports that messages to a node were lost. The leader stops pipelining and probes for the last matching entry.
-    pub fn unreachable(&mut self, raft_id: RaftId) -> Result<()> {
-        self.guarded(|node| {
+    pub fn report_unreachable(&mut self, raft_id: RaftId) -> Result<()> {
+        self.run_with_panic_guard(|node| {
             node.raw.report_unreachable(raft_id);
             Ok(())
         })
@@ -248,7 +248,7 @@ impl Node {
     /// `Status::applied`. It is kept for `snapshot_ticks`. `bytes_beside` is the size of the state that the driver
     /// transfers separately, which extends the timeout. Errors: `Argument`.
     pub fn provide_snapshot(&mut self, index: u64, data: Vec<u8>, bytes_beside: usize) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             let term = node.raw.store().term_at(index).filter(|_| index == node.applied && index > 0);
             let Some(term) = term else {
                 let applied = node.applied;
@@ -256,7 +256,7 @@ impl Node {
                 return Err(Error::new(Code::Argument, text));
             };
             let membership = node.applied_membership.clone();
-            node.raw.mut_store().offer(LogPosition { index, term }, &membership, data);
+            node.raw.mut_store().set_outgoing_snapshot(LogPosition { index, term }, &membership, data);
             node.offer_ticks_left = node.config.snapshot_ticks;
             node.offer_extra_bytes = bytes_beside;
             node.is_snapshot_announced = false;
@@ -271,14 +271,14 @@ impl Node {
     }
 
     /// Whether the last snapshot that was provided is still kept for followers.
-    pub fn keeps_snapshot(&self) -> bool {
-        self.raw.store().has_offer()
+    pub fn has_outgoing_snapshot(&self) -> bool {
+        self.raw.store().has_outgoing_snapshot()
     }
 
     /// Drops the entries up to and including `index`, in memory now and on disk with the next `Ready`. A follower that
     /// lacks one of them will need a snapshot. Errors: `Argument` if they are not all applied.
     pub fn compact(&mut self, index: u64) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             if index > node.applied {
                 let applied = node.applied;
                 let text = format!("entries up to {index} cannot be compacted, {applied} are applied");
@@ -328,7 +328,7 @@ impl Node {
     }
 
     /// The last entry known to be on a majority.
-    pub fn commit(&self) -> u64 {
+    pub fn commit_index(&self) -> u64 {
         self.raw.raft.raft_log.committed
     }
 
@@ -355,7 +355,7 @@ impl Node {
     }
 
     /// Runs a step, and leaves the node marked as broken if it panics.
-    pub(crate) fn guarded<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    pub(crate) fn run_with_panic_guard<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.is_broken {
             return Err(Error::internal("Raft has failed in this process").with_hint("restart the instance"));
         }
@@ -441,7 +441,7 @@ impl Node {
     }
 
     fn report_snapshot(&mut self, raft_id: RaftId, status: SnapshotStatus) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             node.snapshots.remove(&raft_id);
             node.raw.report_snapshot(raft_id, status);
             Ok(())
@@ -454,7 +454,7 @@ impl Node {
         if self.offer_ticks_left > 0 {
             self.offer_ticks_left -= 1;
             if self.offer_ticks_left == 0 {
-                self.raw.mut_store().withdraw_offer();
+                self.raw.mut_store().clear_outgoing_snapshot();
             }
         }
         let wanting = self.raw.mut_store().take_snapshot_waiters();

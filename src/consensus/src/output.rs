@@ -2,11 +2,11 @@
 
 use crate::codec;
 use crate::config::SNAPSHOT_BYTES_PER_TICK;
-use crate::log::{committed, row};
+use crate::log::{to_committed_entry, to_log_row};
 use crate::membership::Membership;
 use crate::message;
 use crate::node::{Node, encode};
-use crate::ready::{LogPosition, OutgoingMessage, Persist, Ready, Snapshot, StateKey};
+use crate::ready::{LogPosition, OutgoingMessage, Ready, Snapshot, StateKey, WriteBatch};
 use model::{Code, Error, Result};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{INVALID_ID, StateRole};
@@ -33,7 +33,7 @@ impl Node {
     /// Returns the pending work; see `Ready` for its order. The node continues as if the work were done, but counts
     /// nothing as written before `persisted`. Errors: `Corrupted`, after which the node is unusable.
     pub fn ready(&mut self) -> Result<Ready> {
-        let ready = self.guarded(Self::build_ready);
+        let ready = self.run_with_panic_guard(Self::build_ready);
         self.is_broken |= ready.is_err();
         ready
     }
@@ -41,7 +41,7 @@ impl Node {
     /// Reports that the `Ready` with this number and all earlier ones are durable. Errors: `Argument` for an unknown
     /// number.
     pub fn persisted(&mut self, number: u64) -> Result<()> {
-        self.guarded(|node| {
+        self.run_with_panic_guard(|node| {
             if !node.outstanding.iter().any(|outstanding| outstanding.number == number) {
                 return Err(Error::new(Code::Argument, format!("no Ready with the number {number} is outstanding")));
             }
@@ -68,7 +68,7 @@ impl Node {
             let leader = Some(soft.leader_id).filter(|id| *id != INVALID_ID);
             ready.leadership = Some((leader, soft.raft_state.into(), self.raw.raft.term));
         }
-        let mut persist = Persist::default();
+        let mut persist = WriteBatch::default();
         let snapshot = raw.snapshot();
         if !snapshot.is_empty() {
             let metadata = snapshot.get_metadata();
@@ -104,7 +104,7 @@ impl Node {
             ready.membership = Some(self.membership.clone());
         }
         self.persist_state(ready.membership.is_some(), ready.snapshot.is_some() || !entries.is_empty(), &mut persist);
-        ready.committed = entries.into_iter().map(committed).collect();
+        ready.committed = entries.into_iter().map(to_committed_entry).collect();
         ready.reads = self.reads.take_servable(self.last_returned);
         ready.snapshot_wanted = self.is_snapshot_request_due();
         self.is_snapshot_announced |= ready.snapshot_wanted;
@@ -123,21 +123,21 @@ impl Node {
     }
 
     /// Restarts the log after a snapshot.
-    fn install(&mut self, position: LogPosition, membership: Membership, persist: &mut Persist) {
-        self.raw.mut_store().install(position);
+    fn install(&mut self, position: LogPosition, membership: Membership, persist: &mut WriteBatch) {
+        self.raw.mut_store().reset_to_snapshot(position);
         self.membership = membership;
         self.last_returned = position.index;
         self.is_compaction_due = true;
         persist.truncate_from = Some(0);
     }
 
-    fn append(&mut self, entries: Vec<Entry>, persist: &mut Persist) {
+    fn append(&mut self, entries: Vec<Entry>, persist: &mut WriteBatch) {
         let Some(first) = entries.first() else { return };
         let log = self.raw.mut_store();
         if persist.truncate_from.is_none() && first.index <= log.last().index {
             persist.truncate_from = Some(first.index);
         }
-        persist.entries = entries.iter().map(row).collect();
+        persist.entries = entries.iter().map(to_log_row).collect();
         log.append(entries);
     }
 
@@ -146,7 +146,8 @@ impl Node {
         let Some(last) = entries.last() else { return Ok(false) };
         let before = self.membership.clone();
         for entry in entries.iter().filter(|entry| entry.entry_type == EntryType::EntryConfChangeV2 as i32) {
-            let change = message::decode_change(&entry.data).map_err(|error| codec::corrupted(&error.message))?;
+            let change =
+                message::decode_change(&entry.data).map_err(|error| codec::corrupted_log_error(&error.message))?;
             match self.raw.apply_conf_change(&change) {
                 Ok(state) => self.membership = Membership::from(&state),
                 // The error depends only on earlier entries, so every node skips the change.
@@ -175,7 +176,7 @@ impl Node {
     }
 
     /// Adds the changed membership, applied index and compaction point to `persist`.
-    fn persist_state(&mut self, is_membership_new: bool, is_applied_new: bool, persist: &mut Persist) {
+    fn persist_state(&mut self, is_membership_new: bool, is_applied_new: bool, persist: &mut WriteBatch) {
         if is_membership_new {
             persist.state.push((StateKey::Membership, codec::encode_membership(&self.membership)));
         }

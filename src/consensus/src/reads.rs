@@ -9,10 +9,10 @@ use model::{Code, Error, RaftId, Result};
 use std::collections::VecDeque;
 
 /// The length of the id (ticket) of a ReadIndex request: the Raft id, a nonce of this process, and the request number.
-pub(crate) const TICKET_BYTES: usize = 24;
+pub(crate) const READ_REQUEST_ID_BYTES: usize = 24;
 
 #[derive(Debug)]
-pub(crate) struct Reads {
+pub(crate) struct PendingReads {
     raft_id: RaftId,
     /// Distinguishes the tickets of this start from those of an earlier one, whose late responses would be stale.
     nonce: u64,
@@ -27,11 +27,11 @@ pub(crate) struct Reads {
     answered: Vec<(u64, u64)>,
 }
 
-impl Reads {
+impl PendingReads {
     pub fn new(config: &Config, rng: &mut Rng) -> Self {
         Self {
             raft_id: config.raft_id,
-            nonce: rng.draw(),
+            nonce: rng.next_u64(),
             reads_max: config.reads_max,
             last_request: 0,
             ticks_since_request: 0,
@@ -60,10 +60,10 @@ impl Reads {
     }
 
     /// Starts the next request and returns its ticket.
-    pub fn next_request(&mut self) -> [u8; TICKET_BYTES] {
+    pub fn next_request(&mut self) -> [u8; READ_REQUEST_ID_BYTES] {
         self.last_request += 1;
         self.ticks_since_request = 0;
-        let mut ticket = [0; TICKET_BYTES];
+        let mut ticket = [0; READ_REQUEST_ID_BYTES];
         ticket[..8].copy_from_slice(&self.raft_id.to_be_bytes());
         ticket[8..16].copy_from_slice(&self.nonce.to_be_bytes());
         ticket[16..].copy_from_slice(&self.last_request.to_be_bytes());
@@ -104,8 +104,8 @@ impl Reads {
 mod tests {
     use super::*;
 
-    fn reads(seed: u64) -> Reads {
-        Reads::new(&Config { reads_max: 3, ..Config::new(1, seed) }, &mut Rng::new(seed))
+    fn reads(seed: u64) -> PendingReads {
+        PendingReads::new(&Config { reads_max: 3, ..Config::new(1, seed) }, &mut Rng::new(seed))
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub struct Ready {
     pub messages: Vec<OutgoingMessage>,
     /// The state of the cluster as of `snapshot.position`, which replaces everything applied before.
     pub snapshot: Option<Snapshot>,
-    pub persist: Persist,
+    pub persist: WriteBatch,
     /// Entries to apply, in order, each exactly once in the life of the log.
     pub committed: Vec<CommittedEntry>,
     pub messages_after: Vec<OutgoingMessage>,
@@ -50,7 +50,7 @@ impl Ready {
 
 /// The writes of one transaction, in the order of the fields. Rows are opaque: `Log::restore` reads them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Persist {
+pub struct WriteBatch {
     /// Delete the log's rows from this index on.
     pub truncate_from: Option<u64>,
     /// Delete the log's rows up to and including this index.
@@ -61,7 +61,7 @@ pub struct Persist {
     pub state: Vec<(StateKey, Vec<u8>)>,
 }
 
-impl Persist {
+impl WriteBatch {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

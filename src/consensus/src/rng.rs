@@ -11,7 +11,7 @@ impl Rng {
         Self { state: seed }
     }
 
-    pub fn draw(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -22,7 +22,7 @@ impl Rng {
     /// Returns a number from `low` to `high - 1`; `low` if the range is empty.
     pub fn range(&mut self, low: u64, high: u64) -> u64 {
         let width = high.saturating_sub(low).max(1);
-        low + ((u128::from(self.draw()) * u128::from(width)) >> 64) as u64
+        low + ((u128::from(self.next_u64()) * u128::from(width)) >> 64) as u64
     }
 
     /// Returns true with probability `numerator / denominator`.
@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn the_same_seed_gives_the_published_sequence() {
         let mut rng = Rng::new(1234567);
-        let sequence: Vec<u64> = (0..3).map(|_| rng.draw()).collect();
+        let sequence: Vec<u64> = (0..3).map(|_| rng.next_u64()).collect();
         assert_eq!(sequence, [6457827717110365317, 3203168211198807973, 9817491932198370423]);
     }
 

@@ -24,7 +24,7 @@ fn distort(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
     if rng.chance(1, 4) {
         let mut bytes = bytes.to_vec();
         let at = rng.range(0, bytes.len() as u64) as usize;
-        bytes[at] = rng.draw() as u8;
+        bytes[at] = rng.next_u64() as u8;
         return bytes;
     }
     let Ok(mut message) = Message::decode(bytes) else { return Vec::new() };
@@ -53,7 +53,7 @@ fn distort(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
 }
 
 fn distorted_entry(rng: &mut Rng, number: u64) -> Entry {
-    let data = vec![rng.draw() as u8; rng.range(0, 9) as usize];
+    let data = vec![rng.next_u64() as u8; rng.range(0, 9) as usize];
     Entry { entry_type: rng.range(0, 4) as i32, index: number, term: rng.range(0, 4), data, ..Entry::default() }
 }
 

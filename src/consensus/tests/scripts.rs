@@ -56,7 +56,7 @@ impl Runner for Script {
             }
             "read" => self.cluster.node(id(0)?).read_index(id(1)?)?,
             "transfer" => self.cluster.node(id(0)?).transfer_leader(id(1)?)?,
-            "unreachable" => self.cluster.node(id(0)?).unreachable(id(1)?)?,
+            "unreachable" => self.cluster.node(id(0)?).report_unreachable(id(1)?)?,
             "snapshot_finished" => self.cluster.node(id(0)?).snapshot_finished(id(1)?)?,
             "snapshot_failed" => self.cluster.node(id(0)?).snapshot_failed(id(1)?)?,
             "compact" => self.cluster.node(id(0)?).compact(id(1)?)?,

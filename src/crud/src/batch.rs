@@ -11,7 +11,7 @@ use crate::guard::BucketGuard;
 use crate::layout::Layout;
 use crate::row::{RowWriter, bucket_of_stored};
 use crate::update::check_tuple;
-use crate::wire::{self, FLAG_CHECK, FLAG_NO_RETURN, FailedRow, OnRowError, Op, Verb};
+use crate::wire::{self, FLAG_CHECK, FLAG_NO_RETURN, FailedRow, OnRowError, Op, OpKind};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Engine, Error, Result, TableId};
 use std::cell::RefCell;
@@ -158,7 +158,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Runs one operation in its own transaction and appends its response.
-    pub fn run_alone(mut self, bytes: &[u8], out: &mut Vec<u8>) {
+    pub fn run_in_own_transaction(mut self, bytes: &[u8], out: &mut Vec<u8>) {
         let start = out.len();
         self.run_and_respond(Op::read(&mut Reader::new(bytes)), out);
         let guard = self.guard;
@@ -173,7 +173,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     ///
     /// Errors: those of `run`; `Unknown` when the outcome of the commit is unknown.
     pub fn run_steps(mut self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<()>) -> Result<()> {
-        let result = self.attempt(run);
+        let result = self.run_steps_without_commit(run);
         let committed = self.commit();
         result.and(committed)
     }
@@ -181,7 +181,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Like `run_steps`, but leaves the transaction open for `commit`. On failure only this call is rolled back.
     ///
     /// Errors: those of `run`.
-    pub fn attempt<R>(&mut self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<R>) -> Result<R> {
+    pub fn run_steps_without_commit<R>(&mut self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<R>) -> Result<R> {
         self.begin()?;
         self.atomically(|batch| {
             run(&mut |operation, answer| {
@@ -214,7 +214,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Applies changes to a global table inside the caller's transaction, all or none; `changes` is the payload of
-    /// `Verb::Changes`. Returns how many rows changed.
+    /// `OpKind::Changes`. Returns how many rows changed.
     ///
     /// Errors: `Conflict`, `DuplicateKey`, and errors from Tarantool.
     pub fn apply_changes(mut self, layout: &Layout, changes: &[u8]) -> Result<u64> {
@@ -228,7 +228,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
 
     /// Whether the operation reads a bucket with unconfirmed writes.
     fn has_to_wait(&self, op: &Op<'_>) -> bool {
-        if op.verb != Verb::Get || !self.tables.layout(op.table).is_some_and(Layout::is_replicated) {
+        if op.verb != OpKind::Get || !self.tables.layout(op.table).is_some_and(Layout::is_replicated) {
             return false;
         }
         let key = op.payload.clone().raw();
@@ -238,7 +238,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Returns the bucket's count of in-doubt writes if it has unconfirmed writes other than this batch's own.
     fn unconfirmed(&self, bucket: BucketId) -> Option<u32> {
         let own = || self.writes.iter().filter(|written| **written == bucket).count();
-        self.guard.borrow().unconfirmed(bucket, own)
+        self.guard.borrow().unconfirmed_writes(bucket, own)
     }
 
     fn version(&self) -> u64 {
@@ -253,11 +253,11 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let settled = if reads { self.store.wait_confirmed() } else { Ok(()) };
         let mut guard = self.guard.borrow_mut();
         for bucket in self.writes.drain(..) {
-            if in_doubt { guard.end_in_doubt(bucket) } else { guard.end_write(bucket) }
+            if in_doubt { guard.end_write_in_doubt(bucket) } else { guard.end_write(bucket) }
         }
         if reads && settled.is_ok() {
             guard.confirm(&self.unconfirmed);
-            guard.confirm_inherited(self.tenure);
+            guard.confirm_inherited_writes(self.tenure);
         }
         committed.map_err(FinishError::NotCommitted)?;
         settled.map_err(FinishError::NotConfirmed)
@@ -286,13 +286,13 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     fn run_one(&mut self, op: Op<'_>, out: &mut Vec<u8>) -> Result<()> {
-        if op.verb == Verb::Transaction {
+        if op.verb == OpKind::Transaction {
             self.begin()?;
             return self.atomically(|batch| batch.transaction(op.payload, out));
         }
         let tables = self.tables;
         let layout = tables.layout(op.table).ok_or_else(|| tables.missing_table_error(op.table))?;
-        check_location(layout, op.version)?;
+        check_tiering_version(layout, op.version)?;
         let layout = layout.for_request(op.version, || op.writes_whole_rows() == Ok(true))?;
         let mut payload = op.payload;
         if op.verb.is_write() {
@@ -300,29 +300,29 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             self.begin()?;
         }
         match op.verb {
-            Verb::Get => self.get(layout, payload.raw()?, out),
-            Verb::Insert | Verb::Replace => {
+            OpKind::Get => self.get(layout, payload.raw()?, out),
+            OpKind::Insert | OpKind::Replace => {
                 self.write_row(layout, op.verb, payload.raw()?)?;
                 wire::write_empty_result(out);
                 Ok(())
             }
-            Verb::InsertOrSkip => {
+            OpKind::InsertOrSkip => {
                 let changed = self.write_row(layout, op.verb, payload.raw()?)?;
                 wire::write_count_result(out, changed.into());
                 Ok(())
             }
-            Verb::Delete => self.delete(layout, &op, payload.raw()?, out),
-            Verb::Update => self.update(layout, &op, payload.raw()?, payload.raw()?, out),
-            Verb::Upsert => {
+            OpKind::Delete => self.delete(layout, &op, payload.raw()?, out),
+            OpKind::Update => self.update(layout, &op, payload.raw()?, payload.raw()?, out),
+            OpKind::Upsert => {
                 let (tuple, key, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);
                 self.upsert(layout, tuple, key, operations, op.has(FLAG_CHECK))?;
                 wire::write_empty_result(out);
                 Ok(())
             }
-            Verb::Transaction => Err(Error::internal("transactions cannot be nested")),
-            Verb::InsertAbsent => Err(Error::internal("InsertAbsent is only valid inside Changes")),
-            Verb::Rows | Verb::Upserts => self.rows(layout, op.verb, payload, out),
-            Verb::Changes => {
+            OpKind::Transaction => Err(Error::internal("transactions cannot be nested")),
+            OpKind::InsertAbsent => Err(Error::internal("InsertAbsent is only valid inside Changes")),
+            OpKind::Rows | OpKind::Upserts => self.rows(layout, op.verb, payload, out),
+            OpKind::Changes => {
                 let count = self.atomically(|batch| batch.changes(layout, payload))?;
                 wire::write_count_result(out, count);
                 Ok(())
@@ -347,7 +347,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                 return Err(Error::new(Code::LimitExceeded, message).with_hint("read fewer rows in one transaction"));
             }
             let op = Op::read(&mut payload)?;
-            if op.verb == Verb::Transaction || self.yields(op.table) {
+            if op.verb == OpKind::Transaction || self.yields(op.table) {
                 return Err(Error::internal("this operation cannot be part of a transaction"));
             }
             self.run_one(op, out)?;
@@ -406,18 +406,18 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Writes a row; returns whether it was written.
-    fn write_row(&mut self, layout: &Layout, verb: Verb, tuple: &[u8]) -> Result<bool> {
+    fn write_row(&mut self, layout: &Layout, verb: OpKind, tuple: &[u8]) -> Result<bool> {
         self.begin_write(layout, tuple)?;
         let whole = layout.prepare_tuple(tuple)?;
         let (tuple, space) = (&*whole, layout.table.id);
         match verb {
-            Verb::Insert => self.store.insert(space, tuple)?,
-            Verb::Replace => self.store.replace(space, tuple)?,
-            Verb::InsertOrSkip => match self.store.insert(space, tuple) {
+            OpKind::Insert => self.store.insert(space, tuple)?,
+            OpKind::Replace => self.store.replace(space, tuple)?,
+            OpKind::InsertOrSkip => match self.store.insert(space, tuple) {
                 Err(error) if error.code == Code::DuplicateKey => return Ok(false),
                 result => result?,
             },
-            Verb::InsertAbsent => self.insert_absent(layout, tuple)?,
+            OpKind::InsertAbsent => self.insert_absent(layout, tuple)?,
             _ => return Err(Error::internal("expected an insert or a replace")),
         }
         Ok(true)
@@ -488,7 +488,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             return self.store.update(space, key, operations, out);
         }
         self.atomically(|batch| {
-            pad(&mut batch.store, layout, key)?;
+            pad_stored_row(&mut batch.store, layout, key)?;
             let start = out.len();
             let is_found = batch.store.update(space, key, operations, out)?;
             if is_found {
@@ -548,8 +548,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.update_checked(layout, key, operations, check, scratch)
     }
 
-    fn rows(&mut self, layout: &Layout, verb: Verb, mut payload: Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
-        let verb_of_row = if verb == Verb::Rows { wire::read_verb(&mut payload)? } else { Verb::Upsert };
+    fn rows(&mut self, layout: &Layout, verb: OpKind, mut payload: Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
+        let verb_of_row = if verb == OpKind::Rows { wire::read_op_kind(&mut payload)? } else { OpKind::Upsert };
         let mode = OnRowError::read(&mut payload)?;
         let savepoint = if mode == OnRowError::Atomic { Some(self.store.savepoint()?) } else { None };
         let (mut count, failures) = self.each_row(layout, verb_of_row, mode, payload)?;
@@ -564,7 +564,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     fn each_row(
         &mut self,
         layout: &Layout,
-        verb: Verb,
+        verb: OpKind,
         mode: OnRowError,
         mut payload: Reader<'_>,
     ) -> Result<(u64, Vec<FailedRow>)> {
@@ -579,7 +579,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         for position in 0..len {
             let row = payload.raw()?;
             let result = match verb {
-                Verb::Upsert => self.upsert_row(layout, Reader::new(row)),
+                OpKind::Upsert => self.upsert_row(layout, Reader::new(row)),
                 verb => self.write_row(layout, verb, row),
             };
             match result {
@@ -607,12 +607,12 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         let mut count = 0;
         for _ in 0..len {
             payload.array_len()?;
-            let verb = wire::read_verb(&mut payload)?;
+            let verb = wire::read_op_kind(&mut payload)?;
             let changed = match verb {
-                Verb::Insert | Verb::InsertAbsent | Verb::Replace | Verb::InsertOrSkip => {
+                OpKind::Insert | OpKind::InsertAbsent | OpKind::Replace | OpKind::InsertOrSkip => {
                     self.write_row(layout, verb, payload.raw()?)?
                 }
-                Verb::Update | Verb::Delete => {
+                OpKind::Update | OpKind::Delete => {
                     let (key, expected, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);
                     self.change_expected(layout, verb, key, expected, operations)?
                 }
@@ -627,7 +627,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     fn change_expected(
         &mut self,
         layout: &Layout,
-        verb: Verb,
+        verb: OpKind,
         key: &[u8],
         expected: &[u8],
         operations: &[u8],
@@ -643,8 +643,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         scratch.clear();
         let result = result.and_then(|is_same| match (is_same, verb) {
             (false, _) => Err(conflict_error(layout)),
-            (true, Verb::Delete) => self.store.delete(space, key, None),
-            (true, _) => pad(&mut self.store, layout, key).and_then(|()| {
+            (true, OpKind::Delete) => self.store.delete(space, key, None),
+            (true, _) => pad_stored_row(&mut self.store, layout, key).and_then(|()| {
                 let is_found = self.store.update(space, key, operations, &mut scratch)?;
                 self.complete_update(layout, &scratch)?;
                 Ok(is_found)
@@ -658,7 +658,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
 /// Extends a stored row with the columns added after it was written: Tarantool can only update existing fields.
 ///
 /// Errors: those of the store.
-pub fn pad(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Result<()> {
+pub fn pad_stored_row(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Result<()> {
     if !layout.has_added_columns() {
         return Ok(());
     }
@@ -698,7 +698,7 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
     for _ in 0..pairs {
         let field = expected.uint()? as usize;
         let wanted = expected.raw()?;
-        let Some(position) = field.checked_sub(layout.table.stored_offset()) else { return Ok(false) };
+        let Some(position) = field.checked_sub(layout.table.first_column_field()) else { return Ok(false) };
         let (Some(cell), Some(found)) = (layout.codecs.get(position), layout.column(tuple, position)) else {
             return Ok(false);
         };
@@ -731,7 +731,7 @@ pub fn check_version(layout: &Layout, version: u64) -> Result<()> {
 
 /// Rejects a request whose router may disagree with this instance about the tier of the rows.
 #[inline]
-pub fn check_location(layout: &Layout, version: u64) -> Result<()> {
+pub fn check_tiering_version(layout: &Layout, version: u64) -> Result<()> {
     if version < layout.table.location.switched {
         return Err(Error::new(
             Code::WrongBucket,

@@ -200,7 +200,7 @@ impl<C: ChunkContent> ChunkCache<C> {
     }
 
     /// Makes the chunk at a position the last one: the table has no rows after it.
-    pub(crate) fn end_at(&mut self, position: &mut ChunkPosition) {
+    pub(crate) fn mark_last_chunk(&mut self, position: &mut ChunkPosition) {
         if let Some(chunk) = self.chunks.get_mut(position.at).filter(|chunk| !chunk.end.is_empty()) {
             chunk.end.clear();
             self.discarded.extend(self.chunks.drain(position.at + 1..));

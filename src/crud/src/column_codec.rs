@@ -62,7 +62,7 @@ impl ColumnCodec {
     /// Returns how the search value compares with that one: `Equal` when it is exact.
     ///
     /// Errors: `WrongType`, `Argument` for broken MessagePack.
-    pub fn write_searched(self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<Ordering> {
+    pub fn write_search_value(self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<Ordering> {
         let mut ahead = *reader;
         let bytes = ahead.raw()?;
         if self.fits(bytes)? {
@@ -146,11 +146,13 @@ impl ColumnCodec {
 
     /// Whether Tarantool's arithmetic moved a date or time out of the supported range.
     fn is_temporal_out_of_range(self, value: &Value) -> bool {
-        use model::temporal::{DAYS, MICROS_PER_DAY};
+        use model::temporal::{DATE_RANGE_DAYS, MICROS_PER_DAY};
         match *value {
-            Value::Date(days) => !DAYS.contains(&days),
+            Value::Date(days) => !DATE_RANGE_DAYS.contains(&days),
             Value::Time(micros) => !(0..MICROS_PER_DAY).contains(&micros),
-            Value::Timestamp(micros) | Value::TimestampTz(micros) => !DAYS.contains(&micros.div_euclid(MICROS_PER_DAY)),
+            Value::Timestamp(micros) | Value::TimestampTz(micros) => {
+                !DATE_RANGE_DAYS.contains(&micros.div_euclid(MICROS_PER_DAY))
+            }
             _ => false,
         }
     }
@@ -215,7 +217,7 @@ pub(crate) fn decimal_of(bytes: &[u8]) -> Option<Decimal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value_tests::{any_type, sent_value};
+    use crate::value_tests::{any_client_value, any_type};
     use proptest::prelude::*;
 
     fn write(ty: ColumnType, sent: &[u8]) -> Result<Vec<u8>> {
@@ -228,7 +230,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fast_and_slow_paths_agree(ty in any_type(), value in sent_value()) {
+        fn fast_and_slow_paths_agree(ty in any_type(), value in any_client_value()) {
             let mut sent = Vec::new();
             value.write_stored(&mut sent);
             let ours = write(ty, &sent).map_err(|e| e.code);
@@ -324,7 +326,8 @@ mod tests {
             assert_eq!(write(ty, &nan(-f64::NAN)).unwrap(), nan(f64::NAN));
             assert_eq!(ColumnCodec::new(ty).check_stored(&nan(-f64::NAN)), Ok(Some(nan(f64::NAN))));
             let mut searched = Vec::new();
-            let side = ColumnCodec::new(ty).write_searched(&mut Reader::new(&NEGATIVE_ZERO), &mut searched).unwrap();
+            let side =
+                ColumnCodec::new(ty).write_search_value(&mut Reader::new(&NEGATIVE_ZERO), &mut searched).unwrap();
             assert_eq!((searched.as_slice(), side), (&zero[..], Ordering::Equal));
         }
     }

@@ -85,7 +85,7 @@ pub fn field_of(tuple: &[u8], field: usize) -> Option<&[u8]> {
 mod tests {
     use super::*;
     use crate::column_codec::ColumnCodec;
-    use crate::value_tests::{any_type, sent_value};
+    use crate::value_tests::{any_client_value, any_type};
     use model::Value;
     use proptest::prelude::*;
 
@@ -111,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn stored_order_is_the_order_of_values(ty in any_type(), a in sent_value(), b in sent_value()) {
+        fn stored_order_is_the_order_of_values(ty in any_type(), a in any_client_value(), b in any_client_value()) {
             if let (Some((a, raw_a)), Some((b, raw_b))) = (stored(ty, &a), stored(ty, &b)) {
                 let ordering = compare(ty, &raw_a, &raw_b);
                 prop_assert_eq!(ordering, compare(ty, &raw_b, &raw_a).reverse());

@@ -4,10 +4,10 @@
 //! it can hold: for an integer column `> 3.4` becomes `> 3`, and `= 3.4` matches no row.
 
 use crate::layout::Layout;
-use crate::row::write_searched;
+use crate::row::write_search_value;
 use crate::selection::{Condition, Operator, PRIMARY_INDEX_NAME, index_columns};
 use model::msgpack::{self, Reader};
-use model::{Code, Error, Result, error::nearest};
+use model::{Code, Error, Result, error::closest_name};
 use std::cmp::Ordering;
 
 /// Maximum number of conditions in one request.
@@ -89,7 +89,7 @@ fn read_values(
             msgpack::write_nil(&mut value);
             Ordering::Equal
         } else {
-            write_searched(layout, column, reader, &mut value)?
+            write_search_value(layout, column, reader, &mut value)?
         };
         if side.is_ne() {
             continue;
@@ -116,7 +116,7 @@ fn columns_of(layout: &Layout, name: &str) -> Result<(Vec<usize>, Option<u32>)> 
     layout.require_column(name).map(|column| (vec![column], None)).map_err(|error| {
         let message = format!("table \"{}\" has no column and no index \"{name}\"", layout.table.name);
         let indexes = layout.table.indexes.iter().map(|index| index.name.as_str());
-        match (&error.hint, nearest(name, indexes)) {
+        match (&error.hint, closest_name(name, indexes)) {
             (Some(hint), _) => Error::new(Code::NoSuchColumn, message).with_hint(hint.clone()),
             (None, Some(near)) => {
                 Error::new(Code::NoSuchColumn, message).with_hint(format!("did you mean \"{near}\"?"))
@@ -152,7 +152,7 @@ pub fn read_index(layout: &Layout, reader: &mut Reader<'_>) -> Result<u32> {
         return Ok(0);
     }
     let error = Error::new(Code::NoSuchIndex, format!("table \"{}\" has no index \"{name}\"", layout.table.name));
-    Err(match nearest(name, indexes.iter().map(|index| index.name.as_str())) {
+    Err(match closest_name(name, indexes.iter().map(|index| index.name.as_str())) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
     })

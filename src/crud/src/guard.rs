@@ -104,7 +104,7 @@ impl BucketGuard {
     /// separately.
     ///
     /// Returns the tenure number if this instance has just become the master. All its data is then unconfirmed until
-    /// `confirm_inherited` is called.
+    /// `confirm_inherited_writes` is called.
     pub fn set_version(&mut self, version: u64, buckets: BucketRange, is_master: bool) -> Option<u64> {
         let begins = is_master && !self.is_master;
         self.version = version;
@@ -126,7 +126,7 @@ impl BucketGuard {
     }
 
     /// Records that the data present at some point of `tenure` is confirmed. Ignored for an earlier tenure.
-    pub fn confirm_inherited(&mut self, tenure: u64) {
+    pub fn confirm_inherited_writes(&mut self, tenure: u64) {
         if self.tenures == tenure {
             self.has_unconfirmed_inherited = false;
         }
@@ -231,7 +231,7 @@ impl BucketGuard {
     }
 
     /// Ends a write that is in the local WAL but may not have reached the other members.
-    pub fn end_in_doubt(&mut self, bucket: BucketId) {
+    pub fn end_write_in_doubt(&mut self, bucket: BucketId) {
         self.end_write(bucket);
         let doubts = self.in_doubt_writes.entry(bucket).or_default();
         *doubts = doubts.saturating_add(1);
@@ -240,7 +240,7 @@ impl BucketGuard {
     /// If the bucket may have unconfirmed writes, so that a read must wait, returns its count of in-doubt writes. The
     /// reader's own writes in flight, `own_writes`, are ignored.
     #[inline]
-    pub fn unconfirmed(&self, bucket: BucketId, own_writes: impl FnOnce() -> usize) -> Option<u32> {
+    pub fn unconfirmed_writes(&self, bucket: BucketId, own_writes: impl FnOnce() -> usize) -> Option<u32> {
         let (slot, doubts) = (self.slot(bucket)?, self.in_doubt_writes.get(&bucket).copied().unwrap_or(0));
         if slot.writes_in_flight == 0 && doubts == 0 && !self.has_unconfirmed_inherited {
             return None;
@@ -250,9 +250,9 @@ impl BucketGuard {
     }
 
     /// Returns the buckets in these ranges that have unconfirmed writes, each with its count of in-doubt writes.
-    pub fn unconfirmed_among(&self, ranges: &[BucketRange]) -> Vec<(BucketId, u32)> {
+    pub fn unconfirmed_buckets_in(&self, ranges: &[BucketRange]) -> Vec<(BucketId, u32)> {
         let buckets = ranges.iter().flat_map(|range| range.first..=range.last);
-        buckets.filter_map(|bucket| Some((bucket, self.unconfirmed(bucket, || 0)?))).collect()
+        buckets.filter_map(|bucket| Some((bucket, self.unconfirmed_writes(bucket, || 0)?))).collect()
     }
 
     /// Marks buckets as confirmed, given their counts from `unconfirmed`. A bucket with newer in-doubt writes stays
@@ -394,7 +394,7 @@ mod tests {
     fn guard() -> BucketGuard {
         let mut guard = BucketGuard::new("i1");
         let tenure = guard.set_version(7, BucketRange::new(1, 10), true).unwrap();
-        guard.confirm_inherited(tenure);
+        guard.confirm_inherited_writes(tenure);
         guard.set_state(range(1, 5), BucketState::Active);
         guard
     }
@@ -446,20 +446,24 @@ mod tests {
         let mut guard = guard();
         let all = [range(1, 5)];
         guard.begin_write(3).unwrap();
-        assert_eq!(guard.unconfirmed_among(&all), [(3, 0)]);
-        assert_eq!(guard.unconfirmed(3, || 1), None, "a reader's own write does not count");
+        assert_eq!(guard.unconfirmed_buckets_in(&all), [(3, 0)]);
+        assert_eq!(guard.unconfirmed_writes(3, || 1), None, "a reader's own write does not count");
         guard.end_write(3);
-        assert_eq!(guard.unconfirmed_among(&all), []);
+        assert_eq!(guard.unconfirmed_buckets_in(&all), []);
         guard.begin_write(3).unwrap();
-        guard.end_in_doubt(3);
-        let seen = guard.unconfirmed_among(&all);
+        guard.end_write_in_doubt(3);
+        let seen = guard.unconfirmed_buckets_in(&all);
         assert_eq!(seen, [(3, 1)]);
         guard.begin_write(3).unwrap();
-        guard.end_in_doubt(3);
+        guard.end_write_in_doubt(3);
         guard.confirm(&seen);
-        assert_eq!(guard.unconfirmed_among(&all), [(3, 2)], "the second in-doubt write came after the confirmation");
+        assert_eq!(
+            guard.unconfirmed_buckets_in(&all),
+            [(3, 2)],
+            "the second in-doubt write came after the confirmation"
+        );
         guard.confirm(&[(3, 2)]);
-        assert_eq!(guard.unconfirmed(3, || 0), None);
+        assert_eq!(guard.unconfirmed_writes(3, || 0), None);
     }
 
     #[test]
@@ -467,15 +471,15 @@ mod tests {
         let mut guard = guard();
         let all = [range(4, 5)];
         assert_eq!(guard.set_version(8, BucketRange::new(1, 10), true), None, "it was the master already");
-        assert_eq!(guard.unconfirmed_among(&all), []);
+        assert_eq!(guard.unconfirmed_buckets_in(&all), []);
         guard.set_version(9, BucketRange::new(1, 10), false);
         let tenure = guard.set_version(10, BucketRange::new(1, 10), true).unwrap();
         guard.confirm(&[(4, 0)]);
-        assert_eq!(guard.unconfirmed_among(&all), [(4, 0), (5, 0)], "others may read more than was confirmed");
-        guard.confirm_inherited(tenure - 1);
-        assert_eq!(guard.unconfirmed(4, || 1), Some(0), "that was another tenure");
-        guard.confirm_inherited(tenure);
-        assert_eq!(guard.unconfirmed(4, || 0), None);
+        assert_eq!(guard.unconfirmed_buckets_in(&all), [(4, 0), (5, 0)], "others may read more than was confirmed");
+        guard.confirm_inherited_writes(tenure - 1);
+        assert_eq!(guard.unconfirmed_writes(4, || 1), Some(0), "that was another tenure");
+        guard.confirm_inherited_writes(tenure);
+        assert_eq!(guard.unconfirmed_writes(4, || 0), None);
     }
 
     #[test]

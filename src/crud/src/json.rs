@@ -70,7 +70,8 @@ fn pack_value(text: &str, out: &mut Vec<u8>) -> Result<()> {
 
 fn number(text: &str) -> Result<Value> {
     let double = text.parse().ok().filter(|double: &f64| double.is_finite());
-    let is_exact = |double: f64, decimal: Decimal| Decimal::near_double(double).0.normalized() == decimal.normalized();
+    let is_exact =
+        |double: f64, decimal: Decimal| Decimal::from_f64_toward_zero(double).0.normalized() == decimal.normalized();
     let digits = || text.split(['e', 'E']).next().unwrap_or(text).trim_matches(['-', '0', '.']).replace('.', "").len();
     Ok(match (text.parse(), double, text.parse()) {
         (Ok(integer), ..) => Value::Integer(integer),

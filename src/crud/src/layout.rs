@@ -76,7 +76,7 @@ impl Layout {
     }
 
     /// Builds the layout of the definition that succeeds `before`.
-    pub fn succeeding(before: &Arc<Layout>, table: Arc<Table>) -> Self {
+    pub fn from_previous(before: &Arc<Layout>, table: Arc<Table>) -> Self {
         let is_commit = table.rewrites.version_min == table.version && before.width() == table.columns.len();
         let interim = (is_commit && before.has_derived_columns()).then(|| Arc::clone(before));
         Self { interim, ..Self::new(table) }
@@ -86,8 +86,9 @@ impl Layout {
     ///
     /// Errors: `SchemaChanged` when columns have been converted since, so that the request must be rebuilt.
     pub fn for_request(&self, version: u64, writes_whole_rows: impl FnOnce() -> bool) -> Result<&Layout> {
-        self.table.check_request(version).map(|()| self).or_else(|error| {
-            let interim = self.interim.as_deref().filter(|interim| interim.table.check_request(version).is_ok());
+        self.table.check_request_version(version).map(|()| self).or_else(|error| {
+            let interim =
+                self.interim.as_deref().filter(|interim| interim.table.check_request_version(version).is_ok());
             interim.filter(|_| writes_whole_rows()).ok_or(error)
         })
     }
@@ -117,7 +118,7 @@ impl Layout {
     ///
     /// Errors: `Internal` when the tuple does not belong to this table.
     pub fn primary_key_of(&self, tuple: &[u8]) -> Result<Vec<u8>> {
-        let offset = self.table.stored_offset();
+        let offset = self.table.first_column_field();
         let mut key = Vec::with_capacity(32);
         for field in (0..offset).chain(self.table.primary_key.iter().map(|column| column + offset)) {
             let bytes =
@@ -132,7 +133,7 @@ impl Layout {
     ///
     /// Errors: `Internal` when the tuple does not belong to this table.
     pub fn key_tuple_of(&self, tuple: &[u8]) -> Result<Vec<u8>> {
-        let offset = self.table.stored_offset();
+        let offset = self.table.first_column_field();
         let is_key = |field: usize| field < offset || self.table.primary_key.contains(&(field - offset));
         let len = offset + self.table.primary_key.iter().max().map_or(0, |last| last + 1);
         let mut short = Vec::with_capacity(32);
@@ -150,7 +151,7 @@ impl Layout {
     /// Returns the stored value of a column, or its fill value if the tuple is older than the column.
     pub fn column<'t>(&'t self, tuple: &'t [u8], position: usize) -> Option<&'t [u8]> {
         let fill = || self.fill_values.get(position).map(Vec::as_slice).filter(|fill| !fill.is_empty());
-        field_of(tuple, position + self.table.stored_offset()).or_else(fill)
+        field_of(tuple, position + self.table.first_column_field()).or_else(fill)
     }
 
     /// Decodes the columns of a stored tuple.
@@ -165,7 +166,7 @@ impl Layout {
     ///
     /// Errors: `Argument` when it is too short to be one of this table.
     pub fn padded(&self, tuple: &[u8]) -> Result<Option<Vec<u8>>> {
-        let offset = self.table.stored_offset();
+        let offset = self.table.first_column_field();
         let mut fields = Reader::new(tuple);
         let len = fields.array_len()?;
         if len >= self.width() + offset {
@@ -197,7 +198,7 @@ impl Layout {
         let Some(first) = self.table.rewrites.derived.keys().next() else { return Ok(whole) };
         let mut fields = Reader::new(&whole);
         fields.array_len()?;
-        (0..first + self.table.stored_offset()).try_for_each(|_| fields.skip())?;
+        (0..first + self.table.first_column_field()).try_for_each(|_| fields.skip())?;
         let mut completed = whole[..whole.len() - fields.rest().len()].to_vec();
         for value in self.table.rewrites.derive(&StoredRow { layout: self, tuple: &whole })?.derived.values() {
             value.write_stored(&mut completed);

@@ -187,7 +187,7 @@ impl<C: ChunkContent> CachedScan<'_, C> {
     }
 
     fn end_here(&mut self) {
-        self.position.iter_mut().for_each(|place| self.chunks.end_at(place));
+        self.position.iter_mut().for_each(|place| self.chunks.mark_last_chunk(place));
     }
 
     fn fill(&mut self, rows: usize) -> Option<C> {

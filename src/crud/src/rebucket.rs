@@ -2,7 +2,7 @@
 
 use crate::layout::Layout;
 use crate::row::{RowWriter, bucket_of_stored};
-use crate::wire::{self, Op, Verb};
+use crate::wire::{self, Op, OpKind};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::{BucketId, Error, Result, TierBuckets, Tiering, Value};
 
@@ -15,7 +15,10 @@ fn columns(stored: &[u8]) -> Result<(Reader<'_>, usize)> {
 
 /// Returns a function that gives a reader at the n-th column of the sharding key. `positions` are the key's positions
 /// in `columns`.
-pub(crate) fn parts<'a>(columns: Reader<'a>, positions: &'a [usize]) -> impl Fn(usize) -> Result<Reader<'a>> {
+pub(crate) fn sharding_key_reader<'a>(
+    columns: Reader<'a>,
+    positions: &'a [usize],
+) -> impl Fn(usize) -> Result<Reader<'a>> {
     move |part| {
         let mut at = columns;
         (0..positions[part]).try_for_each(|_| at.skip()).map(|()| at)
@@ -56,8 +59,8 @@ impl Layout {
     /// Returns the bucket that `tiering` assigns to a stored tuple.
     ///
     /// Errors: `Argument` for broken bytes.
-    pub fn bucket_by(&self, tiering: &Tiering, tuple: &[u8]) -> Result<BucketId> {
-        let part = parts(columns(tuple)?.0, &self.sharding);
+    pub fn bucket_for_tiering(&self, tiering: &Tiering, tuple: &[u8]) -> Result<BucketId> {
+        let part = sharding_key_reader(columns(tuple)?.0, &self.sharding);
         Ok(sharding::bucket_in(self.tier(tiering, &part)?, self.hash(&part)?))
     }
 
@@ -65,7 +68,9 @@ impl Layout {
     /// yet.
     pub fn is_out_of_tier(&self, tuple: &[u8]) -> bool {
         let is_in_tier = |tiering| -> Result<bool> {
-            Ok(self.tier(tiering, parts(columns(tuple)?.0, &self.sharding))?.contains(bucket_of_stored(tuple)?))
+            Ok(self
+                .tier(tiering, sharding_key_reader(columns(tuple)?.0, &self.sharding))?
+                .contains(bucket_of_stored(tuple)?))
         };
         self.table.location.present.as_deref().is_some_and(|tiering| is_in_tier(tiering) == Ok(false))
     }
@@ -75,16 +80,18 @@ impl RowWriter<'_> {
     /// Consumes the payload of a single-row operation, and appends it with the row's current bucket.
     ///
     /// Errors: `Argument` for broken bytes.
-    pub fn rebucket(&self, verb: Verb, mut objects: Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
+    pub fn rebucket(&self, verb: OpKind, mut objects: Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
         let (positions, count) = match verb {
-            Verb::Get | Verb::Update | Verb::Delete => (&self.layout.sharding_in_key, 1),
-            Verb::Insert | Verb::InsertAbsent | Verb::InsertOrSkip | Verb::Replace => (&self.layout.sharding, 1),
-            Verb::Upsert => (&self.layout.sharding, 2),
-            Verb::Rows | Verb::Upserts | Verb::Changes | Verb::Transaction => {
+            OpKind::Get | OpKind::Update | OpKind::Delete => (&self.layout.sharding_in_key, 1),
+            OpKind::Insert | OpKind::InsertAbsent | OpKind::InsertOrSkip | OpKind::Replace => {
+                (&self.layout.sharding, 1)
+            }
+            OpKind::Upsert => (&self.layout.sharding, 2),
+            OpKind::Rows | OpKind::Upserts | OpKind::Changes | OpKind::Transaction => {
                 return Err(Error::internal("expected a single-row operation"));
             }
         };
-        let bucket = self.bucket_of_parts(parts(columns(objects.rest())?.0, positions))?;
+        let bucket = self.bucket_of_parts(sharding_key_reader(columns(objects.rest())?.0, positions))?;
         (0..count).try_for_each(|_| write_with_bucket(objects.raw()?, bucket, out))?;
         out.extend_from_slice(objects.rest());
         Ok(bucket)
@@ -98,11 +105,11 @@ impl RowWriter<'_> {
         Ok((self.rebucket(op.verb, op.payload, &mut out)?, out))
     }
 
-    /// Like `rebucket`, for an element of `Verb::Changes`.
+    /// Like `rebucket`, for an element of `OpKind::Changes`.
     pub fn rebucket_change(&self, change: &[u8]) -> Result<(BucketId, Vec<u8>)> {
         let mut reader = Reader::new(change);
         reader.array_len()?;
-        let verb = wire::read_verb(&mut reader)?;
+        let verb = wire::read_op_kind(&mut reader)?;
         let mut out = change[..change.len() - reader.rest().len()].to_vec();
         Ok((self.rebucket(verb, reader, &mut out)?, out))
     }

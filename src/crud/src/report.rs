@@ -9,26 +9,26 @@ pub const PARTLY_APPLIED_PREFIX: &str = "the statement was done in part";
 /// The outcomes of a statement's parts, by replicaset.
 #[derive(Default)]
 pub struct WriteReport {
-    done: BTreeMap<ReplicasetName, u64>,
+    record_success: BTreeMap<ReplicasetName, u64>,
     failures: Vec<(ReplicasetName, Error)>,
     /// Changes that were not made because another part had failed.
-    not_tried: usize,
+    record_skipped: usize,
 }
 
 impl WriteReport {
     /// Records a part that succeeded.
-    pub fn done(&mut self, replicaset: &ReplicasetName, changed: u64) {
-        *self.done.entry(replicaset.clone()).or_default() += changed;
+    pub fn record_success(&mut self, replicaset: &ReplicasetName, changed: u64) {
+        *self.record_success.entry(replicaset.clone()).or_default() += changed;
     }
 
     /// Records a part that was refused or got no response.
-    pub fn failed(&mut self, replicaset: &ReplicasetName, error: Error) {
+    pub fn record_failure(&mut self, replicaset: &ReplicasetName, error: Error) {
         self.failures.push((replicaset.clone(), error));
     }
 
     /// Records the number of changes that were skipped because another part had failed.
-    pub fn not_tried(&mut self, count: usize) {
-        self.not_tried = count;
+    pub fn record_skipped(&mut self, count: usize) {
+        self.record_skipped = count;
     }
 
     /// Whether a part has failed.
@@ -39,10 +39,10 @@ impl WriteReport {
     /// Returns the number of changed rows, or the first error together with the outcome on each replicaset. `late` is
     /// the reason why the remaining parts were abandoned. The error of a partly applied statement is never retryable.
     pub fn into_result(self, late: Option<Error>) -> Result<u64> {
-        let changed = self.done.values().sum();
+        let changed = self.record_success.values().sum();
         let first = self.failures.first().map(|(_, error)| error.clone()).or(late);
         let Some(mut error) = first else { return Ok(changed) };
-        let is_alone = self.done.is_empty() && self.failures.len() < 2;
+        let is_alone = self.record_success.is_empty() && self.failures.len() < 2;
         let is_known = self.failures.iter().all(|(_, error)| error.code != Code::Unknown);
         if is_alone || error.code == Code::Conflict && changed == 0 && is_known {
             // The statement retries a conflict itself, so the replicaset's name is of no use.
@@ -51,14 +51,14 @@ impl WriteReport {
             }
             return Err(error);
         }
-        let done = self.done.iter().map(|(replicaset, count)| format!("{replicaset}: {count} rows changed"));
+        let done = self.record_success.iter().map(|(replicaset, count)| format!("{replicaset}: {count} rows changed"));
         let failed = self.failures.iter().map(|(replicaset, error)| match error.code {
             Code::Unknown => format!("{replicaset}: not known, {}", error.message),
             _ => format!("{replicaset}: nothing changed, {}", error.message),
         });
         let mut parts: Vec<String> = done.chain(failed).collect();
-        if self.not_tried > 0 {
-            parts.push(format!("{} changes were not tried", self.not_tried));
+        if self.record_skipped > 0 {
+            parts.push(format!("{} changes were not tried", self.record_skipped));
         }
         error.message = format!("{PARTLY_APPLIED_PREFIX}. {}", parts.join("; "));
         if !is_known || changed > 0 && error.code.is_retryable() {
@@ -74,8 +74,8 @@ mod tests {
 
     fn report(done: &[(&str, u64)], failures: &[(&str, Code)]) -> WriteReport {
         let mut report = WriteReport::default();
-        done.iter().for_each(|(name, count)| report.done(&(*name).into(), *count));
-        failures.iter().for_each(|(name, code)| report.failed(&(*name).into(), Error::new(*code, "it failed")));
+        done.iter().for_each(|(name, count)| report.record_success(&(*name).into(), *count));
+        failures.iter().for_each(|(name, code)| report.record_failure(&(*name).into(), Error::new(*code, "it failed")));
         report
     }
 

@@ -1,7 +1,7 @@
 //! Parses the arguments of `picodata.crud.*`: positional arguments first, then a map of options.
 
 use crate::layout::{Layout, encode_metadata};
-use model::error::nearest;
+use model::error::closest_name;
 use model::msgpack::Reader;
 use model::{Code, Error, Result};
 
@@ -162,7 +162,7 @@ impl<'a> Options<'a> {
             name if IGNORED.contains(&name) => {}
             name => {
                 let error = Error::new(Code::Argument, format!("there is no option \"{name}\""));
-                return Err(match nearest(name, KNOWN.iter().copied()) {
+                return Err(match closest_name(name, KNOWN.iter().copied()) {
                     Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                     None => error.with_hint(format!("the options are {}", KNOWN.join(", "))),
                 });

@@ -74,7 +74,7 @@ fn write_rows<'t>(
 pub fn write_row(layout: &Layout, projection: Option<&Projection>, tuple: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let mut fields = Reader::new(tuple);
     // A storage with a newer schema than this router may return more columns.
-    let has_same_width = fields.array_len()? == layout.width() + layout.table.stored_offset();
+    let has_same_width = fields.array_len()? == layout.width() + layout.table.first_column_field();
     if projection.is_none() && layout.is_returned_as_stored && has_same_width {
         if layout.is_sharded() {
             fields.skip()?;

@@ -26,7 +26,7 @@ pub enum RetryDecision {
 }
 
 /// Decides whether to retry a failed read or write.
-pub fn next(failure: AttemptFailure, is_write: bool) -> RetryDecision {
+pub fn decide(failure: AttemptFailure, is_write: bool) -> RetryDecision {
     match failure {
         AttemptFailure::Refused(error, version) if is_transient(error.code) => RetryDecision::Wait { version },
         AttemptFailure::Refused(error, _) => RetryDecision::Fail(error),
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn a_write_that_may_have_happened_is_never_tried_again() {
         for code in Code::ALL {
-            match next(AttemptFailure::NoAnswer(error(*code)), true) {
+            match decide(AttemptFailure::NoAnswer(error(*code)), true) {
                 RetryDecision::Wait { .. } => panic!("{code:?}"),
                 RetryDecision::Fail(returned) => {
                     let expected = if is_network(*code) { Code::Unknown } else { *code };
@@ -86,22 +86,25 @@ mod tests {
     #[test]
     fn transient_failures_that_changed_nothing_are_retried() {
         assert_eq!(
-            next(AttemptFailure::Refused(error(Code::WrongBucket), 9), true),
+            decide(AttemptFailure::Refused(error(Code::WrongBucket), 9), true),
             RetryDecision::Wait { version: 9 }
         );
         assert_eq!(
-            next(AttemptFailure::Refused(error(Code::BucketLocked), 9), true),
+            decide(AttemptFailure::Refused(error(Code::BucketLocked), 9), true),
             RetryDecision::Wait { version: 9 }
         );
         assert_eq!(
-            next(AttemptFailure::Refused(error(Code::DuplicateKey), 9), true),
+            decide(AttemptFailure::Refused(error(Code::DuplicateKey), 9), true),
             RetryDecision::Fail(error(Code::DuplicateKey))
         );
-        assert_eq!(next(AttemptFailure::NotSent(error(Code::Unreachable)), true), RetryDecision::Wait { version: 0 });
+        assert_eq!(decide(AttemptFailure::NotSent(error(Code::Unreachable)), true), RetryDecision::Wait { version: 0 });
         assert_eq!(
-            next(AttemptFailure::NotSent(error(Code::Cancelled)), true),
+            decide(AttemptFailure::NotSent(error(Code::Cancelled)), true),
             RetryDecision::Fail(error(Code::Cancelled))
         );
-        assert_eq!(next(AttemptFailure::NoAnswer(error(Code::Unreachable)), false), RetryDecision::Wait { version: 0 });
+        assert_eq!(
+            decide(AttemptFailure::NoAnswer(error(Code::Unreachable)), false),
+            RetryDecision::Wait { version: 0 }
+        );
     }
 }

@@ -121,7 +121,7 @@ impl<'a> RowWriter<'a> {
             if reader.take_nil() {
                 return Err(self.null_violation(position));
             }
-            is_exact &= write_searched(self.layout, position, reader, out)?.is_eq();
+            is_exact &= write_search_value(self.layout, position, reader, out)?.is_eq();
         }
         if is_exact { self.finish(start, &self.layout.sharding_in_key, out).map(Some) } else { Ok(None) }
     }
@@ -206,7 +206,7 @@ impl<'a> RowWriter<'a> {
         let mut columns = Reader::new(&out[start..]);
         columns.array_len()?;
         columns.skip()?;
-        let bucket = self.bucket_of_parts(crate::rebucket::parts(columns, positions))?;
+        let bucket = self.bucket_of_parts(crate::rebucket::sharding_key_reader(columns, positions))?;
         let end = out.len() - columns.rest().len();
         let reserved = if self.has_wide_bucket_ids() { 5 } else { 3 };
         let bytes = bucket.to_be_bytes();
@@ -307,8 +307,8 @@ fn nan_in_index(layout: &Layout, position: usize) -> Error {
     Error::new(Code::ValueOutOfRange, message)
 }
 
-/// Consumes a non-nil search value for a column; see `ColumnCodec::write_searched`.
-pub(crate) fn write_searched(
+/// Consumes a non-nil search value for a column; see `ColumnCodec::write_search_value`.
+pub(crate) fn write_search_value(
     layout: &Layout,
     position: usize,
     reader: &mut Reader<'_>,
@@ -316,7 +316,7 @@ pub(crate) fn write_searched(
 ) -> Result<Ordering> {
     let start = out.len();
     let side = layout.codecs[position]
-        .write_searched(reader, out)
+        .write_search_value(reader, out)
         .map_err(|error| with_column_name(layout, position, error))?;
     if is_nan(&out[start..]) && layout.is_indexed(position) {
         // No indexed row contains NaN, and it sorts above all values.
@@ -357,7 +357,7 @@ impl RowWriter<'_> {
     ///
     /// Errors: `Argument` when the tuple is not one of this table.
     pub fn key_of_stored(&self, tuple: &[u8], out: &mut Vec<u8>) -> Result<()> {
-        let offset = self.layout.table.stored_offset();
+        let offset = self.layout.table.first_column_field();
         let primary_key = &self.layout.table.primary_key;
         msgpack::write_array_len(out, primary_key.len() + offset);
         for field in (0..offset).chain(primary_key.iter().map(|column| column + offset)) {
@@ -379,7 +379,7 @@ impl RowWriter<'_> {
             if reader.take_nil() {
                 return Err(self.null_violation(position));
             }
-            if write_searched(layout, position, &mut reader, &mut stored)?.is_ne() {
+            if write_search_value(layout, position, &mut reader, &mut stored)?.is_ne() {
                 return Err(with_column_name(
                     layout,
                     position,

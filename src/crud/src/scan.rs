@@ -30,7 +30,7 @@ pub enum Direction {
 
 impl Direction {
     /// Returns the iterator type for a scan direction and an inclusive or exclusive start key.
-    pub fn towards(descending: bool, is_exclusive: bool) -> Direction {
+    pub fn new(descending: bool, is_exclusive: bool) -> Direction {
         match (descending, is_exclusive) {
             (false, false) => Direction::GreaterOrEqual,
             (false, true) => Direction::Greater,
@@ -226,7 +226,7 @@ impl<W: IndexCursor> Search<'_, W> {
             }
             (None, None) => false,
         };
-        (Direction::towards(descending, is_exclusive), parts, key)
+        (Direction::new(descending, is_exclusive), parts, key)
     }
 
     /// Returns how many of the `after` values are parts of the index's own key.

@@ -7,7 +7,7 @@
 use crate::compare::{TupleOrder, compare};
 use crate::conditions::{self, CONDITIONS_MAX};
 use crate::layout::Layout;
-use crate::row::{RowWriter, write_searched};
+use crate::row::{RowWriter, write_search_value};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, ColumnType, Error, Result};
 use std::cmp::Ordering;
@@ -177,7 +177,7 @@ impl Selection {
     ///
     /// Errors: `NoSuchIndex`.
     pub fn order(&self, layout: &Layout) -> Result<TupleOrder> {
-        let offset = layout.table.stored_offset();
+        let offset = layout.table.first_column_field();
         let field = |&column: &usize| (column + offset, layout.codecs[column].ty);
         let mut fields: Vec<(usize, ColumnType)> = index_columns(layout, self.index)?.iter().map(field).collect();
         if self.index != 0 {
@@ -196,7 +196,7 @@ impl Selection {
     pub fn set_after(&mut self, writer: &RowWriter<'_>, reader: &mut Reader<'_>, shown: &[usize]) -> Result<()> {
         let after = AfterRow { writer, given: read_after_values(writer.layout, reader, shown)? };
         let order = self.order(writer.layout)?;
-        let offset = writer.layout.table.stored_offset();
+        let offset = writer.layout.table.first_column_field();
         let value = |(field, _): &(usize, ColumnType)| match field.checked_sub(offset) {
             Some(column) => after.value(column),
             None => after.bucket(),
@@ -279,7 +279,7 @@ impl AfterRow<'_> {
             msgpack::write_nil(&mut value);
             layout.table.columns[column].nullable
         } else {
-            write_searched(layout, column, &mut bytes, &mut value)?.is_eq()
+            write_search_value(layout, column, &mut bytes, &mut value)?.is_eq()
         };
         if !is_exact {
             return Err(refuse(&format!("is not a row of the table: column \"{name}\" cannot hold its value")));

@@ -1,8 +1,8 @@
 //! Scans stored tuples in slices of bounded size, for the `sql` crate.
 //!
 //! The order is the index's own, so a sharded table's primary index gives its rows by bucket and key. Bounds on the
-//! primary key are looked up in each bucket that holds rows. A scan of several ranges, such as the keys of a join, looks each of
-//! them up.
+//! primary key are looked up in each bucket that holds rows. A scan of several ranges, such as the keys of a join,
+//! looks each of them up.
 
 use crate::compare::TupleOrder;
 use crate::layout::Layout;
@@ -203,7 +203,7 @@ impl Slicer {
             self.go_to(bucket_of_stored(tuple)?);
         }
         let layout = &self.request.layout;
-        let parts = layout.table.stored_offset() + layout.table.primary_key.len();
+        let parts = layout.table.first_column_field() + layout.table.primary_key.len();
         self.resume_key = Some((parts, layout.primary_key_of(tuple)?));
         self.is_positioned = false;
         Ok(())
@@ -280,7 +280,7 @@ impl Slicer {
             parts += near.values.len();
             is_exclusive = matches!(near.operator, Operator::Less | Operator::Greater);
         }
-        walk.seek(Direction::towards(self.request.descending, is_exclusive), parts, &key)
+        walk.seek(Direction::new(self.request.descending, is_exclusive), parts, &key)
     }
 
     /// Whether the current tuple belongs to the scan. If not, advances to the next range or bucket where needed.

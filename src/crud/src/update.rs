@@ -70,7 +70,7 @@ fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
 fn write_head(layout: &Layout, position: usize, operator: &str, len: usize, out: &mut Vec<u8>) {
     msgpack::write_array_len(out, len);
     msgpack::write_str(out, operator);
-    let field = position + layout.table.stored_offset() + INDEX_BASE as usize;
+    let field = position + layout.table.first_column_field() + INDEX_BASE as usize;
     msgpack::write_uint(out, field as u64);
 }
 

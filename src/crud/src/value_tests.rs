@@ -28,7 +28,7 @@ pub fn any_type() -> impl Strategy<Value = ColumnType> {
 }
 
 /// Generates values as users send them: near the limits of the types, and strings that some types can parse.
-pub fn sent_value() -> impl Strategy<Value = Value> {
+pub fn any_client_value() -> impl Strategy<Value = Value> {
     prop_oneof![
         any::<bool>().prop_map(Value::Boolean),
         (any::<i64>(), 0u32..64).prop_map(|(i, shift)| Value::Integer(i >> shift)),

@@ -10,7 +10,7 @@ use model::{Code, Error, Result, Table, TableId};
 /// The type of an operation. The numbers are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Verb {
+pub enum OpKind {
     /// `key` -> `[tuple]` or `[]`
     Get = 0,
     /// `tuple` -> `[]`
@@ -37,10 +37,10 @@ pub enum Verb {
     Transaction = 11,
 }
 
-impl Verb {
-    fn from_number(number: u64) -> Option<Verb> {
-        use Verb::*;
-        const ALL: [Verb; 12] = [
+impl OpKind {
+    fn from_number(number: u64) -> Option<OpKind> {
+        use OpKind::*;
+        const ALL: [OpKind; 12] = [
             Get,
             Insert,
             Replace,
@@ -58,7 +58,7 @@ impl Verb {
     }
 
     pub fn is_write(self) -> bool {
-        self != Verb::Get
+        self != OpKind::Get
     }
 }
 
@@ -83,7 +83,7 @@ pub const FLAG_CHECK: u8 = 2;
 /// An operation whose header is decoded and whose payload is not.
 #[derive(Clone, Copy, Debug)]
 pub struct Op<'a> {
-    pub verb: Verb,
+    pub verb: OpKind,
     pub flags: u8,
     pub table: TableId,
     /// The catalog version that last changed the table's definition, as far as the router knows.
@@ -99,7 +99,7 @@ impl<'a> Op<'a> {
     pub fn read(reader: &mut Reader<'a>) -> Result<Op<'a>> {
         let mut payload = Reader::new(reader.raw()?);
         payload.array_len()?;
-        let verb = Verb::from_number(payload.uint()?).ok_or_else(unknown_verb)?;
+        let verb = OpKind::from_number(payload.uint()?).ok_or_else(unknown_verb)?;
         let flags = payload.uint()? as u8;
         let table = TableId::try_from(payload.uint()?).map_err(|_| unknown_verb())?;
         let version = payload.uint()?;
@@ -114,15 +114,15 @@ impl<'a> Op<'a> {
     ///
     /// Errors: `Argument` for a broken payload.
     pub fn writes_whole_rows(&self) -> Result<bool> {
-        let is_whole = |verb| matches!(verb, Verb::Insert | Verb::InsertOrSkip | Verb::Replace | Verb::Rows);
-        if self.verb != Verb::Changes {
+        let is_whole = |verb| matches!(verb, OpKind::Insert | OpKind::InsertOrSkip | OpKind::Replace | OpKind::Rows);
+        if self.verb != OpKind::Changes {
             return Ok(is_whole(self.verb));
         }
         let mut changes = self.payload;
         (0..changes.array_len()?).try_fold(true, |are_whole, _| {
             let mut change = Reader::new(changes.raw()?);
             change.array_len()?;
-            Ok(are_whole && is_whole(read_verb(&mut change)?))
+            Ok(are_whole && is_whole(read_op_kind(&mut change)?))
         })
     }
 }
@@ -142,8 +142,8 @@ impl OnRowError {
 /// Reads the verb of each row in `Rows` and of a change in `Changes`.
 ///
 /// Errors: `Argument`.
-pub fn read_verb(reader: &mut Reader<'_>) -> Result<Verb> {
-    Verb::from_number(reader.uint()?).ok_or_else(unknown_verb)
+pub fn read_op_kind(reader: &mut Reader<'_>) -> Result<OpKind> {
+    OpKind::from_number(reader.uint()?).ok_or_else(unknown_verb)
 }
 
 fn unknown_verb() -> Error {
@@ -152,7 +152,7 @@ fn unknown_verb() -> Error {
 }
 
 /// Writes the header of an operation whose payload has `elements` elements.
-pub fn write_op_head(out: &mut Vec<u8>, verb: Verb, flags: u8, table: &Table, elements: usize) {
+pub fn write_op_head(out: &mut Vec<u8>, verb: OpKind, flags: u8, table: &Table, elements: usize) {
     msgpack::write_array_len(out, 4 + elements);
     out.push(verb as u8);
     out.push(flags);
@@ -163,7 +163,7 @@ pub fn write_op_head(out: &mut Vec<u8>, verb: Verb, flags: u8, table: &Table, el
 /// Writes the head of a transaction of this many operations, which must follow.
 pub fn write_transaction_head(out: &mut Vec<u8>, operations: usize) {
     msgpack::write_array_len(out, 5);
-    out.extend_from_slice(&[Verb::Transaction as u8, 0, 0, 0]);
+    out.extend_from_slice(&[OpKind::Transaction as u8, 0, 0, 0]);
     msgpack::write_array_len(out, operations);
 }
 

@@ -1,6 +1,6 @@
 //! The actions that the governor returns for the module to execute.
 
-use catalog::{Entry, SchemaId};
+use catalog::{Entry, SchemaChangeId};
 use model::{InstanceName, RaftId, ReplicasetName};
 use replication::Vclock;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ pub enum Step {
     /// vector clock of the old master, they first wait briefly to catch up with it.
     Fence { replicaset: ReplicasetName, term: u64, instances: BTreeSet<InstanceName>, reach: Option<Vclock> },
     /// Make these masters apply, or these replicas wait for, the pending schema change.
-    ApplySchema { id: SchemaId, instances: BTreeSet<InstanceName> },
+    ApplySchema { id: SchemaChangeId, instances: BTreeSet<InstanceName> },
 }
 
 impl Step {

@@ -27,7 +27,7 @@ pub struct Transfer<'a> {
 }
 
 /// A replicaset with its planned members.
-pub struct Group<'a> {
+pub struct PlannedReplicaset<'a> {
     pub replicaset: &'a Replicaset,
     pub members: Vec<&'a Instance>,
     /// Members that have been away for `replace_after_s`.
@@ -36,7 +36,7 @@ pub struct Group<'a> {
     is_live: bool,
 }
 
-impl Group<'_> {
+impl PlannedReplicaset<'_> {
     pub fn is_in_sync(&self, member: &Instance) -> bool {
         member.is_online() && self.replicaset.in_sync.contains(&member.name)
     }
@@ -106,20 +106,20 @@ struct SpreadRank<'a> {
     to: &'a ReplicasetName,
 }
 
-pub struct Arrangement<'a> {
+pub struct TierArrangement<'a> {
     view: &'a View<'a>,
     tier: &'a Tier,
     pub factor: usize,
-    pub groups: Vec<Group<'a>>,
+    pub groups: Vec<PlannedReplicaset<'a>>,
 }
 
-impl<'a> Arrangement<'a> {
+impl<'a> TierArrangement<'a> {
     pub fn of(view: &'a View<'a>, tier: &'a Tier) -> Self {
         let (state, topology) = (view.state, &view.state.topology);
         let group = |replicaset: &'a Replicaset| {
             let name = &replicaset.name;
             let (replaceable, members) = topology.planned_members(name).partition(|member| view.is_replaceable(member));
-            Group {
+            PlannedReplicaset {
                 replicaset,
                 members,
                 replaceable,
@@ -135,12 +135,12 @@ impl<'a> Arrangement<'a> {
 
     /// Whether no transfer is needed or in progress.
     pub fn is_stable(&self) -> bool {
-        self.repair().is_none() && !self.is_changing() && self.improvement().is_none()
+        self.next_repair_transfer().is_none() && !self.is_changing() && self.next_optimizing_transfer().is_none()
     }
 
     fn is_changing(&self) -> bool {
         let is_near = |instance: &Instance| self.view.absent_ms(instance) < TRANSIT_MS;
-        let is_coming = |group: &Group<'_>, member: &Instance| {
+        let is_coming = |group: &PlannedReplicaset<'_>, member: &Instance| {
             let counts = group.members.len() > self.factor && !group.is_in_sync(member);
             counts && is_near(member) && !self.view.is_disk_full(member)
         };
@@ -149,7 +149,7 @@ impl<'a> Arrangement<'a> {
     }
 
     /// The failure domain overlap between an instance and the other members of a group.
-    fn overlap_with_group(&self, instance: &Instance, group: &Group<'_>) -> i64 {
+    fn overlap_with_group(&self, instance: &Instance, group: &PlannedReplicaset<'_>) -> i64 {
         group
             .members
             .iter()
@@ -163,28 +163,28 @@ impl<'a> Arrangement<'a> {
     }
 
     /// The instances without rows that can leave their replicasets now.
-    pub fn spares(&self) -> impl Iterator<Item = (&Group<'a>, &'a Instance)> {
+    pub fn spares(&self) -> impl Iterator<Item = (&PlannedReplicaset<'a>, &'a Instance)> {
         let idle = self.groups.iter().filter(|group| !group.has_rows && group.is_live);
         idle.flat_map(|group| group.members.iter().map(move |member| (group, *member))).filter(|(group, member)| {
             let has_successor = group.members.iter().any(|other| other.name != member.name && group.is_in_sync(other));
             let can_leave = !group.is_led_by(member) || group.members.len() == 1 || has_successor;
-            member.stays() && member.is_online() && !self.view.is_disk_full(member) && can_leave
+            member.is_staying_in_replicaset() && member.is_online() && !self.view.is_disk_full(member) && can_leave
         })
     }
 
     /// A transfer that brings a replicaset nearer to the tier's number of copies.
-    pub fn repair(&self) -> Option<Transfer<'a>> {
+    pub fn next_repair_transfer(&self) -> Option<Transfer<'a>> {
         let live = || self.groups.iter().filter(|group| group.is_live);
-        let mut lacking: Vec<&Group<'a>> =
+        let mut lacking: Vec<&PlannedReplicaset<'a>> =
             live().filter(|group| group.has_rows && group.members.len() < self.factor).collect();
         lacking.sort_by_key(|group| group.members.len());
         let surplus = live().find_map(|group| self.surplus(group, lacking.is_empty()));
-        surplus.or_else(|| lacking.iter().find_map(|group| self.recruit(group)))
+        surplus.or_else(|| lacking.iter().find_map(|group| self.choose_spare(group)))
     }
 
     /// Chooses the best spare for a replicaset with rows.
-    pub fn recruit(&self, group: &Group<'a>) -> Option<Transfer<'a>> {
-        let rank = |(home, spare): &(&Group<'a>, &Instance)| RecruitRank {
+    pub fn choose_spare(&self, group: &PlannedReplicaset<'a>) -> Option<Transfer<'a>> {
+        let rank = |(home, spare): &(&PlannedReplicaset<'a>, &Instance)| RecruitRank {
             home_has_zero_weight: home.replicaset.weight == 0,
             overlap: self.overlap_with_group(spare, group),
             home_size: home.members.len(),
@@ -195,7 +195,7 @@ impl<'a> Arrangement<'a> {
         Some(Transfer { instance, to: Some(&group.replicaset.name) })
     }
 
-    fn has_capacity(&self, instance: &Instance, group: &Group<'_>) -> bool {
+    fn has_capacity(&self, instance: &Instance, group: &PlannedReplicaset<'_>) -> bool {
         let used = self.view.survey.masters.get(&group.replicaset.name).map_or(0, |report| report.used_bytes);
         let is_no_smaller = || instance.memory_bytes >= self.view.state.topology.memory_of(&group.replicaset.name);
         instance.memory_bytes.is_none_or(|bytes| fill_limit(bytes) > used) || is_no_smaller()
@@ -203,12 +203,12 @@ impl<'a> Arrangement<'a> {
 
     /// Chooses a member that a replicaset does not need. `may_go_on`: no replicaset lacks members, so the released one
     /// may be used to improve others.
-    fn surplus(&self, group: &Group<'a>, may_go_on: bool) -> Option<Transfer<'a>> {
+    fn surplus(&self, group: &PlannedReplicaset<'a>, may_go_on: bool) -> Option<Transfer<'a>> {
         let has_enough = group.members.iter().filter(|member| group.is_in_sync(member)).count() >= self.factor;
         let is_over = group.members.len() > self.factor && has_enough;
         let lapsed = group.replaceable.iter().filter(|_| has_enough || !group.has_rows);
         let offline = group.members.iter().filter(|member| is_over && member.state == InstanceState::Offline);
-        if let Some(instance) = lapsed.chain(offline).find(|member| member.stays()) {
+        if let Some(instance) = lapsed.chain(offline).find(|member| member.is_staying_in_replicaset()) {
             return Some(Transfer { instance, to: None });
         }
         if !is_over || !group.is_healthy() {
@@ -230,16 +230,16 @@ impl<'a> Arrangement<'a> {
     }
 
     /// The healthy groups. Those with weight 0 are left alone.
-    fn usable(&self) -> impl Iterator<Item = &Group<'a>> {
+    fn usable(&self) -> impl Iterator<Item = &PlannedReplicaset<'a>> {
         self.groups.iter().filter(|group| group.is_healthy() && group.replicaset.weight > 0)
     }
 
-    fn nearly_complete(&self) -> impl Iterator<Item = &Group<'a>> {
+    fn nearly_complete(&self) -> impl Iterator<Item = &PlannedReplicaset<'a>> {
         self.usable().filter(|group| !group.has_rows && group.members.len() + 1 == self.factor)
     }
 
     /// The complete groups, largest failure domain overlap first.
-    fn complete_groups(&self) -> Vec<&Group<'a>> {
+    fn complete_groups(&self) -> Vec<&PlannedReplicaset<'a>> {
         let mut groups: Vec<_> = self.usable().filter(|group| group.members.len() == self.factor).collect();
         groups.sort_by_cached_key(|group| {
             Reverse(group.members.iter().map(|member| self.overlap_with_group(member, group)).sum::<i64>())
@@ -252,8 +252,8 @@ impl<'a> Arrangement<'a> {
     fn replacement_options<'s>(
         &'s self,
         instance: &'s Instance,
-        groups: &'s [&'s Group<'a>],
-    ) -> impl Iterator<Item = (&'s Group<'a>, &'a Instance, i64)> {
+        groups: &'s [&'s PlannedReplicaset<'a>],
+    ) -> impl Iterator<Item = (&'s PlannedReplicaset<'a>, &'a Instance, i64)> {
         let open = groups
             .iter()
             .filter(move |group| group.replicaset.name != instance.replicaset && self.has_capacity(instance, group));
@@ -268,7 +268,12 @@ impl<'a> Arrangement<'a> {
     /// Returns the best chain of transfers for an instance that leaves its replicaset. It either joins one of `ends`,
     /// or replaces a member of one of `stops`, which then joins one of `ends`. Without `ends`, the last instance
     /// becomes a spare.
-    fn best_path(&self, instance: &Instance, stops: &[&Group<'a>], ends: &[&Group<'a>]) -> TransferPath<'a> {
+    fn best_path(
+        &self,
+        instance: &Instance,
+        stops: &[&PlannedReplicaset<'a>],
+        ends: &[&PlannedReplicaset<'a>],
+    ) -> TransferPath<'a> {
         let end = |last: &Instance| {
             let direct =
                 |overlap_change: i64, to: Option<&'a ReplicasetName>| TransferPath { overlap_change, transfers: 1, to };
@@ -284,12 +289,12 @@ impl<'a> Arrangement<'a> {
     }
 
     /// A transfer that completes another replicaset, or spreads copies over more failure domains.
-    pub fn improvement(&self) -> Option<Transfer<'a>> {
+    pub fn next_optimizing_transfer(&self) -> Option<Transfer<'a>> {
         if self.is_changing() { None } else { self.gather_spares().or_else(|| self.spread_copies()) }
     }
 
     fn gather_spares(&self) -> Option<Transfer<'a>> {
-        let partial: Vec<&Group<'a>> =
+        let partial: Vec<&PlannedReplicaset<'a>> =
             self.usable().filter(|group| !group.has_rows && group.members.len() < self.factor).collect();
         if partial.iter().map(|group| group.members.len()).sum::<usize>() < self.factor {
             return None;
@@ -308,7 +313,7 @@ impl<'a> Arrangement<'a> {
 
     fn spread_copies(&self) -> Option<Transfer<'a>> {
         let complete = self.complete_groups();
-        complete.iter().find_map(|group| self.crowded_domain(group))?;
+        complete.iter().find_map(|group| self.overrepresented_domain(group))?;
         let mut spares: Vec<_> =
             self.spares().filter(|(home, _)| home.is_healthy() && home.replicaset.weight > 0).collect();
         spares.sort_by_key(|(home, spare)| SpareRank {
@@ -318,14 +323,15 @@ impl<'a> Arrangement<'a> {
         });
         let mut seen = BTreeSet::new();
         spares.retain(|(_, spare)| seen.insert((&spare.replicaset, &spare.failure_domain)));
-        let best_of = |(home, spare): (&Group<'a>, &'a Instance)| {
+        let best_of = |(home, spare): (&PlannedReplicaset<'a>, &'a Instance)| {
             let members = home.members.iter().copied().filter(|other| other.name != spare.name).collect();
-            let rest = Group { members, replaceable: vec![], ..*home };
-            let ends: Vec<&Group<'a>> = (home.members.len() == self.factor).then_some(&rest).into_iter().collect();
+            let rest = PlannedReplicaset { members, replaceable: vec![], ..*home };
+            let ends: Vec<&PlannedReplicaset<'a>> =
+                (home.members.len() == self.factor).then_some(&rest).into_iter().collect();
             let relief = ends.first().map_or(0, |rest| self.overlap_with_group(spare, rest));
             let stops: Vec<_> =
                 complete.iter().copied().filter(|group| group.replicaset.name != spare.replicaset).collect();
-            let rank = |(stop, old, change): (&Group<'a>, &Instance, i64)| {
+            let rank = |(stop, old, change): (&PlannedReplicaset<'a>, &Instance, i64)| {
                 let path = self.best_path(old, &stops, &ends);
                 SpreadRank {
                     overlap_change: change + path.overlap_change - relief,
@@ -342,7 +348,7 @@ impl<'a> Arrangement<'a> {
 
     /// Finds a failure domain, such as `rack = 7`, that holds more of a replicaset's members than an even spread over
     /// the tier would put there.
-    pub fn crowded_domain(&self, group: &Group<'a>) -> Option<(&'a String, &'a String)> {
+    pub fn overrepresented_domain(&self, group: &PlannedReplicaset<'a>) -> Option<(&'a String, &'a String)> {
         let apart = &self.tier.policy.apart;
         let mut domains = group.members.iter().flat_map(|member| &member.failure_domain);
         domains.find(|(name, value)| {

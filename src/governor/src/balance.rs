@@ -1,11 +1,11 @@
 //! The balancing model of one tier: the target share and the current size of each replicaset, and the buckets to move.
 
 use crate::View;
-use crate::arrangement::Arrangement;
+use crate::arrangement::TierArrangement;
 use catalog::{Move, Replicaset, ReplicasetState, Tier};
 use model::ReplicasetName;
 use sharding::balance::{self, RangeMove, ReplicasetShare};
-use sharding::fullness::{Balancer, BucketGroup, EMPTY_BYTES, ReplicasetCapacity, START_SPREAD, STOP_SPREAD};
+use sharding::fullness::{Balancer, BucketGroup, EMPTY_CELL_BYTES, ReplicasetCapacity, START_SPREAD, STOP_SPREAD};
 use sharding::sizes::{CellGrid, Size};
 use sharding::{BucketMap, BucketRange, MovePhase};
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ const MOVE_BYTES: u64 = 64 << 20;
 /// Rounds that a forecast looks ahead.
 const ROUNDS_MAX: usize = 8;
 
-/// The bytes of this much `memtx_memory` that moves may fill. A small instance refuses writes well below `FILL_PERCENT`, so it
-/// keeps a block and an eighth free.
+/// The bytes of this much `memtx_memory` that moves may fill. A small instance refuses writes well below
+/// `FILL_PERCENT`, so it keeps a block and an eighth free.
 pub fn fill_limit(memory_bytes: u64) -> u64 {
     (memory_bytes / 100 * FILL_PERCENT).min((memory_bytes / 8 * 7).saturating_sub(BLOCK_BYTES))
 }
@@ -49,7 +49,7 @@ impl<'a> TierBalance<'a> {
         let map = state.placement.map(&tier.name)?;
         let replicasets = state.topology.replicasets_of(&tier.name).collect();
         // An aborted move ends only when its destination is back, and no buckets move there until then.
-        let is_left_behind = |record: &Move| state.is_detached(record) && view.live_master(&record.to).is_none();
+        let is_left_behind = |record: &Move| state.is_source_released(record) && view.live_master(&record.to).is_none();
         let moves = state.placement.moves.values().filter(|m| m.tier == tier.name && !is_left_behind(m)).collect();
         let mut balance = Self { view, tier, map, replicasets, moves, balancer: Balancer::new(vec![], vec![]) };
         let (pieces, is_measured) = balance.bucket_groups();
@@ -77,7 +77,7 @@ impl<'a> TierBalance<'a> {
     }
 
     /// The moves in these phases.
-    pub fn running(&self, phases: &[MovePhase]) -> Vec<RangeMove> {
+    pub fn moves_in_phases(&self, phases: &[MovePhase]) -> Vec<RangeMove> {
         let route =
             |record: &&Move| RangeMove { buckets: record.buckets, from: record.from.clone(), to: record.to.clone() };
         self.moves.iter().filter(|record| phases.contains(&record.phase)).map(route).collect()
@@ -112,14 +112,14 @@ impl<'a> TierBalance<'a> {
         let needs_sizes = self.view.state.has_tiers() && !self.has_no_tables();
         let width = u64::from(CellGrid::new(self.map.buckets()).buckets_of(0).count());
         let (mut pieces, mut is_measured) = (Vec::new(), vec![true; self.replicasets.len()]);
-        for range in balance::projected_map(self.map, &self.running(&[MovePhase::Copying])).ranges() {
+        for range in balance::projected_map(self.map, &self.moves_in_phases(&[MovePhase::Copying])).ranges() {
             let Some(owner) = self.position(&range.replicaset) else { continue };
             let moving: Vec<BucketRange> =
                 self.moves.iter().map(|m| m.buckets).filter(|m| m.overlaps(range.buckets)).collect();
             for (buckets, known) in self.cells(range.buckets) {
                 is_measured[owner] &= known.is_some() || !needs_sizes;
                 let (size, load) = known.unwrap_or_default();
-                let bytes = size.total().max((EMPTY_BYTES * u64::from(buckets.count())).div_ceil(width));
+                let bytes = size.total().max((EMPTY_CELL_BYTES * u64::from(buckets.count())).div_ceil(width));
                 let is_pinned = moving.iter().any(|moving| moving.overlaps(buckets));
                 pieces.push(BucketGroup { buckets, owner, bytes, memory: size.memory, load: load.into(), is_pinned });
             }
@@ -134,7 +134,7 @@ impl<'a> TierBalance<'a> {
         let (state, topology) = (self.view.state, &self.view.state.topology);
         let mut owns = vec![false; self.replicasets.len()];
         pieces.iter().for_each(|piece| owns[piece.owner] = true);
-        let is_arranged = std::cell::LazyCell::new(|| Arrangement::of(self.view, self.tier).is_stable());
+        let is_arranged = std::cell::LazyCell::new(|| TierArrangement::of(self.view, self.tier).is_stable());
         let is_settled = |at: &usize| match self.replicasets[*at] {
             _ if owns[*at] => true,
             new if state.has_tiers() => topology.is_complete(new) && *is_arranged,
@@ -168,29 +168,29 @@ impl<'a> TierBalance<'a> {
         let Balancer { replicasets: holders, groups: pieces, .. } = &self.balancer;
         let is_fit = |at: usize| holders[at].is_available && self.balancer.memory[at] < holders[at].memory_limit;
         !self.view.state.has_tiers()
-            || pieces.iter().all(|piece| piece.bytes <= EMPTY_BYTES) && self.participants().all(is_fit)
+            || pieces.iter().all(|piece| piece.bytes <= EMPTY_CELL_BYTES) && self.participants().all(is_fit)
     }
 
     /// Whether balancing has begun or must begin now, because a replicaset is empty or has weight 0.
-    pub fn is_under_way(&self) -> bool {
+    pub fn is_rebalancing(&self) -> bool {
         let is_due = |at: usize| self.balancer.replicasets[at].weight == 0.0 || self.balancer.bytes[at] == 0;
         self.view.state.placement.balancing.contains_key(&self.tier.name)
             || self.participants().any(|at| self.balancer.replicasets[at].is_available && is_due(at))
     }
 
     /// Whether an imbalance may be temporary, as when a bulk load reaches one master after another.
-    pub fn is_in_flux(&self) -> bool {
+    pub fn may_be_transient_imbalance(&self) -> bool {
         let is_steady = self.view.survey.tiers.get(&self.tier.name).is_some_and(|cells| cells.is_steady);
-        !is_steady && !self.is_by_count() && !self.is_under_way()
+        !is_steady && !self.is_by_count() && !self.is_rebalancing()
     }
 
     /// The moves that are due, in ranges of about `buckets_max` at most.
-    pub fn routes(&self, buckets_max: u32) -> Vec<RangeMove> {
+    pub fn next_moves(&self, buckets_max: u32) -> Vec<RangeMove> {
         self.look_ahead(1, buckets_max).0
     }
 
     /// All moves that are still to begin, and the tier after them.
-    pub fn forecast(&self) -> (Vec<RangeMove>, Balancer) {
+    pub fn forecast_moves(&self) -> (Vec<RangeMove>, Balancer) {
         self.look_ahead(ROUNDS_MAX, u32::MAX)
     }
 
@@ -205,8 +205,9 @@ impl<'a> TierBalance<'a> {
             }
             return (routes, after);
         }
-        (0..rounds)
-            .find(|round| !after.run_round(if *round > 0 || self.is_under_way() { STOP_SPREAD } else { START_SPREAD }));
+        (0..rounds).find(|round| {
+            !after.run_round(if *round > 0 || self.is_rebalancing() { STOP_SPREAD } else { START_SPREAD })
+        });
         let (mut routes, mut bytes) = (Vec::<RangeMove>::new(), 0);
         for (piece, then) in self.balancer.groups.iter().zip(&after.groups).rev().filter(|(a, b)| a.owner != b.owner) {
             let (from, to) = (&self.replicasets[piece.owner].name, &self.replicasets[then.owner].name);
@@ -240,7 +241,7 @@ impl<'a> TierBalance<'a> {
         let wanted =
             balance::target_counts(self.map.bucket_count(), &counts.into_iter().enumerate().map(share).collect());
         let mut routes =
-            balance::plan_moves(self.map, &self.running(&[MovePhase::Copying, MovePhase::Finished]), &wanted);
+            balance::plan_moves(self.map, &self.moves_in_phases(&[MovePhase::Copying, MovePhase::Finished]), &wanted);
         // Buckets of an aborted move cannot move again before its copy is deleted.
         routes.retain(|route| !self.moves.iter().any(|other| other.buckets.overlaps(route.buckets)));
         routes

@@ -17,7 +17,7 @@
 use crate::survey::{SizeReport, SizeSurvey, SurveyReason};
 use crate::{Action, InstanceReport, RaftMembership, View, first_step, rules};
 use catalog::topology::Topology;
-use catalog::{MoveId, SchemaId, Setting, State};
+use catalog::{MoveId, SchemaChangeId, Setting, State};
 use model::{InstanceName, ReplicasetName, TierName};
 use replication::lease::LeaseGrants;
 use std::collections::BTreeMap;
@@ -31,17 +31,17 @@ const RETRY_DELAY: u64 = 250 * MS;
 #[derive(Debug)]
 pub struct Leader {
     /// The start of the last round that confirmed this leader; 0 before the first.
-    confirmed: u64,
+    record_quorum_confirmation: u64,
     instances: BTreeMap<InstanceName, InstanceObservation>,
     /// Steps that are running or backing off, by key, with the time until which they are not planned again.
     busy: BTreeMap<String, u64>,
-    pending_since: Option<(SchemaId, u64)>,
+    pending_since: Option<(SchemaChangeId, u64)>,
     moves_since: BTreeMap<MoveId, u64>,
     /// The time of the last view.
     last_view: u64,
     /// The longest interval between views, unless the process is paused.
     looks_every: u64,
-    survey: Arc<SizeSurvey>,
+    size_survey: Arc<SizeSurvey>,
     /// The latest version among each tier's records, and the time when it was first seen.
     calm_since: BTreeMap<TierName, (u64, u64)>,
     /// The inputs with which the placement rules last returned no step: (catalog version, number of busy steps, time in
@@ -85,27 +85,27 @@ impl Leader {
     /// Starts a term. `looks_every` is the longest interval between calls of `view`.
     pub fn new(now: u64, looks_every: u64) -> Self {
         Self {
-            confirmed: 0,
+            record_quorum_confirmation: 0,
             instances: BTreeMap::new(),
             busy: BTreeMap::new(),
             pending_since: None,
             moves_since: BTreeMap::new(),
             last_view: now,
             looks_every,
-            survey: Arc::default(),
+            size_survey: Arc::default(),
             calm_since: BTreeMap::new(),
             idle: None,
         }
     }
 
     /// Records that a majority confirmed this leader in a round that started at `began`.
-    pub fn confirmed(&mut self, began: u64) {
-        self.confirmed = began;
+    pub fn record_quorum_confirmation(&mut self, began: u64) {
+        self.record_quorum_confirmation = began;
     }
 
     /// The start of the last round that confirmed this leader. Also serves as the leader's own lease timestamp.
     pub fn confirmed_at(&self) -> u64 {
-        self.confirmed
+        self.record_quorum_confirmation
     }
 
     /// Starts observing an instance, unless it is already observed.
@@ -126,9 +126,9 @@ impl Leader {
     }
 
     /// Returns the instance's own timestamp to echo in the next request, which renews its lease; 0 if there is none.
-    pub fn stamp(&mut self, name: &InstanceName) -> u64 {
+    pub fn lease_timestamp(&mut self, name: &InstanceName) -> u64 {
         let Some(known) = self.instances.get_mut(name) else { return 0 };
-        known.grants.on_confirmed(self.confirmed);
+        known.grants.on_confirmed(self.record_quorum_confirmation);
         known.grants.stamp()
     }
 
@@ -192,19 +192,19 @@ impl Leader {
         occasion: SurveyReason,
         reports: impl IntoIterator<Item = (ReplicasetName, SizeReport)>,
     ) {
-        Arc::make_mut(&mut self.survey).record(state, occasion, reports);
+        Arc::make_mut(&mut self.size_survey).record(state, occasion, reports);
         self.idle = None;
     }
 
-    pub fn survey(&self) -> &SizeSurvey {
-        &self.survey
+    pub fn size_survey(&self) -> &SizeSurvey {
+        &self.size_survey
     }
 
     /// Like the function `plan`, but runs the costly placement rules only after a change, or once a second.
     pub fn plan(&mut self, view: &View<'_>) -> Option<Action> {
         let occasion = Some((view.state.version, view.busy.len(), self.last_view / (1_000 * MS)));
-        let action = first_step(view, rules::URGENT)
-            .or_else(|| (self.idle != occasion).then(|| first_step(view, rules::PLACING))?);
+        let action = first_step(view, rules::URGENT_RULES)
+            .or_else(|| (self.idle != occasion).then(|| first_step(view, rules::PLACEMENT_RULES))?);
         self.idle = occasion.filter(|_| action.is_none());
         action
     }
@@ -243,8 +243,12 @@ impl Leader {
             pending_ms: self.pending_since.map_or(0, |(_, since)| since_ms(since)),
             moves_ms: self.moves_since.iter().map(|(id, since)| (*id, since_ms(*since))).collect(),
             busy: self.busy.keys().cloned().collect(),
-            survey: Arc::clone(&self.survey),
-            calm_ms: self.calm_since.iter().map(|(tier, (_, since))| (tier.clone(), since_ms(*since))).collect(),
+            survey: Arc::clone(&self.size_survey),
+            topology_stable_ms: self
+                .calm_since
+                .iter()
+                .map(|(tier, (_, since))| (tier.clone(), since_ms(*since)))
+                .collect(),
         }
     }
 
@@ -324,8 +328,8 @@ mod tests {
             !leader.record_report(&name, InstanceReport::default(), Some(8), &Topology::default(), MS),
             "the report is unchanged"
         );
-        leader.confirmed(2 * MS);
-        assert_eq!(leader.stamp(&name), 0);
+        leader.record_quorum_confirmation(2 * MS);
+        assert_eq!(leader.lease_timestamp(&name), 0);
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub use view::{CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, Sc
 
 /// Returns the most urgent step that is not `busy`.
 pub fn plan(view: &View<'_>) -> Option<Action> {
-    first_step(view, rules::URGENT).or_else(|| first_step(view, rules::PLACING))
+    first_step(view, rules::URGENT_RULES).or_else(|| first_step(view, rules::PLACEMENT_RULES))
 }
 
 fn first_step(view: &View<'_>, rules: &[(&'static str, rules::Rule)]) -> Option<Action> {

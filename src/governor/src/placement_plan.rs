@@ -1,13 +1,13 @@
 //! The placement plan shown to operators: all pending work with its reasons, and the expected moves.
 
 use crate::View;
-use crate::arrangement::{Arrangement, Group};
+use crate::arrangement::{PlannedReplicaset, TierArrangement};
 use crate::balance::TierBalance;
 use crate::rules::{expulsion, master_placement};
 use catalog::placement::relocation::RelocationPhase;
 use catalog::{Instance, InstanceState, Relocation, Setting, Tier};
 use model::ReplicasetName;
-use model::error::nearest;
+use model::error::closest_name;
 use serde::{Deserialize, Serialize};
 use sharding::MovePhase;
 use sharding::fullness::{Balancer, START_SPREAD};
@@ -99,7 +99,7 @@ impl PlacementPlan {
             RelocationPhase::Copying | RelocationPhase::Sealing => {
                 let moves = state.placement.moves.values().filter(|record| relocation.involves(&record.tier));
                 let parties = state
-                    .owners_in(&(&relocation.from | &relocation.to))
+                    .bucket_owners_in(&(&relocation.from | &relocation.to))
                     .into_iter()
                     .chain(moves.map(|record| &record.to));
                 (pause_reason(view).or_else(|| find_problem(view, parties)), statement.clone())
@@ -126,9 +126,9 @@ impl PlacementPlan {
     /// Adds the tier's balancing work; returns the obstacle that keeps its buckets from moving, if any.
     fn balance(&mut self, view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> Option<String> {
         self.bytes.extend(balance.replicasets.iter().map(|of| (of.name.clone(), balance.bytes_at(&of.name))));
-        let (routes, after) = balance.forecast();
+        let (routes, after) = balance.forecast_moves();
         let mut pairs: BTreeMap<_, (u32, u64)> = BTreeMap::new();
-        for route in balance.running(&[MovePhase::Copying]).into_iter().chain(routes) {
+        for route in balance.moves_in_phases(&[MovePhase::Copying]).into_iter().chain(routes) {
             let (buckets, bytes) = pairs.entry((route.from.0, route.to.0)).or_default();
             (*buckets, *bytes) = (*buckets + route.buckets.count(), *bytes + balance.bytes_of(route.buckets));
         }
@@ -189,8 +189,9 @@ impl PlacementPlan {
         obstacle: Option<&String>,
     ) {
         let (state, home) = (view.state, &leaver.replicaset);
-        let others_in_sync =
-            |name: &&model::InstanceName| state.topology.instances.get(*name).is_some_and(Instance::stays);
+        let others_in_sync = |name: &&model::InstanceName| {
+            state.topology.instances.get(*name).is_some_and(Instance::is_staying_in_replicaset)
+        };
         let is_covered =
             state.topology.replicasets.get(home).is_some_and(|of| of.in_sync.iter().any(|name| others_in_sync(&name)));
         let handing_over = || Ok("other instances are taking over its duties".into());
@@ -207,7 +208,7 @@ impl PlacementPlan {
     }
 
     fn members(&mut self, view: &View<'_>, tier: &Tier, balance: Option<&TierBalance<'_>>) {
-        let (state, arrangement) = (view.state, Arrangement::of(view, tier));
+        let (state, arrangement) = (view.state, TierArrangement::of(view, tier));
         if let Some(error) = state
             .ready_tier(&tier.name)
             .err()
@@ -244,7 +245,7 @@ impl PlacementPlan {
                     new
                 ]);
                 self.add_work(format!("copies of {name}"), 0, why);
-            } else if let Some((domain, value)) = arrangement.crowded_domain(group) {
+            } else if let Some((domain, value)) = arrangement.overrepresented_domain(group) {
                 let crowd = list(
                     group
                         .members
@@ -258,7 +259,7 @@ impl PlacementPlan {
                 self.add_work(format!("spread {name}"), 0, if is_at_rest { Err(lacks) } else { Ok(why) });
             }
             let masters = &tier.policy.masters;
-            let Some(master) = view.live_master(name).filter(|master| !state.selects(masters, master)) else {
+            let Some(master) = view.live_master(name).filter(|master| !state.matches_selector(masters, master)) else {
                 continue;
             };
             if group.replicaset.chosen_master.as_ref() == Some(&master.name) {
@@ -267,7 +268,11 @@ impl PlacementPlan {
                     0,
                     Err(format!("a switchover chose {}, outside {masters}", master.name)),
                 );
-            } else if !group.members.iter().any(|member| group.is_in_sync(member) && state.selects(masters, member)) {
+            } else if !group
+                .members
+                .iter()
+                .any(|member| group.is_in_sync(member) && state.matches_selector(masters, member))
+            {
                 let why =
                     state.explain_no_match(masters).unwrap_or_else(|| format!("no member in {masters} is in sync"));
                 self.add_work(format!("master of {name}"), 0, Err(why));
@@ -286,13 +291,13 @@ impl PlacementPlan {
 fn misspelt_domain(view: &View<'_>, tier: &Tier) -> Option<String> {
     let known = || view.state.topology.instances_of(&tier.name).flat_map(|one| one.failure_domain.keys());
     tier.policy.apart.iter().filter(|name| !known().any(|known| known == *name)).find_map(|name| {
-        let near = nearest(name, known().map(String::as_str))?;
+        let near = closest_name(name, known().map(String::as_str))?;
         Some(format!("no instance has the failure domain {name} of `apart` (the nearest is {near})"))
     })
 }
 
 /// Describes the progress of instances that are joining replicasets without rows.
-fn forming_status(view: &View<'_>, arrangement: &Arrangement<'_>) -> Option<WorkStatus> {
+fn forming_status(view: &View<'_>, arrangement: &TierArrangement<'_>) -> Option<WorkStatus> {
     let joining = || Ok("instances without rows are joining replicasets".into());
     let unfinished = arrangement.groups.iter().filter(|group| !group.has_rows).find_map(|group| {
         let joiner = group.members.iter().find(|one| one.state != InstanceState::Offline && !group.is_in_sync(one))?;
@@ -327,8 +332,8 @@ fn catching_up(view: &View<'_>, member: &Instance) -> WorkStatus {
 
 fn copies_status<'a>(
     view: &View<'_>,
-    arrangement: &Arrangement<'a>,
-    group: &Group<'a>,
+    arrangement: &TierArrangement<'a>,
+    group: &PlannedReplicaset<'a>,
     tier: &Tier,
 ) -> Option<WorkStatus> {
     let in_sync = group.members.iter().filter(|member| group.is_in_sync(member)).count();
@@ -345,7 +350,7 @@ fn copies_status<'a>(
         None if in_sync == arrangement.factor => return None,
         None if in_sync > arrangement.factor => Ok(format!("{has}; a surplus member is released")),
         None if in_sync == 0 => Err(format!("{has}; start a member, or see `picodata recover`")),
-        None if arrangement.recruit(group).is_some() => Ok(format!("{has}; a spare joins")),
+        None if arrangement.choose_spare(group).is_some() => Ok(format!("{has}; a spare joins")),
         None => Err(format!("{has}, and tier \"{}\" has no spare that fits; start an instance there", tier.name)),
     })
 }
@@ -356,7 +361,7 @@ fn pause_reason(view: &View<'_>) -> Option<String> {
 
 fn find_problem<'a>(view: &View<'_>, replicasets: impl IntoIterator<Item = &'a ReplicasetName>) -> Option<String> {
     replicasets.into_iter().find_map(|name| match view.live_master(name) {
-        None if view.state.topology.is_vacant(name) => {
+        None if view.state.topology.has_no_members(name) => {
             Some(format!("{name} has no member; start an instance in its tier"))
         }
         None => Some(format!("{name} has no master")),
@@ -379,7 +384,7 @@ fn obstacle(view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> Option<S
         .or_else(|| unmeasured.map(|at| format!("the buckets of {} are being measured", name(at))))
         .or_else(|| pause_reason(view))
         .or_else(|| state.schema_change_blocks_moves().then(|| "a schema change is scanning a table".into()))
-        .or_else(|| balance.is_in_flux().then(|| "the sizes are changing fast".into()))
+        .or_else(|| balance.may_be_transient_imbalance().then(|| "the sizes are changing fast".into()))
 }
 
 /// Explains why no replicaset of the tier can take more rows, if that is so.

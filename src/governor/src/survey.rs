@@ -3,7 +3,7 @@
 use catalog::State;
 use model::{ReplicasetName, TierName};
 use serde::{Deserialize, Serialize};
-use sharding::sizes::{CellGrid, CellReading, Size};
+use sharding::sizes::{CellGrid, CellMeasurement, Size};
 use std::collections::BTreeMap;
 
 /// A tier whose bytes change by more than this share between two rounds is being loaded or emptied.
@@ -25,7 +25,7 @@ pub struct SizeReport {
     pub version: u64,
     /// Identifies this set of readings. They are omitted if the caller already has this revision.
     pub revision: u64,
-    pub readings: Vec<CellReading>,
+    pub readings: Vec<CellMeasurement>,
     /// Whether the readings are still rough estimates that further sampling will change.
     pub is_rough: bool,
     /// Bytes of `memtx_memory` in use, and how many of them are sharded rows and their indexes.

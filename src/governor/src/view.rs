@@ -4,7 +4,7 @@
 //! them.
 
 use crate::survey::SizeSurvey;
-use catalog::{Instance, InstanceState, MoveId, SchemaId, Setting, State};
+use catalog::{Instance, InstanceState, MoveId, SchemaChangeId, Setting, State};
 use model::{Format, InstanceName, RaftId, ReplicasetName, TierName};
 use replication::MemberPosition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,7 @@ pub struct View<'a> {
     pub busy: BTreeSet<String>,
     pub survey: Arc<SizeSurvey>,
     /// Milliseconds for which this leader has seen no instance or replicaset of each tier change.
-    pub calm_ms: BTreeMap<TierName, u64>,
+    pub topology_stable_ms: BTreeMap<TierName, u64>,
 }
 
 /// Raft's own membership.
@@ -103,7 +103,7 @@ pub struct CaughtUpReplicas {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaReport {
-    pub id: SchemaId,
+    pub id: SchemaChangeId,
     /// The reason why the change failed on this instance, such as a duplicate key in a new unique index; None on
     /// success.
     pub error: Option<String>,
@@ -119,7 +119,7 @@ pub struct FenceReport {
 
 impl View<'_> {
     /// The report of the instance's current incarnation.
-    pub fn observed(&self, instance: &Instance) -> Option<&InstanceReport> {
+    pub fn incarnation_report(&self, instance: &Instance) -> Option<&InstanceReport> {
         self.instances.get(&instance.name).filter(|observed| observed.incarnation == Some(instance.incarnation))
     }
 
@@ -137,17 +137,17 @@ impl View<'_> {
     /// replicaset.
     pub fn current_report(&self, instance: &Instance) -> Option<&InstanceReport> {
         let part_version = self.state.topology.assignment_version(instance);
-        self.observed(instance).filter(|observed| observed.assignment_version == part_version)
+        self.incarnation_report(instance).filter(|observed| observed.assignment_version == part_version)
     }
 
     /// Whether the instance must discard its rows, because it is being transferred or has diverged.
     pub fn must_discard_data(&self, instance: &Instance) -> bool {
-        instance.transfer.is_some() || self.observed(instance).is_some_and(|observed| observed.diverged)
+        instance.transfer.is_some() || self.incarnation_report(instance).is_some_and(|observed| observed.diverged)
     }
 
     /// Whether the instance's disk is known to be full, so that it can neither be master nor acknowledge writes.
     pub fn is_disk_full(&self, instance: &Instance) -> bool {
-        self.observed(instance).is_some_and(|observed| observed.disk_full)
+        self.incarnation_report(instance).is_some_and(|observed| observed.disk_full)
     }
 
     /// Whether a deposed master may still be serving: it has not confirmed the change, and its lease may be valid.
@@ -159,7 +159,8 @@ impl View<'_> {
     /// Whether the instance responded within half of `offline_after_ms`, and so is not about to go offline.
     pub fn responded_recently(&self, instance: &Instance) -> bool {
         let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
-        self.observed(instance).is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
+        self.incarnation_report(instance)
+            .is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
     }
 
     /// Whether the instance has been absent long enough to be replaced.
@@ -173,8 +174,8 @@ impl View<'_> {
         self.instances.get(&instance.name).map_or(0, |observed| observed.absent_ms)
     }
 
-    pub fn calm_ms(&self, tier: &TierName) -> u64 {
-        self.calm_ms.get(tier).copied().unwrap_or(0)
+    pub fn topology_stable_ms(&self, tier: &TierName) -> u64 {
+        self.topology_stable_ms.get(tier).copied().unwrap_or(0)
     }
 
     /// Whether the instance is known to respond, so that steps can be sent to it.
@@ -184,11 +185,13 @@ impl View<'_> {
 
     /// The number of buckets that a replicaset owns but whose rows its master lacks.
     pub fn missing_buckets(&self, replicaset: &ReplicasetName) -> u32 {
-        self.live_master(replicaset).and_then(|master| self.observed(master)).map_or(0, |its| its.missing_buckets)
+        self.live_master(replicaset)
+            .and_then(|master| self.incarnation_report(master))
+            .map_or(0, |its| its.missing_buckets)
     }
 
     pub fn lacks_memory(&self, instance: &Instance) -> bool {
-        self.observed(instance).is_some_and(|observed| observed.lacks_memory)
+        self.incarnation_report(instance).is_some_and(|observed| observed.lacks_memory)
     }
 
     /// The replicaset's master, if it has one that is online.

@@ -23,7 +23,8 @@ fn best(zones: &[usize], factor: usize) -> usize {
 
 fn assert_best(world: &World, zones: &[usize], factor: usize) {
     let (topology, placement) = (&world.state.topology, &world.state.placement);
-    let owners = topology.replicasets.values().filter(|of| placement.owns_any(&of.name) && of.in_sync.len() == factor);
+    let owners =
+        topology.replicasets.values().filter(|of| placement.owns_buckets(&of.name) && of.in_sync.len() == factor);
     let homes: Vec<Vec<_>> =
         owners.map(|of| topology.members(&of.name).map(|one| &one.failure_domain["dc"]).collect()).collect();
     let found = (homes.len(), homes.iter().map(|zones| count_overlaps(zones)).sum());

@@ -29,7 +29,7 @@ impl Comparand {
         let (value, side) = match (ty, searched) {
             (T::SmallInt | T::Integer | T::BigInt | T::Unsigned, number) if is_number => near_integer(&number, ty),
             (T::Decimal { .. }, Value::Double(number)) => {
-                let (number, side) = Decimal::near_double(number);
+                let (number, side) = Decimal::from_f64_toward_zero(number);
                 let (value, rounded) = near_decimal(number, ty);
                 (value, rounded.then(side))
             }
@@ -53,7 +53,7 @@ fn near_integer(number: &Value, ty: ColumnType) -> (Value, Ordering) {
         Value::Double(number) => {
             let whole = *number as i64; // Saturates; NaN becomes 0.
             let side = match number.partial_cmp(&(whole as f64)) {
-                None => return (Value::Integer(*ty.integers().end()), Ordering::Greater),
+                None => return (Value::Integer(*ty.integer_value_range().end()), Ordering::Greater),
                 // `i64::MAX` is not representable as a double: the nearest double is above it.
                 Some(Ordering::Equal) if whole == i64::MAX => Ordering::Greater,
                 Some(side) => side,
@@ -67,7 +67,7 @@ fn near_integer(number: &Value, ty: ColumnType) -> (Value, Ordering) {
         Value::Integer(number) => (*number, Ordering::Equal),
         _ => (0, Ordering::Equal),
     };
-    let stored = whole.clamp(*ty.integers().start(), *ty.integers().end());
+    let stored = whole.clamp(*ty.integer_value_range().start(), *ty.integer_value_range().end());
     (Value::Integer(stored), whole.cmp(&stored).then(side))
 }
 

@@ -30,18 +30,18 @@ impl ColumnRewrites {
     }
 
     /// Maps an index in the user-visible order, counting hidden columns, to a stored position.
-    pub fn position(&self, place: usize) -> usize {
+    pub fn stored_position(&self, place: usize) -> usize {
         self.order.get(place).copied().unwrap_or(place)
     }
 
     /// Returns the position of the column that the one at `successor` was converted from; the two have swapped places.
-    pub fn predecessor(&self, successor: usize) -> usize {
-        self.position(successor)
+    pub fn source_column(&self, successor: usize) -> usize {
+        self.stored_position(successor)
     }
 
     /// Swaps the last column, at `successor`, with the one at `position` in the user-visible order.
-    pub(crate) fn swap_with_successor(&mut self, position: usize, successor: usize) {
-        let before = (0..successor).map(|place| self.position(place));
+    pub(crate) fn swap_with_converted_column(&mut self, position: usize, successor: usize) {
+        let before = (0..successor).map(|place| self.stored_position(place));
         self.order = before.map(|at| if at == position { successor } else { at }).chain([position]).collect();
     }
 

@@ -59,7 +59,7 @@ impl Decimal {
 
     /// Returns the nearest decimal towards zero, and the number's order relative to it. The double is interpreted as
     /// its shortest round-trip string; NaN is greater than all decimals.
-    pub fn near_double(number: f64) -> (Self, Ordering) {
+    pub fn from_f64_toward_zero(number: f64) -> (Self, Ordering) {
         let text = number.to_string();
         if let Ok(exact) = text.parse() {
             return (exact, Ordering::Equal);
@@ -110,8 +110,10 @@ impl Decimal {
         self.write_digits(1, out);
     }
 
-    /// Appends the whole extension for a client, with a digit for each place after the point: npm's tarantool-driver reads
-    /// 0.05 as 0.5 without its leading zero. Stored values keep the shortest form, because vinyl hashes the bytes of keys.
+    /// Appends the whole extension for a client, with a digit for each place after the point: npm's tarantool-driver
+    /// reads
+    /// 0.05 as 0.5 without its leading zero. Stored values keep the shortest form, because vinyl hashes the bytes of
+    /// keys.
     pub fn write_result(self, out: &mut Vec<u8>) {
         let mut payload = Vec::with_capacity(24);
         self.write_digits(if self.unscaled == 0 { 1 } else { self.scale.into() }, &mut payload);
@@ -325,7 +327,7 @@ mod tests {
     #[test]
     fn doubles_map_to_adjacent_decimals() {
         let near = |number: f64| {
-            let (decimal, side) = Decimal::near_double(number);
+            let (decimal, side) = Decimal::from_f64_toward_zero(number);
             (decimal.to_string(), side)
         };
         let most = "9".repeat(38);

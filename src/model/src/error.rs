@@ -222,14 +222,14 @@ impl std::error::Error for Error {}
 /// Returns the error for an unknown name, with the closest existing name as a hint.
 pub fn unknown_name_error<'a>(code: Code, what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> Error {
     let error = Error::new(code, format!("there is no {what} \"{name}\""));
-    match nearest(name, names) {
+    match closest_name(name, names) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
     }
 }
 
 /// Returns the candidate closest to `name`, if it is close enough to be a typo: for hints like `did you mean "price"?`.
-pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn closest_name<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let distance_max = ((name.chars().count() + 1) / 3).max(1);
     candidates
         .into_iter()
@@ -278,12 +278,12 @@ mod tests {
     #[test]
     fn a_name_is_suggested_only_for_a_likely_typo() {
         let columns = ["price", "quantity", "name"];
-        assert_eq!(nearest("pirce", columns), Some("price"));
-        assert_eq!(nearest("prise", columns), Some("price"));
-        assert_eq!(nearest("NAME", columns), Some("name"));
-        assert_eq!(nearest("quantty", columns), Some("quantity"));
-        assert_eq!(nearest("zzz", columns), None);
-        assert_eq!(nearest("", columns), None);
+        assert_eq!(closest_name("pirce", columns), Some("price"));
+        assert_eq!(closest_name("prise", columns), Some("price"));
+        assert_eq!(closest_name("NAME", columns), Some("name"));
+        assert_eq!(closest_name("quantty", columns), Some("quantity"));
+        assert_eq!(closest_name("zzz", columns), None);
+        assert_eq!(closest_name("", columns), None);
     }
 
     #[test]

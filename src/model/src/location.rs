@@ -32,7 +32,7 @@ pub enum ValueSet {
 }
 
 fn compare(a: &Value, b: &Value) -> Ordering {
-    crate::program::order(a, b).ok().flatten().unwrap_or(Ordering::Less)
+    crate::program::compare_values(a, b).ok().flatten().unwrap_or(Ordering::Less)
 }
 
 /// Whether the range between two bounds can contain a value.

@@ -113,7 +113,7 @@ impl Program {
     }
 
     /// Whether the program has a `Convert` step, which older formats lack.
-    pub fn converts(&self) -> bool {
+    pub fn has_convert_step(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Convert { .. }))
     }
 
@@ -223,7 +223,7 @@ fn binary(step: &Step, left: Result<Value>, right: Result<Value>) -> Result<Valu
         Step::IsDistinct => Ok(Value::Boolean(match (left?, right?) {
             (Value::Null, Value::Null) => false,
             (Value::Null, _) | (_, Value::Null) => true,
-            (left, right) => order(&left, &right)? != Some(Ordering::Equal),
+            (left, right) => compare_values(&left, &right)? != Some(Ordering::Equal),
         })),
         step => match (left?, right?) {
             (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
@@ -248,7 +248,7 @@ fn logical(left: Result<Value>, right: Result<Value>, decisive: bool) -> Result<
 fn non_null_binary(step: &Step, left: Value, right: Value) -> Result<Value> {
     match (step, left, right) {
         (Step::Compare(comparison), left, right) => {
-            Ok(order(&left, &right)?.map_or(Value::Null, |order| Value::Boolean(comparison.holds(order))))
+            Ok(compare_values(&left, &right)?.map_or(Value::Null, |order| Value::Boolean(comparison.holds(order))))
         }
         (Step::Concatenate, Value::Text(left), Value::Text(right)) => Ok(Value::Text(left + &right)),
         (Step::Like, Value::Text(text), Value::Text(pattern)) => is_like(&text, &pattern).map(Value::Boolean),
@@ -273,7 +273,7 @@ impl Comparison {
 }
 
 /// Compares two values; None if one is NaN.
-pub(crate) fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
+pub(crate) fn compare_values(left: &Value, right: &Value) -> Result<Option<Ordering>> {
     use Value::*;
     Ok(match (left, right) {
         (Boolean(a), Boolean(b)) => Some(a.cmp(b)),

@@ -165,7 +165,7 @@ pub struct View {
 
 impl SchemaChange {
     /// Returns the name of the changed object.
-    pub fn subject(&self) -> &str {
+    pub fn object_name(&self) -> &str {
         match self {
             SchemaChange::CreateTable { table } => &table.name,
             SchemaChange::CreateView { view, .. } => &view.name,
@@ -180,7 +180,7 @@ impl SchemaChange {
             | SchemaChange::DropSequence { name }
             | SchemaChange::RenameRoutine { name, .. }
             | SchemaChange::DropRoutine { name } => name,
-            SchemaChange::Batch { changes, .. } => changes.first().map_or("", SchemaChange::subject),
+            SchemaChange::Batch { changes, .. } => changes.first().map_or("", SchemaChange::object_name),
         }
     }
 
@@ -206,16 +206,16 @@ impl SchemaChange {
 
     /// Whether a constraint or a default in the change has a `Convert` step, which was introduced together with
     /// batches.
-    pub fn has_converting_program(&self) -> bool {
+    pub fn has_convert_step(&self) -> bool {
         let converts =
-            |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if p.converts());
+            |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if p.has_convert_step());
         match self {
             SchemaChange::CreateTable { table } => {
-                table.checks.iter().any(|check| check.program.converts())
+                table.checks.iter().any(|check| check.program.has_convert_step())
                     || table.columns.iter().any(|column| converts(&column.generated))
             }
             SchemaChange::AlterTable { alteration, .. } => match alteration {
-                Alteration::AddCheck { check } => check.program.converts(),
+                Alteration::AddCheck { check } => check.program.has_convert_step(),
                 Alteration::AddColumn { column } => converts(&column.generated),
                 Alteration::SetDefault { generated, .. } => converts(generated),
                 _ => false,
@@ -259,7 +259,7 @@ impl SchemaChange {
 
     /// The change as builds before format 7 read it: without the name of a primary key, the type of a sequence, and the
     /// texts of constraints after a rename. These only describe an object, so the change does not wait for the format.
-    pub fn without_descriptions(mut self) -> Self {
+    pub fn without_format_7_metadata(mut self) -> Self {
         match &mut self {
             SchemaChange::CreateTable { table } => table.primary_key_name = None,
             SchemaChange::CreateSequence { sequence, .. } => sequence.ty = None,
@@ -268,7 +268,7 @@ impl SchemaChange {
                 check_texts.clear();
             }
             SchemaChange::Batch { changes, .. } => {
-                *changes = std::mem::take(changes).into_iter().map(Self::without_descriptions).collect();
+                *changes = std::mem::take(changes).into_iter().map(Self::without_format_7_metadata).collect();
             }
             _ => {}
         }
@@ -298,7 +298,7 @@ impl Alteration {
                 table.columns.push(Column { added: Some(Value::Null), loose: true, ..converted });
                 let indexed = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
                 indexed.filter(|position| **position == at).for_each(|position| *position = successor);
-                table.rewrites.swap_with_successor(at, successor);
+                table.rewrites.swap_with_converted_column(at, successor);
                 table.rewrites.derived.insert(successor, using.clone());
             }
             Alteration::RenameColumn { from, to, check_texts } => {
@@ -336,7 +336,7 @@ impl Alteration {
                 let column = &mut table.columns[at];
                 let before = std::mem::replace(&mut column.ty, *ty);
                 if let Some(Generated::Identity { sequence, .. }) = &mut column.generated {
-                    sequence.follow_type_limits(before.integer_range(), ty.integer_range());
+                    sequence.adjust_limits_to_type(before.integer_range(), ty.integer_range());
                 }
             }
             Alteration::RenameIndex { from, to } => {

@@ -53,7 +53,7 @@ impl Sequence {
     }
 
     /// Moves `min` and `max` to the limits of a column's new type, if they were at the limits of its old type.
-    pub fn follow_type_limits(&mut self, before: (i64, i64), after: (i64, i64)) {
+    pub fn adjust_limits_to_type(&mut self, before: (i64, i64), after: (i64, i64)) {
         self.min = if self.min == before.0 { after.0 } else { self.min };
         self.max = if self.max == before.1 { after.1 } else { self.max };
     }

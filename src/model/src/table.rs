@@ -2,7 +2,7 @@
 //! from them.
 
 use crate::conversion::ColumnRewrites;
-use crate::error::{Code, Error, Result, nearest};
+use crate::error::{Code, Error, Result, closest_name};
 use crate::ids::{BucketId, TableId, TierName};
 use crate::location::TableLocation;
 use crate::program::{EvalContext, Program, Step};
@@ -153,13 +153,13 @@ impl Check {
     }
 
     /// Returns a constraint that no row satisfies, used while a primary key is being added.
-    pub fn no_rows() -> Self {
+    pub fn always_false() -> Self {
         let program = Program { text: "FALSE".into(), steps: vec![Step::Constant(Value::Boolean(false))] };
         Self { name: "no rows before the primary key is added".into(), program }
     }
 
     fn violation(&self, table: &str) -> Error {
-        if *self == Self::no_rows() {
+        if *self == Self::always_false() {
             let message = format!("a primary key can only be added to an empty table, and \"{table}\" would have rows");
             return Error::new(Code::CheckViolation, message)
                 .with_hint("create another table with the key and INSERT ... SELECT into it");
@@ -223,8 +223,8 @@ pub struct Table {
 pub const ROW_ID: &str = "_pico_row_id";
 
 /// The sharded table in which picodata keeps tasks, and the view through which users read and submit them.
-pub const TASK_ROWS: &str = "_pico_task_row";
-pub const TASKS: &str = "_pico_task";
+pub const TASK_TABLE_NAME: &str = "_pico_task_row";
+pub const TASK_VIEW_NAME: &str = "_pico_task";
 
 /// Limits on definitions, so that no statement can grow the catalog indefinitely.
 pub const COLUMNS_MAX: usize = 1600;
@@ -234,7 +234,7 @@ pub const CHECKS_MAX: usize = 100;
 impl Table {
     /// Whether only picodata itself writes the table: users do not see it.
     pub fn is_internal(&self) -> bool {
-        self.name == TASK_ROWS
+        self.name == TASK_TABLE_NAME
     }
 
     /// Errors: `AccessDenied` for an internal table.
@@ -243,7 +243,7 @@ impl Table {
             return Ok(());
         }
         let error = Error::new(Code::AccessDenied, format!("table \"{}\" is internal", self.name));
-        Err(error.with_hint(format!("use {TASKS} and picodata.task")))
+        Err(error.with_hint(format!("use {TASK_VIEW_NAME} and picodata.task")))
     }
 
     pub fn is_global(&self) -> bool {
@@ -283,7 +283,7 @@ impl Table {
     }
 
     /// Whether both tables map equal keys to the same tier.
-    pub fn is_tiered_like(&self, other: &Table) -> bool {
+    pub fn has_same_tiering(&self, other: &Table) -> bool {
         match (&self.location.present, &other.location.present) {
             (Some(own), Some(its)) => own.is_equivalent(its),
             _ => self.tiers() == other.tiers(),
@@ -291,10 +291,10 @@ impl Table {
     }
 
     /// Whether equal keys of both tables have the same hash.
-    pub fn is_keyed_like(&self, other: &Table) -> bool {
+    pub fn has_same_key_hashing(&self, other: &Table) -> bool {
         let is_alike = |(a, b): (&usize, &usize)| {
             let (own, its) = (self.columns[*a].ty, other.columns[*b].ty);
-            own == its || own.hashes_like(its)
+            own == its || own.is_hash_compatible(its)
         };
         let keys = self.sharding_key().zip(other.sharding_key());
         keys.is_some_and(|(own, its)| own.len() == its.len() && own.iter().zip(its).all(is_alike))
@@ -306,14 +306,14 @@ impl Table {
     }
 
     /// Whether the definition equals that of `version`, apart from tier placement.
-    pub fn is_same_as(&self, version: u64) -> bool {
+    pub fn is_unchanged_apart_from_tiers(&self, version: u64) -> bool {
         let (first, last) = self.location.alike;
         version == self.version || self.version == last && (first..last).contains(&version)
     }
 
     /// Returns the number of fields before the first column in a stored tuple: 1, for the bucket id, if the table is
     /// sharded.
-    pub fn stored_offset(&self) -> usize {
+    pub fn first_column_field(&self) -> usize {
         usize::from(!self.is_global())
     }
 
@@ -324,12 +324,12 @@ impl Table {
 
     /// The positions of the columns that users see, in the order that they see them.
     pub fn visible_positions(&self) -> impl Iterator<Item = usize> + '_ {
-        let positions = (0..self.columns.len()).map(|place| self.rewrites.position(place));
+        let positions = (0..self.columns.len()).map(|place| self.rewrites.stored_position(place));
         positions.filter(|at| self.columns.get(*at).is_some_and(|column| !column.hidden))
     }
 
     /// Errors: `SchemaChanged` if a request built for this version of the definition must be rebuilt.
-    pub fn check_request(&self, version: u64) -> Result<()> {
+    pub fn check_request_version(&self, version: u64) -> Result<()> {
         if version >= self.rewrites.version_min {
             return Ok(());
         }
@@ -340,7 +340,7 @@ impl Table {
     }
 
     /// Whether users see all columns.
-    pub fn is_all_visible(&self) -> bool {
+    pub fn are_all_columns_visible(&self) -> bool {
         self.columns.iter().all(|column| !column.hidden)
     }
 
@@ -386,7 +386,7 @@ impl Table {
     pub fn require_column(&self, name: &str) -> Result<usize> {
         self.column_position(name).ok_or_else(|| {
             let error = Error::new(Code::NoSuchColumn, format!("table \"{}\" has no column \"{name}\"", self.name));
-            match nearest(name, self.visible_positions().map(|at| self.columns[at].name.as_str())) {
+            match closest_name(name, self.visible_positions().map(|at| self.columns[at].name.as_str())) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error,
             }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 pub const MICROS_PER_SECOND: i64 = 1_000_000;
 pub const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 /// The range of valid dates, in days since 1970-01-01.
-pub const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
+pub const DATE_RANGE_DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
 
 /// Days since 1970-01-01 of a calendar date (Howard Hinnant's algorithm, in eras of 400 years).
 pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
@@ -137,8 +137,9 @@ pub fn parse_local_timestamp(text: &str) -> Result<i64> {
 /// MessagePack's extension type for Tarantool's datetime.
 pub const DATETIME_EXT_TYPE: i8 = 4;
 
-/// Reads the payload of Tarantool's datetime as microseconds since 1970-01-01 UTC. It has the seconds since then in 8 bytes,
-/// least significant first, and may go on with 4 bytes of nanoseconds and 4 that name the zone in which it is shown.
+/// Reads the payload of Tarantool's datetime as microseconds since 1970-01-01 UTC. It has the seconds since then in 8
+/// bytes, least significant first, and may go on with 4 bytes of nanoseconds and 4 that name the zone in which it is
+/// shown.
 ///
 /// Errors: `Argument` for other bytes, `ValueOutOfRange`.
 pub fn read_datetime(payload: &[u8]) -> Result<i64> {
@@ -161,7 +162,7 @@ pub fn read_datetime(payload: &[u8]) -> Result<i64> {
 
 /// Checks the year range, which an offset or rounding may have exceeded.
 fn check_year_range(micros: i64, text: &str) -> Result<i64> {
-    if DAYS.contains(&micros.div_euclid(MICROS_PER_DAY)) {
+    if DATE_RANGE_DAYS.contains(&micros.div_euclid(MICROS_PER_DAY)) {
         return Ok(micros);
     }
     Err(Error::new(Code::ValueOutOfRange, format!("\"{text}\" is outside the years 1 to 9999")))
@@ -248,7 +249,7 @@ mod tests {
         for text in ["9999-12-31 23:59:59-01", "0001-01-01 00:59:59+01", "9999-12-31 23:59:59.9999999"] {
             assert_eq!(parse_timestamp(text).unwrap_err().code, Code::ValueOutOfRange, "{text}");
         }
-        assert_eq!(parse_local_timestamp("0001-01-01 00:00:00+01").unwrap(), DAYS.start() * MICROS_PER_DAY);
+        assert_eq!(parse_local_timestamp("0001-01-01 00:00:00+01").unwrap(), DATE_RANGE_DAYS.start() * MICROS_PER_DAY);
         for text in ["2013-02-29", "2013-13-01", "0000-01-01", "13-01-01", "", "2013-01-01x", "2013-01-01 x"] {
             assert!(parse_date(text).is_err(), "{text}");
         }

@@ -89,7 +89,7 @@ impl ColumnType {
 
     /// Whether two columns of these types put equal values into one bucket, so that a join of their tables on them
     /// needs no moving of rows. See `sharding::hash`.
-    pub fn hashes_like(self, other: ColumnType) -> bool {
+    pub fn is_hash_compatible(self, other: ColumnType) -> bool {
         let (a, b) = (self.hash_family(), other.hash_family());
         a.is_some() && a == b
     }
@@ -115,7 +115,7 @@ impl ColumnType {
     }
 
     /// Returns the range of an integer type, and that of `i64` for any other type.
-    pub fn integers(self) -> RangeInclusive<i64> {
+    pub fn integer_value_range(self) -> RangeInclusive<i64> {
         match self {
             Self::SmallInt => i16::MIN.into()..=i16::MAX.into(),
             Self::Integer => i32::MIN.into()..=i32::MAX.into(),

@@ -70,7 +70,7 @@ impl Value {
             (T::Boolean, Value::Boolean(b)) => Value::Boolean(b),
             (T::SmallInt | T::Integer | T::BigInt | T::Unsigned, v) => {
                 let i = v.to_integer(ty)?;
-                if ty.integers().contains(&i) { Value::Integer(i) } else { return Err(out_of_range(&i)) }
+                if ty.integer_value_range().contains(&i) { Value::Integer(i) } else { return Err(out_of_range(&i)) }
             }
             (T::Real, v) => match v.to_double(ty)? {
                 d if d.is_finite() && (d as f32).is_infinite() => return Err(out_of_range(&d)),
@@ -120,10 +120,10 @@ impl Value {
     /// Whether a date or a timestamp is in the years 1 to 9999, and a time is within a day. True for other values.
     pub fn is_in_calendar_range(&self) -> bool {
         match self {
-            Value::Date(days) => temporal::DAYS.contains(days),
+            Value::Date(days) => temporal::DATE_RANGE_DAYS.contains(days),
             Value::Time(micros) => (0..temporal::MICROS_PER_DAY).contains(micros),
             Value::Timestamp(micros) | Value::TimestampTz(micros) => {
-                temporal::DAYS.contains(&micros.div_euclid(temporal::MICROS_PER_DAY))
+                temporal::DATE_RANGE_DAYS.contains(&micros.div_euclid(temporal::MICROS_PER_DAY))
             }
             _ => true,
         }

@@ -101,8 +101,8 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
 /// # Safety
 /// Called by Lua only, on the tx thread.
 unsafe extern "C-unwind" fn shut_down(_: *mut lua_State) -> c_int {
-    let _ = host::guard::contain(admin::shutdown::run);
-    let _ = host::guard::contain(|| {
+    let _ = host::guard::catch_panic(admin::shutdown::run);
+    let _ = host::guard::catch_panic(|| {
         bridge::shut_down();
         host::audit::record("stop", &[]);
         host::audit::close();

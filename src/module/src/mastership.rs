@@ -62,10 +62,10 @@ fn become_master(node: &Node, term: u64) -> Result<()> {
     // Reads that begin before the row is in the log wait for this commit first.
     let commit = acks::begin_commit()?;
     box_cfg::set_read_only(false)?;
-    failpoint::reach("lead.writable");
+    failpoint::trigger("lead.writable");
     let begun = notes::begin_term(term);
     drop(commit);
-    failpoint::reach("lead.begun");
+    failpoint::trigger("lead.begun");
     begun.or_else(|error| box_cfg::set_read_only(true).and(Err(error)))
 }
 
@@ -86,7 +86,7 @@ fn apply_mastership(node: &'static Node) -> Result<()> {
             become_master(node, term)?;
         } else {
             box_cfg::set_read_only(true)?;
-            failpoint::reach("depose.read_only");
+            failpoint::trigger("depose.read_only");
         }
         log::info!("mastership: this instance is {}", if is_master { "the master" } else { "a replica" });
         node.status.changed.notify_all();

@@ -8,7 +8,7 @@
 //! 5. If i3 fails to acknowledge a row for too long, `stuck` returns it and the governor removes it from the in-sync
 //!    set.
 
-use crate::{Follower, Promises, Vclock};
+use crate::{Follower, InSyncCandidates, Vclock};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The catalog's state of an instance's replicaset.
@@ -29,11 +29,11 @@ pub struct ReplicasetSyncState<'a, N> {
 pub struct Acks<N> {
     /// The members to wait for, with their numbers in the replicaset.
     required: BTreeMap<N, u32>,
-    promised: Promises<N>,
+    promised: InSyncCandidates<N>,
     is_deposed: bool,
     shared: u64,
     /// The actual and the minimum number of in-sync members.
-    in_sync: (usize, usize),
+    in_sync_counts: (usize, usize),
     /// The last term in which this instance was the master.
     last_master_term: u64,
     /// A sample of this instance's position, and its time. The next sample is taken once all members have reached this
@@ -45,10 +45,10 @@ impl<N> Default for Acks<N> {
     fn default() -> Self {
         Self {
             required: BTreeMap::new(),
-            promised: Promises::default(),
+            promised: InSyncCandidates::default(),
             is_deposed: false,
             shared: 0,
-            in_sync: (0, 0),
+            in_sync_counts: (0, 0),
             last_master_term: 0,
             position_sample: (0, 0),
         }
@@ -65,7 +65,7 @@ impl<N: Ord + Clone> Acks<N> {
         number: impl Fn(&N) -> u32,
         (written, now): (u64, u64),
     ) {
-        self.in_sync = (view.in_sync.len(), view.min_in_sync);
+        self.in_sync_counts = (view.in_sync.len(), view.min_in_sync);
         let is_master = view.master == Some(view.me);
         // While a term has no master, members that still follow this instance may acknowledge its rows. Those rows
         // survive, because the next master is one of these members.
@@ -88,13 +88,13 @@ impl<N: Ord + Clone> Acks<N> {
     /// Returns the followers that can be added to the in-sync set, with the versions of their records. From now on
     /// every write waits for them; they have all earlier writes, and no rows that this instance lacks. `me` and `clock`
     /// are this instance's member number and vector clock.
-    pub fn promise(
+    pub fn add_in_sync_candidates(
         &mut self,
         followers: &[Follower<N>],
         (me, clock): (u32, &Vclock),
         number: impl Fn(&N) -> u32,
     ) -> BTreeMap<N, u64> {
-        self.promised.give(followers, me, clock, |name| self.required.contains_key(name));
+        self.promised.add_caught_up(followers, me, clock, |name| self.required.contains_key(name));
         self.required.extend(self.promised.names().map(|name| (name.clone(), 0)));
         // A member that has just joined may have been assigned its number since the last call.
         self.required.iter_mut().for_each(|(name, known)| *known = number(name));
@@ -111,12 +111,12 @@ impl<N: Ord + Clone> Acks<N> {
     }
 
     /// For a deposed master: whether all in-sync members had its rows up to `target`.
-    pub fn is_shared(&self, target: u64) -> bool {
+    pub fn was_replicated_up_to(&self, target: u64) -> bool {
         target <= self.shared
     }
 
     /// Whether writes need no acknowledgement from another member.
-    pub fn is_alone(&self) -> bool {
+    pub fn needs_no_acks(&self) -> bool {
         self.required.is_empty()
     }
 
@@ -126,24 +126,24 @@ impl<N: Ord + Clone> Acks<N> {
     }
 
     /// Returns the actual and the minimum number of in-sync members.
-    pub fn in_sync(&self) -> (usize, usize) {
-        self.in_sync
+    pub fn in_sync_counts(&self) -> (usize, usize) {
+        self.in_sync_counts
     }
 
     /// Whether enough members are in sync to confirm a request. Reads need no minimum.
     pub fn has_enough_in_sync(&self, is_write: bool) -> bool {
-        !is_write || self.in_sync.0 >= self.in_sync.1
+        !is_write || self.in_sync_counts.0 >= self.in_sync_counts.1
     }
 
     /// Returns the required members that have not reached `target`.
-    pub fn missing(&self, target: u64, position: impl Fn(&N, u32) -> u64) -> BTreeSet<N> {
+    pub fn members_behind(&self, target: u64, position: impl Fn(&N, u32) -> u64) -> BTreeSet<N> {
         let lacks = |(name, number): &(&N, &u32)| position(name, **number) < target;
         self.required.iter().filter(lacks).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns the members that have left a write unacknowledged for the duration `after`, whether or not a client
     /// waits for it. `oldest` is the target position and the start time of the longest-waiting client.
-    pub fn stuck(
+    pub fn stalled_members(
         &mut self,
         oldest: Option<(u64, u64)>,
         (written, now): (u64, u64),
@@ -155,7 +155,7 @@ impl<N: Ord + Clone> Acks<N> {
             self.position_sample = (written, now);
         }
         let late = oldest.into_iter().chain([looked]).find(|(_, since)| now.saturating_sub(*since) >= after);
-        late.map(|(target, _)| self.missing(target, position)).unwrap_or_default()
+        late.map(|(target, _)| self.members_behind(target, position)).unwrap_or_default()
     }
 }
 
@@ -190,29 +190,33 @@ mod tests {
         let clock = Vclock::from_iter([(1, 10)]);
         let follower = Follower { name: "i3", version: 9, clock: clock.clone() };
         let at = |name: &&'static str, _| if *name == "i3" { 10 } else { 12 };
-        assert_eq!(acks.promise(&[follower], (1, &clock), |_| 3), BTreeMap::from([("i3", 9)]));
+        assert_eq!(acks.add_in_sync_candidates(&[follower], (1, &clock), |_| 3), BTreeMap::from([("i3", 9)]));
         assert_eq!(acks.acknowledged(at), 10);
-        assert_eq!(acks.missing(11, at), BTreeSet::from(["i3"]));
+        assert_eq!(acks.members_behind(11, at), BTreeSet::from(["i3"]));
         take_over(&mut acks, &standing(&"i2", 2, &in_sync), 12, 0);
-        assert!(acks.is_deposed() && acks.is_shared(5) && !acks.is_shared(6));
+        assert!(acks.is_deposed() && acks.was_replicated_up_to(5) && !acks.was_replicated_up_to(6));
     }
 
     #[test]
     fn followers_of_a_new_master_have_time_to_acknowledge() {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME, "i2"]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 10, 0);
-        assert!(acks.stuck(None, (10, 50), 100, |_, _| 0).is_empty());
-        assert_eq!(acks.stuck(None, (10, 100), 100, |_, _| 0), BTreeSet::from(["i2"]));
+        assert!(acks.stalled_members(None, (10, 50), 100, |_, _| 0).is_empty());
+        assert_eq!(acks.stalled_members(None, (10, 100), 100, |_, _| 0), BTreeSet::from(["i2"]));
         take_over(&mut acks, &standing(&ME, 3, &in_sync), 10, 200);
-        assert!(acks.stuck(None, (10, 250), 100, |_, _| 0).is_empty(), "a term later");
-        assert_eq!(acks.stuck(Some((10, 100)), (10, 250), 100, |_, _| 0), BTreeSet::from(["i2"]), "a client waits");
-        assert!(acks.stuck(None, (10, 300), 100, |_, _| 10).is_empty());
+        assert!(acks.stalled_members(None, (10, 250), 100, |_, _| 0).is_empty(), "a term later");
+        assert_eq!(
+            acks.stalled_members(Some((10, 100)), (10, 250), 100, |_, _| 0),
+            BTreeSet::from(["i2"]),
+            "a client waits"
+        );
+        assert!(acks.stalled_members(None, (10, 300), 100, |_, _| 10).is_empty());
     }
 
     #[test]
     fn only_reads_are_confirmed_with_too_few_in_sync_members() {
         let (mut acks, in_sync) = (Acks::default(), BTreeSet::from([ME]));
         take_over(&mut acks, &standing(&ME, 1, &in_sync), 0, 0);
-        assert!(acks.is_alone() && acks.has_enough_in_sync(false) && !acks.has_enough_in_sync(true));
+        assert!(acks.needs_no_acks() && acks.has_enough_in_sync(false) && !acks.has_enough_in_sync(true));
     }
 }

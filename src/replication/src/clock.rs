@@ -34,7 +34,7 @@ impl Vclock {
     }
 
     /// Returns the component-wise minimum: the rows that both clocks include.
-    pub fn shared(&self, other: &Vclock) -> Vclock {
+    pub fn componentwise_min(&self, other: &Vclock) -> Vclock {
         self.iter().map(|(number, rows)| (number, rows.min(other.get(number)))).collect()
     }
 

@@ -56,7 +56,7 @@ impl LeaseGrants {
 }
 
 /// Returns the end of the lease granted for this stamp, on the instance's clock.
-pub fn end(stamp: u64, lease: u64) -> u64 {
+pub fn expiry_time(stamp: u64, lease: u64) -> u64 {
     if stamp == 0 { 0 } else { stamp.saturating_add(lease) }
 }
 
@@ -103,7 +103,7 @@ mod tests {
                         grants.on_confirmed(began);
                         returns.push(grants.stamp());
                     },
-                    _ if !returns.is_empty() => lease_end = lease_end.max(end(returns.remove(0), lease)),
+                    _ if !returns.is_empty() => lease_end = lease_end.max(expiry_time(returns.remove(0), lease)),
                     _ => {}
                 }
                 let over_at = grants.expires_at(0, lease);

@@ -13,4 +13,4 @@ mod promises;
 pub use acks::{Acks, ReplicasetSyncState};
 pub use clock::Vclock;
 pub use history::{Divergence, History, MemberPosition, SWITCH_POINTS_MAX, SwitchPoint};
-pub use promises::{Follower, Promises};
+pub use promises::{Follower, InSyncCandidates};

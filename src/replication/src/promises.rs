@@ -40,24 +40,30 @@ impl<N> Follower<N> {
 
 /// A master's promises, by the followers' names.
 #[derive(Clone, Debug)]
-pub struct Promises<N> {
+pub struct InSyncCandidates<N> {
     given: BTreeMap<N, Promise>,
     /// Followers without a promise yet, with the master's position at their last check.
     behind: BTreeMap<N, u64>,
 }
 
-impl<N> Default for Promises<N> {
+impl<N> Default for InSyncCandidates<N> {
     fn default() -> Self {
         Self { given: BTreeMap::new(), behind: BTreeMap::new() }
     }
 }
 
-impl<N: Ord + Clone> Promises<N> {
+impl<N: Ord + Clone> InSyncCandidates<N> {
     /// Makes writes wait for each follower that has reached the master's position as of its previous check, by giving
     /// it a promise. A follower that is far behind or stalled gets none, because it would block every write. `master`
     /// and `clock` are the master's number and vector clock; `is_required` tells whether writes already wait for a
     /// member.
-    pub fn give(&mut self, followers: &[Follower<N>], master: u32, clock: &Vclock, is_required: impl Fn(&N) -> bool) {
+    pub fn add_caught_up(
+        &mut self,
+        followers: &[Follower<N>],
+        master: u32,
+        clock: &Vclock,
+        is_required: impl Fn(&N) -> bool,
+    ) {
         let written = clock.get(master);
         self.behind.retain(|name, _| followers.iter().any(|follower| follower.name == *name));
         for follower in followers.iter().filter(|follower| !is_required(&follower.name)) {
@@ -107,20 +113,20 @@ mod tests {
 
     #[test]
     fn writes_do_not_wait_for_a_lagging_follower_until_it_catches_up() {
-        let mut promises = Promises::default();
-        promises.give(&[follower(10)], 1, &written(100), |_| false);
+        let mut promises = InSyncCandidates::default();
+        promises.add_caught_up(&[follower(10)], 1, &written(100), |_| false);
         assert_eq!(promises.names().count(), 0);
-        promises.give(&[follower(99)], 1, &written(150), |_| false);
+        promises.add_caught_up(&[follower(99)], 1, &written(150), |_| false);
         assert_eq!(promises.names().count(), 0, "it has not reached what was there before");
-        promises.give(&[follower(150)], 1, &written(160), |_| false);
+        promises.add_caught_up(&[follower(150)], 1, &written(160), |_| false);
         assert!(promises.names().eq(&["i2"]));
         assert!(!promises.is_caught_up(&"i2", 159) && promises.is_caught_up(&"i2", 160));
     }
 
     #[test]
     fn writes_stop_waiting_for_an_in_sync_candidate_when_its_catalog_record_changes() {
-        let mut promises = Promises::default();
-        promises.give(&[follower(5)], 1, &written(5), |_| false);
+        let mut promises = InSyncCandidates::default();
+        promises.add_caught_up(&[follower(5)], 1, &written(5), |_| false);
         promises.retain(|_, version| version == 7);
         assert_eq!(promises.names().count(), 1);
         promises.retain(|_, version| version == 8);
@@ -130,17 +136,17 @@ mod tests {
     #[test]
     fn a_follower_whose_vclock_differs_for_other_members_is_not_an_in_sync_candidate() {
         for rows in [(3, 29), (3, 31), (2, 1)] {
-            let (mut promises, mut follower) = (Promises::default(), follower(0));
+            let (mut promises, mut follower) = (InSyncCandidates::default(), follower(0));
             follower.clock.set(rows.0, rows.1);
-            promises.give(&[follower], 1, &written(0), |_| false);
+            promises.add_caught_up(&[follower], 1, &written(0), |_| false);
             assert_eq!(promises.names().count(), 0, "{rows:?}");
         }
     }
 
     #[test]
     fn a_member_that_writes_already_wait_for_counts_as_caught_up() {
-        let mut promises = Promises::default();
-        promises.give(&[follower(5)], 1, &written(5), |_| true);
+        let mut promises = InSyncCandidates::default();
+        promises.add_caught_up(&[follower(5)], 1, &written(5), |_| true);
         assert_eq!(promises.names().count(), 0);
         assert!(promises.is_caught_up(&"i2", 0));
     }

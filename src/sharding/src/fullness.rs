@@ -11,7 +11,7 @@ pub const START_SPREAD: f64 = 0.10;
 pub const STOP_SPREAD: f64 = 0.02;
 /// The nominal size of an empty cell (a group of adjacent buckets), so that the buckets of a new table are balanced
 /// too.
-pub const EMPTY_BYTES: u64 = 512;
+pub const EMPTY_CELL_BYTES: u64 = 512;
 
 /// A group above this fraction of the mean replicaset size is placed before the small ones, which then fill the gaps.
 const LARGE: f64 = 0.02;
@@ -109,7 +109,7 @@ impl Balancer {
     fn fits(&self, piece: usize, holder: usize) -> bool {
         let memory = self.groups[piece].memory;
         self.memory[holder] + memory <= self.replicasets[holder].memory_limit
-            || memory == 0 && self.groups[piece].bytes > EMPTY_BYTES
+            || memory == 0 && self.groups[piece].bytes > EMPTY_CELL_BYTES
     }
 
     /// Assigns a group to another replicaset.

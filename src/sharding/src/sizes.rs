@@ -71,7 +71,7 @@ impl Size {
 
 /// A master's report on a cell: its number, its size, and its requests per second once those have been observed long
 /// enough.
-pub type CellReading = (usize, Size, Option<u32>);
+pub type CellMeasurement = (usize, Size, Option<u32>);
 
 /// Reads and writes of a cell.
 #[derive(Clone, Copy, Debug, Default)]
@@ -195,7 +195,7 @@ impl CellEstimates {
     }
 
     /// Returns the known sizes and loads, with sizes scaled up to whole cells.
-    pub fn readings(&self) -> Vec<CellReading> {
+    pub fn measurements(&self) -> Vec<CellMeasurement> {
         let reading = |(at, cell): (usize, &Cell)| {
             let size = cell.size?.scaled(self.grid.buckets_of(at).count(), cell.owned);
             Some((at, size, cell.rates[0].min(cell.rates[1])))
@@ -204,7 +204,7 @@ impl CellEstimates {
     }
 
     /// Imports the readings of another member, or of an earlier process.
-    pub fn import_readings(&mut self, readings: &[CellReading]) {
+    pub fn import_measurements(&mut self, readings: &[CellMeasurement]) {
         for (at, size, _) in readings {
             if let Some(cell) = self.cells.get_mut(*at) {
                 let size = Some(size.scaled(cell.owned, self.grid.buckets_of(*at).count()));
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     fn sizes(tally: &CellEstimates) -> Vec<u64> {
-        tally.readings().iter().map(|(_, size, _)| size.memory).collect()
+        tally.measurements().iter().map(|(_, size, _)| size.memory).collect()
     }
 
     fn three_empty_cells() -> CellEstimates {
@@ -244,8 +244,8 @@ mod tests {
     fn a_short_burst_does_not_count_as_load() {
         let mut tally = three_empty_cells();
         tally.count_requests(&[500, 500, 0].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
-        assert_eq!(tally.readings()[0].2, None);
+        assert_eq!(tally.measurements()[0].2, None);
         tally.count_requests(&[900, 0, 900].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
-        assert_eq!(tally.readings().iter().filter_map(|reading| reading.2).collect::<Vec<_>>(), [50, 0, 0]);
+        assert_eq!(tally.measurements().iter().filter_map(|reading| reading.2).collect::<Vec<_>>(), [50, 0, 0]);
     }
 }

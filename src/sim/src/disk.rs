@@ -2,7 +2,7 @@
 //! of them.
 
 use crate::machine::StateMachine;
-use consensus::{LogRow, Persist, StateKey};
+use consensus::{LogRow, StateKey, WriteBatch};
 use model::msgpack::{self, Reader};
 use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// One transaction: the data that a `Ready` persists, and its effects on the replicated state.
 #[derive(Clone, Debug, Default)]
 pub struct Transaction {
-    pub persist: Persist,
+    pub persist: WriteBatch,
     /// The state to restart from, as `StateMachine::save` wrote it, and how many commands are in it.
     pub snapshot: Option<(Vec<u8>, u64)>,
     /// Committed commands, by the index of their entries.

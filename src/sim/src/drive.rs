@@ -56,12 +56,12 @@ impl<M: StateMachine> World<M> {
         let Some(process) = self.instances.get_mut(&raft_id).and_then(|instance| instance.process.as_mut()) else {
             return Ok(());
         };
-        for index in process.commit_seen + 1..=process.node.commit() {
+        for index in process.commit_seen + 1..=process.node.commit_index() {
             if let Some(position) = process.node.position(index) {
                 self.invariants.commit.check_commit(raft_id, position)?;
             }
         }
-        process.commit_seen = process.node.commit();
+        process.commit_seen = process.node.commit_index();
         Ok(())
     }
 

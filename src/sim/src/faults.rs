@@ -95,7 +95,7 @@ impl<M: StateMachine> World<M> {
 
     /// Starts a process from the contents of its disk.
     pub fn start(&mut self, raft_id: RaftId) -> CheckResult {
-        let seed = self.rng.draw();
+        let seed = self.rng.next_u64();
         let defect = self.options.defect;
         let Some(instance) = self.instances.get_mut(&raft_id) else { return Ok(()) };
         if instance.process.is_some() {

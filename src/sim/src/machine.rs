@@ -3,7 +3,8 @@
 use consensus::Rng;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A replicated state. Equal commands in equal order must give equal digests, on every instance and after every restart.
+/// A replicated state. Equal commands in equal order must give equal digests, on every instance and after every
+/// restart.
 pub trait StateMachine: Clone + Default {
     /// Generates a command that a client might send in this state; `id` is unique in the run.
     fn command(&self, rng: &mut Rng, id: u64) -> Vec<u8>;

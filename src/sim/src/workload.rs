@@ -30,7 +30,7 @@ impl<M: StateMachine> World<M> {
     /// Proposes a write; returns its id if the instance accepted it.
     pub fn propose(&mut self, raft_id: RaftId) -> Result<Option<u64>, String> {
         self.next_id += 1;
-        let (id, floor) = (self.next_id, self.invariants.linearizable.floor());
+        let (id, floor) = (self.next_id, self.invariants.linearizable.min_visible_length());
         let Some(process) = self.instances.get_mut(&raft_id).and_then(|instance| instance.process.as_mut()) else {
             return Ok(None);
         };
@@ -50,7 +50,7 @@ impl<M: StateMachine> World<M> {
     }
 
     fn read(&mut self, raft_id: RaftId) -> CheckResult {
-        let floor = self.invariants.linearizable.floor();
+        let floor = self.invariants.linearizable.min_visible_length();
         self.next_id += 1;
         let context = self.next_id;
         let reads_locally = self.options.defect == Some(Defect::ReadsLocally);

@@ -193,7 +193,7 @@ impl<M: StateMachine> World<M> {
             Event::Tick { .. } | Event::Synced { .. } => {}
             Event::Deliver { from, message } => self.deliver(from, message)?,
             Event::Unreachable { raft_id, to } => {
-                self.process(raft_id).map_or(Ok(()), |process| process.node.unreachable(to)).map_err(text)?;
+                self.process(raft_id).map_or(Ok(()), |process| process.node.report_unreachable(to)).map_err(text)?;
                 self.drive(raft_id)?;
             }
             Event::SnapshotOutcome { raft_id, to, is_sent } => {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Clone, Debug, Default)]
-pub struct Stop {
+pub struct StopFlag {
     is_set: Arc<AtomicBool>,
     /// The flag of the enclosing work.
-    parent: Option<Arc<Stop>>,
+    parent: Option<Arc<StopFlag>>,
 }
 
-impl Stop {
+impl StopFlag {
     /// Returns a flag for a subtask. It is set when this flag is set, and can also be set on its own.
     pub fn child(&self) -> Self {
         Self { is_set: Arc::default(), parent: Some(Arc::new(self.clone())) }

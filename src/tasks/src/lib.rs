@@ -37,8 +37,8 @@ pub use submission::{KeyLocation, Submission, TaskPolicy};
 pub use task::{Task, TaskState, Worker};
 pub use task_index::TaskIndex;
 
-pub const MS: i64 = 1_000;
-pub const SECOND: i64 = 1_000 * MS;
-pub const DAY_S: f64 = 86_400.0;
+pub const MILLISECOND_US: i64 = 1_000;
+pub const SECOND_US: i64 = 1_000 * MILLISECOND_US;
+pub const SECONDS_PER_DAY: f64 = 86_400.0;
 /// A backward jump of the clock larger than this is treated as a correction. Cron uses the same threshold.
-const CLOCK_CORRECTION_US: i64 = 3 * 3_600 * SECOND;
+const CLOCK_CORRECTION_US: i64 = 3 * 3_600 * SECOND_US;

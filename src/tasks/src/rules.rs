@@ -2,15 +2,15 @@
 //! result must not leave the master until all in-sync members have that transaction.
 
 use crate::task::SUSPECT_CRASHES;
-use crate::{MS, SECOND, Task, TaskId, TaskState, TaskToken, Worker, payload};
+use crate::{MILLISECOND_US, SECOND_US, Task, TaskId, TaskState, TaskToken, Worker, payload};
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The delay between attempts triples from the first value up to the maximum.
-const PAUSE_FIRST_US: i64 = SECOND;
-const PAUSE_MAX_US: i64 = 3_600 * SECOND;
+const PAUSE_FIRST_US: i64 = SECOND_US;
+const PAUSE_MAX_US: i64 = 3_600 * SECOND_US;
 /// The lease of an attempt if neither the worker nor the task specifies one.
 pub const LEASE_MS_DEFAULT: u64 = 60_000;
 /// An instance enforces an attempt's timeout itself, and has this much extra time to report it.
@@ -108,7 +108,7 @@ pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Tas
     Ok(())
 }
 
-/// Inserts a follow-up in its destination bucket. Idempotent, because the row is kept until `unlink`.
+/// Inserts a follow-up in its destination bucket. Idempotent, because the row is kept until `finish_delivery`.
 ///
 /// Errors: `QueueFull`.
 pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
@@ -126,7 +126,7 @@ pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
 
 /// Finishes a delivery at either end. The source deletes the outgoing row once the delivered one is durable. The
 /// destination then clears the link, which allows the delivered row to be deleted later.
-pub fn unlink(store: &mut impl TaskStore, id: TaskId) -> Result<()> {
+pub fn finish_delivery(store: &mut impl TaskStore, id: TaskId) -> Result<()> {
     match store.get(id)? {
         Some(task) if task.state == TaskState::Outgoing => store.write(Some(&task), None),
         Some(task) => store.write(Some(&task), Some(&task.clone().with_link(None))),
@@ -145,7 +145,7 @@ pub fn start(
     let requested_ms = lease_ms.filter(|_| worker.incarnation.is_none());
     let lease_ms =
         lease_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) + worker.incarnation.map_or(0, |_| REPORT_MS);
-    let until_us = store.now_us() + lease_ms as i64 * MS;
+    let until_us = store.now_us() + lease_ms as i64 * MILLISECOND_US;
     change(store, task, |task| {
         (task.state, task.at_us, task.nonce) = (TaskState::Running, until_us, Some(nonce));
         (task.worker, task.incarnation) = (Some(worker.name.clone()), worker.incarnation);
@@ -156,7 +156,7 @@ pub fn start(
 
 /// The time at which an instance started the running `compute` of a task.
 pub fn compute_began_us(task: &Task) -> i64 {
-    task.at_us - (task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT) + REPORT_MS) as i64 * MS
+    task.at_us - (task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT) + REPORT_MS) as i64 * MILLISECOND_US
 }
 
 /// Undoes a `start` whose result never reached a worker.
@@ -196,7 +196,8 @@ pub fn extend(store: &mut impl TaskStore, task: &Task, lease_ms: Option<u64>) ->
         return Err(stale_token_error(task.id()));
     }
     let requested_ms = lease_ms.or(task.details.as_ref().and_then(|details| details.lease_ms));
-    let until_us = store.now_us() + requested_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MS;
+    let until_us =
+        store.now_us() + requested_ms.or(task.timeout_ms).unwrap_or(LEASE_MS_DEFAULT) as i64 * MILLISECOND_US;
     change(store, task, |task| {
         // Never shorten the lease on a plain renewal: a claim made by an older build did not store its lease duration.
         let until_us = if lease_ms.is_none() { until_us.max(task.at_us) } else { until_us };
@@ -247,18 +248,18 @@ fn with_attempt_refunded(mut task: Task) -> Task {
 fn after_failure(store: &mut impl TaskStore, mut task: Task, failure: &TaskFailure) -> Task {
     let (error, now_us, attempt) = (Some(truncate_error(&failure.message)), store.now_us(), task.attempt);
     if let Some(pause_ms) = failure.retry_after_ms.filter(|_| failure.is_postponed && !failure.is_final) {
-        let at_us = now_us + pause_ms as i64 * MS;
+        let at_us = now_us + pause_ms as i64 * MILLISECOND_US;
         return Task { state: TaskState::Waiting, at_us, error, ..with_attempt_refunded(task) };
     }
     task.edit_details(|details| details.record_error(attempt, now_us, &failure.message));
     if failure.is_final || task.at_most_once || task.attempt >= task.attempts_max {
         return Task { state: TaskState::Dead, at_us: now_us, error, ..task };
     }
-    let failures = attempt.saturating_sub(task.uncounted());
+    let failures = attempt.saturating_sub(task.excused_attempts());
     let backoff_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(failures.saturating_sub(1)));
     let backoff_us = backoff_us.min(PAUSE_MAX_US * 4 / 5);
     let jittered_us = backoff_us + store.random().rem_euclid(backoff_us / 4);
-    let pause_us = failure.retry_after_ms.map_or(jittered_us, |pause_ms| pause_ms as i64 * MS);
+    let pause_us = failure.retry_after_ms.map_or(jittered_us, |pause_ms| pause_ms as i64 * MILLISECOND_US);
     Task { state: TaskState::Waiting, at_us: now_us + pause_us, error, ..task }
 }
 
@@ -304,7 +305,7 @@ fn mark_dead(task: Task, now_us: i64) -> Task {
 }
 
 /// Counts one crash for a task that may have been running without a claim when the previous master died.
-pub fn count_inherited_crash(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
+pub fn count_previous_master_crash(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     if task.crashes > 0 { Ok(task.clone()) } else { change(store, task, |task| task.crashes = 1) }
 }
 
@@ -351,8 +352,8 @@ pub fn cancel(store: &mut impl TaskStore, task: Task) -> Result<Task> {
     })
 }
 
-/// Marks a running task to be cancelled when its attempt ends, in whatever way. Until then it keeps its place in an ordered
-/// queue and under `running_max`.
+/// Marks a running task to be cancelled when its attempt ends, in whatever way. Until then it keeps its place in an
+/// ordered queue and under `running_max`.
 pub fn begin_cancel(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     change(store, task, |task| task.edit_details(|details| details.is_cancelling = true))
 }
@@ -368,7 +369,7 @@ pub fn retry(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
             change(store, task, |task| {
                 (task.state, task.at_us, task.created_us) = (TaskState::Waiting, 0, created_us);
                 (task.attempt, task.crashes, task.nonce, task.expires_us) = (0, 0, None, None);
-                task.attempts_max = task.attempts_max.saturating_sub(task.uncounted()).max(1);
+                task.attempts_max = task.attempts_max.saturating_sub(task.excused_attempts()).max(1);
                 task.edit_details(|details| (details.uncounted, details.is_cancelling) = (0, false));
             })
         }

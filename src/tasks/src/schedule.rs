@@ -11,7 +11,10 @@
 use crate::cron::Cron;
 use crate::id::hash;
 use crate::rules::{self, TaskStore};
-use crate::{CLOCK_CORRECTION_US, DAY_S, KeyLocation, MS, SECOND, Submission, Task, TaskId, TaskPolicy, TaskState};
+use crate::{
+    CLOCK_CORRECTION_US, KeyLocation, MILLISECOND_US, SECOND_US, SECONDS_PER_DAY, Submission, Task, TaskId, TaskPolicy,
+    TaskState,
+};
 use model::options::Options;
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result, RoleId, TableId};
@@ -19,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// A period that is late by at most this much does not count as missed, which allows for a change of master.
-const GRACE_US: i64 = 5 * SECOND;
+const GRACE_US: i64 = 5 * SECOND_US;
 /// Kept small, because the catalog stores the arguments on every instance.
 const ARGS_BYTES_MAX: usize = 8 << 10;
 /// Limit on the skipped periods counted for one outage, because cron periods must be enumerated.
@@ -67,7 +70,7 @@ impl Schedule {
     pub fn read(map: &[u8], owner: RoleId, now_us: i64) -> Result<Schedule> {
         let own = ["cron", "zone", "every", "missed", "overlap"];
         let options = Options::read(Some(map), &[&own, Submission::SHARED_OPTIONS, TaskPolicy::OPTIONS])?;
-        let every = options.duration_ms("every", 0.01..=366.0 * DAY_S)?;
+        let every = options.duration_ms("every", 0.01..=366.0 * SECONDS_PER_DAY)?;
         let timing = match (options.name("cron")?, options.name("zone")?, every) {
             (Some(line), zone, None) => {
                 let zone = zone.unwrap_or("UTC");
@@ -190,7 +193,7 @@ impl ScheduleRunner {
     pub fn period_after(&self, time_us: i64) -> i64 {
         match self.schedule.timing {
             Timing::Every { interval_ms } => {
-                let (since_us, interval_us) = (self.schedule.since_us, interval_ms.max(1) as i64 * MS);
+                let (since_us, interval_us) = (self.schedule.since_us, interval_ms.max(1) as i64 * MILLISECOND_US);
                 since_us + ((time_us - since_us).div_euclid(interval_us) + 1) * interval_us
             }
             Timing::Cron { .. } => self.cron.as_ref().and_then(|cron| cron.next_after(time_us)).unwrap_or(i64::MAX),
@@ -370,7 +373,7 @@ impl ScheduleRunner {
         // An unfinished last task is normal, until it causes a period to be skipped or is certain to.
         let is_late = |task: &Task| {
             let is_due_later = task.state == TaskState::Waiting && task.at_us > next_us;
-            is_due_later || next_us < now_us || row.as_ref().is_some_and(Task::is_skipping)
+            is_due_later || next_us < now_us || row.as_ref().is_some_and(Task::skipped_last_period)
         };
         let problem = self.blocker(store, &cursor)?.filter(is_late).map(|task| match task.state {
             TaskState::Waiting if task.at_us > now_us => {

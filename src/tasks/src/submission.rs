@@ -1,7 +1,7 @@
 //! Parses a user's request for a task and converts it into a row.
 
 use crate::id::hash;
-use crate::{DAY_S, DEFAULT_QUEUE, MS, Task, payload};
+use crate::{DEFAULT_QUEUE, MILLISECOND_US, SECONDS_PER_DAY, Task, payload};
 use model::msgpack::Reader;
 use model::options::Options;
 use model::temporal::parse_timestamp;
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const ATTEMPTS_DEFAULT: u32 = 10;
 const REMEMBER_MS_DEFAULT: u64 = 86_400_000;
 const KEY_BYTES_MAX: usize = 8 << 10;
-const TEN_YEARS_S: f64 = 3_650.0 * DAY_S;
+const TEN_YEARS_S: f64 = 3_650.0 * SECONDS_PER_DAY;
 /// The start of the year 3000. A larger timestamp was probably given in milliseconds by mistake.
 const TIME_US_MAX: i64 = 32_503_680_000_000_000;
 
@@ -36,7 +36,7 @@ impl TaskPolicy {
             queue: options.name("queue")?.map(str::to_owned),
             at_most_once: options.choice("semantics", &[("exactly_once", false), ("at_most_once", true)])?,
             attempts: options.integer("attempts", 1..=1_000_000)?,
-            timeout_ms: options.duration_ms("timeout", 0.001..=7.0 * DAY_S)?,
+            timeout_ms: options.duration_ms("timeout", 0.001..=7.0 * SECONDS_PER_DAY)?,
             priority: options.integer("priority", -100..=100)?,
         })
     }
@@ -91,7 +91,7 @@ impl Submission {
             policy: TaskPolicy::read(options)?,
             expires_ms: options.duration_ms("expires", 0.001..=TEN_YEARS_S)?,
             idempotency_key: options.name("idempotency_key")?.map(str::to_owned),
-            remember_ms: options.duration_ms("remember", 1.0..=30.0 * DAY_S)?,
+            remember_ms: options.duration_ms("remember", 1.0..=30.0 * SECONDS_PER_DAY)?,
             run_at_us: options.get("run_at", takes_time, time_us)?,
             delay_ms: options.duration_ms("delay", 0.0..=TEN_YEARS_S)?,
         })
@@ -109,7 +109,7 @@ impl Submission {
     ) -> Task {
         let (policy, idempotency_key) = (self.policy, self.idempotency_key);
         let scoped = |key: &String| xxh3_64_with_seed(key.as_bytes(), home.map_or(1, |home| home.scope)) as i64;
-        let delayed = self.delay_ms.map(|delay_ms| self.run_at_us.unwrap_or(now_us) + delay_ms as i64 * MS);
+        let delayed = self.delay_ms.map(|delay_ms| self.run_at_us.unwrap_or(now_us) + delay_ms as i64 * MILLISECOND_US);
         let due_us = delayed.or(self.run_at_us);
         let (table, key) = self.place.unzip();
         let is_keyed = idempotency_key.is_some();
@@ -127,7 +127,7 @@ impl Submission {
             priority: policy.priority.or(defaults.priority).unwrap_or(0),
             at_most_once: policy.at_most_once.or(defaults.at_most_once).unwrap_or(false),
             timeout_ms: policy.timeout_ms.or(defaults.timeout_ms),
-            expires_us: self.expires_ms.map(|after_ms| due_us.unwrap_or(now_us) + after_ms as i64 * MS),
+            expires_us: self.expires_ms.map(|after_ms| due_us.unwrap_or(now_us) + after_ms as i64 * MILLISECOND_US),
             digest: is_keyed.then(|| xxh3_64_with_seed(self.task.as_bytes(), self.args_digest) as i64),
             remember_s: is_keyed.then(|| self.remember_ms.unwrap_or(REMEMBER_MS_DEFAULT).div_ceil(1_000) as u32),
             idempotency_key,

@@ -2,7 +2,7 @@
 
 use crate::{DEFAULT_QUEUE, TaskState};
 use model::ColumnType::{self, BigInt, Boolean, Json, Text, TimestampTz, Varbinary};
-use model::table::{TASK_ROWS, TASKS};
+use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
 use model::{Column, ColumnRewrites, Distribution, Durability, Engine, RoleId, Table, TableState, TierName, View};
 
 /// The fields of `Task` after `bucket`.
@@ -70,7 +70,7 @@ pub fn definition(tier: TierName) -> Table {
     let columns = STORED_COLUMNS.iter().enumerate().map(|(at, (name, ty))| Column::new(*name, *ty, !key.contains(&at)));
     Table {
         id: 0,
-        name: TASK_ROWS.into(),
+        name: TASK_TABLE_NAME.into(),
         version: 0,
         engine: Engine::Memtx,
         columns: columns.collect(),
@@ -94,9 +94,9 @@ pub fn view(reader: Option<RoleId>) -> View {
     };
     let items = VIEW_COLUMNS.iter().map(item).collect::<Vec<_>>().join(", ");
     View {
-        name: TASKS.into(),
+        name: TASK_VIEW_NAME.into(),
         columns: VIEW_COLUMNS.iter().map(|(name, _)| (name.to_string(), name.to_string())).collect(),
-        text: format!("SELECT {items} FROM {TASK_ROWS} AS t WHERE {}", is_in(|state| state.name().is_some())),
+        text: format!("SELECT {items} FROM {TASK_TABLE_NAME} AS t WHERE {}", is_in(|state| state.name().is_some())),
         uses: Vec::new(),
         calls: Vec::new(),
         version: 0,

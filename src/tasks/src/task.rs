@@ -1,12 +1,12 @@
 //! The stored row of a task, and its states.
 
-use crate::{DEFAULT_QUEUE, SECOND, TaskDetails, TaskId, TaskToken};
+use crate::{DEFAULT_QUEUE, SECOND_US, TaskDetails, TaskId, TaskToken};
 use model::{BucketId, Code, Error, Result, RoleId, TableId};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 /// The retention time of failed tasks, which a user may want to retry.
-const FAILED_KEPT_US: i64 = 7 * 86_400 * SECOND;
+const FAILED_KEPT_US: i64 = 7 * 86_400 * SECOND_US;
 /// The memory of a row apart from its strings and payloads, including its entries in the primary and in-memory indexes.
 const ROW_BYTES: usize = 128;
 /// After this many crashes a task runs alone; after one more it is considered their cause.
@@ -170,7 +170,7 @@ impl Task {
     }
 
     /// The number of attempts that were postponed or interrupted, and so do not count as failures.
-    pub(crate) fn uncounted(&self) -> u32 {
+    pub(crate) fn excused_attempts(&self) -> u32 {
         self.details.as_ref().map_or(0, |details| details.uncounted)
     }
 
@@ -180,7 +180,7 @@ impl Task {
     }
 
     /// For the cursor of a schedule: whether the last period was skipped.
-    pub fn is_skipping(&self) -> bool {
+    pub fn skipped_last_period(&self) -> bool {
         let progress = self.details.as_ref().and_then(|details| details.progress.as_ref());
         progress.is_some_and(|progress| progress.last_skipped_us > progress.last_run_us)
     }
@@ -199,12 +199,12 @@ impl Task {
     }
 
     /// The worker that holds, or last held, the token.
-    pub fn holder(&self) -> Option<Worker> {
+    pub fn token_holder(&self) -> Option<Worker> {
         self.worker.clone().map(|name| Worker { name, incarnation: self.incarnation })
     }
 
     /// Whether the task is suspected of crashing its processes, and must run alone.
-    pub fn is_suspect(&self) -> bool {
+    pub fn is_crash_suspect(&self) -> bool {
         self.crashes >= SUSPECT_CRASHES
     }
 
@@ -215,7 +215,7 @@ impl Task {
 
     /// The time until which a finished task must be kept; None if it is kept only as history.
     pub fn kept_until_us(&self) -> Option<i64> {
-        let remembered = self.remember_s.map(|seconds| i64::from(seconds) * SECOND);
+        let remembered = self.remember_s.map(|seconds| i64::from(seconds) * SECOND_US);
         let has_failed = matches!(self.state, TaskState::Dead | TaskState::Lost);
         remembered.max(has_failed.then_some(FAILED_KEPT_US)).map(|kept| self.at_us + kept)
     }

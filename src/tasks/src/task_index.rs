@@ -11,7 +11,7 @@
 //! ```
 
 use crate::outbox::Outbox;
-use crate::{CLOCK_CORRECTION_US, QUEUES_MAX, Queue, SECOND, Task, TaskId, TaskState, TaskToken, Worker};
+use crate::{CLOCK_CORRECTION_US, QUEUES_MAX, Queue, SECOND_US, Task, TaskId, TaskState, TaskToken, Worker};
 use foldhash::fast::FixedState;
 use model::{BucketId, Code, Error, Result};
 use std::cmp::Reverse;
@@ -40,10 +40,10 @@ impl RunnableTask {
     }
 }
 
-/// The runnable tasks of one handler in one queue. Separate lanes keep a task whose handler is not deployed from
-/// blocking others.
+/// The runnable tasks of one handler in one queue. Separate handler queues keep a task whose handler is not deployed
+/// from blocking others.
 #[derive(Debug)]
-pub struct Lane {
+pub struct HandlerQueue {
     pub handler: String,
     pub has_suspects: bool,
     offers: BinaryHeap<Reverse<RunnableTask>>,
@@ -72,7 +72,7 @@ impl BucketTally {
 #[derive(Debug, Default)]
 struct QueueState {
     settings: Queue,
-    lanes: Vec<Lane>,
+    handler_queues: Vec<HandlerQueue>,
     waiting: BucketTally,
     running: BTreeMap<TaskId, Option<Worker>>,
     /// For an ordered queue: all unfinished tasks, by key hash, arrival time and number.
@@ -125,7 +125,7 @@ fn still_loading_error() -> Error {
 
 /// The reason why a due task cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartObstacle {
+pub enum WaitReason {
     Paused,
     /// The queue's `running_max` is reached.
     Limit,
@@ -222,7 +222,10 @@ impl TaskIndex {
             backlog.waiting.retain(owns);
             backlog.running.retain(|id, _| stays(id));
             backlog.order.retain(|&(home, _, number)| stays(&TaskId { home, number }));
-            backlog.lanes.iter_mut().for_each(|lane| lane.offers.retain(|offer| stays(&offer.0.id)));
+            backlog
+                .handler_queues
+                .iter_mut()
+                .for_each(|handler_queue| handler_queue.offers.retain(|offer| stays(&offer.0.id)));
         }
     }
 
@@ -274,7 +277,7 @@ impl TaskIndex {
         if ends && let Some(backlog) = self.queues.get_mut(task.queue()) {
             self.timers.0.extend(backlog.first_of(task.home).map(|next| (0, next)));
             if backlog.waiting.total == 0 {
-                backlog.lanes.clear();
+                backlog.handler_queues.clear();
             }
         }
     }
@@ -300,7 +303,7 @@ impl TaskIndex {
         let Some(backlog) = self.backlog(task.queue()) else { return };
         match task.state {
             TaskState::Waiting => backlog.waiting.add(bucket, sign),
-            _ if is_present => _ = backlog.running.insert(id, task.holder()),
+            _ if is_present => _ = backlog.running.insert(id, task.token_holder()),
             _ => _ = backlog.running.remove(&id),
         }
         if backlog.settings.ordered {
@@ -318,7 +321,7 @@ impl TaskIndex {
             TaskState::Running => self.timers.track(Some(task.at_us), id, is_present),
             TaskState::Outgoing => self.deliveries.track(Some(0), id, is_present),
             TaskState::Cursor => set_member(&mut self.cursors, id, is_present),
-            _ if task.link().is_some() => self.deliveries.track(Some(task.at_us + SECOND), id, is_present),
+            _ if task.link().is_some() => self.deliveries.track(Some(task.at_us + SECOND_US), id, is_present),
             _ if task.kept_until_us().is_some() => self.timers.track(task.kept_until_us(), id, is_present),
             _ => self.history.track(Some(task.at_us), id, is_present),
         }
@@ -388,15 +391,20 @@ impl TaskIndex {
     }
 
     /// Makes a due, acknowledged task available to `pick`.
-    pub fn offer(&mut self, task: &Task) {
+    pub fn mark_runnable(&mut self, task: &Task) {
         if !self.is_loaded(task.id()) {
             return;
         }
-        let Some(QueueState { lanes, .. }) = self.backlog(task.queue()) else { return };
-        let (offer, has_suspects) = (Reverse(RunnableTask::of(task)), task.is_suspect());
-        match lanes.iter_mut().find(|lane| lane.handler == task.name && lane.has_suspects == has_suspects) {
-            Some(lane) => lane.offers.push(offer),
-            None => lanes.push(Lane { handler: task.name.clone(), has_suspects, offers: [offer].into() }),
+        let Some(QueueState { handler_queues, .. }) = self.backlog(task.queue()) else { return };
+        let (offer, has_suspects) = (Reverse(RunnableTask::of(task)), task.is_crash_suspect());
+        match handler_queues
+            .iter_mut()
+            .find(|handler_queue| handler_queue.handler == task.name && handler_queue.has_suspects == has_suspects)
+        {
+            Some(handler_queue) => handler_queue.offers.push(offer),
+            None => {
+                handler_queues.push(HandlerQueue { handler: task.name.clone(), has_suspects, offers: [offer].into() })
+            }
         }
     }
 
@@ -411,11 +419,14 @@ impl TaskIndex {
         }
     }
 
-    /// An upper limit on the tasks that could be picked from the lanes that `takes` accepts.
-    pub fn offered(&self, takes: impl Fn(&str, &Lane) -> bool) -> usize {
+    /// An upper limit on the tasks that could be picked from the handler queues that `takes` accepts.
+    pub fn runnable_count(&self, takes: impl Fn(&str, &HandlerQueue) -> bool) -> usize {
         let of_queue = |(queue, backlog): (&String, &QueueState)| {
-            let lanes = backlog.lanes.iter().filter(|lane| !lane.offers.is_empty() && takes(queue, lane));
-            lanes.map(|lane| lane.offers.len()).sum::<usize>().min(self.free_slots(backlog))
+            let handler_queues = backlog
+                .handler_queues
+                .iter()
+                .filter(|handler_queue| !handler_queue.offers.is_empty() && takes(queue, handler_queue));
+            handler_queues.map(|handler_queue| handler_queue.offers.len()).sum::<usize>().min(self.free_slots(backlog))
         };
         self.queues.iter().map(of_queue).sum()
     }
@@ -423,32 +434,34 @@ impl TaskIndex {
     /// Removes and returns the next runnable task. `started` counts a queue's started tasks not yet passed to `change`.
     pub fn pick(
         &mut self,
-        takes: impl Fn(&str, &Lane) -> bool,
+        takes: impl Fn(&str, &HandlerQueue) -> bool,
         started: impl Fn(&str) -> usize,
     ) -> Option<RunnableTask> {
         let best_of = |(at, (queue, backlog)): (usize, (&String, &QueueState))| {
-            let lanes = backlog.lanes.iter().enumerate().filter(|(_, lane)| takes(queue, lane));
-            let (_, lane) = lanes.filter_map(|(at, lane)| Some((lane.offers.peek()?.0, at))).min()?;
-            (self.free_slots(backlog) > started(queue)).then_some((backlog.pass.max(self.pass), at, lane))
+            let handler_queues =
+                backlog.handler_queues.iter().enumerate().filter(|(_, handler_queue)| takes(queue, handler_queue));
+            let (_, handler_queue) =
+                handler_queues.filter_map(|(at, handler_queue)| Some((handler_queue.offers.peek()?.0, at))).min()?;
+            (self.free_slots(backlog) > started(queue)).then_some((backlog.pass.max(self.pass), at, handler_queue))
         };
-        let (pass, queue, lane) = self.queues.iter().enumerate().filter_map(best_of).min()?;
+        let (pass, queue, handler_queue) = self.queues.iter().enumerate().filter_map(best_of).min()?;
         let backlog = self.queues.values_mut().nth(queue)?;
         (self.pass, backlog.pass) = (pass, pass + STRIDE / u64::from(backlog.settings.weight.max(1)));
-        backlog.lanes[lane].offers.pop().map(|offer| offer.0)
+        backlog.handler_queues[handler_queue].offers.pop().map(|offer| offer.0)
     }
 
-    pub fn obstacle(&self, task: &Task) -> Option<StartObstacle> {
+    pub fn wait_reason(&self, task: &Task) -> Option<WaitReason> {
         let backlog = self.queues.get(task.queue())?;
         match backlog.first_of(task.home) {
-            Some(first) if first != task.id() => Some(StartObstacle::Earlier(first)),
-            _ if backlog.settings.paused => Some(StartObstacle::Paused),
-            _ => (self.free_slots(backlog) == 0).then_some(StartObstacle::Limit),
+            Some(first) if first != task.id() => Some(WaitReason::Earlier(first)),
+            _ if backlog.settings.paused => Some(WaitReason::Paused),
+            _ => (self.free_slots(backlog) == 0).then_some(WaitReason::Limit),
         }
     }
 
     /// Returns the tokens of the tasks started by the claim with this nonce. Errors: `NotReady` until all rows are
     /// loaded.
-    pub fn claimed_under(&self, nonce: i64) -> Result<Vec<TaskToken>> {
+    pub fn tokens_of_claim(&self, nonce: i64) -> Result<Vec<TaskToken>> {
         let claimed =
             self.claims.range((nonce, TaskId::MIN)..=(nonce, TaskId::MAX)).map(|&(nonce, id)| TaskToken { id, nonce });
         if self.unread.is_empty() && !self.read.is_empty() { Ok(claimed.collect()) } else { Err(still_loading_error()) }
@@ -461,7 +474,7 @@ impl TaskIndex {
     }
 
     /// Whether a task may have been waiting on another master, which may have run it without recording that.
-    pub fn is_inherited(&self, task: &Task) -> bool {
+    pub fn is_from_previous_master(&self, task: &Task) -> bool {
         task.created_us <= self.inherited_us
     }
 

@@ -25,8 +25,8 @@ pub struct Database {
 }
 
 impl Database {
-    /// Reads a tzdata folder. `index` is the text of its `tzdata.zi`, which has the version and all names; `read` returns
-    /// the TZif file of a name. None when the release is not newer than the built-in one.
+    /// Reads a tzdata folder. `index` is the text of its `tzdata.zi`, which has the version and all names; `read`
+    /// returns the TZif file of a name. None when the release is not newer than the built-in one.
     ///
     /// A zone whose file is missing or damaged is left out: distributions put some names into a package of their own.
     pub fn read(index: &str, read: impl Fn(&str) -> Option<Vec<u8>>) -> Option<Self> {

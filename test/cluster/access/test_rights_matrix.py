@@ -149,7 +149,7 @@ def matrix(cluster):
 
 def test_the_privilege_matrix_covers_every_function_with_per_object_checks():
     tried = {call[0] for call in GRANTABLE + OWNER_ONLY} | set(PROGRAMS)
-    assert tried == {name for name, asks in functions() if asks == "by_names"}
+    assert tried == {name for name, asks in functions() if asks == "defer_to_handler"}
 
 
 @pytest.mark.parametrize(("function", "arguments", "rights"), GRANTABLE, ids=str)

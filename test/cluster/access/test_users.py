@@ -236,19 +236,23 @@ def test_every_function_authorizes_its_caller(shop):
         admin.sql(f"CREATE USER {user} PASSWORD ?", PASSWORD)
         for text in texts:
             admin.sql(text)
-    may = {"all": set(grants), "by_names": {"boss", "member"}, "operator": {"operator", "boss", "member"}}
-    may["admin"] = {"boss", "member"}
+    may = {
+        "allow_any_user": set(grants),
+        "defer_to_handler": {"boss", "member"},
+        "require_operator": {"operator", "boss", "member"},
+    }
+    may["require_admin"] = {"boss", "member"}
     for user, instance in itertools.product(grants, shop):
         connection = login(instance, user)
         for function, check in functions():
-            if check == "by_names" and function.startswith(("role.", "task.")):
+            if check == "defer_to_handler" and function.startswith(("role.", "task.")):
                 # They name no table; test_rights_matrix.py gives them a role, tasks and tokens.
                 continue
             if function == "sql":
                 args = ("SELECT * FROM matrix",)
             elif function in CHANGES and user not in may[check]:
                 args = CHANGES[function]
-            elif check == "by_names":
+            elif check == "defer_to_handler":
                 args = TABLE_FIRST
             else:
                 args = ARGUMENTS.get(function, ())

@@ -30,7 +30,7 @@ pub fn register() {
     });
     endpoint::register("floor.operate", |call| {
         call_peer(call, |pool, address, _, argument, deadline| {
-            let peer = pool.peer(address).map_err(CallError::not_sent)?.expecting("");
+            let peer = pool.peer(address).map_err(CallError::not_sent)?.with_expected_uuid("");
             peer.call_batched(argument, Durability::Replicated, deadline)
         })
     });

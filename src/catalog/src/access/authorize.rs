@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that a statement was authorized for, with the privileges that were checked on each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TablePermits(BTreeMap<TableId, Rights>);
+pub struct AuthorizedTables(BTreeMap<TableId, Rights>);
 
-impl TablePermits {
-    pub fn on(&self, table: TableId) -> Rights {
+impl AuthorizedTables {
+    pub fn rights_on(&self, table: TableId) -> Rights {
         self.0.get(&table).copied().unwrap_or_default()
     }
 
-    pub fn extend(&mut self, more: TablePermits) {
+    pub fn extend(&mut self, more: AuthorizedTables) {
         more.0.into_iter().for_each(|(table, rights)| self.add(table, rights));
     }
 
     fn add(&mut self, table: TableId, rights: Rights) {
-        self.0.insert(table, self.on(table).with(rights));
+        self.0.insert(table, self.rights_on(table).with(rights));
     }
 }
 
@@ -36,7 +36,7 @@ struct EffectiveRoles<'a> {
 
 struct Authorization<'a> {
     state: &'a State,
-    permits: TablePermits,
+    permits: AuthorizedTables,
     /// Views and functions that were checked already, with the acting and the calling role.
     seen: BTreeSet<(RoleId, RoleId, Object)>,
 }
@@ -61,7 +61,7 @@ impl Authorization<'_> {
             (Object::View(_), _) => EffectiveRoles { acting: &owner, ..roles },
             (_, true) => EffectiveRoles { acting: &owner, caller: &owner },
             // A function's owner can replace its body, and must not gain the privileges of a view's owner that way.
-            (_, false) if owner.is_admin() || owner.has(roles.acting.role) => roles,
+            (_, false) if owner.is_admin() || owner.has_role(roles.acting.role) => roles,
             (_, false) => EffectiveRoles { acting: roles.caller, ..roles },
         };
         let checked = needs.iter().try_for_each(|need| self.check(inner, need));
@@ -87,8 +87,9 @@ impl State {
     /// DEFINER functions use their owner's privileges.
     ///
     /// Errors: `AccessDenied`; `NoSuchTable`, because privileges on a table that is created later cannot be checked.
-    pub fn authorize(&self, by: &Identity, needs: &[RequiredRights]) -> Result<TablePermits> {
-        let mut authorization = Authorization { state: self, permits: TablePermits::default(), seen: BTreeSet::new() };
+    pub fn authorize(&self, by: &Identity, needs: &[RequiredRights]) -> Result<AuthorizedTables> {
+        let mut authorization =
+            Authorization { state: self, permits: AuthorizedTables::default(), seen: BTreeSet::new() };
         let is_in_schema =
             |need: &RequiredRights| !matches!(&need.on, PrivilegeTarget::Routine(name) if self.programs.exports(name));
         if needs.iter().any(is_in_schema) {

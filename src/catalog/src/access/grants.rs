@@ -179,7 +179,7 @@ impl State {
         if new == PUBLIC {
             return Err(Error::new(Code::InvalidStatement, "PUBLIC cannot own objects"));
         }
-        if !by.is_admin() && !by.has(new) {
+        if !by.is_admin() && !by.has_role(new) {
             let message = format!("only members of \"{to}\" may make it the owner of an object");
             return Err(Error::new(Code::AccessDenied, message));
         }
@@ -208,7 +208,7 @@ impl State {
 
     pub(super) fn reassign(&self, access: &mut Access, by: &Identity, from: &[String], to: &str) -> Result<()> {
         for old in roles(access, from)? {
-            if !by.is_admin() && !by.has(old) {
+            if !by.is_admin() && !by.has_role(old) {
                 let message = format!("only members of \"{}\" may reassign its objects", access.name_of(old));
                 return Err(Error::new(Code::AccessDenied, message));
             }
@@ -275,7 +275,7 @@ impl State {
 pub(super) fn revoke_all(access: &mut Access, by: &Identity, from: &[String]) -> Result<()> {
     for id in roles(access, from)? {
         let name = access.name_of(id).to_owned();
-        if !by.is_admin() && !by.has(id) {
+        if !by.is_admin() && !by.has_role(id) {
             let message = format!("only members of \"{name}\" may revoke all its privileges");
             return Err(Error::new(Code::AccessDenied, message));
         }
@@ -296,7 +296,7 @@ fn roles(access: &Access, names: &[String]) -> Result<Vec<RoleId>> {
 }
 
 fn acts_for_owner(access: &Access, by: &Identity, object: &Object) -> bool {
-    by.is_admin() || by.has(access.owner(object))
+    by.is_admin() || by.has_role(access.owner(object))
 }
 
 /// The roles to record as grantors, each with its part of the privileges. Admins and members of the owner grant as the

@@ -22,7 +22,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use authorize::TablePermits;
+pub use authorize::AuthorizedTables;
 pub use roles::{LOGINS_MAX, ROLES_MAX};
 
 /// An object that has an owner and on which privileges are granted.
@@ -128,18 +128,18 @@ impl Identity {
     }
 
     pub fn is_admin(&self) -> bool {
-        self.has(ADMIN)
+        self.has_role(ADMIN)
     }
 
     /// Whether it is this role, or a member of it.
-    pub fn has(&self, role: RoleId) -> bool {
+    pub fn has_role(&self, role: RoleId) -> bool {
         self.roles.contains(&role)
     }
 }
 
 impl Access {
     /// Whether this part still has its initial value, and so is omitted from snapshots.
-    pub fn is_untouched(&self) -> bool {
+    pub fn is_initial(&self) -> bool {
         self.version == 0
     }
 
@@ -179,7 +179,7 @@ impl Access {
 
     /// The effective privileges of `by` on an object.
     pub fn rights(&self, by: &Identity, object: &Object) -> Rights {
-        if by.is_admin() || by.has(self.owner(object)) {
+        if by.is_admin() || by.has_role(self.owner(object)) {
             return Rights::ALL;
         }
         let implied = match object {
@@ -240,10 +240,10 @@ impl Access {
 /// The privileges that the predefined roles give on all existing and future objects.
 fn predefined_role_rights(by: &Identity, object: &Object) -> Rights {
     let mut rights = Rights::NONE;
-    if by.has(READ_ALL) {
+    if by.has_role(READ_ALL) {
         rights = rights.with(if *object == Object::Schema { Rights::USAGE } else { Rights::SELECT });
     }
-    if by.has(WRITE_ALL) {
+    if by.has_role(WRITE_ALL) {
         rights = rights.with(match object {
             Object::Schema | Object::Sequence(_) => Rights::USAGE,
             _ => Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE),
@@ -377,7 +377,7 @@ impl State {
     pub fn require_ownership(&self, by: &Identity, on: &PrivilegeTarget) -> Result<()> {
         let Ok(object) = self.object(on) else { return Ok(()) };
         let owner = self.access.owner(&object);
-        if by.is_admin() || by.has(owner) {
+        if by.is_admin() || by.has_role(owner) {
             return Ok(());
         }
         let owner = self.access.name_of(owner);
@@ -413,7 +413,7 @@ impl State {
 
     /// Removes the owners and grants of dropped objects.
     pub(crate) fn remove_object_access(&mut self, dropped: impl IntoIterator<Item = Object>) {
-        if !self.access.is_untouched() {
+        if !self.access.is_initial() {
             dropped.into_iter().for_each(|object| self.access.make_mut().remove_object(&object));
         }
     }

@@ -271,7 +271,7 @@ pub(super) fn grant(
             if id == PUBLIC || id == ADMIN {
                 return Err(invalid(format!("\"{member}\" cannot be made a member of other roles")));
             }
-            let would_circle = access.identity(role.id).is_some_and(|identity| identity.has(id));
+            let would_circle = access.identity(role.id).is_some_and(|identity| identity.has_role(id));
             if would_circle {
                 return Err(invalid(format!("\"{member}\" would become a member of itself, through \"{name}\"")));
             }

@@ -79,13 +79,13 @@ impl Placement {
         self.maps.values().find_map(|entry| entry.map.owner(bucket))
     }
 
-    pub fn owns_any(&self, replicaset: &ReplicasetName) -> bool {
+    pub fn owns_buckets(&self, replicaset: &ReplicasetName) -> bool {
         self.maps.values().any(|entry| entry.map.owned_by(replicaset).next().is_some())
     }
 
     /// Whether a replicaset owns buckets, or takes part in a move.
     pub fn holds_rows(&self, replicaset: &ReplicasetName) -> bool {
-        self.owns_any(replicaset) || self.moves.values().any(|m| m.from == *replicaset || m.to == *replicaset)
+        self.owns_buckets(replicaset) || self.moves.values().any(|m| m.from == *replicaset || m.to == *replicaset)
     }
 
     /// Deletes the records of the matching moves.
@@ -97,16 +97,16 @@ impl Placement {
 impl State {
     /// Whether a move was aborted and now concerns only its destination, which must delete a partial copy. Meanwhile
     /// the source may move the buckets elsewhere, or leave.
-    pub fn is_detached(&self, record: &Move) -> bool {
+    pub fn is_source_released(&self, record: &Move) -> bool {
         record.phase == MovePhase::Aborted && self.format >= FORMAT_7
     }
 
     /// Whether a replicaset owns buckets or is needed by a move. A partial copy from an aborted move does not count: it
     /// disappears with the replicaset.
     pub fn needs_replicaset(&self, replicaset: &ReplicasetName) -> bool {
-        let gives = |m: &Move| m.from == *replicaset && !self.is_detached(m);
+        let gives = |m: &Move| m.from == *replicaset && !self.is_source_released(m);
         let takes = |m: &Move| m.to == *replicaset && m.phase != MovePhase::Aborted;
-        self.placement.owns_any(replicaset) || self.placement.moves.values().any(|m| gives(m) || takes(m))
+        self.placement.owns_buckets(replicaset) || self.placement.moves.values().any(|m| gives(m) || takes(m))
     }
 
     /// Deletes the moves of a removed replicaset: no member is left to clean up after them.
@@ -114,7 +114,7 @@ impl State {
         let before = self.clone();
         self.placement
             .make_mut()
-            .remove_moves(|m| m.to == *replicaset || m.from == *replicaset && !before.is_detached(m))
+            .remove_moves(|m| m.to == *replicaset || m.from == *replicaset && !before.is_source_released(m))
     }
 
     pub(crate) fn assign_buckets(
@@ -159,7 +159,7 @@ impl State {
         Ok(())
     }
 
-    pub(crate) fn move_start(
+    pub(crate) fn start_move(
         &mut self,
         tier: &TierName,
         buckets: BucketRange,
@@ -181,7 +181,7 @@ impl State {
             return Err(conflict(format!("replicaset \"{from}\" does not own all of the buckets {buckets}")));
         };
         let mut overlapping = self.placement.moves.values().filter(|m| m.tier == *tier && m.buckets.overlaps(buckets));
-        if let Some(other) = overlapping.find(|m| m.to == *to || !self.is_detached(m)) {
+        if let Some(other) = overlapping.find(|m| m.to == *to || !self.is_source_released(m)) {
             return Err(conflict(format!("move {} of the buckets {} is not over yet", other.id, other.buckets)));
         }
         if self.placement.moves.len() >= MOVES_MAX {
@@ -200,8 +200,8 @@ impl State {
         Ok(vec![Change::Move(id)])
     }
 
-    pub(crate) fn move_finish(&mut self, id: MoveId, source: &Tenure, destination: &Tenure, version: u64) -> Changes {
-        let record = self.copying_move(id)?;
+    pub(crate) fn commit_move(&mut self, id: MoveId, source: &Tenure, destination: &Tenure, version: u64) -> Changes {
+        let record = self.move_in_copy_phase(id)?;
         for (replicaset, claimed) in [(&record.from, source), (&record.to, destination)] {
             if self.topology.tenure(replicaset).as_ref() != Some(claimed) {
                 let message = format!("move {id}: {claimed} is not the master of \"{replicaset}\" any more");
@@ -222,8 +222,8 @@ impl State {
         Ok(vec![Change::Buckets(tier), Change::Move(id)])
     }
 
-    pub(crate) fn move_abort(&mut self, id: MoveId, version: u64) -> Changes {
-        self.copying_move(id)?;
+    pub(crate) fn abort_move(&mut self, id: MoveId, version: u64) -> Changes {
+        self.move_in_copy_phase(id)?;
         self.set_phase(id, MovePhase::Aborted, version);
         Ok(vec![Change::Move(id)])
     }
@@ -231,10 +231,10 @@ impl State {
     /// Aborts the matching moves that are still copying.
     pub(crate) fn abort_moves(&mut self, which: impl Fn(&Move) -> bool, version: u64) -> Vec<Change> {
         let ids: Vec<MoveId> = self.placement.moves.values().filter(|m| which(m)).map(|m| m.id).collect();
-        ids.into_iter().filter_map(|id| self.move_abort(id, version).ok()).flatten().collect()
+        ids.into_iter().filter_map(|id| self.abort_move(id, version).ok()).flatten().collect()
     }
 
-    pub(crate) fn move_done(&mut self, id: MoveId) -> Changes {
+    pub(crate) fn remove_ended_move(&mut self, id: MoveId) -> Changes {
         match self.placement.moves.get(&id) {
             None => Ok(vec![]),
             Some(record) if record.phase == MovePhase::Copying => Err(conflict(format!("move {id} is still copying"))),
@@ -245,7 +245,7 @@ impl State {
         }
     }
 
-    pub(crate) fn copying_move(&self, id: MoveId) -> Result<&Move> {
+    pub(crate) fn move_in_copy_phase(&self, id: MoveId) -> Result<&Move> {
         let record = self.placement.moves.get(&id).filter(|record| record.phase == MovePhase::Copying);
         record.ok_or_else(|| conflict(format!("move {id} is not under way")))
     }

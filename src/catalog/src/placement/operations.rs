@@ -52,8 +52,8 @@ impl PlacementOp {
 impl fmt::Display for PlacementOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Expel(instances) => write!(f, "expel {}", crate::display::list(instances)),
-            Self::CancelExpel(instances) => write!(f, "do not expel {}", crate::display::list(instances)),
+            Self::Expel(instances) => write!(f, "expel {}", crate::display::join_with_spaces(instances)),
+            Self::CancelExpel(instances) => write!(f, "do not expel {}", crate::display::join_with_spaces(instances)),
             Self::ResetWeight(replicaset) => write!(f, "the weight of {replicaset} follows its memory"),
             Self::ChooseMaster { replicaset, master } => write!(f, "{replicaset} is to be handed over to {master}"),
             Self::SetMemory { instance, bytes } => write!(f, "{instance} has {} MiB", bytes >> 20),
@@ -80,7 +80,7 @@ impl State {
             PlacementOp::CancelExpel(instances) => self.cancel_expulsions(instances, version),
             PlacementOp::ResetWeight(name) => self.set_weight(name, (WEIGHT_DEFAULT, false), version),
             PlacementOp::ChooseMaster { replicaset, master } => {
-                self.hand_over(replicaset, master, version)?;
+                self.begin_switchover(replicaset, master, version)?;
                 self.topology
                     .make_mut()
                     .edit_replicaset(replicaset, version, |record| record.chosen_master = Some(master.clone()));
@@ -95,21 +95,21 @@ impl State {
                     .edit_instance(instance, unchanged, |record| record.memory_bytes = Some(*bytes));
                 Ok(vec![Change::Instance(instance.clone())])
             }
-            PlacementOp::Transfer { instance, to } => self.transfer(instance, to.as_ref(), version),
+            PlacementOp::Transfer { instance, to } => self.transfer_instance(instance, to.as_ref(), version),
             PlacementOp::Exchange { tier, sides: [(a, of_a), (b, of_b)] } => {
                 let mut after = self.clone();
                 let changes = [
-                    after.move_start(tier, *a, (of_a, of_b), version)?,
-                    after.move_start(tier, *b, (of_b, of_a), version)?,
+                    after.start_move(tier, *a, (of_a, of_b), version)?,
+                    after.start_move(tier, *b, (of_b, of_a), version)?,
                 ];
                 after.placement.make_mut().balancing.clone_from(&self.placement.balancing);
                 *self = after;
                 Ok(changes.concat())
             }
             PlacementOp::HalveMove(id) => {
-                let record = self.copying_move(*id)?.clone();
+                let record = self.move_in_copy_phase(*id)?.clone();
                 self.placement.make_mut().balancing.insert(record.tier, record.buckets.count().div_ceil(2));
-                self.move_abort(*id, version)
+                self.abort_move(*id, version)
             }
             PlacementOp::Balanced(tier) => Ok(self
                 .placement
@@ -129,7 +129,7 @@ impl State {
             }
             PlacementOp::DropBuckets(tier) => Err(conflict(format!("tier \"{tier}\" is not dropped"))),
             PlacementOp::PhaseDone { stage, replicaset, tenure } => {
-                self.relocation_done(*stage, replicaset, tenure, version)
+                self.record_relocation_stage_done(*stage, replicaset, tenure, version)
             }
             PlacementOp::Reopen { id, round } => self.reopen_relocation(*id, *round),
         }

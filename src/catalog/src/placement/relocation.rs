@@ -12,7 +12,7 @@
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
 use model::error::unknown_name_error;
-use model::table::{ROW_ID, TASK_ROWS, check_name};
+use model::table::{ROW_ID, TASK_TABLE_NAME, check_name};
 use model::{
     Code, Distribution, Error, ReplicasetName, Result, Table, TierName, TierRule, Tiering, TieringChange, ValueSet,
 };
@@ -58,7 +58,7 @@ impl Relocation {
     }
 
     /// Whether the relocation can still be cancelled: it is in the phase `Copying` or `Sealing`.
-    pub fn is_undecided(&self) -> bool {
+    pub fn is_before_switch(&self) -> bool {
         matches!(self.phase, RelocationPhase::Copying | RelocationPhase::Sealing)
     }
 
@@ -88,7 +88,7 @@ impl StaleBatchFilter {
         let is_present =
             |(replicaset, tenure): &(_, Tenure)| state.topology.tenure(replicaset).as_ref() == Some(tenure);
         let is_wanted =
-            state.placement.relocation.as_ref().is_some_and(|one| one.id == *relocation && one.is_undecided());
+            state.placement.relocation.as_ref().is_some_and(|one| one.id == *relocation && one.is_before_switch());
         let is_overtaken = self.0.get(&from.0).is_some_and(|(tenure, last)| *tenure == from.1 && last >= number);
         if !is_wanted || !is_present(from) || !is_present(to) || is_overtaken {
             return Err(conflict("the batch of relocated rows is stale".into()));
@@ -112,21 +112,21 @@ impl State {
     }
 
     /// The replicasets that own buckets of these tiers.
-    pub fn owners_in(&self, tiers: &BTreeSet<TierName>) -> BTreeSet<&ReplicasetName> {
+    pub fn bucket_owners_in(&self, tiers: &BTreeSet<TierName>) -> BTreeSet<&ReplicasetName> {
         let maps = tiers.iter().filter_map(|tier| self.placement.map(tier));
         maps.flat_map(|map| map.ranges()).map(|range| &range.replicaset).collect()
     }
 
     /// The replicasets that have yet to do their part of the relocation's phase.
     pub fn pending_replicasets(&self, relocation: &Relocation) -> BTreeSet<&ReplicasetName> {
-        let mut awaited = self.owners_in(if relocation.phase == RelocationPhase::Cancelled {
+        let mut awaited = self.bucket_owners_in(if relocation.phase == RelocationPhase::Cancelled {
             &relocation.to
         } else {
             &relocation.from
         });
         awaited.retain(|name| match relocation.done.get(*name) {
-            Some(tenure) => relocation.is_undecided() && self.topology.tenure(name).as_ref() != Some(tenure),
-            None => relocation.is_undecided() || !self.topology.is_vacant(name),
+            Some(tenure) => relocation.is_before_switch() && self.topology.tenure(name).as_ref() != Some(tenure),
+            None => relocation.is_before_switch() || !self.topology.has_no_members(name),
         });
         awaited
     }
@@ -135,7 +135,7 @@ impl State {
     pub fn is_relocating(&self, tier: &TierName, replicaset: &ReplicasetName) -> bool {
         let relocation = self.placement.relocation.as_ref().filter(|relocation| relocation.involves(tier));
         relocation.is_some_and(|relocation| {
-            relocation.is_undecided() || self.pending_replicasets(relocation).contains(replicaset)
+            relocation.is_before_switch() || self.pending_replicasets(relocation).contains(replicaset)
         })
     }
 
@@ -167,8 +167,8 @@ impl State {
             return Ok(vec![Change::Relocation]);
         }
         // Tasks are relocated together with their keys.
-        if let Some(tasks) = self.schema.tables.get(TASK_ROWS) {
-            tierings.insert(TASK_ROWS.into(), (self.tiering(tasks)?, self.tiering(tasks)?));
+        if let Some(tasks) = self.schema.tables.get(TASK_TABLE_NAME) {
+            tierings.insert(TASK_TABLE_NAME.into(), (self.tiering(tasks)?, self.tiering(tasks)?));
         }
         for (name, (present, next)) in tierings {
             self.edit_location(&name, version, |table| {
@@ -187,18 +187,20 @@ impl State {
     fn check_no_other_change(&self) -> Result<()> {
         if let Some(other) = &self.placement.relocation {
             let error = Error::new(Code::InUse, format!("{} is still under way", other.statement));
-            return Err(error.with_hint(match other.is_undecided() {
+            return Err(error.with_hint(match other.is_before_switch() {
                 true => "wait until `picodata status` does not list it, or end it with ALTER TABLE ... CANCEL MOVE",
                 false => "its leftovers are being deleted; `picodata status` shows the progress",
             }));
         }
         // A running migration records its completed steps in the buckets that it changes, so rows must not change
         // buckets.
-        if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.script().is_some()) {
+        if let Some((name, _)) = self.programs.roles.iter().find(|(_, role)| role.running_migrations().is_some()) {
             return Err(Error::new(Code::InUse, format!("the migrations of role \"{name}\" are running")));
         }
         match &self.schema.pending {
-            Some(pending) => Err(conflict(format!("a schema change of \"{}\" is under way", pending.change.subject()))),
+            Some(pending) => {
+                Err(conflict(format!("a schema change of \"{}\" is under way", pending.change.object_name())))
+            }
             None => Ok(()),
         }
     }
@@ -280,7 +282,7 @@ impl State {
     /// left.
     pub(crate) fn abandon_relocation(&mut self, version: u64) {
         let placement = self.placement.make_mut();
-        if let Some(relocation) = placement.relocation.as_mut().filter(|relocation| relocation.is_undecided()) {
+        if let Some(relocation) = placement.relocation.as_mut().filter(|relocation| relocation.is_before_switch()) {
             (relocation.phase, relocation.done) = (RelocationPhase::Cancelled, BTreeMap::new());
             placement.cancelled.insert(0, relocation.id);
             placement.cancelled.truncate(CANCELLED_MAX);
@@ -293,7 +295,7 @@ impl State {
         relocation.ok_or_else(|| conflict(format!("relocation {} is no longer in this phase", stage.0)))
     }
 
-    pub(crate) fn relocation_done(
+    pub(crate) fn record_relocation_stage_done(
         &mut self,
         stage: RelocationStage,
         replicaset: &ReplicasetName,
@@ -350,8 +352,8 @@ impl State {
                 !has_hidden_key(table)
                     && !has_hidden_key(other)
                     && !tables.contains(&other.name)
-                    && other.is_tiered_like(table)
-                    && other.is_keyed_like(table)
+                    && other.has_same_tiering(table)
+                    && other.has_same_key_hashing(table)
                     && !stays_with_it()
             };
             let parted: Vec<&str> =

@@ -93,7 +93,7 @@ impl Config {
     /// `changes`, a MessagePack map. Nil resets a value.
     ///
     /// Errors: `Config`, `Argument`, `LimitExceeded`.
-    pub fn with(&self, earlier: Option<&Config>, changes: &[u8]) -> Result<Config> {
+    pub fn with_changes(&self, earlier: Option<&Config>, changes: &[u8]) -> Result<Config> {
         let mut config = Config { schema: self.schema.clone(), given: earlier.unwrap_or(self).given.clone() };
         config.given.retain(|name, _| self.schema.contains_key(name));
         for (name, value) in entries(changes)? {

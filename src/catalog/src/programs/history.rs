@@ -23,7 +23,7 @@ impl AbandonedRelease {
 
 /// Parses a migration's version number from its path: `V1.2__add.sql` gives `[1, 2]`, preceded by the numbers of its
 /// folders. None if the path has no number, or a folder has none: see `recorded_name`.
-pub fn number_of(path: &str) -> Option<Vec<u128>> {
+pub fn migration_number(path: &str) -> Option<Vec<u128>> {
     let mut names = path.split_once('/').map_or(path, |(_, inner)| inner).split('/');
     let file = first_number(names.next_back()?);
     let mut number = Vec::new();
@@ -71,7 +71,7 @@ fn first_number(name: &str) -> Vec<u128> {
 /// Errors: `AlreadyExists` for a file that has run under another name, or whose number is taken; `Config`.
 pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
     let (applied_names, names) = (names_of(applied), names_of(files));
-    let mut last = applied.iter().filter_map(|file| Some((number_of(&file.name)?, &file.name))).max();
+    let mut last = applied.iter().filter_map(|file| Some((migration_number(&file.name)?, &file.name))).max();
     let missing: Vec<&Migration> = applied.iter().filter(|old| !names.contains(old.name.as_str())).collect();
     let highest_applied = last.clone();
     let mut count_by_digest = BTreeMap::<u64, usize>::new();
@@ -83,7 +83,7 @@ pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
             let message = format!("migration {name} has run already as {}", old.name);
             return refused(Code::AlreadyExists, message, "give the file its old name back");
         }
-        let Some(number) = number_of(name) else {
+        let Some(number) = migration_number(name) else {
             let follows_all = last.is_none() && missing.is_empty() && applied_names.last() < Some(&name.as_str());
             if follows_all && name.matches('/').count() <= 1 && count_by_digest[digest] == 1 {
                 continue;
@@ -119,7 +119,7 @@ impl Programs {
     }
 
     /// The applied migrations of an abandoned version that the current one lacks, last first. Empty during a rollout.
-    pub fn extra_migrations<'r>(&self, role: &'r Role) -> Vec<&'r Migration> {
+    pub fn leftover_migrations<'r>(&self, role: &'r Role) -> Vec<&'r Migration> {
         let Some(abandoned) = role.abandoned.as_ref().filter(|_| role.rollout.is_none()) else { return Vec::new() };
         let is_extra = |file: &&Migration| {
             let is_needed = role.current.as_ref().is_some_and(|current| current.migration(&file.name).is_some());
@@ -131,10 +131,10 @@ impl Programs {
 
     /// Returns the record to keep if this version fails: the migrations that it is about to apply, and those left
     /// applied by an earlier failed version.
-    pub(super) fn abandoned_if_it_fails(&self, role: &Role, release: &Shared<Release>) -> AbandonedRelease {
+    pub(super) fn abandoned_release_on_failure(&self, role: &Role, release: &Shared<Release>) -> AbandonedRelease {
         let applied = names_of(self.applied_migrations(&role.name));
         let new = release.migrations.iter().filter(|file| !applied.contains(file.name.as_str()));
-        let files = new.chain(self.extra_migrations(role)).map(|file| file.name.clone()).collect();
+        let files = new.chain(self.leftover_migrations(role)).map(|file| file.name.clone()).collect();
         AbandonedRelease { release: release.clone(), files }
     }
 
@@ -187,7 +187,7 @@ mod tests {
             ("tables.sql", &[]),
         ];
         for (name, number) in cases {
-            assert_eq!(number_of(&format!("migrations/{name}")).unwrap_or_default(), number, "{name}");
+            assert_eq!(migration_number(&format!("migrations/{name}")).unwrap_or_default(), number, "{name}");
         }
     }
 
@@ -202,7 +202,7 @@ mod tests {
         for (path, name, number) in cases {
             let recorded = recorded_name(&format!("migrations/{path}"));
             assert_eq!(recorded, format!("migrations/{name}"));
-            assert_eq!(number_of(&recorded).unwrap_or_default(), number, "{path}");
+            assert_eq!(migration_number(&recorded).unwrap_or_default(), number, "{path}");
             assert_eq!(recorded_name(&recorded), recorded);
         }
     }

@@ -6,7 +6,7 @@
 use super::history::check_order;
 use super::{Archive, Programs, Release, Role, RoleError, RolloutStage};
 use crate::op::{FORMAT_7, Op};
-use crate::schema::SchemaId;
+use crate::schema::SchemaChangeId;
 use crate::state::State;
 use model::{Alteration, Code, Error, InstanceName, Result, SchemaChange, TableId};
 use serde::{Deserialize, Serialize};
@@ -25,10 +25,10 @@ pub struct Migration {
 
 /// The record that the current migration step's entry was applied, so that a new leader does not repeat the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StepReceipt {
+pub enum MigrationStepRecord {
     Applied,
     /// The step is this schema change, which may still be aborted.
-    Prepared(SchemaId),
+    Prepared(SchemaChangeId),
     /// The step wrote rows of a global table at this log index; the table may have rejected them.
     Rows(u64),
 }
@@ -54,7 +54,7 @@ pub struct MigrationScript {
     pub file: usize,
     pub step: usize,
     pub ticket: u64,
-    pub receipt: Option<StepReceipt>,
+    pub receipt: Option<MigrationStepRecord>,
     /// The step at which the file that is being undone failed. Its down part may undo steps that never ran.
     pub failed_step: Option<usize>,
     older: ExistingObjects,
@@ -148,7 +148,7 @@ impl ExistingObjects {
     /// ran.
     fn is_harmed_by(&self, state: &State, change: &SchemaChange) -> bool {
         use SchemaChange::{AlterTable, DropIndex, DropRoutine, DropTable, DropView, Truncate};
-        let table = state.schema.table(change.subject()).ok();
+        let table = state.schema.table(change.object_name()).ok();
         let width = table.and_then(|table| self.tables.get(&table.id));
         match change {
             DropTable { .. } | Truncate { .. } | AlterTable { alteration: Alteration::Convert { .. }, .. } => {
@@ -179,7 +179,8 @@ impl Programs {
         ticket: u64,
         progress: &MigrationProgress,
     ) -> Result<()> {
-        let mut script = role.script().filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?.clone();
+        let mut script =
+            role.running_migrations().filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?.clone();
         let file = script.files.get(script.file).ok_or_else(stale_ticket_error)?.clone();
         script.ticket = state.version;
         let receipt = script.receipt.take();
@@ -234,21 +235,27 @@ impl State {
     /// Checks the guard of an entry that a migration proposes.
     ///
     /// Errors: `Cancelled` for an old ticket; `InUse` if undoing a partly applied file would damage an older object.
-    pub(crate) fn check_ticket(&self, role: &str, ticket: u64, op: &Op) -> Result<()> {
-        let script = self.programs.roles.get(role).and_then(|role| role.script());
+    pub(crate) fn check_migration_guard(&self, role: &str, ticket: u64, op: &Op) -> Result<()> {
+        let script = self.programs.roles.get(role).and_then(|role| role.running_migrations());
         let script = script.filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?;
         let parts = if let Op::SchemaPrepare { change, .. } = op { change.parts() } else { &[] };
         match parts.iter().find(|part| script.failed_step.is_some() && script.older.is_harmed_by(self, part)) {
-            Some(part) => Err(Error::new(Code::InUse, format!("\"{}\" existed before the migration", part.subject()))),
+            Some(part) => {
+                Err(Error::new(Code::InUse, format!("\"{}\" existed before the migration", part.object_name())))
+            }
             None => Ok(()),
         }
     }
 
     /// Records that a migration's entry was applied.
-    pub(crate) fn write_receipt(&mut self, role: &str, op: &Op) {
+    pub(crate) fn record_migration_step(&mut self, role: &str, op: &Op) {
         let receipt = match op {
-            Op::GlobalWrite { .. } => StepReceipt::Rows(self.index),
-            _ => self.schema.prepared.get(&self.index).map_or(StepReceipt::Applied, |id| StepReceipt::Prepared(*id)),
+            Op::GlobalWrite { .. } => MigrationStepRecord::Rows(self.index),
+            _ => self
+                .schema
+                .prepared
+                .get(&self.index)
+                .map_or(MigrationStepRecord::Applied, |id| MigrationStepRecord::Prepared(*id)),
         };
         let rollout = self.programs.make_mut().roles.get_mut(role).and_then(|role| role.make_mut().rollout.as_mut());
         if let Some(RolloutStage::Migrating(script)) = rollout.map(|rollout| &mut rollout.stage) {

@@ -13,7 +13,7 @@ pub(crate) mod tests;
 
 pub use manifest::{Handler, HandlerKind, Manifest};
 pub use role::{Release, Role, RoleChange, RoleError, Rollout, RolloutFailure, RolloutStage};
-pub use role_placement::{Copies, Labels, LeaseWindow, RolePlacement, SingletonLease};
+pub use role_placement::{Labels, LeaseWindow, PlacementMode, RolePlacement, SingletonLease};
 
 use crate::apply::{Change, Changes, conflict};
 use crate::shared::Shared;
@@ -167,7 +167,7 @@ impl Programs {
     }
 
     /// Errors: `Conflict` if some pieces of the archive are missing.
-    pub fn pieces(&self, archive: Archive) -> Result<&[Shared<ByteBuf>]> {
+    pub fn archive_chunks(&self, archive: Archive) -> Result<&[Shared<ByteBuf>]> {
         let pieces = self.archives.get(&archive.digest).filter(|pieces| pieces.len() == archive.pieces);
         pieces.map(Vec::as_slice).ok_or_else(|| conflict("the role's files are not in the catalog any more".into()))
     }
@@ -302,7 +302,11 @@ impl State {
             ProgramChange::Role { name, change } => programs.change_role(self, name, change, version),
             ProgramChange::SetLabels { instance, labels, are_given } => {
                 let record = self.topology.instance(instance)?;
-                self.topology.tier(&record.tier)?.check_inside(instance, &record.failure_domain, Some(labels))?;
+                self.topology.tier(&record.tier)?.check_instance_matches(
+                    instance,
+                    &record.failure_domain,
+                    Some(labels),
+                )?;
                 programs.set_labels(instance, labels, *are_given)
             }
             ProgramChange::SetQueue { name, change } => programs.set_queue(name, *change),

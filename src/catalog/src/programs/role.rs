@@ -11,7 +11,7 @@
 use super::config::Config;
 use super::history::AbandonedRelease;
 use super::migration::{Migration, MigrationProgress, MigrationScript};
-use super::{Archive, Copies, Manifest, Programs, SingletonLease};
+use super::{Archive, Manifest, PlacementMode, Programs, SingletonLease};
 use crate::apply::conflict;
 use crate::op::FORMAT_7;
 use crate::shared::Shared;
@@ -37,8 +37,8 @@ pub struct Release {
 }
 
 impl Release {
-    pub fn is_exclusive(&self) -> bool {
-        self.manifest.place.copies == Copies::One
+    pub fn is_singleton(&self) -> bool {
+        self.manifest.place.copies == PlacementMode::One
     }
 
     pub fn migration(&self, name: &str) -> Option<&Migration> {
@@ -191,33 +191,33 @@ impl Role {
     pub(super) fn archives(&self) -> impl Iterator<Item = Archive> {
         let abandoned = self.abandoned.iter().map(|abandoned| &abandoned.release);
         let releases = self.active_releases().chain(&self.previous).chain(abandoned).map(|release| release.archive);
-        releases.chain(self.script().map(|script| script.archive))
+        releases.chain(self.running_migrations().map(|script| script.archive))
     }
 
     /// The migrations that are running.
-    pub fn script(&self) -> Option<&MigrationScript> {
+    pub fn running_migrations(&self) -> Option<&MigrationScript> {
         if let RolloutStage::Migrating(script) = &self.rollout.as_ref()?.stage { Some(script) } else { None }
     }
 
     /// Whether the migrations run down because one of them has failed, and not on request.
-    pub fn is_undoing_failure(&self) -> bool {
+    pub fn is_undoing_failed_migration(&self) -> bool {
         self.rollout.as_ref().zip(self.failure.as_ref()).is_some_and(|(rollout, failure)| failure.rollout == rollout.id)
     }
 
     /// The rollout, if it is in the stage where instances switch.
-    pub fn switching(&self) -> Option<&Rollout> {
+    pub fn rollout_in_switch_stage(&self) -> Option<&Rollout> {
         self.rollout.as_ref().filter(|rollout| rollout.stage == RolloutStage::Switching)
     }
 
     /// The version that takes new calls on an instance.
     pub fn release_on(&self, instance: &InstanceName) -> Option<&Shared<Release>> {
-        let switched = self.switching().filter(|rollout| rollout.switched.contains(instance));
+        let switched = self.rollout_in_switch_stage().filter(|rollout| rollout.switched.contains(instance));
         switched.map(|rollout| &rollout.to).or(self.current.as_ref())
     }
 
     /// The instances that should run a version.
     pub fn host_instances<'s>(&self, state: &'s State, release: &Release) -> Vec<&'s Instance> {
-        match release.is_exclusive() {
+        match release.is_singleton() {
             true => {
                 self.singleton_lease.iter().filter_map(|lease| state.topology.instances.get(&lease.instance)).collect()
             }
@@ -231,8 +231,8 @@ impl Role {
 
     /// The instance whose turn is next. Instances that run the version go first, so that a bad one is found before it
     /// serves calls.
-    pub fn next_turn<'s>(&self, state: &'s State) -> Option<&'s Instance> {
-        let rollout = self.switching()?;
+    pub fn next_instance_to_switch<'s>(&self, state: &'s State) -> Option<&'s Instance> {
+        let rollout = self.rollout_in_switch_stage()?;
         let mut all = self.host_instances(state, &rollout.to).into_iter().chain(state.topology.instances.values());
         all.find(|instance| instance.is_online() && !rollout.switched.contains(&instance.name))
     }
@@ -243,9 +243,9 @@ impl Role {
     }
 
     /// The role's status as one word, for display.
-    pub fn condition(&self, state: &State) -> &'static str {
+    pub fn status_name(&self, state: &State) -> &'static str {
         match &self.current {
-            _ if self.script().is_some() => "migrating",
+            _ if self.running_migrations().is_some() => "migrating",
             _ if self.rollout.is_some() => "deploying",
             None => "failed",
             Some(_) if self.current_errors(state).next().is_some() => "unhealthy",
@@ -257,12 +257,12 @@ impl Role {
 
     /// Updates the rollout and the singleton lease to match the instances in `state`; None if nothing changes.
     pub(super) fn reconcile(&self, state: &State) -> Option<Role> {
-        let mut role = self.switching().and_then(|rollout| match &rollout.turn {
+        let mut role = self.rollout_in_switch_stage().and_then(|rollout| match &rollout.turn {
             Some((instance, incarnation)) if !state.topology.is_alive(instance, *incarnation) => {
                 let error = "the instance went away while it tried this version".into();
                 Some(self.clone().fail_rollout(instance, RoleError { step: "start".into(), error }))
             }
-            None if !rollout.switched.is_empty() && self.next_turn(state).is_none() => {
+            None if !rollout.switched.is_empty() && self.next_instance_to_switch(state).is_none() => {
                 Some(self.finish_rollout(rollout))
             }
             _ => None,
@@ -276,8 +276,9 @@ impl Role {
 
     /// Chooses the singleton lease. The holder keeps it as long as its process is alive and matches the placement.
     fn choose_singleton_lease(&self, state: &State) -> Option<SingletonLease> {
-        let mut releases = self.switching().map(|rollout| &rollout.to).into_iter().chain(self.active_releases());
-        let place = &releases.find(|release| release.is_exclusive())?.manifest.place;
+        let mut releases =
+            self.rollout_in_switch_stage().map(|rollout| &rollout.to).into_iter().chain(self.active_releases());
+        let place = &releases.find(|release| release.is_singleton())?.manifest.place;
         let stays = |lease: &SingletonLease| {
             state.topology.is_alive(&lease.instance, lease.incarnation)
                 && place.matching_instances(state).any(|instance| instance.name == lease.instance)
@@ -333,7 +334,7 @@ impl Role {
     }
 
     fn apply_report(mut self, release: u64, instance: &InstanceName, error: Option<&RoleError>) -> Role {
-        let is_new = self.switching().is_some_and(|rollout| rollout.to.number == release);
+        let is_new = self.rollout_in_switch_stage().is_some_and(|rollout| rollout.to.number == release);
         match error.cloned() {
             Some(error) if is_new => return self.fail_rollout(instance, error),
             None => _ = self.errors.remove(instance),
@@ -353,15 +354,15 @@ impl Programs {
         match change {
             RoleChange::Deploy { release, settle_ms } => {
                 let script = self.check_deploy(state, release)?;
-                self.pieces(release.archive)?;
+                self.archive_chunks(release.archive)?;
                 role.exported.extend(release.manifest.functions.iter().chain(release.manifest.tasks.keys()).cloned());
                 let to = Shared::new(Release { number: version, ..Release::clone(release) });
                 if state.format >= FORMAT_7 {
-                    role.abandoned = Some(self.abandoned_if_it_fails(&role, &to));
+                    role.abandoned = Some(self.abandoned_release_on_failure(&role, &to));
                 }
                 role.roll_out(to, script.map_or(RolloutStage::Switching, RolloutStage::Migrating), *settle_ms, version);
             }
-            RoleChange::Rollback { down: false, at, .. } if role.switching().is_some() => {
+            RoleChange::Rollback { down: false, at, .. } if role.rollout_in_switch_stage().is_some() => {
                 role =
                     role.fail_rollout(at, RoleError { step: "rollback".into(), error: "taken back on request".into() });
             }
@@ -394,7 +395,7 @@ impl Programs {
     }
 
     pub(super) fn put_role(&mut self, mut role: Role) {
-        if role.rollout.is_none() && self.extra_migrations(&role).is_empty() {
+        if role.rollout.is_none() && self.leftover_migrations(&role).is_empty() {
             role.abandoned = None;
         }
         if let Some(current) = &role.current {
@@ -451,7 +452,7 @@ impl Programs {
     fn roll_back(&self, state: &State, role: &mut Role, down: bool, now_us: i64, version: u64) -> Result<()> {
         role.check_no_rollout()?;
         if let Some(AbandonedRelease { release, .. }) = role.abandoned.as_ref().filter(|_| down)
-            && let Some(script) = MigrationScript::down(state, release, self.extra_migrations(role))?
+            && let Some(script) = MigrationScript::down(state, release, self.leftover_migrations(role))?
         {
             let to = role.current.as_ref().unwrap_or(release).clone();
             role.roll_out(to, RolloutStage::Migrating(script), 0, version);

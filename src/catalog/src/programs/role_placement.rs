@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub type Labels = BTreeMap<String, String>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Copies {
+pub enum PlacementMode {
     #[default]
     All,
     Masters,
@@ -21,22 +21,22 @@ pub enum Copies {
     Count(usize),
 }
 
-impl Copies {
+impl PlacementMode {
     const EXPECTED: &str = "all, masters, one, or a number from 1";
 
-    fn read(mut value: Reader<'_>) -> Option<Copies> {
+    fn read(mut value: Reader<'_>) -> Option<PlacementMode> {
         match value.clone().str() {
-            Ok("all") => Some(Copies::All),
-            Ok("masters") => Some(Copies::Masters),
-            Ok("one") => Some(Copies::One),
-            _ => value.uint().ok().filter(|count| *count > 0).map(|count| Copies::Count(count as usize)),
+            Ok("all") => Some(PlacementMode::All),
+            Ok("masters") => Some(PlacementMode::Masters),
+            Ok("one") => Some(PlacementMode::One),
+            _ => value.uint().ok().filter(|count| *count > 0).map(|count| PlacementMode::Count(count as usize)),
         }
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolePlacement {
-    pub copies: Copies,
+    pub copies: PlacementMode,
     tier: Option<TierName>,
     failure_domain: Labels,
     labels: Labels,
@@ -44,16 +44,16 @@ pub struct RolePlacement {
 
 impl RolePlacement {
     pub(super) fn read(value: &[u8]) -> Result<RolePlacement> {
-        if let Some(copies) = Copies::read(Reader::new(value)) {
+        if let Some(copies) = PlacementMode::read(Reader::new(value)) {
             return Ok(RolePlacement { copies, ..RolePlacement::default() });
         }
         if Reader::new(value).map_len().is_err() {
-            return Err(Error::new(Code::Argument, format!("expected a map, or {}", Copies::EXPECTED)));
+            return Err(Error::new(Code::Argument, format!("expected a map, or {}", PlacementMode::EXPECTED)));
         }
         let options = Options::read(Some(value), &[&["copies", "tier", "failure_domain", "labels"]])?;
         let map = |name| options.raw(name).map_or(Ok(Labels::new()), string_map);
         Ok(RolePlacement {
-            copies: options.get("copies", || Copies::EXPECTED.into(), Copies::read)?.unwrap_or_default(),
+            copies: options.get("copies", || PlacementMode::EXPECTED.into(), PlacementMode::read)?.unwrap_or_default(),
             tier: options.name("tier")?.map(TierName::from),
             failure_domain: map("failure_domain")?,
             labels: map("labels")?,
@@ -66,7 +66,7 @@ impl RolePlacement {
             wanted.iter().all(|(name, value)| all.and_then(|all| all.get(name)) == Some(value))
         };
         state.topology.instances.values().filter(move |instance| {
-            instance.stays()
+            instance.is_staying_in_replicaset()
                 && self.tier.as_ref().is_none_or(|tier| *tier == instance.tier)
                 && has(Some(&instance.failure_domain), &self.failure_domain)
                 && has(state.programs.labels.get(&instance.name), &self.labels)
@@ -75,7 +75,7 @@ impl RolePlacement {
 
     /// Errors: `Config` when the cluster has too few matching instances.
     pub(super) fn check(&self, state: &State) -> Result<()> {
-        let wanted = if let Copies::Count(count) = self.copies { count } else { 1 };
+        let wanted = if let PlacementMode::Count(count) = self.copies { count } else { 1 };
         match self.matching_instances(state).count() {
             fitting if fitting >= wanted => Ok(()),
             fitting => {
@@ -93,10 +93,10 @@ impl RolePlacement {
         let mut left: Vec<&Instance> = self.matching_instances(state).filter(|instance| instance.is_online()).collect();
         let master = |of: &Instance| state.topology.replicasets.get(&of.replicaset)?.master.as_ref();
         let count = match self.copies {
-            Copies::All => return left,
-            Copies::Masters => return left.into_iter().filter(|one| master(one) == Some(&one.name)).collect(),
-            Copies::One => 1,
-            Copies::Count(count) => count.min(left.len()),
+            PlacementMode::All => return left,
+            PlacementMode::Masters => return left.into_iter().filter(|one| master(one) == Some(&one.name)).collect(),
+            PlacementMode::One => 1,
+            PlacementMode::Count(count) => count.min(left.len()),
         };
         left.sort_by_key(|instance| xxh3_64_with_seed(role.as_bytes(), instance.raft_id));
         let (mut chosen, mut used) = (Vec::new(), BTreeMap::<(&String, &String), usize>::new());
@@ -146,7 +146,7 @@ impl LeaseWindow {
         self.until_ms = began_ms + Self::LEASE_MS;
     }
 
-    pub fn holds(&self, now_ms: u64) -> bool {
+    pub fn is_valid_at(&self, now_ms: u64) -> bool {
         (self.from_ms..self.until_ms).contains(&now_ms)
     }
 }

@@ -1,6 +1,6 @@
 //! Rollouts, singleton leases and migrations.
 
-use super::migration::{Migration, MigrationProgress, StepReceipt};
+use super::migration::{Migration, MigrationProgress, MigrationStepRecord};
 use super::*;
 use crate::tests::{bootstrap, joining_instance, table};
 use crate::{Entry, Guard, InstanceState, Op};
@@ -72,7 +72,8 @@ impl Cluster {
 
     /// The next instance takes its turn.
     fn begin(&mut self) -> Option<(u64, InstanceName)> {
-        let (rollout, next) = (self.role().switching()?.id, self.role().next_turn(&self.0)?.clone());
+        let (rollout, next) =
+            (self.role().rollout_in_switch_stage()?.id, self.role().next_instance_to_switch(&self.0)?.clone());
         let begun =
             self.change(RoleChange::Begin { rollout, instance: next.name.clone(), incarnation: next.incarnation });
         begun.ok().map(|_| (rollout, next.name))
@@ -89,7 +90,8 @@ impl Cluster {
     }
 
     fn migrate(&mut self, progress: MigrationProgress) {
-        self.change(RoleChange::Migrate { ticket: self.role().script().unwrap().ticket, progress }).unwrap();
+        self.change(RoleChange::Migrate { ticket: self.role().running_migrations().unwrap().ticket, progress })
+            .unwrap();
     }
 }
 
@@ -144,15 +146,15 @@ fn only_the_files_of_the_last_two_versions_are_kept() {
 fn a_new_leader_sees_the_applied_migration_step_and_fences_the_old_leader() {
     let mut cluster = Cluster::new();
     cluster.deploy(1, &[("1", true)]).unwrap();
-    let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().script().unwrap().ticket };
+    let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().running_migrations().unwrap().ticket };
     let change = SchemaChange::CreateTable { table: table("t", false) };
     let step = Entry::guarded(Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN }, guard);
     cluster.enter(step.clone()).unwrap();
     cluster.migrate(MigrationProgress::Resumed);
-    assert_eq!(cluster.role().script().unwrap().receipt, Some(StepReceipt::Prepared(1)));
+    assert_eq!(cluster.role().running_migrations().unwrap().receipt, Some(MigrationStepRecord::Prepared(1)));
     assert_eq!(cluster.enter(step), Err(Code::Cancelled));
     cluster.migrate(MigrationProgress::Stepped);
-    assert_eq!(cluster.role().script().unwrap().receipt, None);
+    assert_eq!(cluster.role().running_migrations().unwrap().receipt, None);
 }
 
 #[test]
@@ -161,10 +163,10 @@ fn a_failed_migration_is_undone_up_to_the_first_file_without_a_down_part() {
     cluster.deploy(1, &[("1", true), ("2", false), ("3", true), ("4", true)]).unwrap();
     (0..3).for_each(|_| cluster.migrate(MigrationProgress::FileDone));
     cluster.migrate(MigrationProgress::Failed { instance: "i1".into(), error: "no".into() });
-    assert!(cluster.role().script().unwrap().files.iter().map(|file| &file.name).eq(["3"]));
+    assert!(cluster.role().running_migrations().unwrap().files.iter().map(|file| &file.name).eq(["3"]));
     cluster.migrate(MigrationProgress::FileDone);
     assert!(cluster.0.programs.migrated["r"].iter().map(|file| &file.name).eq(["1", "2"]));
-    assert_eq!(cluster.role().condition(&cluster.0), "failed");
+    assert_eq!(cluster.role().status_name(&cluster.0), "failed");
 }
 
 impl Cluster {
@@ -177,7 +179,7 @@ impl Cluster {
 
     /// Returns the files that ran.
     fn run_script(&mut self) -> Vec<String> {
-        let files = self.role().script().map_or(Vec::new(), |script| script.files.clone());
+        let files = self.role().running_migrations().map_or(Vec::new(), |script| script.files.clone());
         files.into_iter().map(|file| file.name).inspect(|_| self.migrate(MigrationProgress::FileDone)).collect()
     }
 

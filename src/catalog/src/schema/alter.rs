@@ -5,8 +5,8 @@
 //! existing rows, and the change commits if all of them pass. None of these rewrites the table. Only converting a
 //! column to another type does, as part of a batch.
 
-use crate::op::BATCHES;
-use crate::schema::{Schema, own_sequence};
+use crate::op::FORMAT_WITH_DDL_BATCHES;
+use crate::schema::{Schema, owned_sequence};
 use crate::state::State;
 use model::{
     Alteration, Code, Column, ColumnType, Engine, Error, Format, Index, Result, SchemaChange, SequenceId, Table, Value,
@@ -141,7 +141,7 @@ fn check_new_type(table: &Table, name: &str, ty: ColumnType) -> Result<()> {
 
 fn check_convertible(table: &Table, name: &str) -> Result<()> {
     let at = table.require_column(name)?;
-    if table.primary_key.contains(&at) || own_sequence(&table.columns[at]).is_some() {
+    if table.primary_key.contains(&at) || owned_sequence(&table.columns[at]).is_some() {
         let message =
             format!("column \"{name}\" is an identity column or part of the primary key, and can only be widened");
         return Err(
@@ -192,7 +192,7 @@ fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
     let column = &table.columns[at];
     match table.indexes.iter().find(|index| index.columns.contains(&at)) {
         // Older builds cannot alter an existing index.
-        Some(index) if format < BATCHES && !column.is_nullable_in_box() => {
+        Some(index) if format < FORMAT_WITH_DDL_BATCHES && !column.is_nullable_in_box() => {
             let message = format!("index \"{}\" requires the column to be NOT NULL", index.name);
             Err(Error::new(Code::InUse, message)
                 .with_hint("drop the index, change the column, then recreate the index"))
@@ -203,8 +203,8 @@ fn check_may_be_null(table: &Table, name: &str, format: Format) -> Result<()> {
 
 impl Schema {
     /// Errors: `SchemaChanged` if the change refers to a column whose type has been converted since.
-    pub(crate) fn check_fresh(&self, change: &SchemaChange) -> Result<()> {
-        let Some(table) = self.tables.get(change.subject()).filter(|table| !table.rewrites.is_none()) else {
+    pub(crate) fn check_columns_not_converted(&self, change: &SchemaChange) -> Result<()> {
+        let Some(table) = self.tables.get(change.object_name()).filter(|table| !table.rewrites.is_none()) else {
             return Ok(());
         };
         let is_gone = |at: usize| table.columns.get(at).is_some_and(|column| column.hidden);
@@ -222,7 +222,7 @@ impl Schema {
             },
             _ => false,
         };
-        if is_stale { table.check_request(0) } else { Ok(()) }
+        if is_stale { table.check_request_version(0) } else { Ok(()) }
     }
 
     /// Moves the comment of a converted column to the column that replaces it.
@@ -247,7 +247,7 @@ impl Schema {
         self.comments.retain(|_, comments| !comments.is_empty());
     }
 
-    pub(crate) fn announce_alteration(&mut self, name: &str, alteration: &Alteration, version: u64) {
+    pub(crate) fn prepare_alteration(&mut self, name: &str, alteration: &Alteration, version: u64) {
         if matches!(alteration, Alteration::SetComment { .. }) {
             return;
         }
@@ -270,7 +270,7 @@ impl Schema {
         let mut stopped = Vec::new();
         self.edit(name, version, |table| {
             let sequences = |table: &Table| -> Vec<SequenceId> {
-                table.columns.iter().filter_map(own_sequence).map(|sequence| sequence.id).collect()
+                table.columns.iter().filter_map(owned_sequence).map(|sequence| sequence.id).collect()
             };
             let before = sequences(table);
             match alteration {
@@ -301,7 +301,7 @@ impl Schema {
     }
 }
 
-/// Undoes `announce_alteration`.
+/// Undoes `prepare_alteration`.
 fn retract(table: &mut Table, alteration: &Alteration) {
     if let Ok(Some(check)) = alteration.new_check(table) {
         table.checks.retain(|other| other.name != check.name);

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Counts schema changes; never reused.
-pub type SchemaId = u64;
+pub type SchemaChangeId = u64;
 
 /// The first table id. Lower ids belong to Tarantool's system spaces and ours.
 pub const TABLE_ID_FIRST: TableId = 1024;
@@ -41,7 +41,7 @@ const TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// The pending schema change, with its ids filled in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PendingChange {
-    pub id: SchemaId,
+    pub id: SchemaChangeId,
     pub change: SchemaChange,
     /// The id of the table that is created, changed or dropped; 0 for other objects.
     pub table: TableId,
@@ -68,13 +68,13 @@ pub struct Schema {
     pub comments: BTreeMap<TableId, BTreeMap<usize, String>>,
     pub pending: Option<PendingChange>,
     /// The last finished changes: the reason of the abort, or None if committed.
-    pub finished: BTreeMap<SchemaId, Option<String>>,
+    pub finished: BTreeMap<SchemaChangeId, Option<String>>,
     /// The last changes by the log index of their `SchemaPrepare`.
     #[serde(default)]
-    pub prepared: BTreeMap<u64, SchemaId>,
+    pub prepared: BTreeMap<u64, SchemaChangeId>,
     /// The change that last truncated each table. A master truncates the table if its own record is older.
-    pub truncated: BTreeMap<TableId, SchemaId>,
-    id_last: SchemaId,
+    pub truncated: BTreeMap<TableId, SchemaChangeId>,
+    id_last: SchemaChangeId,
     pub(crate) table_id_last: TableId,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) routine_id_last: RoutineId,
@@ -116,7 +116,7 @@ impl Schema {
     }
 
     /// Returns an owned reference to the table if it is operable.
-    pub fn operable(&self, name: &str) -> Option<Arc<Table>> {
+    pub fn operable_table(&self, name: &str) -> Option<Arc<Table>> {
         self.tables.get(name).filter(|table| table.state == TableState::Operable).map(Shared::arc)
     }
 
@@ -130,12 +130,12 @@ impl Schema {
     }
 
     /// Whether a table has this id, or had it.
-    pub fn was_table_id(&self, id: TableId) -> bool {
+    pub fn is_allocated_table_id(&self, id: TableId) -> bool {
         (TABLE_ID_FIRST..=self.table_id_last).contains(&id)
     }
 
     /// The id of the last finished change; 0 before the first.
-    pub fn finished_last(&self) -> SchemaId {
+    pub fn last_finished_change_id(&self) -> SchemaChangeId {
         self.finished.keys().last().copied().unwrap_or(0)
     }
 
@@ -163,7 +163,7 @@ impl Schema {
         candidates.into_iter().find(free).ok_or_else(too_many_indexes)
     }
 
-    fn finish(&mut self, id: SchemaId, reason: Option<String>) {
+    fn finish(&mut self, id: SchemaChangeId, reason: Option<String>) {
         self.pending = None;
         self.finished.insert(id, reason);
         while self.finished.len() > FINISHED_MAX {
@@ -211,10 +211,10 @@ impl State {
     ) -> Changes {
         self.authorize_schema_change(by, change)?;
         if let Some(pending) = &self.schema.pending {
-            let message = format!("another schema change, of \"{}\", is under way", pending.change.subject());
+            let message = format!("another schema change, of \"{}\", is under way", pending.change.object_name());
             return Err(conflict(message));
         }
-        let staging = change.is_batch().then(|| self.stage(by, change, version)).transpose()?.map(Shared::new);
+        let staging = change.is_batch().then(|| self.stage_batch(by, change, version)).transpose()?.map(Shared::new);
         let (change, table) =
             if staging.is_some() { (change.clone(), 0) } else { self.validate_change(change, version)? };
         let timeout_ms = match timeout_ms {
@@ -231,10 +231,10 @@ impl State {
         }
         let is_instant = staging.as_ref().map_or_else(|| change.is_catalog_only(), |staging| staging.is_instant);
         match &staging {
-            Some(staging) => schema.announce_batch(staging),
+            Some(staging) => schema.apply_interim_definitions(staging),
             None => {
                 self.set_creator_as_owner(by, &change);
-                self.announce(&change, table, version);
+                self.apply_pending_change(&change, table, version);
             }
         }
         self.schema.make_mut().pending = Some(PendingChange { id, change, table, index, timeout_ms, staging });
@@ -249,7 +249,7 @@ impl State {
     }
 
     /// Applies the effects that a change has while it is pending.
-    pub(crate) fn announce(&mut self, change: &SchemaChange, table: TableId, version: u64) {
+    pub(crate) fn apply_pending_change(&mut self, change: &SchemaChange, table: TableId, version: u64) {
         let schema = self.schema.make_mut();
         match change {
             SchemaChange::CreateTable { table } => {
@@ -258,24 +258,24 @@ impl State {
                 schema.index_id_last.insert(table.id, index_id_last);
                 schema.tables.insert(table.name.clone(), Shared::new(table.clone()));
                 let sequences = self.sequences.make_mut();
-                table.columns.iter().filter_map(own_sequence).for_each(|sequence| {
+                table.columns.iter().filter_map(owned_sequence).for_each(|sequence| {
                     // Consumes the ids that `validate_change` assigned.
                     sequences.allocate_id();
-                    sequences.start(sequence);
+                    sequences.create(sequence);
                 });
             }
             SchemaChange::DropTable { table, .. } => schema.edit(table, version, |t| t.state = TableState::Dropping),
             SchemaChange::CreateIndex { index, .. } => {
                 schema.index_id_last.insert(table, index.id);
             }
-            SchemaChange::AlterTable { table, alteration } => schema.announce_alteration(table, alteration, version),
+            SchemaChange::AlterTable { table, alteration } => schema.prepare_alteration(table, alteration, version),
             _ => {}
         }
     }
 
     /// Checks a change against the schema and fills in the ids.
     pub(crate) fn validate_change(&self, change: &SchemaChange, version: u64) -> Result<(SchemaChange, TableId)> {
-        self.schema.check_fresh(change)?;
+        self.schema.check_columns_not_converted(change)?;
         if self.format >= crate::op::FORMAT_7 {
             self.schema.check_functions_of_views(change)?;
         }
@@ -435,10 +435,10 @@ impl State {
         Ok(Generated::NextOf { name: name.clone(), sequence: sequence.clone() })
     }
 
-    pub(crate) fn schema_commit(&mut self, id: SchemaId, version: u64) -> Changes {
+    pub(crate) fn schema_commit(&mut self, id: SchemaChangeId, version: u64) -> Changes {
         let pending = self.require_pending(id)?.clone();
         let parts = match &pending.staging {
-            None => vec![self.take_effect(pending, version)],
+            None => vec![self.apply_committed_change(pending, version)],
             Some(staging) => match self.commit_batch(&pending, staging, version) {
                 Ok(parts) => parts,
                 // The requesting user has lost a privilege meanwhile. The error text is stored in the state, so it must
@@ -452,7 +452,7 @@ impl State {
     }
 
     /// Applies the effects that a pending change has at commit, and returns the change.
-    pub(crate) fn take_effect(&mut self, pending: PendingChange, version: u64) -> PendingChange {
+    pub(crate) fn apply_committed_change(&mut self, pending: PendingChange, version: u64) -> PendingChange {
         let schema = self.schema.make_mut();
         schema.version = version;
         let (mut stopped, mut dropped) = (Vec::new(), Vec::new());
@@ -482,7 +482,7 @@ impl State {
                 if let Alteration::SetType { column, .. } = alteration
                     && let Some(table) = schema.tables.get(table)
                     && let Some(sequence) =
-                        table.column_position(column).and_then(|at| own_sequence(&table.columns[at]))
+                        table.column_position(column).and_then(|at| owned_sequence(&table.columns[at]))
                 {
                     self.sequences.make_mut().widen(sequence);
                 }
@@ -499,7 +499,7 @@ impl State {
             SchemaChange::CreateSequence { name, sequence } => {
                 let sequences = self.sequences.make_mut();
                 sequences.allocate_id();
-                sequences.start(sequence);
+                sequences.create(sequence);
                 sequences.named.insert(name.clone(), sequence.id);
             }
             SchemaChange::DropSequence { name } => stopped.extend(self.sequences.named.get(name)),
@@ -510,13 +510,13 @@ impl State {
         }
         if !stopped.is_empty() {
             let sequences = self.sequences.make_mut();
-            stopped.iter().for_each(|id| sequences.stop(*id));
+            stopped.iter().for_each(|id| sequences.remove(*id));
         }
         self.remove_object_access(dropped.into_iter().chain(stopped.into_iter().map(Object::Sequence)));
         pending
     }
 
-    pub(crate) fn schema_abort(&mut self, id: SchemaId, reason: &str, version: u64) -> Changes {
+    pub(crate) fn schema_abort(&mut self, id: SchemaChangeId, reason: &str, version: u64) -> Changes {
         let pending = self.require_pending(id)?.clone();
         let reason: String = reason.chars().take(1000).collect();
         let schema = self.schema.make_mut();
@@ -529,7 +529,7 @@ impl State {
             SchemaChange::CreateTable { table } => {
                 let stopped = schema.remove_table(&table.name);
                 let sequences = self.sequences.make_mut();
-                stopped.into_iter().for_each(|id| sequences.stop(id));
+                stopped.into_iter().for_each(|id| sequences.remove(id));
                 self.remove_object_access([Object::Table(table.id)]);
             }
             SchemaChange::DropTable { table, .. } => schema.edit(table, version, |t| t.state = TableState::Operable),
@@ -540,13 +540,13 @@ impl State {
         Ok(vec![table, Change::SchemaAborted { aborted: Arc::new(pending), reason }])
     }
 
-    fn require_pending(&self, id: SchemaId) -> Result<&PendingChange> {
+    fn require_pending(&self, id: SchemaChangeId) -> Result<&PendingChange> {
         let pending = self.schema.pending.as_ref().filter(|pending| pending.id == id);
         pending.ok_or_else(|| conflict(format!("schema change {id} is not under way")))
     }
 
     /// Only validates the write: the module stores the rows.
-    pub(crate) fn global_write(&self, table: TableId, table_version: u64) -> Changes {
+    pub(crate) fn validate_global_write(&self, table: TableId, table_version: u64) -> Changes {
         let Some(table) = self.schema.table_by_id(table).filter(|table| table.state == TableState::Operable) else {
             return Err(Error::new(Code::SchemaChanged, "the table was dropped while the statement ran"));
         };
@@ -564,7 +564,7 @@ impl State {
 }
 
 /// The sequence that belongs to a column.
-pub(crate) fn own_sequence(column: &model::Column) -> Option<&model::Sequence> {
+pub(crate) fn owned_sequence(column: &model::Column) -> Option<&model::Sequence> {
     match &column.generated {
         Some(Generated::Identity { sequence, .. }) => Some(sequence),
         _ => None,
@@ -572,7 +572,7 @@ pub(crate) fn own_sequence(column: &model::Column) -> Option<&model::Sequence> {
 }
 
 fn sequences_of(table: &Table) -> Vec<SequenceId> {
-    table.columns.iter().filter_map(own_sequence).map(|sequence| sequence.id).collect()
+    table.columns.iter().filter_map(owned_sequence).map(|sequence| sequence.id).collect()
 }
 
 fn too_many_indexes() -> Error {

@@ -54,7 +54,7 @@ impl Schema {
                 self.routines.get(to).map_or_else(|| Ok(change.clone()), |known| Err(exists(known)))
             }
             SchemaChange::DropRoutine { name } => self.routine(name).map(|_| change.clone()),
-            other => Err(Error::internal(format!("the change of \"{}\" is not a routine change", other.subject()))),
+            other => Err(Error::internal(format!("the change of \"{}\" is not a routine change", other.object_name()))),
         }
     }
 

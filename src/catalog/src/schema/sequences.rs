@@ -37,7 +37,7 @@ impl Sequences {
         self.id_last + 1
     }
 
-    pub(crate) fn start(&mut self, sequence: &Sequence) {
+    pub(crate) fn create(&mut self, sequence: &Sequence) {
         let running = SequenceState { sequence: sequence.clone(), next: Some(sequence.start) };
         self.running.insert(sequence.id, running);
     }
@@ -55,7 +55,7 @@ impl Sequences {
         running.sequence = sequence.clone();
     }
 
-    pub(crate) fn stop(&mut self, id: SequenceId) {
+    pub(crate) fn remove(&mut self, id: SequenceId) {
         self.running.remove(&id);
         self.named.retain(|_, named| *named != id);
     }

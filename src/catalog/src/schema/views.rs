@@ -58,7 +58,7 @@ impl Schema {
             }
         }
         for used in &view.uses {
-            if !self.views.contains_key(used) && self.operable(used).is_none() {
+            if !self.views.contains_key(used) && self.operable_table(used).is_none() {
                 return Err(Error::new(Code::NoSuchTable, format!("table \"{used}\" does not exist")));
             }
         }

@@ -1,6 +1,6 @@
 //! The work that every master must do before the pending schema change can be committed.
 
-use crate::op::BATCHES;
+use crate::op::FORMAT_WITH_DDL_BATCHES;
 use crate::schema::Schema;
 use crate::state::State;
 use model::{Alteration, Index, SchemaChange, Table, TableId};
@@ -44,7 +44,7 @@ impl TableWork {
 
 impl Schema {
     /// The work for the pending change; empty if it only drops or truncates.
-    pub fn work(&self) -> Vec<TableWork> {
+    pub fn pending_table_work(&self) -> Vec<TableWork> {
         let Some(pending) = &self.pending else { return Vec::new() };
         if let Some(staging) = &pending.staging {
             return staging.work.clone();
@@ -81,6 +81,6 @@ impl State {
     /// Whether buckets must not move: a row that moves while masters scan a table could be missed by all of them.
     pub fn schema_change_blocks_moves(&self) -> bool {
         let reads_buckets = |work: &TableWork| work.rows != RowWork::None && !work.table.is_global();
-        self.format >= BATCHES && self.schema.work().iter().any(reads_buckets)
+        self.format >= FORMAT_WITH_DDL_BATCHES && self.schema.pending_table_work().iter().any(reads_buckets)
     }
 }

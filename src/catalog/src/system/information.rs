@@ -1,6 +1,6 @@
 //! The standard `information_schema`, with the columns that tools read.
 
-use super::objects::{body, columns, default_of, names, returns, tables};
+use super::objects::{body, columns, default_of, names, return_type_text, tables};
 use super::roles::{memberships, table_privileges};
 use super::{Columns, INFORMATION_SCHEMA, NUMBER, Rows, SystemTable, TEXT, number, optional, text};
 use crate::access::Identity;
@@ -154,7 +154,7 @@ pub const TABLES: &[SystemTable] = &[
                     text("public"),
                     text(&routine.name),
                     text(kind),
-                    optional(returns(routine), text),
+                    optional(return_type_text(routine), text),
                     text(routine.language.name().to_uppercase()),
                     text(if routine.as_owner { "DEFINER" } else { "INVOKER" }),
                     body(state, by, routine),

@@ -87,7 +87,7 @@ pub fn check_names(change: &SchemaChange) -> Result<()> {
         SchemaChange::CreateTable { .. }
         | SchemaChange::CreateView { .. }
         | SchemaChange::CreateSequence { .. }
-        | SchemaChange::CreateRoutine { .. } => change.subject(),
+        | SchemaChange::CreateRoutine { .. } => change.object_name(),
         SchemaChange::AlterTable { alteration: Alteration::RenameTable { to }, .. }
         | SchemaChange::RenameRoutine { to, .. } => to,
         _ => return Ok(()),

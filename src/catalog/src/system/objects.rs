@@ -162,7 +162,7 @@ pub const TABLES: &[SystemTable] = &[
                     text(&routine.name),
                     text(routine.kind),
                     list(routine.parameters.iter().map(parameter)),
-                    optional(returns(routine), text),
+                    optional(return_type_text(routine), text),
                     text(routine.language.name()),
                     Value::Boolean(routine.as_owner),
                     owner(state, &Object::Routine(routine.id)),
@@ -212,7 +212,7 @@ fn parameter(parameter: &Parameter) -> String {
 }
 
 /// The return type of a routine, as written in its definition.
-pub(super) fn returns(routine: &Routine) -> Option<String> {
+pub(super) fn return_type_text(routine: &Routine) -> Option<String> {
     let column = |(name, ty): &(String, ColumnType)| format!("{name} {ty}");
     match &routine.returns {
         Returns::Nothing => None,

@@ -61,7 +61,7 @@ pub const TABLES: &[SystemTable] = &[
         |state, _| state.programs.queues.iter().map(|(name, one)| queue(name, one)).collect(),
     ),
     // An empty placeholder until the first task is submitted. Then a view replaces it.
-    SystemTable::own(model::table::TASKS, tasks::table::VIEW_COLUMNS, |_, _| Vec::new()),
+    SystemTable::own(model::table::TASK_VIEW_NAME, tasks::table::VIEW_COLUMNS, |_, _| Vec::new()),
 ];
 
 fn role(state: &State, role: &Role) -> Vec<Value> {
@@ -69,7 +69,7 @@ fn role(state: &State, role: &Role) -> Vec<Value> {
     vec![
         text(&role.name),
         optional(current, |release| text(&release.manifest.version)),
-        text(role.condition(state)),
+        text(role.status_name(state)),
         optional(current, |release| list(role.host_instances(state, release).iter().map(|holder| &holder.name))),
         optional(role.rollout.as_ref(), |rollout| text(&rollout.to.manifest.version)),
         optional(role.previous.as_ref(), |release| text(&release.manifest.version)),

@@ -33,7 +33,7 @@ pub const TABLES: &[SystemTable] = &[
             ("is_grantable", BOOLEAN),
         ],
         |state, _| {
-            let names = Names::of(state);
+            let names = ObjectNames::of(state);
             let row = |grant: Grant<'_>| {
                 let (kind, name) = names.of_object(grant.on);
                 vec![
@@ -77,7 +77,7 @@ pub(super) fn table_privileges(state: &State) -> Vec<(RoleId, RoleId, String, Ri
         let owner = state.access.owner(&object);
         rows.extend(PrivilegeTarget::AllTables.rights().iter().map(|right| (owner, owner, name.clone(), right, true)));
     }
-    let names = Names::of(state);
+    let names = ObjectNames::of(state);
     for Grant { to, on, by, right, is_grantable } in grants(state) {
         if matches!(on, Object::Table(_) | Object::View(_)) && (to.id != by || by != state.access.owner(on)) {
             rows.push((by, to.id, names.of_object(on).1.to_owned(), right, is_grantable));
@@ -105,14 +105,14 @@ pub(super) fn grants(state: &State) -> impl Iterator<Item = Grant<'_>> {
 }
 
 /// Maps object ids to names.
-pub(super) struct Names<'a> {
+pub(super) struct ObjectNames<'a> {
     tables: HashMap<TableId, &'a str>,
     sequences: HashMap<SequenceId, &'a str>,
     routines: HashMap<RoutineId, &'a str>,
     cluster: &'a str,
 }
 
-impl<'a> Names<'a> {
+impl<'a> ObjectNames<'a> {
     pub fn of(state: &'a State) -> Self {
         Self {
             tables: state.schema.tables.values().map(|table| (table.id, table.name.as_str())).collect(),

@@ -36,7 +36,7 @@ fn system_table_rows_match_their_column_definitions() {
         }
     }
     // Tasks are not in the catalog.
-    assert_eq!(without_rows, BTreeSet::from([(PUBLIC, model::table::TASKS)]));
+    assert_eq!(without_rows, BTreeSet::from([(PUBLIC, model::table::TASK_VIEW_NAME)]));
 }
 
 #[test]

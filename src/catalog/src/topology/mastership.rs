@@ -61,7 +61,7 @@ impl State {
         Ok(vec![Change::Replicaset(name.clone())])
     }
 
-    pub(crate) fn hand_over(&mut self, name: &ReplicasetName, to: &InstanceName, version: u64) -> Changes {
+    pub(crate) fn begin_switchover(&mut self, name: &ReplicasetName, to: &InstanceName, version: u64) -> Changes {
         let replicaset = self.topology.replicaset(name)?;
         let successor = self.topology.instance(to)?;
         if successor.replicaset != *name {
@@ -71,7 +71,7 @@ impl State {
         if replicaset.master.as_ref() == Some(to) || replicaset.successor.as_ref() == Some(to) {
             return Ok(vec![]);
         }
-        if !successor.is_online() || !successor.stays() || !replicaset.in_sync.contains(to) {
+        if !successor.is_online() || !successor.is_staying_in_replicaset() || !replicaset.in_sync.contains(to) {
             return Err(conflict(format!("instance \"{to}\" is not online and in sync: it cannot become master")));
         }
         if let Some(replicaset) = self.topology.make_mut().replicasets.get_mut(name) {

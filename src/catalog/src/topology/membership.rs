@@ -75,7 +75,7 @@ impl State {
             error
         })?;
         if existing.is_none_or(|known| !known.expelling || known.state == InstanceState::Expelled) {
-            record.check_inside(&joining.name, &joining.failure_domain, labels)?;
+            record.check_instance_matches(&joining.name, &joining.failure_domain, labels)?;
         }
         if let Some(known) = existing.filter(|known| known.state != InstanceState::Expelled) {
             let known = known.clone();
@@ -84,7 +84,7 @@ impl State {
                     self.replace(&cluster, &known, joining, tier, version)
                 }
                 _ if joining.predecessor.as_ref() == Some(&known.name) && known.uuid != joining.uuid => {
-                    self.predecessor(&known.name, record)?;
+                    self.instance_to_replace(&known.name, record)?;
                     self.replace(&cluster, &known, joining, tier, version)
                 }
                 _ => self.rejoin(&known, joining, tier, version),
@@ -102,8 +102,9 @@ impl State {
             return Err(Error::new(Code::NameTaken, message));
         }
         let record = self.topology.active_tier(tier)?;
-        let old = joining.predecessor.as_ref().map(|name| self.predecessor(name, record)).transpose()?.flatten();
-        let inherited = old.as_ref().map(|old| old.replicaset.clone()).filter(|home| self.placement.owns_any(home));
+        let old =
+            joining.predecessor.as_ref().map(|name| self.instance_to_replace(name, record)).transpose()?.flatten();
+        let inherited = old.as_ref().map(|old| old.replicaset.clone()).filter(|home| self.placement.owns_buckets(home));
         let place = inherited.or_else(|| self.choose_replicaset(&joining, record));
         let topology = self.topology.make_mut();
         topology.evict_expelled_record(&joining.name)?;
@@ -249,7 +250,7 @@ impl State {
     /// Gives a new Raft id to an instance that kept its rows but lost the end of its Raft log, and with it votes and
     /// entries that it had acknowledged. Its rows may be incomplete too, so it leaves the in-sync set if other members
     /// are in it. A duplicate or late request changes nothing.
-    pub(crate) fn renumber(
+    pub(crate) fn assign_new_raft_id(
         &mut self,
         joining: &JoiningInstance,
         tier: &TierName,
@@ -347,11 +348,11 @@ impl State {
             )
             .with_hint(format!("add another instance first, or {other_way}")))
         };
-        let stays = |other: &&Instance| other.stays() && other.name != *name;
+        let stays = |other: &&Instance| other.is_staying_in_replicaset() && other.name != *name;
         if !self.topology.instances.values().any(|other| stays(&other)) {
             return last_of("cluster");
         }
-        let owns_buckets = self.placement.owns_any(&instance.replicaset);
+        let owns_buckets = self.placement.owns_buckets(&instance.replicaset);
         let mut same_tier = self.topology.instances.values().filter(|other| other.tier == instance.tier);
         if owns_buckets && !same_tier.any(|other| stays(&other)) {
             return last_of("tier");
@@ -373,7 +374,7 @@ impl State {
         if replicaset.master.as_ref() == Some(name) {
             return Err(conflict(format!("instance \"{name}\" is the master of \"{}\"", replicaset.name)));
         }
-        let owns_buckets = self.placement.owns_any(&replicaset.name);
+        let owns_buckets = self.placement.owns_buckets(&replicaset.name);
         if owns_buckets && replicaset.in_sync.iter().all(|member| member == name) {
             return Err(conflict(format!("instance \"{name}\" holds the only copy of its buckets")));
         }

@@ -140,19 +140,19 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub transfer: Option<Transfer>,
+    pub transfer: Option<InstanceTransfer>,
 }
 
 /// An order for an instance to discard its rows and join another replicaset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Transfer {
+pub struct InstanceTransfer {
     /// None: choose the replicaset as for a new instance.
     pub to: Option<ReplicasetName>,
 }
 
 impl Instance {
     /// Whether the instance is neither being expelled nor transferred.
-    pub fn stays(&self) -> bool {
+    pub fn is_staying_in_replicaset(&self) -> bool {
         self.state != InstanceState::Expelled && !self.expelling && self.transfer.is_none()
     }
 
@@ -161,7 +161,7 @@ impl Instance {
     }
 
     /// Whether other instances may rely on this incarnation: it is online, or the catalog has not recorded it yet.
-    pub fn may_be_relied_on(&self, incarnation: u64) -> bool {
+    pub fn is_online_or_unrecorded(&self, incarnation: u64) -> bool {
         self.is_online() || self.incarnation != incarnation
     }
 }
@@ -214,7 +214,7 @@ impl Replicaset {
     }
 
     /// Whether a member is the master or the only one in sync, and so may have the only copy of acknowledged writes.
-    pub fn needs(&self, member: &InstanceName) -> bool {
+    pub fn is_master_or_last_in_sync(&self, member: &InstanceName) -> bool {
         self.master.as_ref() == Some(member) || self.in_sync.iter().eq([member])
     }
 }
@@ -287,7 +287,7 @@ impl Topology {
     pub fn is_complete(&self, replicaset: &Replicaset) -> bool {
         let factor = self.tiers.get(&replicaset.tier).map_or(1, |tier| tier.replication_factor as usize);
         replicaset.state == ReplicasetState::Ready
-            && self.members(&replicaset.name).filter(|i| i.stays()).count() >= factor
+            && self.members(&replicaset.name).filter(|i| i.is_staying_in_replicaset()).count() >= factor
     }
 
     /// The `memtx_memory` of a replicaset's smallest member, in bytes.
@@ -340,7 +340,10 @@ impl Topology {
     /// instance is online to rejoin through.
     pub fn can_discard_data(&self, instance: &Instance) -> bool {
         let is_needed = instance.transfer.is_none()
-            && self.replicasets.get(&instance.replicaset).is_none_or(|home| home.needs(&instance.name));
+            && self
+                .replicasets
+                .get(&instance.replicaset)
+                .is_none_or(|home| home.is_master_or_last_in_sync(&instance.name));
         !is_needed && self.instances.values().any(|other| other.is_online() && other.name != instance.name)
     }
 
@@ -358,13 +361,13 @@ impl Topology {
     }
 
     /// Whether the replicaset has no member: its whole tier was lost.
-    pub fn is_vacant(&self, replicaset: &ReplicasetName) -> bool {
+    pub fn has_no_members(&self, replicaset: &ReplicasetName) -> bool {
         self.members(replicaset).next().is_none()
     }
 
     /// Whether every member is leaving, so that the replicaset must move its buckets to others.
     pub fn is_draining(&self, replicaset: &ReplicasetName) -> bool {
-        !self.members(replicaset).any(Instance::stays)
+        !self.members(replicaset).any(Instance::is_staying_in_replicaset)
     }
 
     /// The later of the versions of an instance's record and its replicaset's record. An instance that has applied this

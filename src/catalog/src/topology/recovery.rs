@@ -22,14 +22,14 @@ impl State {
     /// Computes the data that would be lost without these instances.
     ///
     /// Errors: `NoSuchInstance`; `Argument` when no instance would be left.
-    pub fn losses(&self, lost: &BTreeSet<InstanceName>) -> Result<RecoveryLosses> {
+    pub fn recovery_losses(&self, lost: &BTreeSet<InstanceName>) -> Result<RecoveryLosses> {
         for name in lost {
             if self.topology.instance(name)?.state == InstanceState::Expelled {
                 return Err(Error::new(Code::Argument, format!("instance \"{name}\" is expelled already")));
             }
         }
         let mut losses = RecoveryLosses::default();
-        let populated = || self.topology.replicasets.values().filter(|of| !self.topology.is_vacant(&of.name));
+        let populated = || self.topology.replicasets.values().filter(|of| !self.topology.has_no_members(&of.name));
         for replicaset in populated() {
             let name = &replicaset.name;
             if self.survivors(name, lost).next().is_none() {
@@ -54,7 +54,7 @@ impl State {
         if lost.is_empty() {
             return Err(Error::new(Code::Argument, "the list of lost instances is empty"));
         }
-        let losses = self.losses(lost)?;
+        let losses = self.recovery_losses(lost)?;
         let mut changes = Vec::new();
         for (name, buckets) in &losses.lost {
             if *buckets > 0 {
@@ -118,7 +118,7 @@ impl State {
     fn reassign_buckets(&mut self, gone: &ReplicasetName, lost: &BTreeSet<InstanceName>, version: u64) -> Changes {
         let tier = self.topology.replicaset(gone)?.tier.clone();
         // If the whole tier is lost, a replicaset without members keeps the buckets until an instance joins.
-        let vacant = self.topology.replicasets_of(&tier).find(|other| self.topology.is_vacant(&other.name));
+        let vacant = self.topology.replicasets_of(&tier).find(|other| self.topology.has_no_members(&other.name));
         let successor =
             match (self.bucket_successor(&tier, lost).or(vacant.map(|vacant| vacant.name.clone())), &self.cluster) {
                 (Some(successor), _) => successor,
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_replicaset_continues_with_its_surviving_in_sync_members() {
         let mut state = cluster();
-        let losses = state.losses(&BTreeSet::from(["i1".into(), "i4".into()])).unwrap();
+        let losses = state.recovery_losses(&BTreeSet::from(["i1".into(), "i4".into()])).unwrap();
         assert_eq!(losses, RecoveryLosses::default());
         assert!(matches!(lose(&mut state, &["i1", "i4"]), Outcome::Applied { .. }));
         let first = &state.topology.replicasets[&"default_1".into()];
@@ -241,7 +241,7 @@ mod tests {
         let mut state = cluster();
         let (replicaset, in_sync) = (ReplicasetName("default_1".into()), BTreeSet::from(["i1".into()]));
         apply(&mut state, Op::SetInSync { replicaset, term: 1, in_sync, promised: BTreeMap::new() });
-        let losses = state.losses(&BTreeSet::from(["i1".into()])).unwrap();
+        let losses = state.recovery_losses(&BTreeSet::from(["i1".into()])).unwrap();
         assert!(losses.behind.iter().eq(&[ReplicasetName("default_1".into())]) && losses.lost.is_empty());
         lose(&mut state, &["i1"]);
         let first = &state.topology.replicasets[&"default_1".into()];

@@ -3,7 +3,7 @@
 
 use crate::apply::{Change, Changes, conflict};
 use crate::state::State;
-use crate::topology::{Instance, InstanceState, JoiningInstance, Replicaset, ReplicasetState, Tier, Transfer};
+use crate::topology::{Instance, InstanceState, InstanceTransfer, JoiningInstance, Replicaset, ReplicasetState, Tier};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ impl State {
                 domain_overlap,
                 name: name.clone(),
             };
-            if self.topology.is_vacant(name) {
+            if self.topology.has_no_members(name) {
                 return Some(ranked(false, 0, 0, 0));
             }
             if members.len() >= tier.replication_factor as usize || self.topology.is_draining(name) {
@@ -60,7 +60,7 @@ impl State {
     }
 
     /// Checks that instance `name` can be replaced, and returns it. None if it is already expelled.
-    pub(crate) fn predecessor(&self, name: &InstanceName, tier: &Tier) -> Result<Option<Instance>> {
+    pub(crate) fn instance_to_replace(&self, name: &InstanceName, tier: &Tier) -> Result<Option<Instance>> {
         let old = self.topology.instance(name)?;
         let refuse = |why: &str, hint: String| {
             Err(Error::new(Code::Config, format!("instance \"{name}\" cannot be replaced: {why}")).with_hint(hint))
@@ -78,7 +78,7 @@ impl State {
             );
         }
         if self.topology.replicaset(&old.replicaset)?.in_sync.iter().eq([name])
-            && self.placement.owns_any(&old.replicaset)
+            && self.placement.owns_buckets(&old.replicaset)
         {
             return refuse(
                 "it has the only copy of some rows",
@@ -89,7 +89,12 @@ impl State {
     }
 
     /// Releases an instance from its replicaset: its rows are no longer relied on, and it rejoins without them.
-    pub(crate) fn transfer(&mut self, name: &InstanceName, to: Option<&ReplicasetName>, version: u64) -> Changes {
+    pub(crate) fn transfer_instance(
+        &mut self,
+        name: &InstanceName,
+        to: Option<&ReplicasetName>,
+        version: u64,
+    ) -> Changes {
         let instance = self.topology.instance(name)?;
         let (home, factor) =
             (self.topology.replicaset(&instance.replicaset)?, self.topology.tier(&instance.tier)?.replication_factor);
@@ -101,14 +106,21 @@ impl State {
         let (has_rows, is_master) = (self.placement.holds_rows(&home.name), home.master.as_ref() == Some(name));
         let is_needed = match has_rows {
             true => is_master || home.in_sync.iter().filter(|other| *other != name).count() < factor as usize,
-            false => is_master && self.topology.members(&home.name).any(|other| other.stays() && other.name != *name),
+            false => {
+                is_master
+                    && self
+                        .topology
+                        .members(&home.name)
+                        .any(|other| other.is_staying_in_replicaset() && other.name != *name)
+            }
         };
-        if is_needed || home.master.is_none() || !instance.stays() {
+        if is_needed || home.master.is_none() || !instance.is_staying_in_replicaset() {
             return Err(conflict(format!("replicaset \"{}\" still needs instance \"{name}\"", home.name)));
         }
         let home = home.name.clone();
         let topology = self.topology.make_mut();
-        topology.edit_instance(name, version, |instance| instance.transfer = Some(Transfer { to: to.cloned() }));
+        topology
+            .edit_instance(name, version, |instance| instance.transfer = Some(InstanceTransfer { to: to.cloned() }));
         topology.edit_replicaset(&home, version, |home| {
             home.in_sync.retain(|member| member != name || is_master);
             home.successor.take_if(|successor| successor == name);
@@ -128,7 +140,7 @@ impl State {
         version: u64,
     ) -> Vec<Change> {
         let topology = self.topology.make_mut();
-        if topology.is_vacant(replicaset) {
+        if topology.has_no_members(replicaset) {
             topology.replicasets.remove(replicaset);
             return self.remove_moves_of(replicaset);
         }
@@ -154,14 +166,15 @@ impl State {
 
     fn check_no_rows_lost(&self, leaver: &Instance) -> Result<()> {
         let topology = &self.topology;
-        let home = topology.replicasets.get(&leaver.replicaset).filter(|home| self.placement.owns_any(&home.name));
+        let home = topology.replicasets.get(&leaver.replicaset).filter(|home| self.placement.owns_buckets(&home.name));
         let Some(home) = home.filter(|_| leaver.state != InstanceState::Expelled) else { return Ok(()) };
         let last_copy = |why: String, hint: String| {
             let message = format!("instance \"{}\" has the last copy of the rows of {}, {why}", leaver.name, home.name);
             Err(Error::new(Code::Argument, message).with_hint(hint))
         };
-        let can_give =
-            |member: &Instance| home.in_sync.contains(&member.name) && (member.is_online() || member.stays());
+        let can_give = |member: &Instance| {
+            home.in_sync.contains(&member.name) && (member.is_online() || member.is_staying_in_replicaset())
+        };
         if !topology.members(&home.name).any(can_give) {
             return last_copy(
                 "and is offline".into(),
@@ -187,7 +200,11 @@ impl State {
                 return Err(error.with_hint("to join again, start it with an empty data_dir"));
             }
             let labels = self.programs.labels.get(name);
-            self.topology.active_tier(&instance.tier)?.check_inside(name, &instance.failure_domain, labels)?;
+            self.topology.active_tier(&instance.tier)?.check_instance_matches(
+                name,
+                &instance.failure_domain,
+                labels,
+            )?;
         }
         names
             .iter()

@@ -6,7 +6,7 @@ use crate::state::State;
 use crate::topology::membership::check_tier;
 use crate::topology::{Instance, InstanceState, REPLICATION_FACTOR_MAX, Replicaset, Tier, TierSpec};
 use model::access::OPERATOR;
-use model::error::{nearest, unknown_name_error};
+use model::error::{closest_name, unknown_name_error};
 use model::{Code, Error, InstanceName, PlacementChange, Result, RoleId, TierName, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -134,7 +134,7 @@ fn set_options(spec: &mut TierSpec, policy: &mut TierPolicy, options: &[(String,
 impl State {
     pub(crate) fn change_placement(&mut self, by: RoleId, change: &PlacementChange, version: u64) -> Changes {
         let by = self.caller_identity(by)?;
-        let is_operator = by.is_admin() || by.has(OPERATOR);
+        let is_operator = by.is_admin() || by.has_role(OPERATOR);
         match change {
             _ if is_operator => {}
             PlacementChange::Relocate { tables, .. } | PlacementChange::CancelMove { tables } => {
@@ -179,7 +179,11 @@ impl State {
         }
         (tier.replication_factor, tier.can_vote, tier.version) = (spec.replication_factor, spec.can_vote, version);
         for instance in self.topology.instances_of(name).filter(|instance| !instance.expelling) {
-            tier.check_inside(&instance.name, &instance.failure_domain, self.programs.labels.get(&instance.name))?;
+            tier.check_instance_matches(
+                &instance.name,
+                &instance.failure_domain,
+                self.programs.labels.get(&instance.name),
+            )?;
         }
         if !tier.can_vote {
             self.require_voter(|instance| instance.tier != *name)?;
@@ -256,14 +260,14 @@ impl State {
         }
     }
 
-    pub fn selects(&self, selector: &InstanceSelector, instance: &Instance) -> bool {
+    pub fn matches_selector(&self, selector: &InstanceSelector, instance: &Instance) -> bool {
         selector.matches(&instance.failure_domain, self.programs.labels.get(&instance.name))
     }
 
     /// Explains why a selector matches no instance; None if it matches one.
     pub fn explain_no_match(&self, selector: &InstanceSelector) -> Option<String> {
         let instances = || self.topology.instances.values().filter(|instance| !instance.expelling);
-        if instances().any(|instance| self.selects(selector, instance)) {
+        if instances().any(|instance| self.matches_selector(selector, instance)) {
             return None;
         }
         let all = instances().flat_map(|i| [&i.failure_domain].into_iter().chain(self.programs.labels.get(&i.name)));
@@ -271,7 +275,7 @@ impl State {
         let Some(unknown) = format_pairs(&selector.0).find(|pair| !known.contains(pair)) else {
             return Some(format!("no instance has {selector} together"));
         };
-        let near = nearest(&unknown, known.iter().map(String::as_str));
+        let near = closest_name(&unknown, known.iter().map(String::as_str));
         Some(format!(
             "no instance has {unknown}{}",
             near.map_or_else(String::new, |near| format!(" (the nearest is {near})"))
@@ -301,7 +305,12 @@ impl State {
 
 impl Tier {
     /// Errors: `Config` if the instance does not match the tier's `inside` selector.
-    pub(crate) fn check_inside(&self, name: &InstanceName, domains: &Pairs, labels: Option<&Pairs>) -> Result<()> {
+    pub(crate) fn check_instance_matches(
+        &self,
+        name: &InstanceName,
+        domains: &Pairs,
+        labels: Option<&Pairs>,
+    ) -> Result<()> {
         if self.policy.inside.matches(domains, labels) {
             return Ok(());
         }

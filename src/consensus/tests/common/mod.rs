@@ -1,7 +1,7 @@
 //! A test cluster of nodes, disks and messages, in which the test triggers every step.
 
 use consensus::{
-    CommittedEntry, Config, EntryPayload, Log, LogRow, Node, OutgoingMessage, Persist, Ready, StateKey, describe,
+    CommittedEntry, Config, EntryPayload, Log, LogRow, Node, OutgoingMessage, Ready, StateKey, WriteBatch, describe,
 };
 use model::RaftId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,7 +16,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn write(&mut self, persist: &Persist) {
+    pub fn write(&mut self, persist: &WriteBatch) {
         if let Some(index) = persist.truncate_from {
             self.rows.retain(|at, _| *at < index);
         }

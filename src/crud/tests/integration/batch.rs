@@ -6,7 +6,7 @@ use crate::memory::{
 use crud::batch::{Batch, RESPONSES_BYTES_MAX};
 use crud::update::translate;
 use crud::wire::{
-    FLAG_CHECK, FLAG_NO_RETURN, OnRowError, OpResponse, Verb, read_response, read_rows_result, write_op_head,
+    FLAG_CHECK, FLAG_NO_RETURN, OnRowError, OpKind, OpResponse, read_response, read_rows_result, write_op_head,
 };
 use crud::{BucketGuard, BucketState, Layout};
 use model::msgpack::{self, Reader};
@@ -66,7 +66,7 @@ fn describe(answer: &[u8]) -> String {
     }
 }
 
-fn op(verb: Verb, flags: u8, elements: &[&[u8]]) -> Vec<u8> {
+fn op(verb: OpKind, flags: u8, elements: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::new();
     write_op_head(&mut out, verb, flags, &users().table, elements.len());
     elements.iter().for_each(|element| out.extend_from_slice(element));
@@ -81,11 +81,11 @@ fn add_to_age(amount: i64) -> Vec<u8> {
     out
 }
 
-fn rows(verb: Verb, mode: OnRowError, tuples: &[Vec<u8>]) -> Vec<u8> {
+fn rows(verb: OpKind, mode: OnRowError, tuples: &[Vec<u8>]) -> Vec<u8> {
     let mut list = Vec::new();
     msgpack::write_array_len(&mut list, tuples.len());
     list.extend(tuples.concat());
-    op(Verb::Rows, 0, &[&[verb as u8], &[mode as u8], &list])
+    op(OpKind::Rows, 0, &[&[verb as u8], &[mode as u8], &list])
 }
 
 fn ann() -> Vec<u8> {
@@ -100,17 +100,17 @@ fn bob() -> Vec<u8> {
 fn operations_see_each_other_in_order() {
     let world = World::new();
     let answers = world.run(&[
-        op(Verb::Get, 0, &[&user_key(1)]),
-        op(Verb::Insert, 0, &[&ann()]),
-        op(Verb::Get, 0, &[&user_key(1)]),
-        op(Verb::Insert, 0, &[&ann()]),
-        op(Verb::Replace, 0, &[&user(1, "anna", int(31))]),
-        op(Verb::Update, FLAG_CHECK, &[&user_key(1), &add_to_age(1)]),
-        op(Verb::Update, FLAG_CHECK, &[&user_key(9), &add_to_age(1)]),
-        op(Verb::InsertOrSkip, 0, &[&bob()]),
-        op(Verb::InsertOrSkip, 0, &[&bob()]),
-        op(Verb::Delete, 0, &[&user_key(2)]),
-        op(Verb::Delete, FLAG_NO_RETURN, &[&user_key(2)]),
+        op(OpKind::Get, 0, &[&user_key(1)]),
+        op(OpKind::Insert, 0, &[&ann()]),
+        op(OpKind::Get, 0, &[&user_key(1)]),
+        op(OpKind::Insert, 0, &[&ann()]),
+        op(OpKind::Replace, 0, &[&user(1, "anna", int(31))]),
+        op(OpKind::Update, FLAG_CHECK, &[&user_key(1), &add_to_age(1)]),
+        op(OpKind::Update, FLAG_CHECK, &[&user_key(9), &add_to_age(1)]),
+        op(OpKind::InsertOrSkip, 0, &[&bob()]),
+        op(OpKind::InsertOrSkip, 0, &[&bob()]),
+        op(OpKind::Delete, 0, &[&user_key(2)]),
+        op(OpKind::Delete, FLAG_NO_RETURN, &[&user_key(2)]),
     ]);
     let expected = [
         "done",
@@ -133,11 +133,11 @@ fn operations_see_each_other_in_order() {
 fn an_update_that_overflows_its_column_type_changes_nothing() {
     let world = World::new();
     let answers = world.run(&[
-        op(Verb::Insert, 0, &[&ann()]),
-        op(Verb::Update, FLAG_CHECK, &[&user_key(1), &add_to_age(40_000)]),
-        op(Verb::Upsert, FLAG_CHECK, &[&ann(), &user_key(1), &add_to_age(40_000)]),
-        op(Verb::Upsert, FLAG_CHECK, &[&ann(), &user_key(1), &add_to_age(1)]),
-        op(Verb::Upsert, FLAG_CHECK, &[&bob(), &user_key(2), &add_to_age(1)]),
+        op(OpKind::Insert, 0, &[&ann()]),
+        op(OpKind::Update, FLAG_CHECK, &[&user_key(1), &add_to_age(40_000)]),
+        op(OpKind::Upsert, FLAG_CHECK, &[&ann(), &user_key(1), &add_to_age(40_000)]),
+        op(OpKind::Upsert, FLAG_CHECK, &[&ann(), &user_key(1), &add_to_age(1)]),
+        op(OpKind::Upsert, FLAG_CHECK, &[&bob(), &user_key(2), &add_to_age(1)]),
     ]);
     assert_eq!(answers, ["done", "VALUE_OUT_OF_RANGE@7", "VALUE_OUT_OF_RANGE@7", "done", "done"]);
     assert_eq!(world.users(), ["1 'ann' 31", "2 'bob' 40"]);
@@ -152,27 +152,27 @@ fn a_failed_row_skips_stops_or_rolls_back_according_to_the_error_mode() {
         (OnRowError::Atomic, "count 0 [1: DUPLICATE_KEY]", vec![]),
     ] {
         let world = World::new();
-        assert_eq!(world.run(&[rows(Verb::Insert, mode, &tuples)]), [answer]);
+        assert_eq!(world.run(&[rows(OpKind::Insert, mode, &tuples)]), [answer]);
         assert_eq!(world.users(), left, "{mode:?}");
     }
-    assert_eq!(World::new().run(&[rows(Verb::Replace, OnRowError::Continue, &tuples)]), ["count 3 []"]);
+    assert_eq!(World::new().run(&[rows(OpKind::Replace, OnRowError::Continue, &tuples)]), ["count 3 []"]);
 }
 
 #[test]
 fn a_statement_changes_all_its_rows_or_none() {
     let world = World::new();
-    world.run(&[op(Verb::Insert, 0, &[&ann()]), op(Verb::Insert, 0, &[&bob()])]);
-    let change = |verb: Verb, key: Vec<u8>, age: i64, operations: Vec<u8>| {
+    world.run(&[op(OpKind::Insert, 0, &[&ann()]), op(OpKind::Insert, 0, &[&bob()])]);
+    let change = |verb: OpKind, key: Vec<u8>, age: i64, operations: Vec<u8>| {
         let expected = pack(&[int(3), int(age)]);
         [vec![0x94, verb as u8], key, expected, operations].concat()
     };
     let statement = |changes: &[Vec<u8>]| {
         let mut list = vec![0x90 | changes.len() as u8];
         list.extend(changes.concat());
-        op(Verb::Changes, 0, &[&list])
+        op(OpKind::Changes, 0, &[&list])
     };
-    let update_ann = |age| change(Verb::Update, user_key(1), age, add_to_age(1));
-    let delete_bob = change(Verb::Delete, user_key(2), 40, vec![0xc0]);
+    let update_ann = |age| change(OpKind::Update, user_key(1), age, add_to_age(1));
+    let delete_bob = change(OpKind::Delete, user_key(2), 40, vec![0xc0]);
     assert_eq!(world.run(&[statement(&[delete_bob.clone(), update_ann(29)])]), ["CONFLICT@7"]);
     assert_eq!(world.users(), ["1 'ann' 30", "2 'bob' 40"]);
     assert_eq!(world.run(&[statement(&[delete_bob.clone(), update_ann(30)])]), ["count 2"]);
@@ -184,7 +184,7 @@ fn a_statement_changes_all_its_rows_or_none() {
 fn a_failed_commit_fails_every_operation() {
     let world = World::new();
     let store = MemoryStore { fail_commit: true, ..MemoryStore::new(&world.spaces, &world.tables) };
-    let answers = world.run_on(store, &[op(Verb::Insert, 0, &[&ann()]), op(Verb::Get, 0, &[&user_key(1)])]);
+    let answers = world.run_on(store, &[op(OpKind::Insert, 0, &[&ann()]), op(OpKind::Get, 0, &[&user_key(1)])]);
     assert_eq!(answers, ["STORAGE@7", "STORAGE@7"]);
     assert_eq!(world.users(), Vec::<String>::new());
 }
@@ -192,12 +192,12 @@ fn a_failed_commit_fails_every_operation() {
 #[test]
 fn refusals_for_locked_and_foreign_buckets_carry_the_catalog_version() {
     let world = World::new();
-    world.run(&[op(Verb::Insert, 0, &[&ann()])]);
+    world.run(&[op(OpKind::Insert, 0, &[&ann()])]);
     world.guard.borrow_mut().set_state(BucketRange::new(1, 30), BucketState::ReadOnly);
     let both = [
-        op(Verb::Get, 0, &[&user_key(1)]),
-        op(Verb::Replace, 0, &[&ann()]),
-        rows(Verb::Replace, OnRowError::Continue, &[ann()]),
+        op(OpKind::Get, 0, &[&user_key(1)]),
+        op(OpKind::Replace, 0, &[&ann()]),
+        rows(OpKind::Replace, OnRowError::Continue, &[ann()]),
     ];
     assert_eq!(world.run(&both), ["1 'ann' 30", "BUCKET_LOCKED@7", "count 0 [0: BUCKET_LOCKED]"]);
     world.guard.borrow_mut().set_state(BucketRange::new(1, 30), BucketState::Foreign);
@@ -208,7 +208,7 @@ fn refusals_for_locked_and_foreign_buckets_carry_the_catalog_version() {
 #[test]
 fn operations_past_the_response_size_limit_are_not_run() {
     let world = World::new();
-    let color = |verb: Verb, element: Vec<u8>| {
+    let color = |verb: OpKind, element: Vec<u8>| {
         let mut out = Vec::new();
         write_op_head(&mut out, verb, 0, &colors().table, 1);
         out.extend(element);
@@ -216,11 +216,11 @@ fn operations_past_the_response_size_limit_are_not_run() {
     };
     let half = text(&"x".repeat(RESPONSES_BYTES_MAX / 2));
     let answers = world.run(&[
-        color(Verb::Insert, pack(&[text("r"), half])),
-        color(Verb::Get, pack(&[text("r")])),
-        color(Verb::Get, pack(&[text("r")])),
-        color(Verb::Delete, pack(&[text("r")])),
-        op(Verb::Insert, 0, &[&ann()]),
+        color(OpKind::Insert, pack(&[text("r"), half])),
+        color(OpKind::Get, pack(&[text("r")])),
+        color(OpKind::Get, pack(&[text("r")])),
+        color(OpKind::Delete, pack(&[text("r")])),
+        op(OpKind::Insert, 0, &[&ann()]),
     ]);
     assert!(answers[1].starts_with("'xxx") && answers[1] == answers[2], "{}", answers[1]);
     assert_eq!(answers[3..], ["NOT_READY@7", "NOT_READY@7"]);
@@ -231,10 +231,10 @@ fn operations_past_the_response_size_limit_are_not_run() {
 fn global_tables_need_no_bucket_and_unknown_tables_are_refused() {
     let world = World::new();
     let mut insert = Vec::new();
-    write_op_head(&mut insert, Verb::Insert, 0, &colors().table, 1);
+    write_op_head(&mut insert, OpKind::Insert, 0, &colors().table, 1);
     insert.extend(pack(&[text("r"), model::Value::Null]));
     let mut unknown = Vec::new();
-    write_op_head(&mut unknown, Verb::Get, 0, &Table { id: 999, ..Table::clone(&users().table) }, 1);
+    write_op_head(&mut unknown, OpKind::Get, 0, &Table { id: 999, ..Table::clone(&users().table) }, 1);
     unknown.extend(user_key(1));
     assert_eq!(
         world.run(&[insert, unknown, vec![0x91], vec![]]),
@@ -245,8 +245,8 @@ fn global_tables_need_no_bucket_and_unknown_tables_are_refused() {
 #[test]
 fn a_read_of_unconfirmed_data_is_deferred_and_waits() {
     let world = World::new();
-    world.run(&[op(Verb::Insert, 0, &[&ann()])]);
-    let get = op(Verb::Get, 0, &[&user_key(1)]);
+    world.run(&[op(OpKind::Insert, 0, &[&ann()])]);
+    let get = op(OpKind::Get, 0, &[&user_key(1)]);
     let bucket = crud::row::bucket_of_stored(&user_key(1)).unwrap();
     world.guard.borrow_mut().begin_write(bucket).unwrap();
     let store = || MemoryStore::new(&world.spaces, &world.tables);
@@ -254,10 +254,10 @@ fn a_read_of_unconfirmed_data_is_deferred_and_waits() {
     assert_eq!(answers.deferred, [(0, get.clone())]);
     let alone = |store| {
         let mut answer = Vec::new();
-        Batch::new(store, &world.tables, &world.guard).run_alone(&get, &mut answer);
+        Batch::new(store, &world.tables, &world.guard).run_in_own_transaction(&get, &mut answer);
         describe(&answer)
     };
-    world.guard.borrow_mut().end_in_doubt(bucket);
+    world.guard.borrow_mut().end_write_in_doubt(bucket);
     assert_eq!(alone(MemoryStore { fail_confirm: true, ..store() }), "TIMEOUT@7");
     assert_eq!(alone(store()), "1 'ann' 30");
     // From then on no read has to wait.
@@ -270,14 +270,14 @@ fn a_transaction_commits_with_the_highest_durability_of_its_tables() {
     let local = || Table { id: COLORS, durability: Durability::Local, ..Table::clone(&users().table) };
     let note = || {
         let mut bytes = Vec::new();
-        write_op_head(&mut bytes, Verb::Replace, 0, &local(), 1);
+        write_op_head(&mut bytes, OpKind::Replace, 0, &local(), 1);
         bytes.extend(ann());
         bytes
     };
     let tables = TwoTables(users(), Layout::new(Arc::new(local())));
     let world = World { tables, ..World::new() };
-    let insert = || op(Verb::Replace, 0, &[&ann()]);
-    let get = op(Verb::Get, 0, &[&user_key(1)]);
+    let insert = || op(OpKind::Replace, 0, &[&ann()]);
+    let get = op(OpKind::Get, 0, &[&user_key(1)]);
     let waited = |operations: &[Vec<u8>]| {
         let store = MemoryStore::new(&world.spaces, &world.tables);
         let committed = Rc::clone(&store.committed);
@@ -302,15 +302,15 @@ fn an_unconfirmed_read_does_not_fail_other_writes_of_its_batch() {
     let local = || Table { id: COLORS, durability: Durability::Local, ..Table::clone(&users().table) };
     let note = {
         let mut bytes = Vec::new();
-        write_op_head(&mut bytes, Verb::Replace, 0, &local(), 1);
+        write_op_head(&mut bytes, OpKind::Replace, 0, &local(), 1);
         [bytes, ann()].concat()
     };
     let world = World { tables: TwoTables(users(), Layout::new(Arc::new(local()))), ..World::new() };
-    world.run(&[op(Verb::Insert, 0, &[&ann()])]);
+    world.run(&[op(OpKind::Insert, 0, &[&ann()])]);
     let bucket = crud::row::bucket_of_stored(&user_key(1)).unwrap();
     world.guard.borrow_mut().begin_write(bucket).unwrap();
-    world.guard.borrow_mut().end_in_doubt(bucket);
-    let get = op(Verb::Get, 0, &[&user_key(1)]);
+    world.guard.borrow_mut().end_write_in_doubt(bucket);
+    let get = op(OpKind::Get, 0, &[&user_key(1)]);
     let transaction = |operations: &[&Vec<u8>]| {
         let mut bytes = Vec::new();
         crud::wire::write_transaction_head(&mut bytes, operations.len());
@@ -321,6 +321,6 @@ fn an_unconfirmed_read_does_not_fail_other_writes_of_its_batch() {
     let operations = [note.clone(), transaction(&[&note, &get]), transaction(&[&get]), note.clone()];
     assert_eq!(world.run_on(store(), &operations), ["done", "UNKNOWN@7", "TIMEOUT@7", "done"]);
     let mut answer = Vec::new();
-    Batch::new(store(), &world.tables, &world.guard).run_alone(&operations[1], &mut answer);
+    Batch::new(store(), &world.tables, &world.guard).run_in_own_transaction(&operations[1], &mut answer);
     assert_eq!(describe(&answer), "UNKNOWN@7");
 }

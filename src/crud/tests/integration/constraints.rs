@@ -6,7 +6,7 @@ use crate::memory::{
 };
 use crud::Layout;
 use crud::batch::Batch;
-use crud::wire::{OpResponse, Verb, read_response, write_op_head, write_transaction_head};
+use crud::wire::{OpKind, OpResponse, read_response, write_op_head, write_transaction_head};
 use model::msgpack::Reader;
 use model::program::{Comparison, Step};
 use model::{Check, Code, Column, ColumnType, Program, Table, Value};
@@ -54,11 +54,11 @@ impl World {
     }
 }
 
-fn op(verb: Verb, elements: &[&[u8]]) -> Vec<u8> {
+fn op(verb: OpKind, elements: &[&[u8]]) -> Vec<u8> {
     op_of(&strict().0.table, verb, elements)
 }
 
-fn op_of(table: &Table, verb: Verb, elements: &[&[u8]]) -> Vec<u8> {
+fn op_of(table: &Table, verb: OpKind, elements: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::new();
     write_op_head(&mut out, verb, 0, table, elements.len());
     elements.iter().for_each(|element| out.extend_from_slice(element));
@@ -82,8 +82,8 @@ fn transaction(operations: &[Vec<u8>]) -> Vec<u8> {
 #[test]
 fn a_row_that_was_sent_without_the_last_column_is_stored_with_it() {
     let world = World::new();
-    world.run(&op(Verb::Insert, &[&user(1, "ann", int(3))])).unwrap();
-    world.run(&op(Verb::Upsert, &[&user(2, "bob", int(4)), &user_key(2), &[0x90]])).unwrap();
+    world.run(&op(OpKind::Insert, &[&user(1, "ann", int(3))])).unwrap();
+    world.run(&op(OpKind::Upsert, &[&user(2, "bob", int(4)), &user_key(2), &[0x90]])).unwrap();
     assert_eq!(world.stored(), ["1 'ann' 3 'rome'", "2 'bob' 4 'rome'"]);
 }
 
@@ -93,7 +93,7 @@ fn an_older_row_is_read_with_the_default_and_completed_by_an_update() {
     let older = user(1, "ann", int(3));
     assert_eq!(world.tables.0.values_of_stored(&older).unwrap()[3], text("rome"));
     world.put(older);
-    world.run(&op(Verb::Update, &[&user_key(1), &operations("=", 5, text("oslo"))])).unwrap();
+    world.run(&op(OpKind::Update, &[&user_key(1), &operations("=", 5, text("oslo"))])).unwrap();
     assert_eq!(world.stored(), ["1 'ann' 3 'oslo'"]);
 }
 
@@ -103,27 +103,27 @@ fn every_kind_of_write_enforces_check_constraints() {
     world.put(user(1, "ann", int(3)));
     let bad = user(2, "bob", int(-1));
     let expected = pack(&[]);
-    let mut changes = vec![0x91, 0x94, Verb::Update as u8];
+    let mut changes = vec![0x91, 0x94, OpKind::Update as u8];
     changes.extend(user_key(1));
     changes.extend(&expected);
     changes.extend(operations("=", 4, int(-1)));
     for operation in [
-        op(Verb::Insert, &[&bad]),
-        op(Verb::Replace, &[&bad]),
-        op(Verb::InsertOrSkip, &[&bad]),
-        op(Verb::Upsert, &[&bad, &user_key(2), &[0x90]]),
-        op(Verb::Update, &[&user_key(1), &operations("+", 4, int(-3))]),
-        op(Verb::Changes, &[&changes]),
+        op(OpKind::Insert, &[&bad]),
+        op(OpKind::Replace, &[&bad]),
+        op(OpKind::InsertOrSkip, &[&bad]),
+        op(OpKind::Upsert, &[&bad, &user_key(2), &[0x90]]),
+        op(OpKind::Update, &[&user_key(1), &operations("+", 4, int(-3))]),
+        op(OpKind::Changes, &[&changes]),
     ] {
         assert_eq!(world.run(&operation), Err(Code::CheckViolation), "{operation:?}");
     }
     assert_eq!(
-        world.run(&op(Verb::Update, &[&user_key(1), &operations("=", 5, Value::Null)])),
+        world.run(&op(OpKind::Update, &[&user_key(1), &operations("=", 5, Value::Null)])),
         Err(Code::NullViolation)
     );
     assert_eq!(world.stored().len(), 1);
     // A CHECK that evaluates to NULL passes.
-    world.run(&op(Verb::Insert, &[&user(3, "cid", Value::Null)])).unwrap();
+    world.run(&op(OpKind::Insert, &[&user(3, "cid", Value::Null)])).unwrap();
 }
 
 #[test]
@@ -135,34 +135,34 @@ fn a_write_for_a_newer_table_definition_is_refused() {
     later.version += 1;
     later.checks.clear();
     let row = pack(&[int(1), int(2), text("bob"), int(-1), Value::Null]);
-    let insert = op_of(&later, Verb::Insert, &[&row]);
+    let insert = op_of(&later, OpKind::Insert, &[&row]);
     for operation in [
         insert.clone(),
         transaction(&[insert]),
-        op_of(&later, Verb::Update, &[&user_key(1), &operations("=", 4, int(-1))]),
-        op_of(&later, Verb::Changes, &[&[0x90]]),
-        op_of(&later, Verb::Delete, &[&user_key(1)]),
+        op_of(&later, OpKind::Update, &[&user_key(1), &operations("=", 4, int(-1))]),
+        op_of(&later, OpKind::Changes, &[&[0x90]]),
+        op_of(&later, OpKind::Delete, &[&user_key(1)]),
     ] {
         assert_eq!(world.run(&operation), Err(Code::SchemaChanged), "{operation:?}");
     }
     assert_eq!(world.stored(), ["1 'ann' 3"]);
     // Reads for a newer definition are allowed, and so are writes for an older one.
-    assert!(world.run(&op_of(&later, Verb::Get, &[&user_key(1)])).is_ok());
+    assert!(world.run(&op_of(&later, OpKind::Get, &[&user_key(1)])).is_ok());
     let earlier = Table { version: 0, ..later };
-    world.run(&op_of(&earlier, Verb::Replace, &[&user(2, "bob", int(1))])).unwrap();
+    world.run(&op_of(&earlier, OpKind::Replace, &[&user(2, "bob", int(1))])).unwrap();
 }
 
 #[test]
 fn operations_of_a_transaction_see_one_another_and_roll_back_together() {
     let world = World::new();
-    let (insert, get) = (op(Verb::Insert, &[&user(1, "ann", int(3))]), op(Verb::Get, &[&user_key(1)]));
-    let update = op(Verb::Update, &[&user_key(1), &operations("+", 4, int(1))]);
+    let (insert, get) = (op(OpKind::Insert, &[&user(1, "ann", int(3))]), op(OpKind::Get, &[&user_key(1)]));
+    let update = op(OpKind::Update, &[&user_key(1), &operations("+", 4, int(1))]);
     let answer = world.run(&transaction(&[get.clone(), insert, update.clone(), get.clone()])).unwrap();
     let mut answers = Reader::new(&answer);
     assert_eq!(answers.array_len().unwrap(), 4);
     let lens: Vec<usize> = (0..4).map(|_| Reader::new(answers.raw().unwrap()).array_len().unwrap()).collect();
     assert_eq!(lens, [0, 0, 1, 1], "operations after the insert see the row");
-    let fall = op(Verb::Update, &[&user_key(1), &operations("+", 4, int(-9))]);
+    let fall = op(OpKind::Update, &[&user_key(1), &operations("+", 4, int(-9))]);
     assert_eq!(world.run(&transaction(&[update.clone(), fall])), Err(Code::CheckViolation));
     let inner = transaction(std::slice::from_ref(&get));
     assert_eq!(world.run(&transaction(&[update, inner])), Err(Code::Internal));

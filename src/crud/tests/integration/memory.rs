@@ -121,7 +121,7 @@ pub fn user_key(id: i64) -> Vec<u8> {
 pub fn guard() -> RefCell<BucketGuard> {
     let mut guard = BucketGuard::new("i1");
     let tenure = guard.set_version(7, BucketRange::new(1, BUCKETS), true).unwrap();
-    guard.confirm_inherited(tenure);
+    guard.confirm_inherited_writes(tenure);
     guard.set_state(BucketRange::new(1, BUCKETS), BucketState::Active);
     RefCell::new(guard)
 }
@@ -168,7 +168,7 @@ impl<'a> MemoryStore<'a> {
     /// Whether the tuple has this key of the primary index.
     fn has_key(&self, space: TableId, tuple: &[u8], key: &[u8]) -> bool {
         let layout = self.tables.layout(space).unwrap();
-        let offset = layout.table.stored_offset();
+        let offset = layout.table.first_column_field();
         let mut parts = Reader::new(key);
         let len = parts.array_len().unwrap();
         (0..len).all(|at| {
@@ -183,7 +183,7 @@ impl<'a> MemoryStore<'a> {
 
     fn key_of(&self, space: TableId, tuple: &[u8]) -> Vec<u8> {
         let layout = self.tables.layout(space).unwrap();
-        let offset = layout.table.stored_offset();
+        let offset = layout.table.first_column_field();
         let fields: Vec<usize> =
             (0..offset).chain(layout.table.primary_key.iter().map(|column| column + offset)).collect();
         let mut key = Vec::new();
@@ -309,7 +309,7 @@ pub struct MemoryCursor<'a> {
 
 impl<'a> MemoryCursor<'a> {
     pub fn new(layout: &'a Layout, index: u32, tuples: &[Vec<u8>]) -> Self {
-        let offset = layout.table.stored_offset();
+        let offset = layout.table.first_column_field();
         let columns = index_columns(layout, index).unwrap();
         let mut fields: Vec<(usize, ColumnType)> = Vec::new();
         let bucket = (0, ColumnType::BigInt);

@@ -112,7 +112,7 @@ impl IndexCursor for LiveCursor {
         if is_there {
             let descending = matches!(self.from.0, Direction::Less | Direction::LessOrEqual);
             let (parts, key) = self.key(&out[start..]);
-            self.from = (Direction::towards(descending, true), parts, key);
+            self.from = (Direction::new(descending, true), parts, key);
         }
         Ok(is_there)
     }

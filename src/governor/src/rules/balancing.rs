@@ -46,18 +46,20 @@ fn abort_if_stuck(view: &View<'_>, record: &Move) -> Option<Step> {
 }
 
 fn start(view: &View<'_>, tier: &Tier) -> Vec<Step> {
-    let Some(balance) = TierBalance::of(view, tier).filter(|balance| !balance.is_in_flux()) else { return vec![] };
+    let Some(balance) = TierBalance::of(view, tier).filter(|balance| !balance.may_be_transient_imbalance()) else {
+        return vec![];
+    };
     let propose = |op| propose(view, op, StatePart::Buckets(tier.name.clone()));
     let limits = limits(view, tier, &balance);
-    let mut routes = balance.routes(limits.buckets_max);
+    let mut routes = balance.next_moves(limits.buckets_max);
     if routes.is_empty() {
         return step_when_balanced(view, tier, &balance).map(Op::Placement).map(propose).into_iter().collect();
     }
     let able = |name: &ReplicasetName| view.live_master(name).is_some();
     let running = match view.state.has_tiers() {
-        true => balance.running(&[Copying]).into_iter().filter(|route| able(&route.from)).collect(),
+        true => balance.moves_in_phases(&[Copying]).into_iter().filter(|route| able(&route.from)).collect(),
         // Older builds delete all leftovers at once.
-        false => balance.running(&[Copying, Finished]),
+        false => balance.moves_in_phases(&[Copying, Finished]),
     };
     routes.retain(|route| balance.moves.iter().filter(|record| record.from == route.from).count() < LEFTOVERS_MAX);
     let begin = |RangeMove { buckets, from, to }| propose(Op::MoveStart { tier: tier.name.clone(), buckets, from, to });

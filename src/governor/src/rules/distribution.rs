@@ -25,7 +25,7 @@ fn abandon(view: &View<'_>, tier: &Tier) -> Option<Step> {
     };
     let op = Op::Placement(PlacementOp::DropBuckets(tier.name.clone()));
     view.state
-        .owners_in(&[tier.name.clone()].into())
+        .bucket_owners_in(&[tier.name.clone()].into())
         .into_iter()
         .all(is_empty)
         .then(|| propose(view, op, StatePart::Buckets(tier.name.clone())))

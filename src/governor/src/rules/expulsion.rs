@@ -2,7 +2,7 @@
 //! has other in-sync members or no buckets. Other rules bring that about; this one takes the last steps.
 
 use super::{propose, propose_for};
-use crate::arrangement::Arrangement;
+use crate::arrangement::TierArrangement;
 use crate::placement_plan::WorkStatus;
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Op, StatePart};
@@ -45,7 +45,7 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
 /// unless `min_in_sync` or the tier's `apart` requires it.
 pub(crate) fn replacement_status(view: &View<'_>, leaver: &Instance) -> Option<WorkStatus> {
     let tier = view.state.topology.tiers.get(&leaver.tier)?;
-    let arrangement = Arrangement::of(view, tier);
+    let arrangement = TierArrangement::of(view, tier);
     let group = arrangement.groups.iter().find(|group| group.is_in_sync(leaver))?;
     let is_coming = |member: &&Instance| {
         !group.is_in_sync(member)
@@ -53,7 +53,7 @@ pub(crate) fn replacement_status(view: &View<'_>, leaver: &Instance) -> Option<W
             && (member.state != InstanceState::Offline || member.transfer.is_some())
     };
     let is_short = group.members.len() < arrangement.factor;
-    let spare = || arrangement.recruit(group).filter(|_| is_short).map(|transfer| transfer.instance);
+    let spare = || arrangement.choose_spare(group).filter(|_| is_short).map(|transfer| transfer.instance);
     if let Some(successor) = group.members.iter().copied().find(is_coming).or_else(spare) {
         return Some(Ok(format!("{} copies its rows first", successor.name)));
     }

@@ -7,7 +7,8 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let state = view.state;
     let members = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     // A report from before an instance's last start may come from another build.
-    let reads = members.map(|instance| view.observed(instance).map_or(state.format, |observed| observed.max_format));
+    let reads =
+        members.map(|instance| view.incarnation_report(instance).map_or(state.format, |observed| observed.max_format));
     match reads.min() {
         Some(format) if format > state.format => {
             // No instance may join in between.

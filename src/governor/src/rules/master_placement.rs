@@ -12,8 +12,9 @@ const CALM_MS: u64 = 5_000;
 pub(crate) type Switchover<'a> = (&'a Replicaset, &'a Instance, &'a Instance);
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
-    let is_due =
-        |(replicaset, ..): &Switchover<'_>| replicaset.successor.is_none() && view.calm_ms(&replicaset.tier) >= CALM_MS;
+    let is_due = |(replicaset, ..): &Switchover<'_>| {
+        replicaset.successor.is_none() && view.topology_stable_ms(&replicaset.tier) >= CALM_MS
+    };
     let step = |(replicaset, _, successor): Switchover<'_>| {
         propose_for(view, replicaset, Op::HandOver { replicaset: replicaset.name.clone(), to: successor.name.clone() })
     };
@@ -31,16 +32,19 @@ pub(crate) fn desired_switchovers<'a>(view: &'a View<'_>) -> Vec<Switchover<'a>>
     let state = view.state;
     let (mut misplaced, mut possible, mut masters) = (Vec::new(), Vec::new(), BTreeMap::new());
     for replicaset in
-        state.topology.replicasets.values().filter(|of| state.has_tiers() && state.placement.owns_any(&of.name))
+        state.topology.replicasets.values().filter(|of| state.has_tiers() && state.placement.owns_buckets(&of.name))
     {
         let Some((master, tier)) = view.live_master(&replicaset.name).zip(state.topology.tiers.get(&replicaset.tier))
         else {
             continue;
         };
         *masters.entry(machine(master)).or_insert(0) += 1;
-        let is_placed = |instance: &Instance| state.selects(&tier.policy.masters, instance);
+        let is_placed = |instance: &Instance| state.matches_selector(&tier.policy.masters, instance);
         let can_lead = |successor: &&Instance| {
-            successor.is_online() && successor.stays() && !view.is_disk_full(successor) && is_placed(successor)
+            successor.is_online()
+                && successor.is_staying_in_replicaset()
+                && !view.is_disk_full(successor)
+                && is_placed(successor)
         };
         let successors =
             replicaset.in_sync.iter().filter_map(|name| state.topology.instances.get(name)).filter(can_lead);

@@ -49,7 +49,8 @@ fn depose(view: &View<'_>, replicaset: &Replicaset, master: &InstanceName) -> Op
     let replaces = |candidate: &Instance| {
         let is_wanted = replicaset.successor.as_ref() == Some(&candidate.name);
         let is_lost = !present.is_online() || view.is_disk_full(present);
-        candidate.name != *master && (is_lost || (!present.stays() && candidate.stays()) || is_wanted)
+        candidate.name != *master
+            && (is_lost || (!present.is_staying_in_replicaset() && candidate.is_staying_in_replicaset()) || is_wanted)
     };
     let deposed = candidates(view, replicaset).any(replaces);
     deposed.then(|| set_master(view, replicaset, replicaset.master_term + 1, None))
@@ -61,7 +62,8 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
         return None; // The replicaset is leaving and owns no buckets, so it needs no master.
     }
     let term = replicaset.master_term;
-    let fenced = |candidate: &Instance| view.observed(candidate)?.fenced.as_ref().filter(|fenced| fenced.term == term);
+    let fenced =
+        |candidate: &Instance| view.incarnation_report(candidate)?.fenced.as_ref().filter(|fenced| fenced.term == term);
     let unfenced: Vec<&Instance> =
         candidates(view, replicaset).filter(|candidate| fenced(candidate).is_none()).collect();
     let deposed = replicaset.deposed.as_ref().and_then(|name| view.state.topology.instances.get(name));
@@ -92,12 +94,13 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
     let (best, kept) = reported.iter().copied().min_by_key(|(candidate, kept)| {
         let is_wanted = replicaset.successor.as_ref() == Some(&candidate.name);
         let is_deposed = replicaset.deposed.as_ref() == Some(&candidate.name);
-        (!candidate.stays(), Reverse(kept.clock.total()), !is_wanted, is_deposed, candidate.raft_id)
+        (!candidate.is_staying_in_replicaset(), Reverse(kept.clock.total()), !is_wanted, is_deposed, candidate.raft_id)
     })?;
     let mut kept = kept.clone();
     let min = view.state.min_in_sync(replicaset);
     if reported.len() == replicaset.in_sync.len() && reported.len() >= min {
-        kept.shared = reported.iter().fold(kept.clock.clone(), |shared, (_, other)| shared.shared(&other.clock));
+        kept.shared =
+            reported.iter().fold(kept.clock.clone(), |shared, (_, other)| shared.componentwise_min(&other.clock));
     }
     Some(set_master(view, replicaset, term, Some((best, Some(&kept)))))
 }

@@ -6,7 +6,8 @@ use catalog::{Instance, Op, PlacementOp, StatePart};
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let step = |instance: &Instance| {
-        let bytes = view.observed(instance)?.memory_bytes.filter(|bytes| Some(*bytes) != instance.memory_bytes)?;
+        let bytes =
+            view.incarnation_report(instance)?.memory_bytes.filter(|bytes| Some(*bytes) != instance.memory_bytes)?;
         let op = Op::Placement(PlacementOp::SetMemory { instance: instance.name.clone(), bytes });
         Some(propose(view, op, StatePart::Instance(instance.name.clone())))
     };

@@ -20,7 +20,7 @@ use catalog::{Entry, Guard, Op, Replicaset, StatePart};
 
 pub(crate) type Rule = fn(&View<'_>) -> Vec<Step>;
 
-pub(crate) const URGENT: &[(&str, Rule)] = &[
+pub(crate) const URGENT_RULES: &[(&str, Rule)] = &[
     ("liveness", liveness::steps),
     ("masters", masters::steps),
     ("voters", voters::steps),
@@ -34,7 +34,7 @@ pub(crate) const URGENT: &[(&str, Rule)] = &[
 ];
 
 /// These rules evaluate whole tiers, and no report from an instance makes them urgent.
-pub(crate) const PLACING: &[(&str, Rule)] =
+pub(crate) const PLACEMENT_RULES: &[(&str, Rule)] =
     &[("staffing", replica_placement::steps), ("seating", master_placement::steps), ("balancing", balancing::steps)];
 
 /// A proposal that applies only if `part` is unchanged since planning.

@@ -1,7 +1,7 @@
 //! Replica placement: proposes the transfers that `arrangement` plans. A master hands over before it is transferred.
 
 use super::propose_for;
-use crate::arrangement::{Arrangement, Transfer};
+use crate::arrangement::{TierArrangement, Transfer};
 use crate::{Step, View};
 use catalog::{Entry, Guard, Instance, Op, PlacementOp, Tier};
 
@@ -11,9 +11,10 @@ const CALM_MS: u64 = 2_000;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let next = |tier: &Tier| {
-        let arrangement = Arrangement::of(view, tier);
-        let improvement = || (view.calm_ms(&tier.name) >= CALM_MS).then(|| arrangement.improvement())?;
-        step(view, arrangement.repair().or_else(improvement)?)
+        let arrangement = TierArrangement::of(view, tier);
+        let improvement =
+            || (view.topology_stable_ms(&tier.name) >= CALM_MS).then(|| arrangement.next_optimizing_transfer())?;
+        step(view, arrangement.next_repair_transfer().or_else(improvement)?)
     };
     view.state.topology.tiers.values().filter_map(next).collect()
 }
@@ -21,8 +22,10 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 fn step(view: &View<'_>, Transfer { instance, to }: Transfer<'_>) -> Option<Step> {
     let topology = &view.state.topology;
     let home = topology.replicasets.get(&instance.replicaset)?;
-    let mut others =
-        topology.members(&home.name).filter(|other| other.stays() && other.name != instance.name).peekable();
+    let mut others = topology
+        .members(&home.name)
+        .filter(|other| other.is_staying_in_replicaset() && other.name != instance.name)
+        .peekable();
     if home.master.as_ref() == Some(&instance.name) && others.peek().is_some() {
         let can_lead =
             |other: &&Instance| other.is_online() && home.in_sync.contains(&other.name) && !view.is_disk_full(other);

@@ -39,7 +39,8 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 /// Whether a change need not wait for a masterless replicaset of spares or witnesses. It has no rows to check, and
 /// catches up when it returns.
 fn is_exempt(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
-    let has_no_rows = || !view.state.placement.owns_any(replicaset) || view.state.topology.is_vacant(replicaset);
+    let has_no_rows =
+        || !view.state.placement.owns_buckets(replicaset) || view.state.topology.has_no_members(replicaset);
     view.state.has_tiers() && view.live_master(replicaset).is_none() && has_no_rows()
 }
 
@@ -47,7 +48,7 @@ fn is_exempt(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
 fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
     let instances = view.state.topology.instances.values();
     let mut reports =
-        instances.filter_map(|i| view.observed(i).and_then(|o| o.schema.as_ref()).map(|report| (i, report)));
+        instances.filter_map(|i| view.incarnation_report(i).and_then(|o| o.schema.as_ref()).map(|report| (i, report)));
     let (instance, report) = reports.find(|(_, report)| report.id == pending.id && report.error.is_some())?;
     Some(format!("instance \"{}\": {}", instance.name, report.error.as_deref().unwrap_or_default()))
 }
@@ -67,8 +68,9 @@ fn wait_reasons(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
 
 /// The instances among `which` that have not reported the change done.
 fn behind(view: &View<'_>, pending: &PendingChange, which: impl Fn(&Instance) -> bool) -> BTreeSet<InstanceName> {
-    let done =
-        |i: &Instance| view.observed(i).and_then(|o| o.schema.as_ref()).is_some_and(|report| report.id == pending.id);
+    let done = |i: &Instance| {
+        view.incarnation_report(i).and_then(|o| o.schema.as_ref()).is_some_and(|report| report.id == pending.id)
+    };
     let instances = view.state.topology.instances.values();
     instances.filter(|i| which(i) && !done(i)).map(|i| i.name.clone()).collect()
 }

@@ -16,7 +16,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     if view.raft.is_joint || view.raft.voters.is_empty() {
         return vec![];
     }
-    let leaves = |i: &Instance| !i.stays() || view.must_discard_data(i) || !may_vote(view, i);
+    let leaves = |i: &Instance| !i.is_staying_in_replicaset() || view.must_discard_data(i) || !may_vote(view, i);
     let leaving = known().find(|i| i.raft_id == view.raft.leader && leaves(i));
     if let Some(step) = leaving.and_then(|leader| hand_over(view, leader)) {
         return vec![step];
@@ -38,7 +38,9 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 fn hand_over(view: &View<'_>, leader: &Instance) -> Option<Step> {
     let candidates =
         view.state.topology.instances.values().filter(|i| i.raft_id != leader.raft_id && may_vote(view, i));
-    let can_lead = |i: &&Instance| i.is_online() && i.stays() && view.is_reachable(i) && !view.must_discard_data(i);
+    let can_lead = |i: &&Instance| {
+        i.is_online() && i.is_staying_in_replicaset() && view.is_reachable(i) && !view.must_discard_data(i)
+    };
     let (voting, others): (Vec<_>, Vec<_>) =
         candidates.filter(can_lead).map(|i| i.raft_id).partition(|id| view.raft.voters.contains(id));
     if let Some(to) = voting.into_iter().min() {
@@ -60,7 +62,8 @@ fn may_vote(view: &View<'_>, instance: &Instance) -> bool {
 fn choose(view: &View<'_>) -> BTreeSet<RaftId> {
     let votes = |instance: &Instance| view.raft.voters.contains(&instance.raft_id);
     let fit = |instance: &&Instance| {
-        let lasts = instance.stays() && may_vote(view, instance) && !view.must_discard_data(instance);
+        let lasts =
+            instance.is_staying_in_replicaset() && may_vote(view, instance) && !view.must_discard_data(instance);
         // An instance becomes a voter only if it is online and responds; an existing voter stays a candidate.
         lasts && (instance.is_online() && view.is_reachable(instance) || votes(instance))
     };

@@ -259,7 +259,7 @@ impl World {
             moves_ms: self.moves_ms.clone(),
             busy: BTreeSet::new(),
             survey: Arc::clone(&self.survey),
-            calm_ms: self.state.topology.tiers.keys().map(|tier| (tier.clone(), u64::MAX)).collect(),
+            topology_stable_ms: self.state.topology.tiers.keys().map(|tier| (tier.clone(), u64::MAX)).collect(),
         }
     }
 

@@ -26,11 +26,11 @@ pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()
         propose::await_format(node, FORMAT_7, deadline)?;
     }
     let answer = node.propose(Op::ChangeAccess { change, by }, deadline)?;
-    failpoint::reach("access.proposed");
+    failpoint::trigger("access.proposed");
     let everywhere = ClusterWait {
         rpc: if is_about_logins { ACCESS_APPLIED_RPC } else { schema_change::CATCH_UP_RPC },
         what: "the change of privileges",
-        includes: latest::may_authorize,
+        includes: latest::may_still_authorize_requests,
         local: if is_about_logins { applied_with_logins } else { wait_applied },
     };
     schema_change::wait_everywhere(node, &everywhere, answer.index, deadline)

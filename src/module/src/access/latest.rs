@@ -77,7 +77,7 @@ pub fn on_change(node: &Node, state: &State) {
 }
 
 /// Whether an instance may still be authorizing requests against its own catalog.
-pub fn may_authorize(instance: &Instance) -> bool {
+pub fn may_still_authorize_requests(instance: &Instance) -> bool {
     let over = || OFFLINE.with_borrow(|offline| offline.get(&instance.name).copied());
     match instance.state {
         InstanceState::Offline => over().is_none_or(|over| clock::since_boot_ns() < over),
@@ -89,7 +89,7 @@ pub fn may_authorize(instance: &Instance) -> bool {
 #[inline]
 pub fn version() -> Option<u64> {
     let (version, is_online) = LOCAL_VERSION.get();
-    (is_online && lease::holds() && CAUGHT_UP_IN.get() == lease::number()).then_some(version)
+    (is_online && lease::is_valid() && CAUGHT_UP_IN.get() == lease::generation()).then_some(version)
 }
 
 /// Returns the catalog with up-to-date privileges, catching up only if the local ones may be stale.
@@ -97,13 +97,13 @@ pub fn version() -> Option<u64> {
 /// Errors: `NotReady` before this instance is a member.
 pub fn access_view() -> Result<AccessView> {
     let node = node::get()?;
-    if version().is_some() { Ok(AccessView { state: node.state(), is_up_to_date: true }) } else { caught_up_view() }
+    if version().is_some() { Ok(AccessView { state: node.state(), is_up_to_date: true }) } else { latest_access_view() }
 }
 
 /// Like `access_view`, but always catches up, so that it includes all changes made before the call.
 ///
 /// Errors: `NotReady` before this instance is a member.
-pub fn caught_up_view() -> Result<AccessView> {
+pub fn latest_access_view() -> Result<AccessView> {
     let node = node::get()?;
     if catch_up(node) {
         return Ok(AccessView { state: node.state(), is_up_to_date: true });
@@ -117,7 +117,7 @@ pub fn caught_up_view() -> Result<AccessView> {
 
 /// Catches up with the Raft log. Returns whether that succeeded in time.
 fn catch_up(node: &Node) -> bool {
-    let lease = lease::number();
+    let lease = lease::generation();
     let is_done = node.catch_up(Deadline::after_ms(WAIT_MS)).is_ok();
     if is_done {
         CAUGHT_UP_IN.set(lease);
@@ -137,8 +137,9 @@ fn fetch_from_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<
             write_array_len(&mut args, 1);
             write_uint(&mut args, known);
             let recipient = Recipient::from(state.topology.instance(&master)?);
-            let answer =
-                node.call(&recipient, ACCESS_RPC, &args, Deadline::after_ms(WAIT_MS)).map_err(CallError::for_read)?;
+            let answer = node
+                .call(&recipient, ACCESS_RPC, &args, Deadline::after_ms(WAIT_MS))
+                .map_err(CallError::into_read_error)?;
             let mut reader = Reader::new(&answer);
             if reader.take_nil() { Ok(None) } else { decode(reader.bin()?).map(Some) }
         })
@@ -162,7 +163,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let known = reader.uint()?;
-    if lease::holds() && version().is_none() {
+    if lease::is_valid() && version().is_none() {
         catch_up(node::get()?);
     }
     let version =

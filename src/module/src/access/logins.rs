@@ -10,7 +10,7 @@ use crate::host::{Deadline, WorkSignal, audit, endpoint, fiber, session, space};
 use crate::node::{self, Node};
 use catalog::State;
 use catalog::access::LOGINS_MAX;
-use catalog::op::{ACCESS, FORMAT_7};
+use catalog::op::{FORMAT_7, FORMAT_WITH_USERS};
 use model::access::{ADMIN, ROLE_ID_FIRST};
 use model::msgpack::{Reader, write_array_len, write_bool, write_str, write_uint};
 use model::{AccessChange, Code, Error, Format, Result};
@@ -68,7 +68,7 @@ pub fn on_change() {
 fn sync_users(node: &Node) -> Result<()> {
     let wanted = || {
         let state = node.state();
-        let term = node.master_term().filter(|_| !space::is_read_only() && state.format >= ACCESS);
+        let term = node.master_term().filter(|_| !space::is_read_only() && state.format >= FORMAT_WITH_USERS);
         term.map(|term| (term, state.access.logins_version, state.format))
     };
     if wanted().is_none_or(|wanted| Some(wanted) == WRITTEN.get()) {
@@ -102,7 +102,7 @@ pub fn inspect(state: &State) -> Result<(String, Vec<String>)> {
 /// Returns the names of the users that were created manually on this replicaset.
 ///
 /// Errors: Tarantool's.
-pub fn manually_created() -> Result<Vec<String>> {
+pub fn manually_created_users() -> Result<Vec<String>> {
     decode(&LUA.call_msgpack("made_by_hand", &[0x90])?)
 }
 
@@ -116,7 +116,7 @@ fn users_and_functions(state: &State) -> Vec<u8> {
     write_users(state, &mut args);
     let of_roles = state.programs.functions();
     let mut granted = if is_shared { [BOX_INFO].into() } else { of_roles.clone() };
-    granted.extend(endpoint::names().into_iter().filter(|name| endpoint::is_for_users(name)));
+    granted.extend(endpoint::names().into_iter().filter(|name| endpoint::is_user_callable(name)));
     for names in [granted, of_roles, state.programs.native_functions()] {
         write_array_len(&mut args, names.len());
         names.iter().for_each(|name| write_str(&mut args, name));
@@ -159,7 +159,7 @@ pub fn check_user_limit(change: &AccessChange, state: &State) -> Result<()> {
     let Some(name) = gives_login.filter(|name| !state.access.role(name).is_ok_and(|role| logs_in(role))) else {
         return Ok(());
     };
-    let mut names = manually_created()?;
+    let mut names = manually_created_users()?;
     names.retain(|known| known != name);
     let logins = state.access.roles.values().filter(|role| role.id >= ROLE_ID_FIRST && logs_in(role)).count();
     if names.is_empty() || logins + names.len() < LOGINS_MAX {

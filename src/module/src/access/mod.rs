@@ -18,7 +18,7 @@ pub mod password;
 
 use crate::host::{Session, session};
 use crate::node;
-use catalog::access::TablePermits;
+use catalog::access::AuthorizedTables;
 use catalog::{Identity, State};
 use latest::AccessView;
 use model::access::{ADMIN, MONITOR, OPERATOR};
@@ -69,8 +69,11 @@ fn dropped_user_error() -> Error {
 
 fn caller_for(session: &Session, view: AccessView) -> Result<Caller> {
     let (user, access) = (session.user(), &view.state.access);
-    let role =
-        access.roles.get(&user).filter(|role| role.can_log_in || session.is_acting()).ok_or_else(dropped_user_error)?;
+    let role = access
+        .roles
+        .get(&user)
+        .filter(|role| role.can_log_in || session.is_impersonating())
+        .ok_or_else(dropped_user_error)?;
     let identity = access.identity(user).ok_or_else(dropped_user_error)?;
     Ok(Caller { identity, name: role.name.clone(), view })
 }
@@ -87,9 +90,9 @@ impl Caller {
 
     /// Like `check_privileges`, but also returns the tables that the statement may use. The result is empty for members
     /// of `admin`, who may use all.
-    pub fn authorize(&self, state: &State, needs: &[RequiredRights]) -> Result<TablePermits> {
+    pub fn authorize(&self, state: &State, needs: &[RequiredRights]) -> Result<AuthorizedTables> {
         let authorize = |state: &State, by: &Identity| match by.is_admin() && self.identity.is_admin() {
-            true => Ok(TablePermits::default()),
+            true => Ok(AuthorizedTables::default()),
             false => state.authorize(by, needs),
         };
         for need in needs {
@@ -156,7 +159,7 @@ fn check_in_catalog(session: &Session, table: &Table, needed: Rights) -> Result<
     };
     let version = match authorize(latest::access_view()?) {
         Ok(version) => version,
-        Err(_) => authorize(latest::caught_up_view()?)?,
+        Err(_) => authorize(latest::latest_access_view()?)?,
     };
     RIGHTS_CACHE.with_borrow_mut(|known| {
         let known = known.entry(user).or_default();
@@ -170,19 +173,19 @@ fn check_in_catalog(session: &Session, table: &Table, needed: Rights) -> Result<
 }
 
 /// The access check for functions whose handlers check the objects named in their arguments.
-pub fn by_names(_: &Session, _: &str) -> Result<()> {
+pub fn defer_to_handler(_: &Session, _: &str) -> Result<()> {
     Ok(())
 }
 
 /// The access check for functions that any user who can log in may call.
-pub fn all(session: &Session, _: &str) -> Result<()> {
+pub fn allow_any_user(session: &Session, _: &str) -> Result<()> {
     // Before this instance is a member, only `admin` can be connected.
     if node::get().is_ok() { caller(session).map(drop) } else { Ok(()) }
 }
 
 /// Whether the caller has a predefined role.
 fn is_member(session: &Session, role: RoleId) -> Result<bool> {
-    Ok(caller(session)?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has(role)))
+    Ok(caller(session)?.is_none_or(|caller| caller.identity.is_admin() || caller.identity.has_role(role)))
 }
 
 /// Whether the caller may see other users' activity.
@@ -196,11 +199,11 @@ pub fn is_operator(session: &Session) -> Result<bool> {
 }
 
 /// The access check for functions that need the role `pico_operator`.
-pub fn operator(session: &Session, function: &str) -> Result<()> {
+pub fn require_operator(session: &Session, function: &str) -> Result<()> {
     if is_operator(session)? { Ok(()) } else { Err(denied(function, "pico_operator")) }
 }
 
-pub fn admin(session: &Session, function: &str) -> Result<()> {
+pub fn require_admin(session: &Session, function: &str) -> Result<()> {
     // Before this instance is a member, only `admin` can be connected.
     match session::is_cluster_user(session.user()) && !is_member(session, ADMIN)? {
         true => Err(denied(function, "admin")),

@@ -7,7 +7,7 @@ use crate::host::{Deadline, random};
 use crate::local::notes;
 use crate::node::Node;
 use catalog::State;
-use catalog::op::ACCESS;
+use catalog::op::FORMAT_WITH_USERS;
 use model::access::ADMIN;
 use model::{AccessChange, Code, Error, Result};
 use std::ffi::c_int;
@@ -43,7 +43,7 @@ pub fn apply_configured(node: &Node) -> Result<()> {
 fn should_set(state: &State, hash: &str, is_new: bool) -> bool {
     let known = state.access.roles.get(&ADMIN).and_then(|admin| admin.verifier.as_ref());
     let is_same = known.is_some_and(|verifier| verifier.chap_sha1.as_deref() == Some(hash));
-    state.format >= ACCESS && !is_same && (is_new || known.is_none())
+    state.format >= FORMAT_WITH_USERS && !is_same && (is_new || known.is_none())
 }
 
 /// `core.verifier(password)`, for the prompt's `\password`: returns the string that PASSWORD accepts instead of the

@@ -16,7 +16,7 @@ use wire::message::{decode, encode};
 /// `picodata.plan()`
 pub fn serve_plan(call: &mut Call<'_>) -> Result<()> {
     Args::new(call.name(), call.args())?.end()?;
-    call.reply(&encode(&Plan::after(node::get()?, None, Deadline::after(TIMEOUT_DEFAULT))?)?)
+    call.reply(&encode(&Plan::preview(node::get()?, None, Deadline::after(TIMEOUT_DEFAULT))?)?)
 }
 
 /// `picodata.expel(name or names[, {cancel=, dry_run=}])`
@@ -32,7 +32,7 @@ pub fn serve_expel(call: &mut Call<'_>) -> Result<()> {
         Some(only) if names.len() == 1 && !node.state().has_tiers() => Op::Expel { instance: only.clone() },
         _ => {
             let op = Op::Placement(PlacementOp::Expel(names));
-            Plan::after(node, Some(&op), Deadline::after(TIMEOUT_DEFAULT))?.overflow.map_or(Ok(op), Err)?
+            Plan::preview(node, Some(&op), Deadline::after(TIMEOUT_DEFAULT))?.overflow.map_or(Ok(op), Err)?
         }
     };
     call.reply(&propose_or_plan(node, op, is_dry_run)?)
@@ -97,11 +97,11 @@ fn flags<const N: usize>(mut args: Args<'_>, names: [&str; N]) -> Result<[bool; 
 fn propose_or_plan(node: &'static Node, op: Op, is_dry_run: bool) -> Result<Vec<u8>> {
     let deadline = Deadline::after(TIMEOUT_DEFAULT);
     if is_dry_run {
-        return encode(&Plan::after(node, Some(&op), deadline)?);
+        return encode(&Plan::preview(node, Some(&op), deadline)?);
     }
     let version = node.propose(op, deadline)?.version;
     // An expelled instance may exit before the next placement report.
-    if node.record().is_some_and(|me| me.stays()) {
+    if node.instance_record().is_some_and(|me| me.is_staying_in_replicaset()) {
         placement::await_report(version);
     }
     encode(&version)

@@ -132,7 +132,7 @@ fn plan(node: &'static Node, lost: &BTreeSet<InstanceName>) -> Result<Plan> {
     }
     let has_majority = node.raft.catch_up(Deadline::after_ms(MAJORITY_MS)).is_ok();
     let state = node.state();
-    let losses = state.losses(lost)?;
+    let losses = state.recovery_losses(lost)?;
     if has_majority {
         return plan_of_majority(node, &state, lost, losses);
     }
@@ -192,15 +192,16 @@ fn own_log_end(node: &Node) -> LogEnd {
 
 fn fetch_log_end(node: &Node, instance: &Instance) -> Result<LogEnd> {
     let recipient = Recipient::from(instance);
-    let answer =
-        node.call(&recipient, LOG_END_RPC, &[0x90], Deadline::after_ms(REQUEST_MS)).map_err(CallError::for_read)?;
+    let answer = node
+        .call(&recipient, LOG_END_RPC, &[0x90], Deadline::after_ms(REQUEST_MS))
+        .map_err(CallError::into_read_error)?;
     let mut reader = Reader::new(&answer);
     reader.array_len()?;
     Ok(LogEnd { last_term: reader.uint()?, last_index: reader.uint()?, term: reader.uint()? })
 }
 
 /// `picodata.peer.log_end()`: returns the end of this instance's Raft log, and its protocol version.
-pub fn serve_log(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_log_end(call: &mut Call<'_>) -> Result<()> {
     let end = own_log_end(node::get()?);
     let mut reply = Vec::new();
     protocol::write_log_end([end.last_term, end.last_index, end.term], &mut reply);
@@ -254,7 +255,7 @@ impl Plan {
             let _ = write!(text, "\nReplicaset {replicaset} is gone, with all rows of its {buckets} buckets.");
         }
         let relocation = crate::node::get().ok().and_then(|node| node.state().placement.relocation.clone());
-        if let Some(relocation) = relocation.filter(catalog::Relocation::is_undecided) {
+        if let Some(relocation) = relocation.filter(catalog::Relocation::is_before_switch) {
             let _ = write!(text, "\n{} is cancelled: run it again afterwards.", relocation.statement);
         }
         if self.losses == RecoveryLosses::default() {

@@ -21,7 +21,7 @@ pub fn serve_switchover(call: &mut Call<'_>) -> Result<()> {
         false => None,
     };
     let node = node::get()?;
-    let master = hand_over(node, &replicaset, (wanted, true), Deadline::after(TIMEOUT_DEFAULT))?;
+    let master = switch_master(node, &replicaset, (wanted, true), Deadline::after(TIMEOUT_DEFAULT))?;
     let mut reply = Vec::new();
     write_str(&mut reply, master.as_str());
     call.reply(&reply)
@@ -32,7 +32,7 @@ pub fn serve_switchover(call: &mut Call<'_>) -> Result<()> {
 ///
 /// Errors: `Conflict` when no member can take over, or the named one did not keep up; `Unknown` when the switchover is
 /// in the catalog but did not finish in time.
-pub fn hand_over(
+pub fn switch_master(
     node: &Node,
     name: &ReplicasetName,
     (wanted, is_chosen): (Option<InstanceName>, bool),
@@ -43,7 +43,7 @@ pub fn hand_over(
     let before = replicaset.master_term;
     let can_take_over = |member: &&Instance| {
         let is_other = replicaset.master.as_ref() != Some(&member.name);
-        is_other && member.is_online() && member.stays() && replicaset.in_sync.contains(&member.name)
+        is_other && member.is_online() && member.is_staying_in_replicaset() && replicaset.in_sync.contains(&member.name)
     };
     let any = || state.topology.members(name).filter(can_take_over).min_by_key(|member| member.raft_id);
     let Some(to) = wanted.or_else(|| any().map(|member| member.name.clone())) else {

@@ -65,10 +65,10 @@ fn start() -> Result<Runtime> {
         .on_thread_start(|| {
             block_signals();
             lower_priority();
-            cpu_yield::unpark();
+            cpu_yield::mark_thread_busy();
         })
-        .on_thread_unpark(cpu_yield::unpark)
-        .on_thread_park(cpu_yield::park)
+        .on_thread_unpark(cpu_yield::mark_thread_busy)
+        .on_thread_park(cpu_yield::mark_thread_idle)
         .enable_time()
         .build()
         .map_err(|error| Error::new(Code::Storage, format!("worker threads cannot be started: {error}")))

@@ -40,7 +40,7 @@ async fn send_to_tx<T: Send + 'static>(
         let job = move || {
             if !sender.is_closed() {
                 // This fails only if the result is no longer awaited.
-                let _ = sender.send(guard::contain(f));
+                let _ = sender.send(guard::catch_panic(f));
             }
             drop(permit);
         };

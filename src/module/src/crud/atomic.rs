@@ -73,7 +73,7 @@ fn set(fiber: usize, running: Option<Rc<OpenTransaction>>) {
             None => all.remove(&fiber),
         };
         COUNT.set(all.len());
-        endpoint::set_restriction((!all.is_empty()).then_some(check_function_allowed));
+        endpoint::override_transaction_check((!all.is_empty()).then_some(check_function_allowed));
     });
 }
 
@@ -204,7 +204,7 @@ pub fn check_bucket(table: &Table, bucket: BucketId) -> Result<()> {
 /// Runs an operation within the running fiber's transaction; None when it has none.
 ///
 /// Errors: the operation's; `InvalidStatement` for a row of another replicaset, which also ends the transaction.
-pub fn step(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
+pub fn run_in_current_transaction(table: &Table, operation: &[u8]) -> Option<Result<Vec<u8>>> {
     let running = running()?;
     let mut answer = Vec::new();
     let result = match (storage::get(), running.steps.take()) {

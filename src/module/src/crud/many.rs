@@ -12,7 +12,7 @@ use crud::batch::ROWS_MAX;
 use crud::request::{Args, Options};
 use crud::result_set::write_many_result;
 use crud::update;
-use crud::wire::{FailedRow, OnRowError, Verb};
+use crud::wire::{FailedRow, OnRowError, OpKind};
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 use std::collections::HashSet;
@@ -23,31 +23,31 @@ use std::rc::Rc;
 const REPORTED_ROWS_MAX: usize = 10;
 
 pub fn insert_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, Verb::Insert, false))
+    retry_on_schema_change(call, |call| write_many(call, OpKind::Insert, false))
 }
 
 pub fn insert_object_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, Verb::Insert, true))
+    retry_on_schema_change(call, |call| write_many(call, OpKind::Insert, true))
 }
 
 pub fn replace_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, Verb::Replace, false))
+    retry_on_schema_change(call, |call| write_many(call, OpKind::Replace, false))
 }
 
 pub fn replace_object_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, Verb::Replace, true))
+    retry_on_schema_change(call, |call| write_many(call, OpKind::Replace, true))
 }
 
 pub fn upsert_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, Verb::Upsert, false))
+    retry_on_schema_change(call, |call| write_many(call, OpKind::Upsert, false))
 }
 
 pub fn upsert_object_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, Verb::Upsert, true))
+    retry_on_schema_change(call, |call| write_many(call, OpKind::Upsert, true))
 }
 
 /// `*_many(table, rows[, opts])`, where a row of an upsert is `{row, operations}`.
-fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
+fn write_many(call: &mut Call<'_>, verb: OpKind, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let route = table_of(call.session(), &mut args, rights_for(verb))?;
     let list = args.required("the rows")?;
@@ -74,7 +74,7 @@ fn write_many(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
             return Ok(());
         }
     }
-    let is_shown = verb != Verb::Upsert && !shape.noreturn;
+    let is_shown = verb != OpKind::Upsert && !shape.noreturn;
     let tuples = if is_shown { written_tuples(&rows, written.tuples, &failures) } else { Vec::new() };
     let mut out = Vec::with_capacity(route.layout.metadata.len() + rows.bytes.len());
     let failures = return_errors.then_some(failures.as_slice());
@@ -106,7 +106,7 @@ struct ParsedRows {
 fn read_rows(
     route: &Rc<TableRoute>,
     list: &[u8],
-    (verb, mode): (Verb, OnRowError),
+    (verb, mode): (OpKind, OnRowError),
     is_object: bool,
 ) -> Result<ParsedRows> {
     let mut reader = Reader::new(list);
@@ -140,7 +140,7 @@ fn read_row(
 ) -> Result<Range<usize>> {
     let writer = route.writer();
     let start = rows.bytes.len();
-    let is_upsert = rows.verb == Verb::Upsert;
+    let is_upsert = rows.verb == OpKind::Upsert;
     if is_upsert {
         let malformed = || Error::new(Code::Argument, "a row to upsert must be {row, operations}");
         if reader.array_len().map_err(|_| malformed())? != 2 {
@@ -169,7 +169,7 @@ fn read_row(
 /// failed rows.
 fn write_global(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<Vec<FailedRow>> {
     let elements = rows.spans.iter().map(|(place, _)| &rows.bytes[place.clone()]);
-    if rows.verb != Verb::Upsert {
+    if rows.verb != OpKind::Upsert {
         return global::write_rows(&route.layout, rows.verb, elements, deadline).map(|_| Vec::new());
     }
     if rows.mode == OnRowError::Atomic {

@@ -13,7 +13,7 @@ use crate::access;
 use crate::host::{Call, Deadline, Session};
 use crate::router::{self, Snapshot, TableRoute};
 use ::crud::request::{Args, Options, Projection};
-use ::crud::wire::Verb;
+use ::crud::wire::OpKind;
 use model::{Code, Result, Rights};
 use std::rc::Rc;
 
@@ -45,11 +45,11 @@ fn retry_on_schema_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -
 
 /// The privileges needed for a write. Naming a row by its key reads that key and may return the old row, so it also
 /// needs SELECT.
-fn rights_for(verb: Verb) -> Rights {
+fn rights_for(verb: OpKind) -> Rights {
     match verb {
-        Verb::Insert => Rights::INSERT,
-        Verb::Delete => Rights::DELETE.with(Rights::SELECT),
-        Verb::Update => Rights::UPDATE.with(Rights::SELECT),
+        OpKind::Insert => Rights::INSERT,
+        OpKind::Delete => Rights::DELETE.with(Rights::SELECT),
+        OpKind::Update => Rights::UPDATE.with(Rights::SELECT),
         _ => Rights::INSERT.with(Rights::UPDATE),
     }
 }

@@ -7,7 +7,7 @@ use crate::router::{self, TableRoute, global};
 use crud::request::Args;
 use crud::result_set::write_result;
 use crud::update;
-use crud::wire::{FLAG_CHECK, FLAG_NO_RETURN, Verb, write_op_head};
+use crud::wire::{FLAG_CHECK, FLAG_NO_RETURN, OpKind, write_op_head};
 use model::msgpack::Reader;
 use model::{BucketId, Result, Rights};
 use std::ops::Range;
@@ -17,19 +17,19 @@ use std::rc::Rc;
 const OPERATION_BYTES: usize = 256;
 
 pub fn insert(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, Verb::Insert, false))
+    retry_on_schema_change(call, |call| write_row(call, OpKind::Insert, false))
 }
 
 pub fn insert_object(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, Verb::Insert, true))
+    retry_on_schema_change(call, |call| write_row(call, OpKind::Insert, true))
 }
 
 pub fn replace(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, Verb::Replace, false))
+    retry_on_schema_change(call, |call| write_row(call, OpKind::Replace, false))
 }
 
 pub fn replace_object(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, Verb::Replace, true))
+    retry_on_schema_change(call, |call| write_row(call, OpKind::Replace, true))
 }
 
 pub fn upsert(call: &mut Call<'_>) -> Result<()> {
@@ -54,14 +54,14 @@ impl PreparedOperation {
         Self { route, operation: Vec::with_capacity(OPERATION_BYTES), bucket: 0, deadline, shape }
     }
 
-    fn write_header(&mut self, verb: Verb, flags: u8, elements: usize) {
+    fn write_header(&mut self, verb: OpKind, flags: u8, elements: usize) {
         write_op_head(&mut self.operation, verb, flags, &self.route.layout.table, elements);
     }
 
     /// Runs the operation in the fiber's transaction if it has one, otherwise on the master that owns its bucket.
     fn execute(&self, is_write: bool) -> Result<Reply> {
         atomic::check_bucket(&self.route.layout.table, self.bucket)?;
-        if let Some(answer) = atomic::step(&self.route.layout.table, &self.operation) {
+        if let Some(answer) = atomic::run_in_current_transaction(&self.route.layout.table, &self.operation) {
             return answer.map(Reply::new);
         }
         router::get()?.execute(&Request {
@@ -86,7 +86,7 @@ impl PreparedOperation {
 }
 
 /// `insert(table, row[, opts])`, `replace(table, row[, opts])` and their forms with objects.
-fn write_row(call: &mut Call<'_>, verb: Verb, is_object: bool) -> Result<()> {
+fn write_row(call: &mut Call<'_>, verb: OpKind, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let route = table_of(call.session(), &mut args, rights_for(verb))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
@@ -131,7 +131,7 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
         let key = args.required("the key")?;
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut prepared = PreparedOperation::new(route, deadline, shape);
-        prepared.write_header(Verb::Get, 0, 1);
+        prepared.write_header(OpKind::Get, 0, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
             let mut row = Vec::new();
@@ -148,12 +148,12 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
 pub fn delete(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(call.session(), &mut args, rights_for(Verb::Delete))?;
+        let route = table_of(call.session(), &mut args, rights_for(OpKind::Delete))?;
         let key = args.required("the key")?;
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut prepared = PreparedOperation::new(route, deadline, shape);
         let flags = if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
-        prepared.write_header(Verb::Delete, flags, 1);
+        prepared.write_header(OpKind::Delete, flags, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
             let old = global::delete(&prepared.route.layout, &prepared.operation[key], prepared.deadline)?;
@@ -168,14 +168,14 @@ pub fn delete(call: &mut Call<'_>) -> Result<()> {
 pub fn update(call: &mut Call<'_>) -> Result<()> {
     retry_on_schema_change(call, |call| {
         let mut args = Args::new(call.name(), call.args())?;
-        let route = table_of(call.session(), &mut args, rights_for(Verb::Update))?;
+        let route = table_of(call.session(), &mut args, rights_for(OpKind::Update))?;
         let (key, operations) = (args.required("the key")?, args.required("the operations")?);
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut translated = Vec::new();
         let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
         let mut prepared = PreparedOperation::new(route, deadline, shape);
         let flags = if check { FLAG_CHECK } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
-        prepared.write_header(Verb::Update, flags, 2);
+        prepared.write_header(OpKind::Update, flags, 2);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
             let key = &prepared.operation[key];
@@ -191,14 +191,14 @@ pub fn update(call: &mut Call<'_>) -> Result<()> {
 /// `upsert(table, row, operations[, opts])`. Returns no rows, because it is not known whether it inserted or updated.
 fn upsert_row(call: &mut Call<'_>, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
-    let route = table_of(call.session(), &mut args, rights_for(Verb::Upsert))?;
+    let route = table_of(call.session(), &mut args, rights_for(OpKind::Upsert))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
     let operations = args.required("the operations")?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;
     let mut translated = Vec::new();
     let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
     let mut prepared = PreparedOperation::new(route, deadline, shape);
-    prepared.write_header(Verb::Upsert, if check { FLAG_CHECK } else { 0 }, 3);
+    prepared.write_header(OpKind::Upsert, if check { FLAG_CHECK } else { 0 }, 3);
     let tuple = append_row(&mut prepared, row, is_object)?;
     let mut key = Vec::new();
     prepared.route.writer().key_of_stored(&prepared.operation[tuple.clone()], &mut key)?;

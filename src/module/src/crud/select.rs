@@ -3,7 +3,7 @@
 use super::{atomic, read_options, retry_on_schema_change, table_of};
 use crate::host::{Call, Deadline};
 use crate::router::{self, TableRoute};
-use crate::storage::{self, BoxWalk};
+use crate::storage::{self, BoxCursor};
 use crud::Selection;
 use crud::batch::Tables;
 use crud::conditions::read_index;
@@ -24,7 +24,7 @@ fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: De
 
 /// Finds rows of the running handler's bucket, or of a global table. Does not yield.
 fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<FoundRows> {
-    let (table, served) = (&route.layout.table, storage::get()?.served());
+    let (table, served) = (&route.layout.table, storage::get()?.served_tables());
     served.get(table.id).ok_or_else(|| served.missing_table_error(table.id))?;
     let bucket = if table.is_global() { Some(0) } else { selection.single_bucket(&route.writer())? };
     let bucket = bucket.ok_or_else(|| {
@@ -35,7 +35,7 @@ fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<FoundRows> 
         .with_hint("add conditions with == on its columns, or search in the task's `compute`")
     })?;
     atomic::check_bucket(table, bucket)?;
-    let walk = &mut BoxWalk::non_yielding(table.id, selection.index);
+    let walk = &mut BoxCursor::non_yielding(table.id, selection.index);
     crud::scan::find(walk, &route.layout, selection, &[BucketRange { first: bucket, last: bucket }], false)
 }
 

@@ -103,7 +103,7 @@ impl Term {
                 // This instance was the leader of this term before and after the read, so it served the read itself and
                 // a majority confirmed it.
                 if is_confirmed && !is_over(node, number) {
-                    leader.borrow_mut().confirmed(began_ns);
+                    leader.borrow_mut().record_quorum_confirmation(began_ns);
                 }
                 fiber::sleep(ROUND_MS as f64 / 1e3);
             }
@@ -115,7 +115,11 @@ impl Term {
         let (node, number, office) = (self.node, self.number, Rc::clone(&self.leader_state));
         let surveys = move || {
             while !is_over(node, number) && !fiber::is_cancelled() {
-                fiber::sleep(if office.survey(SurveyReason::Periodic) { SURVEY_S } else { SURVEY_SOON_S });
+                fiber::sleep(if office.collect_size_reports(SurveyReason::Periodic) {
+                    SURVEY_S
+                } else {
+                    SURVEY_SOON_S
+                });
             }
         };
         fiber::spawn("pico_surveys", surveys).map(drop)
@@ -123,7 +127,7 @@ impl Term {
 
     fn govern(mut self) {
         log::info!("governor: active in term {}", self.number);
-        failpoint::reach("governor.in_office");
+        failpoint::trigger("governor.in_office");
         // All entries committed before this term must be applied before planning.
         if self.node.raft.catch_up(Deadline::after_ms(10_000)).is_err() {
             return;
@@ -198,7 +202,11 @@ impl Term {
             (lag != usual).then(|| (name.clone(), lag))
         };
         progress::store_lags(
-            self.observers.iter().filter_map(lag).chain([(progress::OTHERS.into(), usual.clone())]).collect(),
+            self.observers
+                .iter()
+                .filter_map(lag)
+                .chain([(progress::UNLISTED_INSTANCES_KEY.into(), usual.clone())])
+                .collect(),
         );
     }
 
@@ -222,9 +230,9 @@ impl Term {
         let ended = move |key: &str, is_done| leader.borrow_mut().end_step(key, is_done, clock::since_boot_ns());
         let (failed_key, failed) = (key.clone(), ended.clone());
         let spawned = fiber::spawn("pico_step", move || {
-            failpoint::reach("governor.step_begins");
+            failpoint::trigger("governor.step_begins");
             let result = steps::execute(node, &action.step);
-            failpoint::reach("governor.step_done");
+            failpoint::trigger("governor.step_done");
             if let Err(error) = &result {
                 // A conflict only means that the plan was stale: the next plan uses the new state.
                 let level = if error.code == Code::Conflict { log::Level::Info } else { log::Level::Warn };

@@ -118,11 +118,11 @@ impl Observer {
         let uuid = node.state().topology.instance(&self.name)?.uuid.clone();
         let target = Recipient { address: self.address.clone(), uuid };
         let known = self.report.borrow().as_ref().map_or_else(|| Ok(Vec::new()), encode)?;
-        let stamp_ns = self.leader.borrow_mut().stamp(&self.name);
+        let stamp_ns = self.leader.borrow_mut().lease_timestamp(&self.name);
         let stamp_ns = if self.may_have_lease(node) { stamp_ns } else { 0 };
-        let args = report::args(&known, stamp_ns, lease_ms(node), &progress::encode_lags()?);
+        let args = report::encode_args(&known, stamp_ns, lease_ms(node), &progress::encode_lags()?);
         let deadline = Deadline::after_ms(PING_MS + GRACE_MS);
-        let answer = node.call(&target, report::REPORT_RPC, &args, deadline).map_err(CallError::for_read)?;
+        let answer = node.call(&target, report::REPORT_RPC, &args, deadline).map_err(CallError::into_read_error)?;
         let mut reader = Reader::new(&answer);
         let count = reader.array_len()?;
         let report: Report = decode(reader.bin()?)?;

@@ -12,7 +12,7 @@ use crate::replication::acks;
 use crate::replication::history;
 use crate::replication::lease;
 use crate::router;
-use catalog::{Instance, SchemaId, Setting, State};
+use catalog::{Instance, SchemaChangeId, Setting, State};
 use governor::{CaughtUpReplicas, FenceReport, InstanceReport, SchemaReport, Upstream};
 use model::msgpack::{Reader, write_array_len, write_bin, write_uint};
 use model::{Code, Error, InstanceName, Result};
@@ -39,7 +39,7 @@ pub struct Report {
     pub diverged: bool,
     /// The members that this instance follows, by address, and the master term that this is for.
     pub follows: Option<(u64, BTreeSet<String>)>,
-    pub schema: Option<(SchemaId, Option<String>)>,
+    pub schema: Option<(SchemaChangeId, Option<String>)>,
     /// The term that this instance was fenced for, and the rows that it has.
     pub fenced: Option<(u64, MemberPosition)>,
     pub stuck: BTreeSet<InstanceName>,
@@ -119,9 +119,9 @@ pub fn report(node: &Node) -> Result<Report> {
         // The relay to a stopped member looks healthy for a while, so check the catalog too.
         let online = topology.members(&replicaset.name).filter(|member| member.is_online());
         let followers: Vec<_> = online.filter_map(follower).collect();
-        let in_step = acks::promise(&state, &followers)?;
+        let in_step = acks::enlist_in_sync_candidates(&state, &followers)?;
         if in_step.len() < followers.len() {
-            acks::nudge(replicaset.master_term);
+            acks::force_position_reports(replicaset.master_term);
         }
         Ok((replicaset.master_term, in_step))
     });
@@ -133,13 +133,13 @@ pub fn report(node: &Node) -> Result<Report> {
         if link.is_some_and(|link| link.lacks_memory) {
             facts.lacks_memory_until.set(Deadline::after_ms(LACKS_MEMORY_MS));
         }
-        history::observe_own_rows(acks::written());
+        history::record_own_lsn(acks::own_lsn());
         let is_following = link.is_some_and(|link| link.upstream);
         let term = replicaset.map(|replicaset| replicaset.master_term);
         let is_configured = facts.follows.borrow().as_ref().map(|(term, _)| *term) == term;
         let has_wrong_upstream = is_configured && links.values().any(|other| other.upstream);
         let wrong_upstream = has_wrong_upstream.then_some("it follows another member than the master");
-        history::observe_link(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
+        history::record_upstream_status(is_following, link.and_then(|link| link.failure.as_deref()).or(wrong_upstream));
     }
     let ready = facts.incarnation.get() > 0 && is_in_place && !diverged;
     facts.was_ready.set(facts.was_ready.get() || ready);
@@ -163,7 +163,7 @@ pub fn report(node: &Node) -> Result<Report> {
 /// Encodes the RPC's arguments: the leader's last known report, the timestamp that it echoes to grant a lease of
 /// `lease_ms`, the lagging instances, and the placement report. Older builds ignore everything after the lease here,
 /// and after the timestamp in the response.
-pub fn args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8> {
+pub fn encode_args(known: &[u8], stamp_ns: u64, lease_ms: u64, behind: &[u8]) -> Vec<u8> {
     let mut args = Vec::with_capacity(known.len() + behind.len() + 32);
     write_array_len(&mut args, 5);
     write_bin(&mut args, known);

@@ -24,7 +24,7 @@ pub fn execute(node: &'static Node, step: &Step) -> Result<()> {
     let deadline = Deadline::after_ms(STEP_TIMEOUT_MS);
     match step {
         // Never forward to a new leader: it makes its own plan from its own observations.
-        Step::Propose(entry) => match propose::propose_here(node, entry.to_bytes()?, deadline) {
+        Step::Propose(entry) => match propose::propose_as_leader(node, entry.to_bytes()?, deadline) {
             // Another change came first; the next plan will see it.
             Err(error) if error.code == Code::Conflict => Ok(()),
             other => other.map(drop),
@@ -93,7 +93,7 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
         if is_past { Some(None) } else { pending.map(Some) }
     })?;
     let Some(pending) = pending else { return Ok(()) };
-    failpoint::reach("schema.asked");
+    failpoint::trigger("schema.asked");
     if let Some(version) = planned_at {
         check_role(node, version, deadline)?;
     }
@@ -103,7 +103,7 @@ pub fn serve_apply_schema(call: &mut Call<'_>) -> Result<()> {
         Err(error) if error.code.is_retryable() => return Err(error),
         Err(error) => Some(error.to_string()),
     };
-    failpoint::reach("schema.built");
+    failpoint::trigger("schema.built");
     *node.status.schema.borrow_mut() = Some((id, outcome));
     node.status.changed.notify_all();
     Ok(())

@@ -235,7 +235,7 @@ pub fn clear_client_cache() {
 }
 
 /// Runs `f` on behalf of a client, on a fiber other than that of the client's connection.
-pub fn for_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
+pub fn with_client<T>(client: Option<Client>, f: impl FnOnce() -> T) -> T {
     let Some(client) = client else { return f() };
     /// Restores the previous client, also after a panic: another fiber may get the same id later.
     struct ClientGuard(usize, Option<Client>);

@@ -5,7 +5,7 @@
 //! arrive through `lua::call`.
 
 use super::audit;
-use super::drain::{self, Work};
+use super::drain::{self, WorkKind};
 use super::error;
 use super::guard;
 use super::reassembly::{self, Reassembly};
@@ -29,8 +29,8 @@ pub type Restriction = fn(&str) -> Result<()>;
 /// A callback that receives the session, name and arguments of each call of a user-facing function.
 pub type Observer = fn(&Session, &'static str, &[u8]);
 
-/// A registered function. The first field is the binary interface to the crate `trampolines`. An `Endpoint` lives as long as
-/// the process.
+/// A registered function. The first field is the binary interface to the crate `trampolines`. An `Endpoint` lives as
+/// long as the process.
 #[repr(C)]
 pub struct Endpoint {
     enter: unsafe extern "C" fn(*const Endpoint, *mut BoxFunctionCtx, *const c_char, *const c_char) -> c_int,
@@ -41,7 +41,7 @@ pub struct Endpoint {
     /// Whether only other instances call the function. Their requests may arrive in parts.
     is_for_peers: bool,
     /// How a graceful shutdown treats its calls; None when it neither refuses them nor waits for them.
-    work: Cell<Option<Work>>,
+    work: Cell<Option<WorkKind>>,
 }
 
 impl Endpoint {
@@ -52,7 +52,7 @@ impl Endpoint {
 
     /// Like `run`, with another handler behind the same checks and audit: for a protocol that encodes its own reply.
     pub fn run_with(&self, handler: Handler, args: &[u8]) -> Result<Vec<u8>> {
-        guard::contain(|| {
+        guard::catch_panic(|| {
             let session = &Session::of_running_fiber();
             let mut call = Call { args, name: self.name, session, replied: false, sink: Sink::Bytes(Vec::new()) };
             self.enter(handler, &mut call)?;
@@ -117,7 +117,7 @@ pub fn check_no_transaction(function: &str) -> Result<()> {
 }
 
 /// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
-pub fn set_restriction(restriction: Option<Restriction>) {
+pub fn override_transaction_check(restriction: Option<Restriction>) {
     RESTRICTION.set(restriction);
 }
 
@@ -143,7 +143,7 @@ pub fn register_with_check(name: &'static str, handler: Handler, access_check: O
                 access_check,
                 name,
                 is_for_peers,
-                work: Cell::new(access_check.map(|_| Work::Client)),
+                work: Cell::new(access_check.map(|_| WorkKind::Client)),
             }))
         });
         endpoint.handler.set(handler);
@@ -151,7 +151,7 @@ pub fn register_with_check(name: &'static str, handler: Handler, access_check: O
 }
 
 /// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `Work::Client`.
-pub fn set_work(name: &str, work: Work) {
+pub fn set_work_kind(name: &str, work: WorkKind) {
     find(name).inspect(|endpoint| endpoint.work.set(Some(work)));
 }
 
@@ -167,7 +167,7 @@ pub fn names() -> Vec<&'static str> {
 }
 
 /// Whether users may call the function over IPROTO.
-pub fn is_for_users(name: &str) -> bool {
+pub fn is_user_callable(name: &str) -> bool {
     !name.starts_with(PEER_PREFIX) && name != "picodata.start"
 }
 
@@ -184,7 +184,7 @@ pub fn not_registered_error(name: &str) -> Error {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn picodata_resolve_endpoint(name: *const u8, len: usize) -> *const Endpoint {
     let mut found = std::ptr::null();
-    let _ = guard::contain(|| {
+    let _ = guard::catch_panic(|| {
         // SAFETY: guaranteed by the caller.
         let name = unsafe { std::slice::from_raw_parts(name, len) };
         if let Some(endpoint) = std::str::from_utf8(name).ok().and_then(find) {
@@ -208,7 +208,7 @@ unsafe extern "C" fn enter_from_iproto(
             (&*endpoint, std::slice::from_raw_parts(args.cast::<u8>(), len))
         };
         // SAFETY: the context of the call that has just begun.
-        unsafe { super::reply::unwrap(ctx) };
+        unsafe { super::reply::omit_outer_array(ctx) };
         let session = &Session::of_running_fiber();
         if let Some(access_check) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
             access_check(session, endpoint.name)?;

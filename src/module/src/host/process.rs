@@ -115,8 +115,8 @@ pub fn set_restart_on_failure(restarts: bool) {
 }
 
 /// Makes the process restart once if Tarantool exits because it cannot read its storage files. After the restart,
-/// `unreadable_reason` returns the error.
-pub fn set_opening(is_opening: bool) {
+/// `previous_storage_error` returns the error.
+pub fn set_opening_storage(is_opening: bool) {
     IS_OPENING.store(is_opening, Ordering::Relaxed);
     if is_opening {
         watch_exit();
@@ -124,7 +124,7 @@ pub fn set_opening(is_opening: bool) {
 }
 
 /// Returns why Tarantool could not read the storage before the process restarted; None if that did not happen.
-pub fn unreadable_reason() -> Option<&'static str> {
+pub fn previous_storage_error() -> Option<&'static str> {
     UNREADABLE.get().map(String::as_str)
 }
 
@@ -192,7 +192,9 @@ extern "C" fn at_exit(status: c_int, _: *mut c_void) {
 }
 
 fn restart_if_unreadable() {
-    let Some(reason) = super::error::unreadable_storage().filter(|_| unreadable_reason().is_none()) else { return };
+    let Some(reason) = super::error::last_corruption_message().filter(|_| previous_storage_error().is_none()) else {
+        return;
+    };
     // SAFETY: nothing that could read the environment is still running.
     unsafe { std::env::set_var(UNREADABLE_VARIABLE, reason) };
     restart();

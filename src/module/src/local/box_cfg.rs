@@ -106,7 +106,7 @@ pub fn set_replication(config: &Config, members: &[Address]) -> Result<()> {
     write_str(&mut args, &config.cluster_secret);
     write_array_len(&mut args, members.len());
     members.iter().for_each(|member| write_str(&mut args, &member.to_string()));
-    follower::follow(members.iter().map(|member| member.port).collect());
+    follower::set_upstream_ports(members.iter().map(|member| member.port).collect());
     internal::REPLICATION.call_msgpack("follow", &args).map(drop)
 }
 
@@ -148,7 +148,11 @@ pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> R
         write_bool(&mut spec, name.starts_with(endpoint::PEER_PREFIX));
     }
     write_str(&mut spec, "spaces");
-    let spaces = local.iter().chain([&notes::LOCAL]).map(|space| (space, true)).chain([(&notes::REPLICATED, false)]);
+    let spaces = local
+        .iter()
+        .chain([&notes::LOCAL_STATE_SPEC])
+        .map(|space| (space, true))
+        .chain([(&notes::TRUNCATIONS_SPEC, false)]);
     write_array_len(&mut spec, local.len() + 2);
     for ((id, name, fields), is_local) in spaces {
         write_map_len(&mut spec, 5);

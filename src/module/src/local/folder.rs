@@ -2,7 +2,7 @@
 
 use super::format;
 use boot::identity::{FILE_NAME, Identity};
-use boot::{LastFollowed, followed};
+use boot::{LastFollowedMaster, followed};
 use model::{Code, Error, Result};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -107,8 +107,8 @@ impl DataFolder {
     }
 
     /// Reads the file that records the last master followed; None if it is missing or unreadable.
-    pub fn last_followed(&self) -> Option<LastFollowed> {
-        fs::read(self.path.join(followed::FILE_NAME)).ok().and_then(|bytes| LastFollowed::from_bytes(&bytes))
+    pub fn last_followed_master(&self) -> Option<LastFollowedMaster> {
+        fs::read(self.path.join(followed::FILE_NAME)).ok().and_then(|bytes| LastFollowedMaster::from_bytes(&bytes))
     }
 
     /// Returns the newest WAL file, if any. Their names are increasing numbers.
@@ -140,7 +140,7 @@ impl DataFolder {
             fs::remove_file(&file).map_err(|e| self.failed("clearing", &e))?;
         }
         self.clear_vinyl().map_err(|e| self.failed("clearing", &e))?;
-        delete_followed(&self.path)
+        delete_followed_master(&self.path)
     }
 
     /// Deletes vinyl's files: a new storage restarts their numbering and fails on an existing name.
@@ -226,7 +226,7 @@ fn make_private(path: &Path) -> std::io::Result<()> {
 }
 
 /// Atomically replaces the file that records which master this instance follows.
-pub fn save_followed(path: &Path, followed: &LastFollowed) -> Result<()> {
+pub fn save_followed_master(path: &Path, followed: &LastFollowedMaster) -> Result<()> {
     save_small_file(path, followed::FILE_NAME, &followed.to_bytes()?)
 }
 
@@ -238,7 +238,7 @@ pub fn save_small_file(path: &Path, name: &str, bytes: &[u8]) -> Result<()> {
 }
 
 /// Deletes the file that records which master this instance follows, if it exists.
-pub fn delete_followed(path: &Path) -> Result<()> {
+pub fn delete_followed_master(path: &Path) -> Result<()> {
     let name = path.join(followed::FILE_NAME);
     match fs::remove_file(&name) {
         Err(e) if e.kind() != ErrorKind::NotFound => {

@@ -22,17 +22,17 @@ pub fn newest_readable() -> Format {
 }
 
 /// Whether files may be written in this format.
-pub fn is_marked(format: Format) -> bool {
+pub fn is_enabled_on_disk(format: Format) -> bool {
     format <= MARKED.get()
 }
 
 /// Marks the data folder with the cluster's format. The marker is written synchronously on the tx thread, so that it
 /// cannot race with another change of the identity. That costs two syncs of a small file, once for each format.
 pub fn on_change(format: Format) {
-    if is_marked(format) {
+    if is_enabled_on_disk(format) {
         return;
     }
-    match restart::mark_format(format) {
+    match restart::persist_format(format) {
         Ok(()) => MARKED.set(format),
         // The next catalog change retries; until then this instance's files keep their format.
         Err(error) => log::error!("the data folder cannot be marked for format {format}: {error}"),

@@ -106,5 +106,5 @@ pub fn check_entry_fits(bytes: usize) -> Result<()> {
             return Err(full_error());
         }
     }
-    notes::probe(bytes).map_err(|error| if error.code == Code::Storage { full_error() } else { error })
+    notes::check_rows_fit(bytes).map_err(|error| if error.code == Code::Storage { full_error() } else { error })
 }

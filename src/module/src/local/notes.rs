@@ -8,12 +8,13 @@ use model::{Code, Error, Result};
 pub type SpaceSpec = (u32, &'static str, &'static [(&'static str, &'static str)]);
 
 /// The space of notes. It is not replicated.
-pub const NOTES: Space = Space(515);
-pub const LOCAL: SpaceSpec = (NOTES.0, "_pico_marks", &[("key", "string"), ("value", "varbinary")]);
+pub const LOCAL_STATE_SPACE: Space = Space(515);
+pub const LOCAL_STATE_SPEC: SpaceSpec =
+    (LOCAL_STATE_SPACE.0, "_pico_marks", &[("key", "string"), ("value", "varbinary")]);
 /// The space that records the last TRUNCATE applied to each table, and which buckets moves have added or deleted here.
 /// It is replicated with the rows.
 pub const TRUNCATIONS: Space = Space(516);
-pub const REPLICATED: SpaceSpec =
+pub const TRUNCATIONS_SPEC: SpaceSpec =
     (TRUNCATIONS.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]);
 
 /// The last term that this instance was fenced for.
@@ -41,7 +42,7 @@ pub fn write_number(key: &str, number: u64) -> Result<()> {
 
 /// Reads a numeric note; 0 if it does not exist.
 pub fn read_number(key: &str) -> Result<u64> {
-    let Some(tuple) = NOTES.get(0, &index_key(key))? else { return Ok(0) };
+    let Some(tuple) = LOCAL_STATE_SPACE.get(0, &index_key(key))? else { return Ok(0) };
     let mut bytes = Vec::new();
     tuple.copy_to(&mut bytes);
     let mut reader = Reader::new(&bytes);
@@ -57,16 +58,16 @@ pub fn write(key: &str, bytes: &[u8]) -> Result<()> {
     write_array_len(&mut row, 2);
     write_str(&mut row, key);
     write_bin(&mut row, bytes);
-    NOTES.replace(&row).map(drop)
+    LOCAL_STATE_SPACE.replace(&row).map(drop)
 }
 
 pub fn delete(key: &str) -> Result<()> {
-    NOTES.delete(0, &index_key(key)).map(drop)
+    LOCAL_STATE_SPACE.delete(0, &index_key(key)).map(drop)
 }
 
 /// Calls `f` for each note whose key begins with `prefix`, in key order, until it returns false.
 pub fn for_each(prefix: &str, mut f: impl FnMut(&str, &[u8]) -> Result<bool>) -> Result<()> {
-    let mut tuples = NOTES.iterate(0, IteratorKind::Ge, &index_key(prefix))?;
+    let mut tuples = LOCAL_STATE_SPACE.iterate(0, IteratorKind::Ge, &index_key(prefix))?;
     let mut tuple = Vec::new();
     while tuples.copy_next(&mut tuple)? {
         let mut reader = Reader::new(&tuple);
@@ -84,7 +85,7 @@ pub fn for_each(prefix: &str, mut f: impl FnMut(&str, &[u8]) -> Result<bool>) ->
 /// allocates large tuples outside the blocks of small ones, and never releases those blocks.
 ///
 /// Errors: `Storage`, `LimitExceeded`.
-pub fn probe(bytes: usize) -> Result<()> {
+pub fn check_rows_fit(bytes: usize) -> Result<()> {
     let transaction = Transaction::begin()?;
     let content = vec![0; bytes];
     ["probe", "probe 2"].iter().try_for_each(|key| write(key, &content))?;

@@ -66,7 +66,7 @@ pub fn restart_as_new_instance(config: &Config, called_by: Address) -> Result<()
 ///
 /// Errors: the reason why the process could not restart; nothing has changed then.
 pub fn restart_without_log(old_raft_id: RaftId, members: BTreeSet<Address>) -> Result<()> {
-    restart_as(|old| old.without_log(old_raft_id, members))
+    restart_as(|old| old.after_raft_log_loss(old_raft_id, members))
 }
 
 /// The identity in this instance's folder. Errors: `NotReady`, `Storage`.
@@ -82,7 +82,7 @@ pub fn clear_backup_flag() -> Result<()> {
 /// Marks the folder so that builds that cannot read this format refuse to open it.
 ///
 /// Errors: `NotReady`, `Storage`.
-pub fn mark_format(format: Format) -> Result<()> {
+pub fn persist_format(format: Format) -> Result<()> {
     let folder = folder()?;
     match folder.identity()? {
         Some(identity) if identity.version < format => folder.set_identity(&Identity { version: format, ..identity }),
@@ -96,7 +96,7 @@ fn restart_as(make: impl FnOnce(&Identity) -> Option<Identity>) -> Result<()> {
     let old = identity()?;
     let new = make(&old).ok_or_else(|| Error::internal("cannot restart an instance that is not a member"))?;
     folder.set_identity(&new)?;
-    failpoint::reach("rejoin.identity_written");
+    failpoint::trigger("rejoin.identity_written");
     let error = process::restart();
     folder.set_identity(&old)?;
     Err(error)

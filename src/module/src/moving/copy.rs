@@ -77,7 +77,7 @@ impl MoveCopy {
         Self { machine, buckets, rounds: CatchUpRounds::default(), scan: Scan::default(), latest: Default::default() }
     }
 
-    pub fn is_scanned(&self) -> bool {
+    pub fn is_scan_complete(&self) -> bool {
         self.scan.is_complete
     }
 

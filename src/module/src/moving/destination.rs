@@ -1,7 +1,7 @@
 //! The destination of a bucket move. One fiber per move deletes leftover rows, pulls and stores slices, proposes the
 //! change of owner, and opens the buckets for writes.
 
-use super::stalls::{self, Subject};
+use super::stalls::{self, StalledOperation};
 use super::{PULL_RPC, RELEASE_RPC, check_tenure, delete_rows, intake, my_tenure, view};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
@@ -87,7 +87,7 @@ impl Worker {
         match command {
             DestinationCommand::Wipe => {
                 delete_rows(self.node, &self.record, &self.me, 0)?;
-                failpoint::reach("move.wiped");
+                failpoint::trigger("move.wiped");
                 Ok(machine.on_wiped())
             }
             DestinationCommand::Pull(pull) => self.pull(machine, &pull),
@@ -96,14 +96,14 @@ impl Worker {
             DestinationCommand::ProposeFinish { source, destination } => {
                 check_tenure(self.node, &self.me)?;
                 bucket_audit::record_receipts([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
-                failpoint::reach("move.finishing");
+                failpoint::trigger("move.finishing");
                 self.propose(Op::MoveFinish { id: self.record.id, source, destination })
             }
             DestinationCommand::RequestRelease { finish_index } => {
                 if self.request_release(finish_index)? {
-                    failpoint::reach("move.released");
+                    failpoint::trigger("move.released");
                     machine.on_released();
-                    storage::get()?.release(self.record.id, self.record.buckets);
+                    storage::get()?.open_received_buckets(self.record.id, self.record.buckets);
                 }
                 Ok(None)
             }
@@ -115,7 +115,7 @@ impl Worker {
     /// transfers the bucket again.
     fn wait_stalled(&self, error: Error) {
         let hint = format!("run this version of the module on the instances of {} too", self.record.from);
-        stalls::record(Subject::Move(self.record.id), &error.with_hint(hint));
+        stalls::record(StalledOperation::Move(self.record.id), &error.with_hint(hint));
         let is_over = |state: &State| {
             let record = state.placement.moves.get(&self.record.id);
             record.is_none_or(|record| record.phase != MovePhase::Copying).then_some(())
@@ -138,8 +138,8 @@ impl Worker {
                 let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
                 return Ok(machine.on_interrupted(number));
             }
-            stalls::clear(Subject::Move(self.record.id));
-            failpoint::reach("move.stored");
+            stalls::clear(StalledOperation::Move(self.record.id));
+            failpoint::trigger("move.stored");
         }
         Ok(next)
     }
@@ -148,7 +148,7 @@ impl Worker {
     fn store_parts(&self, pull: &PullRequest, mut part: SlicePart) -> Result<()> {
         for number in 1.. {
             self.with_retries(|| intake::store(&part.payload))?;
-            failpoint::reach("move.part_stored");
+            failpoint::trigger("move.part_stored");
             if !part.has_more {
                 break;
             }
@@ -181,7 +181,7 @@ impl Worker {
             if !is_needed || is_final || fiber::is_cancelled() {
                 return Err(error);
             }
-            stalls::record(Subject::Move(self.record.id), &error);
+            stalls::record(StalledOperation::Move(self.record.id), &error);
             let _ = self.node.catalog.changed.wait(Deadline::after_ms(STEP_PAUSE_MS));
         }
     }
@@ -189,7 +189,7 @@ impl Worker {
     /// Requests one part of a slice. Only some older builds send more than one.
     fn request_part(&self, pull: &PullRequest, part: u64) -> Result<SlicePart> {
         let mut args = Vec::new();
-        let takes_parts = protocol::own_version() >= protocol::PARTS;
+        let takes_parts = protocol::own_version() >= protocol::VERSION_WITH_MULTIPART;
         let takes_rows = takes_parts && self.node.state().has_tiers();
         write_array_len(&mut args, 2 + usize::from(takes_parts) + usize::from(takes_rows));
         write_uint(&mut args, self.record.id);
@@ -229,6 +229,8 @@ impl Worker {
             Error::new(Code::NoMaster, format!("replicaset \"{}\" has no master just now", self.record.from))
         })?;
         let recipient = Recipient::from(state.topology.instance(&source)?);
-        self.node.call(&recipient, endpoint, args, Deadline::after_ms(CALL_TIMEOUT_MS)).map_err(CallError::for_read)
+        self.node
+            .call(&recipient, endpoint, args, Deadline::after_ms(CALL_TIMEOUT_MS))
+            .map_err(CallError::into_read_error)
     }
 }

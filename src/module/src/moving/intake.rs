@@ -1,6 +1,6 @@
 //! Stores received payloads at the destination, where no query reads the rows yet.
 
-use super::sweep::{self, SLICE_BYTES, WRITE_ROWS, key_of};
+use super::sweep::{self, ROWS_PER_TRANSACTION, SLICE_BYTES, key_of};
 use crate::host::Space;
 use crate::local::memory;
 use crate::replication::acks;
@@ -31,7 +31,7 @@ pub fn store(payload: &[u8]) -> Result<()> {
         let bucket = reader.uint()? as BucketId;
         (0..reader.array_len()?).try_for_each(|_| read_entry(&tables, bucket, &mut reader, &mut changes))?;
     }
-    write(&changes).and_then(|()| acks::settle())
+    write(&changes).and_then(|()| acks::await_visible_rows_replicated())
 }
 
 fn read_entry<'a>(
@@ -67,7 +67,7 @@ fn write(changes: &[Change<'_>]) -> Result<()> {
         sweep::write(|| {
             let mut bytes = 0;
             while let Some(change) = left.next_if(|next| bytes < SLICE_BYTES && next.layout.table.engine == engine) {
-                bytes += change.bytes.len().max(SLICE_BYTES / WRITE_ROWS);
+                bytes += change.bytes.len().max(SLICE_BYTES / ROWS_PER_TRANSACTION);
                 change.apply()?;
             }
             Ok(())

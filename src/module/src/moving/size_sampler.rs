@@ -3,7 +3,7 @@
 //! The master counts and samples as described in `sharding::sizes`. Replicas copy its figures, and every member saves
 //! them in a file, so that the next master can start from them. They are only hints, and are not written to any log.
 
-use super::sweep::{self, Sweep};
+use super::sweep::{self, BucketCursor};
 use super::{relocation, stalls};
 use crate::host::lua::internal;
 use crate::host::{Call, Deadline, WorkSignal, clock, fiber, random};
@@ -16,7 +16,7 @@ use crud::Layout;
 use governor::survey::SizeReport;
 use model::{Code, Engine, Error, InstanceName, Result, TableId};
 use sharding::BucketRange;
-use sharding::sizes::{CellEstimates, CellGrid, CellReading, Size};
+use sharding::sizes::{CellEstimates, CellGrid, CellMeasurement, Size};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -53,8 +53,8 @@ struct SizeEstimates {
     counted_s: f64,
     /// The estimated and the measured total size of the cells sampled since the last report.
     corrected: (u64, u64),
-    reported: (u64, Vec<CellReading>),
-    saved: Vec<CellReading>,
+    reported: (u64, Vec<CellMeasurement>),
+    saved: Vec<CellMeasurement>,
 }
 
 struct SizeSampler {
@@ -82,7 +82,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     SAMPLER.set(Some(sampler));
     on_change(&node.state());
     let kept = std::fs::read(restart::data_folder()?.join(FILE_NAME)).unwrap_or_default();
-    sampler.figures.borrow_mut().tally.import_readings(&decode::<Vec<CellReading>>(&kept).unwrap_or_default());
+    sampler.figures.borrow_mut().tally.import_measurements(&decode::<Vec<CellMeasurement>>(&kept).unwrap_or_default());
     fiber::spawn("pico_meter", move || {
         while !fiber::is_cancelled() {
             let until = Deadline::after_ms(SAVE_INTERVAL_MS);
@@ -184,7 +184,7 @@ impl SizeSampler {
         }
         figures.tables = tables;
         self.due.wake();
-        let readings = figures.tally.readings();
+        let readings = figures.tally.measurements();
         if readings != figures.reported.1 {
             figures.reported = (random::number() as u64, readings);
         }
@@ -221,7 +221,7 @@ impl SizeSampler {
         let is_here = |bucket| self.storage.guard.borrow().is_readable(bucket);
         let (mut size, owned) = (Size::default(), (first..=last).filter(|bucket| is_here(*bucket)).count());
         for layout in tables.iter() {
-            let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, BucketRange { first, last }), true);
+            let (mut sweep, mut has_more) = (BucketCursor::new(layout.table.id, BucketRange { first, last }), true);
             let bytes = if is_on_disk(layout) { &mut size.disk } else { &mut size.memory };
             while has_more {
                 if is_on_disk(layout) && self.may_dump()? {
@@ -267,12 +267,12 @@ impl SizeSampler {
                 history::force_rejoin(self.node, "its log needs more memory than its present rows".into())?;
             }
             let mut figures = self.figures.borrow_mut();
-            figures.tally.import_readings(&report.readings);
+            figures.tally.import_measurements(&report.readings);
             figures.bytes = None;
         }
         let mut figures = self.figures.borrow_mut();
-        let readings: Vec<CellReading> =
-            figures.tally.readings().into_iter().map(|(cell, size, _)| (cell, size, None)).collect();
+        let readings: Vec<CellMeasurement> =
+            figures.tally.measurements().into_iter().map(|(cell, size, _)| (cell, size, None)).collect();
         if readings != figures.saved && readings.iter().map(|(_, size, _)| size.total()).sum::<u64>() >= SAVED_BYTES_MIN
         {
             let (path, bytes) = (restart::data_folder()?, encode_compact(&readings)?);

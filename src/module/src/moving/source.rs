@@ -3,7 +3,7 @@
 
 use super::copy::MoveCopy;
 use super::payload::Granularity;
-use super::stalls::{self, Subject};
+use super::stalls::{self, StalledOperation};
 use super::{check_tenure, delete_rows, sweep, throttle, view};
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber};
 use crate::net::protocol;
@@ -74,7 +74,7 @@ impl OutgoingMove {
     fn close(self: &Rc<Self>, closed_ms: u64) -> Result<()> {
         let until = Deadline::after_ms(closed_ms);
         self.closed_until.set(Some(until));
-        let closed = self.storage.close(self.record.id, self.record.buckets, until).and_then(|()| {
+        let closed = self.storage.pause_writes(self.record.id, self.record.buckets, until).and_then(|()| {
             // Reopen on a timer: the destination may never pull again.
             let outgoing = Rc::downgrade(self);
             fiber::spawn("pico_move_close", move || {
@@ -99,7 +99,7 @@ impl OutgoingMove {
 
     fn reopen(&self) {
         self.closed_until.set(None);
-        self.storage.reopen(self.record.id, self.record.buckets);
+        self.storage.resume_writes(self.record.id, self.record.buckets);
     }
 
     /// Updates the state machine from the catalog.
@@ -144,12 +144,12 @@ impl OutgoingMove {
         // Missing buckets are an error: the destination would serve them as empty.
         self.storage.guard.borrow().check_present(self.record.buckets)?;
         if !self.is_closed() {
-            throttle::await_turn(node, Deadline::after_ms(WAIT_MS / 10))?;
+            throttle::await_read_budget(node, Deadline::after_ms(WAIT_MS / 10))?;
         }
         let tracker = self.track()?;
         self.collect_changes(&tracker)?;
         if let Some(closed_ms) = self.close_for_ms() {
-            failpoint::reach("move.closing");
+            failpoint::trigger("move.closing");
             self.close(closed_ms)?;
             self.collect_changes(&tracker)?;
         }
@@ -164,24 +164,25 @@ impl OutgoingMove {
         self.reopen_if(Deadline::has_passed);
         let (reply, new_bytes) =
             answer.map_err(|error| if error.code == Code::LimitExceeded { self.refuse(error) } else { error })?;
-        throttle::spend(&state, new_bytes);
-        stalls::clear(Subject::Move(self.record.id));
+        throttle::record_bytes_read(&state, new_bytes);
+        stalls::clear(StalledOperation::Move(self.record.id));
         Ok(reply)
     }
 
     /// Returns how long to close the buckets for, if they should be closed now.
     fn close_for_ms(&self) -> Option<u64> {
         let copy = &mut *self.copy.borrow_mut();
-        let may_close =
-            copy.is_scanned() && self.closed_until.get().is_none() && copy.machine.state() == SourceState::Sending;
-        if may_close { copy.rounds.close_for_ms(copy.machine.backlog()) } else { None }
+        let may_close = copy.is_scan_complete()
+            && self.closed_until.get().is_none()
+            && copy.machine.state() == SourceState::Sending;
+        if may_close { copy.rounds.write_pause_ms(copy.machine.backlog()) } else { None }
     }
 
     /// Reports and caches the error for a bucket that is too large for a destination that accepts only whole buckets.
     fn refuse(&self, error: Error) -> Error {
         let error =
             error.with_hint(format!("run this version of the module on the instances of {} too", self.record.to));
-        stalls::record(Subject::Move(self.record.id), &error);
+        stalls::record(StalledOperation::Move(self.record.id), &error);
         self.refused.replace(Some((Deadline::after_ms(REFUSED_MS), error.clone())));
         error
     }
@@ -213,7 +214,7 @@ pub fn on_change(node: &'static Node, state: &State, me: &Tenure, replicaset: &R
                 let (machine, commands) = Source::new(me.clone(), &view(state, m));
                 if machine.serves_writes() {
                     // This process may have closed the buckets in an earlier tenure.
-                    storage.reopen(m.id, m.buckets);
+                    storage.resume_writes(m.id, m.buckets);
                 }
                 let outgoing = OutgoingMove::new(storage, m.clone(), machine);
                 work.push((Rc::clone(&outgoing), commands));
@@ -239,9 +240,9 @@ fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
     let record = &outgoing.record;
     let work = || -> Result<()> {
         outgoing.storage.await_bucket_scans(record.buckets, Deadline::NEVER)?;
-        failpoint::reach("move.dropping");
+        failpoint::trigger("move.dropping");
         DELETING.with(Clone::clone)?.run(Deadline::NEVER, || delete_rows(node, record, me, record.epoch))?;
-        failpoint::reach("move.dropped");
+        failpoint::trigger("move.dropped");
         // Nothing is borrowed while the proposal waits.
         let commands = outgoing.copy.borrow().machine.on_deleted();
         if commands.contains(&SourceCommand::ProposeDone) {
@@ -271,7 +272,7 @@ pub fn serve_pull(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     let id = reader.uint()?;
     let pull: PullRequest = decode(reader.bin()?)?;
     let reach = match elements {
-        _ if elements < 3 || protocol::own_version() < protocol::PARTS => Granularity::Buckets,
+        _ if elements < 3 || protocol::own_version() < protocol::VERSION_WITH_MULTIPART => Granularity::Buckets,
         3 => Granularity::Parts,
         _ => Granularity::Rows,
     };

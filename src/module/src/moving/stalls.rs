@@ -6,28 +6,28 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Subject {
+pub enum StalledOperation {
     Move(MoveId),
     Relocation,
 }
 
 thread_local! {
-    static STALLS: RefCell<BTreeMap<Subject, String>> = RefCell::default();
+    static STALLS: RefCell<BTreeMap<StalledOperation, String>> = RefCell::default();
 }
 
 /// Records the error that blocks a move or the relocation, and logs it if it is new.
-pub fn record(subject: Subject, error: &Error) {
+pub fn record(subject: StalledOperation, error: &Error) {
     let text = error.to_string();
     if STALLS.with_borrow_mut(|stalls| stalls.insert(subject, text.clone())).as_ref() != Some(&text) {
         match subject {
-            Subject::Move(id) => log::warn!("move {id} is stalled: {text}"),
-            Subject::Relocation => log::warn!("the relocation is stalled: {text}"),
+            StalledOperation::Move(id) => log::warn!("move {id} is stalled: {text}"),
+            StalledOperation::Relocation => log::warn!("the relocation is stalled: {text}"),
         }
     }
 }
 
 /// Clears the recorded error after progress was made.
-pub fn clear(subject: Subject) {
+pub fn clear(subject: StalledOperation) {
     STALLS.with_borrow_mut(|stalls| stalls.remove(&subject));
 }
 
@@ -35,15 +35,15 @@ pub fn clear(subject: Subject) {
 pub fn remove_finished(state: &State) {
     STALLS.with_borrow_mut(|stalls| {
         stalls.retain(|subject, _| match subject {
-            Subject::Move(id) => state.placement.moves.contains_key(id),
-            Subject::Relocation => state.placement.relocation.is_some(),
+            StalledOperation::Move(id) => state.placement.moves.contains_key(id),
+            StalledOperation::Relocation => state.placement.relocation.is_some(),
         });
     });
 }
 
 /// The error that blocks a move. Only the masters of its two sides know it.
 pub fn reason(id: MoveId) -> Option<String> {
-    STALLS.with_borrow(|stalls| stalls.get(&Subject::Move(id)).cloned())
+    STALLS.with_borrow(|stalls| stalls.get(&StalledOperation::Move(id)).cloned())
 }
 
 pub fn first_reason() -> Option<String> {

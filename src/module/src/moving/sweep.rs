@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Limits for reading one slice and writing one transaction: about 0.2 ms of work on the master and again on each
 /// replica, which may delay users' writes.
 const READ_ROWS: usize = 1_024;
-pub const WRITE_ROWS: usize = 128;
+pub const ROWS_PER_TRANSACTION: usize = 128;
 pub const SLICE_BYTES: usize = 128 << 10;
 
 /// The longest pause between two deleting transactions. The pause equals the last transaction's duration up to this
@@ -44,13 +44,13 @@ pub fn key_of(layout: &Layout, tuple: &[u8]) -> Result<Vec<u8>> {
 
 /// A resumable cursor over a range of buckets of a table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Sweep {
+pub struct BucketCursor {
     pub table: TableId,
     buckets: BucketRange,
     behind: Option<serde_bytes::ByteBuf>,
 }
 
-impl Sweep {
+impl BucketCursor {
     pub fn new(table: TableId, buckets: BucketRange) -> Self {
         Self { table, buckets, behind: None }
     }
@@ -82,7 +82,7 @@ impl Sweep {
         let has_more = self.next(layout, |tuple| {
             if should_delete(tuple) { key_of(layout, tuple).map(|key| keys.push(key)) } else { Ok(()) }
         })?;
-        for keys in keys.chunks(WRITE_ROWS) {
+        for keys in keys.chunks(ROWS_PER_TRANSACTION) {
             let began_ns = clock::precise_ns();
             write(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
             // This is background work: leave the CPU to client requests.
@@ -108,7 +108,7 @@ pub fn delete(
     is_wanted: impl Fn() -> Result<()>,
 ) -> Result<()> {
     for layout in layouts {
-        let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, buckets), true);
+        let (mut sweep, mut has_more) = (BucketCursor::new(layout.table.id, buckets), true);
         while has_more {
             is_wanted()?;
             has_more = sweep.delete_next(layout, |tuple| should_delete(layout, tuple))?;
@@ -116,5 +116,5 @@ pub fn delete(
         }
     }
     // An earlier attempt may have deleted rows on this instance only.
-    acks::settle()
+    acks::await_visible_rows_replicated()
 }

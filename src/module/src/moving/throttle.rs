@@ -16,12 +16,12 @@ thread_local! {
 }
 
 /// Counts bytes that were read for a copy. Rows that are sent again do not count: the copy would never catch up.
-pub fn spend(state: &State, bytes: usize) {
+pub fn record_bytes_read(state: &State, bytes: usize) {
     let placement = &state.placement;
     let mut sources = placement
         .relocation
         .iter()
-        .filter(|one| one.is_undecided())
+        .filter(|one| one.is_before_switch())
         .flat_map(|one| state.pending_replicasets(one))
         .collect::<Vec<_>>();
     sources.extend(
@@ -36,7 +36,7 @@ pub fn spend(state: &State, bytes: usize) {
 }
 
 /// Waits until more may be read. Errors: `NotReady` at the deadline; `Cancelled`.
-pub fn await_turn(node: &Node, deadline: Deadline) -> Result<()> {
+pub fn await_read_budget(node: &Node, deadline: Deadline) -> Result<()> {
     loop {
         let settings = node.state().settings.clone();
         let left_s = if settings.count(Setting::MoveMibPerS) == 0 { 0.0 } else { DUE_S.get() - clock::now_s() };

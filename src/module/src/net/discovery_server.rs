@@ -231,7 +231,7 @@ fn respond(state: &State, frame: &Frame<'_>, salt: &Scramble, user: &mut Option<
         (request::PING, _) => Ok(None),
         (request::CALL | request::CALL_16, Some(User::Instance)) => {
             let (function, args) = frame.call()?;
-            guard::contain(|| (state.answer)(function, args)).map(Some)
+            guard::catch_panic(|| (state.answer)(function, args)).map(Some)
         }
         _ => Err(Error::new(
             Code::NotReady,

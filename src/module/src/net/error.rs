@@ -33,12 +33,12 @@ impl CallError {
     }
 
     /// The error for a request that changes nothing, or that can be repeated.
-    pub fn for_read(self) -> Error {
+    pub fn into_read_error(self) -> Error {
         self.error
     }
 
     /// The error for a write: without a response, its outcome is `Unknown`.
-    pub fn for_write(self) -> Error {
+    pub fn into_write_error(self) -> Error {
         match self.status {
             RequestStatus::NotSent | RequestStatus::Answered => self.error,
             RequestStatus::Sent => {

@@ -11,20 +11,20 @@ use std::rc::{Rc, Weak};
 const SCAN_GAP_S: f64 = 0.002;
 
 /// A collection of calls with deadlines.
-pub trait Expire {
+pub trait ExpiringCalls {
     /// Fails the overdue calls and returns the earliest remaining deadline.
     fn expire(&self) -> Deadline;
 }
 
-pub struct Expiry {
+pub struct DeadlineTimer {
     earliest: Cell<Deadline>,
-    watched: RefCell<Vec<Weak<dyn Expire>>>,
+    watched: RefCell<Vec<Weak<dyn ExpiringCalls>>>,
     fiber: RefCell<Option<FiberHandle>>,
 }
 
-impl Expiry {
-    pub fn start() -> Result<Rc<Expiry>> {
-        let expiry = Rc::new(Expiry {
+impl DeadlineTimer {
+    pub fn start() -> Result<Rc<DeadlineTimer>> {
+        let expiry = Rc::new(DeadlineTimer {
             earliest: Cell::new(Deadline::NEVER),
             watched: RefCell::new(Vec::new()),
             fiber: RefCell::new(None),
@@ -35,7 +35,7 @@ impl Expiry {
         Ok(expiry)
     }
 
-    pub fn watch(&self, watched: Weak<dyn Expire>) {
+    pub fn watch(&self, watched: Weak<dyn ExpiringCalls>) {
         self.watched.borrow_mut().push(watched);
     }
 
@@ -68,14 +68,14 @@ impl Expiry {
     }
 }
 
-impl Drop for Expiry {
+impl Drop for DeadlineTimer {
     fn drop(&mut self) {
         // Wake the timeout fiber, which exits when it cannot upgrade its weak reference.
         self.wake();
     }
 }
 
-fn run(weak: &Weak<Expiry>) {
+fn run(weak: &Weak<DeadlineTimer>) {
     let mut scan_after_s = 0.0;
     while let Some(expiry) = weak.upgrade() {
         if expiry.earliest.get().has_passed() && now_s() >= scan_after_s {

@@ -60,10 +60,10 @@ struct Following {
 }
 
 /// Sets the ports of the members that this instance replicates from.
-pub fn follow(ports: BTreeSet<u16>) {
+pub fn set_upstream_ports(ports: BTreeSet<u16>) {
     let following = FOLLOWING.with(|cell| {
         *cell.get_or_init(|| {
-            event_loop::on_each_turn(acknowledge);
+            event_loop::on_each_iteration(acknowledge);
             Box::leak(Box::default())
         })
     });

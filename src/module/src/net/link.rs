@@ -6,7 +6,7 @@
 mod parts;
 
 use super::error::CallError;
-use super::expiry::{Expire, Expiry};
+use super::expiry::{DeadlineTimer, ExpiringCalls};
 use super::socket::Socket;
 use super::{BATCH_PROCEDURE, Priority, protocol};
 use crate::host::clock::Deadline;
@@ -81,7 +81,7 @@ pub struct Link {
     was_closed: Cell<bool>,
     /// The other side's protocol version; None until it is queried.
     protocol: Cell<Option<u64>>,
-    expiry: Rc<Expiry>,
+    expiry: Rc<DeadlineTimer>,
 }
 
 /// Unregisters a waiting fiber when it stops waiting, for any reason.
@@ -103,7 +103,7 @@ impl Link {
         address: &str,
         socket: Socket,
         inbound: Inbound,
-        expiry: &Rc<Expiry>,
+        expiry: &Rc<DeadlineTimer>,
         on_break: impl FnOnce(&Error) + 'static,
     ) -> Result<Rc<Link>> {
         let link = Rc::new(Link {
@@ -135,7 +135,7 @@ impl Link {
             link.disconnect(error.clone());
             return Err(error);
         }
-        let as_expire: Rc<dyn Expire> = link.clone();
+        let as_expire: Rc<dyn ExpiringCalls> = link.clone();
         expiry.watch(Rc::downgrade(&as_expire));
         Ok(link)
     }
@@ -146,7 +146,7 @@ impl Link {
 
     /// Calls `procedure` and waits for what it returns.
     pub fn call(&self, procedure: &str, args: &[u8], priority: Priority, deadline: Deadline) -> Outcome {
-        if args.len() > PART_BYTES && self.supports(protocol::PARTS, deadline)? {
+        if args.len() > PART_BYTES && self.supports(protocol::VERSION_WITH_MULTIPART, deadline)? {
             return self.call_in_parts(procedure, args, priority, deadline);
         }
         self.call_whole(procedure, args, priority, deadline)
@@ -307,7 +307,7 @@ impl Link {
 
     fn push_frame(&self, priority: Priority, procedure: &str, args: &[u8], content: Content) -> Result<(), CallError> {
         if args.len() > ARGS_BYTES_MAX {
-            return Err(CallError::not_sent(self.too_large(args.len(), ARGS_BYTES_MAX)));
+            return Err(CallError::not_sent(self.too_large_error(args.len(), ARGS_BYTES_MAX)));
         }
         let mut frames = self.frames.borrow_mut();
         let key =
@@ -525,7 +525,7 @@ fn settle(wait: &mut PendingCall, outcome: Outcome) {
     }
 }
 
-impl Expire for Link {
+impl ExpiringCalls for Link {
     fn expire(&self) -> Deadline {
         let mut next = Deadline::NEVER;
         for wait in self.waits.borrow_mut().iter_mut().filter(|wait| wait.outcome.is_none()) {

@@ -1,14 +1,14 @@
 //! The connection to another instance's address: opened on demand, and reopened after a break with exponential backoff.
 //!
-//! Requests through a `Peer` go to any member of the cluster that runs at the address. Those for one particular instance
-//! go through an `InstancePeer`, which shares the connection.
+//! Requests through a `Peer` go to any member of the cluster that runs at the address. Those for one particular
+//! instance go through an `InstancePeer`, which shares the connection.
 
 use super::Priority;
 use super::error::CallError;
 use super::exit_watch::ExitWatch;
 use super::handshake::{self, Connection};
 use super::link::Link;
-use super::pool::{LinkEvent, Shared};
+use super::pool::{LinkEvent, PoolState};
 use crate::host::clock::Deadline;
 use crate::host::fiber::{self, Event};
 use model::{Code, Durability, Error, Result};
@@ -36,7 +36,7 @@ enum State {
 
 pub struct Peer {
     address: String,
-    shared: Rc<Shared>,
+    shared: Rc<PoolState>,
     state: RefCell<State>,
     /// Fires when the state leaves `Connecting`.
     settled: Event,
@@ -102,7 +102,7 @@ impl InstancePeer {
 }
 
 impl Peer {
-    pub(super) fn new(address: &str, shared: &Rc<Shared>) -> Result<Rc<Peer>> {
+    pub(super) fn new(address: &str, shared: &Rc<PoolState>) -> Result<Rc<Peer>> {
         Ok(Rc::new(Peer {
             address: address.to_owned(),
             shared: Rc::clone(shared),
@@ -117,7 +117,7 @@ impl Peer {
     }
 
     /// Returns a handle that sends requests only if the instance at this address has the given UUID.
-    pub fn expecting(self: Rc<Self>, uuid: &str) -> InstancePeer {
+    pub fn with_expected_uuid(self: Rc<Self>, uuid: &str) -> InstancePeer {
         InstancePeer { peer: self, uuid: uuid.to_owned() }
     }
 
@@ -263,7 +263,7 @@ impl Peer {
 
     fn attempt(self: &Rc<Self>) -> Result<Rc<Link>> {
         let deadline = Deadline::after_ms(CONNECT_TIMEOUT_MS);
-        let Shared { user, password, verifier, .. } = &*self.shared;
+        let PoolState { user, password, verifier, .. } = &*self.shared;
         let Connection { socket, inbound, instance } =
             handshake::connect(&self.address, (user, password), verifier.as_deref(), deadline)?;
         self.instance.replace(instance);

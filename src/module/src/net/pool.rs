@@ -1,6 +1,6 @@
 //! All peers of this instance, by address, and the listeners for their connection events.
 
-use super::expiry::Expiry;
+use super::expiry::DeadlineTimer;
 use super::handshake::Verifier;
 use super::peer::Peer;
 use crate::host::guard;
@@ -24,20 +24,20 @@ pub enum LinkEvent {
 pub type Listener = Rc<dyn Fn(&str, LinkEvent)>;
 
 /// The state shared by all peers of a pool.
-pub(super) struct Shared {
+pub(super) struct PoolState {
     pub user: String,
     pub password: String,
     pub verifier: Option<Box<dyn Verifier>>,
-    pub expiry: Rc<Expiry>,
+    pub expiry: Rc<DeadlineTimer>,
     listeners: RefCell<Vec<Listener>>,
 }
 
-impl Shared {
+impl PoolState {
     pub fn notify(&self, address: &str, event: LinkEvent) {
         let listeners = self.listeners.borrow().clone();
         for listener in listeners {
             // The hook logs a listener's panic, which must not affect the connection.
-            let _ = guard::contain(|| {
+            let _ = guard::catch_panic(|| {
                 listener(address, event);
                 Ok(())
             });
@@ -46,7 +46,7 @@ impl Shared {
 }
 
 pub struct Pool {
-    shared: Rc<Shared>,
+    shared: Rc<PoolState>,
     peers: RefCell<HashMap<String, Rc<Peer>>>,
 }
 
@@ -59,11 +59,11 @@ impl Pool {
 
     /// Like `new`, but a connection is used only after `verifier` has accepted it.
     pub fn with_verifier(user: &str, password: &str, verifier: Option<Box<dyn Verifier>>) -> Result<Rc<Pool>> {
-        let shared = Shared {
+        let shared = PoolState {
             user: user.to_owned(),
             password: password.to_owned(),
             verifier,
-            expiry: Expiry::start()?,
+            expiry: DeadlineTimer::start()?,
             listeners: RefCell::default(),
         };
         Ok(Rc::new(Pool { shared: Rc::new(shared), peers: RefCell::default() }))

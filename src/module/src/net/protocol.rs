@@ -9,16 +9,17 @@ use std::sync::OnceLock;
 /// The RPC that returns the end of an instance's Raft log and, as a fourth number, its protocol version.
 pub const LOG_END_PROCEDURE: &str = "picodata.peer.log_end";
 /// The first protocol in which requests and slices of buckets may come in parts.
-pub const PARTS: u64 = 1;
+pub const VERSION_WITH_MULTIPART: u64 = 1;
 /// The first protocol in which the rows of global tables come before the message of Raft's snapshot.
-pub const SNAPSHOT_ROWS: u64 = 2;
+pub const VERSION_WITH_SNAPSHOT_CHUNKS: u64 = 2;
 /// An environment variable with which tests simulate an older build, by setting a lower protocol version.
 const VARIABLE: &str = "PICODATA_PROTOCOL";
 
 /// This instance's protocol version.
 pub fn own_version() -> u64 {
     static OWN: OnceLock<u64> = OnceLock::new();
-    let chosen = || std::env::var(VARIABLE).ok().and_then(|number| number.parse().ok()).unwrap_or(SNAPSHOT_ROWS);
+    let chosen =
+        || std::env::var(VARIABLE).ok().and_then(|number| number.parse().ok()).unwrap_or(VERSION_WITH_SNAPSHOT_CHUNKS);
     *OWN.get_or_init(chosen)
 }
 

@@ -15,7 +15,7 @@ use model::{RaftId, Result};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub const AWAKE_RPC: &str = "picodata.peer.awake";
+pub const ANNOUNCE_START_RPC: &str = "picodata.peer.awake";
 
 /// The most members to notify; each forwards the announcement to the leader.
 const NOTIFIED_MAX: usize = 8;
@@ -29,8 +29,8 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 pub fn announce_start(node: &'static Node, members: &BTreeSet<Address>) {
     let me = &node.config.advertise;
     let peers: BTreeSet<Address> = node.config.peers.iter().cloned().collect();
-    let rest = me.others(members).filter(|member| !peers.contains(*member));
-    for member in me.others(&peers).chain(rest).take(NOTIFIED_MAX) {
+    let rest = me.other_members(members).filter(|member| !peers.contains(*member));
+    for member in me.other_members(&peers).chain(rest).take(NOTIFIED_MAX) {
         let member = member.clone();
         if let Err(error) = fiber::spawn("pico_awake", move || announce_to(node, &member)) {
             log::warn!("cannot start a fiber to announce this instance: {error}");
@@ -41,8 +41,8 @@ pub fn announce_start(node: &'static Node, members: &BTreeSet<Address>) {
 fn announce_to(node: &Node, member: &Address) {
     let args = args(&node.config.advertise.to_string(), false, Some(node.me.raft_id));
     let give_up = Deadline::after(GIVE_UP_AFTER);
-    while let Err(error) = node.call_any(member, AWAKE_RPC, &args, Deadline::after_ms(TIMEOUT_MS)) {
-        let error = CallError::for_read(error);
+    while let Err(error) = node.call_by_address(member, ANNOUNCE_START_RPC, &args, Deadline::after_ms(TIMEOUT_MS)) {
+        let error = CallError::into_read_error(error);
         if node.raft.leader().is_some() || give_up.has_passed() {
             log::debug!("could not announce this instance to {member}: {error}");
             return;
@@ -59,7 +59,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let count = reader.array_len()?;
     let (address, is_forwarded) = (reader.str()?.to_owned(), reader.bool()?);
     let raft_id = if count > 2 { Some(reader.uint()?) } else { None };
-    failpoint::reach("start.heard");
+    failpoint::trigger("start.heard");
     if let Some(raft_id) = raft_id.filter(|raft_id| !node.is_expelled(*raft_id)) {
         node.record_sender(raft_id, &address)?;
     }
@@ -79,7 +79,7 @@ pub fn connect_and_forward(node: &Node, address: &str, raft_id: Option<RaftId>) 
     if let Some(leader) = node.raft.leader().filter(|leader| *leader != node.me.raft_id) {
         // Best effort: if this instance knows no leader or an old one, other members were notified too.
         let sent = node.pool.peer(&node.address_of(leader)?.to_string()).map_err(CallError::not_sent);
-        let _ = sent.and_then(|leader| leader.send(AWAKE_RPC, &args(address, true, raft_id)));
+        let _ = sent.and_then(|leader| leader.send(ANNOUNCE_START_RPC, &args(address, true, raft_id)));
     }
     Ok(())
 }

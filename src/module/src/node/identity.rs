@@ -1,8 +1,8 @@
 //! Both sides of the exchange of identities that starts each connection between members.
 //!
-//! The caller introduces itself in `picodata.peer.discover`, which all builds have. The server compares the cluster ids,
-//! checks the caller against its catalog, and answers with its own identity. Until then it serves nothing else on that
-//! connection. The caller then knows which instance is there, and each request names the one that it is for
+//! The caller introduces itself in `picodata.peer.discover`, which all builds have. The server compares the cluster
+//! ids, checks the caller against its catalog, and answers with its own identity. Until then it serves nothing else on
+//! that connection. The caller then knows which instance is there, and each request names the one that it is for
 //! (`Recipient`).
 //!
 //! Builds before format 7 do not introduce themselves, so they are served without it until the cluster has that format.
@@ -60,24 +60,24 @@ impl fmt::Display for Recipient {
 }
 
 /// Sets the identity that this process presents; None while it does not belong to a cluster.
-pub fn set_own(member: Option<Member>) {
+pub fn set_local_member(member: Option<Member>) {
     OWN.set(member);
 }
 
 /// Errors: `NotReady` while this process does not belong to a cluster.
-pub fn own() -> Result<Member> {
+pub fn local_member() -> Result<Member> {
     OWN.with_borrow(Clone::clone).ok_or_else(|| Error::new(Code::NotReady, "this instance is starting"))
 }
 
 /// Whether members exchange identities when they connect. False only in tests that simulate an older build.
-pub fn is_exchanged() -> bool {
+pub fn is_handshake_enabled() -> bool {
     format::newest_readable() >= FORMAT_7
 }
 
 /// Creates a pool that connects only to members of this instance's cluster.
 pub fn pool(config: &Config, own: Member) -> Result<Rc<Pool>> {
     let client = Client { cluster: config.cluster.clone(), address: config.advertise.clone(), own };
-    let verifier = is_exchanged().then(|| Box::new(client) as Box<dyn Verifier>);
+    let verifier = is_handshake_enabled().then(|| Box::new(client) as Box<dyn Verifier>);
     Pool::with_verifier(SERVICE_USER, &config.cluster_secret, verifier)
 }
 
@@ -131,7 +131,7 @@ fn names_of(is_wanted: impl Fn(&Instance) -> bool) -> BTreeSet<String> {
 ///
 /// Errors: `ForeignCluster`, `NameTaken`; `NotReady`.
 pub fn accept(hello: &Hello, caller: &Member) -> Result<HelloResponse> {
-    let (own, state) = (own()?, node::get().ok().map(node::Node::state));
+    let (own, state) = (local_member()?, node::get().ok().map(node::Node::state));
     let record = state.as_ref().and_then(|state| state.topology.instances.get(&caller.name.as_str().into()));
     let record = record.map(|record| InstanceRecord {
         uuid: &record.uuid,

@@ -1,7 +1,7 @@
 //! In-memory status of this instance, which its reports pass on to the Raft leader.
 
 use crate::host::{Deadline, Event};
-use catalog::SchemaId;
+use catalog::SchemaChangeId;
 use model::Result;
 use replication::MemberPosition;
 use serde::{Deserialize, Serialize};
@@ -28,10 +28,10 @@ pub struct LocalStatus {
     /// Whether this incarnation has ever reported being ready.
     pub was_ready: Cell<bool>,
     pub follows: RefCell<Option<(u64, BTreeSet<String>)>>,
-    pub schema: RefCell<Option<(SchemaId, Option<String>)>>,
+    pub schema: RefCell<Option<(SchemaChangeId, Option<String>)>>,
     /// The master term in which this instance last reconciled Tarantool's schema with the catalog, and the last schema
     /// change that was finished then.
-    pub reconciled: Cell<(u64, SchemaId)>,
+    pub reconciled: Cell<(u64, SchemaChangeId)>,
     /// The result of the last schema inspection.
     pub inspection: RefCell<Option<SchemaInspection>>,
     pub fenced: RefCell<Option<(u64, MemberPosition)>>,

@@ -100,7 +100,7 @@ impl Node {
     }
 
     /// This instance's catalog record; None until it has applied the entry by which it joined.
-    pub fn record(&self) -> Option<Instance> {
+    pub fn instance_record(&self) -> Option<Instance> {
         self.state().topology.instances.get(&self.me.name).cloned()
     }
 
@@ -171,17 +171,17 @@ impl Node {
     pub fn peer(&self, name: &InstanceName) -> Result<InstancePeer> {
         let state = self.state();
         let instance = state.topology.instance(name)?;
-        Ok(self.pool.peer(&instance.address)?.expecting(&instance.uuid))
+        Ok(self.pool.peer(&instance.address)?.with_expected_uuid(&instance.uuid))
     }
 
     /// Calls an RPC on an instance. Fails if another instance has taken over its address.
     pub fn call(&self, to: &Recipient, rpc: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, CallError> {
         let peer = self.pool.peer(&to.address).map_err(CallError::not_sent)?;
-        peer.expecting(&to.uuid).call(rpc, args, Priority::Normal, deadline)
+        peer.with_expected_uuid(&to.uuid).call(rpc, args, Priority::Normal, deadline)
     }
 
     /// Calls an RPC on whichever member runs at an address, for when the local catalog may be too old to know it.
-    pub fn call_any(
+    pub fn call_by_address(
         &self,
         address: &Address,
         rpc: &str,
@@ -203,7 +203,7 @@ impl Node {
             let endpoint = endpoint::find(rpc).ok_or_else(|| endpoint::not_registered_error(rpc))?;
             return endpoint.run(args);
         }
-        self.peer(name)?.call(rpc, args, Priority::Normal, deadline).map_err(CallError::for_read)
+        self.peer(name)?.call(rpc, args, Priority::Normal, deadline).map_err(CallError::into_read_error)
     }
 
     /// Waits until this instance has applied everything that was committed before the call.

@@ -52,7 +52,7 @@ pub struct Build {
 }
 
 impl Build {
-    pub fn own() -> Self {
+    pub fn current() -> Self {
         Self { version: env!("CARGO_PKG_VERSION").to_owned(), reads: format::newest_readable() }
     }
 }
@@ -85,7 +85,7 @@ impl Lag {
 /// The instances that may be lagging. The entry `OTHERS` applies to all instances that are not listed.
 pub type Lags = BTreeMap<InstanceName, Lag>;
 /// No instance has this name.
-pub const OTHERS: &str = "";
+pub const UNLISTED_INSTANCES_KEY: &str = "";
 
 thread_local! {
     /// The last list from the leader, and the time when it arrived.
@@ -106,11 +106,11 @@ pub fn encode_lags() -> Result<Vec<u8>> {
 pub fn lag(node: &Node, name: &InstanceName) -> Lag {
     let reported = LEADER_LAGS.with_borrow(|(lags, at_s)| {
         let is_new = clock::now_s() - at_s < LAGS_TTL_S;
-        is_new.then(|| lags.get(name).or(lags.get(&OTHERS.into())).cloned().unwrap_or(Lag::none(None)))
+        is_new.then(|| lags.get(name).or(lags.get(&UNLISTED_INSTANCES_KEY.into())).cloned().unwrap_or(Lag::none(None)))
     });
     if *name != node.me.name {
         let reported = reported.unwrap_or_default();
-        let build = reported.build.clone().or_else(|| reported.entries.map(|_| Build::own()));
+        let build = reported.build.clone().or_else(|| reported.entries.map(|_| Build::current()));
         return Lag { build, ..reported };
     }
     let Progress { applied, error, build, schema, lacks_memory, missing_buckets, .. } = progress(node);
@@ -128,7 +128,7 @@ pub fn progress(node: &Node) -> Progress {
         memory_bytes: Some(node.config.memtx_memory_bytes),
         lacks_memory: memory::is_full() || !node.status.lacks_memory_until.get().has_passed(),
         missing_buckets: node.status.missing_buckets.get(),
-        build: Some(Build::own()),
+        build: Some(Build::current()),
         schema: node.status.inspection.borrow().clone(),
     }
 }

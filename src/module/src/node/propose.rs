@@ -2,7 +2,7 @@
 //!
 //! A proposal is retried only when it certainly had no effect, or when it is idempotent.
 
-use crate::host::{Call, Deadline, WaitOutcome, audit, fiber, guard::contain};
+use crate::host::{Call, Deadline, WaitOutcome, audit, fiber, guard::catch_panic};
 use crate::net::RequestStatus;
 use crate::node::raft::disk::check_size;
 use crate::node::{self, Node, progress};
@@ -47,7 +47,7 @@ thread_local! {
 /// Runs `work` so that whatever it proposes has this guard.
 pub fn with_guard<T>(guard: Option<Guard>, work: impl FnOnce() -> Result<T>) -> Result<T> {
     GUARDS.with_borrow_mut(|guards| guards.extend(guard.map(|guard| (fiber::id(), guard))));
-    let result = contain(work);
+    let result = catch_panic(work);
     GUARDS.with_borrow_mut(|guards| guards.remove(&fiber::id()));
     result
 }
@@ -102,7 +102,7 @@ pub fn await_format(node: &Node, needed: Format, deadline: Deadline) -> Result<(
 }
 
 /// Proposes an idempotent entry, retrying until its outcome is known.
-pub fn propose_until_known(node: &Node, entry: &Entry, deadline: Deadline) -> Result<ProposalResult> {
+pub fn propose_idempotent(node: &Node, entry: &Entry, deadline: Deadline) -> Result<ProposalResult> {
     loop {
         match propose(node, entry, deadline, deadline) {
             Err(error) if error.code == Code::Unknown && !deadline.has_passed() => {
@@ -113,13 +113,13 @@ pub fn propose_until_known(node: &Node, entry: &Entry, deadline: Deadline) -> Re
     }
 }
 
-/// Like `propose_until_known`, for an instance whose address has changed. The leader cannot reach it, so it may not
+/// Like `propose_idempotent`, for an instance whose address has changed. The leader cannot reach it, so it may not
 /// learn who leads until its change is applied; it tries every other instance instead.
-pub fn propose_through_any(node: &Node, entry: &Entry, deadline: Deadline) -> Result<()> {
+pub fn propose_via_any_peer(node: &Node, entry: &Entry, deadline: Deadline) -> Result<()> {
     let bytes = entry.to_bytes()?;
     loop {
         let mut last = match node.raft.status().leader {
-            Some(_) => return propose_until_known(node, entry, deadline).map(drop),
+            Some(_) => return propose_idempotent(node, entry, deadline).map(drop),
             None => no_leader(),
         };
         let is_other = |other: &&Instance| other.name != node.me.name && other.state != InstanceState::Expelled;
@@ -157,7 +157,7 @@ fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<ProposalResu
         return Err(no_leader());
     };
     if leader == node.me.raft_id {
-        return propose_here(node, entry.to_vec(), deadline);
+        return propose_as_leader(node, entry.to_vec(), deadline);
     }
     forward(node, &node.address_of(leader)?, entry, deadline)
 }
@@ -168,17 +168,17 @@ fn forward(node: &Node, address: &Address, entry: &[u8], deadline: Deadline) -> 
     write_array_len(&mut args, 2);
     write_bin(&mut args, entry);
     write_double(&mut args, deadline.left_s());
-    match node.call_any(address, PROPOSE_RPC, &args, deadline) {
+    match node.call_by_address(address, PROPOSE_RPC, &args, deadline) {
         Ok(answer) => decode(Reader::new(&answer).bin()?),
         Err(failure) if failure.status == RequestStatus::NotSent => {
             Err(Error { code: Code::NoLeader, ..failure.error })
         }
-        Err(failure) => Err(failure.for_write()),
+        Err(failure) => Err(failure.into_write_error()),
     }
 }
 
 /// Proposes once, as the leader. Errors: `NoLeader` when this instance is not the leader or has lost its majority.
-pub fn propose_here(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Result<ProposalResult> {
+pub fn propose_as_leader(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Result<ProposalResult> {
     let committed = node.raft.propose(entry, deadline)?;
     let version = committed.outcome.into_result()?;
     Ok(ProposalResult { index: committed.index, version, rows: committed.rows.transpose()? })
@@ -195,7 +195,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     // Another leader will be elected, and the caller waits for it.
     node.raft.check_running().map_err(|error| Error { code: Code::NoLeader, ..error })?;
-    let answer = propose_here(node, entry, deadline)?;
+    let answer = propose_as_leader(node, entry, deadline)?;
     let mut reply = Vec::new();
     write_bin(&mut reply, &encode(&answer)?);
     call.reply(&reply)

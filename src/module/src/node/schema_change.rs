@@ -5,7 +5,7 @@ use crate::host::concurrently::{self, Task};
 use crate::host::{Call, Deadline, failpoint};
 use crate::net::CallError;
 use crate::node::{self, Node, Recipient};
-use catalog::{Instance, Op, SchemaId, Setting};
+use catalog::{Instance, Op, SchemaChangeId, Setting};
 use model::msgpack::{Reader, write_array_len, write_double, write_uint};
 use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Table};
 use std::time::Duration;
@@ -54,7 +54,7 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
         return Err(Error::new(Code::Unknown, "the schema change did not finish in time and is still running")
             .with_hint("it will be finished or undone everywhere; check the table again shortly"));
     };
-    failpoint::reach("schema.finished");
+    failpoint::trigger("schema.finished");
     let everywhere = ClusterWait {
         rpc: if is_batch { APPLIED_RPC } else { CATCH_UP_RPC },
         what: "the schema change",
@@ -82,7 +82,7 @@ fn check_engine(change: &SchemaChange) -> Result<()> {
 }
 
 /// Proposes the change, waiting for any other to finish first. Returns its log index and its id.
-fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaId)> {
+fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<(u64, SchemaChangeId)> {
     loop {
         let op = Op::SchemaPrepare { change: change.clone(), timeout_ms: timeout_ms(node, deadline), by };
         match node.propose(op, deadline) {
@@ -184,7 +184,7 @@ fn call_wait_rpc(node: &Node, name: &InstanceName, rpc: &str, index: u64, deadli
     write_array_len(&mut args, 2);
     write_uint(&mut args, index);
     write_double(&mut args, deadline.left_s() * WAITED_SHARE);
-    node.call(&recipient, rpc, &args, deadline).map(drop).map_err(CallError::for_read)
+    node.call(&recipient, rpc, &args, deadline).map(drop).map_err(CallError::into_read_error)
 }
 
 /// `picodata.peer.catch_up(index, seconds)`: returns when this instance has applied the entry.
@@ -214,7 +214,7 @@ pub fn wait_applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
 
 fn wait_reconciled(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     wait_applied(node, index, deadline)?;
-    let last = node.state().schema.finished_last();
+    let last = node.state().schema.last_finished_change_id();
     let has_followed = || (node.master_term().is_none() || node.status.reconciled.get().1 >= last).then_some(());
     node.storage_changed.wait_until(deadline, "the spaces of this master", has_followed)
 }

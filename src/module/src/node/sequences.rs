@@ -46,7 +46,7 @@ fn leases() -> Result<&'static Leases> {
 ///
 /// Errors: `ValueOutOfRange` at the end of the sequence, `SchemaChanged` when it was dropped, `LimitExceeded`,
 /// `Timeout`, `NoLeader`; numbers that were taken before the error are lost.
-pub fn take(sequence: &Sequence, count: usize, deadline: Deadline) -> Result<Vec<i64>> {
+pub fn next_values(sequence: &Sequence, count: usize, deadline: Deadline) -> Result<Vec<i64>> {
     if count > NUMBERS_MAX {
         let message = format!("a statement takes at most {NUMBERS_MAX} numbers of a sequence");
         return Err(Error::new(Code::LimitExceeded, message));
@@ -83,7 +83,7 @@ impl Leases {
             let is_answered = || (!self.asked.borrow().contains(&sequence.id)).then_some(());
             return self.answered.wait_until(deadline, "numbers of a sequence", is_answered);
         }
-        let leased = crate::host::guard::contain(|| lease(sequence, missing, deadline));
+        let leased = crate::host::guard::catch_panic(|| lease(sequence, missing, deadline));
         self.asked.borrow_mut().remove(&sequence.id);
         self.answered.notify_all();
         self.left.borrow_mut().insert(sequence.id, leased?);

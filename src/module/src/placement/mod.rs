@@ -65,12 +65,12 @@ impl PlacementPlanner {
     }
 
     /// Requests size reports from all masters concurrently. Returns whether the sizes of all buckets are known.
-    pub fn survey(&self, occasion: SurveyReason) -> bool {
+    pub fn collect_size_reports(&self, occasion: SurveyReason) -> bool {
         let (node, state) = (self.node, self.node.state());
         let ask = |replicaset: &Replicaset| -> Option<Task<_>> {
             let (name, master) = (replicaset.name.clone(), replicaset.master.clone().filter(|_| state.has_tiers())?);
             state.topology.instances.get(&master).filter(|master| master.is_online())?;
-            let known = self.leader.borrow().survey().masters.get(&name).map_or(0, |sizes| sizes.revision);
+            let known = self.leader.borrow().size_survey().masters.get(&name).map_or(0, |sizes| sizes.revision);
             Some(Box::new(move || Some((name, size_sampler::request_report(node, &master, known).ok()?))))
         };
         let answers =
@@ -78,7 +78,7 @@ impl PlacementPlanner {
         let mut leader = self.leader.borrow_mut();
         leader.record_sizes(&node.state(), occasion, answers.into_iter().flatten().flatten());
         leader
-            .survey()
+            .size_survey()
             .tiers
             .iter()
             .all(|(tier, cells)| !cells.known.contains(&None) || state.placement.map(tier).is_none())
@@ -169,7 +169,7 @@ pub fn state_after(state: &State, op: Op) -> Result<State> {
 pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let [op]: [Option<Op>; 1] = decode(call.args())?;
     let (node, planner) = (node::get()?, PLANNER.with_borrow(Weak::upgrade).ok_or_else(no_leader)?);
-    planner.survey(SurveyReason::OnDemand);
+    planner.collect_size_reports(SurveyReason::OnDemand);
     let state = node.state();
     let after = op.map(|op| state_after(&state, op)).transpose()?;
     let view = planner.leader.borrow_mut().view(&state, governor::RaftMembership::default(), clock::since_boot_ns());

@@ -37,7 +37,7 @@ impl Plan {
     /// Returns the expected moves, including those that `op` would cause; `op` is not applied.
     ///
     /// Errors: those that `op` would fail with; `NoLeader`; `NotReady` during an upgrade.
-    pub fn after(node: &'static Node, op: Option<&Op>, deadline: Deadline) -> Result<Plan> {
+    pub fn preview(node: &'static Node, op: Option<&Op>, deadline: Deadline) -> Result<Plan> {
         if !node.state().has_tiers() {
             return Err(Error::new(Code::NotReady, "placement plans need all instances upgraded"));
         }
@@ -45,7 +45,7 @@ impl Plan {
         let state = node.state();
         let after = op.map_or_else(|| Ok(State::clone(&state)), |op| super::state_after(&state, op.clone()))?;
         let mut warnings = Vec::new();
-        match after.placement.relocation.as_ref().filter(|relocation| relocation.is_undecided()) {
+        match after.placement.relocation.as_ref().filter(|relocation| relocation.is_before_switch()) {
             Some(_) if state.placement.relocation.is_none() => {
                 let shipments = estimate_relocation(node, &after, deadline)?;
                 warnings.extend(memory_warnings(&after, &shipments));
@@ -146,7 +146,7 @@ fn estimate_relocation(node: &'static Node, state: &State, deadline: Deadline) -
     let answers = concurrently::run(
         "pico_leavers",
         FIBERS_MAX,
-        state.owners_in(&relocation.from).into_iter().map(ask).collect(),
+        state.bucket_owners_in(&relocation.from).into_iter().map(ask).collect(),
     )?;
     Ok(answers.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }

@@ -6,14 +6,14 @@
 
 use super::schema::{self, CatalogSchema};
 use crate::access::Caller;
-use catalog::access::{Identity, TablePermits};
+use catalog::access::{AuthorizedTables, Identity};
 use model::{Code, Error, RequiredRights, Result, Rights, TableId};
 use sql::cluster::RequiredPrivilegesFn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The authorization state of one statement. The default, for `admin` and internal statements, allows everything.
 #[derive(Default)]
-pub struct Admission {
+pub struct StatementAuthorization {
     user: Option<Caller>,
     admitted: Mutex<Option<Admitted>>,
 }
@@ -21,7 +21,7 @@ pub struct Admission {
 struct Admitted {
     schema: Arc<CatalogSchema>,
     needs: Vec<RequiredRights>,
-    permits: TablePermits,
+    permits: AuthorizedTables,
 }
 
 fn current() -> Result<Arc<CatalogSchema>> {
@@ -46,7 +46,7 @@ fn check_owners(needs: RequiredPrivilegesFn<'_>) -> Result<()> {
     Ok(())
 }
 
-impl Admission {
+impl StatementAuthorization {
     /// `user` is None for callers that may do everything.
     pub fn of(user: Option<Caller>) -> Self {
         Self { user, admitted: Mutex::default() }
@@ -76,7 +76,7 @@ impl Admission {
         }
         let schema = schema::current().unwrap_or_else(|| Arc::new(CatalogSchema::empty()));
         match self.restricted() {
-            Some(user) => Arc::new(schema.seen_by(&user.identity)),
+            Some(user) => Arc::new(schema.visible_to(&user.identity)),
             None => schema,
         }
     }
@@ -84,10 +84,10 @@ impl Admission {
     /// Authorizes a statement in the newest schema, and drops the permits of the previous statement.
     ///
     /// Errors: those of `needs` and of `Caller::authorize`.
-    pub fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
+    pub fn authorize(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
         let Some(user) = self.restricted() else { return check_owners(needs) };
         *self.admitted() = None;
-        let schema = Arc::new(current()?.seen_by(&user.identity));
+        let schema = Arc::new(current()?.visible_to(&user.identity));
         let needs = needs(&*schema)?;
         let permits = user.authorize(&schema.state, &needs)?;
         *self.admitted() = Some(Admitted { schema, needs, permits });
@@ -97,15 +97,15 @@ impl Admission {
     /// Authorizes the statement again after it has changed the schema.
     ///
     /// Errors: as `admit`.
-    pub fn renew(&self) -> Result<()> {
+    pub fn reauthorize(&self) -> Result<()> {
         let needs = self.admitted().take().map(|admitted| admitted.needs);
-        needs.map_or(Ok(()), |needs| self.admit(&|_| Ok(needs.clone())))
+        needs.map_or(Ok(()), |needs| self.authorize(&|_| Ok(needs.clone())))
     }
 
     /// Checks additional privileges in the statement's schema, and allows it to use their tables.
     ///
     /// Errors: those of `Caller::authorize`.
-    pub fn extend(&self, needs: &[RequiredRights]) -> Result<()> {
+    pub fn authorize_additional(&self, needs: &[RequiredRights]) -> Result<()> {
         let Some(user) = self.restricted() else { return Ok(()) };
         let permits = user.authorize(&self.schema().state, needs)?;
         if let Some(admitted) = &mut *self.admitted() {
@@ -119,7 +119,7 @@ impl Admission {
     /// Errors: `AccessDenied`.
     pub fn check(&self, table: TableId, any_of: Rights) -> Result<()> {
         let Some(user) = self.restricted() else { return Ok(()) };
-        if self.admitted().as_ref().is_some_and(|admitted| !admitted.permits.on(table).and(any_of).is_empty()) {
+        if self.admitted().as_ref().is_some_and(|admitted| !admitted.permits.rights_on(table).and(any_of).is_empty()) {
             return Ok(());
         }
         let schema = self.schema();

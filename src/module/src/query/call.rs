@@ -1,6 +1,6 @@
 //! `picodata.call`: a procedure of the cluster by its name, or a Lua function on the master that owns a key.
 
-use super::{ModuleCluster, Sql, lua, run_on_threads, schema};
+use super::{ClusterAdapter, Sql, lua, run_on_threads, schema};
 use crate::access;
 use crate::crud;
 use crate::host::{Call, Deadline};
@@ -20,7 +20,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     }
     let name = args.optional()?.and_then(|bytes| Reader::new(bytes).str().ok());
     let Some(name) = name.filter(|name| is_procedure(name)) else {
-        access::admin(session, call.name())?;
+        access::require_admin(session, call.name())?;
         return crud::call::call(call);
     };
     let quoted = name.replace('"', "\"\"");
@@ -37,7 +37,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     }
     let text = format!("CALL \"{quoted}\"({})", vec!["?"; count].join(", "));
     let params = if count == 0 { &[][..] } else { &params };
-    let cluster = ModuleCluster::for_session(session)?;
+    let cluster = ClusterAdapter::for_session(session)?;
     let result = run_on_threads(Sql::get()?, session, &text, params, cluster, Deadline::after(timeout))?;
     call.reply(&result.into_map())
 }

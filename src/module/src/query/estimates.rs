@@ -57,7 +57,7 @@ pub fn refresh(deadline: Deadline) -> Result<()> {
             counts.extend(of_tier.map(|(table, rows)| (*table, *rows)));
         });
     }
-    schema::publish_rows(counts);
+    schema::publish_row_estimates(counts);
     Ok(())
 }
 
@@ -162,7 +162,7 @@ fn counts_at(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) -> Res
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
     write_str(&mut args, tier.as_str());
-    let answer = node::get()?.call(&address, ROW_COUNTS_RPC, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node::get()?.call(&address, ROW_COUNTS_RPC, &args, deadline).map_err(CallError::into_read_error)?;
     let mut reader = Reader::new(&answer);
     let mut counts = Counts::new();
     for _ in 0..reader.array_len()? {

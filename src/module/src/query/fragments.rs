@@ -3,7 +3,7 @@
 //!
 //! A storage keeps a running fragment until it is fully read, cancelled, or past its deadline.
 
-use super::cluster::{ModuleCluster, UnsettledReads};
+use super::cluster::{ClusterAdapter, UnreplicatedReads};
 use super::{Sql, read_views, schema};
 use crate::bridge;
 use crate::host::{Call, Deadline, fiber, inbox};
@@ -15,7 +15,7 @@ use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_double, write_str, write_uint};
 use model::{Code, Error, ReplicasetName, Result};
 use sql::cluster::{FRAME_BYTES_MAX, FragmentFrames, QueryKey};
-use sql::stop::Stop;
+use sql::stop::StopFlag;
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,8 +39,8 @@ struct Fragment {
     state: State,
     /// The task that ends the fragment at its deadline.
     expiry: tokio::task::AbortHandle,
-    has_read: UnsettledReads,
-    stop: Stop,
+    has_read: UnreplicatedReads,
+    stop: StopFlag,
 }
 
 enum State {
@@ -92,7 +92,7 @@ pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> 
     let to = to.clone();
     let address = bridge::on_tx(move || master_of(&to)).await?;
     let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
-    let key = Key { router, number: read_views::next_query() };
+    let key = Key { router, number: read_views::next_query_number() };
     // From here on, dropping `frames` cancels the fragment, even while the storage works on the first response.
     let mut frames = RemoteFrames { address: address.clone(), deadline, key, is_over: false, ready: VecDeque::new() };
     let mut args = Vec::with_capacity(request.len() + 64);
@@ -163,7 +163,7 @@ impl RemoteFrames {
 
 /// Converts a storage's `NotReady` to `Unreachable`: the router itself is ready, and the storage has only just started.
 fn call_error(address: &Recipient, error: CallError) -> Error {
-    let error = error.for_read();
+    let error = error.into_read_error();
     match error.code {
         Code::NotReady => Error::new(Code::Unreachable, format!("{address} is starting: {}", error.message)),
         _ => error,
@@ -210,9 +210,9 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         tokio::time::sleep_until(until.into()).await;
         end(&ending);
     })?;
-    let cluster = ModuleCluster::for_fragment(key.clone());
-    let has_read = cluster.has_read();
-    let stop = Stop::default();
+    let cluster = ClusterAdapter::for_fragment(key.clone());
+    let has_read = cluster.unreplicated_reads();
+    let stop = StopFlag::default();
     let stops = stop.clone();
     let first = async move {
         let frames = sql.engine.run_fragment(Arc::new(cluster), request, stops).await?;
@@ -265,7 +265,7 @@ fn respond(
     call: &mut Call<'_>,
     key: Key,
     registration: AbortRegistration,
-    has_read: UnsettledReads,
+    has_read: UnreplicatedReads,
     frames: impl Future<Output = Result<Box<dyn FragmentFrames>>> + Send + 'static,
 ) -> Result<()> {
     let under = key.clone();
@@ -278,7 +278,7 @@ fn respond(
         end(&key);
     }
     let (answer, _) = done?;
-    has_read.settle()?;
+    has_read.await_replication()?;
     call.reply(&answer)
 }
 

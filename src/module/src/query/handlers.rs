@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// Runs a statement with the privileges of a role; `args` are those of `picodata.sql`. Never waits.
 ///
 /// Errors: `Unsupported` unless it addresses rows by primary key; `AccessDenied`; the statement's own.
-pub fn statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
+pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     let Arguments { text, params, .. } = Arguments::read(args, Settings::default())?;
     let snapshot = router::get()?.snapshot();
     let not_by_key = || {
@@ -62,7 +62,8 @@ pub fn statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
 /// Runs an operation in the task's transaction. No write check is needed: plans and scripts never write global tables.
 fn step(layout: &Layout, operation: &[u8]) -> Result<Vec<u8>> {
     atomic::check_table_allowed(&layout.table, Rights::NONE)?;
-    atomic::step(&layout.table, operation).unwrap_or_else(|| Err(Error::internal("no transaction is running")))
+    atomic::run_in_current_transaction(&layout.table, operation)
+        .unwrap_or_else(|| Err(Error::internal("no transaction is running")))
 }
 
 struct TaskSite;
@@ -108,8 +109,8 @@ impl ProcedureCall {
         for (role, needs) in &script.needs {
             state.check_privileges(&state.caller_identity(id_of(role.as_deref())?)?, needs)?;
         }
-        let uuids = (0..script.uuids()).map(|_| random::bytes()).collect::<Result<Vec<_>>>()?.concat();
-        let take = |(_, sequence): &(usize, _)| sequences::take(sequence, 1, Deadline::after(TIMEOUT_DEFAULT));
+        let uuids = (0..script.uuid_count()).map(|_| random::bytes()).collect::<Result<Vec<_>>>()?.concat();
+        let take = |(_, sequence): &(usize, _)| sequences::next_values(sequence, 1, Deadline::after(TIMEOUT_DEFAULT));
         let numbers = script.sequences.iter().map(take).collect::<Result<Vec<_>>>()?.concat();
         let user = state.access.name_of(by).to_owned();
         Ok(Self::Script(procedure, ScriptInput { arguments, user, now_us: clock::wall_us(), uuids, numbers }))

@@ -75,10 +75,11 @@ pub fn call(session: &Session, name: &str, params: &[u8], deadline: Deadline) ->
     let count = if params == [0x80] { 0 } else { reader.array_len()? };
     let values = (0..count).map(|_| reader.value()).collect::<Result<Vec<_>>>()?;
     let arguments = bind_arguments(routine, values)?;
-    let returned = match lua_calls::run_here(|| run(routine, state.schema.version, &arguments, role, deadline)) {
-        Err(error) if error.code == Code::SchemaChanged => return Ok(None),
-        returned => returned?,
-    };
+    let returned =
+        match lua_calls::run_on_current_fiber(|| run(routine, state.schema.version, &arguments, role, deadline)) {
+            Err(error) if error.code == Code::SchemaChanged => return Ok(None),
+            returned => returned?,
+        };
     decode_result(routine, &returned).map(Some)
 }
 
@@ -126,7 +127,7 @@ fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let deadline = if reader.is_empty() { Deadline::NEVER } else { Deadline::after_ms(reader.uint()?) };
     let run = || programs::run_on_new_fiber(&routine, arguments, role, deadline);
     let client = if has_client && !reader.take_nil() { Some(audit::Client::from_bytes(reader.bin()?)) } else { None };
-    let run = || audit::for_client(client.clone(), run);
+    let run = || audit::with_client(client.clone(), run);
     match bucket {
         Some(bucket) => storage::get()?.run_function((bucket, schema.state.placement.switched), true, run),
         None => run(),

@@ -67,7 +67,7 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
     let number = LAST.fetch_add(1, Ordering::Relaxed);
     bridge::on_tx(move || {
         let handle = start(move || {
-            let result = guard::contain(body);
+            let result = guard::catch_panic(body);
             AWAITED.with_borrow_mut(|awaited| awaited.remove(&number));
             // Sending fails only if the caller no longer waits.
             let _ = answer.send(result);
@@ -86,7 +86,7 @@ pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 's
 /// Runs a procedure on the current fiber.
 ///
 /// Errors: the body's; `LimitExceeded`.
-pub fn run_here<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn run_on_current_fiber<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
     let _slot = CallSlot::take()?;
     body()
 }

@@ -33,18 +33,18 @@ use crate::node::{self, Node};
 use crate::router;
 use arguments::Arguments;
 use catalog::{Setting, State};
+use cluster::ClusterAdapter;
 pub use cluster::ExactlyOnce;
-use cluster::ModuleCluster;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
-use running::{RunningQuery, outcome_of_unfinished};
+use running::{RunningQuery, interrupted_statement_error};
 use sql::cluster::Cluster;
 use sql::engine::Engine;
 use sql::front::bridge::{LimitedEngine, QueryLimits};
 use sql::front::parse::secrets;
 use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, is_simple, parse};
 use sql::result::StatementResult;
-use sql::stop::Stop;
+use sql::stop::StopFlag;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -113,7 +113,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
     let (session, bytes) = (call.session(), call.copy_args());
     if atomic::is_in_task() {
-        return handlers::statement(&bytes, session.user());
+        return handlers::run_point_statement(&bytes, session.user());
     }
     let Arguments { text, params, settings } = Arguments::read(&bytes, session.settings())?;
     execute(&session.with_settings(settings), text, params)
@@ -127,7 +127,7 @@ pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<Statement
     let (sql, deadline) = (Sql::get()?, deadline_of(session));
     match run_as_point(session, text, params, deadline)? {
         Some(result) => Ok(result),
-        None => run_on_threads(sql, session, text, params, ModuleCluster::for_session(session)?, deadline),
+        None => run_on_threads(sql, session, text, params, ClusterAdapter::for_session(session)?, deadline),
     }
 }
 
@@ -139,7 +139,7 @@ pub fn run_internal(
     params: &[u8],
     once: Option<ExactlyOnce>,
 ) -> Result<StatementResult> {
-    run_on_threads(Sql::get()?, session, text, params, ModuleCluster::internal(once), deadline_of(session))
+    run_on_threads(Sql::get()?, session, text, params, ClusterAdapter::internal(once), deadline_of(session))
 }
 
 /// The deadline of a statement that begins now.
@@ -192,7 +192,7 @@ fn run_on_threads(
     session: &Session,
     text: &str,
     params: &[u8],
-    cluster: ModuleCluster,
+    cluster: ClusterAdapter,
     deadline: Deadline,
 ) -> Result<StatementResult> {
     estimates::refresh(deadline)?;
@@ -210,22 +210,22 @@ fn run_on_threads(
         memory_bytes_max: session.settings().memory_bytes_max,
         began_writing: Arc::default(),
         retry_cause: Arc::default(),
-        stop: Stop::default(),
+        stop: StopFlag::default(),
     };
     let stop = context.stop.clone();
     let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
-    let has_read = cluster.has_read();
+    let has_read = cluster.unreplicated_reads();
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let (_running, work) = RunningQuery::register(session, text, context.deadline, stop, async move {
         sql.executor.execute(&cluster, &shared_text, &params, &context).await
     });
-    let result = bridge::run(deadline, work).and_then(|result| has_read.settle().map(|()| result));
+    let result = bridge::run(deadline, work).and_then(|result| has_read.await_replication().map(|()| result));
     result.map_err(|error| {
         let retry_cause = retry_cause.lock().unwrap_or_else(PoisonError::into_inner).take();
         let error = match retry_cause {
             Some(retry_cause) if error.code == Code::Timeout => crud::retry::timeout_error(&retry_cause),
             _ => error,
         };
-        outcome_of_unfinished(error, &began_writing)
+        interrupted_statement_error(error, &began_writing)
     })
 }

@@ -27,7 +27,7 @@ pub fn change(statement: &PlacementStatement, by: RoleId, deadline: Deadline) ->
     let warnings = warnings(&before, &after, change);
     if statement.is_dry_run {
         let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
-        return Ok(Plan::after(node, Some(&op), deadline)?.lines.into_iter().chain(warnings).collect());
+        return Ok(Plan::preview(node, Some(&op), deadline)?.lines.into_iter().chain(warnings).collect());
     }
     if after.placement.relocation.is_some() {
         // Tasks submitted during the relocation must move too.
@@ -62,7 +62,7 @@ fn await_end(node: &Node, change: &PlacementChange, version: u64, deadline: Dead
     let is_over = |state: &State| match change {
         PlacementChange::CreateTier { .. } => true,
         PlacementChange::AlterTier { name, .. } => state.topology.tiers.get(name).is_none_or(|tier| {
-            let mut owners = state.topology.replicasets_of(name).filter(|of| state.placement.owns_any(&of.name));
+            let mut owners = state.topology.replicasets_of(name).filter(|of| state.placement.owns_buckets(&of.name));
             owners.all(|owner| owner.in_sync.len() == tier.replication_factor as usize)
         }),
         PlacementChange::DropTier { name, .. } => state.topology.tiers.get(name).is_none_or(|tier| !tier.is_dropped),

@@ -6,7 +6,7 @@ use crate::router::execute::Request;
 use crate::router::scatter::{EncodedRows, RowFailure};
 use crate::router::{self, Snapshot, TableRoute};
 use crud::report::WriteReport;
-use crud::wire::{OnRowError, Verb};
+use crud::wire::{OnRowError, OpKind};
 use model::msgpack::Reader;
 use model::{Code, Engine, Result, Rights};
 use sql::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, Select};
@@ -33,7 +33,7 @@ struct Buffers {
 pub fn rights(plan: &PointPlan) -> Rights {
     match &plan.action {
         PointAction::Select(_) => Rights::SELECT,
-        PointAction::Insert { verb: Verb::Replace, .. } => Rights::INSERT.with(Rights::UPDATE),
+        PointAction::Insert { verb: OpKind::Replace, .. } => Rights::INSERT.with(Rights::UPDATE),
         PointAction::Insert { .. } => Rights::INSERT,
         PointAction::Update { .. } => Rights::UPDATE.with(Rights::SELECT),
         PointAction::Delete { .. } => Rights::DELETE.with(Rights::SELECT),
@@ -79,7 +79,7 @@ fn run(
             Some(StatementResult::Rows(select(plan, columns, route, deadline, buffers)?))
         }
         // The response to a multi-row batch does not count the skipped rows.
-        PointAction::Insert { verb: Verb::InsertOrSkip, .. } if is_sharded && keys > 1 => None,
+        PointAction::Insert { verb: OpKind::InsertOrSkip, .. } if is_sharded && keys > 1 => None,
         PointAction::Insert { verb, .. } => Some(StatementResult::Count(insert(*verb, route, deadline, buffers)?)),
         // Each key would be a separate transaction, so several keys are left to the worker threads, which group them.
         PointAction::Update { .. } | PointAction::Delete { .. } if is_sharded && keys == 1 => {
@@ -145,7 +145,7 @@ fn select_many(
     Ok(Some(RowSet { columns: columns.clone(), rows, count }))
 }
 
-fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers) -> Result<u64> {
+fn insert(verb: OpKind, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers) -> Result<u64> {
     let bound = &buffers.bound;
     let inserted = if route.tier.is_none() {
         let rows: Vec<&[u8]> = (0..bound.len()).map(|at| bound.item(at).0).collect();
@@ -157,7 +157,7 @@ fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buff
         buffers.operation.extend_from_slice(tuple);
         let request = Request { route, bucket, is_write: true, operation: &buffers.operation, deadline };
         let reply = router::get()?.execute(&request)?;
-        if verb == Verb::InsertOrSkip { count(reply.decode()?.first)? } else { 1 }
+        if verb == OpKind::InsertOrSkip { count(reply.decode()?.first)? } else { 1 }
     } else {
         insert_many(verb, route, deadline, bound)?
     };
@@ -165,7 +165,7 @@ fn insert(verb: Verb, route: &TableRoute, deadline: Deadline, buffers: &mut Buff
 }
 
 /// Inserts rows of several buckets, all or none on each replicaset.
-fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &BoundPlan) -> Result<u64> {
+fn insert_many(verb: OpKind, route: &TableRoute, deadline: Deadline, bound: &BoundPlan) -> Result<u64> {
     let mut rows = EncodedRows::new(&route.layout, verb, OnRowError::Atomic);
     rows.spans.reserve(bound.len());
     for at in 0..bound.len() {
@@ -183,14 +183,14 @@ fn insert_many(verb: Verb, route: &TableRoute, deadline: Deadline, bound: &Bound
     let owner = |at: usize| route.target(bound.item(at).1).map(|target| &target.replicaset);
     let mut report = WriteReport::default();
     for at in (0..bound.len()).filter(|at| failures.iter().all(|failure| failure.position != *at)) {
-        owner(at).into_iter().for_each(|replicaset| report.done(replicaset, 1));
+        owner(at).into_iter().for_each(|replicaset| report.record_success(replicaset, 1));
     }
     // Report the rows that caused the failure, not those rolled back with them.
     let is_cause = |failure: &&RowFailure| failure.error.code != Code::Cancelled;
     let mut named = HashSet::new();
     for failure in failures.iter().filter(is_cause) {
         if let Some(replicaset) = owner(failure.position).filter(|replicaset| named.insert((*replicaset).clone())) {
-            report.failed(replicaset, failure.error.clone());
+            report.record_failure(replicaset, failure.error.clone());
         }
     }
     report.into_result(failures.into_iter().next().map(|failure| failure.error))

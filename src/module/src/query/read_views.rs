@@ -38,7 +38,7 @@ pub fn count() -> usize {
 }
 
 /// Returns a query number that no earlier incarnation of this instance has used.
-pub fn next_query() -> u64 {
+pub fn next_query_number() -> u64 {
     if LAST_QUERY.load(Ordering::Relaxed) == 0 {
         let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let first = since_1970.as_nanos() as u64;

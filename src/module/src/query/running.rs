@@ -15,7 +15,7 @@ use catalog::InstanceState;
 use futures::future::{AbortHandle, Abortable};
 use model::msgpack::{Reader, write_array_len, write_bool, write_double, write_map_len, write_str, write_uint};
 use model::{Code, Error, Result};
-use sql::stop::Stop;
+use sql::stop::StopFlag;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -45,7 +45,7 @@ struct Entry {
     deadline: Instant,
     abort: AbortHandle,
     /// Interrupts a long-running step.
-    stop: Stop,
+    stop: StopFlag,
 }
 
 fn running() -> MutexGuard<'static, BTreeMap<u64, Entry>> {
@@ -62,7 +62,7 @@ impl RunningQuery {
         session: &Session,
         text: &str,
         deadline: Instant,
-        stop: Stop,
+        stop: StopFlag,
         work: F,
     ) -> (Self, impl Future<Output = Result<T>> + use<T, F>) {
         let (abort, registration) = AbortHandle::new_pair();
@@ -95,7 +95,7 @@ impl Drop for RunningQuery {
 
 /// Converts a timeout or cancellation to `Unknown` if the statement had begun to write, because its progress is
 /// unknown.
-pub fn outcome_of_unfinished(error: Error, began_writing: &AtomicBool) -> Error {
+pub fn interrupted_statement_error(error: Error, began_writing: &AtomicBool) -> Error {
     let is_about_waiting = matches!(error.code, Code::Timeout | Code::Cancelled) || error == threads::stopped_error();
     if !is_about_waiting || !began_writing.load(Ordering::Relaxed) {
         return error;
@@ -166,7 +166,7 @@ pub(super) fn list_all(user_filter: Option<u32>) -> Result<Vec<InstanceResponse>
             let mut args = Vec::with_capacity(8);
             write_array_len(&mut args, usize::from(user_filter.is_some()));
             user_filter.iter().for_each(|user| write_uint(&mut args, (*user).into()));
-            let answer = node.call(&recipient, LIST_RPC, &args, deadline).map_err(CallError::for_read);
+            let answer = node.call(&recipient, LIST_RPC, &args, deadline).map_err(CallError::into_read_error);
             (name, answer)
         }));
     }
@@ -252,7 +252,7 @@ pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
         write_uint(&mut args, number);
         user_filter.iter().for_each(|user| write_uint(&mut args, (*user).into()));
         let deadline = Deadline::after_ms(CANCEL_TIMEOUT_MS);
-        let answer = node.call(&recipient, CANCEL_RPC, &args, deadline).map_err(CallError::for_read)?;
+        let answer = node.call(&recipient, CANCEL_RPC, &args, deadline).map_err(CallError::into_read_error)?;
         Reader::new(&answer).bool()?
     };
     reply(call, was_running)

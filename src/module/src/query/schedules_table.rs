@@ -15,7 +15,7 @@ const TIMEOUT_MS: u64 = 2_000;
 /// Must run on a fiber of the tx thread.
 pub fn rows(state: &State) -> Result<Vec<Vec<Value>>> {
     let (router, schedules): (&'static Router, _) = (router::get()?, &state.programs.schedules);
-    let cursors: Vec<_> = schedules.iter().map(|(name, schedule)| router.cursor_of(name, schedule)).collect();
+    let cursors: Vec<_> = schedules.iter().map(|(name, schedule)| router.schedule_cursor_id(name, schedule)).collect();
     let requests = cursors.iter().flatten().filter(|_| state.format >= FORMAT_7).map(|id| Request::ScheduleStatus(*id));
     let mut answers = router.task_requests(requests.collect(), Deadline::after_ms(TIMEOUT_MS))?.into_iter();
     let rows = schedules.iter().zip(cursors).map(|((name, schedule), cursor)| {

@@ -3,10 +3,10 @@
 use super::{queries_table, schedules_table};
 use crate::bridge;
 use catalog::access::Identity;
-use catalog::op::BATCHES;
+use catalog::op::FORMAT_WITH_DDL_BATCHES;
 use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
-use model::table::{TASK_ROWS, TASKS};
+use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
 use model::{
     AccessChange, InstanceName, PrivilegeTarget, ReplicasetName, RequiredRights, Result, Routine, SchemaChange,
     Sequence, Table, TableId, TableState, TierName, View,
@@ -32,7 +32,8 @@ impl CatalogSchema {
     }
 
     fn has_tasks(&self) -> bool {
-        self.state.schema.operable(TASK_ROWS).is_some() && !self.state.schema.tables.contains_key(TASKS)
+        self.state.schema.operable_table(TASK_TABLE_NAME).is_some()
+            && !self.state.schema.tables.contains_key(TASK_VIEW_NAME)
     }
 
     fn caller(&self) -> Identity {
@@ -40,7 +41,7 @@ impl CatalogSchema {
     }
 
     /// Returns the same schema as visible to a role.
-    pub fn seen_by(&self, by: &Identity) -> Self {
+    pub fn visible_to(&self, by: &Identity) -> Self {
         let (state, rows) = (Arc::clone(&self.state), Arc::clone(&self.rows));
         Self { state, me: self.me.clone(), rows, by: Some(by.clone()) }
     }
@@ -57,7 +58,7 @@ pub fn publish(state: &Arc<State>, me: &InstanceName) {
 }
 
 /// Publishes new row count estimates. Called on the tx thread.
-pub fn publish_rows(rows: HashMap<TableId, u64>) {
+pub fn publish_row_estimates(rows: HashMap<TableId, u64>) {
     let rows = Arc::new(rows);
     *ROWS.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&rows));
     let mut current = CURRENT.write().unwrap_or_else(PoisonError::into_inner);
@@ -82,7 +83,7 @@ impl Schema for CatalogSchema {
     }
 
     fn table(&self, name: &str) -> Option<Arc<Table>> {
-        self.state.schema.operable(name)
+        self.state.schema.operable_table(name)
     }
 
     fn table_names(&self) -> Vec<String> {
@@ -92,8 +93,8 @@ impl Schema for CatalogSchema {
 
     fn view(&self, name: &str) -> Option<Arc<View>> {
         let tasks = || {
-            let reader = self.by.as_ref().filter(|by| !by.is_admin() && !by.has(OPERATOR)).map(|by| by.role);
-            (name == TASKS && self.has_tasks()).then(|| Arc::new(tasks::table::view(reader)))
+            let reader = self.by.as_ref().filter(|by| !by.is_admin() && !by.has_role(OPERATOR)).map(|by| by.role);
+            (name == TASK_VIEW_NAME && self.has_tasks()).then(|| Arc::new(tasks::table::view(reader)))
         };
         self.state.schema.views.get(name).map(Shared::arc).or_else(tasks)
     }
@@ -117,7 +118,7 @@ impl Schema for CatalogSchema {
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows {
         let (by, table) = (self.caller(), self.state.system_table(schema, name));
         if name == system::QUERIES.name {
-            let of = (!by.is_admin() && !by.has(MONITOR)).then_some(by.role);
+            let of = (!by.is_admin() && !by.has_role(MONITOR)).then_some(by.role);
             return Box::pin(bridge::on_tx_fiber(move || queries_table::rows(of)));
         }
         if table.is_some() && name == system::SCHEDULES {
@@ -129,12 +130,12 @@ impl Schema for CatalogSchema {
     }
 
     fn supports_ddl_batches(&self) -> bool {
-        self.state.format >= BATCHES
+        self.state.format >= FORMAT_WITH_DDL_BATCHES
     }
 
     fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
         let by = self.caller();
-        Ok(Arc::new(Self { state: Arc::new(self.state.after_change(by.role, change)?), ..self.seen_by(&by) }))
+        Ok(Arc::new(Self { state: Arc::new(self.state.after_change(by.role, change)?), ..self.visible_to(&by) }))
     }
 
     fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {

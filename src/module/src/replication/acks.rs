@@ -127,7 +127,7 @@ impl Drop for CommitGuard {
 /// Waits until every row that is visible now is in the WAL of all members in sync. Yields only if it must wait.
 ///
 /// Errors: `Timeout` after `ack_timeout_ms`.
-pub fn settle() -> Result<()> {
+pub fn await_visible_rows_replicated() -> Result<()> {
     let commits = commits()?;
     let last = commits.last.get();
     let is_logged = || commits.in_flight.borrow().first().is_none_or(|first| *first > last);
@@ -154,7 +154,7 @@ pub fn settle() -> Result<()> {
 fn acks() -> &'static Acks {
     ACKS.with(|cell| {
         *cell.get_or_init(|| {
-            event_loop::on_each_turn(wake_acknowledged);
+            event_loop::on_each_iteration(wake_acknowledged);
             Box::leak(Box::new(Acks {
                 rules: RefCell::default(),
                 waiting: RefCell::default(),
@@ -183,7 +183,7 @@ pub fn on_change(node: &'static Node, state: &State) {
     let holds = |name: &InstanceName, version| {
         state.topology.instances.get(name).is_some_and(|i| i.is_online() && i.version == version)
     };
-    let now = (written(), now_ms());
+    let now = (own_lsn(), now_ms());
     acks.rules.borrow_mut().update(&standing, holds, |name| numbers.of_member(state, name), now);
     if acks.rules.borrow().is_deposed() {
         acks.depose_waiters();
@@ -219,11 +219,14 @@ fn rows_shared_at_switch(number: Option<u32>, replicaset: &Replicaset) -> u64 {
 
 /// Returns the followers that can be added to the members in sync, with the versions of their catalog records. From now
 /// on no write is acknowledged without them; they have all earlier writes, and no rows that this master lacks.
-pub fn promise(state: &State, followers: &[Follower<InstanceName>]) -> Result<BTreeMap<InstanceName, u64>> {
-    failpoint::reach("ack.promising");
-    let (numbers, mine) = (ReplicaIds::read(), history::clock()?);
+pub fn enlist_in_sync_candidates(
+    state: &State,
+    followers: &[Follower<InstanceName>],
+) -> Result<BTreeMap<InstanceName, u64>> {
+    failpoint::trigger("ack.promising");
+    let (numbers, mine) = (ReplicaIds::read(), history::local_position()?);
     let number = |name: &InstanceName| numbers.of_member(state, name);
-    Ok(acks().rules.borrow_mut().promise(followers, (mine.number, &mine.clock), number))
+    Ok(acks().rules.borrow_mut().add_in_sync_candidates(followers, (mine.number, &mine.clock), number))
 }
 
 /// The members that have left a write of this instance unacknowledged for `after_ms`, whether or not a client waits for
@@ -231,8 +234,8 @@ pub fn promise(state: &State, followers: &[Follower<InstanceName>]) -> Result<BT
 pub fn stuck_members(after_ms: u64) -> BTreeSet<InstanceName> {
     let acks = acks();
     let oldest = acks.waiting.borrow().iter().find_map(Weak::upgrade).map(|waiting| (waiting.target, waiting.since_ms));
-    let (now, position) = ((written(), now_ms()), positions());
-    acks.rules.borrow_mut().stuck(oldest, now, after_ms, position)
+    let (now, position) = ((own_lsn(), now_ms()), positions());
+    acks.rules.borrow_mut().stalled_members(oldest, now, after_ms, position)
 }
 
 /// Writes a row, if nothing else does, to make followers report their positions. Called with each report while a
@@ -240,8 +243,8 @@ pub fn stuck_members(after_ms: u64) -> BTreeSet<InstanceName> {
 ///
 /// Tarantool suppresses a position that equals the last one reported over the previous connection. So a follower that
 /// lost rows and caught up again appears to lag until something is written.
-pub fn nudge(term: u64) {
-    let written = written();
+pub fn force_position_reports(term: u64) {
+    let written = own_lsn();
     if acks().nudged.replace(written) != written {
         return;
     }
@@ -259,7 +262,7 @@ pub fn nudge(term: u64) {
 ///
 /// Errors: `TooFewInSync`.
 pub fn check_in_sync() -> Result<()> {
-    let (now, wanted) = acks().rules.borrow().in_sync();
+    let (now, wanted) = acks().rules.borrow().in_sync_counts();
     if now >= wanted {
         return Ok(());
     }
@@ -280,13 +283,13 @@ pub fn await_in_sync() -> Result<()> {
 fn wait(is_write: bool) -> Result<()> {
     let acks = acks();
     if acks.rules.borrow().is_deposed() {
-        return acks.check_shared(written());
+        return acks.check_shared(own_lsn());
     }
-    if acks.rules.borrow().is_alone() && acks.rules.borrow().has_enough_in_sync(is_write) {
+    if acks.rules.borrow().needs_no_acks() && acks.rules.borrow().has_enough_in_sync(is_write) {
         return Ok(());
     }
-    failpoint::reach("ack.waiting");
-    let target = written();
+    failpoint::trigger("ack.waiting");
+    let target = own_lsn();
     let is_reached = || acks.acknowledged() >= target && acks.rules.borrow().has_enough_in_sync(is_write);
     if is_reached() {
         return Ok(());
@@ -307,11 +310,12 @@ fn wait(is_write: bool) -> Result<()> {
         return acks.check_shared(target);
     }
     if is_reached() {
-        failpoint::reach("ack.reached");
+        failpoint::trigger("ack.reached");
         return Ok(());
     }
     let position = positions();
-    let missing: Vec<String> = acks.rules.borrow().missing(target, position).iter().map(ToString::to_string).collect();
+    let missing: Vec<String> =
+        acks.rules.borrow().members_behind(target, position).iter().map(ToString::to_string).collect();
     let who = if missing.is_empty() { "as many members as min_in_sync requires".into() } else { missing.join(", ") };
     let message = format!(
         "the write is in this master's log, but {who} did not acknowledge it within {} ms: it may be lost if the master fails",
@@ -341,7 +345,7 @@ impl Acks {
     /// Checks that all members in sync had `target` rows of this instance, which is no longer master. Errors:
     /// `Unknown`.
     fn check_shared(&self, target: u64) -> Result<()> {
-        if self.rules.borrow().is_shared(target) {
+        if self.rules.borrow().was_replicated_up_to(target) {
             return Ok(());
         }
         let message = "the write is in this instance's log, but another master is taking over: it may be lost";
@@ -387,7 +391,7 @@ impl Acks {
 }
 
 /// The number of rows that this instance has written itself: its own LSN.
-pub fn written() -> u64 {
+pub fn own_lsn() -> u64 {
     relays::written_lsn().unwrap_or_else(|| positions_from_lua().get(&0).copied().unwrap_or(u64::MAX))
 }
 

@@ -17,13 +17,13 @@ thread_local! {
 
 /// Whether the lease is valid now, so that this instance may serve as master.
 #[inline]
-pub fn holds() -> bool {
+pub fn is_valid() -> bool {
     clock::since_boot_ns() < END_NS.get()
 }
 
 /// The number of leases begun so far. If it has changed, this instance was without a lease in between.
 #[inline]
-pub fn number() -> u64 {
+pub fn generation() -> u64 {
     LEASE_COUNT.get()
 }
 
@@ -36,9 +36,9 @@ pub fn renew(stamp_ns: u64, lease_ms: u64) -> bool {
     if !(PROCESS_START_NS.with(|began_ns| *began_ns)..=clock::since_boot_ns()).contains(&stamp_ns) {
         return false;
     }
-    let had_lease = holds();
-    END_NS.set(END_NS.get().max(lease::end(stamp_ns, lease_ms.saturating_mul(1_000_000))));
-    let begins = !had_lease && holds();
+    let had_lease = is_valid();
+    END_NS.set(END_NS.get().max(lease::expiry_time(stamp_ns, lease_ms.saturating_mul(1_000_000))));
+    let begins = !had_lease && is_valid();
     LEASE_COUNT.set(LEASE_COUNT.get() + u64::from(begins));
     begins
 }

@@ -28,8 +28,9 @@ const TIMEOUT_MS_DEFAULT: u64 = 3_600_000;
 fn read_options<'a>(node: &Node, mut args: Args<'a>, known: &[&str]) -> Result<(Options<'a>, Deadline)> {
     let options = Options::read(args.optional()?, &[known, &["timeout"]])?;
     args.end()?;
-    let deadline =
-        Deadline::after_ms(options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_MS_DEFAULT));
+    let deadline = Deadline::after_ms(
+        options.duration_ms("timeout", 0.001..=tasks::SECONDS_PER_DAY)?.unwrap_or(TIMEOUT_MS_DEFAULT),
+    );
     node.catch_up(deadline).map(|()| (options, deadline))
 }
 
@@ -47,7 +48,7 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
     let current = state.programs.roles.get(&name).and_then(|role| role.current.as_ref());
     let settle_ms = options.duration_ms("settle", 0.0..=3_600.0)?.unwrap_or(current.map_or(0, |_| SETTLE_MS_DEFAULT));
     let earlier = current.map(|current| &current.manifest.config);
-    manifest.config = manifest.config.with(earlier, options.raw("config").unwrap_or(EMPTY_MAP))?;
+    manifest.config = manifest.config.with_changes(earlier, options.raw("config").unwrap_or(EMPTY_MAP))?;
     let migrations = super::migration_files::list(&package, &state, &name)?;
     let mut release = Release { number: 0, manifest, archive, migrations };
     state.programs.check_deploy(&state, &release)?;
@@ -58,9 +59,9 @@ pub fn serve_deploy(call: &mut Call<'_>) -> Result<()> {
         if !release.manifest.tasks.is_empty() || !release.manifest.schedules.is_empty() {
             router::get()?.ensure_task_table(deadline)?;
         }
-        for (at, piece) in package.pieces().enumerate() {
+        for (at, piece) in package.chunks().enumerate() {
             let upload = ProgramChange::Upload { digest: archive.digest, at, bytes: piece.to_vec().into() };
-            propose::propose_until_known(node, &Entry::new(Op::Programs(upload)), deadline)?;
+            propose::propose_idempotent(node, &Entry::new(Op::Programs(upload)), deadline)?;
         }
         roll_out(node, &name, RoleChange::Deploy { release: Box::new(release), settle_ms }, deadline)?;
     }
@@ -93,7 +94,7 @@ fn inspect(release: &Release, package: &Package, check: fn(&LoadedRole) -> Resul
 
 fn validate(loaded: &LoadedRole, config: &Config) -> Result<()> {
     loaded
-        .hook("validate", config)
+        .run_hook("validate", config)
         .map_err(|failure| Error::from_text(Code::Config, &failure.error).with_subject("validate"))
 }
 
@@ -106,7 +107,7 @@ fn roll_out(node: &'static Node, name: &str, change: RoleChange, deadline: Deadl
         role => Some(role.and_then(|role| role.failure.clone()).filter(|failure| failure.rollout == id)),
     });
     let still_running = |error: Error| {
-        let hint = match migrate::waits_for(&node.state(), name) {
+        let hint = match migrate::wait_reason(&node.state(), name) {
             Some(obstacle) => format!("the roll-out continues, but its migrations wait for {obstacle}"),
             None => "the roll-out continues: see picodata.role.status()".to_owned(),
         };
@@ -142,9 +143,9 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     let ((_, deadline), state) = (read_options(node, args, &[])?, node.state());
     let no_version = || Error::new(Code::NoSuchRole, format!("role \"{name}\" has no running version"));
     let mut release = Release::clone(state.programs.role(name)?.current.as_ref().ok_or_else(no_version)?);
-    let config = release.manifest.config.with(None, changes)?;
+    let config = release.manifest.config.with_changes(None, changes)?;
     let before = std::mem::replace(&mut release.manifest.config, config.clone());
-    match super::agent(name).and_then(|agent| agent.serving()) {
+    match super::agent(name).and_then(|agent| agent.serving_version()) {
         Some(loaded) => validate(&loaded, &config)?,
         None => _ = inspect(&release, &Package::from_catalog(&state.programs, release.archive)?, |_| Ok(()))?,
     }

@@ -34,7 +34,7 @@ pub struct Agent {
     pub must_reload: Cell<bool>,
     /// The last catalog version that the agent has applied.
     pub applied_version: Cell<u64>,
-    serving: RefCell<Option<Rc<LoadedRole>>>,
+    serving_version: RefCell<Option<Rc<LoadedRole>>>,
     trial: RefCell<Option<Trial>>,
     /// The retiring version, and the deadline for its calls to end.
     retiring: RefCell<Option<(Rc<LoadedRole>, Deadline)>>,
@@ -92,7 +92,7 @@ impl Agent {
             lease: Lease::default(),
             must_reload: Cell::new(false),
             applied_version: Cell::new(0),
-            serving: RefCell::default(),
+            serving_version: RefCell::default(),
             trial: RefCell::default(),
             retiring: RefCell::default(),
             backoff: RefCell::default(),
@@ -101,8 +101,8 @@ impl Agent {
     }
 
     /// The version that takes new calls. A version on trial does so if the old one is absent or cannot run beside it.
-    pub fn serving(&self) -> Option<Rc<LoadedRole>> {
-        let serving = self.serving.borrow().clone();
+    pub fn serving_version(&self) -> Option<Rc<LoadedRole>> {
+        let serving = self.serving_version.borrow().clone();
         let stands_in =
             |tried: &Rc<LoadedRole>| tried.is_started() && serving.as_ref().is_none_or(|old| excludes(tried, old));
         self.trial_version().filter(stands_in).or(serving)
@@ -114,7 +114,7 @@ impl Agent {
 
     pub fn loaded(&self) -> impl Iterator<Item = Rc<LoadedRole>> {
         let retiring = self.retiring.borrow().clone().map(|(loaded, _)| loaded);
-        [self.serving.borrow().clone(), self.trial_version(), retiring].into_iter().flatten()
+        [self.serving_version.borrow().clone(), self.trial_version(), retiring].into_iter().flatten()
     }
 
     pub fn last_error(&self) -> Option<RoleError> {
@@ -164,7 +164,7 @@ impl Agent {
         // Stop the versions before unregistering them, so that the fiber that enforces the singleton lease can still
         // interrupt them.
         all.iter().for_each(|loaded| loaded.stop());
-        self.serving.take();
+        self.serving_version.take();
         self.retiring.take();
         if let Some(trial) = self.trial.borrow_mut().as_mut() {
             trial.loaded = Err(role_error("start", &Error::internal("Lua took more than lua_memory_max_mb")));
@@ -175,7 +175,9 @@ impl Agent {
     fn reconcile(&self, state: &State, role: &Role) {
         let me = &self.node.me.name;
         let wanted = role.release_on(me);
-        let turn = role.switching().filter(|rollout| rollout.turn.as_ref().is_some_and(|(instance, _)| instance == me));
+        let turn = role
+            .rollout_in_switch_stage()
+            .filter(|rollout| rollout.turn.as_ref().is_some_and(|(instance, _)| instance == me));
         if self.trial.borrow().as_ref().is_some_and(|trial| turn.is_none_or(|rollout| rollout.id != trial.rollout)) {
             match self.trial_version() {
                 Some(tried) if wanted.is_some_and(|wanted| wanted.number == tried.release.number) => {
@@ -233,7 +235,7 @@ impl Agent {
     }
 
     fn serve(&self, state: &State, role: &Role, release: &Shared<Release>) -> Result<(), RoleError> {
-        let serving = self.serving.borrow().clone().filter(|serving| serving.release.number == release.number);
+        let serving = self.serving_version.borrow().clone().filter(|serving| serving.release.number == release.number);
         match serving {
             Some(serving)
                 if self.trial_version().is_some_and(|tried| tried.is_started() && excludes(&tried, &serving)) =>
@@ -262,7 +264,8 @@ impl Agent {
         }
         self.retire(true);
         let load = || {
-            let is_lacking = |name: &&String| super::agent(name).is_none_or(|needed| needed.serving().is_none());
+            let is_lacking =
+                |name: &&String| super::agent(name).is_none_or(|needed| needed.serving_version().is_none());
             if let Some(needed) = release.manifest.needs.iter().find(is_lacking) {
                 return Err(Error::new(
                     Code::RoleFailed,
@@ -282,14 +285,14 @@ impl Agent {
         release: &Release,
         loaded: &Rc<LoadedRole>,
     ) -> Result<(), RoleError> {
-        let may_run = || !release.is_exclusive() || self.lease.holds();
+        let may_run = || !release.is_singleton() || self.lease.is_held();
         if role.runs_on(state, release, &self.node.me.name) && may_run() {
             let others = self.loaded().filter(|other| !Rc::ptr_eq(other, loaded) && excludes(other, loaded));
             others.for_each(|other| other.stop());
-            loaded.keep_running(&release.manifest.config, may_run)?;
+            loaded.ensure_running(&release.manifest.config, may_run)?;
             self.schedule_pass(loaded.next_check.get());
-        } else if !loaded.is_finishing() {
-            loaded.keep_stopped(&release.manifest.config)?;
+        } else if !loaded.is_draining_calls() {
+            loaded.ensure_stopped(&release.manifest.config)?;
         }
         Ok(())
     }
@@ -297,7 +300,7 @@ impl Agent {
     /// Sends new calls to another version, and retires the current one.
     fn switch(&self, to: Option<Rc<LoadedRole>>) {
         to.as_ref().inspect(|to| log::info!("role {}: version {} serves", self.name, to.manifest().version));
-        if let Some(old) = self.serving.replace(to) {
+        if let Some(old) = self.serving_version.replace(to) {
             self.retire(true);
             old.is_retiring.set(true);
             let drain_ms = self.node.state().settings.count(Setting::RoleDrainS) as u64 * 1_000;
@@ -318,9 +321,10 @@ impl Agent {
     }
 
     fn request_turn(&self, state: &State, role: &Role) {
-        let Some(rollout) = role.switching().filter(|rollout| rollout.turn.is_none()) else { return };
+        let Some(rollout) = role.rollout_in_switch_stage().filter(|rollout| rollout.turn.is_none()) else { return };
         let can_load = self.retiring.borrow().as_ref().is_none_or(|(old, _)| old.release.number == rollout.to.number);
-        if let Some(me) = role.next_turn(state).filter(|next| next.name == self.node.me.name && can_load) {
+        if let Some(me) = role.next_instance_to_switch(state).filter(|next| next.name == self.node.me.name && can_load)
+        {
             let (instance, incarnation) = (me.name.clone(), me.incarnation);
             self.propose(RoleChange::Begin { rollout: rollout.id, instance, incarnation });
         }
@@ -369,14 +373,14 @@ impl Agent {
 
 /// Whether two versions must not be started at the same time.
 fn excludes(one: &LoadedRole, other: &LoadedRole) -> bool {
-    one.release.is_exclusive() || other.release.is_exclusive()
+    one.release.is_singleton() || other.release.is_singleton()
 }
 
 /// Checks the tables and procedures that schedules name. This happens only now, because the migrations may create them.
 fn check_schedules(state: &State, release: &Release) -> Result<(), RoleError> {
     release.manifest.schedules.iter().try_for_each(|(name, schedule)| {
         let found = router::submission::policy_of(state, &schedule.submission.task);
-        let found = found.and_then(|_| router::get()?.home_of(&schedule.submission));
+        let found = found.and_then(|_| router::get()?.key_location_of(&schedule.submission));
         found.map(drop).map_err(|error| role_error(&format!("schedule {name}"), &error))
     })
 }

@@ -65,7 +65,7 @@ pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
     let request: Request<'_> = decode(&bytes)?;
     // The audit names the caller, and not the service user of the instance that forwarded the call.
     let client = request.4.and_then(client_of);
-    call.reply(&audit::for_client(client, || run(request))?)
+    call.reply(&audit::with_client(client, || run(request))?)
 }
 
 fn execute(request: &[u8]) -> Result<Vec<u8>> {
@@ -99,11 +99,11 @@ fn client_of(caller: RoleId) -> Option<Client> {
 fn await_function(name: &str, is_placed: bool) -> Result<Rc<LoadedRole>> {
     let last_error = || super::agent(name.split_once('.')?.0)?.last_error();
     let ready = || {
-        let loaded =
-            super::serving(name).filter(|loaded| loaded.manifest().functions.contains(name) && loaded.is_ready());
+        let loaded = super::serving_version(name)
+            .filter(|loaded| loaded.manifest().functions.contains(name) && loaded.is_ready());
         loaded.filter(|loaded| !is_placed || loaded.is_started())
     };
-    let loaded = super::changed()?.wait_until(Deadline::after_ms(READY_TIMEOUT_MS), "", ready).map_err(|_| {
+    let loaded = super::change_event()?.wait_until(Deadline::after_ms(READY_TIMEOUT_MS), "", ready).map_err(|_| {
         let cause = last_error().map_or_else(String::new, |failure| format!(": {}", failure.error));
         Error::new(Code::NotReady, format!("{name} is not ready on the target instance{cause}"))
             .with_hint("see picodata.role.status()")
@@ -139,7 +139,7 @@ fn authorize_call(session: &Session, node: &Node, name: &str, args: &[u8], deadl
 }
 
 /// `picodata.call`: handles the functions of roles, and passes any other call to `query`.
-pub fn serve_at_key(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_call_by_key(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let name = items(call.args())?.get(3).and_then(|name| Reader::new(name).str().ok());
     if name.is_none_or(|name| node.state().programs.role_of(name).is_none()) {
@@ -169,7 +169,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let (name, args) = (given.text("the name of a function")?, given.optional()?.unwrap_or(EMPTY_ARRAY));
     let options = Options::read(given.optional()?, &[&["on", "timeout"]])?;
     given.end()?;
-    let timeout_ms = options.duration_ms("timeout", 0.001..=tasks::DAY_S)?.unwrap_or(TIMEOUT_DEFAULT_MS);
+    let timeout_ms = options.duration_ms("timeout", 0.001..=tasks::SECONDS_PER_DAY)?.unwrap_or(TIMEOUT_DEFAULT_MS);
     let deadline = Deadline::after_ms(timeout_ms);
     let caller = authorize_call(call.session(), node, name, args, deadline)?;
     let request = |site| request(name, args, site, caller, deadline);
@@ -178,7 +178,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
         "all" => call_on_all(node, name, request(CallTarget::Holder)?.into(), deadline)?,
         instance => send(node, || Ok(instance.into()), &request(CallTarget::Named)?, deadline)?,
     };
-    stored_functions::note_result(name, &result);
+    stored_functions::save_result(name, &result);
     call.reply(&result)
 }
 
@@ -211,7 +211,7 @@ fn holders(state: &State, name: &str) -> Result<Vec<InstanceName>> {
 
 /// Picks this instance if it runs the role, otherwise a random instance that does, preferably a healthy one.
 fn any_holder(node: &Node, name: &str) -> Result<InstanceName> {
-    if super::serving(name).is_some_and(|here| here.is_started() && here.manifest().functions.contains(name)) {
+    if super::serving_version(name).is_some_and(|here| here.is_started() && here.manifest().functions.contains(name)) {
         return Ok(node.me.name.clone());
     }
     let state = node.state();

@@ -16,14 +16,16 @@ use tlua::ffi::{self as lua, lua_State};
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
-    // SAFETY: works on the stack of this call. Nothing with a destructor is alive when the error on top of it is raised.
+    // SAFETY: works on the stack of this call. Nothing with a destructor is alive when the error on top of it is
+    // raised.
     unsafe {
         let (Some(key), Some(group)) = (uint_arg(l, 2).map(ProgramGroup), uint_arg(l, 3).map(ProgramGroup)) else {
             return 0;
         };
         let is_connection = lua::lua_toboolean(l, 4) != 0;
         lua::lua_settop(l, 1);
-        let has_failed = group.is_open() && guard::contain(|| Ok(run_body(l, key, group, is_connection))) != Ok(true);
+        let has_failed =
+            group.is_open() && guard::catch_panic(|| Ok(run_body(l, key, group, is_connection))) != Ok(true);
         if has_failed { lua::lua_error(l) } else { 0 }
     }
 }
@@ -31,13 +33,13 @@ pub unsafe extern "C-unwind" fn supervise(l: *mut lua_State) -> c_int {
 /// Calls the function on the stack; returns whether it succeeded. On failure the error to raise is on top of the stack.
 unsafe fn run_body(l: *mut lua_State, key: ProgramGroup, group: ProgramGroup, is_connection: bool) -> bool {
     let (role, mut original) = (LoadedRole::find(key), None);
-    let connection = role.as_deref().filter(|_| is_connection).and_then(LoadedRole::count_connection);
+    let connection = role.as_deref().filter(|_| is_connection).and_then(LoadedRole::register_connection);
     // SAFETY: guaranteed by the caller.
     let body =
         || unsafe { script::protected_call(l, 0) }.inspect_err(|raised| original = Some(raised.error.to_string()));
     let Err(LuaError { error, .. }) = watchdog::run(Some(group), body) else { return true };
     drop(connection);
-    let scrub = |text: &str| role.as_ref().map_or_else(|| text.to_owned(), |role| role.scrub(text));
+    let scrub = |text: &str| role.as_ref().map_or_else(|| text.to_owned(), |role| role.mask_secrets(text));
     let is_interrupted = matches!(error.code, Code::LimitExceeded | Code::Cancelled);
     let text = scrub(&error.to_string());
     // Keep the original error object for `join`, unless it must be replaced or contains a secret.

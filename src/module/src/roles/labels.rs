@@ -2,7 +2,7 @@
 
 use crate::host::{Call, Deadline, fiber};
 use crate::node::{Node, TIMEOUT_DEFAULT, propose};
-use catalog::op::PROGRAMS;
+use catalog::op::FORMAT_WITH_PROGRAMS;
 use catalog::programs::ProgramChange;
 use catalog::{Entry, Op};
 use crud::request::Args;
@@ -25,12 +25,13 @@ pub(super) fn announce(node: &'static Node) {
         return;
     }
     let entry = Entry::new(Op::Programs(ProgramChange::SetLabels { instance, labels, are_given: true }));
-    let set = move || propose::propose_until_known(node, &entry, Deadline::after(TIMEOUT_DEFAULT)).map(drop);
+    let set = move || propose::propose_idempotent(node, &entry, Deadline::after(TIMEOUT_DEFAULT)).map(drop);
     let report = |error| log::error!("the labels of this instance were not set: {error}");
     if set().is_err() {
         // The cluster may be in the middle of an upgrade.
-        let upgraded =
-            move || node.wait_for(Deadline::NEVER, "the format", |now| (now.format >= PROGRAMS).then_some(()));
+        let upgraded = move || {
+            node.wait_for(Deadline::NEVER, "the format", |now| (now.format >= FORMAT_WITH_PROGRAMS).then_some(()))
+        };
         let later = fiber::spawn("pico_labels", move || upgraded().and_then(|()| set()).unwrap_or_else(report));
         later.map(drop).unwrap_or_else(report);
     }

@@ -150,7 +150,7 @@ impl LoadedRole {
     }
 
     /// Ensures that this version is stopped, but stays loaded with this configuration.
-    pub(super) fn keep_stopped(&self, config: &Config) -> Result<(), RoleError> {
+    pub(super) fn ensure_stopped(&self, config: &Config) -> Result<(), RoleError> {
         self.stop();
         self.is_placed.set(false);
         self.config.replace(config.clone());
@@ -167,24 +167,25 @@ impl LoadedRole {
     ) -> Result<Vec<u8>, LuaError> {
         let (key, name, client) = (Arg::Number(self.group.0), member(name).to_owned(), audit::client());
         let call = move || LUA.call(entry, &[key, name.as_str().into(), Arg::Bytes(&input)]);
-        let program = move || audit::for_client(client, || context.enter(call));
+        let program = move || audit::with_client(client, || context.enter(call));
         watchdog::run_on_new_fiber(group, until, program).map_err(|raised| self.scrubbed(raised))
     }
 
     /// Removes the configuration's secrets from a string.
-    pub(super) fn scrub(&self, text: &str) -> String {
+    pub(super) fn mask_secrets(&self, text: &str) -> String {
         self.config.borrow().mask_secrets(text)
     }
 
     fn scrubbed(&self, mut raised: LuaError) -> LuaError {
         // Scrub both as one string: a secret may span the message and the hint.
-        let Error { message, hint, .. } = Error::from_text(raised.error.code, &self.scrub(&raised.error.to_string()));
+        let Error { message, hint, .. } =
+            Error::from_text(raised.error.code, &self.mask_secrets(&raised.error.to_string()));
         (raised.error.message, raised.error.hint) = (message, hint);
         raised
     }
 
     /// Runs a life cycle hook, if the role has it.
-    pub(super) fn hook(&self, step: &str, config: &Config) -> Result<(), RoleError> {
+    pub(super) fn run_hook(&self, step: &str, config: &Config) -> Result<(), RoleError> {
         let group = self.start_group.get().filter(|life| life.is_open()).unwrap_or(self.group);
         let deadline = Deadline::after_ms(self.manifest().timeout_ms);
         let ran = self.run((group, CallContext::default()), c"hook", step, config.pack_with_secrets(), deadline);
@@ -194,7 +195,7 @@ impl LoadedRole {
 
     /// Ensures that it runs with this configuration, and checks its health when due. Stops it after a failure.
     /// `may_start` is called immediately before the start.
-    pub(super) fn keep_running(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), RoleError> {
+    pub(super) fn ensure_running(&self, config: &Config, may_start: impl Fn() -> bool) -> Result<(), RoleError> {
         self.reconcile(config, may_start).inspect_err(|_| self.stop())
     }
 
@@ -209,15 +210,15 @@ impl LoadedRole {
             }
             self.config.replace(config.clone());
             self.start_group.set(Some(self.group.open_subgroup()));
-            self.hook("start", config)?;
+            self.run_hook("start", config)?;
             self.is_started.set(true);
             self.next_check.set(Deadline::after_ms(0));
         } else if is_changed {
-            self.hook("configure", config)?;
+            self.run_hook("configure", config)?;
             self.config.replace(config.clone());
         }
         if self.next_check.get().has_passed() {
-            self.hook("check", config)?;
+            self.run_hook("check", config)?;
             let has_check = self.manifest().hooks.contains("check");
             self.next_check.set(if has_check { Deadline::after_ms(CHECK_MS) } else { Deadline::NEVER });
         }
@@ -231,7 +232,7 @@ impl LoadedRole {
         }
         self.is_started.set(false);
         let config = self.config.borrow().clone();
-        if let Err(RoleError { error, .. }) = self.hook("stop", &config) {
+        if let Err(RoleError { error, .. }) = self.run_hook("stop", &config) {
             log::warn!("role {}: stop: {error}", self.manifest().name);
         }
         self.end_fibers();
@@ -254,7 +255,7 @@ impl LoadedRole {
     }
 
     /// Registers a connection. None if the version is already retiring: new connections must not keep it loaded.
-    pub(super) fn count_connection(&self) -> Option<Connection<'_>> {
+    pub(super) fn register_connection(&self) -> Option<Connection<'_>> {
         (!self.is_retiring.get()).then(|| {
             self.connections.set(self.connections.get() + 1);
             Connection(self)
@@ -269,8 +270,8 @@ impl LoadedRole {
     /// Whether this version must keep running during a graceful shutdown so that its calls can finish. The shutdown
     /// begins with a switchover, which would otherwise stop a role placed on `masters`. Always false for a singleton
     /// role.
-    pub(super) fn is_finishing(&self) -> bool {
-        drain::is_stopping() && self.is_started() && self.calls.get() > 0 && !self.release.is_exclusive()
+    pub(super) fn is_draining_calls(&self) -> bool {
+        drain::is_stopping() && self.is_started() && self.calls.get() > 0 && !self.release.is_singleton()
     }
 
     fn notify_if_drained(&self) {
@@ -314,10 +315,11 @@ impl LoadedRole {
         result.map(sanitize_result).map_err(|raised| with_program_name(raised, name).error)
     }
 
-    /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version ended.
+    /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version
+    /// ended.
     pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, LuaError> {
         // For a role with `place: one`, computing must stop when the lease ends.
-        let group = self.start_group.get().filter(|_| self.release.is_exclusive()).unwrap_or(self.group);
+        let group = self.start_group.get().filter(|_| self.release.is_singleton()).unwrap_or(self.group);
         self.run_counted(
             (group, context_of(task)),
             c"compute",
@@ -329,11 +331,11 @@ impl LoadedRole {
 
     /// Whether `compute` may run. Running attempts are interrupted when this becomes false.
     pub fn may_compute(&self) -> bool {
-        if self.release.is_exclusive() { self.is_started() } else { self.group.is_open() }
+        if self.release.is_singleton() { self.is_started() } else { self.group.is_open() }
     }
 
     /// Runs a task's transaction on this fiber: its `run`, or its `apply` if `computed` is given.
-    pub fn handle(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, LuaError> {
+    pub fn run_task_transaction(&self, task: &Task, computed: Option<&[u8]>) -> Result<Vec<u8>, LuaError> {
         let id = task.id().to_string();
         let args = [
             Arg::Number(self.group.0),

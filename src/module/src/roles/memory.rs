@@ -19,7 +19,7 @@ const PROCEDURE_BYTES_MIN: usize = 1 << 20;
 
 pub(super) fn start() -> Result<()> {
     let shortage = memory_limit::start()?;
-    event_loop::on_each_turn(|| _ = is_over_limit());
+    event_loop::on_each_iteration(|| _ = is_over_limit());
     fiber::spawn("pico_lua_memory", move || {
         while !fiber::is_cancelled() {
             shortage.wait();
@@ -36,14 +36,15 @@ pub(super) fn start() -> Result<()> {
 /// Frees Lua memory; returns whether enough is free now.
 fn free_memory() -> Result<bool> {
     // Aim for 90% of the limit: just below it, all time would be spent collecting garbage.
-    let collect = || memory_limit::inspect(sandbox::collect).map(|bytes| bytes < memory_limit::limit() / 10 * 9);
+    let collect =
+        || memory_limit::run_memory_check(sandbox::collect_garbage).map(|bytes| bytes < memory_limit::limit() / 10 * 9);
     // Far above the limit there may be no time to collect first.
     let is_urgent = is_above_percent(150);
     if !is_urgent && collect()? {
         return Ok(true);
     }
     let mut is_collected = !is_urgent;
-    for (group, bytes) in memory_limit::inspect(sandbox::by_size)? {
+    for (group, bytes) in memory_limit::run_memory_check(sandbox::memory_by_sandbox)? {
         let agent = super::agents().into_iter().find(|agent| agent.loaded().any(|loaded| loaded.group == group));
         if agent.is_none() && bytes < PROCEDURE_BYTES_MIN {
             continue;
@@ -69,7 +70,7 @@ fn reload(agent: &Agent, bytes: usize) -> Result<()> {
     agent.must_reload.set(true);
     agent.due.wake();
     let is_reloaded = || (!agent.must_reload.get() || super::agent(name).is_none()).then_some(());
-    super::changed()?.wait_until(Deadline::NEVER, "a role", is_reloaded)
+    super::change_event()?.wait_until(Deadline::NEVER, "a role", is_reloaded)
 }
 
 fn reset_procedure(group: ProgramGroup, bytes: usize) {

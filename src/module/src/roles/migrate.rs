@@ -10,7 +10,7 @@ use crate::host::{Deadline, failpoint, fiber};
 use crate::local::notes;
 use crate::node::{Node, TIMEOUT_DEFAULT};
 use crate::query::{self, ExactlyOnce};
-use catalog::programs::migration::{MigrationProgress, MigrationScript, StepReceipt};
+use catalog::programs::migration::{MigrationProgress, MigrationScript, MigrationStepRecord};
 use catalog::programs::{ProgramChange, RoleChange};
 use catalog::{Guard, Op, Setting, State};
 use model::access::ADMIN;
@@ -30,9 +30,11 @@ pub fn start(node: &'static Node) -> Result<()> {
         let mut created = BTreeMap::<String, CreatedObjects>::new();
         while !fiber::is_cancelled() {
             let state = node.state();
-            created.retain(|name, _| state.programs.roles.get(name).is_some_and(|role| role.script().is_some()));
+            created.retain(|name, _| {
+                state.programs.roles.get(name).is_some_and(|role| role.running_migrations().is_some())
+            });
             let may_run = obstacle(&state).is_none();
-            match state.programs.roles.values().find(|role| may_run && role.script().is_some()) {
+            match state.programs.roles.values().find(|role| may_run && role.running_migrations().is_some()) {
                 None => _ = node.catalog.changed.wait(Deadline::NEVER),
                 Some(_) if !node.raft.is_leader() => _ = node.raft.changed.wait(Deadline::NEVER),
                 Some(role) => {
@@ -55,15 +57,15 @@ pub fn start(node: &'static Node) -> Result<()> {
 fn obstacle(state: &State) -> Option<&'static str> {
     let relocation = state.placement.relocation.as_ref()?;
     // A pause stops the copying, but not the deletion of the copies that are left.
-    Some(match relocation.is_undecided() && !state.settings.boolean(Setting::Balance) {
+    Some(match relocation.is_before_switch() && !state.settings.boolean(Setting::Balance) {
         true => "a move between tiers, which is paused; run `picodata balance on`",
         false => "a move between tiers; `picodata status` shows its progress",
     })
 }
 
 /// What the migrations of this role are waiting for; None if it has none to run, or they can run.
-pub(super) fn waits_for(state: &State, role: &str) -> Option<&'static str> {
-    state.programs.roles.get(role)?.script()?;
+pub(super) fn wait_reason(state: &State, role: &str) -> Option<&'static str> {
+    state.programs.roles.get(role)?.running_migrations()?;
     obstacle(state)
 }
 
@@ -100,7 +102,7 @@ impl<'a> MigrationRunner<'a> {
     fn run_file(mut self, created: &mut CreatedObjects) -> Result<()> {
         let file = self.script.files.get(self.script.file).ok_or_else(taken_over_error)?.name.clone();
         let state = self.node.state();
-        created.continue_in(self.rollout, self.node.raft.status().term);
+        created.reset_if_stale(self.rollout, self.node.raft.status().term);
         let text = Package::from_catalog(&state.programs, self.script.archive)?.migration(&file)?;
         let (up, down) = (text.up, text.down.unwrap_or_default());
         let steps = match self.script {
@@ -112,7 +114,7 @@ impl<'a> MigrationRunner<'a> {
         };
         // A file that ran to its end is undone completely or not at all.
         if let MigrationScript { is_down: true, failed_step: None, step: 0, receipt: None, .. } = self.script
-            && state.programs.role(self.role)?.is_undoing_failure()
+            && state.programs.role(self.role)?.is_undoing_failed_migration()
             && let Some(reason) =
                 created.reason_not_to_undo(&self.node.state(), &steps).or(steps.is_empty().then(|| EMPTY.into()))
         {
@@ -129,7 +131,7 @@ impl<'a> MigrationRunner<'a> {
             match ran {
                 Err(error) if !(is_half_file && finds_nothing(error.code)) => {
                     let remains = self.describe_leftovers(&steps, down, created)?;
-                    return self.fail(role_error(&file, &step.locate(error)).error + &remains);
+                    return self.fail(role_error(&file, &step.with_file_position(error)).error + &remains);
                 }
                 _ => self.advance(MigrationProgress::Stepped)?,
             }
@@ -167,9 +169,9 @@ impl<'a> MigrationRunner<'a> {
     fn run_until_known(&mut self, file: &str, text: &str) -> Result<Result<()>> {
         let mut attempts = 1;
         loop {
-            failpoint::reach("migration.step_begins");
+            failpoint::trigger("migration.step_begins");
             let ran = self.run_step(file, text);
-            failpoint::reach("migration.step_done");
+            failpoint::trigger("migration.step_done");
             match ran {
                 Err(error) if is_transient(error.code) && attempts < ATTEMPTS_MAX => {
                     self.advance(MigrationProgress::Resumed)?
@@ -183,11 +185,13 @@ impl<'a> MigrationRunner<'a> {
     fn run_step(&self, file: &str, text: &str) -> Result<()> {
         let MigrationScript { ticket, receipt, is_down, step, .. } = self.script;
         let has_run = match receipt {
-            Some(StepReceipt::Prepared(id)) => self.node.wait_for(Deadline::NEVER, "a schema change", |state| {
-                let is_over = state.schema.finished_last() >= id;
-                is_over.then(|| state.schema.finished.get(&id) == Some(&None))
-            })?,
-            Some(StepReceipt::Rows(index)) => are_written(self.role, index)?,
+            Some(MigrationStepRecord::Prepared(id)) => {
+                self.node.wait_for(Deadline::NEVER, "a schema change", |state| {
+                    let is_over = state.schema.last_finished_change_id() >= id;
+                    is_over.then(|| state.schema.finished.get(&id) == Some(&None))
+                })?
+            }
+            Some(MigrationStepRecord::Rows(index)) => are_written(self.role, index)?,
             receipt => receipt.is_some(),
         };
         if has_run {
@@ -217,7 +221,7 @@ fn partial_down_steps(up: &[Step], failed: usize, down: Vec<LocatedStatement>) -
 fn current_script(node: &Node, role: &str) -> Result<(u64, MigrationScript)> {
     let state = node.state();
     let role = state.programs.role(role)?;
-    role.rollout.as_ref().map(|rollout| rollout.id).zip(role.script().cloned()).ok_or_else(taken_over_error)
+    role.rollout.as_ref().map(|rollout| rollout.id).zip(role.running_migrations().cloned()).ok_or_else(taken_over_error)
 }
 
 fn taken_over_error() -> Error {

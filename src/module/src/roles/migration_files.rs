@@ -5,7 +5,7 @@ use super::package::{MigrationText, Package};
 use super::steps::{self, LocatedStatement};
 use catalog::State;
 use catalog::op::FORMAT_7;
-use catalog::programs::history::{check_order, number_of, recorded_name, unnumbered_folders};
+use catalog::programs::history::{check_order, migration_number, recorded_name, unnumbered_folders};
 use catalog::programs::migration::Migration;
 use model::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
@@ -43,8 +43,8 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         path.starts_with("migrations/") && path.ends_with(".sql") && !path.ends_with(".down.sql")
     };
     let mut paths: Vec<&str> = package.paths()?.into_iter().filter(is_up).collect();
-    paths.sort_by_cached_key(|path| (number_of(&recorded_name(path)), digit_groups(path)));
-    let numbers: Vec<_> = paths.iter().map(|path| number_of(&recorded_name(path))).collect();
+    paths.sort_by_cached_key(|path| (migration_number(&recorded_name(path)), digit_groups(path)));
+    let numbers: Vec<_> = paths.iter().map(|path| migration_number(&recorded_name(path))).collect();
     let (applied, mut files) = (state.programs.applied_migrations(role), Vec::new());
     let mut suspect = None;
     for (at, path) in paths.into_iter().enumerate() {
@@ -68,7 +68,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
     for file in
         compared.iter_mut().filter(|file| !missing.is_empty() && applied.iter().all(|old| old.name != file.name))
     {
-        let earlier = package.earlier_up(&file.name)?.as_deref().map(earlier_digests);
+        let earlier = package.legacy_up_statements(&file.name)?.as_deref().map(earlier_digests);
         if let Some(old) = missing.iter().find(|old| earlier.is_some_and(|digests| digests.contains(&old.digest))) {
             file.digest = old.digest;
         }
@@ -129,7 +129,7 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     }
     let (name, digest) = if state.format >= FORMAT_7 {
         (recorded_name(path), digest_of(&normalized))
-    } else if let Some(earlier) = package.earlier_up(path)?.filter(|earlier| has_texts(&up, earlier)) {
+    } else if let Some(earlier) = package.legacy_up_statements(path)?.filter(|earlier| has_texts(&up, earlier)) {
         (path.to_owned(), digest_of(&earlier.join(";")))
     } else {
         let message = "instances of the older build would read this migration file differently";
@@ -158,7 +158,8 @@ fn recognise(package: &Package, state: &State, role: &str, known: &Migration) ->
     if file.digest == known.digest {
         return Ok(file);
     }
-    if let Some(earlier) = package.earlier_up(name)?.filter(|up| earlier_digests(up).contains(&known.digest)) {
+    if let Some(earlier) = package.legacy_up_statements(name)?.filter(|up| earlier_digests(up).contains(&known.digest))
+    {
         // An older build may have run the down migration too, if it did not recognize its marker.
         file.has_down &= has_texts(&text.up, &earlier);
         file.digest = known.digest;

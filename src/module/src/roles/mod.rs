@@ -59,7 +59,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 }
 
 /// Fires when the roles served on this instance may have changed.
-pub fn changed() -> Result<&'static Event> {
+pub fn change_event() -> Result<&'static Event> {
     CHANGED.get().ok_or_else(|| Error::internal("roles are not started"))
 }
 
@@ -108,20 +108,20 @@ fn wake_agents() {
 }
 
 /// The version that takes new calls of a function or task, such as `shop.total`, on this instance.
-pub fn serving(name: &str) -> Option<Rc<LoadedRole>> {
-    agent(name.split_once('.')?.0)?.serving()
+pub fn serving_version(name: &str) -> Option<Rc<LoadedRole>> {
+    agent(name.split_once('.')?.0)?.serving_version()
 }
 
 /// The versions that are placed here and take new calls.
-pub fn started() -> Vec<Rc<LoadedRole>> {
-    agents().iter().filter_map(|agent| agent.serving()).filter(|loaded| loaded.is_started()).collect()
+pub fn started_versions() -> Vec<Rc<LoadedRole>> {
+    agents().iter().filter_map(|agent| agent.serving_version()).filter(|loaded| loaded.is_started()).collect()
 }
 
 /// Waits until all agents have applied the current catalog version, successfully or not.
 fn await_agents(node: &Node, deadline: Deadline) -> Result<()> {
     let version = node.state().version;
     let have_followed = || agents().iter().all(|agent| agent.applied_version.get() >= version).then_some(());
-    changed()?.wait_until(deadline, "the roles of this instance", have_followed)
+    change_event()?.wait_until(deadline, "the roles of this instance", have_followed)
 }
 
 /// Sets this instance's labels and waits for its roles. This is the last step of startup.
@@ -137,7 +137,7 @@ pub fn await_start(node: &'static Node) {
 pub fn shut_down(deadline: Deadline) -> Result<()> {
     IS_STOPPING.set(true);
     wake_agents();
-    changed()?.wait_until(deadline, "roles to stop", || agents().is_empty().then_some(()))
+    change_event()?.wait_until(deadline, "roles to stop", || agents().is_empty().then_some(()))
 }
 
 /// Proposes a change, and waits until every online instance has applied it.

@@ -59,15 +59,15 @@ impl Package {
 
     /// Reads a package from the catalog. Errors: `Conflict` when it is no longer there.
     pub fn from_catalog(programs: &Programs, archive: Archive) -> Result<Package> {
-        Ok(Package(programs.pieces(archive)?.iter().map(|piece| piece.as_slice()).collect::<Vec<_>>().concat()))
+        Ok(Package(programs.archive_chunks(archive)?.iter().map(|piece| piece.as_slice()).collect::<Vec<_>>().concat()))
     }
 
-    pub fn pieces(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn chunks(&self) -> impl Iterator<Item = &[u8]> {
         self.0.chunks(PIECE_BYTES)
     }
 
     pub fn archive(&self) -> Archive {
-        Archive { digest: xxh3_64(&self.0), pieces: self.pieces().count() }
+        Archive { digest: xxh3_64(&self.0), pieces: self.chunks().count() }
     }
 
     fn file(&self, path: &str) -> Result<&[u8]> {
@@ -113,7 +113,7 @@ impl Package {
     }
 
     /// The up statements of a migration as builds before format 7 read them; None if they reject the file.
-    pub fn earlier_up(&self, name: &str) -> Result<Option<Vec<String>>> {
+    pub fn legacy_up_statements(&self, name: &str) -> Result<Option<Vec<String>>> {
         decode(&read(c"earlier_up", self.file(self.migration_path(name)?)?)?)
     }
 }

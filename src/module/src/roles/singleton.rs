@@ -20,8 +20,8 @@ fn now_ms() -> u64 {
 }
 
 impl Lease {
-    pub fn holds(&self) -> bool {
-        self.tenancy.get().holds(now_ms())
+    pub fn is_held(&self) -> bool {
+        self.tenancy.get().is_valid_at(now_ms())
     }
 
     /// The time of the next check: after the renewal interval, or earlier if the lease begins or ends.
@@ -50,12 +50,12 @@ pub fn ensure_renewing(agent: &Rc<Agent>) {
 fn renew(agent: &Agent) {
     let (lease, mut is_held) = (&agent.lease, false);
     let mut enforce = || {
-        if is_held != lease.holds() {
+        if is_held != lease.is_held() {
             is_held = !is_held;
             agent.due.wake();
         }
         if !is_held {
-            agent.loaded().filter(|loaded| loaded.release.is_exclusive()).for_each(|loaded| loaded.end_fibers());
+            agent.loaded().filter(|loaded| loaded.release.is_singleton()).for_each(|loaded| loaded.end_fibers());
         }
         is_held
     };

@@ -48,12 +48,12 @@ pub(super) fn role_status(session: &Session, state: &State, name: &str) -> Resul
     let config = config.map(|text| text.parse::<Value>()).transpose().map_err(|e| Error::internal(e.to_string()))?;
     let instances = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let migrated = state.programs.migrated.get(name).into_iter().flatten();
-    let extra: Vec<&String> = state.programs.extra_migrations(role).into_iter().map(|file| &file.name).collect();
+    let extra: Vec<&String> = state.programs.leftover_migrations(role).into_iter().map(|file| &file.name).collect();
     let reason = |(schedule, table)| format!("schedule {schedule} does not fire: there is no table \"{table}\"");
     let broken: Vec<String> = state.broken_schedules(role).into_iter().map(reason).collect();
     encode(&without_nulls(json!({
         "name": name,
-        "state": role.condition(state),
+        "state": role.status_name(state),
         "version": version(role.current.as_ref()),
         "next_version": version(role.rollout.as_ref().map(|rollout| &rollout.to)),
         "previous_version": version(role.previous.as_ref()),
@@ -64,8 +64,8 @@ pub(super) fn role_status(session: &Session, state: &State, name: &str) -> Resul
         "broken_schedules": (!broken.is_empty()).then_some(broken),
         "migrations": migrated.map(|migration| &migration.name).collect::<Vec<_>>(),
         "extra_migrations": (!extra.is_empty()).then_some(extra),
-        "migrating": role.script().and_then(|script| script.files.get(script.file)).map(|file| &file.name),
-        "waits_for": migrate::waits_for(state, name),
+        "migrating": role.running_migrations().and_then(|script| script.files.get(script.file)).map(|file| &file.name),
+        "waits_for": migrate::wait_reason(state, name),
         "failure": role.failure.as_ref().map(|failure| without_nulls(json!({
             "version": failure.version,
             "instance": failure.instance,
@@ -81,7 +81,11 @@ fn instance_status(state: &State, role: &Role, instance: &Instance, may_see: boo
     let (release, failure) = (role.release_on(name), role.errors.get(name));
     let condition = match release {
         _ if !instance.is_online() => "offline",
-        _ if role.switching().and_then(|rollout| rollout.turn.as_ref()).is_some_and(|(of, _)| of == name) => {
+        _ if role
+            .rollout_in_switch_stage()
+            .and_then(|rollout| rollout.turn.as_ref())
+            .is_some_and(|(of, _)| of == name) =>
+        {
             "upgrading"
         }
         _ if failure.is_some() => "unhealthy",

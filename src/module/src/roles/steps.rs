@@ -4,7 +4,7 @@ use crate::bridge;
 use crate::host::Deadline;
 use crate::node::TIMEOUT_DEFAULT;
 use model::access::AccessChange;
-use model::table::TASKS;
+use model::table::TASK_VIEW_NAME;
 use model::{Code, Error, Result};
 use serde::Deserialize;
 use sql::front::statement::{AlterDraft, SchemaAction, Update};
@@ -46,7 +46,7 @@ pub struct Step {
 
 impl Step {
     /// Converts an error's position in this step's text to a position in the file.
-    pub fn locate(&self, error: Error) -> Error {
+    pub fn with_file_position(&self, error: Error) -> Error {
         locate(&self.starts, error)
     }
 }
@@ -151,7 +151,7 @@ fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
         Statement::Schema(schema) if !schema.actions.iter().any(fills) => {
             (Effect::Schema, schema.actions.iter().filter_map(schema_action).collect())
         }
-        Statement::Insert(insert) if insert.table.text != TASKS => {
+        Statement::Insert(insert) if insert.table.text != TASK_VIEW_NAME => {
             (Effect::Rows, vec![Action::Writes(insert.table.text)])
         }
         Statement::Update(update) => (Effect::Rows, update_actions(&update)),

@@ -34,7 +34,7 @@ pub struct CreatedObjects {
 
 impl CreatedObjects {
     /// Forgets everything if it was recorded for another roll-out, or another leader may have run steps since.
-    pub fn continue_in(&mut self, rollout: u64, term: u64) {
+    pub fn reset_if_stale(&mut self, rollout: u64, term: u64) {
         if self.rollout_and_term != (rollout, term) {
             *self = CreatedObjects { rollout_and_term: (rollout, term), ..CreatedObjects::default() };
         }

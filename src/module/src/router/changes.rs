@@ -9,7 +9,7 @@ use crud::Layout;
 use crud::report::WriteReport;
 use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::update::INDEX_BASE;
-use crud::wire::{self, OpResponse, Verb};
+use crud::wire::{self, OpKind, OpResponse};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Engine, Error, Result, Table, Value};
 use sql::cluster::RowChange;
@@ -60,7 +60,7 @@ impl Router {
         let result = self.with_retries(deadline, true, || {
             let present = self.snapshot().table_by_id(table.id).cloned().map_err(AttemptFailure::NotSent)?;
             present.layout.for_request(table.version, || are_whole).map_err(AttemptFailure::NotSent)?;
-            if present.has_switched_since(&route.layout.table) {
+            if present.is_relocated_since(&route.layout.table) {
                 let rebucketed = remaining.iter().map(|(_, change)| present.writer().rebucket_change(change));
                 remaining = rebucketed.collect::<Result<_>>().map_err(AttemptFailure::NotSent)?;
                 route = present;
@@ -68,15 +68,14 @@ impl Router {
             let mut last = None;
             for outcome in self.send_changes(&route.layout, std::mem::take(&mut remaining), deadline)? {
                 match outcome.result {
-                    Ok(changed) => report.done(&outcome.target.replicaset, changed),
-                    Err(failure) => match retry::next(failure.clone(), true) {
+                    Ok(changed) => report.record_success(&outcome.target.replicaset, changed),
+                    Err(failure) => match retry::decide(failure.clone(), true) {
                         RetryDecision::Wait { .. } => {
                             remaining.extend(outcome.changes);
                             last = Some(failure);
                         }
-                        RetryDecision::Fail(error) => {
-                            report.failed(&outcome.target.replicaset, explain_error(&route, &outcome.changes, error))
-                        }
+                        RetryDecision::Fail(error) => report
+                            .record_failure(&outcome.target.replicaset, explain_error(&route, &outcome.changes, error)),
                     },
                 }
             }
@@ -87,7 +86,7 @@ impl Router {
             }
         });
         // The remaining changes were not applied.
-        report.not_tried(remaining.len());
+        report.record_skipped(remaining.len());
         report.into_result(result.err().map(|error| explain_error(&route, &remaining, error)))
     }
 
@@ -174,7 +173,7 @@ fn send(
 
 fn operation(table: &Table, changes: &[EncodedChange]) -> Vec<u8> {
     let mut operation = Vec::with_capacity(changes.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() + 32);
-    wire::write_op_head(&mut operation, Verb::Changes, 0, table, 1);
+    wire::write_op_head(&mut operation, OpKind::Changes, 0, table, 1);
     write_list(changes, &mut operation);
     operation
 }
@@ -202,25 +201,25 @@ fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<EncodedCh
 fn encode(route: &TableRoute, change: &RowChange) -> Result<EncodedChange> {
     let mut out = Vec::new();
     let bucket = match change {
-        RowChange::Insert { row } => encode_row(route, Verb::Insert, row, &mut out)?,
-        RowChange::InsertAbsent { row } => encode_row(route, Verb::InsertAbsent, row, &mut out)?,
-        RowChange::InsertOrSkip { row } => encode_row(route, Verb::InsertOrSkip, row, &mut out)?,
-        RowChange::Replace { row } => encode_row(route, Verb::Replace, row, &mut out)?,
+        RowChange::Insert { row } => encode_row(route, OpKind::Insert, row, &mut out)?,
+        RowChange::InsertAbsent { row } => encode_row(route, OpKind::InsertAbsent, row, &mut out)?,
+        RowChange::InsertOrSkip { row } => encode_row(route, OpKind::InsertOrSkip, row, &mut out)?,
+        RowChange::Replace { row } => encode_row(route, OpKind::Replace, row, &mut out)?,
         RowChange::Update { key, expected, set } => {
-            let bucket = encode_expected(route, Verb::Update, key, expected, &mut out)?;
+            let bucket = encode_expected(route, OpKind::Update, key, expected, &mut out)?;
             msgpack::write_array_len(&mut out, set.len());
             for (column, value) in set {
                 route.writer().check(*column, value)?;
                 msgpack::write_array_len(&mut out, 3);
                 msgpack::write_str(&mut out, "=");
-                let field = column + route.layout.table.stored_offset() + INDEX_BASE as usize;
+                let field = column + route.layout.table.first_column_field() + INDEX_BASE as usize;
                 msgpack::write_uint(&mut out, field as u64);
                 value.write_stored(&mut out);
             }
             bucket
         }
         RowChange::Delete { key, expected } => {
-            let bucket = encode_expected(route, Verb::Delete, key, expected, &mut out)?;
+            let bucket = encode_expected(route, OpKind::Delete, key, expected, &mut out)?;
             msgpack::write_nil(&mut out);
             bucket
         }
@@ -228,7 +227,7 @@ fn encode(route: &TableRoute, change: &RowChange) -> Result<EncodedChange> {
     Ok((bucket, out))
 }
 
-fn encode_row(route: &TableRoute, verb: Verb, row: &[Value], out: &mut Vec<u8>) -> Result<BucketId> {
+fn encode_row(route: &TableRoute, verb: OpKind, row: &[Value], out: &mut Vec<u8>) -> Result<BucketId> {
     msgpack::write_array_len(out, 2);
     out.push(verb as u8);
     route.writer().row_of_values(row, out)
@@ -237,7 +236,7 @@ fn encode_row(route: &TableRoute, verb: Verb, row: &[Value], out: &mut Vec<u8>) 
 /// Writes the verb, the key and the row's expected values. The caller must append Tarantool's update operations.
 fn encode_expected(
     route: &TableRoute,
-    verb: Verb,
+    verb: OpKind,
     key: &[Value],
     expected: &[(usize, Value)],
     out: &mut Vec<u8>,
@@ -247,7 +246,7 @@ fn encode_expected(
     let bucket = route.writer().key_of_values(key, out)?;
     msgpack::write_array_len(out, expected.len() * 2);
     for (column, value) in expected {
-        msgpack::write_uint(out, (column + route.layout.table.stored_offset()) as u64);
+        msgpack::write_uint(out, (column + route.layout.table.first_column_field()) as u64);
         value.write_stored(out);
     }
     Ok(bucket)

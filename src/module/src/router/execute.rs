@@ -64,7 +64,7 @@ impl Router {
         let (snapshot, original) = (self.snapshot(), &request.route.layout.table);
         snapshot.check_request(original)?;
         let route = snapshot.table_by_id(original.id)?;
-        if !route.has_switched_since(original) {
+        if !route.is_relocated_since(original) {
             return Ok(self.attempt(request, &*snapshot.target(request.bucket)?));
         }
         let (bucket, operation) = route.writer().rebucket_operation(request.operation)?;
@@ -86,7 +86,7 @@ impl Router {
             };
             let (AttemptFailure::Refused(last, _) | AttemptFailure::NotSent(last) | AttemptFailure::NoAnswer(last)) =
                 failure.clone();
-            match retry::next(failure, is_write) {
+            match retry::decide(failure, is_write) {
                 RetryDecision::Fail(error) => return Err(error),
                 // Without a Raft quorum the catalog cannot change, so waiting is useless.
                 RetryDecision::Wait { .. } if has_no_leader() => return Err(last),
@@ -186,7 +186,7 @@ impl Router {
         let address = || {
             let (snapshot, mut present) = (self.snapshot(), Vec::with_capacity(key.len() + 4));
             let bucket =
-                snapshot.table_by_id(table)?.writer().rebucket(wire::Verb::Get, Reader::new(key), &mut present)?;
+                snapshot.table_by_id(table)?.writer().rebucket(wire::OpKind::Get, Reader::new(key), &mut present)?;
             Ok((snapshot.target(bucket)?, args(&present, snapshot.switched)?))
         };
         self.with_retries(deadline, function.is_write, || {

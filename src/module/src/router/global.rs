@@ -6,7 +6,7 @@ use crate::storage::{self, global};
 use catalog::Op;
 use crud::Layout;
 use crud::retry::AttemptFailure;
-use crud::wire::Verb;
+use crud::wire::OpKind;
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result, Table};
 
@@ -53,7 +53,7 @@ pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64>
 /// Errors: as `write`.
 pub fn write_rows<'a>(
     layout: &Layout,
-    verb: Verb,
+    verb: OpKind,
     rows: impl ExactSizeIterator<Item = &'a [u8]>,
     deadline: Deadline,
 ) -> Result<u64> {
@@ -75,7 +75,7 @@ pub fn pad_rows(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()>
     msgpack::write_array_len(&mut changes, keys.len());
     for key in keys {
         msgpack::write_array_len(&mut changes, 4);
-        changes.push(Verb::Update as u8);
+        changes.push(OpKind::Update as u8);
         changes.extend_from_slice(key);
         // No expected values and no update operations.
         (0..2).for_each(|_| msgpack::write_array_len(&mut changes, 0));
@@ -101,7 +101,7 @@ pub fn update(
         let Some((new, operations)) = global::preview_update(layout, key, operations, check)? else {
             return Ok(None);
         };
-        write(&layout.table, encode_change(layout, Verb::Update, key, &old, &operations)?, deadline)?;
+        write(&layout.table, encode_change(layout, OpKind::Update, key, &old, &operations)?, deadline)?;
         Ok(Some(new))
     })
 }
@@ -115,7 +115,7 @@ pub fn delete(layout: &Layout, key: &[u8], deadline: Deadline) -> Result<Option<
         if !read_for_update(layout, key, &mut old, deadline)? {
             return Ok(None);
         }
-        write(&layout.table, encode_change(layout, Verb::Delete, key, &old, &[0xc0])?, deadline)?;
+        write(&layout.table, encode_change(layout, OpKind::Delete, key, &old, &[0xc0])?, deadline)?;
         Ok(Some(old))
     })
 }
@@ -135,7 +135,7 @@ pub fn upsert(
         if update(layout, key, operations, check, deadline)?.is_some() {
             return Ok(());
         }
-        let inserted = write_rows(layout, Verb::Insert, std::iter::once(row), deadline);
+        let inserted = write_rows(layout, OpKind::Insert, std::iter::once(row), deadline);
         inserted.map(drop).map_err(|error| match error.code {
             // Another write inserted it between the two steps.
             Code::DuplicateKey => Error { code: Code::Conflict, ..error },
@@ -145,7 +145,7 @@ pub fn upsert(
 }
 
 /// Encodes a change of one row, conditional on the row still being `old`.
-fn encode_change(layout: &Layout, verb: Verb, key: &[u8], old: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+fn encode_change(layout: &Layout, verb: OpKind, key: &[u8], old: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, 1);
     msgpack::write_array_len(&mut changes, 4);

@@ -24,7 +24,7 @@ use crate::storage::{self, TableSet};
 use catalog::State;
 use crud::{Layout, RowWriter};
 use foldhash::{HashMap, HashMapExt};
-use model::error::nearest;
+use model::error::closest_name;
 use model::{BucketId, Code, Error, InstanceName, ReplicasetName, Result, Table, TableId, TierBuckets, TierName};
 use sharding::BucketRange;
 use std::cell::{OnceCell, RefCell};
@@ -83,7 +83,7 @@ impl TableRoute {
     }
 
     /// Whether a relocation has changed the buckets of rows since the given definition of the table.
-    pub fn has_switched_since(&self, original: &Table) -> bool {
+    pub fn is_relocated_since(&self, original: &Table) -> bool {
         original.version < self.layout.table.location.switched
     }
 }
@@ -116,7 +116,7 @@ impl Snapshot {
                 return Error::new(Code::NoSuchTable, message);
             }
             let error = Error::new(Code::NoSuchTable, format!("there is no table \"{name}\""));
-            match nearest(name, self.by_name.keys().map(AsRef::as_ref)) {
+            match closest_name(name, self.by_name.keys().map(AsRef::as_ref)) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error,
             }
@@ -140,7 +140,7 @@ impl Snapshot {
 
     /// Errors: `SchemaChanged` when a request built for this definition must be rebuilt.
     fn check_request(&self, original: &Table) -> Result<()> {
-        self.table_by_id(original.id)?.layout.table.check_request(original.version)
+        self.table_by_id(original.id)?.layout.table.check_request_version(original.version)
     }
 
     fn new(state: &State, resolver: &MasterResolver<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
@@ -194,7 +194,7 @@ impl MasterResolver<'_> {
             return Ok(Some(Master::Local));
         }
         let Some(instance) = state.topology.instances.get(name) else { return Ok(None) };
-        Ok(Some(Master::Remote(self.pool.peer(&instance.address)?.expecting(&instance.uuid))))
+        Ok(Some(Master::Remote(self.pool.peer(&instance.address)?.with_expected_uuid(&instance.uuid))))
     }
 }
 

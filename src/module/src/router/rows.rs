@@ -4,7 +4,7 @@ use super::execute::Request;
 use super::{Router, TableRoute, global};
 use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
-use crud::wire::{self, Verb};
+use crud::wire::{self, OpKind};
 use model::{Code, Error, Result, Table, Value};
 use std::rc::Rc;
 
@@ -37,7 +37,7 @@ impl Router {
             return is_found.then(|| route.layout.values_of_stored(&tuple)).transpose();
         }
         let mut operation = Vec::new();
-        wire::write_op_head(&mut operation, Verb::Get, 0, &route.layout.table, 1);
+        wire::write_op_head(&mut operation, OpKind::Get, 0, &route.layout.table, 1);
         operation.append(&mut stored_key);
         let request = Request { route, bucket, is_write: false, operation: &operation, deadline };
         let reply = self.execute(&request)?;
@@ -50,7 +50,7 @@ impl Router {
     pub(super) fn route_of(&self, table: &Table) -> Result<Rc<TableRoute>> {
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(table.id)?;
-        if !route.layout.table.is_same_as(table.version) {
+        if !route.layout.table.is_unchanged_apart_from_tiers(table.version) {
             let message = format!("table \"{}\" was changed while the statement ran", table.name);
             return Err(Error::new(Code::SchemaChanged, message));
         }

@@ -7,10 +7,10 @@ use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
 use crate::node;
 use crate::storage::{self, select};
-use catalog::op::BATCHES;
+use catalog::op::FORMAT_WITH_DDL_BATCHES;
 use crud::retry::AttemptFailure;
 use crud::scan::{FoundRows, merge};
-use crud::wire::{self, OnRowError, OpResponse, Verb};
+use crud::wire::{self, OnRowError, OpKind, OpResponse};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result};
@@ -30,12 +30,12 @@ pub struct EncodedRows {
     pub bytes: Vec<u8>,
     /// The byte range of each row in `bytes`, and its bucket.
     pub spans: Vec<(Range<usize>, BucketId)>,
-    pub verb: Verb,
+    pub verb: OpKind,
     pub mode: OnRowError,
 }
 
 impl EncodedRows {
-    pub fn new(layout: &Arc<Layout>, verb: Verb, mode: OnRowError) -> EncodedRows {
+    pub fn new(layout: &Arc<Layout>, verb: OpKind, mode: OnRowError) -> EncodedRows {
         EncodedRows { layout: Arc::clone(layout), bytes: Vec::new(), spans: Vec::new(), verb, mode }
     }
 
@@ -44,7 +44,7 @@ impl EncodedRows {
         let mut rows = EncodedRows::new(&route.layout, self.verb, self.mode);
         for (span, _) in &self.spans {
             let (start, mut row) = (rows.bytes.len(), Reader::new(&self.bytes[span.clone()]));
-            if self.verb == Verb::Upsert {
+            if self.verb == OpKind::Upsert {
                 msgpack::write_array_len(&mut rows.bytes, row.array_len()?);
             }
             let bucket = route.writer().rebucket(self.verb, row, &mut rows.bytes)?;
@@ -96,8 +96,8 @@ impl Router {
         let mut parts: HashMap<*const ReplicasetRoute, ReplicasetRows> = HashMap::new();
         let snapshot = self.snapshot();
         let route = snapshot.table_by_id(rows.layout.table.id)?;
-        route.layout.for_request(rows.layout.table.version, || rows.verb != Verb::Upsert)?;
-        if route.has_switched_since(&rows.layout.table) {
+        route.layout.for_request(rows.layout.table.version, || rows.verb != OpKind::Upsert)?;
+        if route.is_relocated_since(&rows.layout.table) {
             *rows = rows.rebucketed(route)?.into();
         }
         for &position in remaining {
@@ -150,7 +150,7 @@ impl Router {
             self.snapshot().check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
             let present = self.snapshot().table_by_id(table).cloned().map_err(AttemptFailure::NotSent)?;
             let targets = targets(&present, &selection).map_err(AttemptFailure::NotSent)?;
-            let (route, selection) = match present.has_switched_since(&route.layout.table) {
+            let (route, selection) = match present.is_relocated_since(&route.layout.table) {
                 true => (&*present, selection.rebucketed(&present.writer()).map_err(AttemptFailure::NotSent)?.into()),
                 false => (route, Rc::clone(&selection)),
             };
@@ -192,10 +192,10 @@ fn send_part(
     let bytes: usize = positions.iter().map(|position| rows.spans[*position].0.len()).sum();
     let mut operation = Vec::with_capacity(bytes + 32);
     let table = &rows.layout.table;
-    if rows.verb == Verb::Upsert {
-        wire::write_op_head(&mut operation, Verb::Upserts, 0, table, 2);
+    if rows.verb == OpKind::Upsert {
+        wire::write_op_head(&mut operation, OpKind::Upserts, 0, table, 2);
     } else {
-        wire::write_op_head(&mut operation, Verb::Rows, 0, table, 3);
+        wire::write_op_head(&mut operation, OpKind::Rows, 0, table, 3);
         operation.push(rows.verb as u8);
     }
     operation.push(rows.mode as u8);
@@ -222,7 +222,7 @@ fn to_request_failures(failures: Vec<wire::FailedRow>, mode: OnRowError, positio
     };
     let cause = failures.first().map(|first| first.error.clone()).unwrap_or_else(|| Error::internal("no row error"));
     let is_transient = matches!(
-        crud::retry::next(AttemptFailure::Refused(cause.clone(), 0), true),
+        crud::retry::decide(AttemptFailure::Refused(cause.clone(), 0), true),
         crud::retry::RetryDecision::Wait { .. }
     );
     let skip_error =
@@ -241,7 +241,7 @@ fn split_retryable(
     failures: &mut Vec<RowFailure>,
 ) -> (Vec<usize>, Option<AttemptFailure>) {
     let (mut again, mut last) = (Vec::new(), None);
-    let mut fail = |positions: Vec<usize>, failure: AttemptFailure| match crud::retry::next(failure.clone(), true) {
+    let mut fail = |positions: Vec<usize>, failure: AttemptFailure| match crud::retry::decide(failure.clone(), true) {
         crud::retry::RetryDecision::Wait { .. } => {
             again.extend(positions);
             last = Some(failure);
@@ -280,7 +280,7 @@ fn select_at(
         Master::Remote(peer) => peer,
     };
     let mut args = Vec::new();
-    let names_version = node::get().is_ok_and(|node| node.state().format >= BATCHES);
+    let names_version = node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_DDL_BATCHES);
     msgpack::write_array_len(&mut args, 4 + usize::from(names_version));
     msgpack::write_uint(&mut args, layout.table.id.into());
     selection.write(&mut args);

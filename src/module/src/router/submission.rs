@@ -37,7 +37,7 @@ pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s TaskPolicy> {
 
 impl Router {
     /// Locates the key of a submission, if it has one. Errors: `NoSuchTable`, `Argument`, errors for an invalid key.
-    pub fn home_of(&self, submission: &Submission) -> Result<Option<KeyLocation>> {
+    pub fn key_location_of(&self, submission: &Submission) -> Result<Option<KeyLocation>> {
         let Some((table, key)) = &submission.place else { return Ok(None) };
         let snapshot = self.snapshot();
         let route = snapshot.table(table)?;
@@ -53,9 +53,9 @@ impl Router {
         Ok(Some(KeyLocation { table, hash, scope: whole ^ u64::from(table) }))
     }
 
-    /// Returns the id of the task row that records a schedule's progress (its cursor). Errors: as `home_of`.
-    pub fn cursor_of(&self, name: &str, schedule: &Schedule) -> Result<TaskId> {
-        self.home_of(&schedule.submission).map(|home| schedule.cursor(name, home))
+    /// Returns the id of the task row that records a schedule's progress (its cursor). Errors: as `key_location_of`.
+    pub fn schedule_cursor_id(&self, name: &str, schedule: &Schedule) -> Result<TaskId> {
+        self.key_location_of(&schedule.submission).map(|home| schedule.cursor(name, home))
     }
 
     /// Builds the task row from the MessagePack options of `submit`. Does not yield.
@@ -63,7 +63,7 @@ impl Router {
     /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`.
     pub fn build_task(&self, options: &[u8], caller: RoleId) -> Result<Task> {
         let (submission, state) = (Submission::read(options)?, node::get()?.state());
-        let (policy, home) = (policy_of(&state, &submission.task)?, self.home_of(&submission)?);
+        let (policy, home) = (policy_of(&state, &submission.task)?, self.key_location_of(&submission)?);
         state.check_execute(caller, &submission.task)?;
         // The task of a role's function belongs to its caller. A procedure does not: it runs with its owner's rights.
         let owner = context::caller().filter(|_| !is_procedure(&state, &submission.task)).unwrap_or(caller);

@@ -49,7 +49,7 @@ impl Snapshot {
         (0..operations.array_len()?).try_fold(false, |has_rows, _| {
             let op = Op::read(&mut operations)?;
             let layout = &self.table_by_id(op.table)?.layout;
-            crud::batch::check_location(layout, op.version)
+            crud::batch::check_tiering_version(layout, op.version)
                 .map_err(|error| Error { code: Code::SchemaChanged, ..error })?;
             Ok(has_rows || layout.is_sharded())
         })
@@ -58,7 +58,7 @@ impl Snapshot {
 
 impl Router {
     /// Sends a request to the replicaset that stores its task, without retries.
-    pub(super) fn send_to_home(
+    pub(super) fn send_to_task_owner(
         &self,
         caller: RoleId,
         request: &Request,
@@ -69,7 +69,7 @@ impl Router {
         let target = match request {
             Request::Submit(task) | Request::Deliver { outgoing: task, .. } => match snapshot.tier_of_task(task) {
                 None => self
-                    .holder_of(id, deadline)?
+                    .replicaset_of_task(id, deadline)?
                     .map_or_else(|| snapshot.master_in(snapshot.tier_of_tasks(None), id), Ok)?,
                 tier => snapshot.master_in(tier, id)?,
             },
@@ -84,23 +84,27 @@ impl Router {
                 snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(AttemptFailure::NotSent)?
             }
             Request::Exists(_) => {
-                return encode(&self.holder_of(id, deadline)?.is_some()).map_err(AttemptFailure::NotSent);
+                return encode(&self.replicaset_of_task(id, deadline)?.is_some()).map_err(AttemptFailure::NotSent);
             }
-            _ => return self.search(id, deadline, send),
+            _ => return self.search_tiers(id, deadline, send),
         };
         send(&target)
     }
 
     /// The replicaset that has a row with this id.
-    pub fn holder_of(&self, id: TaskId, deadline: Deadline) -> Result<Option<Rc<ReplicasetRoute>>, AttemptFailure> {
-        match self.search(id, deadline, |target| find_at(target, id, deadline).map(|()| Rc::clone(target))) {
+    pub fn replicaset_of_task(
+        &self,
+        id: TaskId,
+        deadline: Deadline,
+    ) -> Result<Option<Rc<ReplicasetRoute>>, AttemptFailure> {
+        match self.search_tiers(id, deadline, |target| find_at(target, id, deadline).map(|()| Rc::clone(target))) {
             Err(AttemptFailure::Refused(error, _)) if error.code == Code::NoSuchTask => Ok(None),
             found => found.map(Some),
         }
     }
 
     /// Queries the owner of the task's bucket in each tier in turn, until one has the task.
-    pub fn search<T>(
+    pub fn search_tiers<T>(
         &self,
         id: TaskId,
         deadline: Deadline,
@@ -148,5 +152,5 @@ fn find_at(target: &Rc<ReplicasetRoute>, id: TaskId, deadline: Deadline) -> Resu
 }
 
 fn is_final(failure: &AttemptFailure) -> bool {
-    matches!(crud::retry::next(failure.clone(), false), crud::retry::RetryDecision::Fail(_))
+    matches!(crud::retry::decide(failure.clone(), false), crud::retry::RetryDecision::Fail(_))
 }

@@ -8,7 +8,7 @@ use crate::host::{Deadline, Event, endpoint, fiber};
 use crate::node::{self, schema_change};
 use crud::retry::AttemptFailure;
 use model::msgpack::write_array_len;
-use model::table::TASK_ROWS;
+use model::table::TASK_TABLE_NAME;
 use model::{Code, Error, Result, RoleId};
 use serde_bytes::ByteBuf;
 use std::cell::{Cell, RefCell};
@@ -145,7 +145,7 @@ impl Router {
         let table = tasks::table::definition(founding.unwrap_or_else(|| node.config.tier.as_str().into()));
         match schema_change::create_system_table(table, deadline) {
             Err(error) if error.code != Code::AlreadyExists => Err(error),
-            _ => self.changed.wait_until(deadline, TASK_ROWS, || self.task_table().map(drop)),
+            _ => self.changed.wait_until(deadline, TASK_TABLE_NAME, || self.task_table().map(drop)),
         }
     }
 
@@ -155,7 +155,7 @@ impl Router {
     pub fn task_request(&self, caller: RoleId, request: &Request, deadline: Deadline) -> Result<Vec<u8>> {
         let mut may_have_written = false;
         let result = self.with_retries(deadline, !request.is_repeatable(), || {
-            let answer = self.send_to_home(caller, request, deadline);
+            let answer = self.send_to_task_owner(caller, request, deadline);
             may_have_written |= matches!(answer, Err(AttemptFailure::NoAnswer(_)))
                 && !matches!(request, Request::Get(_) | Request::ScheduleStatus(_));
             answer

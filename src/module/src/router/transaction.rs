@@ -18,8 +18,8 @@ pub(super) fn encode_transaction(operations: &[Operation]) -> Vec<u8> {
     operation
 }
 
-/// Runs `Get` operations on a memtx table, those for one replicaset as one transaction. Returns their tuples in the order
-/// of the operations. Makes one attempt: None when a replicaset refuses or does not answer.
+/// Runs `Get` operations on a memtx table, those for one replicaset as one transaction. Returns their tuples in the
+/// order of the operations. Makes one attempt: None when a replicaset refuses or does not answer.
 pub fn get_batch(route: &TableRoute, gets: &[(BucketId, Vec<u8>)], deadline: Deadline) -> Option<Vec<Option<Vec<u8>>>> {
     let mut groups: Vec<(&ReplicasetRoute, Vec<usize>)> = Vec::new();
     for (position, (bucket, _)) in gets.iter().enumerate() {
@@ -80,7 +80,7 @@ impl Router {
         let mut only: Option<(Rc<ReplicasetRoute>, &str)> = None;
         for op in operations {
             let route = self.route_of(&op.table)?;
-            if route.has_switched_since(&op.table) {
+            if route.is_relocated_since(&op.table) {
                 return Err(Error::new(
                     Code::SchemaChanged,
                     format!("rows of table \"{}\" have moved to another tier", op.table.name),

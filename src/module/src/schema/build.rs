@@ -14,7 +14,7 @@ use model::{Alteration, Code, Durability, Error, Result, SchemaChange, TableStat
 /// Errors: violations by existing rows, such as `DuplicateKey` for a new unique index; any Tarantool error. The caller
 /// may repeat the call after a retryable error.
 pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result<()> {
-    let all = node.state().schema.work();
+    let all = node.state().schema.pending_table_work();
     if all.is_empty() {
         return Ok(());
     }
@@ -54,7 +54,7 @@ fn build_table(node: &Node, pending: &PendingChange, work: &TableWork) -> Result
     if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
     }
-    failpoint::reach("schema.rows_prepared");
+    failpoint::trigger("schema.rows_prepared");
     spaces::create_or_update(table)
 }
 

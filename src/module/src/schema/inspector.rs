@@ -64,7 +64,7 @@ pub fn on_change(state: &State) {
 pub unsafe extern "C-unwind" fn schema_changed(_: *mut lua_State) -> c_int {
     if let Ok(node) = node::get() {
         node.storage_changed.notify_all();
-        node.raft.storage_changed();
+        node.raft.retry_deferred_writes();
         wake();
     }
     0
@@ -91,7 +91,7 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
         version: version(&state),
         digest: findings.digest.digest(),
         differs: findings.differs,
-        users_by_hand: logins::manually_created()?,
+        users_by_hand: logins::manually_created_users()?,
     };
     // A difference seen only once may be a change that is still being replicated.
     let is_certain = last.replace(found.clone()).as_ref() == Some(&found) || !can_repair;

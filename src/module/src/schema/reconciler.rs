@@ -57,7 +57,7 @@ pub fn on_change() {
 pub fn reconcile(node: &Node) -> Result<()> {
     let wanted = || {
         let term = node.master_term().filter(|_| !space::is_read_only());
-        term.map(|term| (term, node.state().schema.finished_last()))
+        term.map(|term| (term, node.state().schema.last_finished_change_id()))
     };
     let conformed = &node.status.reconciled;
     if wanted().is_none_or(|wanted| wanted == conformed.get()) {
@@ -68,9 +68,9 @@ pub fn reconcile(node: &Node) -> Result<()> {
         if term != conformed.get().0 {
             create_services(node)?;
         }
-        failpoint::reach("schema.conforming");
+        failpoint::trigger("schema.conforming");
         apply_catalog(node)?;
-        failpoint::reach("schema.conformed");
+        failpoint::trigger("schema.conformed");
         conformed.set((term, last));
         Ok(())
     })?;
@@ -98,7 +98,7 @@ fn create_services(node: &Node) -> Result<()> {
 /// instance must be writable.
 fn apply_catalog(node: &Node) -> Result<()> {
     let state = &*node.state();
-    let work = state.schema.work();
+    let work = state.schema.pending_table_work();
     let tables =
         || state.schema.tables.values().map(|table| &**table).filter(|table| table.state != TableState::Preparing);
     // Drop first: a dropped object's name may now belong to another.
@@ -123,7 +123,7 @@ fn apply_catalog(node: &Node) -> Result<()> {
         match state.schema.table_by_id(table).is_some_and(|table| table.is_global()) {
             // A global table needs only the truncation mark, because each instance has already emptied its own copy.
             true => truncation::set_mark(table, change),
-            false => storage.truncations.empty(table, change),
+            false => storage.truncations.truncate(table, change),
         }
     })?;
     failures.first_transient.map_or(Ok(()), Err)
@@ -155,7 +155,7 @@ fn drop_others(node: &Node, state: &State, needed: &HashMap<TableId, &Table>) ->
     for (table, index) in spaces::existing_indexes(TABLE_ID_FIRST)? {
         match needed.get(&table) {
             None if spaces::is_table_space(table)? => {
-                failpoint::reach("schema.dropping");
+                failpoint::trigger("schema.dropping");
                 spaces::drop_space(table)?;
             }
             Some(known) if index != 0 && known.indexes.iter().all(|i| i.id != index) => {

@@ -7,7 +7,7 @@ use crate::local::memory;
 use crate::node::Node;
 use crate::router;
 use crate::storage;
-use catalog::{RowWork, SchemaId, State, TableWork};
+use catalog::{RowWork, SchemaChangeId, State, TableWork};
 use crud::compare::field_of;
 use crud::{Layout, RowWriter};
 use model::{Code, Engine, Error, Result};
@@ -22,7 +22,7 @@ const LOG_TIMEOUT_MS: u64 = 5_000;
 /// Validates the existing rows and fills in their missing columns, as `work` requires.
 ///
 /// Errors: that of the first invalid row; `SchemaChanged` when the change ended meanwhile.
-pub fn prepare(node: &Node, change: SchemaId, work: &TableWork) -> Result<()> {
+pub fn prepare(node: &Node, change: SchemaChangeId, work: &TableWork) -> Result<()> {
     if work.rows == RowWork::None {
         return Ok(());
     }
@@ -62,17 +62,22 @@ pub fn prepare(node: &Node, change: SchemaId, work: &TableWork) -> Result<()> {
 }
 
 /// Errors: `SchemaChanged` when the change is over.
-pub fn check_pending(node: &Node, change: SchemaId) -> Result<()> {
+pub fn check_pending(node: &Node, change: SchemaChangeId) -> Result<()> {
     let is_pending = node.state().schema.pending.as_ref().is_some_and(|pending| pending.id == change);
     if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change is over")) }
 }
 
 /// Rewrites the rows with these keys, retrying after a conflict with another writer.
-fn backfill(node: &Node, change: SchemaId, (work, layout): (&TableWork, &Layout), keys: &[Vec<u8>]) -> Result<()> {
+fn backfill(
+    node: &Node,
+    change: SchemaChangeId,
+    (work, layout): (&TableWork, &Layout),
+    keys: &[Vec<u8>],
+) -> Result<()> {
     if keys.is_empty() {
         return Ok(());
     }
-    failpoint::reach("schema.backfilling");
+    failpoint::trigger("schema.backfilling");
     loop {
         check_pending(node, change)?;
         match if layout.is_sharded() { backfill_locally(layout, keys) } else { backfill_through_raft(node, work, keys) }

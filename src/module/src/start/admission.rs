@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 /// `picodata.peer.discover` on a member. The caller is another member, or is looking for a cluster.
 pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
     let hello: Hello = decode(argument(call.args())?)?;
-    if let Some(introduction) = hello.introduction.as_ref().filter(|_| identity::is_exchanged()) {
+    if let Some(introduction) = hello.introduction.as_ref().filter(|_| identity::is_handshake_enabled()) {
         let answer = identity::accept(&hello, &introduction.caller).inspect_err(|error| {
             if error.code == Code::ForeignCluster {
                 second_cluster::abandon_if_unused(&hello);
@@ -72,7 +72,7 @@ fn forward(node: &Node, leader: &Address, request: &[u8], deadline: Deadline) ->
     let mut args = Vec::with_capacity(request.len() + 8);
     write_array_len(&mut args, 1);
     write_bin(&mut args, request);
-    let answer = node.call_any(leader, JOIN_RPC, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node.call_by_address(leader, JOIN_RPC, &args, deadline).map_err(CallError::into_read_error)?;
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 
@@ -96,13 +96,13 @@ fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Resul
         return response_without_copy(&node.state(), &name);
     }
     let joined = node.propose(Op::Join { instance, tier, replaces: request.replaces }, deadline)?;
-    failpoint::reach("join.admitted");
+    failpoint::trigger("join.admitted");
     let (answer, master) =
         node.wait_for(deadline, "the replicaset to have a master to copy", |state| join_response(state, &name))?;
     if let Some(master) = master {
         history::free_replica_ids(node, &master, joined.index, deadline)?;
     }
-    failpoint::reach("join.placed");
+    failpoint::trigger("join.placed");
     Ok(answer)
 }
 

@@ -117,7 +117,7 @@ fn seed(me: &LocalIdentity) -> u64 {
 fn on_change(state: &Arc<State>) {
     let Ok(node) = node::get() else { return };
     let tell = |f: &dyn Fn()| {
-        let _ = guard::contain(|| {
+        let _ = guard::catch_panic(|| {
             f();
             Ok(())
         });
@@ -148,7 +148,7 @@ impl crate::node::raft::Transport for PeerTransport {
         let is_snapshot = snapshot.is_some();
         if let Err(error) = messages::send(node, to, message, snapshot) {
             log::debug!("raft: a message to {to} was not sent: {error}");
-            node.raft.unreachable(to);
+            node.raft.report_unreachable(to);
             if is_snapshot {
                 node.raft.snapshot_sent(to, false);
             }

@@ -11,7 +11,7 @@ use crate::local::format;
 use crate::net::{CallError, DiscoveryServer, Pool, SERVICE_USER};
 use crate::node;
 use crate::node::identity::DISCOVER_RPC;
-use boot::discovery::address_in_use;
+use boot::discovery::address_in_use_error;
 use boot::identity::JoinStage;
 use boot::{Address, Config, Discovery, DiscoveryDecision, Hello, HelloResponse, Identity};
 use model::msgpack::{Reader, write_array_len, write_bin};
@@ -61,9 +61,9 @@ pub fn check_advertise(config: &Config) -> Result<()> {
     let answer = call_peer(&pool, &config.advertise, DISCOVER_RPC, &hello, Deadline::after(ADVERTISE_TIMEOUT));
     pool.close();
     match answer.and_then(|bytes| decode::<HelloResponse>(&bytes)) {
-        Ok(HelloResponse::Member { name, .. }) => Err(address_in_use(&config.advertise, name.as_deref())),
-        Ok(_) => Err(address_in_use(&config.advertise, None)),
-        Err(error) if error.code == Code::ForeignCluster => Err(address_in_use(&config.advertise, None)),
+        Ok(HelloResponse::Member { name, .. }) => Err(address_in_use_error(&config.advertise, name.as_deref())),
+        Ok(_) => Err(address_in_use_error(&config.advertise, None)),
+        Err(error) if error.code == Code::ForeignCluster => Err(address_in_use_error(&config.advertise, None)),
         Err(error) if error.code == Code::Config => Err(error),
         Err(_) => Ok(()),
     }
@@ -270,7 +270,7 @@ fn call_peer(pool: &Rc<Pool>, address: &Address, rpc: &str, message: &[u8], dead
     let mut args = Vec::with_capacity(message.len() + 8);
     write_array_len(&mut args, 1);
     write_bin(&mut args, message);
-    let answer = node::call(pool, address, rpc, &args, deadline).map_err(CallError::for_read)?;
+    let answer = node::call(pool, address, rpc, &args, deadline).map_err(CallError::into_read_error)?;
     Ok(Reader::new(&answer).bin()?.to_vec())
 }
 

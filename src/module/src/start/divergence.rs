@@ -52,16 +52,18 @@ const READ_BYTES: usize = 1 << 20;
 /// and no other member needs it. None otherwise, or if that is not known.
 pub fn new_identity_if_diverged(config: &Config, folder: &DataFolder, identity: &Identity) -> Option<Identity> {
     let found =
-        DivergenceCheck::new(config, folder, identity, process::unreadable_reason()).and_then(|early| match early {
-            Some(early) => {
-                let new_identity = early.new_identity(folder, identity);
-                early.pool.close();
-                new_identity
-            }
-            None => Ok(None),
-        });
+        DivergenceCheck::new(config, folder, identity, process::previous_storage_error()).and_then(
+            |early| match early {
+                Some(early) => {
+                    let new_identity = early.new_identity(folder, identity);
+                    early.pool.close();
+                    new_identity
+                }
+                None => Ok(None),
+            },
+        );
     found.unwrap_or_else(|error| {
-        match process::unreadable_reason() {
+        match process::previous_storage_error() {
             Some(_) => log::error!("this instance cannot rejoin: {error}"),
             None => log::info!("the divergence check is postponed until the storage is open: {error}"),
         }
@@ -89,7 +91,7 @@ impl<'a> DivergenceCheck<'a> {
         unreadable: Option<&'static str>,
     ) -> Result<Option<Self>> {
         let JoinStage::Member { cluster_id, raft_id, joined_in, .. } = &identity.stage else { return Ok(None) };
-        let followed = folder.last_followed();
+        let followed = folder.last_followed_master();
         let machine = restart::boot_id()?;
         if unreadable.is_none() && followed.as_ref().is_none_or(|followed| followed.machine != machine) {
             return Ok(None);
@@ -123,7 +125,7 @@ impl<'a> DivergenceCheck<'a> {
             }
             None => {
                 let Some(divergence) = self.find_divergence(folder, &answer)? else { return Ok(None) };
-                failpoint::reach("early.diverged");
+                failpoint::trigger("early.diverged");
                 // Fetch the history again, because it may have changed while the WAL was being read.
                 let answer = self.fetch_history(0, Deadline::after(REQUEST_TIMEOUT))?;
                 if answer.is_needed {
@@ -136,10 +138,10 @@ impl<'a> DivergenceCheck<'a> {
                 answer
             }
         };
-        if !answer.is_dispensable() {
+        if !answer.can_discard_data() {
             self.wait_until_released(answer)?;
         }
-        failpoint::reach("early.spared");
+        failpoint::trigger("early.spared");
         log::warn!("instance {} discards its data and rejoins", self.config.name);
         let new_identity = identity.for_rejoin(uuid::random()?, &self.request.cluster_id, self.members.clone());
         if let Err(error) = folder.set_identity(&new_identity) {
@@ -186,7 +188,7 @@ impl<'a> DivergenceCheck<'a> {
         let deadline = Deadline::after(if is_readable { RELEASE_TIMEOUT } else { UNREADABLE_TIMEOUT });
         let spared = loop {
             match self.fetch_history(WAIT_MS, deadline) {
-                Ok(answer) if answer.is_dispensable() => break Ok(()),
+                Ok(answer) if answer.can_discard_data() => break Ok(()),
                 Ok(answer) if (answer.is_needed && is_readable) || deadline.has_passed() || fiber::is_cancelled() => {
                     break Err(Error::new(Code::Timeout, "timed out waiting until this instance is not needed"));
                 }
@@ -207,13 +209,14 @@ impl<'a> DivergenceCheck<'a> {
         write_bin(&mut args, &request);
         let (answered, heard) = (Rc::new(RefCell::new(None)), Rc::new(Event::new()?));
         let pending = Rc::new(Cell::new(0));
-        for member in self.config.advertise.others(&self.members).take(QUERIED_MAX) {
+        for member in self.config.advertise.other_members(&self.members).take(QUERIED_MAX) {
             let member = member.clone();
             let (pool, args, heard) = (Rc::clone(&self.pool), args.clone(), Rc::clone(&heard));
             let (answered, pending) = (Rc::clone(&answered), Rc::clone(&pending));
             pending.set(pending.get() + 1);
             fiber::spawn("pico_early", move || {
-                let answer = node::call(&pool, &member, HISTORY_RPC, &args, deadline).map_err(CallError::for_read);
+                let answer =
+                    node::call(&pool, &member, HISTORY_RPC, &args, deadline).map_err(CallError::into_read_error);
                 let answer = answer.and_then(|bytes| decode::<HistoryResponse>(Reader::new(&bytes).bin()?));
                 let mut answered = answered.borrow_mut();
                 if !matches!(&*answered, Some(Ok(_))) {

@@ -111,7 +111,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     let is_rejoining = matches!(identity.stage, JoinStage::Rejoining { .. });
     let has_lost_log = matches!(identity.stage, JoinStage::WithoutLog { .. });
     let mut is_copied = false;
-    crate::node::identity::set_own(identity.member());
+    crate::node::identity::set_local_member(identity.member());
     let others = match &identity.stage {
         JoinStage::Rejoining { members, .. } | JoinStage::WithoutLog { members, .. } => members.clone(),
         JoinStage::Joining | JoinStage::Member { .. } => BTreeSet::new(),
@@ -155,11 +155,11 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         cluster_id,
         replicaset_uuid,
     };
-    crate::node::identity::set_own(identity.member());
-    failpoint::reach("start.placed");
+    crate::node::identity::set_local_member(identity.member());
+    failpoint::trigger("start.placed");
     // A member that has discarded its data retries until it has a readable copy.
     crate::host::process::set_restart_on_failure(is_rejoining);
-    crate::host::process::set_opening(origin == StorageOrigin::Own);
+    crate::host::process::set_opening_storage(origin == StorageOrigin::Own);
     match open(&config, folder, &me, &identity, origin) {
         Err(error) if is_rejoining => {
             log::error!("the copied storage is unusable, copying again: {error}");
@@ -169,8 +169,8 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         opened => opened?,
     }
     crate::host::process::set_restart_on_failure(false);
-    crate::host::process::set_opening(false);
-    failpoint::reach("start.storage_open");
+    crate::host::process::set_opening_storage(false);
+    failpoint::trigger("start.storage_open");
     enable_fast_paths();
     let node = assembly::assemble(config, me, bootstrap, joined_in)?;
     let _notes = wait_log::BackgroundWaitLog::start(node)?;
@@ -181,7 +181,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         let deadline = Deadline::after(ADMISSION_TIMEOUT);
         crate::node::propose::propose(node, &entry, deadline, deadline)?;
     }
-    failpoint::reach("start.assembled");
+    failpoint::trigger("start.assembled");
     let state = node.state();
     let known = state.topology.instances.values().filter_map(|instance| instance.address.parse().ok());
     announcement::announce_start(node, &known.chain(others).collect());
@@ -195,7 +195,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
             _ => error,
         }
     })?;
-    failpoint::reach("start.announced");
+    failpoint::trigger("start.announced");
     if let Err(error) = password::apply_configured(node) {
         log::error!("users: the password of admin in the configuration was not set: {error}");
     }
@@ -232,7 +232,7 @@ fn open(
     };
     box_cfg::open(config, folder.path(), (&me.uuid, &me.replicaset_uuid), origin == StorageOrigin::Empty)?;
     if origin == StorageOrigin::Empty {
-        failpoint::reach("start.storage_empty");
+        failpoint::trigger("start.storage_empty");
         box_cfg::create(config, config.admin_password.as_deref(), disk::SPACES)?;
         keep_identity()?;
     }
@@ -241,12 +241,12 @@ fn open(
         StorageOrigin::Empty | StorageOrigin::Own => Ok(()),
         StorageOrigin::WithoutLog => {
             disk::clear()?;
-            failpoint::reach("start.log_cleared");
+            failpoint::trigger("start.log_cleared");
             keep_identity()
         }
         StorageOrigin::Copied => {
             disk::clear_all()?;
-            failpoint::reach("start.copy_cleared");
+            failpoint::trigger("start.copy_cleared");
             keep_identity()
         }
     }
@@ -279,7 +279,7 @@ fn join_and_copy(
     let mut pause_s = COPY_PAUSE_S;
     loop {
         folder.clear_storage()?;
-        failpoint::reach("start.cleared");
+        failpoint::trigger("start.cleared");
         let (placed, donor) = obtain_membership(config, identity)?;
         let Some(donor) = donor else {
             folder.set_identity(&Identity { is_making_storage: true, ..placed.clone() })?;
@@ -425,13 +425,13 @@ fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
             JoiningInstance { lost_power: lost_power || is_backup, ..joining_instance(&node.config, &node.me.uuid) };
         let tier = node.config.tier.as_str().into();
         let entry = Entry::new(Op::Join { instance, tier, replaces: None });
-        let is_moved = node.record().is_some_and(|record| record.address != node.config.advertise.to_string());
+        let is_moved = node.instance_record().is_some_and(|record| record.address != node.config.advertise.to_string());
         match is_moved {
-            true => crate::node::propose::propose_through_any(node, &entry, deadline)?,
-            false => crate::node::propose::propose_until_known(node, &entry, deadline).map(drop)?,
+            true => crate::node::propose::propose_via_any_peer(node, &entry, deadline)?,
+            false => crate::node::propose::propose_idempotent(node, &entry, deadline).map(drop)?,
         }
     }
-    let incarnation = node.record().map_or(0, |record| record.incarnation);
+    let incarnation = node.instance_record().map_or(0, |record| record.incarnation);
     node.status.incarnation.set(incarnation);
     node.status.changed.notify_all();
     node.mastership.wake();

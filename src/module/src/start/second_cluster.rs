@@ -27,7 +27,7 @@ pub fn abandon_if_unused(hello: &Hello) {
 /// Whether the cluster has only its founder and has never stored any user data.
 fn is_unused(state: &State) -> bool {
     let schema = &state.schema;
-    let has_schema = schema.finished_last() > 0
+    let has_schema = schema.last_finished_change_id() > 0
         || schema.pending.is_some()
         || !(schema.tables.is_empty() && schema.views.is_empty() && schema.routines.is_empty());
     let has_users = state.access.roles.keys().any(|role| *role >= ROLE_ID_FIRST);

@@ -64,7 +64,7 @@ impl Storage {
     /// Runs operations as one transaction. Those that may yield are returned as deferred.
     pub fn run(&'static self, operations: &[&[u8]]) -> BatchResponses {
         self.check_lease();
-        let tables = self.served();
+        let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();
         let answers = Batch::new(BoxStore::default(), &*tables, &self.guard).run(operations);
         self.operation_ended.notify_all();
@@ -76,7 +76,7 @@ impl Storage {
     /// Errors: as `Batch::run_steps`.
     pub fn run_steps(&'static self, run: impl FnOnce(&mut StepRunner<'_>) -> Result<()>) -> Result<()> {
         self.check_lease();
-        let tables = self.served();
+        let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();
         let result = Batch::new(BoxStore::default(), &*tables, &self.guard).run_steps(run);
         self.operation_ended.notify_all();
@@ -86,10 +86,10 @@ impl Storage {
     /// Runs one operation in a transaction of its own and returns its encoded result.
     pub fn run_one(&'static self, operation: &[u8]) -> Vec<u8> {
         self.check_lease();
-        let tables = self.served();
+        let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();
         let mut answer = Vec::new();
-        Batch::new(BoxStore::default(), &*tables, &self.guard).run_alone(operation, &mut answer);
+        Batch::new(BoxStore::default(), &*tables, &self.guard).run_in_own_transaction(operation, &mut answer);
         self.operation_ended.notify_all();
         answer
     }

@@ -80,7 +80,7 @@ pub fn record_receipts(new: impl IntoIterator<Item = (BucketRange, Receipt)>) ->
         }
         transaction.commit()?;
     }
-    acks::settle()
+    acks::await_visible_rows_replicated()
 }
 
 /// Accepts the data loss in owned buckets whose data is missing: they stay empty, or keep the rows of the backup. They
@@ -166,7 +166,7 @@ impl Storage {
 }
 
 /// Returns the buckets of other replicasets, except those being moved: a move deletes its own leftover rows.
-pub(super) fn foreign(map: &BucketMap, home: &ReplicasetName, moving: &[BucketRange]) -> Vec<BucketRange> {
+pub(super) fn foreign_buckets(map: &BucketMap, home: &ReplicasetName, moving: &[BucketRange]) -> Vec<BucketRange> {
     let mut foreign = RangeMap::default();
     foreign.set(map.buckets(), Some(()));
     map.owned_by(home).map(|range| &range.buckets).chain(moving).for_each(|buckets| foreign.set(*buckets, None));

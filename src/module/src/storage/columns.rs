@@ -120,7 +120,7 @@ pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<Chu
         return Ok(None);
     }
     // Writes from before the trigger was set may still be waiting for the WAL.
-    watching::mark_unsettled();
+    watching::mark_outcomes_unknown();
     let copy = ColumnarCopy { chunks, last_scan: 0, writes: 0, is_being_dropped: false };
     Ok(COPIES.with_borrow_mut(|copies| {
         copies.by_table.insert(table, copy);
@@ -144,7 +144,7 @@ impl Copies {
         let (now, table) = (self.scans, layout.table.id);
         match self.by_table.get_mut(&table) {
             Some(copy) if copy.chunks.matches(layout, buckets) => {
-                watching::settle_soon();
+                watching::await_outcomes_in_background();
                 (copy.last_scan, copy.writes) = (now, 0);
                 return (Some(copy.chunks.start()), Vec::new());
             }
@@ -181,7 +181,7 @@ pub fn next_slice(
             *position = None;
             return scan.next(walk, &mut batch.bytes, &mut batch.ends);
         };
-        let (now, keeps) = (watching::now(), watching::is_settled());
+        let (now, keeps) = (watching::last_change_time(), watching::are_outcomes_known());
         let course = CachedScan { chunks: &mut copy.chunks, position, columns, now, may_cache: keeps };
         let (has_more, kept) = scan.next_by_chunks(walk, course, &mut batch.bytes, &mut batch.ends)?;
         discard(copy.chunks.take_discarded());

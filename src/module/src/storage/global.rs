@@ -3,14 +3,14 @@
 
 use super::{BoxStore, Storage, TableSet};
 use crate::host::{IteratorKind, Space, Transaction, Tuple};
-use crud::batch::{Batch, Store, pad};
+use crud::batch::{Batch, Store, pad_stored_row};
 use crud::update::{self, check_tuple};
 use crud::{Layout, RowWriter};
 use model::msgpack::Reader;
 use model::{Result, TableId};
 
 /// Applies one entry's changes inside the caller's transaction, all or none. `changes` is what `crud::wire` writes for
-/// `Verb::Changes`. Returns how many rows changed; the same on every instance.
+/// `OpKind::Changes`. Returns how many rows changed; the same on every instance.
 ///
 /// Errors: `Conflict`, `DuplicateKey` and other refusals, the same on every instance.
 pub fn write(storage: &'static Storage, layout: &Layout, changes: &[u8]) -> Result<u64> {
@@ -46,8 +46,8 @@ pub fn preview_update(
         let transaction = Transaction::begin()?;
         let (mut store, mut row) = (BoxStore::default(), Vec::new());
         let before = store.savepoint()?;
-        let is_found =
-            pad(&mut store, layout, key).and_then(|()| store.update(layout.table.id, key, operations, &mut row));
+        let is_found = pad_stored_row(&mut store, layout, key)
+            .and_then(|()| store.update(layout.table.id, key, operations, &mut row));
         store.rollback_to(before)?;
         transaction.commit()?;
         Ok(is_found?.then_some(row))
@@ -85,7 +85,7 @@ pub fn load(table: TableId, rows: &[u8]) -> Result<()> {
 ///
 /// Errors: any Tarantool error.
 pub fn clear(layout: &Layout) -> Result<()> {
-    super::get()?.truncations.count_emptying(layout.table.id);
+    super::get()?.truncations.record_truncation(layout.table.id);
     let space = Space(layout.table.id);
     let mut iterator = space.iterate(0, IteratorKind::All, &[0x90])?;
     let mut row = Vec::new();

@@ -35,7 +35,7 @@ thread_local! {
 ///
 /// Errors: `DuplicateKey`; `NotReady` when every attempt met a rollback; any Tarantool error.
 pub fn build(table: &Table, index: u32, row: &[u8]) -> Result<()> {
-    if version::rolls_back_in_index_builds() {
+    if version::is_index_build_rollback_safe() {
         let transaction = Transaction::begin()?;
         spaces::put_index(row)?;
         check_complete(table.id, index, row)?;
@@ -91,7 +91,7 @@ pub fn check_unlocked(table: TableId) -> Result<()> {
 /// rows itself, but builds indexes through replication and cannot repeat a build. A restart rebuilds all indexes.
 pub fn on_failed_commit() {
     let is_global = |table| super::get().is_ok_and(|all| all.tables().get(table).is_some_and(|it| !it.is_sharded()));
-    if space::is_read_only() && undo::tables_in_build().into_iter().any(is_global) {
+    if space::is_read_only() && undo::tables_with_index_build().into_iter().any(is_global) {
         restart("the log refused a write while an index of a global table was built");
     }
 }

@@ -27,7 +27,7 @@ use crate::host::{Deadline, Event, fiber, txn};
 use crate::local::disk_full;
 use crate::replication::acks;
 use crate::replication::lease;
-use catalog::{Move, MoveId, SchemaId, State};
+use catalog::{Move, MoveId, SchemaChangeId, State};
 use crud::batch::{Tables, no_such_table};
 use crud::{BucketGuard, BucketState, Layout};
 use foldhash::HashMap;
@@ -39,7 +39,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use in_flight::{Barrier, InFlightWrites};
-pub use store::{BoxStore, BoxWalk};
+pub use store::{BoxCursor, BoxStore};
 use truncation::Truncations;
 
 /// The tables of one catalog version, ready for use.
@@ -66,10 +66,10 @@ impl TableSet {
             Some(layout) if layout.table.version == table.version => Arc::clone(layout),
             _ if table.is_internal() && table.is_relocating() => {
                 let mut layout = Layout::new(table.arc());
-                layout.hidden_filter = Some(relocating::hides_task);
+                layout.hidden_filter = Some(relocating::is_task_hidden);
                 Arc::new(layout)
             }
-            Some(layout) => Arc::new(Layout::succeeding(layout, table.arc())),
+            Some(layout) => Arc::new(Layout::from_previous(layout, table.arc())),
             None => Arc::new(Layout::new(table.arc())),
         });
         TableSet { by_id: layouts.map(|layout| (layout.table.id, layout)).collect(), ..TableSet::default() }
@@ -79,7 +79,7 @@ impl TableSet {
     /// tables.
     fn without(
         &self,
-        due: &[(TableId, SchemaId)],
+        due: &[(TableId, SchemaChangeId)],
         unreadable: &BTreeSet<TableId>,
         lost: &BTreeSet<TableId>,
     ) -> TableSet {
@@ -101,7 +101,10 @@ impl Tables for TableSet {
     }
 
     fn check_present(&self, original: &Layout) -> Result<()> {
-        get()?.tables().get(original.table.id).map_or(Ok(()), |now| now.table.check_request(original.table.version))
+        get()?
+            .tables()
+            .get(original.table.id)
+            .map_or(Ok(()), |now| now.table.check_request_version(original.table.version))
     }
 
     fn missing_table_error(&self, id: TableId) -> Error {
@@ -121,7 +124,7 @@ pub struct Storage {
     pub guard: RefCell<BucketGuard>,
     tables: RefCell<Rc<TableSet>>,
     /// The tables whose rows may be read and written.
-    served: RefCell<Rc<TableSet>>,
+    served_tables: RefCell<Rc<TableSet>>,
     /// The truncation marks, which are stored with the rows.
     pub truncations: Truncations,
     /// Global tables whose rows this instance is still receiving.
@@ -162,7 +165,7 @@ pub fn get() -> Result<&'static Storage> {
             let storage: &'static Storage = Box::leak(Box::new(Storage {
                 guard: RefCell::new(BucketGuard::new("")),
                 tables: RefCell::default(),
-                served: RefCell::default(),
+                served_tables: RefCell::default(),
                 truncations: Truncations::default(),
                 unreadable: RefCell::default(),
                 lost: RefCell::default(),
@@ -183,8 +186,8 @@ pub fn get() -> Result<&'static Storage> {
 /// then, or if the wait fails, each read does its own wait.
 fn settle_inherited(tenure: u64) {
     let wait = move || -> Result<()> {
-        acks::settle()?;
-        get()?.guard.borrow_mut().confirm_inherited(tenure);
+        acks::await_visible_rows_replicated()?;
+        get()?.guard.borrow_mut().confirm_inherited_writes(tenure);
         Ok(())
     };
     let spawned = fiber::spawn("pico_inherited", move || {
@@ -204,8 +207,8 @@ impl Storage {
     }
 
     /// The tables whose rows may be read and written: all but those that wait for a truncation.
-    pub fn served(&self) -> Rc<TableSet> {
-        Rc::clone(&self.served.borrow())
+    pub fn served_tables(&self) -> Rc<TableSet> {
+        Rc::clone(&self.served_tables.borrow())
     }
 
     /// Sets the global tables that must not be read. Takes effect at the next `install`.
@@ -242,15 +245,15 @@ impl Storage {
     /// Returns a table's version and the number of times it was emptied; None when it is not served. If either changes
     /// during a read, the reader may have missed rows.
     fn generation(&self, table: TableId) -> Option<(u64, u64)> {
-        let served = self.served();
-        served.get(table).map(|layout| (layout.table.version, self.truncations.times_emptied(table)))
+        let served = self.served_tables();
+        served.get(table).map(|layout| (layout.table.version, self.truncations.truncation_count(table)))
     }
 
     /// Errors: `SchemaChanged` while the rows of a global table are still being received; `Corrupted` when they are
     /// lost.
     pub fn check_readable(&self, table: TableId) -> Result<()> {
         if self.lost.borrow().contains(&table) {
-            return Err(self.served().missing_table_error(table));
+            return Err(self.served_tables().missing_table_error(table));
         }
         match self.unreadable.borrow().contains(&table) {
             false => Ok(()),
@@ -260,7 +263,7 @@ impl Storage {
 
     /// Whether no table waits for a truncation.
     fn serves_all(&self) -> bool {
-        let served = self.served.borrow();
+        let served = self.served_tables.borrow();
         served.by_id.len() + served.lost.len() == self.tables.borrow().by_id.len()
     }
 
@@ -273,34 +276,34 @@ impl Storage {
 
     /// Checks whether the lease is still valid. Must precede anything that only a master may do.
     pub fn check_lease(&self) {
-        self.guard.borrow_mut().set_lease(lease::holds());
+        self.guard.borrow_mut().set_lease(lease::is_valid());
     }
 
     /// Waits until all rows read from these buckets are replicated to the members in sync. Yields only if some may not
     /// be.
     ///
     /// Errors: `Timeout`.
-    pub fn settle(&self, buckets: &[BucketRange]) -> Result<()> {
+    pub fn await_replicated(&self, buckets: &[BucketRange]) -> Result<()> {
         let (unsettled, tenure) = {
             let guard = self.guard.borrow();
-            (guard.unconfirmed_among(buckets), guard.tenure())
+            (guard.unconfirmed_buckets_in(buckets), guard.tenure())
         };
         if unsettled.is_empty() {
             return Ok(());
         }
-        acks::settle()?;
+        acks::await_visible_rows_replicated()?;
         let mut guard = self.guard.borrow_mut();
         guard.confirm(&unsettled);
-        guard.confirm_inherited(tenure);
+        guard.confirm_inherited_writes(tenure);
         Ok(())
     }
 
     /// Like `settle`, for all buckets served here.
     ///
     /// Errors: `Timeout`.
-    pub fn settle_all(&self) -> Result<()> {
+    pub fn await_all_replicated(&self) -> Result<()> {
         let readable = self.guard.borrow().readable();
-        self.settle(&readable)
+        self.await_replicated(&readable)
     }
 
     /// Applies a catalog state. `is_writable`: whether box accepts writes.
@@ -317,7 +320,7 @@ impl Storage {
         let serves_all = due.is_empty() && unreadable.is_empty() && lost.is_empty();
         let served = if serves_all { Rc::clone(&tables) } else { Rc::new(tables.without(&due, &unreadable, &lost)) };
         *self.tables.borrow_mut() = tables;
-        *self.served.borrow_mut() = served;
+        *self.served_tables.borrow_mut() = served;
         let Some(instance) = state.topology.instances.get(me) else { return };
         let replicaset = state.topology.replicasets.get(&instance.replicaset);
         let is_master = is_writable && replicaset.is_some_and(|r| r.master.as_ref() == Some(me));
@@ -357,7 +360,7 @@ impl Storage {
         drop(guard);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
-            self.look_for_foreign_rows(tenure, bucket_audit::foreign(map, &instance.replicaset, &moving));
+            self.look_for_foreign_rows(tenure, bucket_audit::foreign_buckets(map, &instance.replicaset, &moving));
         }
         self.operation_ended.notify_all();
         self.reassigned.notify_all();
@@ -384,7 +387,7 @@ impl Storage {
     /// Stops writes to the buckets of an outgoing move, and waits for the writes in flight.
     ///
     /// Errors: `Timeout`, with the buckets still closed.
-    pub fn close(&self, id: MoveId, buckets: BucketRange, deadline: Deadline) -> Result<()> {
+    pub fn pause_writes(&self, id: MoveId, buckets: BucketRange, deadline: Deadline) -> Result<()> {
         self.closed.borrow_mut().insert(id);
         self.guard.borrow_mut().set_state(buckets, BucketState::ReadOnly);
         self.reassigned.notify_all();
@@ -393,7 +396,7 @@ impl Storage {
     }
 
     /// Accepts writes again after a `close` that did not lead to a change of owner.
-    pub fn reopen(&self, id: MoveId, buckets: BucketRange) {
+    pub fn resume_writes(&self, id: MoveId, buckets: BucketRange) {
         if self.closed.borrow_mut().remove(&id) {
             self.guard.borrow_mut().set_state(buckets, BucketState::Active);
             self.reassigned.notify_all();
@@ -401,7 +404,7 @@ impl Storage {
     }
 
     /// Opens the buckets of a finished incoming move for writes, once its source no longer serves them.
-    pub fn release(&self, id: MoveId, buckets: BucketRange) {
+    pub fn open_received_buckets(&self, id: MoveId, buckets: BucketRange) {
         self.released.borrow_mut().insert(id);
         self.guard.borrow_mut().set_state(buckets, BucketState::Active);
         self.reassigned.notify_all();

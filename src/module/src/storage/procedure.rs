@@ -2,7 +2,7 @@
 
 use super::{Storage, programs};
 use crate::host::Call;
-use crate::host::drain::{self, Work};
+use crate::host::drain::{self, WorkKind};
 use crate::replication::acks;
 use crud::row::bucket_of_stored;
 use model::msgpack::{self, Reader};
@@ -54,7 +54,7 @@ impl Storage {
         is_write: bool,
         run: impl FnOnce() -> Result<Vec<u8>>,
     ) -> Result<Vec<u8>> {
-        let _tracked = drain::track(Work::Program);
+        let _tracked = drain::track(WorkKind::Program);
         self.check_lease();
         super::relocating::check_call(switched)?;
         // The tables that a function uses are unknown, so all must be available.
@@ -64,7 +64,7 @@ impl Storage {
         if !is_write {
             self.guard.borrow_mut().begin_read(bucket)?;
             let result = run()?;
-            self.settle(&[BucketRange::new(bucket, bucket)])?;
+            self.await_replicated(&[BucketRange::new(bucket, bucket)])?;
             return Ok(result);
         }
         acks::check_in_sync()?;
@@ -76,7 +76,7 @@ impl Storage {
         // Also after an error: the function may have committed before it failed.
         let acknowledged = acks::await_in_sync();
         match &acknowledged {
-            Err(error) if error.code == Code::Unknown => self.guard.borrow_mut().end_in_doubt(bucket),
+            Err(error) if error.code == Code::Unknown => self.guard.borrow_mut().end_write_in_doubt(bucket),
             _ => self.guard.borrow_mut().end_write(bucket),
         }
         self.operation_ended.notify_all();

@@ -1,7 +1,7 @@
 //! Users' programs in Lua: global functions, and the bodies of procedures.
 //!
-//! A procedure gets a sandbox at its first call on an instance. The sandbox keeps its globals and fibers until the procedure
-//! is replaced or dropped and its last call has ended.
+//! A procedure gets a sandbox at its first call on an instance. The sandbox keeps its globals and fibers until the
+//! procedure is replaced or dropped and its last call has ended.
 
 use crate::host::lua::script::{Arg, COMMON, INTERNAL, LuaError, Script};
 use crate::host::lua::watchdog::{self, ProgramGroup};
@@ -117,7 +117,7 @@ pub fn on_change(state: &State) {
 /// Interrupts the calls and fibers of a procedure that holds too much memory; its next call gets a new sandbox. Returns
 /// its name, unless it has been replaced.
 pub fn reset(group: ProgramGroup) -> Option<String> {
-    group.close_for_memory();
+    group.close_with_out_of_memory();
     sandbox::close(group);
     let removed = bodies().borrow_mut().extract_if(.., |_, body| body.group == group).next();
     removed.map(|(name, _)| name)
@@ -149,7 +149,7 @@ pub fn run_on_new_fiber(routine: &Routine, args: &[u8], role: RoleId, deadline: 
     let (key, args, width, client) = (Arg::Number(body.group.0), args.to_vec(), width_of(routine), audit::client());
     let may_yield = Arg::Number(1);
     let call = move || LUA.call(c"run", &[key, Arg::Bytes(&args), width, may_yield]);
-    let program = move || audit::for_client(client, || session::acting_as(role, call));
+    let program = move || audit::with_client(client, || session::acting_as(role, call));
     let rows = watchdog::run_on_new_fiber(body.group, deadline, program);
     rows.map_err(|raised| {
         super::procedure::mark_not_retryable(

@@ -29,7 +29,7 @@ thread_local! {
 
 /// Creates a read view of the current state.
 pub fn create() -> SharedReadView {
-    Rc::new(RefCell::new(ReadView::starting_at(watching::now())))
+    Rc::new(RefCell::new(ReadView::starting_at(watching::last_change_time())))
 }
 
 /// Returns the registered read view with this number.

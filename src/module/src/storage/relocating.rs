@@ -25,13 +25,13 @@ thread_local! {
 
 /// Returns a tuple's bucket under the table's current placement, and the bucket of its hidden copy during a relocation;
 /// None unless they differ.
-pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
+pub fn old_and_new_bucket(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
     let both = |of: &Layout, bucket: &dyn Fn(&Tiering) -> Result<BucketId>| {
         let (shadow, present) = (of.table.location.shadow.as_ref()?, of.table.location.present.as_ref()?);
         Some((bucket(present).ok()?, bucket(shadow).ok()?)).filter(|(present, shadow)| present != shadow)
     };
     if !layout.table.is_internal() {
-        return both(layout, &|tiering| layout.bucket_by(tiering, tuple));
+        return both(layout, &|tiering| layout.bucket_for_tiering(tiering, tuple));
     }
     let (task, state, tables) = (Task::from_tuple(tuple).ok()?, node::get().ok()?.state(), super::get().ok()?.tables());
     let (table, key) = match task.state {
@@ -47,12 +47,14 @@ pub fn buckets(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, BucketId)> {
 
 /// The bucket that a tuple is relocated to; None if it stays or is itself a copy.
 pub fn destination(layout: &Layout, tuple: &[u8]) -> Option<BucketId> {
-    buckets(layout, tuple).filter(|(present, _)| bucket_of_stored(tuple) == Ok(*present)).map(|(_, next)| next)
+    old_and_new_bucket(layout, tuple)
+        .filter(|(present, _)| bucket_of_stored(tuple) == Ok(*present))
+        .map(|(_, next)| next)
 }
 
 /// `Layout::hides` for the task table: a task is relocated together with the row of its key.
-pub(super) fn hides_task(layout: &Layout, tuple: &[u8]) -> bool {
-    buckets(layout, tuple).is_some_and(|(_, shadow)| bucket_of_stored(tuple) == Ok(shadow))
+pub(super) fn is_task_hidden(layout: &Layout, tuple: &[u8]) -> bool {
+    old_and_new_bucket(layout, tuple).is_some_and(|(_, shadow)| bucket_of_stored(tuple) == Ok(shadow))
 }
 
 /// Lifts the seal once the catalog has left the sealed stage. Until then the rows may change tier at any time.

@@ -1,7 +1,7 @@
 //! Scans of this instance's rows for the crate `sql`: slices of raw tuples, copied on the tx thread.
 
 use super::select::ScanRegistration;
-use super::{BoxWalk, Storage, columns};
+use super::{BoxCursor, Storage, columns};
 use crate::host::Space;
 use crate::replication::lease;
 use crud::Layout;
@@ -23,7 +23,7 @@ pub struct ScanCursor {
     /// The table definition used to read the rows.
     table: Arc<Table>,
     scan: ReadViewScan,
-    walk: BoxWalk,
+    walk: BoxCursor,
     /// The position in the table's columnar copy, while the scan uses the copy.
     copy_position: Option<ChunkPosition>,
     /// Positions of the requested columns.
@@ -42,16 +42,16 @@ impl ScanCursor {
     /// `SchemaChanged` when the table was dropped, or altered so that this scan would misread its rows; any Tarantool
     /// error.
     pub fn next_slice(&mut self) -> Result<(TupleBatch, bool)> {
-        if self.registration.is_some() && !lease::holds() {
+        if self.registration.is_some() && !lease::is_valid() {
             return Err(Error::new(Code::NoMaster, "this master has lost contact with the Raft leader"));
         }
         if let Err(error) = self.storage.check_definition(&self.table) {
             // After a relocation the scan can continue on its read view, but without the columnar copy. A scan of the
             // task table must fail, because the current catalog decides which tasks are hidden.
-            let served = self.storage.served();
+            let served = self.storage.served_tables();
             served
                 .get(self.table.id)
-                .filter(|now| now.table.is_same_as(self.table.version) && !now.table.is_internal())
+                .filter(|now| now.table.is_unchanged_apart_from_tiers(self.table.version) && !now.table.is_internal())
                 .ok_or(error)?;
             self.copy_position = None;
         }
@@ -106,7 +106,7 @@ impl Storage {
             storage: self,
             table: Arc::clone(&request.table),
             scan,
-            walk: BoxWalk::new(id, request.index),
+            walk: BoxCursor::new(id, request.index),
             copy_position: place,
             columns: request.columns.clone(),
             registration: reading,
@@ -133,13 +133,13 @@ impl Storage {
 
     /// Returns the table's local layout, if it matches the definition that the statement was planned on.
     fn check_definition(&self, table: &Table) -> Result<Arc<Layout>> {
-        match self.served().get(table.id) {
+        match self.served_tables().get(table.id) {
             Some(layout) if layout.table.version == table.version => Ok(Arc::clone(layout)),
             Some(_) => {
                 let message = format!("table \"{}\" was changed while the statement ran", table.name);
                 Err(Error::new(Code::SchemaChanged, message))
             }
-            None => Err(self.served().missing_table_error(table.id)),
+            None => Err(self.served_tables().missing_table_error(table.id)),
         }
     }
 

@@ -1,8 +1,8 @@
 //! `picodata.peer.select`: the rows of a selection, or their number, in some buckets of this instance.
 
-use super::{BoxWalk, Storage, spaces};
+use super::{BoxCursor, Storage, spaces};
 use crate::host::{Call, Space};
-use crud::batch::{Tables, check_location, check_version};
+use crud::batch::{Tables, check_tiering_version, check_version};
 use crud::scan::{FoundRows, find};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
@@ -30,8 +30,8 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let count_only = reader.bool()?;
     let version = if count > 4 { reader.uint()? } else { 0 };
     check_version(layout, version)?;
-    check_location(layout, version)?;
-    layout.table.check_request(version)?;
+    check_tiering_version(layout, version)?;
+    layout.table.check_request_version(version)?;
     let selection = Selection::read_wire(layout, &mut Reader::new(selection))?;
     let found = storage.select(layout, &selection, &buckets, count_only)?;
     let mut reply = Vec::new();
@@ -56,18 +56,18 @@ impl Storage {
         count_only: bool,
     ) -> Result<FoundRows> {
         let id = layout.table.id;
-        let before = self.generation(id).ok_or_else(|| self.served().missing_table_error(id))?;
-        let served = self.served();
+        let before = self.generation(id).ok_or_else(|| self.served_tables().missing_table_error(id))?;
+        let served = self.served_tables();
         served.check_present(layout)?;
         // The current layout decides which rows are hidden.
         let present = served.layout(id).ok_or_else(|| served.missing_table_error(id))?;
-        check_location(present, layout.table.version)?;
+        check_tiering_version(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
         let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
         let found = if count_only && self.covers_whole_space(layout, selection, buckets) {
             FoundRows { count: Space(id).len(0)? as u64, ..FoundRows::default() }
         } else {
-            let walk = &mut BoxWalk::new(id, selection.index);
+            let walk = &mut BoxCursor::new(id, selection.index);
             find(walk, layout, selection, buckets, count_only)?
         };
         // An iterator ends without an error when its index is emptied or dropped. On a replica that can happen before
@@ -77,7 +77,7 @@ impl Storage {
             return Err(Error::new(Code::SchemaChanged, message));
         }
         if layout.is_replicated() {
-            self.settle(buckets)?;
+            self.await_replicated(buckets)?;
         }
         Ok(found)
     }

@@ -6,7 +6,7 @@
 use super::{index_build, truncation};
 use crate::host::{IteratorKind, Space, Transaction};
 use crate::node::names::BUCKET_FIELD;
-use catalog::SchemaId;
+use catalog::SchemaChangeId;
 use crud::compare::field_of;
 use crud::selection::PRIMARY_INDEX_NAME;
 use model::msgpack::{self, Reader};
@@ -70,11 +70,11 @@ pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
 /// Whether the space and its indexes allow NULL wherever the definition does.
 ///
 /// Errors: any Tarantool error.
-pub fn allows_nulls_of(table: &Table) -> Result<bool> {
+pub fn is_nullable_as_defined(table: &Table) -> Result<bool> {
     let takes_nulls = |row: &[u8], at: usize| {
         let fields = field_of(row, at).and_then(|list| rmp_serde::from_slice::<Vec<Field>>(list).ok());
         fields.unwrap_or_default().iter().enumerate().all(|(place, Field { field, is_nullable })| {
-            let position = field.unwrap_or(place).checked_sub(table.stored_offset());
+            let position = field.unwrap_or(place).checked_sub(table.first_column_field());
             *is_nullable || position.and_then(|at| table.columns.get(at)).is_none_or(|column| !column.nullable)
         })
     };
@@ -227,7 +227,7 @@ pub fn is_table_space(space: TableId) -> Result<bool> {
 /// Whether the table's space existed on this replicaset and is now missing. A later TRUNCATE clears this state.
 ///
 /// Errors: any Tarantool error.
-pub fn is_lost(table: TableId, truncated: Option<SchemaId>) -> Result<bool> {
+pub fn is_lost(table: TableId, truncated: Option<SchemaChangeId>) -> Result<bool> {
     Ok(!has_index(table, 0)? && truncation::mark(table).is_some_and(|seen| seen >= truncated.unwrap_or(0)))
 }
 
@@ -337,7 +337,7 @@ pub fn space_row(table: &Table) -> Vec<u8> {
     } else {
         msgpack::write_map_len(&mut out, 0);
     }
-    msgpack::write_array_len(&mut out, table.columns.len() + table.stored_offset());
+    msgpack::write_array_len(&mut out, table.columns.len() + table.first_column_field());
     if !table.is_global() {
         write_field(&mut out, BUCKET_FIELD, "unsigned", false);
     }
@@ -364,7 +364,7 @@ pub fn defined_index_rows(table: &Table) -> BTreeMap<u32, Vec<u8>> {
 
 fn primary_row(table: &Table) -> Vec<u8> {
     let mut parts = Vec::new();
-    msgpack::write_array_len(&mut parts, table.primary_key.len() + table.stored_offset());
+    msgpack::write_array_len(&mut parts, table.primary_key.len() + table.first_column_field());
     if !table.is_global() {
         write_part(&mut parts, 0, "unsigned", false);
     }
@@ -397,7 +397,7 @@ fn index_row_of(table: TableId, id: u32, name: &str, unique: bool, parts: &[u8])
 fn write_column_part(out: &mut Vec<u8>, table: &Table, column: usize) {
     let definition = &table.columns[column];
     let is_nullable = definition.is_nullable_in_box() && !table.primary_key.contains(&column);
-    write_part(out, column + table.stored_offset(), definition.ty.tarantool_type(), is_nullable);
+    write_part(out, column + table.first_column_field(), definition.ty.tarantool_type(), is_nullable);
 }
 
 fn write_part(out: &mut Vec<u8>, field: usize, host_type: &str, is_nullable: bool) {

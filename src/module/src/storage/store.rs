@@ -51,7 +51,7 @@ impl Store for BoxStore {
     }
 
     fn wait_confirmed(&mut self) -> Result<()> {
-        acks::settle()
+        acks::await_visible_rows_replicated()
     }
 
     fn rollback(&mut self) {
@@ -177,14 +177,14 @@ fn append(tuple: Option<crate::host::Tuple>, out: &mut Vec<u8>) -> Result<bool> 
 }
 
 /// A cursor over one index of a space.
-pub struct BoxWalk {
+pub struct BoxCursor {
     space: Space,
     index: u32,
     iterator: Option<TupleIterator>,
     may_yield: bool,
 }
 
-impl BoxWalk {
+impl BoxCursor {
     pub fn new(space: TableId, index: u32) -> Self {
         Self { space: Space(space), index, iterator: None, may_yield: true }
     }
@@ -201,7 +201,7 @@ impl BoxWalk {
     }
 }
 
-impl IndexCursor for BoxWalk {
+impl IndexCursor for BoxCursor {
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
         let kind = match direction {
             Direction::Less => IteratorKind::Lt,

@@ -8,7 +8,7 @@
 
 use crate::host::{Space, Transaction, failpoint};
 use crate::local::notes::TRUNCATIONS;
-use catalog::{SchemaId, State};
+use catalog::{SchemaChangeId, State};
 use model::msgpack::{self, Reader};
 use model::{Result, TableId};
 use std::cell::RefCell;
@@ -17,16 +17,16 @@ use std::collections::{HashMap, HashSet};
 /// A cache of the truncation marks.
 #[derive(Default)]
 pub struct Truncations {
-    applied: RefCell<HashMap<TableId, SchemaId>>,
+    applied: RefCell<HashMap<TableId, SchemaChangeId>>,
     /// Tables whose truncation is being committed: their marks are already visible, but may still be rolled back.
     emptying: RefCell<HashSet<TableId>>,
     /// How often each table was emptied since the process started, including truncations that were rolled back.
-    times_emptied: RefCell<HashMap<TableId, u64>>,
+    truncation_count: RefCell<HashMap<TableId, u64>>,
 }
 
 impl Truncations {
     /// Whether the truncation by `change`, or a later one, was applied to the table's rows.
-    pub fn has_applied(&self, table: TableId, change: SchemaId) -> bool {
+    pub fn has_applied(&self, table: TableId, change: SchemaChangeId) -> bool {
         let known = self.applied.borrow().get(&table).copied();
         if known.is_some_and(|known| known >= change) {
             return true;
@@ -40,32 +40,32 @@ impl Truncations {
     }
 
     /// The tables that must still be emptied, each with its pending truncation.
-    pub fn pending(&self, state: &State) -> Vec<(TableId, SchemaId)> {
+    pub fn pending(&self, state: &State) -> Vec<(TableId, SchemaChangeId)> {
         let due = state.schema.truncated.iter().filter(|(table, change)| !self.has_applied(**table, **change));
         due.map(|(table, change)| (*table, *change)).collect()
     }
 
     /// The last truncation applied to a table's rows, including one that is being committed.
-    pub fn latest(&self, table: TableId) -> SchemaId {
+    pub fn latest(&self, table: TableId) -> SchemaChangeId {
         let known = self.applied.borrow().get(&table).copied().filter(|_| self.emptying.borrow().is_empty());
         known.unwrap_or_else(|| last_applied(table))
     }
 
-    pub fn times_emptied(&self, table: TableId) -> u64 {
-        self.times_emptied.borrow().get(&table).copied().unwrap_or(0)
+    pub fn truncation_count(&self, table: TableId) -> u64 {
+        self.truncation_count.borrow().get(&table).copied().unwrap_or(0)
     }
 
     /// Records that all rows of a table are about to be deleted.
-    pub fn count_emptying(&self, table: TableId) {
-        *self.times_emptied.borrow_mut().entry(table).or_default() += 1;
+    pub fn record_truncation(&self, table: TableId) {
+        *self.truncation_count.borrow_mut().entry(table).or_default() += 1;
     }
 
     /// Deletes all rows of a table and writes its truncation mark. Yields.
     ///
     /// Errors: any Tarantool error.
-    pub fn empty(&self, table: TableId, change: SchemaId) -> Result<()> {
+    pub fn truncate(&self, table: TableId, change: SchemaChangeId) -> Result<()> {
         self.emptying.borrow_mut().insert(table);
-        self.count_emptying(table);
+        self.record_truncation(table);
         super::watching::invalidate(Some(table));
         let result = empty(table, change);
         self.emptying.borrow_mut().remove(&table);
@@ -77,12 +77,12 @@ impl Truncations {
 }
 
 /// The last truncation applied to a table's local rows; 0 if none.
-pub fn last_applied(table: TableId) -> SchemaId {
+pub fn last_applied(table: TableId) -> SchemaChangeId {
     mark(table).unwrap_or(0)
 }
 
 /// Like `last_applied`, but None for a table that this replicaset has never had.
-pub fn mark(table: TableId) -> Option<SchemaId> {
+pub fn mark(table: TableId) -> Option<SchemaChangeId> {
     let row = TRUNCATIONS.get(0, &key(table)).ok()??.to_vec();
     let mut reader = Reader::new(&row);
     reader.array_len().and_then(|_| reader.uint()).and_then(|_| reader.uint()).ok()
@@ -96,7 +96,7 @@ pub fn ensure_mark(table: TableId) -> Result<()> {
 }
 
 /// Errors: any Tarantool error.
-pub fn set_mark(table: TableId, change: SchemaId) -> Result<()> {
+pub fn set_mark(table: TableId, change: SchemaChangeId) -> Result<()> {
     let mut mark = Vec::with_capacity(16);
     msgpack::write_array_len(&mut mark, 2);
     msgpack::write_uint(&mut mark, table.into());
@@ -104,13 +104,13 @@ pub fn set_mark(table: TableId, change: SchemaId) -> Result<()> {
     TRUNCATIONS.replace(&mark).map(drop)
 }
 
-fn empty(table: TableId, change: SchemaId) -> Result<()> {
+fn empty(table: TableId, change: SchemaChangeId) -> Result<()> {
     let transaction = Transaction::begin()?;
     Space(table).truncate()?;
     set_mark(table, change)?;
-    failpoint::reach("truncate.emptying");
+    failpoint::trigger("truncate.emptying");
     transaction.commit()?;
-    failpoint::reach("truncate.emptied");
+    failpoint::trigger("truncate.emptied");
     Ok(())
 }
 

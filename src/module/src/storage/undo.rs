@@ -22,12 +22,12 @@ thread_local! {
 /// # Safety
 /// Called by Lua only, on the tx thread.
 pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
-    if version::rolls_back_in_index_builds() {
+    if version::is_index_build_rollback_safe() {
         return 0;
     }
     // SAFETY: the state is the one that Tarantool passed in.
     let [space, index] = [1, 2].map(|at| unsafe { lua::uint_arg(l, at) }.and_then(|id| u32::try_from(id).ok()));
-    let _ = guard::contain(|| {
+    let _ = guard::catch_panic(|| {
         BUILDING.with_borrow_mut(|begun| begun.extend(space.zip(index)));
         Ok(())
     });
@@ -45,7 +45,7 @@ pub fn is_needed() -> bool {
 }
 
 /// The tables with an index that is being built.
-pub fn tables_in_build() -> Vec<TableId> {
+pub fn tables_with_index_build() -> Vec<TableId> {
     if is_needed() { BUILDING.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect()) } else { Vec::new() }
 }
 

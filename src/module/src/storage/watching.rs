@@ -32,7 +32,7 @@ thread_local! {
 }
 
 /// The logical time of the last row change.
-pub fn now() -> u64 {
+pub fn last_change_time() -> u64 {
     CLOCK.get()
 }
 
@@ -72,20 +72,20 @@ fn set_trigger(function: &str, table: TableId) -> Result<()> {
 
 /// Whether every change in memory is either final or will be reported to `invalidate` if rolled back. This is not known
 /// for a transaction begun outside picodata until its WAL write ends: Tarantool rolls it back without firing a trigger.
-pub fn is_settled() -> bool {
+pub fn are_outcomes_known() -> bool {
     SETTLED.get() >= UNSETTLED.get()
 }
 
 /// Records that transactions begun outside picodata may be in flight.
-pub fn mark_unsettled() {
+pub fn mark_outcomes_unknown() {
     UNSETTLED.set(CLOCK.get());
-    settle_soon();
+    await_outcomes_in_background();
 }
 
 /// Starts a fiber that waits for the outcome of such transactions, unless one is running. The WAL is written in order,
 /// so when a transaction of our own ends, all earlier ones have ended too.
-pub fn settle_soon() {
-    if is_settled() || IS_SETTLING.replace(true) {
+pub fn await_outcomes_in_background() {
+    if are_outcomes_known() || IS_SETTLING.replace(true) {
         return;
     }
     // A trigger must not yield.
@@ -106,7 +106,7 @@ pub fn settle_soon() {
 }
 
 fn settle() -> Result<()> {
-    while !is_settled() {
+    while !are_outcomes_known() {
         let until = UNSETTLED.get();
         let transaction = Transaction::begin()?;
         notes::write_number(MARK, until)?;
@@ -129,8 +129,8 @@ fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Re
     let now = CLOCK.get() + 1;
     CLOCK.set(now);
     let (old, new) = (old.map(Tuple::to_vec), new.map(Tuple::to_vec));
-    if txn::is_foreign() {
-        mark_unsettled();
+    if txn::is_started_externally() {
+        mark_outcomes_unknown();
     }
     new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::on_row_change(table, tuple));
     columns::on_row_change(table, old.as_deref(), new.as_deref(), now);
@@ -144,7 +144,7 @@ fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Re
 pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     // SAFETY: the state is the one that Tarantool passed in; the tuples stay on its stack until this function returns.
     let (table, old, new) = unsafe { (host_lua::uint_arg(l, 1), host_lua::tuple_arg(l, 2), host_lua::tuple_arg(l, 3)) };
-    let notified = guard::contain(|| {
+    let notified = guard::catch_panic(|| {
         let table = table.and_then(|table| TableId::try_from(table).ok());
         table.map_or(Ok(()), |table| report_change(table, old.as_ref(), new.as_ref()))
     });
@@ -162,12 +162,12 @@ pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
 pub unsafe extern "C-unwind" fn space_truncated(l: *mut lua_State) -> c_int {
     // SAFETY: as above.
     let tuple = unsafe { host_lua::tuple_arg(l, 2) };
-    let notified = guard::contain(|| {
+    let notified = guard::catch_panic(|| {
         let Some(bytes) = tuple.as_ref().map(Tuple::to_vec) else { return Ok(()) };
         let mut reader = Reader::new(&bytes);
         reader.array_len()?;
         invalidate(TableId::try_from(reader.uint()?).ok());
-        mark_unsettled();
+        mark_outcomes_unknown();
         Ok(())
     });
     if let Err(error) = notified {

@@ -50,7 +50,7 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     policy_of(&state, &schedule.submission.task)?;
     state.check_execute(schedule.owner, &schedule.submission.task)?;
     let in_force = schedule.replacing(state.programs.schedules.get(name).map(|earlier| &**earlier));
-    let plan = ScheduleRunner::new(name, Arc::new(in_force), router.home_of(&schedule.submission)?)?;
+    let plan = ScheduleRunner::new(name, Arc::new(in_force), router.key_location_of(&schedule.submission)?)?;
     router.ensure_task_table(deadline)?;
     roles::change(ProgramChange::SetSchedule { name: name.into(), schedule: Some(Box::new(schedule)) }, deadline)?;
     // A cron expression may match only times that its time zone skips.
@@ -93,7 +93,7 @@ fn skip_paused_periods(session: &Session, name: &str, deadline: Deadline) -> Res
         return Ok(());
     }
     // A schedule whose table or time zone is missing has no master to notify.
-    let Ok(cursor) = router.cursor_of(name, state.programs.schedule(name)?) else { return Ok(()) };
+    let Ok(cursor) = router.schedule_cursor_id(name, state.programs.schedule(name)?) else { return Ok(()) };
     match router.task_request(access::role(session)?, &Request::SkipPausedPeriods(cursor), deadline) {
         // The schedule has no cursor yet, or its master has an older build that cannot decode this request.
         Err(error) if matches!(error.code, Code::NoSuchTask | Code::Argument) => Ok(()),
@@ -107,7 +107,7 @@ pub fn run_schedule(call: &mut Call<'_>) -> Result<()> {
     let (node, router) = (node::get()?, router::get()?);
     node.catch_up(deadline)?;
     require_format_7("schedule.run")?;
-    let cursor = router.cursor_of(&name, node.state().programs.schedule(&name)?)?;
+    let cursor = router.schedule_cursor_id(&name, node.state().programs.schedule(&name)?)?;
     call.reply(&router.task_request(access::role(call.session())?, &Request::RunSchedule(cursor), deadline)?)
 }
 

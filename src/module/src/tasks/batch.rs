@@ -19,21 +19,21 @@ use crate::router::{self, TableRoute};
 use crate::storage::{BoxStore, TableSet, procedure::mark_not_retryable};
 use catalog::op::FORMAT_7;
 use crud::batch::StepRunner;
-use crud::wire::{FLAG_NO_RETURN, Verb, write_op_head};
+use crud::wire::{FLAG_NO_RETURN, OpKind, write_op_head};
 use model::{BucketId, Code, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use tasks::rules::{self, TaskStore};
-use tasks::task_index::{Lane, StartObstacle};
-use tasks::{MS, Task, TaskId, TaskState};
+use tasks::task_index::{HandlerQueue, WaitReason};
+use tasks::{MILLISECOND_US, Task, TaskId, TaskState};
 
 const SLICE_NS: u64 = 4_000_000;
 /// Bytes of task rows after which a transaction takes no more jobs.
 const SLICE_BYTES: usize = 4 << 20;
 /// The pause before a task is checked again after its job could not write.
-pub const RETRY_US: i64 = 100 * MS;
+pub const RETRY_US: i64 = 100 * MILLISECOND_US;
 const STALE_OFFERS_MAX: usize = 256;
 const ISOLATION_MS: u64 = 1_000;
 /// A row may always grow by this much, so that its error message fits.
@@ -76,23 +76,25 @@ pub struct Subtransaction<'a, 'b> {
 }
 
 impl Batch<'_> {
-    pub fn attempt<T>(&mut self, work: impl FnOnce(&mut Subtransaction<'_, '_>) -> Result<T>) -> Result<T> {
+    pub fn run_subtransaction<T>(&mut self, work: impl FnOnce(&mut Subtransaction<'_, '_>) -> Result<T>) -> Result<T> {
         let (kept, ledger) = (self.effects.changes.len(), &mut self.effects);
-        let result = self.rows.attempt(|steps| guard::contain(|| work(&mut Subtransaction { steps, effects: ledger })));
+        let result = self.rows.run_steps_without_commit(|steps| {
+            guard::catch_panic(|| work(&mut Subtransaction { steps, effects: ledger }))
+        });
         result.inspect_err(|_| self.effects.changes.truncate(kept))
     }
 
-    /// Returns the next task that can start in the lanes selected by `takes`. None when there is none, or too many
-    /// offers were stale.
-    pub fn pick(&mut self, takes: impl Fn(&str, &Lane) -> bool) -> Result<Option<Task>> {
+    /// Returns the next task that can start in the handler queues selected by `takes`. None when there is none, or too
+    /// many offers were stale.
+    pub fn pick(&mut self, takes: impl Fn(&str, &HandlerQueue) -> bool) -> Result<Option<Task>> {
         let index = &self.effects.master.index;
-        let is_first = |task: &Task| !matches!(index.borrow().obstacle(task), Some(StartObstacle::Earlier(_)));
+        let is_first = |task: &Task| !matches!(index.borrow().wait_reason(task), Some(WaitReason::Earlier(_)));
         for _ in 0..STALE_OFFERS_MAX {
             let Some(offer) = index.borrow_mut().pick(&takes, |queue| self.effects.counts_of(queue).1) else { break };
             self.effects.picked.push(offer.id);
             match self.effects.read(offer.id)?.filter(|task| offer.matches(task) && is_first(task)) {
                 Some(task) if task.expiry_us().is_some_and(|at_us| at_us <= self.effects.now_us) => {
-                    self.attempt(|part| rules::apply_timers(part, task))?;
+                    self.run_subtransaction(|part| rules::apply_timers(part, task))?;
                 }
                 Some(task) => return Ok(Some(task)),
                 None => {}
@@ -165,7 +167,7 @@ impl BatchEffects {
         self.master.notify_workers();
     }
 
-    pub fn put_last_back(&mut self) {
+    pub fn requeue_last(&mut self) {
         self.put_back(self.picked.len().saturating_sub(1), RETRY_US);
     }
 
@@ -180,7 +182,7 @@ impl BatchEffects {
 
     fn publish(&self) {
         let (mut index, awaited) = (self.master.index.borrow_mut(), self.master.awaited.borrow());
-        self.due.iter().for_each(|task| index.offer(task));
+        self.due.iter().for_each(|task| index.mark_runnable(task));
         for (old, task) in self.changes.iter().filter_map(|(old, new)| Some((old, new.as_ref()?))) {
             journal::log_change(old.as_ref(), task);
             if task.is_cancelling() {
@@ -190,7 +192,7 @@ impl BatchEffects {
                 self.master.yielded_tasks.borrow_mut().remove(&task.id());
             }
             if task.state == TaskState::Waiting && task.at_us == 0 {
-                index.offer(task);
+                index.mark_runnable(task);
             } else if task.state.is_finished() {
                 awaited.get(&task.id()).inspect(|awaited| awaited.notify_all());
                 self.master.timetable.borrow_mut().on_task_end(task.id());
@@ -233,7 +235,7 @@ impl TaskStore for Subtransaction<'_, '_> {
         if let Some(done) = new.as_mut().filter(|new| new.state == TaskState::Done && new.link().is_some()) {
             done.args.take_if(|_| ledger.master.index.borrow().bytes() > ledger.bytes_max / 2);
         }
-        let verb = if new.is_some() { Verb::Replace } else { Verb::Delete };
+        let verb = if new.is_some() { OpKind::Replace } else { OpKind::Delete };
         write_op_head(&mut operation, verb, FLAG_NO_RETURN, &ledger.table.layout.table, 1);
         match &new {
             Some(new) => new.write_tuple(&mut operation)?,
@@ -309,7 +311,7 @@ pub fn run_one<T: 'static>(
     master: &'static TaskMaster,
     job: impl Fn(&mut Subtransaction<'_, '_>) -> Result<T> + 'static,
 ) -> Result<T> {
-    let results = run(master, 1, move |batch, _| batch.attempt(&job))?;
+    let results = run(master, 1, move |batch, _| batch.run_subtransaction(&job))?;
     results.into_iter().next().unwrap_or_else(|| Err(Error::internal("a job has no result")))
 }
 
@@ -318,7 +320,7 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {
         watchdog::throttle();
         let (storage, mut done) = (self.master.storage, Vec::new());
         storage.check_lease();
-        let (tables, _begun) = (storage.served(), storage.in_flight.begin_transaction());
+        let (tables, _begun) = (storage.served_tables(), storage.in_flight.begin_transaction());
         let kept = match BatchEffects::new(self.master) {
             Ok(ledger) => {
                 let mut batch = Batch {
@@ -328,7 +330,7 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {
                 done = self.take_jobs(&mut batch);
                 self.is_open.set(false);
                 self.changed.notify_all();
-                guard::contain(|| commit(batch))
+                guard::catch_panic(|| commit(batch))
             }
             Err(error) => {
                 done.extend(self.left.take().into_iter().map(|at| (at, Err(error.clone()))));
@@ -352,7 +354,7 @@ impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {
         let next = || self.left.borrow_mut().pop_front();
         while let Some(at) = next() {
             let picked = batch.effects.picked.len();
-            let result = guard::contain(|| (self.job)(batch, at));
+            let result = guard::catch_panic(|| (self.job)(batch, at));
             if result.is_err() && !batch.effects.has_yielded {
                 batch.effects.put_back(picked, RETRY_US);
             }
@@ -375,15 +377,16 @@ fn commit(Batch { rows, effects: mut ledger }: Batch<'_>) -> Result<bool> {
         return Ok(false);
     }
     ledger.changes.iter().for_each(|(old, new)| master.index.borrow_mut().change(old.as_ref(), new.as_ref()));
-    failpoint::reach("task.committing");
+    failpoint::trigger("task.committing");
     // Acknowledgement of the written rows also covers all rows that were read.
     let has_written = rows.has_written();
     let settle = || match ledger.changes.is_empty() && ledger.has_read {
-        true => acks::settle().map_err(|error| if has_written { mark_not_retryable(error) } else { error }),
+        true => acks::await_visible_rows_replicated()
+            .map_err(|error| if has_written { mark_not_retryable(error) } else { error }),
         false => Ok(()),
     };
     let Err(error) = rows.commit().and_then(|()| settle()) else {
-        failpoint::reach("task.committed");
+        failpoint::trigger("task.committed");
         ledger.publish();
         return Ok(true);
     };

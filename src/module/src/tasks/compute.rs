@@ -1,7 +1,7 @@
 //! This instance as a worker: claims tasks for the `compute` handlers of the roles placed here, and reports their
 //! results to the masters like an external worker. So a bucket can move, or a master fail, while they run.
 
-use super::handler::failure;
+use super::handler::to_task_failure;
 use super::long_poll::{self, TaskPoller};
 use super::report;
 use crate::host::fiber::{self, FiberHandle};
@@ -78,7 +78,7 @@ pub fn start(node: &'static Node) -> Result<&'static ComputePool> {
 
 /// Asks the instance that computes a cancelled task to stop it. Does not wait: that instance's report ends the task.
 pub fn request_stop(node: &'static Node, task: &Task) {
-    let Some((worker, token)) = task.holder().zip(task.token()) else { return };
+    let Some((worker, token)) = task.token_holder().zip(task.token()) else { return };
     let ask = move || {
         node.invoke(&worker.name.as_str().into(), STOP_RPC, &encode(&[token])?, Deadline::after(TIMEOUT_DEFAULT))
     };
@@ -106,7 +106,8 @@ pub fn serve_stop(call: &mut Call<'_>) -> Result<()> {
 
 /// The `compute` handlers that this instance can run now.
 fn handlers() -> BTreeSet<String> {
-    let started = if roles::memory::is_over_limit() || drain::is_stopping() { Vec::new() } else { roles::started() };
+    let started =
+        if roles::memory::is_over_limit() || drain::is_stopping() { Vec::new() } else { roles::started_versions() };
     let all = started.iter().flat_map(|loaded| &loaded.manifest().tasks);
     all.filter(|(_, handler)| handler.kind == HandlerKind::Compute).map(|(name, _)| name.clone()).collect()
 }
@@ -146,9 +147,9 @@ impl ComputePool {
             self.changed.notify_all();
         };
         let computing = fiber::spawn("pico_compute", move || {
-            let request = guard::contain(|| Ok(compute(self.node, &task, token)));
+            let request = guard::catch_panic(|| Ok(compute(self.node, &task, token)));
             let report = move || {
-                if let Err(error) = guard::contain(|| report::send(&request?)) {
+                if let Err(error) = guard::catch_panic(|| report::send(&request?)) {
                     log::debug!("task {}: its result was not accepted: {error}", token.id);
                 }
                 end();
@@ -167,7 +168,7 @@ impl ComputePool {
     fn claim_suspect(&'static self) -> Result<()> {
         let (claim, wanted) = self.await_claim(true)?;
         let exchange = TaskPoller::of(&claim.want, ADMIN)?;
-        if !exchange.await_offer(|| handlers() == wanted) {
+        if !exchange.await_available_task(|| handlers() == wanted) {
             return Ok(());
         }
         self.has_suspect.set(true);
@@ -181,7 +182,7 @@ impl ComputePool {
     fn run_alone(&'static self, exchange: &Rc<TaskPoller>, claim: &Claim) -> Result<()> {
         while !self.await_idle(Deadline::after_ms(DRAIN_MS)) {
             // Poll: masters do not report that another instance has claimed the task.
-            if fiber::is_cancelled() || !exchange.is_offered() {
+            if fiber::is_cancelled() || !exchange.has_available_task() {
                 return Ok(());
             }
         }
@@ -226,8 +227,8 @@ impl ComputePool {
 /// Runs the handler; returns the request that reports its outcome to the master.
 fn compute(node: &Node, task: &Task, token: TaskToken) -> Request {
     let kind = |loaded: &roles::LoadedRole| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
-    let Some(loaded) =
-        roles::serving(&task.name).filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_compute())
+    let Some(loaded) = roles::serving_version(&task.name)
+        .filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_compute())
     else {
         return Request::Release(token);
     };
@@ -243,7 +244,7 @@ fn compute(node: &Node, task: &Task, token: TaskToken) -> Request {
             Request::Fail { token, failure: raised.error.with_hint(hint).into() }
         }
         Err(raised) => {
-            let mut failure = failure(raised);
+            let mut failure = to_task_failure(raised);
             failure.is_postponed &= node.state().format >= FORMAT_7;
             Request::Fail { token, failure }
         }

@@ -3,20 +3,20 @@
 
 use super::master::TaskMaster;
 use super::{outbox, runner, timers, timetable};
-use crate::host::drain::{self, Work};
+use crate::host::drain::{self, WorkKind};
 use crate::host::{Deadline, clock, fiber, guard};
 use crate::router;
 use model::{Code, Result};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
-use tasks::{SECOND, TaskId};
+use tasks::{SECOND_US, TaskId};
 
 const RUN_TASKS_MAX: usize = 128;
 /// The pause after work that could not be written.
 const PAUSE_S: f64 = 0.05;
 /// Maximum wait for a wall-clock time, because nothing reports a change of the clock.
-const WAIT_US_MAX: i64 = SECOND;
+const WAIT_US_MAX: i64 = SECOND_US;
 
 /// A bounded pool of fibers for one kind of work.
 struct FiberPool {
@@ -35,7 +35,7 @@ impl FiberPool {
     fn start(&self, slots: usize, work: impl FnOnce() -> Result<()> + 'static) {
         let (master, name, busy) = (self.master, self.name, Rc::clone(&self.busy));
         let spawned = fiber::spawn(name, move || {
-            match guard::contain(work) {
+            match guard::catch_panic(work) {
                 Err(error) if !matches!(error.code, Code::WrongBucket | Code::BucketLocked) => {
                     log::warn!("tasks: {name} is held up: {error}");
                     fiber::sleep(PAUSE_S);
@@ -76,7 +76,10 @@ pub fn run(master: &'static TaskMaster) {
         let now_us = clock::wall_us();
         let has_started = [
             schedules.offer(|| master.timetable.borrow_mut().take_due(&master.index.borrow(), now_us), timetable::fire),
-            timing.offer(|| timers::due(master, now_us), |master, ids| timers::for_each(master, ids, timers::review)),
+            timing.offer(
+                || timers::take_due_tasks(master, now_us),
+                |master, ids| timers::for_each(master, ids, timers::handle_due_task),
+            ),
             history.offer(
                 || timers::expired_history(master, now_us),
                 |master, ids| timers::for_each(master, ids, timers::delete_finished),
@@ -106,17 +109,17 @@ pub fn run(master: &'static TaskMaster) {
 /// Starts a runner if tasks are ready. A task suspected of crashing processes runs alone, so that no other is blamed.
 fn start_runner(runners: &FiberPool) -> bool {
     let (master, state) = (runners.master, runners.master.node.state());
-    let offered = |suspects| master.index.borrow().offered(runner::lane_filter(&state, suspects));
+    let offered = |suspects| master.index.borrow().runnable_count(runner::handler_queue_filter(&state, suspects));
     let (count, suspects, slots) = match offered(true) > 0 && !master.suspect.is_busy() {
         false => (offered(false).min(RUN_TASKS_MAX), false, 1),
         true => (1, true, runners.size),
     };
     let may_start = count > 0 && runners.busy.get() + slots <= runners.size && master.node.is_online(&state);
     // Track the whole run, so that a graceful shutdown cannot come between claiming a task and running its handler.
-    let may_start = may_start && drain::accepts(Work::Program);
+    let may_start = may_start && drain::accepts(WorkKind::Program);
     let run = move || {
-        let _tracked = drain::track(Work::Program);
-        if drain::accepts(Work::Program) { runner::run(master, count, suspects) } else { Ok(()) }
+        let _tracked = drain::track(WorkKind::Program);
+        if drain::accepts(WorkKind::Program) { runner::run(master, count, suspects) } else { Ok(()) }
     };
     let work = move || if suspects { master.suspect.run(Deadline::after_ms(0), run) } else { run() };
     may_start.then(|| runners.start(slots, work)).is_some()

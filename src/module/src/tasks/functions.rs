@@ -2,11 +2,11 @@
 
 use super::admin::require_format_7;
 use super::long_poll::TaskPoller;
-use super::waiting::{self, END_RPC, WaitSlot};
+use super::waiting::{self, TASK_END_RPC, WaitSlot};
 use crate::access;
 use crate::crud::atomic;
 use crate::host::concurrently::{self, Task};
-use crate::host::drain::{self, Work};
+use crate::host::drain::{self, WorkKind};
 use crate::host::{Call, Deadline, fiber, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
 use crate::router::{self, Master, ReplicasetRoute, tasks::call_master};
@@ -18,7 +18,7 @@ use model::options::{Options, entries, items};
 use model::{Code, Error, Result, RoleId};
 use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::{self, LEASE_MS_DEFAULT};
-use tasks::{DAY_S, DEFAULT_QUEUE, TaskId, TaskToken, Worker, encoding, payload};
+use tasks::{DEFAULT_QUEUE, SECONDS_PER_DAY, TaskId, TaskToken, Worker, encoding, payload};
 use wire::message::encode;
 
 const WAIT_MS_DEFAULT: u64 = 60_000;
@@ -33,7 +33,7 @@ const LIST_FIBERS_MAX: usize = 256;
 /// Reads the options, which always include `timeout`.
 fn options<'a>(mut args: Args<'a>, known: &[&str], default_ms: u64) -> Result<(Options<'a>, Deadline)> {
     let options = Options::read(args.optional()?, &[known, &["timeout"]])?;
-    let timeout_ms = options.duration_ms("timeout", 0.0..=DAY_S)?.unwrap_or(default_ms);
+    let timeout_ms = options.duration_ms("timeout", 0.0..=SECONDS_PER_DAY)?.unwrap_or(default_ms);
     args.end().map(|()| (options, Deadline::after_ms(timeout_ms)))
 }
 
@@ -89,7 +89,7 @@ pub fn wait(call: &mut Call<'_>) -> Result<()> {
 /// Returns a predicate for whether a waiting caller should still be served: its connection is open, and this instance
 /// is not stopping.
 fn caller_presence() -> impl Fn() -> bool {
-    let (was_connected, is_client) = (session::is_connected(), drain::current() == Some(Work::Client));
+    let (was_connected, is_client) = (session::is_connected(), drain::current() == Some(WorkKind::Client));
     move || session::is_connected() == was_connected && !(is_client && drain::is_stopping())
 }
 
@@ -119,11 +119,11 @@ fn await_end_until(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>
     router.with_retries(deadline, false, || {
         let wait = |target: &std::rc::Rc<ReplicasetRoute>| match target.master {
             Some(Master::Local) => {
-                waiting::await_end(id, by, deadline).map_err(|error| AttemptFailure::Refused(error, 0))
+                waiting::await_task_end(id, by, deadline).map_err(|error| AttemptFailure::Refused(error, 0))
             }
             _ => call_master(
                 target,
-                END_RPC,
+                TASK_END_RPC,
                 &encode(&(id, by, left_ms())).map_err(AttemptFailure::NotSent)?,
                 answered_by,
             ),
@@ -131,9 +131,14 @@ fn await_end_until(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>
         // With several tiers, first find the replicaset that stores the task: any other master would wait a second for
         // it to arrive.
         let has_tiers = router.task_table().is_some_and(|tasks| tasks.tiers.len() > 1);
-        match has_tiers.then(|| router.holder_of(id, answered_by)).transpose()?.flatten().map(|holder| wait(&holder)) {
+        match has_tiers
+            .then(|| router.replicaset_of_task(id, answered_by))
+            .transpose()?
+            .flatten()
+            .map(|holder| wait(&holder))
+        {
             None | Some(Err(AttemptFailure::Refused(Error { code: Code::NoSuchTask, .. }, _))) => {
-                router.search(id, answered_by, wait)
+                router.search_tiers(id, answered_by, wait)
             }
             Some(answer) => answer,
         }
@@ -217,7 +222,7 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
         want: ClaimFilter::Outside { queue: queue.to_owned() },
         worker: Worker { name, incarnation: None },
         count_max: options.integer("max", 1..=256)?.unwrap_or(1),
-        lease_ms: options.duration_ms("lease", 0.001..=7.0 * DAY_S)?,
+        lease_ms: options.duration_ms("lease", 0.001..=7.0 * SECONDS_PER_DAY)?,
     };
     check_worker(&node.state(), queue, by)?;
     let exchange = TaskPoller::of(&claim.want, by)?;
@@ -259,7 +264,7 @@ pub fn extend(call: &mut Call<'_>) -> Result<()> {
     let token = token_of(&mut args)?;
     let lease_ms = match args.optional()?.map(|seconds| Reader::new(seconds).number()) {
         None => require_format_7("extend").map_or(LEASE_MS_DEFAULT, |()| 0),
-        Some(Ok(seconds)) if (0.001..=7.0 * DAY_S).contains(&seconds) => (seconds * 1e3) as u64,
+        Some(Ok(seconds)) if (0.001..=7.0 * SECONDS_PER_DAY).contains(&seconds) => (seconds * 1e3) as u64,
         Some(_) => return Err(Error::new(Code::Argument, "a lease must be a number of seconds, up to 7 days")),
     };
     args.end()?;
@@ -295,7 +300,7 @@ pub fn fail(call: &mut Call<'_>) -> Result<()> {
     let (options, deadline) = options(args, &["retry_after", "use_attempt", "give_up"], TIMEOUT_DEFAULT_MS)?;
     let failure = rules::TaskFailure {
         message: rules::truncate_error(reason),
-        retry_after_ms: options.duration_ms("retry_after", 0.0..=365.0 * DAY_S)?,
+        retry_after_ms: options.duration_ms("retry_after", 0.0..=365.0 * SECONDS_PER_DAY)?,
         is_final: options.flag("give_up")?.unwrap_or(false),
         is_postponed: options.flag("use_attempt")? == Some(false),
     };

@@ -12,7 +12,7 @@ use model::{Code, Result, RoleId};
 use tasks::Task;
 use tasks::rules::{self, TaskFailure};
 
-pub fn failure(raised: LuaError) -> TaskFailure {
+pub fn to_task_failure(raised: LuaError) -> TaskFailure {
     let (retry_after_ms, is_final) = (raised.retry_after_ms, raised.gives_up);
     TaskFailure { retry_after_ms, is_final, is_postponed: retry_after_ms.is_some(), ..raised.error.into() }
 }
@@ -38,7 +38,7 @@ impl Completion<'_> {
         let ended = if blamed.borrow().contains(&id) {
             Err(raised.insert(LuaError::from(atomic::forbidden_in_task("the handler waited"))).error.clone())
         } else {
-            batch.attempt(|part| {
+            batch.run_subtransaction(|part| {
                 self.run_statements(part)?;
                 self.handle(part, handler).map_err(|failure| raised.insert(failure).error.clone())
             })
@@ -46,7 +46,9 @@ impl Completion<'_> {
         // Lack of memory for its result or its follow-ups is not the task's fault.
         let counts = |raised: &LuaError| raised.error.code != Code::QueueFull || self.is_irrevocable;
         match raised.filter(|raised| counts(raised) && !batch.effects.has_yielded) {
-            Some(raised) => batch.attempt(|part| rules::fail(part, self.stored, self.attempt, &failure(raised))),
+            Some(raised) => {
+                batch.run_subtransaction(|part| rules::fail(part, self.stored, self.attempt, &to_task_failure(raised)))
+            }
             None => ended,
         }
     }
@@ -58,7 +60,7 @@ impl Completion<'_> {
 
     fn run_statements(&self, part: &mut Subtransaction<'_, '_>) -> Result<()> {
         let Some((statements, by)) = self.statements else { return Ok(()) };
-        let run = |args| self.run_in_task(part, || handlers::statement(args, by))?.0.map(drop);
+        let run = |args| self.run_in_task(part, || handlers::run_point_statement(args, by))?.0.map(drop);
         items(statements)?.into_iter().try_for_each(run)
     }
 

@@ -1,4 +1,5 @@
-//! Log lines about tasks that fail and schedules that skip periods. The master writes them once the change is committed.
+//! Log lines about tasks that fail and schedules that skip periods. The master writes them once the change is
+//! committed.
 
 use crate::host::Deadline;
 use log::Level;
@@ -33,7 +34,9 @@ pub fn log_change(old: Option<&Task>, new: &Task) {
             log::warn!("{}: attempt {} failed, the next is due at {next}: {error}", task(), new.attempt);
         }
         TaskState::Cursor
-            if new.is_skipping() && !old.is_some_and(Task::is_skipping) && is_within_rate_limit(Level::Warn) =>
+            if new.skipped_last_period()
+                && !old.is_some_and(Task::skipped_last_period)
+                && is_within_rate_limit(Level::Warn) =>
         {
             log::warn!("schedule {} skips periods: see _pico_schedule", new.name);
         }

@@ -26,8 +26,8 @@ pub fn run(master: &'static TaskMaster) {
 
 fn load(master: &TaskMaster) -> Result<()> {
     let due = read_slice(master)?;
-    acks::settle()?;
-    due.iter().for_each(|task| master.index.borrow_mut().offer(task));
+    acks::await_visible_rows_replicated()?;
+    due.iter().for_each(|task| master.index.borrow_mut().mark_runnable(task));
     master.notify_workers();
     Ok(())
 }
@@ -51,7 +51,7 @@ fn read_slice(master: &TaskMaster) -> Result<Vec<Task>> {
             }
             index.load(bucket, row.as_ref());
             let Some(task) = row else { break };
-            let is_orphan = || task.holder().is_some_and(|worker| master::is_worker_dead(&state, &worker));
+            let is_orphan = || task.token_holder().is_some_and(|worker| master::is_worker_dead(&state, &worker));
             match task.state {
                 TaskState::Waiting if task.at_us == 0 => due.push(task),
                 TaskState::Running if is_orphan() => index.timers.set(0, task.id()),

@@ -2,7 +2,7 @@
 //! each master that had no such task. Its response wakes one worker, and each worker that stops waiting wakes the next.
 
 use super::report;
-use super::waiting::OFFER_RPC;
+use super::waiting::TASK_AVAILABLE_RPC;
 use crate::host::{Deadline, Event, WaitOutcome, fiber, random};
 use crate::node::TIMEOUT_DEFAULT;
 use crate::router::{self, ReplicasetRoute, tasks::call_master, tasks::send_to};
@@ -88,7 +88,7 @@ impl TaskPoller {
     ) -> Result<Vec<Task>> {
         let mut claimed = Ok(Vec::new());
         while is_present() {
-            claimed = self.gather(claim, true).or_else(|failure| match retry::next(failure, false) {
+            claimed = self.gather(claim, true).or_else(|failure| match retry::decide(failure, false) {
                 // A replicaset that has been down for long fails with `Timeout`. The others may still get tasks.
                 RetryDecision::Fail(error) if error.code != Code::Timeout => Err(error),
                 RetryDecision::Fail(_) | RetryDecision::Wait { .. } => Ok(Vec::new()),
@@ -110,7 +110,7 @@ impl TaskPoller {
     }
 
     /// Waits until some master has a task, without claiming it. Returns false when the worker is no longer present.
-    pub fn await_offer(self: &Rc<Self>, is_present: impl Fn() -> bool) -> bool {
+    pub fn await_available_task(self: &Rc<Self>, is_present: impl Fn() -> bool) -> bool {
         while is_present() && !fiber::is_cancelled() {
             if self.has_offer.take() {
                 return true;
@@ -165,12 +165,12 @@ impl TaskPoller {
     }
 
     /// Whether some master has a task available now.
-    pub fn is_offered(&self) -> bool {
+    pub fn has_available_task(&self) -> bool {
         targets().iter().any(|target| self.poll_master(target, 0) == Some(true))
     }
 
     fn poll_master(&self, target: &ReplicasetRoute, wait_ms: u64) -> Option<bool> {
         let args = encode(&(&self.want, self.user, wait_ms)).ok()?;
-        decode(&call_master(target, OFFER_RPC, &args, Deadline::after_ms(wait_ms + 1_000)).ok()?).ok()
+        decode(&call_master(target, TASK_AVAILABLE_RPC, &args, Deadline::after_ms(wait_ms + 1_000)).ok()?).ok()
     }
 }

@@ -155,7 +155,7 @@ impl TaskMaster {
     /// Whether a transaction on tasks could succeed now.
     pub fn can_write(&self) -> bool {
         let is_open = table().is_ok_and(|table| storage::relocating::check_not_sealed(&table.layout).is_ok());
-        self.is_master() && is_open && lease::holds() && acks::check_in_sync().is_ok()
+        self.is_master() && is_open && lease::is_valid() && acks::check_in_sync().is_ok()
     }
 
     /// The bucket of an id in this tier.

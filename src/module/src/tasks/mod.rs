@@ -39,7 +39,7 @@ use tasks::Worker;
 pub fn start(node: &'static Node) -> Result<()> {
     let master = master::open(node)?;
     let pool = compute::start(node)?;
-    for event in [&storage::get()?.reassigned, roles::changed()?] {
+    for event in [&storage::get()?.reassigned, roles::change_event()?] {
         // None of this yields, so no event is missed.
         fiber::spawn("pico_task_news", move || {
             while !fiber::is_cancelled() {

@@ -21,14 +21,14 @@ use model::msgpack::Reader;
 use model::{Code, Error, ReplicasetName, Result};
 use tasks::request::Request;
 use tasks::rules::{self, TaskStore};
-use tasks::{MS, SECOND, Task, TaskId, TaskState};
+use tasks::{MILLISECOND_US, SECOND_US, Task, TaskId, TaskState};
 
 pub const DELIVERIES_MAX: usize = 128;
 const SEND_MS: u64 = 2_000;
-const IN_FLIGHT_US: i64 = 60 * SECOND;
+const IN_FLIGHT_US: i64 = 60 * SECOND_US;
 /// The pause after a failure is a quarter of the follow-up's age, within these limits.
-const PAUSE_MIN_US: i64 = 50 * MS;
-const PAUSE_MAX_US: i64 = 10 * SECOND;
+const PAUSE_MIN_US: i64 = 50 * MILLISECOND_US;
+const PAUSE_MAX_US: i64 = 10 * SECOND_US;
 
 pub fn run(master: &'static TaskMaster, ids: Vec<TaskId>) -> Result<()> {
     deliver(master, ids.clone()).inspect_err(|_| ids.iter().for_each(|id| postpone(master, *id, PAUSE_MIN_US)))
@@ -43,7 +43,9 @@ fn postpone(master: &TaskMaster, id: TaskId, pause_us: i64) {
 
 /// Reads the rows and waits until all members in sync have them; None for deleted rows.
 fn read(master: &'static TaskMaster, ids: Vec<TaskId>) -> Result<Vec<Option<Task>>> {
-    batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| part.get(ids[at])))?.into_iter().collect()
+    batch::run(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| part.get(ids[at])))?
+        .into_iter()
+        .collect()
 }
 
 /// Groups the rows that can be sent now into sequences. Each sequence is sent in order, concurrently with the others.
@@ -86,7 +88,7 @@ fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -
 
 fn deliver(master: &'static TaskMaster, mut ids: Vec<TaskId>) -> Result<()> {
     let deposed = || Error::new(Code::NoMaster, "this instance is not the master any more");
-    let (me, term) = master.node.record().zip(master.node.master_term()).ok_or_else(deposed)?;
+    let (me, term) = master.node.instance_record().zip(master.node.master_term()).ok_or_else(deposed)?;
     let mut finished: Vec<TaskId> = ids.extract_if(.., |id| master.index.borrow_mut().confirmed.remove(id)).collect();
     let (lines, deadline) = (lines(master, ids)?, Deadline::after_ms(SEND_MS));
     let work = |line: Vec<Task>| -> concurrently::Task<DeliveryResults> {
@@ -94,7 +96,7 @@ fn deliver(master: &'static TaskMaster, mut ids: Vec<TaskId>) -> Result<()> {
         Box::new(move || send(line, &from, term, deadline))
     };
     let answered = concurrently::run("pico_follow_ups", DELIVERIES_MAX, lines.into_iter().map(work).collect())?;
-    failpoint::reach("task.delivered");
+    failpoint::trigger("task.delivered");
     for (task, answer) in answered.into_iter().flatten() {
         match answer {
             Ok(_) if task.state == TaskState::Outgoing => finished.push(task.id()),
@@ -109,5 +111,5 @@ fn deliver(master: &'static TaskMaster, mut ids: Vec<TaskId>) -> Result<()> {
             ),
         }
     }
-    timers::for_each(master, finished, |part, id| rules::unlink(part, id))
+    timers::for_each(master, finished, |part, id| rules::finish_delivery(part, id))
 }

@@ -1,7 +1,7 @@
 //! Reports the outcome of an instance's claims to the master. It retries persistently, because otherwise the tasks
 //! would wait until their leases expire.
 
-use crate::host::drain::{self, Work};
+use crate::host::drain::{self, WorkKind};
 use crate::host::{Deadline, fiber};
 use crate::router;
 use model::access::ADMIN;
@@ -28,9 +28,9 @@ pub fn send(request: &Request) -> Result<()> {
 }
 
 /// Like `send`, but in the background.
-pub fn post(request: Request) {
+pub fn send_in_background(request: Request) {
     _ = fiber::spawn("pico_task_report", move || {
-        let _tracked = drain::track(Work::Request);
+        let _tracked = drain::track(WorkKind::Request);
         _ = send(&request);
     });
 }
@@ -38,5 +38,5 @@ pub fn post(request: Request) {
 /// Releases the tasks of a claim that got no response but may have been committed. `at` is a task id that routes the
 /// request to the master that got the claim.
 pub fn unclaim(at: TaskId, nonce: i64) {
-    post(Request::Unclaim { at, nonce });
+    send_in_background(Request::Unclaim { at, nonce });
 }

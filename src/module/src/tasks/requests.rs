@@ -22,7 +22,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use tasks::request::{Claim, ClaimFilter, Request};
 use tasks::rules::{self, Interruption, TaskStore};
-use tasks::task_index::{Lane, StartObstacle};
+use tasks::task_index::{HandlerQueue, WaitReason};
 use tasks::{Task, TaskState, TaskToken, encoding};
 use wire::message::{decode, encode};
 
@@ -94,7 +94,9 @@ fn run_on_probation(master: &'static TaskMaster, jobs: &Rc<[Job]>, at: usize) ->
         let jobs = Rc::clone(jobs);
         let finish = move |batch: &mut Batch<'_>, _| {
             // A request that returned an error did not crash the process.
-            jobs[at].run(batch).inspect_err(|_| _ = batch.attempt(|part| rules::undo_crash(part, token, before)))
+            jobs[at]
+                .run(batch)
+                .inspect_err(|_| _ = batch.run_subtransaction(|part| rules::undo_crash(part, token, before)))
         };
         batch::run(master, 1, finish)?.pop().unwrap_or_else(|| Err(response_full_error()))
     })
@@ -117,8 +119,8 @@ fn cancel(part: &mut Subtransaction<'_, '_>, task: Task) -> Result<Task> {
 }
 
 /// Whether a user may read the data of a task, and cancel it.
-pub fn is_trusted(state: &catalog::State, by: RoleId, task: &Task) -> bool {
-    by == ADMIN || by == task.owner || state.caller_identity(by).is_ok_and(|by| by.is_admin() || by.has(OPERATOR))
+pub fn may_access_task(state: &catalog::State, by: RoleId, task: &Task) -> bool {
+    by == ADMIN || by == task.owner || state.caller_identity(by).is_ok_and(|by| by.is_admin() || by.has_role(OPERATOR))
 }
 
 impl Job {
@@ -127,7 +129,7 @@ impl Job {
             Request::Claim { claim, nonce } => self.claim(batch, claim, *nonce),
             Request::Run(token) => self.run_claimed(batch, *token).map(|_| vec![0xc0]),
             Request::Finish { token, result, statements } => self.finish(batch, *token, result, statements),
-            _ => batch.attempt(|part| self.change(part)),
+            _ => batch.run_subtransaction(|part| self.change(part)),
         }
     }
 
@@ -138,7 +140,7 @@ impl Job {
             Request::Submit(task) => rules::submit(part, task)?,
             Request::Get(id) => return Ok(describe(part.effects.master, &rules::find(part, *id)?, by)),
             Request::Cancel(id) => match rules::find(part, *id)? {
-                task if is_trusted(&state, by, &task) => cancel(part, task)?,
+                task if may_access_task(&state, by, &task) => cancel(part, task)?,
                 _ => {
                     return Err(Error::new(Code::AccessDenied, "only the submitter or pico_operator can cancel tasks"));
                 }
@@ -162,7 +164,7 @@ impl Job {
                 return rules::deliver(part, outgoing).map(nothing);
             }
             Request::Unclaim { at, nonce } => {
-                let claimed = part.get(*at).and_then(|_| part.effects.master.index.borrow().claimed_under(*nonce))?;
+                let claimed = part.get(*at).and_then(|_| part.effects.master.index.borrow().tokens_of_claim(*nonce))?;
                 return claimed.into_iter().try_for_each(|token| rules::undo_start(part, token)).map(nothing);
             }
             Request::Exists(id) => return encode(&part.get(*id)?.is_some()),
@@ -175,13 +177,15 @@ impl Job {
                 let is_new = rules::write_receipt(part, *receipt)?;
                 return if is_new { (part.steps)(operation, &mut Vec::new()) } else { Ok(()) }.map(nothing);
             }
-            Request::ScheduleStatus(cursor) => return encode(&timetable::plan_of(part, *cursor)?.status(part)?),
+            Request::ScheduleStatus(cursor) => {
+                return encode(&timetable::schedule_runner_of(part, *cursor)?.status(part)?);
+            }
             Request::RunSchedule(cursor) => {
-                let plan = timetable::plan_of(part, *cursor)?;
+                let plan = timetable::schedule_runner_of(part, *cursor)?;
                 plan.run_now(part, &timetable::handler_policy(&state, &plan))?
             }
             Request::SkipPausedPeriods(cursor) => {
-                let plan = timetable::plan_of(part, *cursor)?;
+                let plan = timetable::schedule_runner_of(part, *cursor)?;
                 if plan.is_paused {
                     plan.fire(part, &timetable::handler_policy(&state, &plan))?;
                 }
@@ -191,7 +195,7 @@ impl Job {
                 return Err(Error::internal("a claim, run or finish request is unexpected here"));
             }
         };
-        Ok(encoding::encode_summary(&task, is_trusted(&state, by, &task)))
+        Ok(encoding::encode_summary(&task, may_access_task(&state, by, &task)))
     }
 
     fn claim(&self, batch: &mut Batch<'_>, claim: &Claim, nonce: i64) -> Result<Vec<u8>> {
@@ -201,9 +205,10 @@ impl Job {
         }
         let (mut count, mut rows) = (0, Vec::new());
         while count < claim.count_max && !batch.effects.is_full() {
-            let picked = batch.pick(lane_filter(&state, &claim.want, self.caller));
-            let start =
-                |task: Task| batch.attempt(|part| rules::start(part, &task, &claim.worker, nonce, claim.lease_ms));
+            let picked = batch.pick(handler_queue_filter(&state, &claim.want, self.caller));
+            let start = |task: Task| {
+                batch.run_subtransaction(|part| rules::start(part, &task, &claim.worker, nonce, claim.lease_ms))
+            };
             let started = picked.and_then(|task| task.map(start).transpose());
             match started {
                 Ok(Some(task)) => Task { details: None, ..task }.write_tuple(&mut rows).map(|()| count += 1)?,
@@ -211,7 +216,7 @@ impl Job {
                 Err(error) if count == 0 => return Err(error),
                 // The tasks that were already started must reach the worker.
                 Err(_) => {
-                    batch.effects.put_last_back();
+                    batch.effects.requeue_last();
                     break;
                 }
             }
@@ -223,7 +228,7 @@ impl Job {
     }
 
     fn run_claimed(&self, batch: &mut Batch<'_>, token: TaskToken) -> Result<Task> {
-        let task = batch.attempt(|part| rules::find_by_token(part, token))?;
+        let task = batch.run_subtransaction(|part| rules::find_by_token(part, token))?;
         let ending =
             Completion { stored: &task, attempt: task.clone(), statements: None, is_irrevocable: task.at_most_once };
         let begin = || self.has_started_once.set(task.at_most_once);
@@ -236,29 +241,33 @@ impl Job {
             }),
             (None, Some(loaded)) => ending.run(batch, |task| {
                 begin();
-                loaded.handle(task, None)
+                loaded.run_task_transaction(task, None)
             }),
             (None, None) => Err(not_loaded(&task)),
         }
     }
 
     fn finish(&self, batch: &mut Batch<'_>, token: TaskToken, result: &[u8], statements: &[u8]) -> Result<Vec<u8>> {
-        let mut task = batch.attempt(|part| authorized_task(part, token, self.caller))?;
+        let mut task = batch.run_subtransaction(|part| authorized_task(part, token, self.caller))?;
         if task.is_cancelling() {
-            return batch.attempt(|part| rules::cancel(part, task)).and(Err(rules::stale_token_error(token.id)));
+            return batch
+                .run_subtransaction(|part| rules::cancel(part, task))
+                .and(Err(rules::stale_token_error(token.id)));
         }
         if task.state != TaskState::Done {
             policy_of(&batch.effects.state, &task.name)?;
-            let loaded =
-                roles::serving(&task.name).filter(|loaded| loaded.is_ready()).ok_or_else(|| not_loaded(&task))?;
+            let loaded = roles::serving_version(&task.name)
+                .filter(|loaded| loaded.is_ready())
+                .ok_or_else(|| not_loaded(&task))?;
             let has_apply = loaded.manifest().tasks.get(&task.name).ok_or_else(|| not_loaded(&task))?.has_apply;
             let statements = Some((statements, self.caller));
             let ending = Completion { stored: &task, attempt: task.clone(), statements, is_irrevocable: false };
-            task = ending
-                .run(batch, |task| if has_apply { loaded.handle(task, Some(result)) } else { Ok(result.into()) })?;
+            task = ending.run(batch, |task| {
+                if has_apply { loaded.run_task_transaction(task, Some(result)) } else { Ok(result.into()) }
+            })?;
         }
         match &task.error {
-            None => Ok(encoding::encode_summary(&task, is_trusted(&batch.effects.state, self.caller, &task))),
+            None => Ok(encoding::encode_summary(&task, may_access_task(&batch.effects.state, self.caller, &task))),
             Some(error) => Err(Error::new(Code::Procedure, format!("the attempt has failed in apply: {error}"))),
         }
     }
@@ -268,16 +277,23 @@ fn not_loaded(task: &Task) -> Error {
     Error::new(Code::NotReady, format!("the task's master has no healthy role version with handler {}", task.name))
 }
 
-/// Returns a predicate for the lanes that a worker of this user may claim from.
-pub fn lane_filter(state: &catalog::State, want: &ClaimFilter, by: RoleId) -> impl Fn(&str, &Lane) -> bool {
-    move |of, lane| match want {
+/// Returns a predicate for the handler queues that a worker of this user may claim from.
+pub fn handler_queue_filter(
+    state: &catalog::State,
+    want: &ClaimFilter,
+    by: RoleId,
+) -> impl Fn(&str, &HandlerQueue) -> bool {
+    move |of, handler_queue| match want {
         ClaimFilter::Compute { handlers, suspects } => {
-            lane.has_suspects == *suspects && handlers.contains(&lane.handler)
+            handler_queue.has_suspects == *suspects && handlers.contains(&handler_queue.handler)
         }
         ClaimFilter::Outside { queue } => {
             of == queue
-                && state.programs.handler(&lane.handler).is_some_and(|handler| handler.kind == HandlerKind::Outside)
-                && state.check_execute(by, &lane.handler).is_ok()
+                && state
+                    .programs
+                    .handler(&handler_queue.handler)
+                    .is_some_and(|handler| handler.kind == HandlerKind::Outside)
+                && state.check_execute(by, &handler_queue.handler).is_ok()
         }
     }
 }
@@ -285,18 +301,18 @@ pub fn lane_filter(state: &catalog::State, want: &ClaimFilter, by: RoleId) -> im
 /// Encodes the details of a task that the user may see.
 pub fn describe(master: &TaskMaster, task: &Task, by: RoleId) -> Vec<u8> {
     let state = master.node.state();
-    let waits_for = (task.state == TaskState::Waiting).then(|| waits_for(master, &state, task));
-    encoding::encode_full(task, is_trusted(&state, by, task), waits_for.as_deref())
+    let waits_for = (task.state == TaskState::Waiting).then(|| describe_wait_reason(master, &state, task));
+    encoding::encode_full(task, may_access_task(&state, by, task), waits_for.as_deref())
 }
 
-pub fn waits_for(master: &TaskMaster, state: &catalog::State, task: &Task) -> String {
+pub fn describe_wait_reason(master: &TaskMaster, state: &catalog::State, task: &Task) -> String {
     let (name, queue, is_early) = (&task.name, task.queue(), task.at_us > clock::wall_us());
-    match (master.index.borrow().obstacle(task), state.programs.handler(name).map(|handler| handler.kind)) {
+    match (master.index.borrow().wait_reason(task), state.programs.handler(name).map(|handler| handler.kind)) {
         _ if is_early && task.attempt > 0 => format!("attempt {}", task.attempt + 1),
         _ if is_early => "its time, run_at".into(),
-        (Some(StartObstacle::Earlier(id)), _) => format!("the end of task {id}, which came before it"),
-        (Some(StartObstacle::Paused), _) => format!("queue \"{queue}\" to be resumed"),
-        (Some(StartObstacle::Limit), _) => format!("a place among the running tasks of queue \"{queue}\""),
+        (Some(WaitReason::Earlier(id)), _) => format!("the end of task {id}, which came before it"),
+        (Some(WaitReason::Paused), _) => format!("queue \"{queue}\" to be resumed"),
+        (Some(WaitReason::Limit), _) => format!("a place among the running tasks of queue \"{queue}\""),
         (None, Some(HandlerKind::Outside)) => format!("a worker that claims from queue \"{queue}\""),
         (None, Some(HandlerKind::Compute)) => format!("an instance that runs {name} and has room"),
         _ if runner::role_of(name).is_some() || is_procedure(state, name) => "its turn".into(),

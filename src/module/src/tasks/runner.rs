@@ -17,7 +17,7 @@ use model::{Code, Result};
 use std::cell::Cell;
 use std::rc::Rc;
 use tasks::request::Request;
-use tasks::task_index::Lane;
+use tasks::task_index::HandlerQueue;
 use tasks::{TaskToken, rules};
 
 const LEASE_MS: u64 = 30_000;
@@ -26,16 +26,16 @@ const SEND_MS: u64 = 10_000;
 /// The version of a role that runs this handler as one transaction here.
 pub fn role_of(handler: &str) -> Option<Rc<LoadedRole>> {
     let kind = |loaded: &LoadedRole| loaded.manifest().tasks.get(handler).map(|handler| handler.kind);
-    roles::serving(handler).filter(|loaded| {
+    roles::serving_version(handler).filter(|loaded| {
         kind(loaded) == Some(HandlerKind::Transaction) && loaded.is_ready() && !roles::memory::is_over_limit()
     })
 }
 
-/// Returns a predicate for the lanes that this master can run: those of suspected tasks, or the others.
-pub fn lane_filter(state: &State, suspects: bool) -> impl Fn(&str, &Lane) -> bool {
-    move |_, lane| {
-        let runs_procedure = || is_procedure(state, &lane.handler) && !roles::memory::is_over_limit();
-        lane.has_suspects == suspects && (role_of(&lane.handler).is_some() || runs_procedure())
+/// Returns a predicate for the handler queues that this master can run: those of suspected tasks, or the others.
+pub fn handler_queue_filter(state: &State, suspects: bool) -> impl Fn(&str, &HandlerQueue) -> bool {
+    move |_, handler_queue| {
+        let runs_procedure = || is_procedure(state, &handler_queue.handler) && !roles::memory::is_over_limit();
+        handler_queue.has_suspects == suspects && (role_of(&handler_queue.handler).is_some() || runs_procedure())
     }
 }
 
@@ -50,14 +50,14 @@ pub fn run(master: &'static TaskMaster, count: usize, suspects: bool) -> Result<
         if result.is_ok() { claimed.push(token) } else { report::unclaim(token.id, token.nonce) }
     }
     if !claimed.is_empty() {
-        failpoint::reach("task.claimed");
+        failpoint::trigger("task.claimed");
         let requests = claimed.iter().copied().map(Request::Run).collect();
         for (token, answer) in
             claimed.into_iter().zip(router::get()?.task_requests(requests, Deadline::after_ms(SEND_MS))?)
         {
             match &answer {
                 Err(error) if error.code.is_retryable() => report::unclaim(token.id, token.nonce),
-                Err(_) => report::post(Request::Release(token)),
+                Err(_) => report::send_in_background(Request::Release(token)),
                 Ok(_) => {}
             }
             results.extend(answer.err().filter(|error| error.code == Code::QueueFull).map(Err));
@@ -69,8 +69,8 @@ pub fn run(master: &'static TaskMaster, count: usize, suspects: bool) -> Result<
 /// Runs or claims the next task. Returns its token if it was claimed and has not run yet.
 fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<TaskToken>> {
     let (master, state) = (batch.effects.master, batch.effects.state.clone());
-    let Some(task) = batch.pick(lane_filter(&state, suspects))? else { return Ok(None) };
-    let is_doubtful = task.crashes > 0 || master.index.borrow().is_inherited(&task);
+    let Some(task) = batch.pick(handler_queue_filter(&state, suspects))? else { return Ok(None) };
+    let is_doubtful = task.crashes > 0 || master.index.borrow().is_from_previous_master(&task);
     if let Some(loaded) = role_of(&task.name).filter(|_| !is_doubtful && !task.at_most_once) {
         let ending = Completion {
             stored: &task,
@@ -78,10 +78,10 @@ fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<TaskToken>> 
             statements: None,
             is_irrevocable: false,
         };
-        return ending.run(batch, |task| loaded.handle(task, None)).map(|_| None);
+        return ending.run(batch, |task| loaded.run_task_transaction(task, None)).map(|_| None);
     }
-    batch.attempt(|part| {
+    batch.run_subtransaction(|part| {
         let started = rules::start(part, &task, &super::as_worker(master.node), random::number(), Some(LEASE_MS))?;
-        Ok(if is_doubtful { rules::count_inherited_crash(part, &started)? } else { started }.token())
+        Ok(if is_doubtful { rules::count_previous_master_crash(part, &started)? } else { started }.token())
     })
 }

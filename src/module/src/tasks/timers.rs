@@ -8,13 +8,13 @@ use catalog::programs::HandlerKind;
 use model::Result;
 use std::rc::Rc;
 use tasks::rules::{self, Interruption, TaskStore};
-use tasks::{SECOND, Task, TaskId, TaskState};
+use tasks::{SECOND_US, Task, TaskId, TaskState};
 
-const HISTORY_US: i64 = 3_600 * SECOND;
+const HISTORY_US: i64 = 3_600 * SECOND_US;
 const ROWS_MAX: usize = 512;
 
 /// Takes the tasks whose timers have expired.
-pub fn due(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
+pub fn take_due_tasks(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
     master.index.borrow_mut().timers.take(now_us, ROWS_MAX)
 }
 
@@ -25,7 +25,7 @@ pub fn expired_history(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
     let is_too_much = index.history.count() >= state.settings.count(Setting::TaskHistoryMax) + ROWS_MAX;
     let is_too_large = index.bytes() > master.bytes_max(&state) / 4 * 3;
     // Keep a finished task for at least a second, so that waiting callers can read its result.
-    index.history.take(now_us - if is_too_much || is_too_large { SECOND } else { HISTORY_US }, ROWS_MAX)
+    index.history.take(now_us - if is_too_much || is_too_large { SECOND_US } else { HISTORY_US }, ROWS_MAX)
 }
 
 /// Runs a job for each task row, and sets a short retry timer for the rows that fail. Errors: the first failure.
@@ -36,7 +36,8 @@ pub fn for_each(
 ) -> Result<()> {
     let ids: Rc<[TaskId]> = ids.into();
     let shared = Rc::clone(&ids);
-    let results = batch::run(master, ids.len(), move |batch, at| batch.attempt(|part| job(part, shared[at])))?;
+    let results =
+        batch::run(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| job(part, shared[at])))?;
     let (mut index, mut outcome) = (master.index.borrow_mut(), Ok(()));
     for (id, result) in ids.iter().zip(results) {
         if result.is_err() && index.owns(*id) {
@@ -47,16 +48,16 @@ pub fn for_each(
     outcome
 }
 
-pub fn review(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<()> {
+pub fn handle_due_task(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<()> {
     let Some(task) = part.get(id)? else { return Ok(()) };
     let (master, before) = (part.effects.master, task.state);
     if before == TaskState::Running
-        && task.holder().is_some_and(|worker| master::is_worker_dead(&part.effects.state, &worker))
+        && task.token_holder().is_some_and(|worker| master::is_worker_dead(&part.effects.state, &worker))
     {
         let by = if was_stopped_with_master(part, &task) { Interruption::Released } else { Interruption::WorkerDied };
         return rules::interrupt(part, &task, by).map(drop);
     }
-    if before == TaskState::Cursor && !super::timetable::is_in_use(&part.effects.state, &task) {
+    if before == TaskState::Cursor && !super::timetable::schedule_exists(&part.effects.state, &task) {
         return part.write(Some(&task), None);
     }
     if let Some(task) = rules::apply_timers(part, task)?.filter(|task| task.state == before) {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tasks::schedule::{NextCheck, ScheduleRunner};
 use tasks::task_index::Timers;
-use tasks::{SECOND, Schedule, Task, TaskId, TaskIndex, TaskPolicy};
+use tasks::{SECOND_US, Schedule, Task, TaskId, TaskIndex, TaskPolicy};
 
 const FIRED_MAX: usize = 128;
 
@@ -30,7 +30,7 @@ pub struct Timetable {
 }
 
 /// Whether a cursor's schedule still exists.
-pub fn is_in_use(state: &State, cursor: &Task) -> bool {
+pub fn schedule_exists(state: &State, cursor: &Task) -> bool {
     state
         .programs
         .schedules
@@ -42,7 +42,7 @@ pub fn is_in_use(state: &State, cursor: &Task) -> bool {
 /// zone.
 fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) -> Result<Option<ScheduleRunner>> {
     let router = router::get()?;
-    let home = router.home_of(&schedule.submission)?;
+    let home = router.key_location_of(&schedule.submission)?;
     if router.snapshot().tier_of_tasks(state.schedule_key(&schedule)).is_some_and(|its| its.tier != *tier) {
         return Ok(None);
     }
@@ -52,7 +52,7 @@ fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) 
 }
 
 /// Errors: `NoSuchTask` when the schedule with this cursor was dropped, or is in another tier.
-pub fn plan_of(part: &Subtransaction<'_, '_>, cursor: TaskId) -> Result<Rc<ScheduleRunner>> {
+pub fn schedule_runner_of(part: &Subtransaction<'_, '_>, cursor: TaskId) -> Result<Rc<ScheduleRunner>> {
     let plan = part.effects.master.timetable.borrow().plans.get(&cursor).cloned();
     plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the schedule is not known to its master: see the master's log"))
 }
@@ -96,8 +96,8 @@ impl Timetable {
 
     pub fn take_due(&mut self, index: &TaskIndex, now_us: i64) -> Vec<TaskId> {
         let back_us = std::mem::replace(&mut self.seen_us, now_us) - now_us;
-        if back_us > SECOND && !self.plans.is_empty() {
-            log::warn!("schedules: the clock has gone back by {} s", back_us / SECOND);
+        if back_us > SECOND_US && !self.plans.is_empty() {
+            log::warn!("schedules: the clock has gone back by {} s", back_us / SECOND_US);
             self.review_all(index);
         }
         self.timers.take(now_us, FIRED_MAX)
@@ -115,12 +115,12 @@ pub fn fire(master: &'static TaskMaster, cursors: Vec<TaskId>) -> Result<()> {
     let job = move |batch: &mut batch::Batch<'_>, at: usize| {
         let (cursor, state) = (cursors[at], batch.effects.state.clone());
         let Some(plan) = master.timetable.borrow().plans.get(&cursor).cloned() else { return Ok(()) };
-        let next = batch.attempt(|part| plan.fire(part, &handler_policy(&state, &plan)));
+        let next = batch.run_subtransaction(|part| plan.fire(part, &handler_policy(&state, &plan)));
         let mut timetable = master.timetable.borrow_mut();
         match next {
             Ok(NextCheck::At(at_us)) => timetable.timers.set(at_us, cursor),
             Ok(NextCheck::After(task)) => _ = timetable.waiting_cursors.insert(task, cursor),
-            Err(error) if error.code == Code::QueueFull => timetable.timers.set(clock::wall_us() + SECOND, cursor),
+            Err(error) if error.code == Code::QueueFull => timetable.timers.set(clock::wall_us() + SECOND_US, cursor),
             Err(_) if master.index.borrow().owns(cursor) => timetable.timers.set(clock::wall_us() + RETRY_US, cursor),
             Err(_) => {}
         }

@@ -11,8 +11,8 @@ use tasks::request::ClaimFilter;
 use tasks::{TaskId, TaskState, rules};
 use wire::message::{decode, encode};
 
-pub const END_RPC: &str = "picodata.peer.task_end";
-pub const OFFER_RPC: &str = "picodata.peer.task_offer";
+pub const TASK_END_RPC: &str = "picodata.peer.task_end";
+pub const TASK_AVAILABLE_RPC: &str = "picodata.peer.task_offer";
 
 /// Each waiting call occupies one of Tarantool's 16,384 request slots, which calls between instances need too.
 const WAITING_MAX: usize = 12_000;
@@ -55,14 +55,14 @@ impl Drop for WaitSlot {
 }
 
 /// `picodata.peer.task_end(id, user, milliseconds)`: returns the task when it has ended. Errors: `Timeout`.
-pub fn serve_end(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_task_end(call: &mut Call<'_>) -> Result<()> {
     let (id, by, wait_ms): (TaskId, RoleId, u64) = decode(call.args())?;
     let _slot = WaitSlot::take()?;
-    call.reply(&await_end(id, by, Deadline::after_ms(wait_ms))?)
+    call.reply(&await_task_end(id, by, Deadline::after_ms(wait_ms))?)
 }
 
 /// Like `serve_end`, for a local caller that already holds a `WaitSlot`.
-pub fn await_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+pub fn await_task_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let master = master::get()?;
     let ended = Rc::clone(master.awaited.borrow_mut().entry(id).or_insert(Rc::new(Event::new()?)));
     let answer = watch(master, &ended, (id, by), deadline);
@@ -82,7 +82,7 @@ fn watch(master: &TaskMaster, ended: &Event, (id, by): (TaskId, RoleId), deadlin
         }
         let task = rules::require_task(id, row)?;
         if task.state.is_finished() {
-            acks::settle().map_err(|error| Error { code: Code::NotReady, ..error })?;
+            acks::await_visible_rows_replicated().map_err(|error| Error { code: Code::NotReady, ..error })?;
             return Ok(requests::describe(master, &task, by));
         }
         if fiber::is_cancelled() {
@@ -91,9 +91,9 @@ fn watch(master: &TaskMaster, ended: &Event, (id, by): (TaskId, RoleId), deadlin
         if deadline.has_passed() {
             let doing = match task.state {
                 TaskState::Running => "still runs".into(),
-                _ => format!("still waits for {}", requests::waits_for(master, &master.node.state(), &task)),
+                _ => format!("still waits for {}", requests::describe_wait_reason(master, &master.node.state(), &task)),
             };
-            let error = task.error.as_ref().filter(|_| requests::is_trusted(&master.node.state(), by, &task));
+            let error = task.error.as_ref().filter(|_| requests::may_access_task(&master.node.state(), by, &task));
             let cause = error.map_or_else(String::new, |error| format!(", after {error}"));
             return Err(Error::new(Code::Timeout, format!("task {id} {doing}{cause}")));
         }
@@ -101,13 +101,15 @@ fn watch(master: &TaskMaster, ended: &Event, (id, by): (TaskId, RoleId), deadlin
     }
 }
 
-/// `picodata.peer.task_offer(want, user, milliseconds)`: true as soon as a claim may find something, false after that time.
-pub fn serve_offer(call: &mut Call<'_>) -> Result<()> {
+/// `picodata.peer.task_offer(want, user, milliseconds)`: true as soon as a claim may find something, false after that
+/// time.
+pub fn serve_task_available(call: &mut Call<'_>) -> Result<()> {
     let (want, by, wait_ms): (ClaimFilter, RoleId, u64) = decode(call.args())?;
     let (master, _slot) = (master::get()?, WaitSlot::take_up_to(WAITING_MAX + WATCHES_RESERVED)?);
     let outcome = || match master.is_master() {
-        true => (master.index.borrow().offered(requests::lane_filter(&master.node.state(), &want, by)) > 0)
-            .then_some(Ok(true)),
+        true => (master.index.borrow().runnable_count(requests::handler_queue_filter(&master.node.state(), &want, by))
+            > 0)
+        .then_some(Ok(true)),
         false => Some(Err(Error::new(Code::NoMaster, "this instance is not the master of its replicaset"))),
     };
     call.reply(&encode(&master.offered.wait_until(Deadline::after_ms(wait_ms), "", outcome).unwrap_or(Ok(false))?)?)

@@ -32,7 +32,7 @@ pub struct CatchUpRounds {
 impl CatchUpRounds {
     /// Returns the longest time for which to pause writes now, or None to let them continue. Called before each slice
     /// after the scan, with the number of rows that changed since they were last sent.
-    pub fn close_for_ms(&mut self, touched: usize) -> Option<u64> {
+    pub fn write_pause_ms(&mut self, touched: usize) -> Option<u64> {
         let closed_ms = (CLOSED_FIRST_MS << self.attempts.min(16)).min(CLOSED_MAX_MS);
         if touched <= TOUCHED_FEW {
             return Some(closed_ms);
@@ -72,7 +72,7 @@ mod tests {
     /// before writes were paused, and the number of changed rows left then.
     fn copy(rounds: &mut CatchUpRounds, mut touched: usize, touch: impl Fn(u32) -> usize) -> (usize, usize) {
         for slices in 0.. {
-            if rounds.close_for_ms(touched).is_some() {
+            if rounds.write_pause_ms(touched).is_some() {
                 return (slices, touched);
             }
             rounds.on_sent(A_SLICE);
@@ -103,13 +103,13 @@ mod tests {
         let mut rounds = CatchUpRounds::default();
         let mut bounds = vec![];
         for _ in 0..40 {
-            bounds.push(rounds.close_for_ms(1).unwrap());
+            bounds.push(rounds.write_pause_ms(1).unwrap());
 
             rounds.on_reopened();
         }
         assert_eq!(bounds[..6], [40, 80, 160, 320, 640, 1_280]);
         assert_eq!(bounds[39], CLOSED_MAX_MS);
-        assert_eq!(rounds.close_for_ms(1000), None, "writers get a round between two attempts");
+        assert_eq!(rounds.write_pause_ms(1000), None, "writers get a round between two attempts");
     }
 
     proptest! {

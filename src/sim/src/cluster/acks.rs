@@ -13,7 +13,7 @@ use sharding::moves::Tenure;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A follower that has not requested rows for this long counts as disconnected.
-pub const LINK_US: u64 = 1_000_000;
+pub const FOLLOWER_TIMEOUT_US: u64 = 1_000_000;
 
 /// A client's read or write that waits until the data it saw is on all in-sync members.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ fn positions<'a>(
     state: &'a State,
     (number, now_us): (u32, u64),
 ) -> impl Fn(&InstanceName, u32) -> u64 {
-    let is_connected = move |seen: &&FollowerPosition| now_us.saturating_sub(seen.at_us) < LINK_US;
+    let is_connected = move |seen: &&FollowerPosition| now_us.saturating_sub(seen.at_us) < FOLLOWER_TIMEOUT_US;
     move |name, _| {
         let seen = state.topology.instances.get(name).and_then(|instance| followers.get(&instance.uuid));
         seen.filter(is_connected).map_or(0, |seen| seen.clock.get(number))
@@ -79,13 +79,13 @@ impl Acks {
         };
         self.rules.update(&standing, holds, |_| 0, (self.durable, now_us));
         if self.rules.is_deposed() {
-            self.waiting.retain(|waiting| self.rules.is_shared(waiting.target));
+            self.waiting.retain(|waiting| self.rules.was_replicated_up_to(waiting.target));
         }
     }
 
     /// Returns the followers that can be added to the in-sync set. `mine` is this instance's vector clock, `number` its
     /// id.
-    pub fn promise(
+    pub fn add_in_sync_candidates(
         &mut self,
         followers: &[&Instance],
         (mine, number): (&Vclock, u32),
@@ -99,7 +99,7 @@ impl Acks {
             Some(Follower { name: follower.name.clone(), version: follower.version, clock })
         };
         let seen: Vec<Follower<InstanceName>> = followers.iter().filter_map(as_seen).collect();
-        self.rules.promise(&seen, (number, &with_own(self.durable)), |_| 0)
+        self.rules.add_in_sync_candidates(&seen, (number, &with_own(self.durable)), |_| 0)
     }
 
     /// Returns how many of this instance's rows all awaited members have.
@@ -108,12 +108,18 @@ impl Acks {
     }
 
     /// Returns the members that have stopped acknowledging.
-    pub fn stuck(&mut self, state: &State, number: u32, after_us: u64, now_us: u64) -> BTreeSet<InstanceName> {
+    pub fn stalled_members(
+        &mut self,
+        state: &State,
+        number: u32,
+        after_us: u64,
+        now_us: u64,
+    ) -> BTreeSet<InstanceName> {
         // No follower can have a row that is not on this instance's disk yet.
         let oldest = self.waiting.front().filter(|waiting| waiting.target <= self.durable);
         let oldest = oldest.map(|waiting| (waiting.target, waiting.since_us));
         let position = positions(&self.followers, state, (number, now_us));
-        self.rules.stuck(oldest, (self.durable, now_us), after_us, position)
+        self.rules.stalled_members(oldest, (self.durable, now_us), after_us, position)
     }
 }
 
@@ -130,7 +136,7 @@ impl World {
         let mut answered = Vec::new();
         let rules = &process.acks.rules;
         let is_reached = |waiting: &PendingAck| match rules.is_deposed() {
-            true => rules.is_shared(waiting.target),
+            true => rules.was_replicated_up_to(waiting.target),
             false => waiting.target <= acknowledged && rules.has_enough_in_sync(waiting.is_write),
         };
         while let Some(first) = process.acks.waiting.front() {

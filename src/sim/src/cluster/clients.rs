@@ -21,11 +21,12 @@ impl World {
             self.report.refused += 1;
             return Ok(());
         };
-        let (is_write, floor, id) = (self.rng.chance(2, 3), self.invariants.acknowledged.floor(key), self.calls + 1);
+        let (is_write, floor, id) =
+            (self.rng.chance(2, 3), self.invariants.acknowledged.min_visible_writes(key), self.calls + 1);
         self.calls = id;
         let writes_while_closed = self.options.defect == Some(Defect::WritesWhileClosed);
         let Some(process) = self.process(number) else { return Ok(()) };
-        let (reads, writes) = process.permits(key);
+        let (reads, writes) = process.may_read_and_write(key);
         let is_write = is_write && (writes || reads && writes_while_closed);
         if !process.acks.rules.has_enough_in_sync(is_write) {
             self.report.refused += 1;
@@ -63,7 +64,7 @@ impl World {
 
     /// Appends a write to the list of a key. The client gets its response once the write is acknowledged.
     pub fn append(&mut self, number: u64, key: Key, id: WriteId) {
-        let (now_us, floor) = (self.now_us, self.invariants.acknowledged.floor(key));
+        let (now_us, floor) = (self.now_us, self.invariants.acknowledged.min_visible_writes(key));
         let Some(process) = self.process(number) else { return };
         let (mut list, target) = (process.store.list(key).to_vec(), process.store.written() + 1);
         list.push(id);
@@ -75,7 +76,8 @@ impl World {
 
     /// Whether an instance would read a key now.
     pub fn serves(&self, node: &Node, key: Key) -> bool {
-        node.member().is_some_and(|process| process.serves(self.clock_of(node.number)) && process.permits(key).0)
+        node.member()
+            .is_some_and(|process| process.serves(self.clock_of(node.number)) && process.may_read_and_write(key).0)
     }
 
     /// Checks that no two instances are master of the same replicaset, that no bucket is active twice, and that rows
@@ -88,7 +90,7 @@ impl World {
                 && let Some(replicaset) = process.replicaset()
             {
                 serving.push((replicaset.name.clone(), node.number, replicaset.master_term));
-                let taken = (0..KEYS).filter(|key| process.permits(*key).1);
+                let taken = (0..KEYS).filter(|key| process.may_read_and_write(*key).1);
                 writers.extend(taken.map(|key| (key, node.number)));
                 if let Some(table) = process.state.schema.tables.get(super::tiers::TABLE) {
                     process
@@ -107,7 +109,7 @@ impl World {
     pub fn run_operator(&mut self) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
         let choice = self.rng.range(0, 6);
-        let id = self.rng.draw() % 3;
+        let id = self.rng.next_u64() % 3;
         let Some(process) = self.process(leader) else { return Ok(()) };
         let topology = process.state.topology.clone();
         let op = match choice {
@@ -133,7 +135,7 @@ impl World {
                 Op::SchemaPrepare { change, timeout_ms: 2_000, by: model::access::ADMIN }
             }
         };
-        let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
+        let entry = Entry::new(op).to_bytes().map_err(super::world::error_text)?;
         self.push_input(leader, RaftInput::Propose { entry, origin: ProposalOrigin::Detached })
     }
 }

@@ -76,7 +76,7 @@ impl World {
                 self.trace.log(self.now_us, || {
                     format!("the disk of i{master} is full for {} ms", (until_us - self.now_us) / 1000)
                 });
-                self.nodes.entry(master).and_modify(|node| node.disk.fill(self.now_us, until_us));
+                self.nodes.entry(master).and_modify(|node| node.disk.simulate_full_disk(self.now_us, until_us));
                 Ok(())
             }
             _ => self.push_input(number, RaftInput::Campaign),

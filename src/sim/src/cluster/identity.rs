@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Stops the second cluster once the operator has had time to notice it.
-    pub fn notice_second_cluster(&mut self) -> CheckResult {
+    pub fn stop_second_cluster_if_noticed(&mut self) -> CheckResult {
         match self.nodes.get(&FOUNDER).map(|node| node.folder) {
             Some(FolderState::SecondCluster { until_us, .. }) if until_us <= self.now_us => self.end_second_cluster(),
             _ => Ok(()),

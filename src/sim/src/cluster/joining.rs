@@ -22,7 +22,7 @@ const ANNOUNCE_US: u64 = 10_000_000;
 impl World {
     /// Starts a process from the contents of its disk.
     pub fn start(&mut self, number: u64) -> CheckResult {
-        let (seed, now_us) = (self.rng.draw(), self.now_us);
+        let (seed, now_us) = (self.rng.next_u64(), self.now_us);
         let Some(node) = self.nodes.get_mut(&number).filter(|node| !node.is_up()) else { return Ok(()) };
         node.starts += 1;
         // Each machine is upgraded to the newest build at one of its first four starts, depending on the seed.
@@ -46,12 +46,12 @@ impl World {
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         let Some(raft_id) = node.identity.raft_id else { return Ok(()) };
         let image = &node.disk.image;
-        let log =
-            Log::restore(image.raft.rows.values().cloned(), image.raft.state.clone()).map_err(super::world::text)?;
+        let log = Log::restore(image.raft.rows.values().cloned(), image.raft.state.clone())
+            .map_err(super::world::error_text)?;
         let (commit_seen, state) = (log.applied(), image.raft.machine.state().clone());
         let config = Config { snapshot_ticks: 40, ..Config::new(raft_id, seed) };
         let config = Config { message_bytes_max: terms.message_bytes_max, ..config };
-        let raft = Raft::new(config, log).map_err(super::world::text)?;
+        let raft = Raft::new(config, log).map_err(super::world::error_text)?;
         let store = image.store.clone();
         let mut process = Process {
             raft,
@@ -181,7 +181,7 @@ impl World {
         self.joined_in.insert(number, place.term);
         match donor {
             Some(donor) => self.send(number, donor, Message::Copy { call: next, uuid, index }),
-            None => return self.become_member(number, Store::first(&uuid), Upstream::default()),
+            None => return self.become_member(number, Store::for_first_member(&uuid), Upstream::default()),
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl World {
     }
 
     fn become_member(&mut self, number: u64, store: Store, follows: Upstream) -> CheckResult {
-        let seed = self.rng.draw();
+        let seed = self.rng.next_u64();
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         node.identity.replaces = None;
         node.disk.image.store = store;
@@ -222,7 +222,7 @@ impl World {
         if process.is_founder && process.state.cluster.is_none() {
             return self.propose_bootstrap(number, instance);
         }
-        let Some(record) = process.record().filter(|record| record.uuid == process.uuid) else { return Ok(()) };
+        let Some(record) = process.catalog_entry().filter(|record| record.uuid == process.uuid) else { return Ok(()) };
         // After a restart the local catalog may be stale, and still list the instance as joining.
         let is_joining = (process.has_just_joined || forgets) && record.state == InstanceState::Joining;
         let (is_first, incarnation) = (is_joining || process.is_founder, record.incarnation);
@@ -241,7 +241,7 @@ impl World {
             }
             None => {
                 let op = Op::Join { instance, tier, replaces: None };
-                let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
+                let entry = Entry::new(op).to_bytes().map_err(super::world::error_text)?;
                 let leader = process.raft.leader();
                 let is_me = leader == Some(process.raft_id);
                 let known = leader.and_then(|leader| process.state.topology.instance_by_raft_id(leader));
@@ -276,7 +276,7 @@ impl World {
         }
         let id = self.nodes.get(&number).map(super::node::Node::cluster_id).unwrap_or_default();
         let op = Op::Bootstrap { cluster: "simulated".into(), id, instance, tier, settings };
-        let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
+        let entry = Entry::new(op).to_bytes().map_err(super::world::error_text)?;
         self.push_input(number, RaftInput::Propose { entry, origin: ProposalOrigin::Detached })
     }
 }

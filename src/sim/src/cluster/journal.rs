@@ -63,7 +63,7 @@ impl<T> Journal<T> {
     }
 
     /// Makes the disk full: new writes wait until `until_us`.
-    pub fn fill(&mut self, now_us: u64, until_us: u64) {
+    pub fn simulate_full_disk(&mut self, now_us: u64, until_us: u64) {
         self.full_us = now_us..until_us;
         self.busy_until_us = self.busy_until_us.max(until_us);
     }

@@ -5,7 +5,7 @@ use super::identity::FolderState;
 use super::message::Message;
 use super::node::{Process, ProposalOrigin, name_of, number_of};
 use super::raft::RaftInput;
-use super::world::{BEAT_US, World};
+use super::world::{PERIODIC_WORK_INTERVAL_US, World};
 use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::topology::Topology;
@@ -46,7 +46,7 @@ pub struct LeaderState {
 
 impl World {
     /// Runs the leader's periodic work.
-    pub fn govern(&mut self, number: u64) -> CheckResult {
+    pub fn run_governor(&mut self, number: u64) -> CheckResult {
         let clock_us = self.clock_of(number);
         let Some(process) = self.process(number) else { return Ok(()) };
         let (is_leader, term) = (process.raft.role() == Role::Leader, process.raft.term());
@@ -55,7 +55,7 @@ impl World {
             return Ok(());
         }
         if process.leader_state.as_ref().is_none_or(|office| office.term != term) {
-            let leader = Leader::new(clock_us * NS_IN_US, BEAT_US * NS_IN_US);
+            let leader = Leader::new(clock_us * NS_IN_US, PERIODIC_WORK_INTERVAL_US * NS_IN_US);
             process.leader_state = Some(LeaderState {
                 term,
                 is_ready: false,
@@ -106,7 +106,7 @@ impl World {
             return;
         };
         let Some((_, began_us)) = office.round.take_if(|(number, _)| *number == context) else { return };
-        office.leader.confirmed(began_us * NS_IN_US);
+        office.leader.record_quorum_confirmation(began_us * NS_IN_US);
         office.is_ready = true;
     }
 
@@ -119,7 +119,7 @@ impl World {
         let Some(office) = &mut process.leader_state else { return };
         // The leader renews its own lease without a message, from the time of the last confirmed round.
         let confirmed_us = office.leader.confirmed_at() / NS_IN_US;
-        process.lease_end_us = process.lease_end_us.max(lease::end(confirmed_us, lease_us));
+        process.lease_end_us = process.lease_end_us.max(lease::expiry_time(confirmed_us, lease_us));
         office.leader.retain(|name| known.contains(name));
         let mut messages = Vec::new();
         for name in known {
@@ -127,7 +127,7 @@ impl World {
             if office.calls.get(&name).is_some_and(|(_, at_us)| clock_us < at_us + REPORT_RETRY_US) {
                 continue;
             }
-            let (call, stamp_us) = (first_call + messages.len() as u64, office.leader.stamp(&name));
+            let (call, stamp_us) = (first_call + messages.len() as u64, office.leader.lease_timestamp(&name));
             messages.push((number_of(name.as_str()), Message::RequestReport { call, stamp_us, lease_us }));
             office.calls.insert(name, (call, clock_us));
         }
@@ -217,7 +217,7 @@ impl World {
                     self.check_offline(number, &entry.op)?;
                     self.check_removed(number, &entry.op)?;
                 }
-                let entry = entry.to_bytes().map_err(super::world::text)?;
+                let entry = entry.to_bytes().map_err(super::world::error_text)?;
                 self.push_input(number, RaftInput::Propose { entry, origin: ProposalOrigin::Governor { key } })?;
             }
             Step::ChangeMembership { voters, learners } => {

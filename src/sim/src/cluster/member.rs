@@ -1,7 +1,7 @@
 //! An instance as a member of its replicaset: it reports to the leader, follows a master, takes over as master, and
 //! discards diverged data. Mirrors the module's `governor::report`, `replication::history` and `mastership`.
 
-use super::acks::LINK_US;
+use super::acks::FOLLOWER_TIMEOUT_US;
 use super::journal::Transaction;
 use super::message::{CallId, Message};
 use super::node::{Fencing, OnDurable, Process, ProcessState, number_of};
@@ -26,7 +26,7 @@ impl World {
         let (now_us, is_me) = (self.now_us, number == from);
         let Some(process) = self.process(number) else { return };
         if !is_me {
-            process.lease_end_us = process.lease_end_us.max(lease::end(stamp_us, lease_us));
+            process.lease_end_us = process.lease_end_us.max(lease::expiry_time(stamp_us, lease_us));
         }
         process.pending_reports.insert(from, (call, now_us));
         self.send_reports(number);
@@ -62,7 +62,7 @@ impl World {
         if process.master_term().is_none() {
             process.is_writable = false;
         }
-        let is_set_free = process.record().is_some_and(|me| me.uuid == process.uuid && me.transfer.is_some());
+        let is_set_free = process.catalog_entry().is_some_and(|me| me.uuid == process.uuid && me.transfer.is_some());
         process.is_diverged |= is_set_free && process.incarnation > 0;
         let seen = process.store.last_term;
         let is_past = process.replicaset().is_some_and(|replicaset| replicaset.history.has_switch_after(seen));
@@ -70,7 +70,7 @@ impl World {
             self.check_history(number);
         }
         self.take_over(number);
-        self.follow_moves(number)?;
+        self.update_moves(number)?;
         self.relocate(number)?;
         self.assign_joining_instances(number);
         self.send_reports(number);
@@ -100,8 +100,8 @@ impl World {
     pub fn wipe_if_diverged(&mut self, number: u64) -> CheckResult {
         let is_trusting = self.options.defect == Some(Defect::WipesAtOnce);
         let Some(process) = self.process(number).filter(|process| process.is_diverged) else { return Ok(()) };
-        let Some(me) = process.record() else { return Ok(()) };
-        let is_counted_on = me.may_be_relied_on(process.incarnation) && !is_trusting;
+        let Some(me) = process.catalog_entry() else { return Ok(()) };
+        let is_counted_on = me.is_online_or_unrecorded(process.incarnation) && !is_trusting;
         let is_voter = process.raft.membership().is_voter(process.raft_id);
         if is_counted_on || is_voter || !process.state.topology.can_discard_data(me) {
             return Ok(());
@@ -262,7 +262,7 @@ impl Process {
     }
 
     fn is_linked(&self, now_us: u64) -> bool {
-        self.master_contact_us.is_some_and(|at_us| now_us < at_us + LINK_US)
+        self.master_contact_us.is_some_and(|at_us| now_us < at_us + FOLLOWER_TIMEOUT_US)
     }
 
     fn report(&mut self, now_us: u64, defect: Option<Defect>) -> InstanceReport {
@@ -271,19 +271,20 @@ impl Process {
         let Some(replicaset) = topology.replicasets.get(&record.replicaset) else { return InstanceReport::default() };
         let is_master = replicaset.master.as_ref() == Some(&self.name);
         let members = topology.members(&replicaset.name).filter(|member| member.is_online());
-        let seen = |uuid: &str| self.acks.followers.get(uuid).is_some_and(|seen| now_us < seen.at_us + LINK_US);
+        let seen =
+            |uuid: &str| self.acks.followers.get(uuid).is_some_and(|seen| now_us < seen.at_us + FOLLOWER_TIMEOUT_US);
         let followers: Vec<_> = members.filter(|member| seen(&member.uuid)).collect();
         let mine = (&self.store.clock, self.store.number);
         let in_step = is_master.then(|| CaughtUpReplicas {
             term: replicaset.master_term,
-            members: self.acks.promise(&followers, mine, defect),
+            members: self.acks.add_in_sync_candidates(&followers, mine, defect),
         });
         let follows = |master: &Instance| {
             self.followed_machine() == Some(number_of(master.name.as_str())) && self.is_linked(now_us)
         };
         let is_in_place = topology.is_replicating(record, follows);
         let after_us = self.state.settings.count(Setting::OfflineAfterMs) as u64 * 1_000;
-        let stuck = self.acks.stuck(&self.state, self.store.number, after_us, now_us);
+        let stuck = self.acks.stalled_members(&self.state, self.store.number, after_us, now_us);
         InstanceReport {
             incarnation: Some(self.incarnation),
             silent_ms: 0,

@@ -1,5 +1,5 @@
-//! A whole database from one seed: Raft with the catalog on every instance, the governor on its leader, replicasets that
-//! copy rows, and clients that read and write them.
+//! A whole database from one seed: Raft with the catalog on every instance, the governor on its leader, replicasets
+//! that copy rows, and clients that read and write them.
 //!
 //! The real crates are used: `consensus`, `catalog`, `governor`, `sharding` and `replication`. The layer between them
 //! and Tarantool is reimplemented here to match the module. A process has only volatile state, its disk has one log for

@@ -69,7 +69,7 @@ pub struct Moves {
 impl Moves {
     /// Returns whether a key of a moving bucket may be read, and whether it may be written.
     fn permits(&self, record: &Move, process: &Process) -> (bool, bool) {
-        let home = process.record().map(|record| &record.replicaset);
+        let home = process.catalog_entry().map(|record| &record.replicaset);
         if home == Some(&record.from) {
             let leaving = self.leaving.get(&record.id);
             return leaving.map_or((false, false), |one| (one.machine.serves_reads(), one.machine.serves_writes()));
@@ -90,21 +90,23 @@ impl Moves {
 
 impl Process {
     /// Returns whether a key may be read, and whether it may be written, provided that this instance serves at all.
-    pub fn permits(&self, key: Key) -> (bool, bool) {
+    pub fn may_read_and_write(&self, key: Key) -> (bool, bool) {
         let Some(bucket) = bucket_of(&self.state, key).filter(|_| !self.relocating.is_sealed(&self.state)) else {
             return (false, false);
         };
         let mut moves = self.state.placement.moves.values();
-        if let Some(record) = moves.find(|record| record.buckets.contains(bucket) && !self.state.is_detached(record)) {
+        if let Some(record) =
+            moves.find(|record| record.buckets.contains(bucket) && !self.state.is_source_released(record))
+        {
             return self.moves.permits(record, self);
         }
         let owner = self.state.placement.owner(bucket);
-        let owns = self.record().is_some_and(|record| owner == Some(&record.replicaset));
+        let owns = self.catalog_entry().is_some_and(|record| owner == Some(&record.replicaset));
         (owns, owns)
     }
 
     pub fn tenure(&self) -> Option<Tenure> {
-        let tenure = self.state.topology.tenure(&self.record()?.replicaset)?;
+        let tenure = self.state.topology.tenure(&self.catalog_entry()?.replicaset)?;
         (tenure.instance == self.name && tenure.incarnation == self.incarnation).then_some(tenure)
     }
 }
@@ -128,14 +130,14 @@ fn keys_of(state: &State, record: &Move) -> Vec<Key> {
 
 impl World {
     /// Updates the state machines of the moves after a catalog change.
-    pub fn follow_moves(&mut self, number: u64) -> CheckResult {
+    pub fn update_moves(&mut self, number: u64) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(me) = process.tenure() else {
             process.moves = Moves::default();
             return Ok(());
         };
         let state = process.state.clone();
-        let home = process.record().map(|record| record.replicaset.clone());
+        let home = process.catalog_entry().map(|record| record.replicaset.clone());
         let Moves { leaving, arriving } = &mut process.moves;
         leaving.retain(|_, one| one.tenure == me);
         arriving.retain(|id, one| one.tenure == me && state.placement.moves.contains_key(id));
@@ -269,7 +271,7 @@ impl World {
 
     /// Sends a change to the leader that the instance knows; it may get lost.
     pub fn propose(&mut self, number: u64, op: Op) -> CheckResult {
-        let entry = Entry::new(op).to_bytes().map_err(super::world::text)?;
+        let entry = Entry::new(op).to_bytes().map_err(super::world::error_text)?;
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(leader) = process.raft.leader() else { return Ok(()) };
         if leader == process.raft_id {

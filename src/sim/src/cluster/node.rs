@@ -179,17 +179,17 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn record(&self) -> Option<&Instance> {
+    pub fn catalog_entry(&self) -> Option<&Instance> {
         self.state.topology.instances.get(&self.name)
     }
 
     pub fn replicaset(&self) -> Option<&Replicaset> {
-        self.state.topology.replicasets.get(&self.record()?.replicaset)
+        self.state.topology.replicasets.get(&self.catalog_entry()?.replicaset)
     }
 
     /// The term of this instance as the master, in this incarnation.
     pub fn master_term(&self) -> Option<u64> {
-        let (record, replicaset) = (self.record()?, self.replicaset()?);
+        let (record, replicaset) = (self.catalog_entry()?, self.replicaset()?);
         let is_master = replicaset.master.as_ref() == Some(&self.name);
         (is_master && self.incarnation > 0 && record.incarnation == self.incarnation).then_some(replicaset.master_term)
     }
@@ -227,7 +227,7 @@ impl Node {
     pub fn prepare_founding(&mut self) -> Result<(), String> {
         let (_, persist) = consensus::Log::bootstrap(1);
         self.identity.raft_id = Some(1);
-        self.disk.image.store = Store::first(&self.uuid());
+        self.disk.image.store = Store::for_first_member(&self.uuid());
         self.disk.image.raft.write(&crate::disk::Transaction { persist, ..Default::default() })
     }
 

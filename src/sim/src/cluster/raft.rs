@@ -4,7 +4,7 @@
 use super::journal::Transaction;
 use super::message::Message;
 use super::node::{OnDurable, PersistedReady, ProposalOrigin};
-use super::world::{Event, World, text};
+use super::world::{Event, World, error_text};
 use crate::disk::Transaction as RaftTransaction;
 use crate::invariants::CheckResult;
 use catalog::{Entry, Outcome, State};
@@ -43,7 +43,7 @@ impl World {
             if !process.raft.has_ready() {
                 return Ok(());
             }
-            let ready = process.raft.ready().map_err(text)?;
+            let ready = process.raft.ready().map_err(error_text)?;
             self.process_ready(number, ready)?;
         }
     }
@@ -60,7 +60,7 @@ impl World {
                 }
                 _ => {}
             },
-            RaftInput::Tick => raft.tick().map_err(text)?,
+            RaftInput::Tick => raft.tick().map_err(error_text)?,
             RaftInput::Propose { entry, origin } => match raft.propose(entry, Vec::new()) {
                 Ok(position) => {
                     let lost = process.proposals.insert(position.index, (position.term, origin));
@@ -72,9 +72,9 @@ impl World {
             RaftInput::Members { voters, learners } => _ = raft.propose_members(&voters, &learners, Vec::new()),
             RaftInput::Read(context) => _ = raft.read_index(context),
             RaftInput::Transfer(to) => _ = raft.transfer_leader(to),
-            RaftInput::Unreachable(to) => raft.unreachable(to).map_err(text)?,
-            RaftInput::SnapshotOutcome { to, is_sent: true } => raft.snapshot_finished(to).map_err(text)?,
-            RaftInput::SnapshotOutcome { to, is_sent: false } => raft.snapshot_failed(to).map_err(text)?,
+            RaftInput::Unreachable(to) => raft.report_unreachable(to).map_err(error_text)?,
+            RaftInput::SnapshotOutcome { to, is_sent: true } => raft.snapshot_finished(to).map_err(error_text)?,
+            RaftInput::SnapshotOutcome { to, is_sent: false } => raft.snapshot_failed(to).map_err(error_text)?,
             RaftInput::Campaign => _ = raft.campaign(),
         }
         Ok(())
@@ -123,12 +123,12 @@ impl World {
             self.invariants.one_leader.check_leader(raft_id, start, term)?;
         }
         let Some(process) = self.nodes.get_mut(&number).and_then(super::node::Node::process_mut) else { return Ok(()) };
-        for index in process.commit_seen + 1..=process.raft.commit() {
+        for index in process.commit_seen + 1..=process.raft.commit_index() {
             if let Some(position) = process.raft.position(index) {
                 self.invariants.commit.check_commit(raft_id, position)?;
             }
         }
-        process.commit_seen = process.raft.commit();
+        process.commit_seen = process.raft.commit_index();
         Ok(())
     }
 
@@ -138,7 +138,7 @@ impl World {
         let Some(process) = self.process(number) else { return Ok(()) };
         let raft_id = process.raft_id;
         process.is_writing = false;
-        process.raft.persisted(written.number).map_err(text)?;
+        process.raft.persisted(written.number).map_err(error_text)?;
         let has_changes = written.snapshot.is_some() || !written.committed.is_empty();
         if let Some((index, bytes)) = written.snapshot {
             self.load(number, index, &bytes)?;
@@ -151,11 +151,11 @@ impl World {
         let Some(process) = self.process(number) else { return Ok(()) };
         let applied = process.raft.applied();
         if written.is_snapshot_wanted && applied > 0 {
-            let bytes = process.state.to_bytes().map_err(text)?;
-            process.raft.provide_snapshot(applied, bytes, 0).map_err(text)?;
+            let bytes = process.state.to_bytes().map_err(error_text)?;
+            process.raft.provide_snapshot(applied, bytes, 0).map_err(error_text)?;
         }
         if rows > log_entries_max {
-            process.raft.compact(applied.saturating_sub(log_entries_max / 2)).map_err(text)?;
+            process.raft.compact(applied.saturating_sub(log_entries_max / 2)).map_err(error_text)?;
         }
         if !self.is_in_second_cluster(number) {
             self.invariants.durability.record_durable(raft_id, applied);
@@ -264,7 +264,7 @@ fn command(entry: &CommittedEntry) -> Option<(u64, Vec<u8>)> {
 }
 
 pub fn digest(state: &State) -> Result<u64, String> {
-    Ok(state.digest().map_err(text)? ^ state.version.rotate_left(32))
+    Ok(state.digest().map_err(error_text)? ^ state.version.rotate_left(32))
 }
 
 /// Returns the violation for an instance that received data which its build cannot read.

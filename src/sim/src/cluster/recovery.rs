@@ -19,7 +19,7 @@ impl World {
     }
 
     /// Returns whether the cluster has recovered, and if so runs the final checks.
-    pub fn probe(&mut self) -> Result<bool, String> {
+    pub fn check_recovered(&mut self) -> Result<bool, String> {
         let missing = self.unmet_condition();
         if let Some(healed) = &self.healed {
             healed.check(self.now_us, missing.as_deref())?;
@@ -59,7 +59,7 @@ impl World {
             if super::raft::digest(&process.state).ok() != digest {
                 return Some(format!("i{number} has a different catalog"));
             }
-            match process.record() {
+            match process.catalog_entry() {
                 Some(record) if record.is_online() => {}
                 record => {
                     let state = record.map(|record| record.state).unwrap_or(InstanceState::Joining);
@@ -84,7 +84,9 @@ impl World {
             return Some(format!("rows are changing their tier: {relocation:?}"));
         }
         let has_taker = |tier| topology.replicasets_of(tier).any(|of| of.weight > 0 && !topology.is_draining(&of.name));
-        if let Some(leaver) = topology.instances.values().find(|one| !one.stays() && has_taker(&one.tier)) {
+        if let Some(leaver) =
+            topology.instances.values().find(|one| !one.is_staying_in_replicaset() && has_taker(&one.tier))
+        {
             return Some(format!("{} has not left", leaver.name));
         }
         if leader.state.schema.pending.is_some() {
@@ -95,7 +97,7 @@ impl World {
         {
             return Some(left);
         }
-        if !self.is_role_at_rest(&leader.state) {
+        if !self.is_role_stable(&leader.state) {
             return Some("the role is being deployed, or is not running".into());
         }
         self.replica_mismatch()
@@ -105,7 +107,7 @@ impl World {
     fn replica_mismatch(&self) -> Option<String> {
         let mut first: BTreeMap<_, &Node> = BTreeMap::new();
         for node in self.nodes.values() {
-            let Some(record) = node.process().and_then(|process| process.record()) else { continue };
+            let Some(record) = node.process().and_then(|process| process.catalog_entry()) else { continue };
             let other = first.entry(record.replicaset.clone()).or_insert(node);
             let (mine, theirs) = (&node.disk.image.store, &other.disk.image.store);
             if mine.clock != theirs.clock || mine.lists != theirs.lists {
@@ -128,7 +130,11 @@ impl World {
                 .map(|node| node.disk.image.store.list(key).to_vec())
                 .collect();
             for list in owners {
-                self.invariants.acknowledged.check_result(key, self.invariants.acknowledged.floor(key), &list)?;
+                self.invariants.acknowledged.check_result(
+                    key,
+                    self.invariants.acknowledged.min_visible_writes(key),
+                    &list,
+                )?;
             }
         }
         Ok(())
@@ -139,7 +145,7 @@ fn describe_process(process: &super::node::Process) -> String {
     format!(
         "incarnation {}, record {:?}, diverged {}, follows {}@{}",
         process.incarnation,
-        process.record().map(|record| record.incarnation),
+        process.catalog_entry().map(|record| record.incarnation),
         process.is_diverged,
         process.follows.peers.first().map_or("nobody", String::as_str),
         process.follows.term,

@@ -5,7 +5,7 @@ use super::moves::{Rows, Step};
 use super::node::{Process, number_of};
 use super::scenario::KEYS;
 use super::store::Key;
-use super::tiers::{TABLE, bucket_by, bucket_of};
+use super::tiers::{TABLE, bucket_by_tiering, bucket_of};
 use super::world::World;
 use crate::invariants::CheckResult;
 use crate::scenario::Defect;
@@ -66,7 +66,7 @@ impl Sender {
         let leaver = |key| {
             let next = state.schema.tables.get(TABLE)?.location.shadow.as_ref()?;
             let (from, to) =
-                (state.placement.owner(bucket_of(state, key)?)?, state.placement.owner(bucket_by(next, key))?);
+                (state.placement.owner(bucket_of(state, key)?)?, state.placement.owner(bucket_by_tiering(next, key))?);
             (from == home && to != home).then(|| (key, to.clone()))
         };
         let leavers: BTreeMap<_, _> = (0..KEYS).filter_map(leaver).collect();
@@ -80,12 +80,12 @@ impl World {
         let (now_us, seals) = (self.now_us, self.options.defect != Some(Defect::SwitchesUnsealed));
         let Some(process) = self.process(number).filter(|process| process.is_writable) else { return Ok(()) };
         let Some(relocation) = process.state.placement.relocation.clone() else { return Ok(()) };
-        let Some((tenure, home)) = process.tenure().zip(process.record().map(|me| me.replicaset.clone())) else {
+        let Some((tenure, home)) = process.tenure().zip(process.catalog_entry().map(|me| me.replicaset.clone())) else {
             return Ok(());
         };
         let Process { state, relocating, store, .. } = process;
         let (stage, is_awaited) = (relocation.stage(), state.pending_replicasets(&relocation).contains(&home));
-        if !relocation.is_undecided() {
+        if !relocation.is_before_switch() {
             if is_awaited && relocating.is_due(stage, now_us) {
                 let tier = state.topology.replicasets.get(&home).and_then(|home| state.placement.map(&home.tier));
                 let is_copy = |key: &&Key| bucket_of(state, **key).and_then(|bucket| tier?.owner(bucket)).is_none();
@@ -95,7 +95,7 @@ impl World {
             return Ok(());
         }
         let is_settled = !state.placement.moves.values().any(|record| relocation.involves(&record.tier));
-        if !is_settled || !state.owners_in(&relocation.from).contains(&home) {
+        if !is_settled || !state.bucket_owners_in(&relocation.from).contains(&home) {
             return Ok(());
         }
         let of = (relocation.id, tenure);
@@ -176,7 +176,11 @@ impl World {
     /// Reports that a master's part of a stage is done and on all in-sync members.
     pub fn report_stage_done(&mut self, number: u64, stage: RelocationStage) -> CheckResult {
         let done = |me: &mut Process| {
-            Some(PlacementOp::PhaseDone { stage, replicaset: me.record()?.replicaset.clone(), tenure: me.tenure()? })
+            Some(PlacementOp::PhaseDone {
+                stage,
+                replicaset: me.catalog_entry()?.replicaset.clone(),
+                tenure: me.tenure()?,
+            })
         };
         self.process(number).and_then(done).map_or(Ok(()), |done| self.propose(number, Op::Placement(done)))
     }

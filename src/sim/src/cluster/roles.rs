@@ -2,11 +2,11 @@
 
 use super::node::{Node, Process};
 use super::raft::RaftInput;
-use super::world::{World, text};
+use super::world::{World, error_text};
 use crate::invariants::CheckResult;
 use crate::scenario::Defect;
 use catalog::Op;
-use catalog::op::PROGRAMS;
+use catalog::op::FORMAT_WITH_PROGRAMS;
 use catalog::programs::{
     Archive, LeaseWindow, Manifest, ProgramChange, Release, RoleChange, RoleError, SingletonLease,
 };
@@ -32,7 +32,7 @@ impl Process {
     /// Returns the instance's next step in the roll-out, if it has one.
     fn rollout_step(&self, fails: bool) -> Option<RoleChange> {
         let role = self.state.programs.roles.get(ROLE)?;
-        let (rollout, instance) = (role.switching()?, self.name.clone());
+        let (rollout, instance) = (role.rollout_in_switch_stage()?, self.name.clone());
         match &rollout.turn {
             Some((of, _)) if *of != instance => None,
             Some(_) if fails => {
@@ -40,7 +40,7 @@ impl Process {
                 Some(RoleChange::Report { release: rollout.to.number, instance, error })
             }
             Some(_) => Some(RoleChange::Switched { rollout: rollout.id, instance }),
-            None if role.next_turn(&self.state)?.name != instance => None,
+            None if role.next_instance_to_switch(&self.state)?.name != instance => None,
             None => Some(RoleChange::Begin { rollout: rollout.id, instance, incarnation: self.incarnation }),
         }
     }
@@ -54,7 +54,7 @@ impl World {
     /// Deploys a new version or rolls one back, as an operator would.
     pub fn deploy(&mut self) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
-        let Some(process) = self.process(leader).filter(|process| process.state.format >= PROGRAMS) else {
+        let Some(process) = self.process(leader).filter(|process| process.state.format >= FORMAT_WITH_PROGRAMS) else {
             return Ok(());
         };
         let (at, digest) = (process.name.clone(), process.state.version);
@@ -66,7 +66,7 @@ impl World {
         ["name", ROLE, "place", "one", "version", &digest.to_string()]
             .iter()
             .for_each(|word| write_str(&mut yaml, word));
-        let (manifest, archive) = (Manifest::read(&yaml, 0).map_err(text)?, Archive { digest, pieces: 1 });
+        let (manifest, archive) = (Manifest::read(&yaml, 0).map_err(error_text)?, Archive { digest, pieces: 1 });
         let release = Box::new(Release { number: 0, manifest, archive, migrations: Vec::new() });
         self.propose(leader, Op::Programs(ProgramChange::Upload { digest, at: 0, bytes: yaml.into() }))?;
         self.propose(leader, change(RoleChange::Deploy { release, settle_ms: 0 }))
@@ -107,13 +107,13 @@ impl World {
 
     fn holders(&self) -> Vec<u64> {
         let holds = |node: &&Node| {
-            node.process().is_some_and(|it| it.singleton.tenancy.holds(self.clock_of(node.number) / 1_000))
+            node.process().is_some_and(|it| it.singleton.tenancy.is_valid_at(self.clock_of(node.number) / 1_000))
         };
         self.nodes.values().filter(holds).map(|node| node.number).collect()
     }
 
     /// Whether no roll-out is under way, and the role runs if it has a version.
-    pub fn is_role_at_rest(&self, state: &catalog::State) -> bool {
+    pub fn is_role_stable(&self, state: &catalog::State) -> bool {
         let role = state.programs.roles.get(ROLE);
         role.is_none_or(|role| role.rollout.is_none() && self.holders().len() == usize::from(role.current.is_some()))
     }

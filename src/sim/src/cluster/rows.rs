@@ -106,7 +106,7 @@ impl World {
         if process.raft.applied() < index || process.master_term().is_none() {
             return;
         }
-        let Some(record) = process.record() else { return };
+        let Some(record) = process.catalog_entry() else { return };
         let known: Vec<&str> =
             process.state.topology.members(&record.replicaset).map(|member| member.uuid.as_str()).collect();
         if !known.contains(&uuid.as_str()) {

@@ -56,7 +56,7 @@ pub struct Store {
 
 impl Store {
     /// The data of a replicaset's first member.
-    pub fn first(uuid: &str) -> Self {
+    pub fn for_first_member(uuid: &str) -> Self {
         let mut store = Self { number: 1, ..Self::default() };
         let row = store.next_row(Change::Member { number: 1, uuid: Some(uuid.to_owned()) });
         store.apply(&row);

@@ -5,7 +5,7 @@
 
 use super::scenario::KEYS;
 use super::store::{Key, WriteId};
-use super::world::{World, text};
+use super::world::{World, error_text};
 use crate::invariants::CheckResult;
 use crate::invariants::once::Effect;
 use crate::scenario::Defect;
@@ -15,7 +15,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use tasks::rules::{self, TaskStore};
 use tasks::schedule::{MissedPolicy, ScheduleRunner, Timing};
-use tasks::{KeyLocation, MS, SECOND, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState, Worker};
+use tasks::{
+    KeyLocation, MILLISECOND_US, SECOND_US, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState, Worker,
+};
 
 /// The handlers: a transactional one that submits a follow-up, that follow-up, one that workers claim, and a scheduled
 /// one.
@@ -71,7 +73,7 @@ impl TaskStore for Transaction {
     }
 
     fn random(&mut self) -> i64 {
-        self.rng.draw() as i64
+        self.rng.next_u64() as i64
     }
 
     fn get(&mut self, id: TaskId) -> Result<Option<Task>> {
@@ -166,8 +168,8 @@ impl World {
         let Some(number) = self.pick_server(key) else { return Ok(()) };
         let writes = self
             .process(number)
-            .filter(|process| process.permits(key).1 && process.acks.rules.has_enough_in_sync(true));
-        let Some(replicaset) = writes.and_then(|process| Some(process.record()?.replicaset.clone())) else {
+            .filter(|process| process.may_read_and_write(key).1 && process.acks.rules.has_enough_in_sync(true));
+        let Some(replicaset) = writes.and_then(|process| Some(process.catalog_entry()?.replicaset.clone())) else {
             return Ok(());
         };
         let (mut desk, defect) =
@@ -176,8 +178,8 @@ impl World {
             desk.rows.retain(|_, task| task.digest.is_none() || !task.state.is_finished());
         }
         // Wall clocks differ between machines, and jump back and forth.
-        let now_us = self.now_us as i64 + ((number + self.now_us / 4_000_000) % 4) as i64 * SECOND;
-        let rng = Rng::new(self.rng.draw());
+        let now_us = self.now_us as i64 + ((number + self.now_us / 4_000_000) % 4) as i64 * SECOND_US;
+        let rng = Rng::new(self.rng.next_u64());
         let mut tx = Transaction {
             key,
             key_tasks: desk,
@@ -189,15 +191,15 @@ impl World {
             next: vec![],
         };
         match self.rng.range(if self.is_healed() { 2 } else { 0 }, 8) {
-            0 => tx.submit(self.now_us / 500_000).map_err(text)?,
-            1 => tx.fire().map_err(text)?,
+            0 => tx.submit(self.now_us / 500_000).map_err(error_text)?,
+            1 => tx.fire().map_err(error_text)?,
             2..=4 => self.take_request(&mut tx)?,
             _ => {
                 let open: Vec<Rc<Task>> = tx.key_tasks.rows.values().filter(is_open).cloned().collect();
                 self.rng
                     .pick(&open)
                     .map_or(Ok(()), |task| tx.advance_task(task.clone(), &mut self.tasks.causes))
-                    .map_err(text)?;
+                    .map_err(error_text)?;
             }
         }
         self.commit(number, tx)
@@ -209,9 +211,9 @@ impl World {
         let at = self.rng.range(0, requests.len() as u64) as usize;
         match if self.rng.chance(1, 8) { requests[at].clone() } else { requests.swap_remove(at) } {
             TaskAction::Deliver(row) => {
-                rules::deliver(tx, &row).map(|()| tx.next.push(TaskAction::Unlink(row.id()))).map_err(text)
+                rules::deliver(tx, &row).map(|()| tx.next.push(TaskAction::Unlink(row.id()))).map_err(error_text)
             }
-            TaskAction::Unlink(id) => rules::unlink(tx, id).map_err(text),
+            TaskAction::Unlink(id) => rules::finish_delivery(tx, id).map_err(error_text),
             TaskAction::Finish(claimed) => {
                 let row = match claimed.token() {
                     Some(token) if tx.defect != Some(Defect::IgnoresTokens) => rules::find_by_token(tx, token),
@@ -220,7 +222,7 @@ impl World {
                 let Some(row) = row.ok().filter(|row| row.state != TaskState::Done) else { return Ok(()) };
                 self.invariants.once.finish(&claimed, &row)?;
                 tx.key_tasks.effects.push((row.id(), false));
-                rules::complete(tx, &row, row.clone(), vec![0xc0]).map(drop).map_err(text)
+                rules::complete(tx, &row, row.clone(), vec![0xc0]).map(drop).map_err(error_text)
             }
             TaskAction::Respond(_) => Ok(()),
         }
@@ -290,7 +292,7 @@ impl World {
             let ticks = desk.rows.values().filter(|task| task.name == TICK);
             let periods: Vec<&str> = ticks.clone().filter_map(|task| task.idempotency_key.as_deref()).collect();
             let last_us = ticks.clone().find(|task| task.state == TaskState::Cursor).map_or(0, |cursor| cursor.at_us);
-            self.invariants.once.check_periods(&periods, (last_us / (PERIOD_MS as i64 * MS)) as usize)?;
+            self.invariants.once.check_periods(&periods, (last_us / (PERIOD_MS as i64 * MILLISECOND_US)) as usize)?;
         }
         let rows: Vec<&Task> = desks.iter().flat_map(|desk| desk.rows.values()).map(Rc::as_ref).collect();
         let effects: Vec<Effect> = desks.iter().flat_map(|desk| desk.effects.clone()).collect();

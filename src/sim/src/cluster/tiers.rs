@@ -22,14 +22,14 @@ pub const TABLE: &str = "lists";
 const TIERS: [&str; 2] = ["default", "eu"];
 const EU_BUCKETS: i64 = 5;
 
-pub fn bucket_by(tiering: &Tiering, key: Key) -> BucketId {
+pub fn bucket_by_tiering(tiering: &Tiering, key: Key) -> BucketId {
     sharding::bucket_in(tiering.tier_of(&Value::Integer(key as i64)), key)
 }
 
 /// Returns the bucket of a key; None before the cluster is founded.
 pub fn bucket_of(state: &State, key: Key) -> Option<BucketId> {
     match state.schema.tables.get(TABLE).and_then(|table| table.location.present.as_ref()) {
-        Some(tiering) => Some(bucket_by(tiering, key)),
+        Some(tiering) => Some(bucket_by_tiering(tiering, key)),
         None => {
             Some(sharding::bucket_of(key, state.topology.tiers.values().find(|tier| tier.is_initial())?.bucket_count))
         }

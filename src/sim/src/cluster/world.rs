@@ -7,8 +7,8 @@ use super::raft::RaftInput;
 use super::scenario::ClusterScenario;
 use super::store::Key;
 use crate::invariants::{
-    Accuracy, Acknowledged, Agreement, CheckResult, Commit, Copies, Durability, ExactlyOnce, InSync, InTier, Liveness,
-    OneLeader, OneMaster, OneOwner, Quiescence,
+    Acknowledged, Agreement, CheckResult, Commit, Copies, Durability, ExactlyOnce, FailureDetectorAccuracy, InSync,
+    Liveness, OneLeader, OneMaster, OneOwner, Quiescence, RowsInAssignedTier,
 };
 use crate::network::Network;
 use crate::queue::EventQueue;
@@ -21,7 +21,7 @@ use model::Format;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The interval of each instance's periodic work.
-pub const BEAT_US: u64 = 50_000;
+pub const PERIODIC_WORK_INTERVAL_US: u64 = 50_000;
 /// The interval at which the second phase checks whether the cluster has recovered.
 const PROBE_US: u64 = 200_000;
 /// A disk write that takes longer counts as a stall, which may keep a master waiting for too long.
@@ -130,9 +130,9 @@ pub struct ClusterInvariants {
     pub one_owner: OneOwner,
     pub in_sync: InSync,
     pub acknowledged: Acknowledged,
-    pub accuracy: Accuracy,
+    pub accuracy: FailureDetectorAccuracy,
     pub once: ExactlyOnce,
-    pub in_tier: InTier,
+    pub in_tier: RowsInAssignedTier,
     pub copies: Copies,
     pub quiescence: Quiescence,
 }
@@ -307,7 +307,7 @@ impl World {
                 self.queue.schedule(self.now_us + PROBE_US, Event::Probe);
             }
             Event::Probe => {
-                let is_over = self.probe()?;
+                let is_over = self.check_recovered()?;
                 if !is_over {
                     self.queue.schedule(self.now_us + PROBE_US, Event::Probe);
                 }
@@ -346,8 +346,8 @@ impl World {
 
     /// Runs an instance's periodic work.
     fn beat(&mut self, number: u64, start: u64) -> CheckResult {
-        self.queue.schedule(self.now_us + BEAT_US, Event::Beat { number, start });
-        self.notice_second_cluster()?;
+        self.queue.schedule(self.now_us + PERIODIC_WORK_INTERVAL_US, Event::Beat { number, start });
+        self.stop_second_cluster_if_noticed()?;
         if matches!(self.nodes.get(&number).map(|node| &node.run), Some(ProcessState::Joining(_))) {
             self.ask_to_join(number);
             return Ok(());
@@ -359,7 +359,7 @@ impl World {
         self.send_reports(number);
         self.assign_joining_instances(number);
         self.respond_to_clients(number)?;
-        self.govern(number)?;
+        self.run_governor(number)?;
         self.retry_moves(number)?;
         self.relocate(number)?;
         self.check_masters()?;
@@ -549,6 +549,6 @@ impl World {
     }
 }
 
-pub fn text(error: model::Error) -> String {
+pub fn error_text(error: model::Error) -> String {
     error.to_string()
 }

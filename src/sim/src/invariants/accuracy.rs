@@ -6,7 +6,7 @@ use super::CheckResult;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub struct Accuracy {
+pub struct FailureDetectorAccuracy {
     /// The time since which all links are up, lossless and fast; None while they are not.
     links_healthy_since_us: Option<u64>,
     /// For each machine, the time until which it was down or frozen.
@@ -15,7 +15,7 @@ pub struct Accuracy {
     disk_until_us: u64,
 }
 
-impl Accuracy {
+impl FailureDetectorAccuracy {
     pub fn record_links(&mut self, are_fine: bool, now_us: u64) {
         self.links_healthy_since_us = are_fine.then(|| self.links_healthy_since_us.unwrap_or(now_us));
     }
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn marking_a_healthy_instance_offline_is_detected() {
-        let mut invariant = Accuracy::default();
+        let mut invariant = FailureDetectorAccuracy::default();
         invariant.check_offline(1, 2, 5000, 1000).unwrap();
         invariant.record_links(true, 5000);
         invariant.record_links(true, 5500);

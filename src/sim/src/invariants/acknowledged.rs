@@ -16,7 +16,7 @@ pub struct Acknowledged {
 
 impl Acknowledged {
     /// Returns the minimum number of writes that an operation starting now must see.
-    pub fn floor(&self, key: u64) -> usize {
+    pub fn min_visible_writes(&self, key: u64) -> usize {
         self.shown.get(&key).map_or(0, Vec::len)
     }
 
@@ -49,12 +49,12 @@ mod tests {
     #[test]
     fn lost_and_stale_and_swapped_writes_are_detected() {
         let mut invariant = Acknowledged::default();
-        let early = invariant.floor(7);
+        let early = invariant.min_visible_writes(7);
         invariant.check_result(7, 0, &[1, 2, 3]).unwrap();
         invariant.check_result(7, early, &[1, 2]).unwrap();
-        assert!(invariant.check_result(7, invariant.floor(7), &[1, 2]).is_err(), "stale");
+        assert!(invariant.check_result(7, invariant.min_visible_writes(7), &[1, 2]).is_err(), "stale");
         assert!(invariant.check_result(7, 0, &[1, 4]).is_err(), "another history");
         invariant.check_result(7, 3, &[1, 2, 3, 9]).unwrap();
-        assert_eq!(invariant.floor(7), 4);
+        assert_eq!(invariant.min_visible_writes(7), 4);
     }
 }

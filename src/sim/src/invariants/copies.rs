@@ -9,7 +9,7 @@ pub struct Copies;
 
 fn lacks_copies(state: &State, replicaset: &Replicaset) -> bool {
     let factor = state.topology.tiers.get(&replicaset.tier).map_or(0, |tier| tier.replication_factor as usize);
-    replicaset.in_sync.len() < factor && state.placement.owns_any(&replicaset.name)
+    replicaset.in_sync.len() < factor && state.placement.owns_buckets(&replicaset.name)
 }
 
 impl Copies {
@@ -27,7 +27,9 @@ impl Copies {
     /// Checks the catalog state once the governor has nothing left to do.
     pub fn check_when_idle(&self, state: &State) -> CheckResult {
         let topology = &state.topology;
-        let is_spare = |one: &&Instance| one.is_online() && one.stays() && !state.placement.holds_rows(&one.replicaset);
+        let is_spare = |one: &&Instance| {
+            one.is_online() && one.is_staying_in_replicaset() && !state.placement.holds_rows(&one.replicaset)
+        };
         for short in
             topology.replicasets.values().filter(|of| lacks_copies(state, of) && !topology.is_draining(&of.name))
         {

@@ -4,9 +4,9 @@ use super::CheckResult;
 use model::{Table, TierName, Value};
 
 #[derive(Debug, Default)]
-pub struct InTier;
+pub struct RowsInAssignedTier;
 
-impl InTier {
+impl RowsInAssignedTier {
     /// Checks that a master in `tier`, with this definition of the table, may store a row with this key.
     pub fn check(&self, tier: &TierName, table: &Table, key: u64) -> CheckResult {
         let (location, value) = (&table.location, Value::Integer(key as i64));

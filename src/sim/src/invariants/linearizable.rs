@@ -14,7 +14,7 @@ pub struct Linearizable {
 
 impl Linearizable {
     /// Returns the minimum length that an operation starting now must see.
-    pub fn floor(&self) -> u64 {
+    pub fn min_visible_length(&self) -> u64 {
         self.shown
     }
 
@@ -44,10 +44,10 @@ mod tests {
     #[test]
     fn stale_reads_and_reordered_writes_are_detected() {
         let mut invariant = Linearizable::default();
-        let (early, floor) = (invariant.floor(), invariant.floor());
+        let (early, floor) = (invariant.min_visible_length(), invariant.min_visible_length());
         invariant.check_write(floor, 3).unwrap();
         invariant.check_read(early, 0).unwrap();
-        let late = invariant.floor();
+        let late = invariant.min_visible_length();
         assert!(invariant.check_read(late, 3).is_err(), "misses the acknowledged write");
         assert!(invariant.check_write(late, 3).is_err());
         invariant.check_read(late, 4).unwrap();

@@ -16,14 +16,14 @@ pub mod one_master;
 pub mod one_owner;
 pub mod rest;
 
-pub use accuracy::Accuracy;
+pub use accuracy::FailureDetectorAccuracy;
 pub use acknowledged::Acknowledged;
 pub use agreement::Agreement;
 pub use commit::Commit;
 pub use copies::Copies;
 pub use durability::Durability;
 pub use in_sync::InSync;
-pub use in_tier::InTier;
+pub use in_tier::RowsInAssignedTier;
 pub use linearizable::Linearizable;
 pub use liveness::Liveness;
 pub use once::ExactlyOnce;

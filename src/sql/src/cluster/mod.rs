@@ -17,7 +17,7 @@ pub use reader::{
     TupleBatch,
 };
 pub use routines::{RoutineRunner, ScriptInput};
-pub use schema::{INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows, WHOLE_TABLE};
+pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};
 pub use sharding::{BucketRange, OwnedRange};
 pub use writer::{DataWriter, Operation, RowChange, move_row, sequence_exhausted};
 

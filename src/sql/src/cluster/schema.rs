@@ -9,7 +9,7 @@ use sharding::OwnedRange;
 use std::sync::Arc;
 
 /// The schema name under which internal queries see a table with its hidden columns.
-pub const WHOLE_TABLE: &str = "pico$whole";
+pub const HIDDEN_COLUMNS_SCHEMA: &str = "pico$whole";
 
 /// The standard SQL schema that describes tables.
 pub const INFORMATION_SCHEMA: &str = "information_schema";

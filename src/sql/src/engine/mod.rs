@@ -1,7 +1,7 @@
 //! The query engine: plans a query, runs it across the cluster and returns its rows.
 //!
-//! The input is a syntax tree with its parameters, limits and a `DataReader`. The output is Arrow batches with the column
-//! names and types that users see. DataFusion plans and computes. This module adds name resolution (`resolve`,
+//! The input is a syntax tree with its parameters, limits and a `DataReader`. The output is Arrow batches with the
+//! column names and types that users see. DataFusion plans and computes. This module adds name resolution (`resolve`,
 //! `rewrite`), PostgreSQL's semantics (`plan`, `functions`), the choice of where each part of a plan runs
 //! (`distribution`), and table scans and the exchange of rows between instances (`run`).
 //!
@@ -32,7 +32,7 @@ pub fn function_names() -> [Vec<String>; 3] {
 
 use crate::cluster::{DataReader, Schema};
 use crate::result::ResultColumn;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
@@ -100,7 +100,7 @@ pub struct QueryInput {
     pub params: Vec<Value>,
     pub limits: Limits,
     /// Cancels the query, even in the middle of a poll.
-    pub stop: Stop,
+    pub stop: StopFlag,
 }
 
 /// The rows of a result, with the column names and types that users see.
@@ -173,7 +173,7 @@ impl RunningQuery {
 
     /// Returns the context in which a plan of this query runs on this instance, with its read view.
     fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Arc<ExecutionSite> {
-        if read_views::count_parts(plan) > 1 {
+        if read_views::count_storage_readers(plan) > 1 {
             self.share_read_views();
         }
         let site = self.site.for_fragment(BTreeMap::new(), BTreeMap::new());
@@ -229,7 +229,7 @@ impl Engine {
             let (logical, _) = self.logical_plan(&mut running, &input).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
-            let plan = lookups::for_explain(plan, &running.site).map_err(translate)?;
+            let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(translate)?;
             Ok(if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) })
         };
         with_deadline(limits.deadline, explain).await
@@ -256,7 +256,7 @@ impl Engine {
         &self,
         cluster: Arc<dyn DataReader>,
         request: Vec<u8>,
-        stop: Stop,
+        stop: StopFlag,
     ) -> Result<FrameStream> {
         let request = Request::decode(&request)?;
         let site = Arc::new(fragment::site_of(cluster, &request, stop).await?);

@@ -1,9 +1,9 @@
 //! Looks up a statement's names in the schema. Errors give the position in the SQL text and suggest the closest name.
 
-use crate::cluster::{INFORMATION_SCHEMA, Schema, WHOLE_TABLE};
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema};
 use crate::syntax::position::error_at;
-use crate::syntax::{Name, PUBLIC, fold};
-use model::error::nearest;
+use crate::syntax::{Name, PUBLIC, fold_case};
+use model::error::closest_name;
 use model::{Code, Error, Result, Table};
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 use std::sync::Arc;
@@ -25,10 +25,10 @@ impl Relation {
     /// Errors: `NoSuchTable` for a name in any other schema.
     pub fn named(name: &ObjectName) -> Result<Self> {
         match &name.0[..] {
-            [ObjectNamePart::Identifier(table)] => Ok(Self::Unqualified(fold(table))),
-            [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(table)] => match &*fold(schema).text {
-                PUBLIC => Ok(Self::Public(fold(table))),
-                WHOLE_TABLE => Ok(Self::WithHiddenColumns(fold(table))),
+            [ObjectNamePart::Identifier(table)] => Ok(Self::Unqualified(fold_case(table))),
+            [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(table)] => match &*fold_case(schema).text {
+                PUBLIC => Ok(Self::Public(fold_case(table))),
+                HIDDEN_COLUMNS_SCHEMA => Ok(Self::WithHiddenColumns(fold_case(table))),
                 INFORMATION_SCHEMA => Ok(Self::Information),
                 _ => Err(unknown_schema(name)),
             },
@@ -39,7 +39,8 @@ impl Relation {
 
 /// The error of a name whose schema does not exist.
 pub(super) fn unknown_schema(name: &ObjectName) -> Error {
-    let parts: Vec<String> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold(part).text).collect();
+    let parts: Vec<String> =
+        name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold_case(part).text).collect();
     Error::new(Code::NoSuchTable, format!("table \"{}\" does not exist", parts.join(".")))
         .with_hint("there are no schemas: write the name of the table alone")
 }
@@ -55,7 +56,7 @@ impl NameResolver<'_> {
     /// Errors: `NoSuchTable`; `InvalidStatement` when it is a view.
     pub fn table(&self, name: &Name) -> Result<Arc<Table>> {
         self.schema.table(&name.text).filter(|table| !table.is_internal()).ok_or_else(|| {
-            if name.text == model::table::TASKS {
+            if name.text == model::table::TASK_VIEW_NAME {
                 let error = error_at(Code::InvalidStatement, "tasks can only be inserted and read", self.text, name.at);
                 return error.with_hint("use picodata.task.cancel or picodata.task.retry");
             }
@@ -139,7 +140,7 @@ impl NameResolver<'_> {
     }
 
     fn hint<'n>(&self, error: Error, name: &str, known: impl Iterator<Item = &'n str>) -> Error {
-        match nearest(name, known) {
+        match closest_name(name, known) {
             Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
             None => error,
         }

@@ -7,7 +7,7 @@ use model::{Code, Error, Result, Value};
 use sqlparser::ast::{self, Expr, GroupByExpr, Ident, OrderByKind, Query, Select, SelectItem, ValueWithSpan};
 
 /// The error of a call with too many or too few parameters.
-pub fn wrong_count(wanted: usize, given: usize) -> Error {
+pub fn wrong_count_error(wanted: usize, given: usize) -> Error {
     let verb = if given == 1 { "is" } else { "are" };
     Error::new(Code::Argument, format!("the statement takes {wanted} parameters, {given} {verb} given"))
 }

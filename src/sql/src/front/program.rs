@@ -5,7 +5,7 @@
 //! error that names it.
 
 use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
 use model::program::{Comparison, STEPS_MAX, Step};
@@ -223,9 +223,9 @@ impl Compiler<'_> {
                 Some((at, ty)) => self.push(Step::Column(at), class_of(ty)),
                 None => Err(self.unsupported(expr)),
             },
-            Expr::Identifier(ident) => self.column(&fold(ident).text),
+            Expr::Identifier(ident) => self.column(&fold_case(ident).text),
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [table, column] if fold(table).text == self.scope.table => self.column(&fold(column).text),
+                [table, column] if fold_case(table).text == self.scope.table => self.column(&fold_case(column).text),
                 _ => Err(self.unsupported(expr)),
             },
             Expr::UnaryOp { op, expr: operand } => self.unary(op, operand),
@@ -344,8 +344,8 @@ impl Compiler<'_> {
     fn type_of(&self, expr: &Expr) -> Option<ColumnType> {
         let name = match expr {
             Expr::Nested(inner) => return self.type_of(inner),
-            Expr::Identifier(ident) => fold(ident).text,
-            Expr::CompoundIdentifier(parts) => fold(parts.last()?).text,
+            Expr::Identifier(ident) => fold_case(ident).text,
+            Expr::CompoundIdentifier(parts) => fold_case(parts.last()?).text,
             Expr::Cast { data_type, .. } => return column_type(data_type).ok(),
             Expr::Value(_) => return self.scope.variables.get(variable(expr)?).copied(),
             _ => return None,

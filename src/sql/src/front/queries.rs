@@ -4,7 +4,7 @@
 
 use crate::cluster::{Cluster, Schema};
 use crate::result::ResultColumn;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use async_trait::async_trait;
 use model::{ColumnType, Result, Value};
 use sqlparser::ast::Query;
@@ -22,7 +22,7 @@ pub struct QueryRequest {
     /// The time by which the result has to be complete.
     pub deadline: Instant,
     /// Cancels the query, even in the middle of a long computation.
-    pub stop: Stop,
+    pub stop: StopFlag,
 }
 
 /// A running query. Dropping it ends the query everywhere.

@@ -6,7 +6,7 @@ use crate::cluster::Schema;
 use crate::front::expand::{function, views};
 use crate::front::parse::template::template;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
-use crate::front::submission::submits;
+use crate::front::submission::is_task_insert;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::{Name, PUBLIC};
 use generics::walk;
@@ -19,7 +19,7 @@ use sqlparser::ast::{
 /// Returns the privileges that the caller needs. Privileges for schema changes are checked when the change is applied.
 ///
 /// Errors: `Internal`, which no statement causes.
-pub(super) fn needs(statement: &Statement, schema: &dyn Schema) -> Result<Vec<RequiredRights>> {
+pub(super) fn required_rights(statement: &Statement, schema: &dyn Schema) -> Result<Vec<RequiredRights>> {
     let mut needs = PrivilegeCollector { schema, found: Vec::new() };
     needs.statement(statement)?;
     Ok(needs.found)
@@ -106,7 +106,7 @@ impl PrivilegeCollector<'_> {
             rights = rights.with(Rights::SELECT);
         }
         // Tasks are authorized one by one, according to their handlers.
-        if !submits(insert, self.schema) {
+        if !is_task_insert(insert, self.schema) {
             self.add(table(&insert.table), rights);
         }
         match &insert.source {
@@ -213,7 +213,7 @@ mod tests {
 
     fn needed(text: &str) -> String {
         let statement = parse(text).unwrap_or_else(|error| panic!("{text}: {error}")).statement;
-        let mut needs: Vec<String> = needs(&statement, &*MemoryCluster::new(1).node(0).schema())
+        let mut needs: Vec<String> = required_rights(&statement, &*MemoryCluster::new(1).node(0).schema())
             .unwrap()
             .into_iter()
             .map(|need| format!("{} {}", need.on.to_string().replace('"', "").replace("table ", ""), need.rights))
@@ -226,7 +226,8 @@ mod tests {
     fn a_name_in_an_unknown_schema_is_refused() {
         let schema = MemoryCluster::new(1).node(0).schema();
         for name in ["hr.t", "\"PUBLIC\".t", "db.public.t", "\"pico$whole\".t"] {
-            let needs = parse(&format!("SELECT * FROM {name}")).and_then(|parsed| needs(&parsed.statement, &*schema));
+            let needs =
+                parse(&format!("SELECT * FROM {name}")).and_then(|parsed| required_rights(&parsed.statement, &*schema));
             assert_eq!(needs.unwrap_err().code, model::Code::NoSuchTable, "{name}");
         }
     }

@@ -2,14 +2,14 @@
 
 use crate::cluster::Schema;
 use crate::front::statement::{Insert, Statement};
-use model::table::TASKS;
+use model::table::TASK_VIEW_NAME;
 
 /// The statement, if it submits tasks.
-pub(super) fn submission<'s>(statement: &'s Statement, schema: &dyn Schema) -> Option<&'s Insert> {
+pub(super) fn as_task_insert<'s>(statement: &'s Statement, schema: &dyn Schema) -> Option<&'s Insert> {
     let Statement::Insert(insert) = statement else { return None };
-    submits(insert, schema).then_some(insert)
+    is_task_insert(insert, schema).then_some(insert)
 }
 
-pub(super) fn submits(insert: &Insert, schema: &dyn Schema) -> bool {
-    insert.table.text == TASKS && schema.table(TASKS).is_none()
+pub(super) fn is_task_insert(insert: &Insert, schema: &dyn Schema) -> bool {
+    insert.table.text == TASK_VIEW_NAME && schema.table(TASK_VIEW_NAME).is_none()
 }

@@ -31,7 +31,7 @@ var_pop, var_population | number | DOUBLE | the population variance
 variance, var, var_samp, var_sample | number | DOUBLE | the sample variance
 ";
 
-pub const WINDOWS: &str = "
+pub const WINDOW_FUNCTIONS: &str = "
 cume_dist | | DOUBLE | the cumulative distribution: the fraction of rows that precede or tie with this row
 dense_rank | | BIGINT | the rank of the row, without gaps after ties
 first_value, last_value | value | same as the argument | the value in the first or last row of the window frame
@@ -43,7 +43,7 @@ rank | | BIGINT | the rank of the row, with gaps after ties
 row_number | | BIGINT | the number of the row, from 1
 ";
 
-pub const TABLES: &str = "
+pub const TABLE_FUNCTIONS: &str = "
 generate_series | first, last [, step] | BIGINT, or the type of the arguments | a series of numbers or timestamps, including both ends
 unnest | array | element | one row for each element
 ";

@@ -8,24 +8,24 @@ mod scalars;
 #[cfg(test)]
 mod tests;
 
-use model::error::nearest;
+use model::error::closest_name;
 use model::{Code, Error, Result};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
 /// The section titles of the page, each with its functions.
 const GROUPS: [(&str, &str); 11] = [
-    ("Numbers", scalars::NUMBERS),
-    ("Strings", scalars::TEXTS),
-    ("Bytes and UUIDs", scalars::BYTES),
-    ("Dates and times", scalars::TIMES),
-    ("Arrays", scalars::ARRAYS),
-    ("JSON", scalars::JSON),
-    ("Records and maps", scalars::RECORDS),
-    ("Others", scalars::OTHERS),
+    ("Numbers", scalars::NUMERIC_FUNCTIONS),
+    ("Strings", scalars::TEXT_FUNCTIONS),
+    ("Bytes and UUIDs", scalars::BINARY_FUNCTIONS),
+    ("Dates and times", scalars::TIME_FUNCTIONS),
+    ("Arrays", scalars::ARRAY_FUNCTIONS),
+    ("JSON", scalars::JSON_FUNCTIONS),
+    ("Records and maps", scalars::RECORD_FUNCTIONS),
+    ("Others", scalars::OTHER_FUNCTIONS),
     ("Aggregates", aggregates::AGGREGATES),
-    ("Window functions", aggregates::WINDOWS),
-    ("Functions in FROM", aggregates::TABLES),
+    ("Window functions", aggregates::WINDOW_FUNCTIONS),
+    ("Functions in FROM", aggregates::TABLE_FUNCTIONS),
 ];
 
 static NAMES: LazyLock<HashSet<&'static str>> = LazyLock::new(|| names().collect());
@@ -56,11 +56,11 @@ pub fn is_listed(name: &str) -> bool {
 
 /// Whether a non-aggregate function accepts OVER.
 pub fn is_window_function(name: &str) -> bool {
-    aggregates::WINDOWS.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)
+    aggregates::WINDOW_FUNCTIONS.lines().flat_map(|line| names_of(line).split(", ")).any(|listed| listed == name)
 }
 
 /// The listed name that `list_...` stands for; None for any other name.
-pub fn array_name(name: &str) -> Option<String> {
+pub fn resolve_list_alias(name: &str) -> Option<String> {
     let own = format!("array_{}", name.strip_prefix("list_")?);
     NAMES.contains(own.as_str()).then_some(own)
 }
@@ -81,7 +81,7 @@ pub fn check(name: &str) -> Result<()> {
         return Err(Error::new(Code::Unsupported, message).with_hint("use unnest and array_agg"));
     }
     let error = Error::new(Code::NoSuchFunction, format!("function \"{name}\" does not exist"));
-    Err(match nearest(name, NAMES.iter().copied()) {
+    Err(match closest_name(name, NAMES.iter().copied()) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
     })

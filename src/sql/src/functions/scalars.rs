@@ -1,6 +1,6 @@
 //! Scalar functions. Columns: names, arguments, result type, description.
 
-pub const NUMBERS: &str = "
+pub const NUMERIC_FUNCTIONS: &str = "
 abs | number | same as the argument | the absolute value
 ceil, ceiling | number | same as the argument; DOUBLE for an integer | rounds up to an integer
 div | number, number | same as the arguments | the quotient, truncated to an integer
@@ -36,7 +36,7 @@ degrees | angle | DOUBLE | converts radians to degrees
 radians | angle | DOUBLE | converts degrees to radians
 ";
 
-pub const TEXTS: &str = "
+pub const TEXT_FUNCTIONS: &str = "
 ascii | text | INTEGER | the code of the first character
 bit_length | text | INTEGER | the number of bits in UTF-8
 btrim | text [, characters] | TEXT | removes these characters (by default spaces) from both ends
@@ -84,7 +84,7 @@ trim | [LEADING, TRAILING or BOTH] [characters] FROM text | TEXT | removes these
 upper | text | TEXT | converts to upper case
 ";
 
-pub const BYTES: &str = "
+pub const BINARY_FUNCTIONS: &str = "
 convert_from | bytes, 'UTF8' | TEXT | decodes UTF-8 bytes to a string
 convert_to | text, 'UTF8' | VARBINARY | encodes a string as UTF-8 bytes
 decode | text, format | VARBINARY | decodes a string in the format 'hex', 'base64' or 'escape'
@@ -95,7 +95,7 @@ md5 | value | TEXT | the MD5 hash in hexadecimal
 sha224, sha256, sha384, sha512 | value | VARBINARY | the SHA-2 hash
 ";
 
-pub const TIMES: &str = "
+pub const TIME_FUNCTIONS: &str = "
 age | [timestamp,] timestamp | INTERVAL | the first timestamp minus the second, in years, months and days; with one argument, today minus it
 current_date, today | | DATE | the date at the start of the statement
 current_time, localtime | | TIME | the time of day at the start of the statement
@@ -124,7 +124,7 @@ to_timestamp_seconds, to_timestamp_millis, to_timestamp_micros, to_timestamp_nan
 to_unixtime | timestamp or text [, pattern, ...] | BIGINT | the number of seconds since the Unix epoch
 ";
 
-pub const ARRAYS: &str = "
+pub const ARRAY_FUNCTIONS: &str = "
 array_add, array_subtract | array, array | array | the element-wise sum or difference
 array_any_value | array | element | the first element that is not NULL
 array_append, array_push_back | array, element | array | appends the element
@@ -169,7 +169,7 @@ inner_product, dot_product | array, array | DOUBLE | the inner product of two ve
 make_array, make_list | value, ... | array | the same as `ARRAY[value, ...]`
 ";
 
-pub const JSON: &str = "
+pub const JSON_FUNCTIONS: &str = "
 json_array_length | json | INTEGER | the number of elements in a JSON array
 json_build_array | value, ... | JSON | builds a JSON array from the values
 json_build_object | name, value, ... | JSON | builds a JSON object from the names and values
@@ -180,7 +180,7 @@ msgpack_to_json | bytes | JSON | converts MessagePack to JSON; NULL if the bytes
 to_json | value | JSON | converts the value to JSON
 ";
 
-pub const RECORDS: &str = "
+pub const RECORD_FUNCTIONS: &str = "
 get_field | record or map, name | same as the field | the field or map value with this name, like `record['name']`
 map, make_map | keys, values; for `make_map` key, value, ... | map, shown as TEXT | builds a map from two arrays, or from key-value pairs
 map_entries | map | array | the keys and values as an array of records
@@ -190,7 +190,7 @@ named_struct | name, value, ... | record, shown as TEXT | builds a record with n
 struct | value, ... | record, shown as TEXT | builds a record with the fields `c0`, `c1` and so on
 ";
 
-pub const OTHERS: &str = "
+pub const OTHER_FUNCTIONS: &str = "
 arrow_field, arrow_metadata | value | record; map | the value's Arrow field or its metadata
 arrow_typeof | value | TEXT | the name of the value's Arrow type, such as `Int64`
 coalesce | value, ... | same as the arguments | the first argument that is not NULL

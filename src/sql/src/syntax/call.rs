@@ -5,7 +5,7 @@
 //! each in its own scope. The dialect has no names in brackets, so no SQL text can contain such a call.
 
 use crate::syntax::parts::quoted;
-use crate::syntax::{fold, plain_select};
+use crate::syntax::{fold_case, plain_select};
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{
@@ -15,7 +15,7 @@ use sqlparser::ast::{
 
 /// `as_numeric(value, 'type')`: a number as a decimal with all its digits; any other value as a decimal of that type.
 pub const AS_NUMERIC: &str = "as_numeric";
-/// `only_row(value, rows)`: the value if `rows` is at most 1, otherwise an error.
+/// `single_row_value(value, rows)`: the value if `rows` is at most 1, otherwise an error.
 pub const ONLY_ROW: &str = "only_row";
 /// `trim_padding(text)`: a text without the spaces at its end.
 pub const TRIM_PADDING: &str = "trim_padding";
@@ -113,7 +113,7 @@ pub fn parameter(at: usize) -> Value {
 }
 
 /// Returns the parameter's position, if the expression is a function parameter.
-pub fn position_of(expr: &Expr) -> Option<usize> {
+pub fn parameter_position(expr: &Expr) -> Option<usize> {
     let Expr::Value(value) = expr else { return None };
     let Value::Placeholder(name) = &value.value else { return None };
     name.strip_prefix(':')?.parse::<usize>().ok()?.checked_sub(1)
@@ -131,7 +131,7 @@ pub fn substitute_parameters(
     impl walk::RewritingVisitor for Filler<'_> {
         // The value is not walked: parameters in it are those of the calling function.
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-            if let Some(at) = position_of(expr) {
+            if let Some(at) = parameter_position(expr) {
                 *expr = (self.0)(at)?;
             }
             Ok(())
@@ -195,7 +195,7 @@ impl walk::ReadingVisitor for ContentsReader<'_> {
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         let Expr::Function(function) = expr else { return Ok(()) };
         let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return Ok(()) };
-        let name = fold(name).text;
+        let name = fold_case(name).text;
         self.found.is_volatile |= VOLATILE.contains(&name.as_str());
         if self.depth == 0 {
             self.found.reads_other_rows |= function.over.is_some() || (self.is_aggregate)(&name);

@@ -28,13 +28,13 @@ pub struct Name {
 }
 
 /// A name as the catalog spells it: lower case, unless it was quoted.
-pub fn fold(ident: &ast::Ident) -> Name {
+pub fn fold_case(ident: &ast::Ident) -> Name {
     let text = if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() };
     Name { text, at: Position::of(ident.span.start) }
 }
 
 /// Whether a query has no clauses around its body, such as WITH, ORDER BY or LIMIT.
-pub fn is_bare(query: &ast::Query) -> bool {
+pub fn has_only_body(query: &ast::Query) -> bool {
     query.limit_clause.is_none() && is_bare_but_for_limit(query)
 }
 

@@ -18,7 +18,7 @@
 //! Views and constraints are stored as SQL printed from their trees, with only the parentheses that their authors
 //! wrote. So every tree built here must print as SQL that parses back to the same tree.
 
-use crate::syntax::is_bare;
+use crate::syntax::has_only_body;
 use generics::walk;
 use model::Error;
 use sqlparser::ast::{Expr, Query, SetExpr, UnaryOperator};
@@ -130,7 +130,8 @@ fn unary(token: &Token) -> Option<UnaryOperator> {
     })
 }
 
-/// Parses the infix or postfix operator after `left`, which has this precedence; None where the parser's own reading is right.
+/// Parses the infix or postfix operator after `left`, which has this precedence; None where the parser's own reading is
+/// right.
 pub fn infix(parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Parsed> {
     use Keyword as K;
     if precedence == LOWEST || precedence == HIGHEST {
@@ -330,7 +331,7 @@ fn in_list(parser: &mut Parser, expr: Box<Expr>) -> Parsed {
 
 /// Converts a parenthesized query without trailing clauses to a scalar subquery.
 fn scalar(query: Query) -> Option<Expr> {
-    let is_bare = is_bare(&query);
+    let is_bare = has_only_body(&query);
     match *query.body {
         SetExpr::Query(inner) if is_bare => Some(Expr::Subquery(inner)),
         _ => None,

@@ -39,7 +39,7 @@ pub fn error_at(code: Code, message: impl AsRef<str>, text: &str, at: Option<Pos
 }
 
 /// Builds a syntax error that points at a position in the SQL text.
-pub fn syntax(message: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
+pub fn syntax_error(message: impl AsRef<str>, text: &str, at: Option<Position>) -> Error {
     // The parser sees each `?` as `$1`, `$2` and so on.
     let is_question_mark = at.and_then(|at| rest_of_line(text, at)?.next()) == Some('?');
     let error = match message.as_ref().split_once(", found ").filter(|_| is_question_mark) {
@@ -83,7 +83,7 @@ pub fn from_parser(error: ParserError, text: &str, near: Option<Position>) -> Er
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => {
             let (what, at) = split_position(&message);
-            syntax(reformat_message(what), text, at.or(near))
+            syntax_error(reformat_message(what), text, at.or(near))
         }
     }
 }
@@ -129,20 +129,20 @@ mod tests {
 
     #[test]
     fn the_caret_is_under_the_column() {
-        let error = syntax("odd", "SELECT 1\nFORM\tt", Some(Position { line: 2, column: 6 }));
+        let error = syntax_error("odd", "SELECT 1\nFORM\tt", Some(Position { line: 2, column: 6 }));
         assert_eq!(error.message, "odd at line 2, column 6\n  FORM t\n       ^");
         assert_eq!(error.code, Code::Syntax);
     }
 
     #[test]
     fn a_question_mark_is_shown_as_it_was_written() {
-        let error = syntax("expected AND, found $1", "a ?", Some(Position { line: 1, column: 3 }));
+        let error = syntax_error("expected AND, found $1", "a ?", Some(Position { line: 1, column: 3 }));
         assert!(error.message.starts_with("expected AND, found ? at"), "{error}");
     }
 
     #[test]
     fn look_alike_characters_get_a_hint() {
-        let hint = |text: &str, column| syntax("odd", text, Some(Position { line: 1, column })).hint;
+        let hint = |text: &str, column| syntax_error("odd", text, Some(Position { line: 1, column })).hint;
         assert!(hint("CREATE\u{a0}TABLE t", 1).unwrap().contains("\\u{a0}"));
         assert!(hint("SELECT \u{2019}a\u{2019}", 8).unwrap().contains("not an SQL quote"));
         assert!(hint("\u{feff}SELECT", 1).unwrap().contains("invisible"));
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn long_lines_are_truncated_around_the_position() {
         let text = format!("{}X{}", "a".repeat(500), "b".repeat(500));
-        let message = syntax("odd", &text, Some(Position { line: 1, column: 501 })).message;
+        let message = syntax_error("odd", &text, Some(Position { line: 1, column: 501 })).message;
         let lines: Vec<&str> = message.lines().collect();
         assert!(lines[1].len() < 90);
         assert_eq!(lines[1].find('X'), lines[2].find('^'));
@@ -162,9 +162,9 @@ mod tests {
     #[test]
     fn positions_outside_the_text_show_no_excerpt() {
         for at in [Position { line: 9, column: 1 }, Position { line: u64::MAX, column: u64::MAX }] {
-            assert!(!syntax("odd", "SELECT", Some(at)).message.contains('^'));
+            assert!(!syntax_error("odd", "SELECT", Some(at)).message.contains('^'));
         }
-        assert_eq!(syntax("odd", "x", None).message, "odd");
+        assert_eq!(syntax_error("odd", "x", None).message, "odd");
     }
 
     #[test]

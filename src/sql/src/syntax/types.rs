@@ -3,7 +3,7 @@
 //! Both the standard and the PostgreSQL spellings are accepted. A type that Tarantool cannot store is rejected with an
 //! error that names it.
 
-use model::error::nearest;
+use model::error::closest_name;
 use model::types::DECIMAL_PRECISION_MAX;
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::{BinaryLength, CharLengthUnits, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
@@ -144,7 +144,7 @@ fn bpchar(modifiers: &[String]) -> Result<ColumnType> {
 fn type_by_name(name: &str) -> Result<ColumnType> {
     ColumnType::from_name(name).ok_or_else(|| {
         let error = Error::new(Code::InvalidStatement, format!("there is no type \"{name}\""));
-        match (name.to_lowercase().ends_with("serial"), nearest(name, NAMES.iter().copied())) {
+        match (name.to_lowercase().ends_with("serial"), closest_name(name, NAMES.iter().copied())) {
             (true, _) => Error::new(Code::Unsupported, format!("the type {name} is not supported"))
                 .with_hint("use BIGINT and give the values yourself"),
             (false, Some(near)) => error.with_hint(format!("did you mean \"{near}\"?")),

@@ -42,7 +42,7 @@ impl Catalog {
     }
 
     pub fn table(&self, name: &str) -> Option<Arc<Table>> {
-        self.state.schema.operable(name)
+        self.state.schema.operable_table(name)
     }
 
     /// Prepares a schema change; None when it has completed already.
@@ -65,7 +65,7 @@ impl Catalog {
     }
 
     /// Allocates the next values of a sequence.
-    pub fn numbers(&mut self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
+    pub fn next_sequence_values(&mut self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
             let Some(SequenceState { sequence, next }) = self.state.sequences.running.get(&sequence.id) else {

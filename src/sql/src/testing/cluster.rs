@@ -141,10 +141,10 @@ impl Shared {
     fn change_schema(&self, change: SchemaChange) -> Result<()> {
         let mut catalog = lock(&self.catalog);
         let Some(pending) = catalog.prepare(&change)? else { return Ok(()) };
-        let (before, work) = (catalog.state.schema.clone(), catalog.state.schema.work());
+        let (before, work) = (catalog.state.schema.clone(), catalog.state.schema.pending_table_work());
         let worked_on = |store: &Mutex<Store>| {
             let mut next = lock(store).clone();
-            work.iter().try_for_each(|work| next.work_on(work)).map(|()| next)
+            work.iter().try_for_each(|work| next.apply_table_work(work)).map(|()| next)
         };
         let outcome = self.stores.iter().map(worked_on).collect::<Result<Vec<Store>>>();
         let outcome = outcome.map(|all| self.stores.iter().zip(all).for_each(|(store, next)| *lock(store) = next));
@@ -342,7 +342,7 @@ impl DataWriter for MemoryNode {
     }
 
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, _deadline: Instant) -> Result<Vec<i64>> {
-        lock(&self.shared.catalog).numbers(sequence, count)
+        lock(&self.shared.catalog).next_sequence_values(sequence, count)
     }
 
     fn random(&self) -> Result<[u8; 16]> {

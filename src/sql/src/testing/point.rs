@@ -6,7 +6,7 @@ use crate::front::parse;
 use crate::front::point::{BindOutcome, BoundPlan, PointPlan, recognise};
 use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
-use crud::wire::{Op, Verb};
+use crud::wire::{Op, OpKind};
 use model::msgpack::Reader;
 use model::{BucketId, Code, ColumnType, Error, Result, Table, Value};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Point<'_> {
             self.plan.write_operation(self.bound, at, &mut operation);
             let op = Op::read(&mut Reader::new(&operation))?;
             let bucket = self.bound.item(at).1;
-            if op.verb == Verb::Get {
+            if op.verb == OpKind::Get {
                 if let Some(tuple) = self.get(&self.values(op.payload, &self.table().primary_key)?, bucket).await? {
                     count += usize::from(self.plan.write_row(self.bound, &tuple, &mut rows)?);
                 }
@@ -81,11 +81,11 @@ impl Point<'_> {
         let all: Vec<usize> = (0..self.table().columns.len()).collect();
         let key = || self.values(op.payload, &self.table().primary_key);
         Ok(Some(match op.verb {
-            Verb::Insert => RowChange::Insert { row: self.values(op.payload, &all)? },
-            Verb::InsertOrSkip => RowChange::InsertOrSkip { row: self.values(op.payload, &all)? },
-            Verb::Replace => RowChange::Replace { row: self.values(op.payload, &all)? },
-            Verb::Delete => RowChange::Delete { key: key()?, expected: Vec::new() },
-            Verb::Update => {
+            OpKind::Insert => RowChange::Insert { row: self.values(op.payload, &all)? },
+            OpKind::InsertOrSkip => RowChange::InsertOrSkip { row: self.values(op.payload, &all)? },
+            OpKind::Replace => RowChange::Replace { row: self.values(op.payload, &all)? },
+            OpKind::Delete => RowChange::Delete { key: key()?, expected: Vec::new() },
+            OpKind::Update => {
                 let key = key()?;
                 let Some(tuple) = self.get(&key, bucket).await? else { return Ok(None) };
                 let old = self.plan.layout.values_of_stored(&tuple)?;
@@ -103,7 +103,7 @@ impl Point<'_> {
         for _ in 0..operations.array_len()? {
             operations.array_len()?;
             let operator = operations.str()?;
-            let column = operations.uint()? as usize - 1 - self.table().stored_offset();
+            let column = operations.uint()? as usize - 1 - self.table().first_column_field();
             let ty = self.table().columns[column].ty;
             let argument = Value::read_stored(&mut operations, ty)?;
             row[column] = match (operator, &row[column], argument) {

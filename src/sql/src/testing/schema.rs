@@ -38,7 +38,7 @@ impl Schema for MemorySchema {
     }
 
     fn table(&self, name: &str) -> Option<Arc<Table>> {
-        self.state.schema.operable(name)
+        self.state.schema.operable_table(name)
     }
 
     fn table_names(&self) -> Vec<String> {

@@ -6,7 +6,7 @@ use crate::engine::Engine;
 use crate::front::bridge::{LimitedEngine, QueryLimits};
 use crate::front::{Executor, Limits, StatementContext};
 use crate::result::StatementResult;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use model::{Result, Value};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ impl Session {
                 let engine = engine.clone();
                 Box::pin(async move {
                     let frames: Box<dyn FragmentFrames> =
-                        Box::new(engine.run_fragment(cluster, request, Stop::default()).await?);
+                        Box::new(engine.run_fragment(cluster, request, StopFlag::default()).await?);
                     Ok(frames)
                 })
             })
@@ -55,7 +55,7 @@ impl Session {
         {
             return Ok(answer);
         }
-        let context = StatementContext::until(deadline);
+        let context = StatementContext::with_deadline(deadline);
         self.executor.execute(&self.nodes[number % self.nodes.len()], text, &params, &context).await
     }
 }

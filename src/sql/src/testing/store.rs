@@ -103,7 +103,7 @@ impl Store {
     /// Validates and rewrites the rows of a table, as a master does for a pending schema change.
     ///
     /// Errors: those of `insert`.
-    pub fn work_on(&mut self, work: &TableWork) -> Result<()> {
+    pub fn apply_table_work(&mut self, work: &TableWork) -> Result<()> {
         let table = &work.table;
         self.add_columns(table);
         if work.rows == RowWork::None && !work.adds_unique {
@@ -200,7 +200,7 @@ fn key_of(table: &Table, row: &[Value]) -> Vec<Value> {
 /// A tuple as Tarantool keeps it: the bucket id first, in sharded tables.
 pub fn encode(table: &Table, bucket: BucketId, row: &[Value]) -> Vec<u8> {
     let mut tuple = Vec::new();
-    write_array_len(&mut tuple, row.len() + table.stored_offset());
+    write_array_len(&mut tuple, row.len() + table.first_column_field());
     if !table.is_global() {
         write_uint(&mut tuple, bucket.into());
     }

@@ -7,7 +7,7 @@ use model::{Code, Result};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tasks::rules::{self, Interruption, TaskFailure, TaskStore};
-use tasks::{KeyLocation, SECOND, Submission, Task, TaskId, TaskIndex, TaskPolicy, TaskState, Worker};
+use tasks::{KeyLocation, SECOND_US, Submission, Task, TaskId, TaskIndex, TaskPolicy, TaskState, Worker};
 
 const BUCKETS: u32 = 4;
 
@@ -41,7 +41,7 @@ impl TaskStore for Master {
             new.write_tuple(&mut tuple)?;
             self.rows.insert(new.id(), Task::from_tuple(&tuple)?);
             if new.state == TaskState::Waiting && new.at_us == 0 {
-                self.index.offer(new);
+                self.index.mark_runnable(new);
             }
         }
         Ok(())
@@ -54,7 +54,7 @@ impl TaskStore for Master {
 
 impl Master {
     fn new() -> Master {
-        let mut master = Master { rows: BTreeMap::new(), index: TaskIndex::new(BUCKETS), now_us: SECOND, random: 1 };
+        let mut master = Master { rows: BTreeMap::new(), index: TaskIndex::new(BUCKETS), now_us: SECOND_US, random: 1 };
         master.read_all();
         master
     }
@@ -64,7 +64,8 @@ impl Master {
         let Some((bucket, behind)) = self.index.next_unread() else { return false };
         let row = self.rows.values().find(|task| task.id() > behind && task.id().bucket(BUCKETS) == bucket);
         self.index.load(bucket, row);
-        row.filter(|task| task.state == TaskState::Waiting && task.at_us == 0).inspect(|task| self.index.offer(task));
+        row.filter(|task| task.state == TaskState::Waiting && task.at_us == 0)
+            .inspect(|task| self.index.mark_runnable(task));
         true
     }
 
@@ -102,7 +103,7 @@ impl Master {
 
     /// Whether a row still exists after this many more seconds.
     fn keeps(&mut self, task: &Task, seconds: i64) -> bool {
-        self.now_us += seconds * SECOND;
+        self.now_us += seconds * SECOND_US;
         rules::apply_timers(self, self.rows[&task.id()].clone()).unwrap().is_some()
     }
 }
@@ -124,7 +125,7 @@ fn retries_back_off_from_a_second_to_an_hour_and_dead_tasks_are_kept_for_a_week(
     let mut master = Master::new();
     let (mut task, mut pauses) = (master.submit(1, json!({})).unwrap(), Vec::new());
     while task.state == TaskState::Waiting {
-        pauses.push((task.at_us - master.now_us) / SECOND);
+        pauses.push((task.at_us - master.now_us) / SECOND_US);
         task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), &TaskFailure::default()).unwrap();
     }
     assert_eq!((task.state, task.attempt, pauses[1]), (TaskState::Dead, 10, 1));
@@ -157,7 +158,7 @@ fn a_task_runs_alone_after_two_crashes_and_is_dead_after_the_third() {
     let mut master = Master::new();
     let mut task = master.submit(1, json!({"attempts": 1})).unwrap();
     for is_suspect in [false, false, true] {
-        assert_eq!((task.state, task.is_suspect()), (TaskState::Waiting, is_suspect));
+        assert_eq!((task.state, task.is_crash_suspect()), (TaskState::Waiting, is_suspect));
         let started = master.start(&task);
         task = rules::interrupt(&mut master, &started, Interruption::WorkerDied).unwrap();
     }
@@ -169,7 +170,7 @@ fn a_claim_that_reached_no_worker_is_fully_undone() {
     let mut master = Master::new();
     let task = master.submit(1, json!({"semantics": "at_most_once"})).unwrap();
     let token = master.start(&task).token().unwrap();
-    assert_eq!(master.index.claimed_under(token.nonce), Ok(vec![token]));
+    assert_eq!(master.index.tokens_of_claim(token.nonce), Ok(vec![token]));
     rules::undo_start(&mut master, token).unwrap();
     assert_eq!(master.next(), Some(task));
 }
@@ -185,7 +186,7 @@ fn a_follow_up_is_not_deleted_while_it_may_be_delivered_again() {
     assert!(master.keeps(&task, 100 * 86_400) && master.index.history.count() == 0);
     rules::deliver(&mut master, &outgoing).unwrap();
     assert_eq!(master.next(), None);
-    rules::unlink(&mut master, task.id()).unwrap();
+    rules::finish_delivery(&mut master, task.id()).unwrap();
     assert_eq!(master.index.history.count(), 1);
 }
 
@@ -198,7 +199,7 @@ fn a_postponed_attempt_is_not_counted_and_does_not_increase_the_backoff() {
     for failure in std::iter::repeat_n(&later, 20).chain([&failure]) {
         task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), failure).unwrap();
     }
-    assert_eq!((task.state, task.attempt, (task.at_us - master.now_us) / SECOND), (TaskState::Waiting, 21, 1));
+    assert_eq!((task.state, task.attempt, (task.at_us - master.now_us) / SECOND_US), (TaskState::Waiting, 21, 1));
     task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), &failure).unwrap();
     let failed: Vec<u32> = task.details.as_ref().unwrap().errors.iter().map(|failed| failed.attempt).collect();
     assert_eq!((task.state, failed), (TaskState::Dead, vec![21, 22]));
@@ -242,6 +243,6 @@ fn follow_ups_for_an_ordered_queue_are_delivered_in_order_even_after_a_failover(
         let may_leave = |id: &TaskId| master.index.next_deliveries(&master.rows[id], 0).unwrap().is_some();
         let [first] = due.into_iter().filter(may_leave).collect::<Vec<_>>()[..] else { panic!("not one is the first") };
         assert_eq!(master.rows[&first].link_number, Some(number));
-        rules::unlink(&mut master, first).unwrap();
+        rules::finish_delivery(&mut master, first).unwrap();
     }
 }

@@ -5,7 +5,7 @@ use model::temporal::{format_timestamp, parse_timestamp};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tasks::schedule::{NextCheck, ScheduleRunner};
-use tasks::{SECOND, Schedule, TaskPolicy};
+use tasks::{SECOND_US, Schedule, TaskPolicy};
 
 fn plan(mut options: Value) -> model::Result<ScheduleRunner> {
     options["task"] = "t".into();
@@ -85,14 +85,15 @@ fn fired_by(line: &str, missed: &str, clock: &[i64]) -> Vec<i64> {
     let (plan, mut master) = (plan(json!({"cron": line, "missed": missed})).unwrap(), Master::new());
     let mut minutes = Vec::new();
     for seconds in clock {
-        master.now_us = seconds * SECOND;
+        master.now_us = seconds * SECOND_US;
         loop {
             while matches!(plan.fire(&mut master, &TaskPolicy::default()), Ok(NextCheck::At(at_us)) if at_us <= master.now_us)
             {
             }
             let Some(task) = master.next() else { break };
             assert_eq!(master.next(), None, "two periods overlap");
-            minutes.push(parse_timestamp(&master.complete(&task).idempotency_key.unwrap()[2..]).unwrap() / SECOND / 60);
+            minutes
+                .push(parse_timestamp(&master.complete(&task).idempotency_key.unwrap()[2..]).unwrap() / SECOND_US / 60);
         }
     }
     minutes
@@ -138,20 +139,20 @@ fn a_clock_that_was_far_behind_repeats_no_period_when_it_is_corrected() {
 fn the_status_shows_runs_skipped_periods_and_their_cause() {
     let (mut plan, mut master, usual) = (plan(json!({"every": 60})).unwrap(), Master::new(), TaskPolicy::default());
     for minute in [1, 2, 5] {
-        master.now_us = minute * 60 * SECOND;
+        master.now_us = minute * 60 * SECOND_US;
         plan.fire(&mut master, &usual).unwrap();
     }
     let (task, status) = (master.next().unwrap(), plan.status(&mut master).unwrap());
-    assert_eq!((status.last_run_us, status.next_run_us), (Some(60 * SECOND), Some(360 * SECOND)));
+    assert_eq!((status.last_run_us, status.next_run_us), (Some(60 * SECOND_US), Some(360 * SECOND_US)));
     assert_eq!((status.last_task, status.skipped), (Some(task.id()), 4));
     assert!(status.problem.unwrap().contains(&task.id().to_string()));
     assert_eq!(plan.run_now(&mut master, &usual).unwrap_err().code, model::Code::InUse);
 
     master.complete(&task);
-    (plan.is_paused, master.now_us) = (true, 600 * SECOND);
+    (plan.is_paused, master.now_us) = (true, 600 * SECOND_US);
     plan.fire(&mut master, &usual).unwrap();
     plan.is_paused = false;
-    assert_eq!((plan.fire(&mut master, &usual), master.next()), (Ok(NextCheck::At(660 * SECOND)), None));
+    assert_eq!((plan.fire(&mut master, &usual), master.next()), (Ok(NextCheck::At(660 * SECOND_US)), None));
     assert_eq!(plan.status(&mut master).unwrap().problem, None);
 }
 

@@ -25,7 +25,7 @@ fn a_clock_that_is_set_back_changes_no_order() {
     (master.now_us, master.index) = (0, TaskIndex::new(BUCKETS));
     master.read_all();
     let second = master.submit(1, json!({})).unwrap();
-    assert!(master.index.is_inherited(&first) && !master.index.is_inherited(&second));
+    assert!(master.index.is_from_previous_master(&first) && !master.index.is_from_previous_master(&second));
     assert_eq!([master.next(), master.next()], [Some(first), Some(second)]);
 }
 

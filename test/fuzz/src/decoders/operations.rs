@@ -3,7 +3,7 @@
 use super::requests::{layout, row};
 use super::tables::{BUCKETS, TABLE};
 use crud::batch::{Batch, Store, Tables};
-use crud::wire::{self, OpResult, Verb};
+use crud::wire::{self, OpKind, OpResult};
 use crud::{BucketGuard, BucketState, Layout, RowWriter};
 use model::msgpack::{Reader, write_array_len, write_str, write_uint};
 use model::{Code, Durability, Error, Result, TableId, Value};
@@ -87,7 +87,7 @@ pub fn run(data: &[u8]) {
     let (layout, tuple) = (layout(), row());
     let mut guard = BucketGuard::new("i1");
     let tenure = guard.set_version(7, BucketRange::new(1, BUCKETS), true).expect("it becomes the master");
-    guard.confirm_inherited(tenure);
+    guard.confirm_inherited_writes(tenure);
     guard.set_state(BucketRange::new(1, BUCKETS), BucketState::Active);
     let (guard, tables) = (RefCell::new(guard), Things(&layout));
     let store = OneRow((has_row % 2 > 0).then_some(&tuple));
@@ -116,22 +116,22 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let one = |parts: &[&[u8]]| [&[0x90 | parts.len() as u8], &parts.concat()[..]].concat();
     let upsert = one(&[&tuple, &key, &set, &[0xc3]]);
     let changes =
-        one(&[&one(&[&[Verb::InsertAbsent as u8], &tuple]), &one(&[&[Verb::Update as u8], &key, &[0x90], &set])]);
+        one(&[&one(&[&[OpKind::InsertAbsent as u8], &tuple]), &one(&[&[OpKind::Update as u8], &key, &[0x90], &set])]);
     let expected = one(&[&[1], &tuple[1..4], &[3], &[0xc2]]);
-    let deletion = one(&[&one(&[&[Verb::Delete as u8], &key, &expected, &[0x90]])]);
-    let verbs: [(Verb, u8, Vec<&[u8]>); 12] = [
-        (Verb::Get, 0, vec![&key]),
-        (Verb::Insert, 0, vec![&tuple]),
-        (Verb::Replace, 0, vec![&tuple]),
-        (Verb::InsertOrSkip, 0, vec![&tuple]),
-        (Verb::Delete, 0, vec![&key]),
-        (Verb::Delete, wire::FLAG_NO_RETURN, vec![&key]),
-        (Verb::Update, wire::FLAG_CHECK, vec![&key, &set]),
-        (Verb::Upsert, wire::FLAG_CHECK, vec![&tuple, &key, &set]),
-        (Verb::Rows, 0, vec![&[Verb::Insert as u8], &[0], &[0x91], &tuple]),
-        (Verb::Upserts, 0, vec![&[2], &[0x91], &upsert]),
-        (Verb::Changes, 0, vec![&changes]),
-        (Verb::Changes, 0, vec![&deletion]),
+    let deletion = one(&[&one(&[&[OpKind::Delete as u8], &key, &expected, &[0x90]])]);
+    let verbs: [(OpKind, u8, Vec<&[u8]>); 12] = [
+        (OpKind::Get, 0, vec![&key]),
+        (OpKind::Insert, 0, vec![&tuple]),
+        (OpKind::Replace, 0, vec![&tuple]),
+        (OpKind::InsertOrSkip, 0, vec![&tuple]),
+        (OpKind::Delete, 0, vec![&key]),
+        (OpKind::Delete, wire::FLAG_NO_RETURN, vec![&key]),
+        (OpKind::Update, wire::FLAG_CHECK, vec![&key, &set]),
+        (OpKind::Upsert, wire::FLAG_CHECK, vec![&tuple, &key, &set]),
+        (OpKind::Rows, 0, vec![&[OpKind::Insert as u8], &[0], &[0x91], &tuple]),
+        (OpKind::Upserts, 0, vec![&[2], &[0x91], &upsert]),
+        (OpKind::Changes, 0, vec![&changes]),
+        (OpKind::Changes, 0, vec![&deletion]),
     ];
     let mut all = Vec::new();
     for (verb, flags, payload) in &verbs {

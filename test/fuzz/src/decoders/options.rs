@@ -1,7 +1,7 @@
 //! Fuzzes the inputs that a process reads before `box.cfg`: its options, the small files in its data folder, and
 //! discovery messages.
 
-use boot::{Address, Config, Hello, HelloResponse, Identity, LastFollowed};
+use boot::{Address, Config, Hello, HelloResponse, Identity, LastFollowedMaster};
 use model::msgpack::{write_map_len, write_str};
 use model::{Format, Value};
 
@@ -15,7 +15,7 @@ pub fn run(data: &[u8]) {
     if let Ok(identity) = Identity::from_bytes(data, Format::NEWEST) {
         assert_eq!(Identity::from_bytes(&identity.to_bytes().expect("it was read"), Format::NEWEST), Ok(identity));
     }
-    let _ = LastFollowed::from_bytes(data);
+    let _ = LastFollowedMaster::from_bytes(data);
     let _ = (rmp_serde::from_slice::<Hello>(data).is_ok(), rmp_serde::from_slice::<HelloResponse>(data).is_ok());
     if let Some(Ok(address)) = std::str::from_utf8(data).ok().map(str::parse::<Address>) {
         assert_eq!(address.to_string().parse(), Ok(address));
@@ -56,7 +56,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let identity = Identity::new(&config, "64d22e4d-ac92-4a23-899a-e59f34af5479".into());
     let members = config.peers.iter().cloned().collect::<std::collections::BTreeSet<_>>();
     let rejoins = identity.for_rejoin("u2".into(), "c", members.clone());
-    let followed = LastFollowed { term: 7, machine: 1 << 60, members: members.clone() };
+    let followed = LastFollowedMaster { term: 7, machine: 1 << 60, members: members.clone() };
     let hello = Hello {
         cluster: "demo".into(),
         name: "i1".into(),

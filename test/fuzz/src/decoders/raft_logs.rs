@@ -1,7 +1,7 @@
 //! Fuzzes the on-disk Raft log. Checksums are recomputed here, so that the fuzzed payloads get decoded.
 
 use crate::harness::{joined, parts};
-use consensus::{Config, Log, LogRow, Node, Persist, StateKey};
+use consensus::{Config, Log, LogRow, Node, StateKey, WriteBatch};
 use model::msgpack::Reader;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -65,7 +65,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-fn encoded(written: &[Persist]) -> Vec<u8> {
+fn encoded(written: &[WriteBatch]) -> Vec<u8> {
     let mut state = std::collections::BTreeMap::new();
     written.iter().for_each(|persist| state.extend(persist.state.iter().cloned()));
     let rows = written.iter().flat_map(|persist| persist.entries.iter().map(|row| &row.bytes));

@@ -18,7 +18,8 @@ pub fn run(data: &[u8]) {
         assert!(ScheduleRunner::new("s", schedule.into(), None).expect("it was read").period_after(NOW_US) > NOW_US);
     }
     if let Ok(manifest) = Manifest::read(data, NOW_US) {
-        let _ = manifest.config.with(None, &[0x80]).map(|config| crud::json::display_text(&config.pack_masked()));
+        let _ =
+            manifest.config.with_changes(None, &[0x80]).map(|config| crud::json::display_text(&config.pack_masked()));
     }
     if let Ok(text) = std::str::from_utf8(data) {
         let _ = (TaskId::parse(text), TaskToken::parse(text, "c"));

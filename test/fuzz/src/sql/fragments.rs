@@ -4,7 +4,7 @@ use futures::FutureExt;
 use sql::cluster::{Cluster, FragmentFrames};
 use sql::engine::{Engine, Limits, QueryInput, runtime};
 use sql::front::{Statement, parse};
-use sql::stop::Stop;
+use sql::stop::StopFlag;
 use sql::testing::MemoryCluster;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ impl Storage {
 pub fn run(data: &[u8]) {
     thread_local!(static STORAGE: Storage = Storage::new(super::cluster()));
     STORAGE.with(|storage| {
-        let (node, engine, stop) = (storage.cluster.node(1), storage.engine.clone(), Stop::default());
+        let (node, engine, stop) = (storage.cluster.node(1), storage.engine.clone(), StopFlag::default());
         let work = run_all(engine, node, data.to_vec(), stop.clone());
         let work = storage.runtime.spawn(async move { tokio::time::timeout(TIME_MAX, work).await.is_ok() });
         let _ = storage.runtime.block_on(work);
@@ -37,7 +37,7 @@ pub fn run(data: &[u8]) {
     });
 }
 
-async fn run_all(engine: Arc<Engine>, node: Arc<dyn Cluster>, request: Vec<u8>, stop: Stop) {
+async fn run_all(engine: Arc<Engine>, node: Arc<dyn Cluster>, request: Vec<u8>, stop: StopFlag) {
     let Ok(mut frames) = engine.run_fragment(node, request, stop).await else { return };
     while let Ok(Some(_)) = frames.next().await {}
 }
@@ -62,7 +62,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let runner = move |cluster, request: Vec<u8>| {
         storing.lock().unwrap_or_else(PoisonError::into_inner).push(request.clone());
         let engine = engine.clone();
-        let answer = async move { engine.run_fragment(cluster, request, Stop::default()).await };
+        let answer = async move { engine.run_fragment(cluster, request, StopFlag::default()).await };
         answer.map(|frames| frames.map(|frames| Box::new(frames) as Box<dyn FragmentFrames>)).boxed()
     };
     let storage = Storage::new(super::cluster().with_runner(Arc::new(runner)));
@@ -70,7 +70,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let Ok(Statement::Query(query)) = parse(text).map(|parsed| parsed.statement) else { panic!("{text}") };
         let limits =
             Limits { rows_max: 1000, memory_bytes_max: MEMORY_BYTES_MAX, deadline: Instant::now() + 5 * TIME_MAX };
-        let input = QueryInput { query: *query, params: Vec::new(), limits, stop: Stop::default() };
+        let input = QueryInput { query: *query, params: Vec::new(), limits, stop: StopFlag::default() };
         let (engine, node) = (storage.engine.clone(), storage.cluster.node(0));
         let answer = storage.runtime.spawn(async move { engine.query(node, input).await });
         let answer = storage.runtime.block_on(answer).expect("no panic");

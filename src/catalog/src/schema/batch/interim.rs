@@ -51,7 +51,7 @@ pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: boo
         work.add_index(Index { name: name(&index.name, index.id, is_taken), ..index.clone() });
     }
     if before.primary_key != after.primary_key {
-        work.table.checks.insert(0, Check::no_rows());
+        work.table.checks.insert(0, Check::always_false());
         work.rows = RowWork::Check;
     } else if is_truncated {
         work.rows = RowWork::None;

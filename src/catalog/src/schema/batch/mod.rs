@@ -10,7 +10,7 @@ mod interim;
 mod tests;
 
 use crate::schema::work::TableWork;
-use crate::schema::{PendingChange, Schema, SchemaId};
+use crate::schema::{PendingChange, Schema, SchemaChangeId};
 use crate::shared::Shared;
 use crate::state::State;
 use model::schema::BATCH_CHANGES_MAX;
@@ -47,15 +47,15 @@ impl State {
         &mut self,
         by: RoleId,
         change: &SchemaChange,
-        id: SchemaId,
+        id: SchemaChangeId,
         version: u64,
     ) -> Result<PendingChange> {
         self.authorize_schema_change(by, change)?;
         let (change, table) = self.validate_change(change, version)?;
         self.set_creator_as_owner(by, &change);
-        self.announce(&change, table, version);
+        self.apply_pending_change(&change, table, version);
         let part = PendingChange { id, change, table, index: self.index, timeout_ms: 0, staging: None };
-        Ok(self.take_effect(part, version))
+        Ok(self.apply_committed_change(part, version))
     }
 
     /// Runs the batch on a copy; returns the resulting state, and the changes with their ids.
@@ -63,14 +63,14 @@ impl State {
         &self,
         by: RoleId,
         batch: &SchemaChange,
-        id: SchemaId,
+        id: SchemaChangeId,
         version: u64,
     ) -> Result<(State, Vec<PendingChange>)> {
         let mut after = self.clone();
         let (mut parts, mut columns) = (Vec::new(), 0);
         for change in batch.parts() {
             parts.push(after.prepare_and_commit(by, change, id, version)?);
-            columns += after.schema.tables.get(change.subject()).map_or(0, |table| table.columns.len());
+            columns += after.schema.tables.get(change.object_name()).map_or(0, |table| table.columns.len());
             if columns > COLUMNS_MAX {
                 let message =
                     format!("at most {} changes of such wide tables fit in one schema change batch", parts.len() - 1);
@@ -88,7 +88,7 @@ impl State {
     /// Validates a batch and computes the work for masters.
     ///
     /// Errors: those of its changes; `SchemaChanged` if it is based on outdated definitions; `LimitExceeded`.
-    pub(crate) fn stage(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<StagedBatch> {
+    pub(crate) fn stage_batch(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<StagedBatch> {
         self.schema.check_batch(batch)?;
         let (after, parts) = self.dry_run(by, batch, 0, version)?;
         let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
@@ -171,7 +171,7 @@ impl Schema {
     }
 
     /// Puts the interim definitions in force, without the indexes that are yet to be built.
-    pub(crate) fn announce_batch(&mut self, staging: &StagedBatch) {
+    pub(crate) fn apply_interim_definitions(&mut self, staging: &StagedBatch) {
         for TableWork { table, .. } in &staging.work {
             if let Some(before) = staging.before.get(&table.id) {
                 let announced = Table { indexes: before.indexes.clone(), ..table.clone() };

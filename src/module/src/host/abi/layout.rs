@@ -18,7 +18,7 @@ pub struct TreeLayout {
 }
 
 /// The layouts of Tarantool 2.6, 2.11 and 3.6.
-pub const TREES: [TreeLayout; 3] = [
+pub const TREE_LAYOUTS: [TreeLayout; 3] = [
     TreeLayout {
         next: 0x00,
         index: 0x20,
@@ -55,4 +55,4 @@ pub const TREES: [TreeLayout; 3] = [
 ];
 
 /// The offset of the relay pointer in `struct replica`, up to 2.11 and since 3.0.
-pub static RELAYS: [usize; 2] = [0x30, 0x70];
+pub static RELAY_OFFSETS: [usize; 2] = [0x30, 0x70];

@@ -38,7 +38,7 @@ pub fn find() -> Result<()> {
         return Ok(());
     }
     let table = Table::default();
-    let address = |name: &CStr| match exported(name).or_else(|| table.address(name)) {
+    let address = |name: &CStr| match exported_address(name).or_else(|| table.address(name)) {
         Some(address) => Ok(address),
         None => {
             let message = format!("this build of Tarantool has no symbol {}", name.to_string_lossy());
@@ -54,12 +54,12 @@ pub fn find() -> Result<()> {
         Symbols {
             box_vclock: address(c"box_vclock")? as *const _,
             instance_id: address(c"instance_id")? as *const _,
-            replica_by_id: function(address(c"replica_by_id")?),
-            relay_get_state: function(address(c"relay_get_state")?),
-            relay_vclock: function(address(c"relay_vclock")?),
+            replica_by_id: as_function_pointer(address(c"replica_by_id")?),
+            relay_get_state: as_function_pointer(address(c"relay_get_state")?),
+            relay_vclock: as_function_pointer(address(c"relay_vclock")?),
             ev_default_loop_ptr: address(c"ev_default_loop_ptr")? as *const _,
-            ev_prepare_start: function(address(c"ev_prepare_start")?),
-            box_is_ro: function(address(c"box_is_ro")?),
+            ev_prepare_start: as_function_pointer(address(c"ev_prepare_start")?),
+            box_is_ro: as_function_pointer(address(c"box_is_ro")?),
             of_stored_functions: of_stored_functions(),
         }
     };
@@ -69,7 +69,7 @@ pub fn find() -> Result<()> {
 
 /// # Safety
 /// `F` is the type of a pointer to the function at this address.
-pub unsafe fn function<F: Copy>(address: usize) -> F {
+pub unsafe fn as_function_pointer<F: Copy>(address: usize) -> F {
     // SAFETY: guaranteed by the caller; a function pointer has the size of an address.
     unsafe { std::mem::transmute_copy(&address) }
 }
@@ -80,7 +80,7 @@ fn symbols() -> &'static Symbols {
 }
 
 /// The address of a name that Tarantool exports, or of one in its libraries.
-pub fn exported(name: &CStr) -> Option<usize> {
+pub fn exported_address(name: &CStr) -> Option<usize> {
     // SAFETY: only looks up a name.
     let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
     (!address.is_null()).then_some(address as usize)
@@ -97,7 +97,7 @@ impl Table {
     fn address(&self, name: &CStr) -> Option<usize> {
         let known = self.0.get_or_init(|| read_table().unwrap_or_default());
         let of = |name: &CStr| known.get(name.to_str().ok()?).copied();
-        let loaded_at = (exported(Self::ANCHOR)? as u64).wrapping_sub(of(Self::ANCHOR)?);
+        let loaded_at = (exported_address(Self::ANCHOR)? as u64).wrapping_sub(of(Self::ANCHOR)?);
         usize::try_from(of(name)?.wrapping_add(loaded_at)).ok()
     }
 }
@@ -154,7 +154,7 @@ pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
 }
 
 /// The addresses of `func_by_name`, `port_c_create` and `port_msgpack_dump_lua`. The module works without them.
-pub fn of_stored_functions() -> Option<[usize; 3]> {
+pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
     symbols().of_stored_functions
 }
 

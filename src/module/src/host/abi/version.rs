@@ -15,7 +15,7 @@ pub fn can_fetch_own_rows() -> bool {
 }
 
 /// Whether a rollback also removes a write from a memtx index that is being built.
-pub fn rolls_back_in_index_builds() -> bool {
+pub fn is_index_build_rollback_safe() -> bool {
     running_version().is_some_and(|release| release >= (2, 10))
 }
 

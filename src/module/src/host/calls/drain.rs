@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 
 /// The kinds of work, in the order in which a stopping instance refuses them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum WorkKind {
     /// A call by a client that is connected to this instance.
     Client,
     /// A user's program, which can run for long and may need this instance to stay the master.
@@ -31,7 +31,7 @@ pub enum Phase {
 thread_local! {
     static PHASE: Cell<Phase> = const { Cell::new(Phase::Serving) };
     /// The kind and the serial number of each fiber's work.
-    static RUNNING: RefCell<HashMap<usize, (Work, u64)>> = RefCell::default();
+    static RUNNING: RefCell<HashMap<usize, (WorkKind, u64)>> = RefCell::default();
     static LAST_SERIAL: Cell<u64> = const { Cell::new(0) };
     /// Fires during a stop, when work ends. None before `start`.
     static ENDED: Cell<Option<&'static Event>> = const { Cell::new(None) };
@@ -52,12 +52,12 @@ pub fn is_stopping() -> bool {
 }
 
 /// Whether new work of this kind may begin.
-pub fn accepts(work: Work) -> bool {
+pub fn accepts(work: WorkKind) -> bool {
     PHASE.get()
         < match work {
-            Work::Client => Phase::Draining,
-            Work::Program => Phase::Paused,
-            Work::Request => Phase::Closed,
+            WorkKind::Client => Phase::Draining,
+            WorkKind::Program => Phase::Paused,
+            WorkKind::Request => Phase::Closed,
         }
 }
 
@@ -67,7 +67,7 @@ pub fn stopping_error() -> Error {
 }
 
 /// The kind of work that the running fiber does, if it is tracked.
-pub fn current() -> Option<Work> {
+pub fn current() -> Option<WorkKind> {
     RUNNING.with_borrow(|running| running.get(&fiber::id()).map(|(work, _)| *work))
 }
 
@@ -82,7 +82,7 @@ impl Drop for WorkGuard {
 }
 
 /// Tracks the work of the running fiber. None when it is part of work that is tracked already.
-pub fn track(work: Work) -> Option<WorkGuard> {
+pub fn track(work: WorkKind) -> Option<WorkGuard> {
     let fiber = fiber::id();
     LAST_SERIAL.set(LAST_SERIAL.get() + 1);
     let number = RUNNING.with_borrow_mut(|running| running.entry(fiber).or_insert((work, LAST_SERIAL.get())).1);
@@ -92,7 +92,7 @@ pub fn track(work: Work) -> Option<WorkGuard> {
 /// Tracks a call that arrived over a connection. Local calls are always accepted: running work may depend on them.
 ///
 /// Errors: `NotReady` when the instance refuses this kind of work.
-pub fn admit(work: Work) -> Result<Option<WorkGuard>> {
+pub fn admit(work: WorkKind) -> Result<Option<WorkGuard>> {
     if ENDED.get().is_none() || !session::is_connected() {
         return Ok(None);
     }

@@ -7,7 +7,7 @@
 //! The layout is checked once against symbols that Tarantool exports. Later versions export none of them, and
 //! `box_cfg.lua` configures them not to wrap.
 
-use crate::host::symbols::exported;
+use crate::host::symbols::exported_address;
 use std::ffi::c_void;
 use std::sync::OnceLock;
 use tarantool::ffi::tarantool::BoxFunctionCtx;
@@ -23,7 +23,7 @@ type Methods = [usize; METHODS];
 /// Tarantool's own table; None in versions that do not wrap.
 fn own_methods() -> Option<usize> {
     static OWN: OnceLock<Option<usize>> = OnceLock::new();
-    *OWN.get_or_init(|| exported(c"port_c_vtab"))
+    *OWN.get_or_init(|| exported_address(c"port_c_vtab"))
 }
 
 /// The context that Tarantool passes to a call, and the first field of the port that it points to.
@@ -43,8 +43,8 @@ fn flat_methods() -> Option<&'static Methods> {
     FLAT.get_or_init(|| {
         // SAFETY: a constant table of Tarantool, which has at least this size in the versions that export it.
         let mut methods = unsafe { *(own_methods()? as *const Methods) };
-        let is_known = exported(c"port_c_dump_lua") == Some(methods[DUMP_LUA])
-            && exported(c"port_c_get_vdbemem") == Some(methods[GET_VDBEMEM]);
+        let is_known = exported_address(c"port_c_dump_lua") == Some(methods[DUMP_LUA])
+            && exported_address(c"port_c_get_vdbemem") == Some(methods[GET_VDBEMEM]);
         methods[DUMP_MSGPACK] = methods[DUMP_MSGPACK_16];
         is_known.then_some(methods)
     })
@@ -55,7 +55,7 @@ fn flat_methods() -> Option<&'static Methods> {
 ///
 /// # Safety
 /// `context` is that of a call which is still running.
-pub unsafe fn unwrap(context: *mut BoxFunctionCtx) {
+pub unsafe fn omit_outer_array(context: *mut BoxFunctionCtx) {
     let Some(flat) = flat_methods() else { return };
     // SAFETY: the context begins with a pointer to the port, and the port with a pointer to its methods. These are
     // checked to be a C procedure's before they are replaced by a static table of the same layout.

@@ -1,6 +1,6 @@
-//! Calls over IPROTO of stored Lua functions, such as `conn:call('shop.total', ...)`. A role's function is such a function
-//! in `_func`, whose body calls `picodata.role.call`. Tarantool decodes the arguments and encodes the result itself, which
-//! has two faults that no Lua code can avoid:
+//! Calls over IPROTO of stored Lua functions, such as `conn:call('shop.total', ...)`. A role's function is such a
+//! function in `_func`, whose body calls `picodata.role.call`. Tarantool decodes the arguments and encodes the result
+//! itself, which has two faults that no Lua code can avoid:
 //!
 //! - Its decoder recurses without a limit, so deeply nested arguments overflow the stack.
 //! - Before Tarantool 3 it encodes binary data as a string.
@@ -66,20 +66,20 @@ pub fn install() {
 }
 
 fn replace_call_method() -> Option<()> {
-    let [function_by_name, create_c_port, dump_msgpack_to_lua] = symbols::of_stored_functions()?;
+    let [function_by_name, create_c_port, dump_msgpack_to_lua] = symbols::stored_function_api_addresses()?;
     // SAFETY: the symbols are functions of these types in all versions. The reads and the write that depend on the
     // layout go through the kernel, which rejects invalid addresses.
     unsafe {
         let function_by_name: unsafe extern "C" fn(*const u8, u32) -> *mut Function =
-            symbols::function(function_by_name);
+            symbols::as_function_pointer(function_by_name);
         // Each Tarantool has a stored Lua function of this name.
         let sample = function_by_name(b"LUA".as_ptr(), 3);
         let methods: usize = CheckedMemory.read(sample as usize + std::mem::offset_of!(Function, methods))?;
         let original: usize = CheckedMemory.read(methods)?;
         let host = Host {
-            call: symbols::function(original),
+            call: symbols::as_function_pointer(original),
             function_by_name,
-            create_c_port: symbols::function(create_c_port),
+            create_c_port: symbols::as_function_pointer(create_c_port),
             dump_msgpack_to_lua,
             loses_binary: !version::has_varbinary_in_lua(),
         };
@@ -90,7 +90,7 @@ fn replace_call_method() -> Option<()> {
 
 /// Saves the result that `picodata.role.call` is about to return. No fiber switch happens before the stored function
 /// that made the call has returned too.
-pub fn note_result(function: &str, result: &[u8]) {
+pub fn save_result(function: &str, result: &[u8]) {
     let Some(host) = HOST.get().filter(|host| host.loses_binary && CALLS.get() > 0) else { return };
     // SAFETY: looks up a name of this length.
     let stored = || unsafe { (host.function_by_name)(function.as_ptr(), function.len() as u32) };
@@ -121,11 +121,11 @@ unsafe extern "C-unwind" fn call(function: *mut Function, args: *mut Port, resul
 unsafe fn replace_result(host: &Host, mut port: *mut Port, bytes: &[u8]) -> c_int {
     // SAFETY: a port has space for any kind of port, and the context of a C function begins with a pointer to its port.
     unsafe {
-        let destroy: unsafe extern "C" fn(*mut Port) = symbols::function(*(*port).methods.add(DESTROY));
+        let destroy: unsafe extern "C" fn(*mut Port) = symbols::as_function_pointer(*(*port).methods.add(DESTROY));
         destroy(port);
         (host.create_c_port)(port);
         let (context, range) = ((&raw mut port).cast(), bytes.as_ptr_range());
-        reply::unwrap(context);
+        reply::omit_outer_array(context);
         match box_return_mp(context, range.start.cast(), range.end.cast()) {
             0 => 0,
             _ => error::raise(&error::last()),

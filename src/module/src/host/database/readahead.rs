@@ -7,7 +7,7 @@
 //! Tarantool's own iteration, with reads that cannot fault; if they differ, scans run without prefetching. The values
 //! that are read are used only for prefetches.
 
-use crate::host::layout::TREES;
+use crate::host::layout::TREE_LAYOUTS;
 use crate::host::raw_memory::{CheckedMemory, DirectMemory, MemoryReader};
 use crate::host::space::{IteratorKind, Space};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Offsets in a leaf, in bytes: they are the same in all versions.
 mod place {
     /// The block kind, the tuple count, the number of the next leaf, and pairs of a tuple pointer and a hint.
-    pub const KIND: usize = 0x00;
-    pub const LEN: usize = 0x02;
-    pub const NEXT_LEAF: usize = 0x04;
-    pub const TUPLES: usize = 0x10;
-    pub const TUPLE_STEP: usize = 0x10;
+    pub const KIND_OFFSET: usize = 0x00;
+    pub const LEN_OFFSET: usize = 0x02;
+    pub const NEXT_LEAF_OFFSET: usize = 0x04;
+    pub const TUPLES_OFFSET: usize = 0x10;
+    pub const TUPLE_STRIDE: usize = 0x10;
 }
 
 const KIND_LEAF: u16 = 4;
@@ -33,8 +33,8 @@ const CACHE_LINE: usize = 64;
 /// The address of Tarantool's function that advances a tree iterator; 0 until `enable` has found it.
 static TREE_NEXT: AtomicUsize = AtomicUsize::new(0);
 
-/// The index in `TREES` of this Tarantool's layout. The reading code runs for each tuple of a scan, so it is compiled
-/// for each layout (`T`) with constant offsets.
+/// The index in `TREE_LAYOUTS` of this Tarantool's layout. The reading code runs for each tuple of a scan, so it is
+/// compiled for each layout (`T`) with constant offsets.
 static LAYOUT: AtomicUsize = AtomicUsize::new(0);
 
 /// The position of an iterator in its tree.
@@ -53,7 +53,7 @@ impl TreeCursor {
     unsafe fn of<M: MemoryReader, const T: usize>(memory: &M, iterator: usize) -> Option<TreeCursor> {
         // SAFETY: guaranteed by the caller.
         unsafe {
-            let tree = &TREES[T];
+            let tree = &TREE_LAYOUTS[T];
             let view: usize = tree.view.map_or(Some(0), |view| memory.read(iterator + view))?;
             let cursor = TreeCursor {
                 index: memory.read(iterator + tree.index)?,
@@ -73,7 +73,7 @@ impl TreeCursor {
 unsafe fn block<M: MemoryReader, const T: usize>(memory: &M, index: usize, number: u32) -> Option<usize> {
     // SAFETY: guaranteed by the caller.
     unsafe {
-        let tree = &TREES[T];
+        let tree = &TREE_LAYOUTS[T];
         let root: usize = memory.read(index + tree.root)?;
         let field = |at: usize| memory.read::<u32>(index + at);
         let first = number.checked_shr(field(tree.shifts[0])?)? as usize;
@@ -93,15 +93,15 @@ unsafe fn block<M: MemoryReader, const T: usize>(memory: &M, index: usize, numbe
 unsafe fn leaf<M: MemoryReader>(memory: &M, address: usize) -> Option<(u16, u32)> {
     // SAFETY: guaranteed by the caller.
     unsafe {
-        let kind: u16 = memory.read(address + place::KIND)?;
-        let len: u16 = memory.read(address + place::LEN)?;
-        (kind == KIND_LEAF && len <= LEN_MAX).then_some((len, memory.read(address + place::NEXT_LEAF)?))
+        let kind: u16 = memory.read(address + place::KIND_OFFSET)?;
+        let len: u16 = memory.read(address + place::LEN_OFFSET)?;
+        (kind == KIND_LEAF && len <= LEN_MAX).then_some((len, memory.read(address + place::NEXT_LEAF_OFFSET)?))
     }
 }
 
 /// Detects the tree layout of this Tarantool build. Needs `box.cfg`. Returns whether prefetching is enabled.
 pub fn enable() -> bool {
-    let walks: [fn() -> Option<usize>; TREES.len()] = [verify::<0>, verify::<1>, verify::<2>];
+    let walks: [fn() -> Option<usize>; TREE_LAYOUTS.len()] = [verify::<0>, verify::<1>, verify::<2>];
     let known = walks.iter().enumerate().filter(|_| cfg!(target_arch = "x86_64"));
     let found = known.filter_map(|(number, verify)| Some((number, verify()?))).next();
     let (number, next) = found.unwrap_or_default();
@@ -121,11 +121,11 @@ fn verify<const T: usize>() -> Option<usize> {
         let iterator = walk.address();
         // SAFETY: these reads cannot fault, and their results are only compared.
         unsafe {
-            let next: usize = CheckedMemory.read(iterator + TREES[T].next)?;
+            let next: usize = CheckedMemory.read(iterator + TREE_LAYOUTS[T].next)?;
             let cursor = TreeCursor::of::<_, T>(&CheckedMemory, iterator)?;
             let address = block::<_, T>(&CheckedMemory, cursor.index, cursor.leaf)?;
             let (len, next_leaf) = leaf(&CheckedMemory, address)?;
-            let at = address + place::TUPLES + usize::from(cursor.position) * place::TUPLE_STEP;
+            let at = address + place::TUPLES_OFFSET + usize::from(cursor.position) * place::TUPLE_STRIDE;
             let is_same = CheckedMemory.read::<usize>(at)? == tuple.as_ptr() as usize;
             if cursor.position >= len || !is_same || *function.get_or_insert(next) != next {
                 return None;
@@ -152,7 +152,7 @@ const DISTANCE: u16 = 16;
 /// # Safety
 /// `iterator` is one of Tarantool's that returned a tuple just now, and the fiber has not yielded since.
 #[inline]
-pub unsafe fn look_ahead(iterator: usize) {
+pub unsafe fn prefetch_ahead(iterator: usize) {
     let tree_next = TREE_NEXT.load(Ordering::Relaxed);
     if tree_next == 0 {
         return;
@@ -175,7 +175,7 @@ unsafe fn look_ahead_in_tree<const T: usize>(iterator: usize, tree_next: usize) 
     // index and tree are alive because the iterator has just returned a tuple; the blocks are those that the tree lists
     // now.
     unsafe {
-        if DirectMemory.read(iterator + TREES[T].next) != Some(tree_next) {
+        if DirectMemory.read(iterator + TREE_LAYOUTS[T].next) != Some(tree_next) {
             return None;
         }
         let cursor = TreeCursor::of::<_, T>(&DirectMemory, iterator)?;
@@ -198,7 +198,7 @@ unsafe fn look_ahead_in_tree<const T: usize>(iterator: usize, tree_next: usize) 
     }
 }
 
-const LEAF_BYTES: usize = place::TUPLES + LEN_MAX as usize * place::TUPLE_STEP;
+const LEAF_BYTES: usize = place::TUPLES_OFFSET + LEN_MAX as usize * place::TUPLE_STRIDE;
 /// The header of a tuple and its first fields.
 const TUPLE_BYTES: usize = 2 * CACHE_LINE;
 
@@ -206,7 +206,7 @@ const TUPLE_BYTES: usize = 2 * CACHE_LINE;
 /// The address is that of a leaf with a tuple at `position`.
 #[inline]
 unsafe fn prefetch_tuple(leaf: usize, position: u16) -> Option<()> {
-    let at = leaf + place::TUPLES + usize::from(position) * place::TUPLE_STEP;
+    let at = leaf + place::TUPLES_OFFSET + usize::from(position) * place::TUPLE_STRIDE;
     // SAFETY: guaranteed by the caller.
     prefetch(unsafe { DirectMemory.read(at)? }, TUPLE_BYTES);
     Some(())

@@ -40,7 +40,7 @@ fn ends(bytes: &[u8]) -> (*const c_char, *const c_char) {
 fn outcome(status: c_int, tuple: *mut BoxTuple) -> Result<Option<Tuple>> {
     match status {
         // SAFETY: Tarantool returned this tuple just now and keeps it until its next call.
-        0 => Ok(unsafe { Tuple::from_host(tuple) }),
+        0 => Ok(unsafe { Tuple::from_ptr(tuple) }),
         _ => Err(error::last()),
     }
 }
@@ -141,7 +141,7 @@ impl TupleIterator {
             if result.is_null() {
                 return Ok(false);
             }
-            readahead::look_ahead(self.iterator as usize);
+            readahead::prefetch_ahead(self.iterator as usize);
             crate::host::tuple::append_bytes(result, out);
         }
         Ok(true)

@@ -11,7 +11,7 @@ impl Tuple {
     ///
     /// # Safety
     /// `tuple` is null or a tuple that is alive now.
-    pub unsafe fn from_host(tuple: *mut BoxTuple) -> Option<Tuple> {
+    pub unsafe fn from_ptr(tuple: *mut BoxTuple) -> Option<Tuple> {
         let tuple = NonNull::new(tuple)?;
         // SAFETY: the caller guarantees that it is alive.
         unsafe { ffi::box_tuple_ref(tuple.as_ptr()) };

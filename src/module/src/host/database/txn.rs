@@ -38,7 +38,7 @@ pub fn has_yielded(error: &Error) -> bool {
 
 /// Whether the running fiber's transaction was not started by `Transaction::begin`. May wrongly return true for vinyl
 /// transactions, which can yield before they commit.
-pub fn is_foreign() -> bool {
+pub fn is_started_externally() -> bool {
     // SAFETY: reads a field of the running fiber.
     unsafe { own::box_txn_id() != LAST_OWN_ID.get() }
 }

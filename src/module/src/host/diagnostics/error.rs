@@ -61,7 +61,7 @@ pub fn last() -> Error {
 }
 
 /// Returns Tarantool's last error message if it reports damaged storage files; None for any other error.
-pub fn unreadable_storage() -> Option<String> {
+pub fn last_corruption_message() -> Option<String> {
     const DAMAGED: [Host; 7] = [
         Host::InvalidXlog,
         Host::InvalidXlogOrder,

@@ -34,7 +34,7 @@ pub fn init() {
 
 /// Triggers the named failpoint if a test has armed it.
 #[inline]
-pub fn reach(name: &str) {
+pub fn trigger(name: &str) {
     if IS_ON.load(Ordering::Relaxed) {
         trigger_if_armed(name);
     }

@@ -8,7 +8,7 @@ use std::ffi::c_int;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Runs `f` and turns a panic into an `Internal` error. The panic itself was logged by the hook, with its backtrace.
-pub fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn catch_panic<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
     // Later calls can see state that a panic left half updated. At worst a cell stays borrowed, which shows up as the
     // next contained panic.
     catch_unwind(AssertUnwindSafe(f)).unwrap_or_else(|payload| Err(panic_error(&*payload)))
@@ -16,7 +16,7 @@ pub fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
 
 /// Runs `f` as the body of a C function that Tarantool calls: 0, or -1 with the error raised.
 pub fn guard(f: impl FnOnce() -> Result<()>) -> c_int {
-    match contain(f) {
+    match catch_panic(f) {
         Ok(()) => 0,
         Err(error) => crate::host::error::raise(&error),
     }

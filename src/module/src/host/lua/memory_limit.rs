@@ -70,7 +70,7 @@ pub fn notify() {
 
 /// Runs a memory inspection, such as garbage collection, during which Lua programs may be paused. The work may span
 /// many event loop turns, but must not wait for a program.
-pub fn inspect<T>(work: impl FnOnce() -> T) -> T {
+pub fn run_memory_check<T>(work: impl FnOnce() -> T) -> T {
     IS_INSPECTED.set(true);
     let result = work();
     IS_INSPECTED.set(false);

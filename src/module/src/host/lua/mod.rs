@@ -51,7 +51,7 @@ pub unsafe fn open(l: *mut lua_State, functions: &[(&CStr, lua_CFunction)]) -> c
 /// As `return_bytes`.
 pub unsafe fn with_function_arg(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut() -> bool) -> Result<()>) -> c_int {
     let mut raised_at = None;
-    let result = guard::contain(|| {
+    let result = guard::catch_panic(|| {
         // SAFETY: reads the stack of this call.
         if unsafe { lua::lua_gettop(l) != 1 || lua::lua_type(l, 1) != lua::LUA_TFUNCTION } {
             return Err(Error::new(Code::Argument, "expected one argument, a function without parameters"));
@@ -66,7 +66,7 @@ pub unsafe fn with_function_arg(l: *mut lua_State, f: impl FnOnce(&mut dyn FnMut
     let has_raised = raised_at.is_some();
     match raised_at.take() {
         // SAFETY: the function's error is on top of the stack.
-        Some(traceback) => unsafe { traceback::keep(l, traceback) },
+        Some(traceback) => unsafe { traceback::attach_to_error(l, traceback) },
         None => _ = error::raise(&error),
     }
     drop((error, raised_at));
@@ -88,7 +88,7 @@ pub unsafe fn return_bytes(l: *mut lua_State, f: impl FnOnce() -> Result<Vec<u8>
 
 /// Leaves the bytes on the stack and returns true, or raises the error in Tarantool's diagnostics and returns false.
 unsafe fn push_bytes(l: *mut lua_State, f: impl FnOnce() -> Result<Vec<u8>>) -> bool {
-    match guard::contain(f) {
+    match guard::catch_panic(f) {
         // SAFETY: pointer and length describe `bytes`, which Lua copies.
         Ok(bytes) => unsafe {
             lua::lua_pushlstring(l, bytes.as_ptr().cast(), bytes.len());
@@ -138,7 +138,7 @@ pub unsafe fn uint_arg(l: *mut lua_State, index: c_int) -> Option<u64> {
 /// `l` is the state that Tarantool passed in.
 pub unsafe fn tuple_arg(l: *mut lua_State, index: c_int) -> Option<Tuple> {
     // SAFETY: Tarantool returns null or a tuple that lives as long as it is on the stack.
-    unsafe { Tuple::from_host(luaT_istuple(l, index)) }
+    unsafe { Tuple::from_ptr(luaT_istuple(l, index)) }
 }
 
 /// `core.call(name, arguments as one MessagePack array) -> the reply's MessagePack`; raises the function's error.

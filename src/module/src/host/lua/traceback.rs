@@ -63,7 +63,7 @@ pub unsafe fn protected_call(l: *mut lua_State, arg_count: c_int) -> Result<(), 
 ///
 /// # Safety
 /// `l` is a live thread with a value on its stack.
-pub unsafe fn keep(l: *mut lua_State, traceback: String) {
+pub unsafe fn attach_to_error(l: *mut lua_State, traceback: String) {
     // SAFETY: guaranteed by the caller.
     RAISED_AGAIN.set(Some((unsafe { lua_topointer(l, -1) } as usize, traceback)));
 }
@@ -72,13 +72,13 @@ pub unsafe fn keep(l: *mut lua_State, traceback: String) {
 ///
 /// # Safety
 /// `l` is the running thread.
-pub unsafe fn is_within(l: *mut lua_State, prefix: &[u8]) -> bool {
+pub unsafe fn is_chunk_on_stack(l: *mut lua_State, prefix: &[u8]) -> bool {
     // SAFETY: guaranteed by the caller.
     unsafe { frames(l).any(|frame| frame.source().to_bytes().starts_with(prefix)) }
 }
 
 unsafe extern "C-unwind" fn capture(l: *mut lua_State) -> c_int {
-    let _ = guard::contain(|| {
+    let _ = guard::catch_panic(|| {
         // SAFETY: Lua calls a message handler with the error, and with space for 20 values.
         unsafe {
             let kept = RAISED_AGAIN.take().filter(|(error, _)| *error == lua_topointer(l, 1) as usize);

@@ -137,7 +137,7 @@ impl ProgramGroup {
     }
 
     /// Like `close`, but the programs fail with an out-of-memory error.
-    pub fn close_for_memory(self) {
+    pub fn close_with_out_of_memory(self) {
         runs()
             .values_mut()
             .filter(|run| run.group == Some(self))
@@ -212,7 +212,7 @@ pub fn run<T>(group: Option<ProgramGroup>, program: impl FnOnce() -> Result<T, L
         fiber,
         RunningProgram { group, interrupt: None, ticks: (0, 0), memory_bytes: 0, stack_start: stack_position() },
     );
-    let result = guard::contain(|| Ok(program())).unwrap_or_else(|panic| Err(panic.into()));
+    let result = guard::catch_panic(|| Ok(program())).unwrap_or_else(|panic| Err(panic.into()));
     let Some(verdict) = runs().remove(&fiber).and_then(|run| run.interrupt) else {
         return result.map_err(LuaError::with_traceback);
     };
@@ -263,7 +263,7 @@ pub fn run_on_new_fiber<T: 'static>(
 pub fn without_yielding<T>(work: impl FnOnce() -> T) -> Option<T> {
     let fiber = fiber::id();
     MUST_NOT_YIELD.with_borrow_mut(|strict| strict.push(fiber));
-    let result = guard::contain(|| Ok(work()));
+    let result = guard::catch_panic(|| Ok(work()));
     let has_gone_on =
         MUST_NOT_YIELD.with_borrow_mut(|strict| strict.extract_if(.., |other| *other == fiber).count() > 0);
     result.ok().filter(|_| has_gone_on)
@@ -312,7 +312,7 @@ fn start() -> Result<()> {
     let tx = unsafe { libc::pthread_self() };
     let watchdog = std::thread::Builder::new().name("pico_watchdog".into()).spawn(move || watch(tx));
     watchdog.map_err(|error| Error::new(Code::Storage, format!("cannot start the watchdog thread: {error}")))?;
-    event_loop::on_each_turn(on_turn);
+    event_loop::on_each_iteration(on_turn);
     IS_STARTED.set(true);
     Ok(())
 }
@@ -406,7 +406,7 @@ unsafe extern "C-unwind" fn hook(l: *mut lua_State, _: *mut c_void) {
     let is_condemned = runs().get(&fiber::id()).is_some_and(|run| run.interrupt.is_some());
     // SAFETY: a hook may raise and may remove itself; nothing with a destructor is alive.
     unsafe {
-        if is_condemned && !traceback::is_within(l, internal::NAME_PREFIX) {
+        if is_condemned && !traceback::is_chunk_on_stack(l, internal::NAME_PREFIX) {
             leave_hook(l);
             lua::lua_pushstring(l, c"interrupted".as_ptr());
             lua::lua_error(l);
@@ -422,8 +422,8 @@ unsafe fn leave_hook(l: *mut lua_State) {
     unsafe extern "C-unwind" fn nothing(_: *mut lua_State) -> c_int {
         0
     }
-    // SAFETY: a hook has space for 20 values. The coroutine fails because nil is not a function. The last call makes `l`
-    // LuaJIT's current thread again.
+    // SAFETY: a hook has space for 20 values. The coroutine fails because nil is not a function. The last call makes
+    // `l` LuaJIT's current thread again.
     unsafe {
         let coroutine = lua::lua_newthread(l);
         lua::lua_pushnil(coroutine);

@@ -27,7 +27,7 @@ impl<T> Work<T> {
             };
             self.next.set(at + 1);
             if let Some(task) = task {
-                let result = crate::host::guard::contain(|| Ok(task()));
+                let result = crate::host::guard::catch_panic(|| Ok(task()));
                 self.results.borrow_mut()[at] = result.ok();
             }
             self.left.set(self.left.get() - 1);

@@ -49,7 +49,7 @@ thread_local! {
 }
 
 /// Marks the calling thread as busy and starts its timer.
-pub fn unpark() {
+pub fn mark_thread_busy() {
     let turns = YIELD_TIMER.with(|turns| *turns.get_or_init(YieldTimer::of_this_thread));
     turns.is_parked.store(false, Ordering::Relaxed);
     // The handler runs on this same thread, so only the order of instructions matters.
@@ -60,7 +60,7 @@ pub fn unpark() {
 }
 
 /// Marks the calling thread as idle, just before it waits.
-pub fn park() {
+pub fn mark_thread_idle() {
     if let Some(turns) = YIELD_TIMER.with(|turns| turns.get().copied()) {
         turns.is_parked.store(true, Ordering::Relaxed);
     }
@@ -166,8 +166,8 @@ fn cpu_ns() -> u64 {
 static PREVIOUS: OnceLock<libc::sigaction> = OnceLock::new();
 
 pub(in crate::host) fn install_handler() {
-    // SAFETY: the structures live on this stack, 0 is a value of all their fields, and the handler has the type that goes
-    // with SA_SIGINFO.
+    // SAFETY: the structures live on this stack, 0 is a value of all their fields, and the handler has the type that
+    // goes with SA_SIGINFO.
     PREVIOUS.get_or_init(|| unsafe {
         let (mut action, mut previous): (libc::sigaction, libc::sigaction) = std::mem::zeroed();
         action.sa_sigaction = on_signal as *const () as usize;
@@ -201,8 +201,8 @@ unsafe fn call_previous_handler(signal: libc::c_int, info: *mut libc::siginfo_t,
     // SAFETY: the flag tells the handler's type.
     unsafe {
         match previous.sa_flags & libc::SA_SIGINFO {
-            0 => symbols::function::<Plain>(previous.sa_sigaction)(signal),
-            _ => symbols::function::<WithInfo>(previous.sa_sigaction)(signal, info, context),
+            0 => symbols::as_function_pointer::<Plain>(previous.sa_sigaction)(signal),
+            _ => symbols::as_function_pointer::<WithInfo>(previous.sa_sigaction)(signal, info, context),
         }
     }
 }

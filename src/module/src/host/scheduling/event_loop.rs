@@ -16,7 +16,7 @@ struct PrepareWatcher {
 
 /// Registers `run` to be called in every turn until the process exits. It must not yield and should be cheap when idle;
 /// it may wake fibers.
-pub fn on_each_turn(run: fn()) {
+pub fn on_each_iteration(run: fn()) {
     let watcher = Box::leak(Box::new(PrepareWatcher {
         active: 0,
         pending: 0,
@@ -32,7 +32,7 @@ pub fn on_each_turn(run: fn()) {
 unsafe extern "C" fn callback(_: *mut c_void, watcher: *mut PrepareWatcher, _: c_int) {
     // SAFETY: libev passes the watcher that was started, which lives for ever.
     let run = unsafe { (*watcher).run };
-    let _ = crate::host::guard::contain(|| {
+    let _ = crate::host::guard::catch_panic(|| {
         run();
         Ok(())
     });

@@ -96,7 +96,7 @@ unsafe extern "C" fn run_body(mut args: VaList) -> c_int {
     // Let the spawning fiber continue first: it may hold borrows that the body needs.
     // SAFETY: called on a fiber of the tx thread.
     unsafe { own::fiber_reschedule() };
-    let _ = guard::contain(|| {
+    let _ = guard::catch_panic(|| {
         body();
         Ok(())
     });

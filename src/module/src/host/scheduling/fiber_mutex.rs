@@ -28,7 +28,7 @@ impl FiberMutex {
     pub fn run<T>(&self, deadline: Deadline, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.idle.wait_until(deadline, self.name, || (!self.busy.get()).then_some(()))?;
         self.busy.set(true);
-        let result = guard::contain(work);
+        let result = guard::catch_panic(work);
         self.busy.set(false);
         self.idle.notify_all();
         result

@@ -137,7 +137,7 @@ fn drain(inbox: &Inbox) -> bool {
 
 fn run(job: Job) {
     // The hook has logged a panic; code that awaits the job's result sees that the sender was dropped.
-    let _ = guard::contain(|| {
+    let _ = guard::catch_panic(|| {
         job();
         Ok(())
     });

@@ -78,7 +78,7 @@ impl Session {
     }
 
     /// Whether a procedure acts as the role, which then need not be able to log in.
-    pub fn is_acting(&self) -> bool {
+    pub fn is_impersonating(&self) -> bool {
         self.is_acting
     }
 

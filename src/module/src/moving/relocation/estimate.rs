@@ -3,7 +3,7 @@
 
 use crate::host::{Call, Deadline, fiber};
 use crate::moving::size_sampler;
-use crate::moving::sweep::{ALL_BUCKETS, Sweep};
+use crate::moving::sweep::{ALL_BUCKETS, BucketCursor};
 use crate::node;
 use crate::storage;
 use crud::batch::no_such_table;
@@ -22,7 +22,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     for (table, next) in tierings {
         let layout = tables.get(table).ok_or_else(|| no_such_table(table))?;
         let mut count = |tuple: &[u8]| {
-            let (from, to) = (bucket_of_stored(tuple)?, layout.bucket_by(&next, tuple)?);
+            let (from, to) = (bucket_of_stored(tuple)?, layout.bucket_for_tiering(&next, tuple)?);
             if let Some(owner) =
                 state.placement.owner(to).filter(|_| from != to && storage.guard.borrow().is_readable(from))
             {
@@ -30,7 +30,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             }
             Ok(())
         };
-        let mut sweep = Sweep::new(table, ALL_BUCKETS);
+        let mut sweep = BucketCursor::new(table, ALL_BUCKETS);
         while sweep.next(layout, &mut count)? {
             if deadline.has_passed() {
                 return Err(Error::new(Code::Timeout, "timed out counting rows"));

@@ -7,7 +7,7 @@ mod sender;
 use super::sweep::{self, ALL_BUCKETS};
 use super::{check_tenure, stalls};
 use crate::host::{Deadline, failpoint, fiber};
-use crate::moving::stalls::Subject;
+use crate::moving::stalls::StalledOperation;
 use crate::node::Node;
 use crate::storage;
 use catalog::placement::relocation::RelocationStage;
@@ -65,7 +65,7 @@ impl Participant {
 
     fn run(&self) {
         while let Ok(relocation) = self.relocation() {
-            let step = match relocation.is_undecided() {
+            let step = match relocation.is_before_switch() {
                 true => sender::run(self),
                 false if self.node.state().pending_replicasets(&relocation).contains(&self.replicaset) => {
                     self.clean(relocation.stage())
@@ -73,16 +73,18 @@ impl Participant {
                 false => return,
             };
             match step {
-                Err(error) if self.relocation().is_ok_and(|now| now.is_undecided() == relocation.is_undecided()) => {
+                Err(error)
+                    if self.relocation().is_ok_and(|now| now.is_before_switch() == relocation.is_before_switch()) =>
+                {
                     self.back_off(&error)
                 }
-                _ => stalls::clear(Subject::Relocation),
+                _ => stalls::clear(StalledOperation::Relocation),
             }
         }
     }
 
     fn back_off(&self, error: &Error) {
-        stalls::record(Subject::Relocation, error);
+        stalls::record(StalledOperation::Relocation, error);
         self.node.catalog.changed.wait(Deadline::after_ms(RETRY_MS));
     }
 
@@ -94,8 +96,8 @@ impl Participant {
     /// Deletes the hidden copies of rows, once the scans that began before the decision have ended.
     fn clean(&self, stage: RelocationStage) -> Result<()> {
         storage::get()?.await_scans()?;
-        failpoint::reach("relocation.cleaning");
-        receiver::exclusively(|| {
+        failpoint::trigger("relocation.cleaning");
+        receiver::with_write_lock(|| {
             sweep::delete(
                 &relocating_tables()?,
                 ALL_BUCKETS,

@@ -3,7 +3,7 @@
 use super::CALL_TIMEOUT_MS;
 use crate::host::{Call, Deadline, FiberMutex, failpoint};
 use crate::local::memory;
-use crate::moving::sweep::Sweep;
+use crate::moving::sweep::BucketCursor;
 use crate::moving::{check_tenure, intake};
 use crate::node::{self, Node};
 use crate::replication::acks;
@@ -19,9 +19,9 @@ use wire::message::{decode, encode};
 pub const RELOCATE_RPC: &str = "picodata.peer.relocate";
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum Content<'a> {
+pub(super) enum RelocateAction<'a> {
     /// Delete the sender's copies from the next slice of rows. The response is the position to continue from.
-    Wipe(Sweep),
+    Wipe(BucketCursor),
     /// A payload.
     Rows(#[serde(borrow)] &'a serde_bytes::Bytes),
 }
@@ -32,7 +32,7 @@ pub(super) struct RelocateRequest<'a> {
     /// The sender's catalog version.
     pub version: u64,
     #[serde(borrow)]
-    pub content: Content<'a>,
+    pub content: RelocateAction<'a>,
 }
 
 thread_local! {
@@ -41,7 +41,7 @@ thread_local! {
 }
 
 /// Runs work that writes copies, one caller at a time.
-pub(super) fn exclusively<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub(super) fn with_write_lock<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     WRITE_LOCK.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
 }
 
@@ -51,15 +51,15 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     node.wait_for(Deadline::after_ms(CALL_TIMEOUT_MS), "the sender's catalog", |state| {
         (state.version >= version).then_some(())
     })?;
-    let next = exclusively(|| {
+    let next = with_write_lock(|| {
         check_tenure(node, &envelope.to.1)?;
         GATE.with_borrow_mut(|gate| gate.admit(&node.state(), &envelope))?;
         match content {
-            Content::Wipe(sweep) => wipe(node, &envelope, sweep),
-            Content::Rows(payload) => {
+            RelocateAction::Wipe(sweep) => wipe(node, &envelope, sweep),
+            RelocateAction::Rows(payload) => {
                 check_free_memory(node, &envelope)?;
                 intake::store(payload)?;
-                failpoint::reach("relocation.stored");
+                failpoint::trigger("relocation.stored");
                 Ok(None)
             }
         }
@@ -67,13 +67,13 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     call.reply(&encode(&next)?)
 }
 
-fn wipe(node: &Node, envelope: &RelocationHeader, mut sweep: Sweep) -> Result<Option<Sweep>> {
+fn wipe(node: &Node, envelope: &RelocationHeader, mut sweep: BucketCursor) -> Result<Option<BucketCursor>> {
     let (state, tables) = (node.state(), storage::get()?.tables());
     let layout = tables.get(sweep.table).ok_or_else(|| no_such_table(sweep.table))?;
-    let source = |tuple: &[u8]| state.placement.owner(relocating::buckets(layout, tuple)?.0);
+    let source = |tuple: &[u8]| state.placement.owner(relocating::old_and_new_bucket(layout, tuple)?.0);
     let has_more =
         sweep.delete_next(layout, |tuple| !layout.is_visible(tuple) && source(tuple) == Some(&envelope.from.0))?;
-    acks::settle().map(|()| has_more.then_some(sweep))
+    acks::await_visible_rows_replicated().map(|()| has_more.then_some(sweep))
 }
 
 fn check_free_memory(node: &Node, envelope: &RelocationHeader) -> Result<()> {

@@ -1,12 +1,12 @@
 //! The source side of a relocation: sends each row to the owner of its new bucket, and sends it again whenever it
 //! changes.
 
-use super::receiver::{self, Content, RelocateRequest};
+use super::receiver::{self, RelocateAction, RelocateRequest};
 use super::{CALL_TIMEOUT_MS, Participant, relocating_tables};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::moving::payload::{Granularity, Payload};
-use crate::moving::stalls::{self, Subject};
-use crate::moving::sweep::{ALL_BUCKETS, SLICE_BYTES, Sweep};
+use crate::moving::stalls::{self, StalledOperation};
+use crate::moving::sweep::{ALL_BUCKETS, BucketCursor, SLICE_BYTES};
 use crate::moving::throttle;
 use crate::replication::acks;
 use crate::storage::tracker::{ChangeTracker, RowKey};
@@ -72,11 +72,11 @@ pub(super) fn run(participant: &Participant) -> Result<()> {
         changed: BTreeSet::new(),
         outbox: BTreeMap::new(),
     };
-    for to in sender.state.owners_in(&relocation.to) {
+    for to in sender.state.bucket_owners_in(&relocation.to) {
         layouts.iter().try_for_each(|layout| sender.wipe(to, layout))?;
     }
     sender.copy(&layouts)?;
-    failpoint::reach("relocation.copied");
+    failpoint::trigger("relocation.copied");
     loop {
         let stage = sender.catch_up()?;
         sender.seal(stage)?;
@@ -85,7 +85,7 @@ pub(super) fn run(participant: &Participant) -> Result<()> {
 
 fn check_undecided(participant: &Participant) -> Result<Relocation> {
     Some(participant.relocation()?)
-        .filter(Relocation::is_undecided)
+        .filter(Relocation::is_before_switch)
         .ok_or_else(|| Error::new(Code::Conflict, "the relocation has left its copying and sealing phases"))
 }
 
@@ -96,9 +96,9 @@ fn sealed_ms(round: u32) -> u64 {
 impl Sender<'_> {
     /// Makes a destination delete the rows sent by an earlier attempt, because their changes were not tracked.
     fn wipe(&self, to: &ReplicasetName, layout: &Layout) -> Result<()> {
-        let mut next = Some(Sweep::new(layout.table.id, ALL_BUCKETS));
+        let mut next = Some(BucketCursor::new(layout.table.id, ALL_BUCKETS));
         while let Some(sweep) = next {
-            next = decode(&self.deliver(to, &Content::Wipe(sweep), Deadline::NEVER)?)?;
+            next = decode(&self.deliver(to, &RelocateAction::Wipe(sweep), Deadline::NEVER)?)?;
         }
         Ok(())
     }
@@ -108,10 +108,10 @@ impl Sender<'_> {
         let rows: u64 = layouts.iter().map(|layout| storage.row_count(layout.table.id)).sum::<Result<_>>()?;
         let (mut seen, mut sent) = (0, 0);
         for layout in layouts {
-            let (mut sweep, mut has_more) = (Sweep::new(layout.table.id, ALL_BUCKETS), true);
+            let (mut sweep, mut has_more) = (BucketCursor::new(layout.table.id, ALL_BUCKETS), true);
             while has_more {
                 check_undecided(self.participant)?;
-                if throttle::await_turn(node, Deadline::after_ms(10 * GATHER_MS)).is_ok() {
+                if throttle::await_read_budget(node, Deadline::after_ms(10 * GATHER_MS)).is_ok() {
                     let before = sent;
                     has_more = sweep.next(layout, |tuple| {
                         seen += 1;
@@ -123,7 +123,7 @@ impl Sender<'_> {
                         sent += tuple.len() as u64;
                         self.payload_for(bucket)?.add_tuple(layout.table.id, bucket, tuple)
                     })?;
-                    throttle::spend(&node.state(), (sent - before) as usize);
+                    throttle::record_bytes_read(&node.state(), (sent - before) as usize);
                     PROGRESS.set(Some((
                         self.participant.id,
                         sent,
@@ -167,14 +167,14 @@ impl Sender<'_> {
         while let Some((to, payload)) = self.outbox.iter().find(|(_, payload)| payload.size() >= bytes_min) {
             let (to, mut rows) = (to.clone(), Vec::new());
             payload.write(&mut rows);
-            self.deliver(&to, &Content::Rows(serde_bytes::Bytes::new(&rows)), deadline)?;
+            self.deliver(&to, &RelocateAction::Rows(serde_bytes::Bytes::new(&rows)), deadline)?;
             self.outbox.remove(&to);
         }
         Ok(())
     }
 
     /// Sends a request to the replicaset's current master, and retries until it succeeds or the deadline passes.
-    fn deliver(&self, to: &ReplicasetName, content: &Content<'_>, deadline: Deadline) -> Result<Vec<u8>> {
+    fn deliver(&self, to: &ReplicasetName, content: &RelocateAction<'_>, deadline: Deadline) -> Result<Vec<u8>> {
         let Participant { node, id, replicaset, tenure } = self.participant;
         let attempt = |state: &State| {
             let receiver =
@@ -196,7 +196,7 @@ impl Sender<'_> {
                     self.participant
                         .back_off(&Error { message: format!("{to} does not accept rows: {}", error.message), ..error });
                 }
-                answer => return answer.inspect(|_| stalls::clear(Subject::Relocation)),
+                answer => return answer.inspect(|_| stalls::clear(StalledOperation::Relocation)),
             }
         }
     }
@@ -232,15 +232,15 @@ impl Sender<'_> {
         let is_over = || !party.relocation().is_ok_and(|relocation| relocation.stage() == stage);
         let mut finish = || {
             storage::get()?.seal(stage, deadline)?;
-            failpoint::reach("relocation.sealed");
+            failpoint::trigger("relocation.sealed");
             // The stage may have ended already. Writes have then resumed, so the changed keys cannot be assumed to be
             // committed.
             self.send_changes(!is_over(), 0, deadline)?;
-            acks::settle()?;
+            acks::await_visible_rows_replicated()?;
             party.report_phase_done(stage, deadline)?;
             party.node.wait_for(deadline, "the other sources", |_| is_over().then_some(()))
         };
-        finish().unwrap_or_else(|error| stalls::record(Subject::Relocation, &error));
+        finish().unwrap_or_else(|error| stalls::record(StalledOperation::Relocation, &error));
         while !is_over() {
             let reopened = party
                 .node

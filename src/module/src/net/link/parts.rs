@@ -52,15 +52,19 @@ impl Link {
     ///
     /// Errors: `LimitExceeded` when it does not; any error from querying its protocol version.
     pub fn check_size(&self, bytes: usize, deadline: Deadline) -> Result<(), CallError> {
-        let max = if self.supports(protocol::PARTS, deadline)? { OPERATION_BYTES_MAX } else { super::ARGS_BYTES_MAX };
-        if bytes > max { Err(CallError::not_sent(self.too_large(bytes, max))) } else { Ok(()) }
+        let max = if self.supports(protocol::VERSION_WITH_MULTIPART, deadline)? {
+            OPERATION_BYTES_MAX
+        } else {
+            super::ARGS_BYTES_MAX
+        };
+        if bytes > max { Err(CallError::not_sent(self.too_large_error(bytes, max))) } else { Ok(()) }
     }
 
-    pub(super) fn too_large(&self, bytes: usize, bytes_max: usize) -> Error {
+    pub(super) fn too_large_error(&self, bytes: usize, bytes_max: usize) -> Error {
         let (mib, max) = (bytes.div_ceil(1 << 20), bytes_max >> 20);
         let message = format!("a request of {mib} MiB is too large for {}, which accepts {max} MiB", self.address);
         let hint = match self.protocol.get() {
-            Some(protocol::PARTS..) => "write less at once",
+            Some(protocol::VERSION_WITH_MULTIPART..) => "write less at once",
             _ => "write less at once, or upgrade that instance to this version",
         };
         Error::new(Code::LimitExceeded, message).with_hint(hint)
@@ -86,7 +90,7 @@ impl Link {
         deadline: Deadline,
     ) -> Outcome {
         if args.len() > REQUEST_BYTES_MAX {
-            return Err(CallError::not_sent(self.too_large(args.len(), REQUEST_BYTES_MAX)));
+            return Err(CallError::not_sent(self.too_large_error(args.len(), REQUEST_BYTES_MAX)));
         }
         let mut parts = parts::split(next_request(), args);
         let mut in_flight = VecDeque::new();

@@ -48,24 +48,24 @@ impl Compaction {
         let transaction = Transaction::begin()?;
         let slice = self.write_step()?;
         if slice == CompactionStep::Switched {
-            failpoint::reach("compact.writing");
+            failpoint::trigger("compact.writing");
         }
         transaction.commit()?;
         if slice == CompactionStep::Switched {
-            failpoint::reach("compact.written");
+            failpoint::trigger("compact.written");
         }
         Ok(slice)
     }
 
     fn write_step(&mut self) -> Result<CompactionStep> {
         if self.is_current {
-            return Ok(if disk::clear_some(self.side.other())? {
+            return Ok(if disk::delete_last_chunks(self.side.other())? {
                 CompactionStep::Done
             } else {
                 CompactionStep::Written
             });
         }
-        if self.written == 0 && !disk::clear_some(self.side)? {
+        if self.written == 0 && !disk::delete_last_chunks(self.side)? {
             return Ok(CompactionStep::Written);
         }
         if let Some(chunk) = disk::chunks(&self.bytes).nth(self.written) {

@@ -105,7 +105,7 @@ impl DeferredWrites {
     }
 
     /// The tables that must not be read yet.
-    pub fn unreadable(&self) -> BTreeSet<TableId> {
+    pub fn unreadable_tables(&self) -> BTreeSet<TableId> {
         self.0.borrow().iter().filter(|(_, waiting)| waiting.is_unreadable).map(|(table, _)| *table).collect()
     }
 

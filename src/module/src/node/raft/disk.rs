@@ -5,7 +5,7 @@
 
 use crate::host::{IteratorKind, Space, Transaction};
 use crate::local::notes::{self, SpaceSpec};
-use consensus::{LogRow, Persist, StateKey};
+use consensus::{LogRow, StateKey, WriteBatch};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, Result};
 
@@ -28,7 +28,7 @@ pub const SPACES: &[SpaceSpec] = &[
 ];
 
 /// Persists the changes of a `Ready`, in order.
-pub fn write(persist: &Persist) -> Result<()> {
+pub fn write(persist: &WriteBatch) -> Result<()> {
     if let Some(from) = persist.truncate_from {
         delete_log(IteratorKind::Ge, from)?;
     }
@@ -62,7 +62,7 @@ pub fn clear() -> Result<()> {
 /// Deletes all instance-specific data, after the storage was copied from another instance. Rows of global tables are
 /// local too; they are replaced when a Raft snapshot arrives.
 pub fn clear_all() -> Result<()> {
-    clear_spaces(&[LOG, STATE, CATALOG, notes::NOTES.0])
+    clear_spaces(&[LOG, STATE, CATALOG, notes::LOCAL_STATE_SPACE.0])
 }
 
 fn clear_spaces(spaces: &[u32]) -> Result<()> {
@@ -216,7 +216,7 @@ pub fn write_chunk(side: SnapshotSlot, number: usize, chunk: &[u8]) -> Result<()
 }
 
 /// Deletes a few chunks of a slot, last first, so that the rest never has a gap. Returns whether the slot is empty.
-pub fn clear_some(side: SnapshotSlot) -> Result<bool> {
+pub fn delete_last_chunks(side: SnapshotSlot) -> Result<bool> {
     const CHUNKS: usize = 4;
     let (below, above) = side.keys();
     let mut end = vec![0x91];
@@ -245,7 +245,7 @@ pub fn clear_some(side: SnapshotSlot) -> Result<bool> {
 /// Replaces the catalog's snapshot, which is the state as of the log's entry `index`, within the caller's transaction.
 pub fn write_catalog(index: u64, bytes: &[u8]) -> Result<()> {
     for side in [SnapshotSlot::First, SnapshotSlot::Second] {
-        while !clear_some(side)? {}
+        while !delete_last_chunks(side)? {}
     }
     chunks(bytes).enumerate().try_for_each(|(number, chunk)| write_chunk(SnapshotSlot::First, number, chunk))?;
     set_catalog_head(SnapshotHead { index, side: SnapshotSlot::First })

@@ -67,7 +67,7 @@ fn probe_leader(node: &Node, address: &str) {
         let Some(leader) = closed_leader(node, address).filter(|_| !fiber::is_cancelled()) else { return };
         if Socket::is_refused(address, Deadline::after_ms(PROBE_MS)) {
             // Report the probed leader, even if another instance leads by now.
-            return node.raft.leader_is_gone(leader);
+            return node.raft.on_leader_exit(leader);
         }
         fiber::sleep(PAUSE_S);
     }

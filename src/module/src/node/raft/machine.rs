@@ -10,9 +10,9 @@ use crate::local::notes;
 use crate::node::raft::deferred::{DeferredKind, DeferredWrites};
 use crate::node::raft::disk;
 use crate::node::raft::snapshot::{self, SnapshotContents, SnapshotRows};
-use catalog::op::BATCHES;
+use catalog::op::FORMAT_WITH_DDL_BATCHES;
 use catalog::{Change, Entry, Guard, InstanceState, Op, Outcome, Shared, State};
-use consensus::{CommittedEntry, EntryPayload, Log, LogPosition, Membership, Persist};
+use consensus::{CommittedEntry, EntryPayload, Log, LogPosition, Membership, WriteBatch};
 use model::{Code, Error, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -137,7 +137,7 @@ impl StateMachine {
     /// retried.
     pub fn write(
         &mut self,
-        persist: &Persist,
+        persist: &WriteBatch,
         snapshot: Option<&SnapshotContents<'_>>,
         committed: &[CommittedEntry],
     ) -> Result<Vec<AppliedEntry>> {
@@ -148,7 +148,7 @@ impl StateMachine {
             let state = Arc::new(self.state.clone());
             *self.published.state.borrow_mut() = Arc::clone(&state);
             (self.listener)(&state);
-            failpoint::reach("apply.published");
+            failpoint::trigger("apply.published");
             self.published.changed.notify_all();
         }
         Ok(applied)
@@ -181,7 +181,7 @@ impl StateMachine {
 
     /// Passes the set of unreadable tables on to `rows`. Returns whether it has changed.
     fn publish_unreadable(&mut self) -> bool {
-        let unreadable = self.deferred.unreadable();
+        let unreadable = self.deferred.unreadable_tables();
         let has_changed = unreadable != self.unreadable;
         if has_changed {
             self.rows.set_unreadable(unreadable.clone());
@@ -230,9 +230,9 @@ impl StateMachine {
             }
         }
         self.deferred.remove(table, &notes)?;
-        failpoint::reach("held.releasing");
+        failpoint::trigger("held.releasing");
         transaction.commit()?;
-        failpoint::reach("held.released");
+        failpoint::trigger("held.released");
         Ok(written)
     }
 
@@ -252,25 +252,25 @@ impl StateMachine {
 
     fn write_all(
         &mut self,
-        persist: &Persist,
+        persist: &WriteBatch,
         snapshot: Option<&SnapshotContents<'_>>,
         committed: &[CommittedEntry],
     ) -> Result<Vec<AppliedEntry>> {
-        failpoint::reach("apply.begins");
+        failpoint::trigger("apply.begins");
         let transaction = Transaction::begin()?;
         if let Some(snapshot) = snapshot {
             self.install(snapshot)?;
-            failpoint::reach("snapshot.installed");
+            failpoint::trigger("snapshot.installed");
         }
         disk::write(persist)?;
-        failpoint::reach("apply.log_written");
+        failpoint::trigger("apply.log_written");
         let applied = committed.iter().map(|entry| self.apply(entry)).collect::<Result<_>>()?;
         if !committed.is_empty() {
-            failpoint::reach("apply.applied");
+            failpoint::trigger("apply.applied");
         }
         transaction.commit()?;
         if !committed.is_empty() {
-            failpoint::reach("apply.committed");
+            failpoint::trigger("apply.committed");
         }
         Ok(applied)
     }
@@ -307,9 +307,9 @@ impl StateMachine {
         persist.truncate_from = Some(0);
         disk::write(&persist)?;
         disk::write_catalog(position.index, &self.state.to_bytes()?)?;
-        failpoint::reach("recover.writing");
+        failpoint::trigger("recover.writing");
         transaction.commit()?;
-        failpoint::reach("recover.written");
+        failpoint::trigger("recover.written");
         Ok(())
     }
 
@@ -326,7 +326,8 @@ impl StateMachine {
             if let Op::GlobalWrite { table, changes, .. } = op {
                 let definition = self.definition(table)?;
                 if self.deferred.has(table) || !self.rows.is_ready(&self.state, table)? {
-                    let noted = if self.state.format >= BATCHES { encode(&*definition)? } else { Vec::new() };
+                    let noted =
+                        if self.state.format >= FORMAT_WITH_DDL_BATCHES { encode(&*definition)? } else { Vec::new() };
                     self.deferred.add(table, position.index, &noted, &changes)?;
                     applied.is_deferred = true;
                 } else {
@@ -400,8 +401,8 @@ impl StateMachine {
 
     /// Takes a snapshot for another instance: the data for Raft's message, and the rows.
     pub fn snapshot(&self) -> Result<(Vec<u8>, SnapshotRows)> {
-        failpoint::reach("snapshot.made");
-        Ok((snapshot::data(&self.state)?, SnapshotRows::new(self.applied, self.rows.all(&self.state)?)))
+        failpoint::trigger("snapshot.made");
+        Ok((snapshot::encode_payload(&self.state)?, SnapshotRows::new(self.applied, self.rows.all(&self.state)?)))
     }
 
     /// Returns the applied index and the published state.
@@ -418,9 +419,9 @@ impl StateMachine {
     pub fn write_snapshot(&mut self) -> Result<u64> {
         let transaction = Transaction::begin()?;
         disk::write_catalog(self.applied, &self.state.to_bytes()?)?;
-        failpoint::reach("compact.writing");
+        failpoint::trigger("compact.writing");
         transaction.commit()?;
-        failpoint::reach("compact.written");
+        failpoint::trigger("compact.written");
         self.snapshot_index = self.applied;
         Ok(self.applied)
     }

@@ -5,7 +5,7 @@
 //! as `(from, address, message, entry, chunks)`.
 
 use crate::host::{Call, Deadline, fiber};
-use crate::net::protocol::SNAPSHOT_ROWS;
+use crate::net::protocol::VERSION_WITH_SNAPSHOT_CHUNKS;
 use crate::net::{CallError, Priority};
 use crate::node::raft::snapshot::SnapshotRows;
 use crate::node::{self, Node};
@@ -31,10 +31,10 @@ pub fn send(node: &'static Node, to: RaftId, message: Vec<u8>, snapshot: Option<
     let address = node.address_of(to)?;
     let Some(rows) = snapshot else {
         let peer = node.pool.peer(&address.to_string())?;
-        return peer.send(RAFT_RPC, &args(node, &message, &[])).map_err(CallError::for_read);
+        return peer.send(RAFT_RPC, &args(node, &message, &[])).map_err(CallError::into_read_error);
     };
     fiber::spawn("pico_snapshot", move || {
-        let sent = send_snapshot(node, &address, &message, &rows).map_err(CallError::for_read);
+        let sent = send_snapshot(node, &address, &message, &rows).map_err(CallError::into_read_error);
         if let Err(error) = &sent {
             let mib = rows.bytes.div_ceil(1 << 20);
             log::warn!("raft: could not send a snapshot of {mib} MiB to {address}: {error}");
@@ -63,7 +63,7 @@ fn send_snapshot(node: &Node, address: &Address, message: &[u8], rows: &Snapshot
     let peer = node.pool.peer(&address.to_string()).map_err(CallError::not_sent)?;
     let call =
         |bytes: &[u8], numbers: &[u64]| peer.call(RAFT_RPC, &args(node, bytes, numbers), Priority::Normal, deadline);
-    if !peer.supports(SNAPSHOT_ROWS, deadline)? {
+    if !peer.supports(VERSION_WITH_SNAPSHOT_CHUNKS, deadline)? {
         let message =
             consensus::with_snapshot_data(message, |data| rows.inline_into(data)).map_err(CallError::not_sent)?;
         return call(&message, &[]).map(drop);

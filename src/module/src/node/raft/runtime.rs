@@ -286,13 +286,13 @@ impl RaftRuntime {
     }
 
     /// Retries the deferred writes, because spaces have changed.
-    pub fn storage_changed(&self) {
+    pub fn retry_deferred_writes(&self) {
         if !self.deferred.is_empty() {
             self.wakeup.notify_all();
         }
     }
 
-    pub fn unreachable(&self, raft_id: RaftId) {
+    pub fn report_unreachable(&self, raft_id: RaftId) {
         self.push(Input::Unreachable(raft_id));
     }
 
@@ -307,7 +307,7 @@ impl RaftRuntime {
     }
 
     /// Reports that the leader's process has exited.
-    pub fn leader_is_gone(&self, raft_id: RaftId) {
+    pub fn on_leader_exit(&self, raft_id: RaftId) {
         self.push(Input::LeaderGone(raft_id));
     }
 
@@ -470,7 +470,7 @@ impl Driver {
             self.arrived.clear();
             self.apply_deferred()?;
             self.provide_snapshot()?;
-            if !self.node.keeps_snapshot() {
+            if !self.node.has_outgoing_snapshot() {
                 self.offered = None;
             }
             self.publish();
@@ -487,7 +487,7 @@ impl Driver {
             }
             Input::Propose { entry, reply } => match self.node.propose(entry, Vec::new()) {
                 Ok(position) => {
-                    failpoint::reach("raft.proposed");
+                    failpoint::trigger("raft.proposed");
                     self.proposals.add(position, reply);
                 }
                 Err(error) => reply.set(Err(error)),
@@ -504,7 +504,7 @@ impl Driver {
                     Err(error) => reply.set(Err(error)),
                 }
             }
-            Input::Unreachable(raft_id) => self.node.unreachable(raft_id)?,
+            Input::Unreachable(raft_id) => self.node.report_unreachable(raft_id)?,
             Input::SnapshotSent { to, ok: true } => self.node.snapshot_finished(to)?,
             Input::SnapshotSent { to, ok: false } => self.node.snapshot_failed(to)?,
             Input::TransferLeader(to) => {
@@ -588,7 +588,7 @@ impl Driver {
         }
         let applied = self.write(&ready)?;
         self.node.persisted(ready.number)?;
-        failpoint::reach("raft.written");
+        failpoint::trigger("raft.written");
         self.send(ready.messages_after);
         if let Some(snapshot) = &ready.snapshot {
             self.snapshot_index = snapshot.position.index;
@@ -620,7 +620,7 @@ impl Driver {
         let (data, rows) = self.machine.snapshot()?;
         self.node.provide_snapshot(rows.index, data, rows.bytes)?;
         self.offered = Some(Rc::new(rows));
-        failpoint::reach("snapshot.provided");
+        failpoint::trigger("snapshot.provided");
         Ok(())
     }
 
@@ -714,7 +714,7 @@ impl Driver {
         if self.delete_compacted_entries()? || self.is_encoding || !self.is_compaction_due() {
             return Ok(());
         }
-        if !format::is_marked(TWO_SLOT_FORMAT) {
+        if !format::is_enabled_on_disk(TWO_SLOT_FORMAT) {
             // Older builds look for the snapshot in the first slot only.
             match self.machine.write_snapshot() {
                 Ok(index) => self.snapshot_index = index,
@@ -765,7 +765,7 @@ impl Driver {
             return Ok(false);
         }
         self.node.compact(self.snapshot_index.min(first + DELETE_BATCH_ENTRIES))?;
-        failpoint::reach("compact.done");
+        failpoint::trigger("compact.done");
         Ok(true)
     }
 }

@@ -70,7 +70,7 @@ fn write_rows(tuples: &[Tuple], out: &mut Vec<u8>) {
 }
 
 /// Encodes the payload of Raft's snapshot message: the state, without rows.
-pub fn data(state: &State) -> Result<Vec<u8>> {
+pub fn encode_payload(state: &State) -> Result<Vec<u8>> {
     let mut data = Vec::new();
     write_array_len(&mut data, 2);
     write_bin(&mut data, &state.to_bytes()?);

@@ -1,11 +1,11 @@
-//! Authorizes the statements of one user; `Admission` keeps the state.
+//! Authorizes the statements of one user; `StatementAuthorization` keeps the state.
 
-use super::ModuleCluster;
+use super::ClusterAdapter;
 use model::{RequiredRights, Result, Rights, TableId};
 use sql::cluster::{Authorizer, Cluster, RequiredPrivilegesFn};
 use std::sync::Arc;
 
-impl Authorizer for ModuleCluster {
+impl Authorizer for ClusterAdapter {
     fn user(&self) -> String {
         self.admission.user().map_or_else(|| "admin".into(), |user| user.name.clone())
     }
@@ -15,11 +15,11 @@ impl Authorizer for ModuleCluster {
     }
 
     fn admit(&self, needs: RequiredPrivilegesFn<'_>) -> Result<()> {
-        self.admission.admit(needs)
+        self.admission.authorize(needs)
     }
 
     fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
-        self.admission.extend(needs)
+        self.admission.authorize_additional(needs)
     }
 
     fn check_scans(&self, tables: &[TableId]) -> Result<()> {
@@ -29,7 +29,7 @@ impl Authorizer for ModuleCluster {
 
     fn as_role(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
         let admission = self.admission.acting_as(role)?;
-        let (client, has_read) = (self.client.clone(), self.has_read.clone());
-        Ok(Some(Arc::new(Self { admission, client, has_read, ..Self::default() })))
+        let (client, has_read) = (self.client.clone(), self.unreplicated_reads.clone());
+        Ok(Some(Arc::new(Self { admission, client, unreplicated_reads: has_read, ..Self::default() })))
     }
 }

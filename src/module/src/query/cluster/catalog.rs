@@ -1,6 +1,6 @@
 //! Proposes the catalog changes of statements.
 
-use super::ModuleCluster;
+use super::ClusterAdapter;
 use crate::access;
 use crate::bridge;
 use crate::host::Deadline;
@@ -13,22 +13,22 @@ use model::{AccessChange, Result, SchemaChange};
 use sql::cluster::{CatalogWriter, PlacementStatement};
 use std::time::Instant;
 
-impl ModuleCluster {
+impl ClusterAdapter {
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
-        bridge::on_tx_fiber(move || audit::for_client(client, || propose::with_guard(guard, change))).await
+        bridge::on_tx_fiber(move || audit::with_client(client, || propose::with_guard(guard, change))).await
     }
 }
 
 #[async_trait]
-impl CatalogWriter for ModuleCluster {
+impl CatalogWriter for ClusterAdapter {
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         let by = self.role();
         let change = move || schema_change::change(change, by, Deadline::at(deadline));
         self.propose(change).await?;
         // The rest of the statement may use the objects that it has just created.
-        self.admission.renew()
+        self.admission.reauthorize()
     }
 
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {

@@ -10,7 +10,7 @@ mod writer;
 use crate::access;
 use crate::host::Session;
 use crate::host::audit::Client;
-use crate::query::admission::Admission;
+use crate::query::admission::StatementAuthorization;
 use crate::storage;
 use ::catalog::Guard;
 use model::access::ADMIN;
@@ -21,12 +21,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The interface to the cluster for one SQL statement or fragment that runs on worker threads.
 #[derive(Default)]
-pub struct ModuleCluster {
+pub struct ClusterAdapter {
     /// The user who sent the statement, and what it is authorized for.
-    admission: Admission,
+    admission: StatementAuthorization,
     /// The client to name in audit events.
     client: Option<Client>,
-    has_read: UnsettledReads,
+    unreplicated_reads: UnreplicatedReads,
     /// The caller of the role's function that sent the statement: its tasks belong to that user.
     caller: Option<RoleId>,
     /// The key of the fragment, when running part of another instance's query.
@@ -47,21 +47,21 @@ pub struct ExactlyOnce {
 
 /// Whether the statement read local rows that may not be replicated yet, so that its response must wait.
 #[derive(Clone, Default)]
-pub struct UnsettledReads(Arc<AtomicBool>);
+pub struct UnreplicatedReads(Arc<AtomicBool>);
 
-impl UnsettledReads {
+impl UnreplicatedReads {
     /// Waits until the rows that were read are replicated. Must run on a fiber of the tx thread.
     ///
     /// Errors: `Timeout`.
-    pub fn settle(&self) -> Result<()> {
-        if self.0.load(Ordering::Acquire) { storage::get()?.settle_all() } else { Ok(()) }
+    pub fn await_replication(&self) -> Result<()> {
+        if self.0.load(Ordering::Acquire) { storage::get()?.await_all_replicated() } else { Ok(()) }
     }
 }
 
-impl ModuleCluster {
+impl ClusterAdapter {
     /// Errors: `AccessDenied` when the session's user was dropped or may not log in any more.
     pub fn for_session(session: &Session) -> Result<Self> {
-        let admission = Admission::of(access::caller(session)?);
+        let admission = StatementAuthorization::of(access::caller(session)?);
         let origin = session.origin();
         Ok(Self { admission, client: origin.client.clone(), caller: origin.function_caller, ..Self::default() })
     }
@@ -78,7 +78,7 @@ impl ModuleCluster {
         self.admission.user().map_or(ADMIN, |user| user.identity.role)
     }
 
-    pub fn has_read(&self) -> UnsettledReads {
-        self.has_read.clone()
+    pub fn unreplicated_reads(&self) -> UnreplicatedReads {
+        self.unreplicated_reads.clone()
     }
 }

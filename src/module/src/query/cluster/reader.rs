@@ -1,6 +1,6 @@
 //! Reads rows for worker threads, from the local storage and from other instances.
 
-use super::ModuleCluster;
+use super::ClusterAdapter;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::node;
@@ -19,7 +19,7 @@ const PAUSE_FIRST_MS: u64 = 2;
 const PAUSE_MAX_MS: u64 = 200;
 
 #[async_trait]
-impl DataReader for ModuleCluster {
+impl DataReader for ClusterAdapter {
     fn schema(&self) -> Arc<dyn Schema> {
         self.admission.schema()
     }
@@ -38,7 +38,7 @@ impl DataReader for ModuleCluster {
 
     fn query_key(&self) -> QueryKey {
         let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
-        QueryKey { router, number: read_views::next_query() }
+        QueryKey { router, number: read_views::next_query_number() }
     }
 
     fn end_query(&self, query: &QueryKey, replicasets: Vec<ReplicasetName>) {
@@ -48,7 +48,7 @@ impl DataReader for ModuleCluster {
 
     async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>> {
         if !request.table.is_global() && request.table.durability == Durability::Replicated {
-            self.has_read.0.store(true, Ordering::Release);
+            self.unreplicated_reads.0.store(true, Ordering::Release);
         }
         scans::open(request, read_view).await
     }

@@ -1,6 +1,6 @@
 //! Runs procedures for worker threads.
 
-use super::ModuleCluster;
+use super::ClusterAdapter;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::host::audit;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 #[async_trait]
-impl RoutineRunner for ModuleCluster {
+impl RoutineRunner for ClusterAdapter {
     async fn run_script(
         &self,
         of: (&Arc<Routine>, u64),
@@ -29,7 +29,7 @@ impl RoutineRunner for ModuleCluster {
         let (routine, definitions, role) = (Arc::clone(of.0), of.1, self.role());
         let client = self.client.clone();
         let run = move || lua::run(&routine, definitions, &arguments, role, Deadline::at(deadline));
-        lua_calls::run(move || audit::for_client(client, run)).await
+        lua_calls::run(move || audit::with_client(client, run)).await
     }
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {

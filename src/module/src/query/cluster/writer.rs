@@ -1,6 +1,6 @@
 //! Writes the rows and tasks that worker threads have computed, through the router.
 
-use super::ModuleCluster;
+use super::ClusterAdapter;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::host::context::CallContext;
@@ -21,7 +21,7 @@ const MOVE_MS: u64 = 10_000;
 const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 
 #[async_trait]
-impl DataWriter for ModuleCluster {
+impl DataWriter for ClusterAdapter {
     fn requires_single_write(&self) -> bool {
         self.once.is_some()
     }
@@ -60,7 +60,8 @@ impl DataWriter for ModuleCluster {
                 let present = schema::current().and_then(|schema| schema.state.schema.table_by_id(table.id).cloned());
                 // If a column type has changed meanwhile, allow only the third write, which undoes the insert of the
                 // new row.
-                let present = present.filter(|present| writes == 3 || present.check_request(table.version).is_ok());
+                let present =
+                    present.filter(|present| writes == 3 || present.check_request_version(table.version).is_ok());
                 let written =
                     router::get()?.write_changes(present.as_deref().unwrap_or(&table), vec![change], deadline);
                 // Once begun, the move must be completed, even past the statement's deadline.
@@ -91,7 +92,7 @@ impl DataWriter for ModuleCluster {
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {
         self.has_generated_values.store(true, Ordering::Relaxed);
         let sequence = sequence.clone();
-        bridge::on_tx_fiber(move || sequences::take(&sequence, count, Deadline::at(deadline))).await
+        bridge::on_tx_fiber(move || sequences::next_values(&sequence, count, Deadline::at(deadline))).await
     }
 
     fn random(&self) -> Result<[u8; 16]> {

@@ -3,7 +3,7 @@
 //! Tarantool writes a snapshot and keeps its files while they are copied. The identity file is written last, and the
 //! folder gets its final name only after everything is synced, so an instance can never start from a partial copy.
 
-use super::source::copies;
+use super::source::join_snapshots;
 use crate::bridge;
 use crate::host::lua::internal;
 use crate::host::{Call, Deadline};
@@ -26,7 +26,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let target = target(call.args())?;
     check_no_moves(&node.state())?;
-    let copies = copies()?;
+    let copies = join_snapshots()?;
     let bytes = copies.work.run(Deadline::after_ms(LOCK_TIMEOUT_MS), || {
         if copies.is_being_read() {
             let error = Error::new(Code::Conflict, "a new member is copying the files of this instance");

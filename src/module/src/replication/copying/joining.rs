@@ -19,7 +19,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(35);
 ///
 /// Errors: `NoMaster`, `Unreachable` and others after which another master may be tried; `Storage`.
 pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Address) -> Result<()> {
-    failpoint::reach("copy.begins");
+    failpoint::trigger("copy.begins");
     let began_s = clock::now_s();
     let member =
         placed.member().ok_or_else(|| Error::internal("an instance that has not joined tried to copy data"))?;
@@ -28,7 +28,7 @@ pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Add
     pool.close();
     let size = fetched?;
     log::info!("copying: {size} bytes came from {donor} in {:.3} s", clock::now_s() - began_s);
-    failpoint::reach("copy.kept");
+    failpoint::trigger("copy.kept");
     Ok(())
 }
 
@@ -36,8 +36,8 @@ pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Add
 fn fetch(pool: &Pool, folder: &DataFolder, uuid: &str, donor: &Address) -> Result<u64> {
     // All parts have to come from one instance, even if the connection is made again.
     let peer = pool.peer(&donor.to_string())?;
-    let source = peer.identify(Deadline::after(CALL_TIMEOUT)).map_err(CallError::for_read)?;
-    let peer = &peer.expecting(&source.unwrap_or_default());
+    let source = peer.identify(Deadline::after(CALL_TIMEOUT)).map_err(CallError::into_read_error)?;
+    let peer = &peer.with_expected_uuid(&source.unwrap_or_default());
     let mut size = 0;
     for file in begin(peer, uuid, donor)? {
         fetch_file(peer, folder, uuid, donor, &file)?;
@@ -99,11 +99,11 @@ fn fetch_file(peer: &InstancePeer, folder: &DataFolder, uuid: &str, donor: &Addr
             _ => file.write(&part)?,
         }
         offset += part.len() as u64;
-        failpoint::reach("copy.written");
+        failpoint::trigger("copy.written");
     }
     file.commit()
 }
 
 fn call_master(peer: &InstancePeer, endpoint: &str, args: &[u8]) -> Result<Vec<u8>> {
-    peer.call(endpoint, args, Priority::Normal, Deadline::after(CALL_TIMEOUT)).map_err(CallError::for_read)
+    peer.call(endpoint, args, Priority::Normal, Deadline::after(CALL_TIMEOUT)).map_err(CallError::into_read_error)
 }

@@ -7,7 +7,7 @@ use crate::host::lua::internal;
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
 use crate::local::restart;
 use crate::node::{self, Node};
-use crate::replication::history::{SPACE_OF_MEMBERS, replica_ids};
+use crate::replication::history::{CLUSTER_SPACE, replica_ids};
 use boot::storage_files::check_name;
 use catalog::{Instance, InstanceState};
 use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
@@ -31,7 +31,7 @@ const REUSES_MAX: u32 = 3;
 const REPLICA_ID_MAX: u32 = 31;
 
 /// Copies for joining instances, created one at a time.
-pub(super) struct Copies {
+pub(super) struct JoinSnapshots {
     pub(super) work: Rc<FiberMutex>,
     latest: RefCell<Option<FinishedCopy>>,
     /// Until when Tarantool keeps the files of vinyl tables; None when there are none.
@@ -54,21 +54,21 @@ struct CopyFile {
 }
 
 thread_local! {
-    static COPIES: OnceCell<&'static Copies> = const { OnceCell::new() };
+    static COPIES: OnceCell<&'static JoinSnapshots> = const { OnceCell::new() };
 }
 
-pub(super) fn copies() -> Result<&'static Copies> {
+pub(super) fn join_snapshots() -> Result<&'static JoinSnapshots> {
     COPIES.with(|cell| match cell.get() {
         Some(copies) => Ok(*copies),
         None => {
             let work = FiberMutex::new("another copy")?;
-            let copies = Copies { work, latest: RefCell::default(), kept_until: Cell::default() };
+            let copies = JoinSnapshots { work, latest: RefCell::default(), kept_until: Cell::default() };
             Ok(*cell.get_or_init(|| Box::leak(Box::new(copies))))
         }
     })
 }
 
-impl Copies {
+impl JoinSnapshots {
     /// Returns the latest copy if it can be reused for an instance that retries, or that waited while it was made for
     /// another. A member that was online before has acknowledged later rows, and needs a new copy. If the snapshot was
     /// deleted, so was the WAL after it.
@@ -131,7 +131,7 @@ pub fn serve_begin(call: &mut Call<'_>) -> Result<()> {
     let count = reader.array_len()?;
     let joining = joining_member(node, reader.str()?)?;
     let takes_vinyl = count > 1 && reader.bool()?;
-    let copies = copies()?;
+    let copies = join_snapshots()?;
     let made = || copies.reusable_for(&joining);
     let files = match made()? {
         Some(files) => files,
@@ -169,12 +169,12 @@ pub fn serve_read(call: &mut Call<'_>) -> Result<()> {
     check_name(name)?;
     let path = restart::data_folder()?.join(name);
     let offset = reader.uint()?;
-    copies()?.extend_retention();
+    join_snapshots()?.extend_retention();
     // Read on a worker thread: the disk may be slow.
     let part = bridge::run(Deadline::after_ms(HANDLER_TIMEOUT_MS), async move { read(&path, offset) })?;
     let mut reply = Vec::with_capacity(part.len() + 5);
     write_bin(&mut reply, &part);
-    failpoint::reach("copy.part");
+    failpoint::trigger("copy.part");
     call.reply(&reply)
 }
 
@@ -194,9 +194,9 @@ fn joining_member(node: &Node, uuid: &str) -> Result<Instance> {
 }
 
 fn create_copy(node: &'static Node) -> Result<Rc<[CopyFile]>> {
-    let copies = copies()?;
+    let copies = join_snapshots()?;
     let members = register(node)?;
-    failpoint::reach("copy.registered");
+    failpoint::trigger("copy.registered");
     let write = || internal::COPIES.call_msgpack("copy", &[0x90]);
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = match has_vinyl(node) {
@@ -214,7 +214,7 @@ fn create_copy(node: &'static Node) -> Result<Rc<[CopyFile]>> {
     // Read the sizes on a worker thread: there may be thousands of files.
     let measured = async move { paths.iter().map(|path| CopyFile::new(&folder, path)).collect::<Result<Vec<_>>>() };
     let files: Rc<[CopyFile]> = bridge::run(Deadline::after_ms(HANDLER_TIMEOUT_MS), measured)?.into();
-    failpoint::reach("copy.made");
+    failpoint::trigger("copy.made");
     let names = files.first().map_or("", |snapshot| &snapshot.name);
     log::info!("copying: created the snapshot {names} for joining instances, with {} other files", files.len() - 1);
     *copies.latest.borrow_mut() =
@@ -251,7 +251,7 @@ fn register(node: &Node) -> Result<BTreeSet<String>> {
         write_array_len(&mut row, 2);
         write_uint(&mut row, number.into());
         write_str(&mut row, &member.uuid);
-        SPACE_OF_MEMBERS.insert(&row)?;
+        CLUSTER_SPACE.insert(&row)?;
         uuids.insert(member.uuid.clone());
     }
     Ok(uuids)

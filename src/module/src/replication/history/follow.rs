@@ -1,7 +1,7 @@
 //! RPCs with which the Raft leader controls this instance's replication: stop following any member (`fence`), follow
 //! the master of a term (`follow`), or free replica ids for a joining instance (`make_room`).
 
-use super::{check, clock, mark_diverged, record_term, replicaset};
+use super::{check, local_position, mark_diverged, record_term, replicaset};
 use crate::host::{Call, Deadline, IteratorKind, Space, failpoint, fiber, space, version};
 use crate::local::box_cfg;
 use crate::local::notes;
@@ -27,7 +27,7 @@ const IDENTIFY_TIMEOUT_MS: u64 = 200;
 /// How long an instance may take to pull rows of its own that it has lost.
 const OWN_ROWS_TIMEOUT_MS: u64 = 4_000;
 /// Tarantool's `_cluster`, which assigns replica ids to the members of a replicaset.
-pub const SPACE_OF_MEMBERS: Space = Space(320);
+pub const CLUSTER_SPACE: Space = Space(320);
 
 pub fn follow_args(replicaset: &ReplicasetName, term: u64, peers: &BTreeSet<String>) -> Vec<u8> {
     let mut args = Vec::new();
@@ -68,25 +68,25 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
             return Ok(());
         }
         check_master(node)?;
-        failpoint::reach("follow.asked");
+        failpoint::trigger("follow.asked");
         stop_following(node, 0)?;
-        failpoint::reach("follow.unfollowed");
+        failpoint::trigger("follow.unfollowed");
         // This write reaches the WAL after every row that was received before.
         notes::write_number(notes::FENCE_KEY, term)?;
-        failpoint::reach("follow.marked");
+        failpoint::trigger("follow.marked");
         let rows = check(node)?;
         record_term(node, term)?;
-        failpoint::reach("follow.noted");
+        failpoint::trigger("follow.noted");
         pull(node, &rows, &addresses)?;
         *node.status.follows.borrow_mut() = wanted;
-        failpoint::reach("follow.following");
+        failpoint::trigger("follow.following");
         node.status.changed.notify_all();
         Ok(())
     })
 }
 
 /// Whether the master of this instance's replicaset runs at its address; None while no member answers there.
-pub fn is_master_at_its_address(node: &Node) -> Option<bool> {
+pub fn is_master_address_current(node: &Node) -> Option<bool> {
     let state = node.state();
     let master = state.topology.instances.get(replicaset(node, &state)?.master.as_ref()?)?;
     let there = node.pool.peer(&master.address).ok()?.identify(Deadline::after_ms(IDENTIFY_TIMEOUT_MS)).ok()?;
@@ -97,7 +97,7 @@ pub fn is_master_at_its_address(node: &Node) -> Option<bool> {
 ///
 /// Errors: `Conflict` when another instance runs at the master's address.
 fn check_master(node: &Node) -> Result<()> {
-    match is_master_at_its_address(node) {
+    match is_master_address_current(node) {
         Some(false) => Err(Error::new(Code::Conflict, "another instance runs at the address of the master")),
         _ => Ok(()),
     }
@@ -127,19 +127,19 @@ pub fn serve_fence(call: &mut Call<'_>) -> Result<()> {
         if node.state().topology.replicaset(&replicaset)?.master.is_some() {
             return Err(stale_term_error(&replicaset, term));
         }
-        failpoint::reach("fence.asked");
+        failpoint::trigger("fence.asked");
         box_cfg::set_read_only(true)?;
-        failpoint::reach("fence.read_only");
+        failpoint::trigger("fence.read_only");
         if let Some(wanted) = wanted {
             await_vclock(&wanted, REACH_TIMEOUT_MS)?;
         }
         stop_following(node, term)?;
-        failpoint::reach("fence.unfollowed");
+        failpoint::trigger("fence.unfollowed");
         notes::write_number(notes::FENCE_KEY, term)?;
-        failpoint::reach("fence.marked");
+        failpoint::trigger("fence.marked");
         let kept = check(node)?;
         *node.status.fenced.borrow_mut() = Some((term, kept));
-        failpoint::reach("fence.told");
+        failpoint::trigger("fence.told");
         node.status.changed.notify_all();
         Ok(())
     })?;
@@ -153,7 +153,7 @@ fn await_vclock(wanted: &Vclock, timeout_ms: u64) -> Result<bool> {
     let deadline = Deadline::after_ms(timeout_ms);
     // Poll: Tarantool gives no notification when it applies a row.
     loop {
-        if clock()?.clock.covers(wanted) {
+        if local_position()?.clock.covers(wanted) {
             return Ok(true);
         }
         if deadline.has_passed() || fiber::is_cancelled() {
@@ -193,7 +193,7 @@ pub fn restart_following(node: &Node) -> Result<()> {
     let Some((_, peers)) = node.status.follows.borrow().clone() else { return Ok(()) };
     let addresses: Vec<Address> = peers.iter().map(|peer| peer.parse()).collect::<Result<_>>()?;
     box_cfg::set_replication(&node.config, &[])?;
-    pull(node, &clock()?, &addresses)
+    pull(node, &local_position()?, &addresses)
 }
 
 /// Starts replicating from these members. Also fetches this instance's own rows if its WAL has lost its tail.
@@ -252,8 +252,8 @@ pub fn serve_free_replica_ids(call: &mut Call<'_>) -> Result<()> {
             let mut key = Vec::new();
             write_array_len(&mut key, 1);
             write_uint(&mut key, number.into());
-            SPACE_OF_MEMBERS.delete(0, &key)?;
-            failpoint::reach("join.number_freed");
+            CLUSTER_SPACE.delete(0, &key)?;
+            failpoint::trigger("join.number_freed");
             log::info!("lineage: member {number}, {uuid}, is forgotten");
         }
     }
@@ -262,7 +262,7 @@ pub fn serve_free_replica_ids(call: &mut Call<'_>) -> Result<()> {
 
 /// The members' replica ids, with their UUIDs.
 pub fn replica_ids() -> Result<Vec<(u32, String)>> {
-    let mut walk = SPACE_OF_MEMBERS.iterate(0, IteratorKind::All, &[0x90])?;
+    let mut walk = CLUSTER_SPACE.iterate(0, IteratorKind::All, &[0x90])?;
     let (mut numbers, mut tuple) = (Vec::new(), Vec::new());
     while walk.copy_next(&mut tuple)? {
         let mut reader = Reader::new(&tuple);

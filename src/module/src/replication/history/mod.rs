@@ -18,7 +18,7 @@ use crate::host::{Deadline, FiberMutex, WorkSignal, clock, failpoint, fiber};
 use crate::local::notes;
 use crate::local::{folder, restart};
 use crate::node::Node;
-use boot::LastFollowed;
+use boot::LastFollowedMaster;
 use catalog::{Replicaset, State};
 use model::{Code, Error, Result};
 use replication::MemberPosition;
@@ -27,8 +27,8 @@ use std::rc::Rc;
 
 use follow::stop_following;
 pub use follow::{
-    FENCE_RPC, FOLLOW_RPC, FREE_REPLICA_IDS_RPC, SPACE_OF_MEMBERS, fence_args, follow_args, free_replica_ids,
-    replica_ids, serve_fence, serve_follow, serve_free_replica_ids,
+    CLUSTER_SPACE, FENCE_RPC, FOLLOW_RPC, FREE_REPLICA_IDS_RPC, fence_args, follow_args, free_replica_ids, replica_ids,
+    serve_fence, serve_follow, serve_free_replica_ids,
 };
 pub use request::{HISTORY_RPC, HistoryRequest, HistoryResponse, serve_history};
 
@@ -55,7 +55,7 @@ struct Lineage {
     /// How many rows it had written itself at its last report as a replica.
     own_rows: Cell<u64>,
     /// The content of the `Followed` file in the data folder.
-    followed: RefCell<Option<LastFollowed>>,
+    followed: RefCell<Option<LastFollowedMaster>>,
     /// Serializes changes to the replication sources.
     work: Rc<FiberMutex>,
     /// The error that stopped replication, the number of consecutive restarts, and the time of the next one.
@@ -112,13 +112,13 @@ pub fn wake(node: &Node) {
 
 /// Records how many rows this replica has written itself. Called with each report; a change triggers a divergence
 /// check.
-pub fn observe_own_rows(count: u64) {
+pub fn record_own_lsn(count: u64) {
     get().into_iter().filter(|lineage| lineage.own_rows.replace(count) != count).for_each(|lineage| lineage.due.wake());
 }
 
 /// Records the state of the replication link to the master: connected, or stopped with an error. Called with each
 /// report.
-pub fn observe_link(is_connected: bool, failure: Option<&str>) {
+pub fn record_upstream_status(is_connected: bool, failure: Option<&str>) {
     let Ok(lineage) = get() else { return };
     if is_connected {
         lineage.repairs.set(0);
@@ -153,18 +153,22 @@ fn record_term(node: &Node, term: u64) -> Result<()> {
 /// speeds up the next start.
 fn save_followed(node: &Node, term: u64) -> Result<()> {
     let state = node.state();
-    let others = state.topology.instances.values().filter(|other| other.name != node.me.name && other.stays());
+    let others = state
+        .topology
+        .instances
+        .values()
+        .filter(|other| other.name != node.me.name && other.is_staying_in_replicaset());
     let members = others.filter_map(|other| other.address.parse().ok()).collect();
-    let followed = LastFollowed { term: term.max(get()?.last_term.get()), machine: restart::boot_id()?, members };
+    let followed = LastFollowedMaster { term: term.max(get()?.last_term.get()), machine: restart::boot_id()?, members };
     if get()?.followed.borrow().as_ref() == Some(&followed) {
         return Ok(());
     }
     // The file is not synced, so this is fast, and it happens once per change of master.
     let path = restart::data_folder()?;
-    if let Err(error) = folder::save_followed(&path, &followed) {
+    if let Err(error) = folder::save_followed_master(&path, &followed) {
         log::warn!("lineage: {error}");
         *get()?.followed.borrow_mut() = None;
-        return folder::delete_followed(&path);
+        return folder::delete_followed_master(&path);
     }
     *get()?.followed.borrow_mut() = Some(followed);
     Ok(())
@@ -241,7 +245,7 @@ fn repair(node: &'static Node) -> Result<()> {
     let lineage = get()?;
     let Some(failure) = lineage.failure.take() else { return Ok(()) };
     // Only an error from the actual master says anything about the local rows.
-    match follow::is_master_at_its_address(node) {
+    match follow::is_master_address_current(node) {
         Some(true) => {}
         // The leader will send `follow` again.
         Some(false) => return lineage.work.run(Deadline::NEVER, || stop_following(node, 0)),
@@ -271,7 +275,7 @@ pub fn force_rejoin(node: &Node, failure: String) -> Result<()> {
 ///
 /// Errors: `Conflict` when the instance has diverged; it stays marked as diverged.
 fn check(node: &Node) -> Result<MemberPosition> {
-    let kept = clock()?;
+    let kept = local_position()?;
     let state = node.state();
     let Some(replicaset) = replicaset(node, &state) else { return Ok(kept) };
     let is_master = replicaset.master.as_ref() == Some(&node.me.name);
@@ -310,7 +314,7 @@ fn replicaset<'a>(node: &Node, state: &'a State) -> Option<&'a Replicaset> {
 }
 
 /// This instance's replica id and vector clock.
-pub fn clock() -> Result<MemberPosition> {
+pub fn local_position() -> Result<MemberPosition> {
     let answer = internal::REPLICATION.call_msgpack("clock", &[0x90])?;
     let (number, clock) =
         rmp_serde::from_slice(&answer).map_err(|e| Error::internal(format!("cannot decode box.info.vclock: {e}")))?;
@@ -320,10 +324,10 @@ pub fn clock() -> Result<MemberPosition> {
 /// Prepares this instance to accept writes as the master of a term: stops replication and records the term.
 pub fn become_master(node: &Node, term: u64) -> Result<()> {
     get()?.work.run(Deadline::NEVER, || {
-        failpoint::reach("lead.begins");
+        failpoint::trigger("lead.begins");
         stop_following(node, term)?;
         record_term(node, term)?;
-        failpoint::reach("lead.noted");
+        failpoint::trigger("lead.noted");
         Ok(())
     })
 }

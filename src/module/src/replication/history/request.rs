@@ -46,7 +46,7 @@ pub struct HistoryResponse {
 
 impl HistoryResponse {
     /// Whether no other instance needs this one's data, nor its log.
-    pub fn is_dispensable(&self) -> bool {
+    pub fn can_discard_data(&self) -> bool {
         !self.is_needed && !self.is_voter && !self.is_online
     }
 }
@@ -60,12 +60,12 @@ pub fn serve_history(call: &mut Call<'_>) -> Result<()> {
     node.me.member().check_cluster_id(&request.cluster_id)?;
     // Catch up first: the instance may have become a voter, and that vote would be lost with its data.
     node.raft.catch_up(Deadline::after_ms(CONFIRM_TIMEOUT_MS))?;
-    failpoint::reach("history.confirmed");
+    failpoint::trigger("history.confirmed");
     announcement::connect_and_forward(node, &answer(node, &request)?.address, None)?;
     let deadline = Deadline::after_ms(request.wait_ms.min(WAIT_MS_MAX));
     let answer = loop {
         let answer = answer(node, &request)?;
-        if answer.is_dispensable() || node.raft.changed.wait(deadline) != WaitOutcome::Woken {
+        if answer.can_discard_data() || node.raft.changed.wait(deadline) != WaitOutcome::Woken {
             break answer;
         }
     };
@@ -90,7 +90,7 @@ fn answer(node: &Node, request: &HistoryRequest) -> Result<HistoryResponse> {
         incarnation: instance.incarnation,
         address: instance.address.clone(),
         history: replicaset.history.clone(),
-        is_needed: replicaset.needs(&name) && instance.transfer.is_none(),
+        is_needed: replicaset.is_master_or_last_in_sync(&name) && instance.transfer.is_none(),
         is_online: instance.is_online(),
         is_voter: node.raft.status().membership.is_voter(instance.raft_id),
     })

@@ -65,7 +65,7 @@ impl JoinShape {
             _ => return Vec::new(),
         };
         let joined: Vec<ShardingKeyColumns> = keys.iter().filter_map(|key| key.remap(|at| Some(at + offset))).collect();
-        keys::through_columns(&joined, self.projection.as_deref())
+        keys::keys_after_column_selection(&joined, self.projection.as_deref())
     }
 }
 

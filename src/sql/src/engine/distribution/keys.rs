@@ -31,12 +31,16 @@ impl ShardingKeyColumns {
     }
 
     fn hashes_like(&self, other: &Self) -> bool {
-        self.types.len() == other.types.len() && self.types.iter().zip(&other.types).all(|(a, b)| a.hashes_like(*b))
+        self.types.len() == other.types.len()
+            && self.types.iter().zip(&other.types).all(|(a, b)| a.is_hash_compatible(*b))
     }
 }
 
 /// Returns the keys above a node that keeps these columns of its input, in this order.
-pub(super) fn through_columns(keys: &[ShardingKeyColumns], projection: Option<&[usize]>) -> Vec<ShardingKeyColumns> {
+pub(super) fn keys_after_column_selection(
+    keys: &[ShardingKeyColumns],
+    projection: Option<&[usize]>,
+) -> Vec<ShardingKeyColumns> {
     match projection {
         None => keys.to_vec(),
         Some(kept) => keys.iter().filter_map(|key| key.remap(|at| kept.iter().position(|k| *k == at))).collect(),
@@ -45,7 +49,10 @@ pub(super) fn through_columns(keys: &[ShardingKeyColumns], projection: Option<&[
 
 /// Returns the keys above a projection. A column may be output several times, also through value-preserving casts; each
 /// combination is a key.
-pub(super) fn through_projection(keys: &[ShardingKeyColumns], projection: &ProjectionExec) -> Vec<ShardingKeyColumns> {
+pub(super) fn keys_after_projection(
+    keys: &[ShardingKeyColumns],
+    projection: &ProjectionExec,
+) -> Vec<ShardingKeyColumns> {
     const COMBINATIONS_MAX: usize = 8;
     let input = &**projection.input();
     let sources: Vec<Option<usize>> = projection.expr().iter().map(|e| exact_column_of(&e.expr, input)).collect();

@@ -117,7 +117,7 @@ struct RowDistribution {
 
 impl RowDistribution {
     fn is_tiered_like(&self, other: &RowDistribution) -> bool {
-        self.tiered_like.as_ref().zip(other.tiered_like.as_ref()).is_some_and(|(own, its)| own.is_tiered_like(its))
+        self.tiered_like.as_ref().zip(other.tiered_like.as_ref()).is_some_and(|(own, its)| own.has_same_tiering(its))
     }
 }
 
@@ -169,7 +169,7 @@ impl DistributionPlanner<'_> {
             return Ok(PlacedPlan { plan: rebuild(plan, vec![input])?, location: PlanLocation::Storages(spread) });
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-            let keys = keys::through_projection(&spread.keys, projection);
+            let keys = keys::keys_after_projection(&spread.keys, projection);
             let projected = rebuild(plan.clone(), vec![input.clone()])?;
             // Do not compute expressions before the router's limit: they could fail on rows that the limit discards.
             let is_too_early = spread.limit.is_some() && projection_pushdown::computes_expressions(&*plan);
@@ -351,7 +351,7 @@ fn is_deterministic(plan: &Arc<dyn ExecutionPlan>) -> DfResult<bool> {
 /// Returns the sharding keys in the output of a single-input node, if it can run on the storages unchanged.
 fn keys_if_pushable(plan: &dyn ExecutionPlan, keys: &[ShardingKeyColumns]) -> Option<Vec<ShardingKeyColumns>> {
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-        return Some(keys::through_columns(keys, filter.projection().as_deref()));
+        return Some(keys::keys_after_column_selection(keys, filter.projection().as_deref()));
     }
     if is_pass_through(plan) || plan.is::<SortExec>() {
         return Some(keys.to_vec());

@@ -2,7 +2,7 @@
 //! `{1,2}`.
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::convert::{to_text, values_as};
+use crate::engine::functions::convert::{convert_array, to_text};
 use crate::engine::functions::{Function, call, nullable, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{arrow_type, column_type_of, parse_type};
@@ -71,7 +71,7 @@ pub fn array_of(element: DataType, depth: usize) -> DataType {
 
 /// Rewrites a CAST to an array as a call of our function; None if DataFusion's own is correct. The number of dimensions
 /// is not part of the type: an array keeps its dimensions, and a string is parsed with those written in the CAST.
-pub fn replace(value: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
+pub fn rewrite_cast(value: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
     let ((from_depth, wanted), (depth, element)) = (leaf_of(from), leaf_of(to));
     if from_depth > 0 && from_depth != depth && wanted == element {
         // DataFusion would convert the inner arrays to strings.
@@ -131,7 +131,7 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 
 /// Converts the elements of arrays to another type.
 fn convert_elements(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
-    let Some(list) = array.as_list_opt::<i32>() else { return values_as(array, ty, None) };
+    let Some(list) = array.as_list_opt::<i32>() else { return convert_array(array, ty, None) };
     Ok(Arc::new(list_of(convert_elements(list.values(), ty)?, list.offsets().clone(), list.nulls().cloned())?))
 }
 
@@ -155,7 +155,7 @@ fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult
         }
     }
     let elements: ArrayRef = Arc::new(parser.elements.finish());
-    let mut values = values_as(&elements, ty, None)?;
+    let mut values = convert_array(&elements, ty, None)?;
     for (level, lengths) in parser.lengths.into_iter().enumerate().rev() {
         let nulls = if level == 0 { texts.nulls().cloned() } else { None };
         values = Arc::new(list_of(values, OffsetBuffer::from_lengths(lengths), nulls)?);

@@ -77,7 +77,7 @@ pub fn convert_to(value: Expr, ty: ColumnType) -> Expr {
 }
 
 /// Returns the wrapped expression if this is a call of `as_written`.
-pub fn as_written(expr: &Expr) -> Option<&Expr> {
+pub fn unwrap_as_written(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::ScalarFunction(call) if call.func.name() == AS_WRITTEN => call.args.first(),
         _ => None,
@@ -85,7 +85,7 @@ pub fn as_written(expr: &Expr) -> Option<&Expr> {
 }
 
 /// Rewrites a planned CAST as a call of our function; None if DataFusion's own is correct.
-pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
+pub fn rewrite_cast(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
     if *cast.field.data_type() == DataType::LargeUtf8 {
         return None; // Users cannot write this cast: see `json_build`.
     }
@@ -95,7 +95,7 @@ pub fn replace(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
         return Some(intervals::read(cast.expr.as_ref().clone()));
     }
     if matches!(cast.field.data_type(), DataType::List(_)) {
-        return arrays::replace(&cast.expr, from.data_type(), cast.field.data_type());
+        return arrays::rewrite_cast(&cast.expr, from.data_type(), cast.field.data_type());
     }
     let to = target(&cast.field)?;
     let is_cut = matches!(to, ColumnType::Char { .. } | ColumnType::Varchar { .. });
@@ -169,11 +169,11 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
 
 fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let datafusion::logical_expr::ColumnarValue::Scalar(name) = &call.args[1] else { return wrong_types(NAME) };
-    values_as(&args[0], type_from_name(Some(name))?, type_mark_of(&call.arg_fields[0]))
+    convert_array(&args[0], type_from_name(Some(name))?, type_mark_of(&call.arg_fields[0]))
 }
 
 /// Converts a column to a type. `mark` is the type mark of a string column.
-pub fn values_as(array: &ArrayRef, ty: ColumnType, mark: Option<ColumnType>) -> DfResult<ArrayRef> {
+pub fn convert_array(array: &ArrayRef, ty: ColumnType, mark: Option<ColumnType>) -> DfResult<ArrayRef> {
     let value = cast(array, &canonical_type(array.data_type()))?;
     match value.data_type() {
         DataType::Utf8View => from_text(value.as_string_view(), ty, mark),

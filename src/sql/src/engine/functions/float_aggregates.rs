@@ -107,11 +107,11 @@ pub fn accumulator(kind: FloatAggregate) -> Box<dyn Accumulator> {
     Box::new(FloatAccumulator { kind, all: FloatStats::default() })
 }
 
-pub fn sliding(kind: FloatAggregate) -> Box<dyn Accumulator> {
+pub fn sliding_accumulator(kind: FloatAggregate) -> Box<dyn Accumulator> {
     Box::new(SlidingAccumulator { kind, oldest: Vec::new(), newest: Vec::new(), of_newest: FloatStats::default() })
 }
 
-pub fn groups(kind: FloatAggregate) -> Box<dyn GroupsAccumulator> {
+pub fn groups_accumulator(kind: FloatAggregate) -> Box<dyn GroupsAccumulator> {
     Box::new(GroupedAccumulator { kind, groups: Vec::new() })
 }
 
@@ -327,7 +327,7 @@ impl AggregateUDFImpl for VarianceFunction {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
-        if args.is_distinct { self.inner.create_sliding_accumulator(args) } else { Ok(sliding(self.kind)) }
+        if args.is_distinct { self.inner.create_sliding_accumulator(args) } else { Ok(sliding_accumulator(self.kind)) }
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
@@ -335,7 +335,7 @@ impl AggregateUDFImpl for VarianceFunction {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs) -> DfResult<Box<dyn GroupsAccumulator>> {
-        Ok(groups(self.kind))
+        Ok(groups_accumulator(self.kind))
     }
 }
 
@@ -375,7 +375,7 @@ mod tests {
         let values = [1e20, 1.0, 2.0, f64::NAN, 5.0, 1.0, 3.0, f64::INFINITY, 4.0, 8.0];
         for kind in [FloatAggregate::Sum, FloatAggregate::Average, VARIANCE] {
             for width in 1..=4 {
-                let mut frame = sliding(kind);
+                let mut frame = sliding_accumulator(kind);
                 for at in 0..values.len() {
                     frame.update_batch(&column(&values[at..=at])).unwrap();
                     if at >= width {

@@ -53,7 +53,7 @@ pub fn as_float(number: Expr, from: &DataType, to: &DataType) -> Expr {
 
 /// Converts a number of type `from` for comparison with a float of type `other`. A constant becomes a REAL if that is
 /// exact.
-pub fn for_comparison(number: Expr, from: &DataType, other: &DataType) -> Expr {
+pub fn coerce_for_comparison(number: Expr, from: &DataType, other: &DataType) -> Expr {
     match as_float(number, from, &DataType::Float64) {
         Expr::Literal(value, metadata) => match double_of(&value).map(|double| (double, double as f32)) {
             Some((double, single)) if *other == DataType::Float32 && f64::from(single) == double => lit(single),
@@ -81,8 +81,11 @@ mod tests {
     #[test]
     fn a_constant_compared_with_a_real_becomes_a_real_if_exact() {
         let decimal = |unscaled| lit(ScalarValue::Decimal128(Some(unscaled), 8, 2));
-        assert_eq!(for_comparison(decimal(150), &DECIMAL, &DataType::Float32), lit(1.5_f32));
-        assert_eq!(for_comparison(decimal(10), &DECIMAL, &DataType::Float32), lit(0.1_f64));
-        assert_eq!(for_comparison(lit(16_777_217_i64), &DataType::Int64, &DataType::Float32), lit(16_777_217.0_f64));
+        assert_eq!(coerce_for_comparison(decimal(150), &DECIMAL, &DataType::Float32), lit(1.5_f32));
+        assert_eq!(coerce_for_comparison(decimal(10), &DECIMAL, &DataType::Float32), lit(0.1_f64));
+        assert_eq!(
+            coerce_for_comparison(lit(16_777_217_i64), &DataType::Int64, &DataType::Float32),
+            lit(16_777_217.0_f64)
+        );
     }
 }

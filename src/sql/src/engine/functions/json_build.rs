@@ -18,10 +18,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The internal functions that the aggregates are rewritten to.
-pub const VALUE: &str = "json_value";
-pub const MEMBER: &str = "json_member";
-pub const JOINED: &str = "json_joined";
-pub const OBJECT: &str = "json_object_of";
+pub const VALUE_FUNCTION: &str = "json_value";
+pub const MEMBER_FUNCTION: &str = "json_member";
+pub const JOINED_FUNCTION: &str = "json_joined";
+pub const OBJECT_FUNCTION: &str = "json_object_of";
 
 /// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
 /// lost when a plan is sent to another instance.
@@ -29,7 +29,7 @@ const JSON: DataType = DataType::LargeUtf8;
 
 /// Whether a function converts its arguments to JSON.
 pub fn converts_arguments_to_json(function: &str) -> bool {
-    ["to_json", "json_build_array", "json_build_object", VALUE, MEMBER].contains(&function)
+    ["to_json", "json_build_array", "json_build_object", VALUE_FUNCTION, MEMBER_FUNCTION].contains(&function)
 }
 
 /// Prepares an argument of such a function, so that JSON can be distinguished from plain strings.
@@ -55,10 +55,10 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
             build_object,
         )
         .udf(),
-        Function::new(VALUE, |types| values(types, VALUE, 1..=1), json, value).udf(),
-        Function::new(MEMBER, |types| values(types, MEMBER, 2..=2), json, member).udf(),
-        Function::new(JOINED, list, json, |args, _| joined(args, ["[", "]"])).udf(),
-        Function::new(OBJECT, list, json, |args, _| joined(args, ["{ ", " }"])).udf(),
+        Function::new(VALUE_FUNCTION, |types| values(types, VALUE_FUNCTION, 1..=1), json, value).udf(),
+        Function::new(MEMBER_FUNCTION, |types| values(types, MEMBER_FUNCTION, 2..=2), json, member).udf(),
+        Function::new(JOINED_FUNCTION, list, json, |args, _| joined(args, ["[", "]"])).udf(),
+        Function::new(OBJECT_FUNCTION, list, json, |args, _| joined(args, ["{ ", " }"])).udf(),
     ]
 }
 
@@ -78,7 +78,7 @@ fn values(types: &[DataType], name: &str, count: RangeInclusive<usize>) -> DfRes
 fn list(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [DataType::List(_)] => Ok(vec![DataType::new_list(DataType::Utf8View, true)]),
-        _ => wrong_types(JOINED),
+        _ => wrong_types(JOINED_FUNCTION),
     }
 }
 

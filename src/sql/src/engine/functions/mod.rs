@@ -52,7 +52,7 @@ use datafusion::logical_expr::{
 use datafusion::scalar::ScalarValue;
 pub use intervals::interval_text;
 use model::{Code, Error};
-pub use rows::{only_row, too_many_rows};
+pub use rows::{single_row_value, too_many_rows};
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
@@ -156,7 +156,7 @@ impl ScalarUDFImpl for Function {
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
         // Several functions share one `coerce`, which does not know the name to report.
-        let written = if self.name == series::LIST { series::NAME } else { self.name };
+        let written = if self.name == series::AS_ARRAY_FUNCTION { series::NAME } else { self.name };
         (self.coerce)(types).or_else(|_| wrong_types(written))
     }
 

@@ -11,15 +11,21 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use std::sync::Arc;
 
 /// The internal functions that the aggregates are rewritten to.
-pub const AT_FRACTION: &str = "value_at_fraction";
-pub const INTERPOLATED: &str = "interpolated_at_fraction";
-pub const MOST_FREQUENT: &str = "most_frequent";
+pub const PERCENTILE_DISC_FUNCTION: &str = "value_at_fraction";
+pub const PERCENTILE_CONT_FUNCTION: &str = "interpolated_at_fraction";
+pub const MODE_FUNCTION: &str = "most_frequent";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![
-        Function::new(AT_FRACTION, list_and_fraction, element, at_fraction).udf(),
-        Function::new(INTERPOLATED, numbers_and_fraction, |_| Ok(nullable(DataType::Float64)), interpolated).udf(),
-        Function::new(MOST_FREQUENT, one_list, element, most_frequent).udf(),
+        Function::new(PERCENTILE_DISC_FUNCTION, list_and_fraction, element, at_fraction).udf(),
+        Function::new(
+            PERCENTILE_CONT_FUNCTION,
+            numbers_and_fraction,
+            |_| Ok(nullable(DataType::Float64)),
+            interpolated,
+        )
+        .udf(),
+        Function::new(MODE_FUNCTION, one_list, element, most_frequent).udf(),
     ]
 }
 

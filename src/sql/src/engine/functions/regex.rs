@@ -1,4 +1,5 @@
-//! `regexp_replace`, with PostgreSQL's replacements: `\1` to `\9` are groups, `\&` is the whole match, `\\` a backslash.
+//! `regexp_replace`, with PostgreSQL's replacements: `\1` to `\9` are groups, `\&` is the whole match, `\\` a
+//! backslash.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::{Function, each_row, is_text, text, wrong_types};

@@ -31,7 +31,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 /// Builds an expression that returns `value`, and fails if `rows` is more than one.
-pub fn only_row(value: Expr, rows: Expr) -> Expr {
+pub fn single_row_value(value: Expr, rows: Expr) -> Expr {
     call(ONLY_ROW.clone(), vec![value, rows])
 }
 

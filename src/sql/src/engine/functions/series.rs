@@ -21,13 +21,13 @@ use std::sync::Arc;
 
 pub const NAME: &str = "generate_series";
 /// The name of the function that returns a series as an array.
-pub const LIST: &str = "series_as_array";
+pub const AS_ARRAY_FUNCTION: &str = "series_as_array";
 
 const DAYS_PER_MONTH: i64 = 30;
 const NANOS_PER_DAY: i64 = 86_400_000_000_000;
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
-    vec![Function::new(LIST, arguments, list_type, lists).udf()]
+    vec![Function::new(AS_ARRAY_FUNCTION, arguments, list_type, lists).udf()]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

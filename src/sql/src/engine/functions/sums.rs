@@ -213,7 +213,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
         if let Some(kind) = self.of_floats(args.expr_fields, args.is_distinct) {
-            return Ok(float_aggregates::sliding(kind));
+            return Ok(float_aggregates::sliding_accumulator(kind));
         }
         match self.finish_of(args.expr_fields) {
             Some(_) => self.accumulator(args),
@@ -234,7 +234,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn GroupsAccumulator>> {
         if let Some(kind) = self.of_floats(args.expr_fields, args.is_distinct) {
-            return Ok(float_aggregates::groups(kind));
+            return Ok(float_aggregates::groups_accumulator(kind));
         }
         match self.finish_of(args.expr_fields) {
             Some(finish) => Ok(Box::new(GroupedAccumulator { finish, sums: Vec::new(), counts: Vec::new() })),

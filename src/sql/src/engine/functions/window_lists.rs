@@ -141,7 +141,7 @@ impl Accumulator for MemoryTrackingAccumulator {
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         let list = self.list.evaluate()?;
-        if let Some(account) = function_memory::current_account() {
+        if let Some(account) = function_memory::current_function_memory() {
             let bytes = size_of_scalar(&list)?.total();
             account.reserve_until_end(bytes.saturating_mul(self.rows.max(1)))?;
         }

@@ -10,7 +10,7 @@
 //! duration of the poll, and tasks that the plan spawns inherit it.
 
 use crate::engine::limits::memory::QueryPool;
-use crate::engine::limits::value_size::{ValueSize, check_allocation, is_long, size_of, size_of_scalar};
+use crate::engine::limits::value_size::{ValueSize, check_allocation, may_be_large, size_of, size_of_scalar};
 use datafusion::arrow::array::{Array, ArrayData, ArrayRef, AsArray, UInt32Array};
 use datafusion::arrow::buffer::Buffer;
 use datafusion::arrow::compute::take;
@@ -158,7 +158,7 @@ fn with_account<T>(made: &Arc<FunctionMemory>, step: impl FnOnce() -> T) -> T {
 }
 
 /// Returns the account of the query that is running on this thread; None during planning.
-pub fn current_account() -> Option<Arc<FunctionMemory>> {
+pub fn current_function_memory() -> Option<Arc<FunctionMemory>> {
     CURRENT_ACCOUNT.with_borrow(Clone::clone)
 }
 
@@ -190,7 +190,7 @@ impl JoinSetTracer for AccountPropagator {
         &self,
         mut task: BoxFuture<'static, Box<dyn Any + Send>>,
     ) -> BoxFuture<'static, Box<dyn Any + Send>> {
-        let Some(made) = current_account() else { return task };
+        let Some(made) = current_function_memory() else { return task };
         std::future::poll_fn(move |context| with_account(&made, || task.poll_unpin(context))).boxed()
     }
 
@@ -198,7 +198,7 @@ impl JoinSetTracer for AccountPropagator {
         &self,
         block: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
     ) -> Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> {
-        let Some(made) = current_account() else { return block };
+        let Some(made) = current_function_memory() else { return block };
         Box::new(move || with_account(&made, block))
     }
 }
@@ -210,7 +210,7 @@ pub fn call_tracked(
     args: ScalarFunctionArgs,
     call: impl FnOnce(ScalarFunctionArgs) -> DfResult<ColumnarValue>,
 ) -> DfResult<ColumnarValue> {
-    let Some(made) = current_account() else { return call(args) };
+    let Some(made) = current_function_memory() else { return call(args) };
     let rows = args.number_rows;
     if is_same_for_all(&args) {
         let one = |arg: ColumnarValue| match arg {
@@ -220,7 +220,7 @@ pub fn call_tracked(
         let args = ScalarFunctionArgs { args: args.args.into_iter().map(one).collect(), number_rows: 1, ..args };
         return made.repeat_for_rows(call(args)?.into_array(1)?, rows);
     }
-    if !is_long(args.return_field.data_type()) {
+    if !may_be_large(args.return_field.data_type()) {
         return call(args);
     }
     match call(args)? {

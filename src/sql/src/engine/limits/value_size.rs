@@ -129,7 +129,7 @@ pub fn check_allocation(bytes: usize) -> DfResult<()> {
 }
 
 /// Whether values of a type may be long.
-pub fn is_long(ty: &DataType) -> bool {
+pub fn may_be_large(ty: &DataType) -> bool {
     ty.is_string() || ty.is_binary() || ty.is_nested()
 }
 
@@ -162,7 +162,7 @@ fn growth_of(function: &str) -> Growth {
 pub fn check(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
     let result_type = args.return_field.data_type();
     let growth = growth_of(function);
-    if matches!(growth, Growth::None) || !is_long(result_type) {
+    if matches!(growth, Growth::None) || !may_be_large(result_type) {
         return Ok(());
     }
     let mut size = ValueSize::default();

@@ -44,7 +44,7 @@ impl SplitDistinctOn {
     }
 
     /// Builds the DISTINCT ON over `input`, which is the projection or a plan with the same columns.
-    pub fn above(self, input: LogicalPlan) -> DfResult<LogicalPlan> {
+    pub fn build_over(self, input: LogicalPlan) -> DfResult<LogicalPlan> {
         let on = DistinctOn::try_new(self.keys, self.outputs, self.order, Arc::new(input))?;
         Ok(LogicalPlan::Distinct(Distinct::On(on)))
     }

@@ -12,20 +12,22 @@
 //! | `price(max(t.a))`, `twice(random())` | `with_arguments(... argument(NULL, '1.1') ..., '1.1', max(t.a))` |
 //! | `FROM f(random())`                  | the query, with a scalar subquery for the parameter: it runs once |
 //!
-//! A long argument that the function reads several times is passed too. Copies would grow exponentially with the depth of
-//! nested calls.
+//! A long argument that the function reads several times is passed too. Copies would grow exponentially with the depth
+//! of nested calls.
 
 use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS};
 use crate::engine::limits::depth;
 use crate::engine::plan::workarounds::outer_columns::CALL_PREFIX;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::{apply_alias, planned_name};
-use crate::engine::resolve::order::sorts_of;
+use crate::engine::resolve::order::sort_columns_of;
 use crate::engine::resolve::outputs::Naming;
 use crate::engine::resolve::scope::{QueryLevel, Relation, Scope};
 use crate::engine::rewrite::text;
-use crate::syntax::call::{ExprContents, FunctionCall, builtin, expression_of, position_of, substitute_parameters};
-use crate::syntax::fold;
+use crate::syntax::call::{
+    ExprContents, FunctionCall, builtin, expression_of, parameter_position, substitute_parameters,
+};
+use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, derived, quoted, select};
 use generics::walk;
 use model::{Code, Error, Result};
@@ -40,9 +42,9 @@ const COPIED_PARTS_MAX: usize = 128;
 
 impl Resolver<'_> {
     /// Resolves a call of a function that returns a single value.
-    pub fn call(&mut self, call: FunctionCall) -> Result<Expr> {
+    pub fn resolve_call(&mut self, call: FunctionCall) -> Result<Expr> {
         let FunctionCall { name, body, mut arguments } = call;
-        self.exprs(&mut arguments)?;
+        self.resolve_exprs(&mut arguments)?;
         let names = ArgumentNames::of(&mut arguments)?;
         let column = column_name(&name, &arguments);
         let mut value = self.in_function(&name, &names, |resolver| resolver.value_of(body, &column))?;
@@ -57,7 +59,7 @@ impl Resolver<'_> {
             let is_aggregated_column = aggregated.contains(&at) && ArgumentNames::of(argument)?.reads_outer_column();
             // An aggregate makes the caller's query a grouped one, even if the function does not use the argument.
             let must_stay = contents.is_volatile || contents.returns_rows || contents.reads_other_rows;
-            let copies = count_parts(&value, &|part| position_of(part) == Some(at))?.saturating_sub(1);
+            let copies = count_parts(&value, &|part| parameter_position(part) == Some(at))?.saturating_sub(1);
             // Passing a value to a subquery materializes the caller's rows, which a recursive term cannot do.
             let can_be_passed = !own.has_subquery || !self.is_in_recursive_term;
             let is_too_long = can_be_passed && copies * count_parts(argument, &|_| true)? > COPIED_PARTS_MAX;
@@ -75,13 +77,13 @@ impl Resolver<'_> {
     }
 
     /// Resolves a call in FROM, which becomes a derived table. Returns None for any other table factor.
-    pub fn call_in_from(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Option<Scope>> {
+    pub fn resolve_call_in_from(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Option<Scope>> {
         let TableFactor::Function { name, args, alias: table_alias, .. } = factor else { return Ok(None) };
         let Some(FunctionCall { name, mut body, mut arguments }) = FunctionCall::take(name, args) else {
             return Ok(None);
         };
         let table_alias: Option<TableAlias> = table_alias.take();
-        self.laterally(before, |resolver| resolver.exprs(&mut arguments))?;
+        self.with_lateral_scope(before, |resolver| resolver.resolve_exprs(&mut arguments))?;
         self.check_no_aggregate_or_window("the arguments of a function in FROM", &arguments)?;
         let mut names = ArgumentNames::of(&mut arguments)?;
         for argument in &mut arguments {
@@ -93,10 +95,10 @@ impl Resolver<'_> {
         let outputs = self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, Naming::Original))?;
         self.tables_to_rename.extend(names.qualifiers);
         self.substitute_arguments(&mut body, &arguments)?;
-        let shown = table_alias.as_ref().map_or(name, |alias| fold(&alias.name).text);
+        let shown = table_alias.as_ref().map_or(name, |alias| fold_case(&alias.name).text);
         let planned = self.unique_table_name(&shown, before);
         let columns = apply_alias(table_alias.as_ref(), outputs)?;
-        let sorts = sorts_of(&mut body);
+        let sorts = sort_columns_of(&mut body);
         *factor = derived(*body, alias(&planned), is_lateral);
         Ok(Some(Scope::of(Relation::new(Some(shown), planned, columns).ordered(&sorts))))
     }
@@ -145,7 +147,7 @@ impl Resolver<'_> {
             !contents.returns_rows && !contents.reads_other_rows
         };
         if let Some(mut value) = expression_of(&body).filter(has_one_value).cloned() {
-            self.exprs(&mut value)?;
+            self.resolve_exprs(&mut value)?;
             return Ok(value);
         }
         self.subquery(&mut body, Naming::Fixed(column))?;
@@ -191,14 +193,14 @@ impl ArgumentNames {
 impl walk::RewritingVisitor for ArgumentNames {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let defined = query.with.iter().flat_map(|with| &with.cte_tables);
-        self.tables.extend(defined.map(|cte| fold(&cte.alias.name).text));
+        self.tables.extend(defined.map(|cte| fold_case(&cte.alias.name).text));
         Ok(())
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         self.tables.extend(planned_name(factor));
         if let TableFactor::Table { name, .. } = factor {
-            self.tables.extend(name.0.last().and_then(|part| part.as_ident()).map(|name| fold(name).text));
+            self.tables.extend(name.0.last().and_then(|part| part.as_ident()).map(|name| fold_case(name).text));
         }
         Ok(())
     }
@@ -222,7 +224,7 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
     impl walk::ReadingVisitor for Operands {
         fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
             self.has_column |= matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
-            self.parameters.extend(position_of(expr));
+            self.parameters.extend(parameter_position(expr));
             Ok(())
         }
     }
@@ -232,7 +234,7 @@ fn aggregated_parameters(value: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> R
             if let Expr::Function(function) = expr
                 && let [ObjectNamePart::Identifier(name)] = &function.name.0[..]
                 && function.over.is_none()
-                && (self.0)(&fold(name).text)
+                && (self.0)(&fold_case(name).text)
             {
                 let mut operands = Operands::default();
                 walk::read(expr, &mut operands)?;

@@ -2,7 +2,7 @@
 //! would notice late, with a message in its own terms.
 
 use crate::engine::resolve::Resolver;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{Expr, ObjectNamePart, Query};
@@ -28,7 +28,7 @@ impl walk::ReadingVisitor for Calls<'_> {
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
         if let (Expr::Function(function), 0) = (expr, self.depth) {
-            let name = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
+            let name = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);
             self.has_window |= function.over.is_some();
             self.has_aggregate |= function.over.is_none() && name.is_some_and(|name| (self.is_aggregate)(&name));
         }

@@ -3,14 +3,14 @@
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::row_marker_of;
 use crate::engine::resolve::order::inherit_order;
-use crate::engine::resolve::outputs::{Naming, no_values};
-use crate::engine::resolve::scope::{QueryLevel, ambiguous, with_name_hint};
+use crate::engine::resolve::outputs::{Naming, empty_values};
+use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
 use crate::engine::resolve::select::strip_parentheses;
 use crate::engine::rewrite::text;
 use crate::functions;
 use crate::syntax::PUBLIC;
 use crate::syntax::call::FunctionCall;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::query;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -22,7 +22,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 impl Resolver<'_> {
     /// Resolves all names of a part of a query, in its subqueries too.
-    pub fn exprs(&mut self, part: &mut impl walk::Tree) -> Result<()> {
+    pub fn resolve_exprs(&mut self, part: &mut impl walk::Tree) -> Result<()> {
         let mut names =
             NameVisitor { resolver: self, resolved: Vec::new(), call: None, scalar: None, takes_row: false };
         walk::change(part, &mut names)
@@ -50,8 +50,8 @@ impl Resolver<'_> {
 
     fn qualified_column(&mut self, parts: &[Ident]) -> Result<Expr> {
         let (table, name) = match parts {
-            [table, name] => (fold(table).text, fold(name).text),
-            [schema, table, name] if fold(schema).text == PUBLIC => (fold(table).text, fold(name).text),
+            [table, name] => (fold_case(table).text, fold_case(name).text),
+            [schema, table, name] if fold_case(schema).text == PUBLIC => (fold_case(table).text, fold_case(name).text),
             _ => {
                 let name = parts.iter().map(ToString::to_string).collect::<Vec<_>>().join(".");
                 return Err(Error::new(Code::NoSuchColumn, format!("column {name} does not exist")));
@@ -163,7 +163,7 @@ struct NameVisitor<'r, 'a> {
 
 impl walk::RewritingVisitor for NameVisitor<'_, '_> {
     fn enter_query(&mut self, inner: &mut Query) -> Result<()> {
-        let mut inner = std::mem::replace(inner, query(SetExpr::Values(no_values())));
+        let mut inner = std::mem::replace(inner, query(SetExpr::Values(empty_values())));
         let naming = self.scalar.take();
         self.resolver.subquery(&mut inner, naming.as_deref().map_or(Naming::Original, Naming::Fixed))?;
         self.resolved.push(inner);
@@ -194,7 +194,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
 
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(call) = self.call.take() {
-            *expr = self.resolver.call(call)?;
+            *expr = self.resolver.resolve_call(call)?;
             return Ok(());
         }
         if let Some(table) = self.row_named(expr) {
@@ -205,7 +205,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
             return Ok(());
         }
         match expr {
-            Expr::Identifier(name) => *expr = self.resolver.unqualified_column(&fold(name).text)?,
+            Expr::Identifier(name) => *expr = self.resolver.unqualified_column(&fold_case(name).text)?,
             Expr::CompoundIdentifier(parts) => *expr = self.resolver.qualified_column(parts)?,
             Expr::Function(function) => {
                 self.check_clauses(function)?;
@@ -223,7 +223,7 @@ impl NameVisitor<'_, '_> {
     fn row_named(&self, expr: &Expr) -> Option<String> {
         match expr {
             Expr::QualifiedWildcard(name, _) => Some(last_of(name)),
-            Expr::Identifier(name) => Some(fold(name).text).filter(|name| self.resolver.is_row(name)),
+            Expr::Identifier(name) => Some(fold_case(name).text).filter(|name| self.resolver.is_row(name)),
             _ => None,
         }
     }
@@ -265,7 +265,7 @@ impl NameVisitor<'_, '_> {
         let FunctionArguments::List(list) = &mut function.args else { return };
         for arg in &mut list.args {
             if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) = arg
-                && self.resolver.is_row(&fold(name).text)
+                && self.resolver.is_row(&fold_case(name).text)
             {
                 *arg = FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(ObjectName::from(vec![name.clone()])));
             }
@@ -273,7 +273,8 @@ impl NameVisitor<'_, '_> {
     }
 
     fn count_rows(&mut self, function: &mut Function) -> Result<()> {
-        let is_count = matches!(&function.name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == "count");
+        let is_count =
+            matches!(&function.name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == "count");
         let FunctionArguments::List(FunctionArgumentList { duplicate_treatment, args, .. }) = &mut function.args else {
             return Ok(());
         };
@@ -294,7 +295,7 @@ fn row_as_value() -> Error {
 }
 
 fn last_of(name: &ObjectName) -> String {
-    name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text).unwrap_or_default()
+    name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text).unwrap_or_default()
 }
 
 pub fn no_such_table_in_from(table: &str) -> Error {
@@ -330,7 +331,7 @@ impl QueryLevel {
         let mut positions = (0..self.outputs.len()).filter(|at| self.outputs[*at].name == name);
         let Some(first) = positions.next() else { return Ok(None) };
         match positions.any(|at| self.outputs[at].expr != self.outputs[first].expr) {
-            true => Err(ambiguous(name, true)),
+            true => Err(ambiguous_column_error(name, true)),
             false => Ok(Some(first)),
         }
     }

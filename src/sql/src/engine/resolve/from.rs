@@ -1,15 +1,15 @@
 //! Resolves FROM: finds the tables and columns that a query can see, and rewrites USING and NATURAL joins with ON.
 
-use crate::cluster::WHOLE_TABLE;
+use crate::cluster::HIDDEN_COLUMNS_SCHEMA;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::labels::value_column;
-use crate::engine::resolve::order::sorts_of;
+use crate::engine::resolve::order::sort_columns_of;
 use crate::engine::resolve::outputs::{Naming, Output};
 use crate::engine::resolve::scope::{Column, QueryLevel, Relation, Scope, unused_name, with_name_hint};
 use crate::engine::rewrite::{binary, boolean, call};
 use crate::syntax::PUBLIC;
 use crate::syntax::balance::balance;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
 use model::{Code, Error, Result, Table};
 use sqlparser::ast::{
@@ -35,19 +35,19 @@ enum Side {
 pub fn apply_alias(alias: Option<&TableAlias>, outputs: Vec<Output>) -> Result<Vec<(String, String)>> {
     let names = alias.map_or(&[][..], |alias| &alias.columns[..]);
     if names.len() > outputs.len() {
-        let name = alias.map(|alias| fold(&alias.name).text).unwrap_or_default();
+        let name = alias.map(|alias| fold_case(&alias.name).text).unwrap_or_default();
         let message = format!("\"{name}\" has {} columns, but {} column aliases", outputs.len(), names.len());
         return Err(Error::new(Code::InvalidStatement, message));
     }
     let name = |(at, output): (usize, Output)| match names.get(at) {
-        Some(column) => (fold(&column.name).text, output.planned),
+        Some(column) => (fold_case(&column.name).text, output.planned),
         None => (output.name, output.planned),
     };
     Ok(outputs.into_iter().enumerate().map(name).collect())
 }
 
 impl Resolver<'_> {
-    pub fn from(&mut self, from: &mut Vec<TableWithJoins>) -> Result<Scope> {
+    pub fn resolve_from(&mut self, from: &mut Vec<TableWithJoins>) -> Result<Scope> {
         let mut before = Vec::with_capacity(from.len());
         for tables in from.iter_mut() {
             let scope = self.joined(tables, &mut before)?;
@@ -78,7 +78,7 @@ impl Resolver<'_> {
     }
 
     fn factor(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Scope> {
-        if let Some(scope) = self.call_in_from(factor, before)? {
+        if let Some(scope) = self.resolve_call_in_from(factor, before)? {
             return Ok(scope);
         }
         without_lateral_before_unnest(factor);
@@ -86,37 +86,39 @@ impl Resolver<'_> {
             TableFactor::Table { name, alias, args: None, .. } => self.table(name, alias, before),
             TableFactor::Table { name, alias: table_alias, args: Some(TableFunctionArgs { args, .. }), .. }
             | TableFactor::Function { name, alias: table_alias, args, .. } => {
-                let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
+                let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);
                 if let Some(name) = function.as_deref().filter(|name| self.schema.routine(name).is_none()) {
                     crate::functions::check(name)?;
                 }
                 for argument in args {
                     if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument {
-                        self.laterally(before, |resolver| resolver.exprs(value))?;
+                        self.with_lateral_scope(before, |resolver| resolver.resolve_exprs(value))?;
                     }
                 }
                 Ok(self.function(function.unwrap_or_default(), table_alias, 1, before))
             }
             TableFactor::UNNEST { alias: table_alias, array_exprs, .. } => {
-                self.laterally(before, |resolver| resolver.exprs(array_exprs))?;
+                self.with_lateral_scope(before, |resolver| resolver.resolve_exprs(array_exprs))?;
                 Ok(self.function("unnest".to_owned(), table_alias, array_exprs.len(), before))
             }
             TableFactor::Derived { lateral, subquery, alias: table_alias, .. } => {
                 let outputs = match lateral {
-                    true => self.laterally(before, |resolver| resolver.subquery(subquery, Naming::Original))?,
+                    true => {
+                        self.with_lateral_scope(before, |resolver| resolver.subquery(subquery, Naming::Original))?
+                    }
                     false => self.derived(subquery, before)?,
                 };
-                let name = table_alias.as_ref().map(|alias| fold(&alias.name).text);
+                let name = table_alias.as_ref().map(|alias| fold_case(&alias.name).text);
                 let planned = self.unique_table_name(name.as_deref().unwrap_or("__query"), before);
                 let columns = apply_alias(table_alias.as_ref(), outputs)?;
                 *table_alias = Some(alias(&planned));
-                Ok(Scope::of(Relation::new(name, planned, columns).ordered(&sorts_of(subquery))))
+                Ok(Scope::of(Relation::new(name, planned, columns).ordered(&sort_columns_of(subquery))))
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => self.joined(table_with_joins, before),
             TableFactor::NestedJoin { table_with_joins, alias: Some(table_alias) } => {
                 let level = QueryLevel::of(self.joined(table_with_joins, before)?);
                 let columns = level.scopes.iter().flat_map(|scope| &scope.columns).cloned().collect::<Vec<_>>();
-                let name = fold(&table_alias.name).text;
+                let name = fold_case(&table_alias.name).text;
                 let planned = self.unique_table_name(&name, before);
                 let outputs = Naming::Original.apply(&columns, &level, |_| false);
                 let items = columns.into_iter().zip(&outputs).map(|(column, output)| level.item(column.expr, output));
@@ -130,7 +132,11 @@ impl Resolver<'_> {
     }
 
     /// Runs `resolve` with the earlier tables of the same FROM in scope.
-    pub fn laterally<T>(&mut self, before: &mut Vec<Scope>, resolve: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    pub fn with_lateral_scope<T>(
+        &mut self,
+        before: &mut Vec<Scope>,
+        resolve: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         self.levels.push(QueryLevel { scopes: std::mem::take(before), ..QueryLevel::default() });
         let resolved = resolve(self);
         *before = self.levels.pop().unwrap_or_default().scopes;
@@ -148,9 +154,9 @@ impl Resolver<'_> {
 
     /// Returns the scope of a table function. By default its column is named after its alias, or after the function.
     fn function(&self, name: String, table_alias: &mut Option<TableAlias>, width: usize, before: &[Scope]) -> Scope {
-        let name = table_alias.as_ref().map_or(name, |alias| fold(&alias.name).text);
+        let name = table_alias.as_ref().map_or(name, |alias| fold_case(&alias.name).text);
         let mut columns: Vec<String> =
-            table_alias.iter().flat_map(|alias| &alias.columns).map(|column| fold(&column.name).text).collect();
+            table_alias.iter().flat_map(|alias| &alias.columns).map(|column| fold_case(&column.name).text).collect();
         columns.resize(width.max(columns.len()), name.clone());
         let planned = self.unique_table_name(&name, before);
         let inner: Vec<String> = (0..columns.len()).map(value_column).collect();
@@ -167,15 +173,15 @@ impl Resolver<'_> {
         before: &[Scope],
     ) -> Result<Scope> {
         let parts: Vec<String> =
-            name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold(part).text).collect();
+            name.0.iter().filter_map(ObjectNamePart::as_ident).map(|part| fold_case(part).text).collect();
         let (schema, table) = match &parts[..] {
             [table] => (None, table),
             [schema, table] => (Some(schema.as_str()), table),
             _ => return Err(self.no_such_table(&name.to_string(), None)),
         };
-        let shown = table_alias.as_ref().map_or_else(|| table.clone(), |alias| fold(&alias.name).text);
+        let shown = table_alias.as_ref().map_or_else(|| table.clone(), |alias| fold_case(&alias.name).text);
         let planned = self.unique_table_name(&shown, before);
-        let relation = if let (None, Some(defined)) = (schema, self.defined(table)?) {
+        let relation = if let (None, Some(defined)) = (schema, self.find_cte(table)?) {
             *name = ObjectName::from(vec![quoted(&defined.planned)]);
             let outputs =
                 defined.columns.iter().map(|(name, planned)| Output { name: name.clone(), planned: planned.clone() });
@@ -183,21 +189,21 @@ impl Resolver<'_> {
                 .ordered(&defined.sorts)
         } else {
             let (columns, stored) = self.columns_of(schema, table)?;
-            let outputs = columns.into_iter().map(Output::as_planned).collect();
+            let outputs = columns.into_iter().map(Output::with_same_planner_name).collect();
             Relation {
                 table: stored,
                 ..Relation::new(Some(shown), planned, apply_alias(table_alias.as_ref(), outputs)?)
             }
         };
         let is_called_so =
-            matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == relation.planned);
+            matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == relation.planned);
         *table_alias = (!is_called_so).then(|| alias(&relation.planned));
         Ok(Scope::of(relation))
     }
 
     /// Returns the columns of a stored table or of a view.
     fn columns_of(&self, schema: Option<&str>, name: &str) -> Result<(Vec<String>, Option<Arc<Table>>)> {
-        let is_whole = schema == Some(WHOLE_TABLE);
+        let is_whole = schema == Some(HIDDEN_COLUMNS_SCHEMA);
         if let Some(columns) = self.schema.system_columns(schema.unwrap_or(PUBLIC), name) {
             return Ok((columns.iter().map(|(name, _)| (*name).to_owned()).collect(), None));
         }
@@ -241,7 +247,7 @@ impl Resolver<'_> {
         };
         let names = match constraint {
             JoinConstraint::Using(names) => {
-                names.iter().filter_map(|name| name.0.last()?.as_ident()).map(|name| fold(name).text).collect()
+                names.iter().filter_map(|name| name.0.last()?.as_ident()).map(|name| fold_case(name).text).collect()
             }
             JoinConstraint::Natural => common_names(&left, &right)?,
             JoinConstraint::On(_) => Vec::new(),
@@ -254,7 +260,7 @@ impl Resolver<'_> {
         if let JoinConstraint::On(condition) = constraint {
             let sides = [left.columns.len(), left.relations.len()];
             self.levels.push(QueryLevel::of(left.merge(right)?));
-            self.exprs(condition)?;
+            self.resolve_exprs(condition)?;
             self.check_no_aggregate_or_window("ON", condition)?;
             let both = self.levels.pop().and_then(|mut level| level.scopes.pop()).unwrap_or_default();
             return Ok(one_side(both, sides, shows));
@@ -272,7 +278,7 @@ impl Resolver<'_> {
 /// Rewrites `LATERAL unnest(...)` as `unnest(...)`. The parser reads it as a call of an ordinary function.
 fn without_lateral_before_unnest(factor: &mut TableFactor) {
     let TableFactor::Function { name, args, alias, .. } = factor else { return };
-    if !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold(name).text == "unnest") {
+    if !matches!(&name.0[..], [ObjectNamePart::Identifier(name)] if fold_case(name).text == "unnest") {
         return;
     }
     let array = |arg: &FunctionArg| match arg {
@@ -428,7 +434,7 @@ pub fn planned_name(factor: &TableFactor) -> Option<String> {
         TableFactor::Table { name, alias: None, .. } => name.0.last()?.as_ident()?,
         _ => return None,
     };
-    Some(fold(name).text)
+    Some(fold_case(name).text)
 }
 
 /// Returns the marker column of a relation.

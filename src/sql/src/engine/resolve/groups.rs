@@ -5,7 +5,7 @@ use crate::engine::resolve::Resolver;
 use crate::engine::resolve::scope::{QueryLevel, Relation};
 use crate::engine::resolve::select::{ordinal, strip_parentheses};
 use crate::engine::rewrite::{call, one, text};
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::column;
 use generics::walk;
 use model::Result;
@@ -58,7 +58,7 @@ impl Resolver<'_> {
             }
             Expr::Tuple(keys) => return keys.iter_mut().try_for_each(|key| self.group_key(key, has_sets)),
             Expr::Identifier(name) => {
-                let (name, level) = (fold(name).text, self.levels.last());
+                let (name, level) = (fold_case(name).text, self.levels.last());
                 match level {
                     Some(level) if level.column(&name)?.is_none() => level.output(&name)?,
                     _ => None,
@@ -71,7 +71,7 @@ impl Resolver<'_> {
             *key = self.copy_of_output(at)?;
             return Ok(());
         }
-        self.exprs(key)?;
+        self.resolve_exprs(key)?;
         // An expression that occurs in the select list means the first such column.
         let outputs = self.levels.last().map_or(&[][..], |level| &level.outputs);
         if let Some(at) = outputs.iter().position(|output| has_sets && as_written(&output.expr) == key) {
@@ -172,7 +172,7 @@ impl<'a> UngroupedColumns<'a> {
 
     fn is_aggregate(&self, expr: &Expr) -> bool {
         let Expr::Function(function) = expr else { return false };
-        let name = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
+        let name = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);
         function.over.is_none() && name.is_some_and(|name| (self.is_aggregate)(&name))
     }
 }

@@ -1,7 +1,7 @@
 //! Default names of result columns without an alias, as in PostgreSQL.
 
 use crate::syntax::UNNAMED;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::types::column_type;
 use model::ColumnType;
 use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectItem, SetExpr, TrimWhereField};
@@ -20,8 +20,10 @@ enum NameStrength {
 
 fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
     let word = match expr {
-        Expr::Identifier(name) => return Some((fold(name).text, NameStrength::Strong)),
-        Expr::CompoundIdentifier(names) => return names.last().map(|name| (fold(name).text, NameStrength::Strong)),
+        Expr::Identifier(name) => return Some((fold_case(name).text, NameStrength::Strong)),
+        Expr::CompoundIdentifier(names) => {
+            return names.last().map(|name| (fold_case(name).text, NameStrength::Strong));
+        }
         Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return derive_name(inner),
         Expr::CompoundFieldAccess { root, .. } => return derive_name(root),
         Expr::Cast { expr: inner, data_type, .. } => {
@@ -33,7 +35,7 @@ fn derive_name(expr: &Expr) -> Option<(String, NameStrength)> {
             return Some(prefer_inner(else_result.as_deref().and_then(derive_name), "case"));
         }
         Expr::Function(function) => match function.name.0.last()? {
-            ObjectNamePart::Identifier(name) => return Some((fold(name).text, NameStrength::Strong)),
+            ObjectNamePart::Identifier(name) => return Some((fold_case(name).text, NameStrength::Strong)),
             _ => return None,
         },
         Expr::Subquery(query) => return first_column_name(&query.body),
@@ -71,7 +73,7 @@ fn first_column_name(body: &SetExpr) -> Option<(String, NameStrength)> {
         SetExpr::Values(_) => Some((value_column(0), NameStrength::Strong)),
         SetExpr::Select(select) => match select.projection.first()? {
             SelectItem::UnnamedExpr(expr) => derive_name(expr).map(|(name, _)| (name, NameStrength::Strong)),
-            SelectItem::ExprWithAlias { alias, .. } => Some((fold(alias).text, NameStrength::Strong)),
+            SelectItem::ExprWithAlias { alias, .. } => Some((fold_case(alias).text, NameStrength::Strong)),
             _ => None,
         },
         _ => None,

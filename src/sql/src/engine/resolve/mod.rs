@@ -65,7 +65,7 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         copies: CopyBudget::new(),
     };
     let outputs = resolver.subquery(query, Naming::Original)?;
-    rename::tables(query, &resolver.tables_to_rename)?;
+    rename::rename_tables(query, &resolver.tables_to_rename)?;
     Ok(outputs)
 }
 
@@ -105,7 +105,7 @@ impl Resolver<'_> {
     fn query(&mut self, query: &mut Query, naming: Naming<'_>) -> Result<Vec<Output>> {
         let known = self.ctes.len();
         if let Some(with) = &mut query.with {
-            self.with(with)?;
+            self.define_ctes(with)?;
         }
         without_parentheses(query);
         let outputs = match &mut *query.body {
@@ -119,9 +119,9 @@ impl Resolver<'_> {
             }
         };
         self.sort_returned_rows(query, &outputs);
-        self.exprs(&mut query.limit_clause)?;
+        self.resolve_exprs(&mut query.limit_clause)?;
         self.check_no_aggregate_or_window("LIMIT", &query.limit_clause)?;
-        self.exprs(&mut query.fetch)?;
+        self.resolve_exprs(&mut query.fetch)?;
         self.ctes.truncate(known);
         Ok(outputs)
     }
@@ -137,9 +137,9 @@ impl Resolver<'_> {
                 Ok(outputs)
             }
             SetExpr::Values(values) => {
-                values.rows.iter_mut().try_for_each(|row| self.exprs(&mut row.content))?;
+                values.rows.iter_mut().try_for_each(|row| self.resolve_exprs(&mut row.content))?;
                 let width = values.rows.first().map_or(0, |row| row.content.len());
-                Ok((0..width).map(|at| Output::as_planned(labels::value_column(at))).collect())
+                Ok((0..width).map(|at| Output::with_same_planner_name(labels::value_column(at))).collect())
             }
             SetExpr::Table(_) => {
                 Err(Error::new(Code::Unsupported, format!("{body} is not supported")).with_hint("write SELECT * FROM"))
@@ -163,7 +163,7 @@ impl Resolver<'_> {
                     let output = outputs.get(at).ok_or_else(|| select::no_such_position("ORDER BY", at))?;
                     *expr = Expr::Identifier(quoted(&output.planned));
                 }
-                None => self.exprs(expr).map_err(|error| match error.code {
+                None => self.resolve_exprs(expr).map_err(|error| match error.code {
                     Code::NoSuchColumn => error.with_hint(
                         "ORDER BY of a set operation can use only the columns of its result, which have the first query's names",
                     ),
@@ -179,10 +179,10 @@ impl Resolver<'_> {
 /// Removes redundant parentheses around the body of a query.
 fn without_parentheses(query: &mut Query) {
     while let SetExpr::Query(inner) = &mut *query.body {
-        if !crate::syntax::is_bare(inner) {
+        if !crate::syntax::has_only_body(inner) {
             break;
         }
-        let body = std::mem::replace(&mut inner.body, Box::new(SetExpr::Values(outputs::no_values())));
+        let body = std::mem::replace(&mut inner.body, Box::new(SetExpr::Values(outputs::empty_values())));
         query.body = body;
     }
 }

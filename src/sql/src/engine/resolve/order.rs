@@ -9,7 +9,7 @@ use crate::engine::resolve::Resolver;
 use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::scope::{QueryLevel, Relation};
 use crate::syntax::call::ExprContents;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::{self, alias, column, derived, quoted, without_joins};
 use sqlparser::ast::{
     Distinct, Expr, Function, FunctionArgumentClause, FunctionArguments, ObjectNamePart, OrderByExpr, OrderByKind,
@@ -26,7 +26,7 @@ const ORDER_SENSITIVE_AGGREGATES: [&str; 6] =
 const POSITIONAL_WINDOW_FUNCTIONS: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
 
 /// Returns the sort columns of a resolved query. Keys that it does not output are added as hidden columns.
-pub fn sorts_of(query: &mut Query) -> Vec<SortColumn> {
+pub fn sort_columns_of(query: &mut Query) -> Vec<SortColumn> {
     let Some(OrderByKind::Expressions(sorts)) = query.order_by.as_ref().map(|order_by| &order_by.kind) else {
         return Vec::new();
     };
@@ -73,7 +73,7 @@ impl Resolver<'_> {
             return;
         }
         let mut inner = Query { order_by: query.order_by.clone(), ..parts::query((*query.body).clone()) };
-        let sorts = sorts_of(&mut inner);
+        let sorts = sort_columns_of(&mut inner);
         if sorts.iter().all(|(name, _)| outputs.iter().any(|output| output.planned == *name)) {
             return;
         }
@@ -120,7 +120,7 @@ impl QueryLevel {
 
 /// Gives an order-sensitive aggregate or window function this order, unless it specifies its own.
 pub fn inherit_order(function: &mut Function, sorts: &[OrderByExpr]) {
-    let Some(name) = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text) else {
+    let Some(name) = function.name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text) else {
         return;
     };
     if sorts.is_empty() {

@@ -16,7 +16,7 @@ pub struct Output {
 
 impl Output {
     /// Creates a column whose name the planner can use unchanged.
-    pub fn as_planned(name: String) -> Self {
+    pub fn with_same_planner_name(name: String) -> Self {
         Self { planned: name.clone(), name }
     }
 }
@@ -80,6 +80,6 @@ impl QueryLevel {
 }
 
 /// Returns an empty VALUES, a placeholder for a query that was taken out of the tree.
-pub fn no_values() -> Values {
+pub fn empty_values() -> Values {
     Values { explicit_row: false, value_keyword: false, rows: Vec::new() }
 }

@@ -8,7 +8,7 @@ use sqlparser::ast::{Expr, Query, TableFactor};
 use std::collections::BTreeSet;
 
 /// Renames these tables wherever a resolved query references them.
-pub fn tables(query: &mut Query, names: &BTreeSet<String>) -> Result<()> {
+pub fn rename_tables(query: &mut Query, names: &BTreeSet<String>) -> Result<()> {
     if names.is_empty() { Ok(()) } else { walk::change(query, &mut TableRenamer(names)) }
 }
 

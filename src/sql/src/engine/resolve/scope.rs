@@ -1,7 +1,7 @@
 //! Scopes: the tables and columns that are visible at a point in a query, and name lookup in them.
 
 use crate::syntax::parts::column;
-use model::error::nearest;
+use model::error::closest_name;
 use model::{Code, Error, Result, Table};
 use sqlparser::ast::{Expr, Ident, OrderByExpr};
 use std::sync::Arc;
@@ -143,7 +143,9 @@ fn find_unique<'c>(columns: impl Iterator<Item = &'c Column>, name: &str) -> Res
     let mut found = columns.filter(|column| column.name == name);
     let first = found.next();
     match found.next() {
-        Some(second) => Err(ambiguous(name, first.is_some_and(|first| table_of(first) == table_of(second)))),
+        Some(second) => {
+            Err(ambiguous_column_error(name, first.is_some_and(|first| table_of(first) == table_of(second))))
+        }
         None => Ok(first),
     }
 }
@@ -156,7 +158,7 @@ fn table_of(column: &Column) -> Option<&Ident> {
 }
 
 /// Returns the error for a name that several columns have, in one table or in several.
-pub fn ambiguous(name: &str, of_one_table: bool) -> Error {
+pub fn ambiguous_column_error(name: &str, of_one_table: bool) -> Error {
     let (message, hint) = match of_one_table {
         true => ("occurs more than once", "give the columns different names with AS in the subquery"),
         false => ("is ambiguous", "qualify it with the table name"),
@@ -166,7 +168,7 @@ pub fn ambiguous(name: &str, of_one_table: bool) -> Error {
 
 /// Adds the most similar known name to the error as a hint.
 pub fn with_name_hint<'n>(error: Error, name: &str, known: impl IntoIterator<Item = &'n str>) -> Error {
-    match nearest(name, known.into_iter().filter(|known| *known != name)) {
+    match closest_name(name, known.into_iter().filter(|known| *known != name)) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
     }

@@ -7,7 +7,7 @@ use crate::engine::resolve::outputs::{Naming, Output};
 use crate::engine::resolve::scope::{Column, QueryLevel};
 use crate::engine::resolve::{Resolver, groups};
 use crate::engine::rewrite::call;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -24,14 +24,14 @@ impl Resolver<'_> {
         mut order_by: Option<&mut Option<OrderBy>>,
         naming: Naming<'_>,
     ) -> Result<Vec<Output>> {
-        let scope = self.from(&mut select.from)?;
+        let scope = self.resolve_from(&mut select.from)?;
         self.levels.push(QueryLevel::of(scope));
         self.expand_windows(select, order_by.as_deref_mut().and_then(Option::as_mut))?;
         let mut columns = self.columns(std::mem::take(&mut select.projection))?;
         if matches!(select.distinct, Some(Distinct::On(_))) {
             columns.iter_mut().for_each(|column| hide_number(&mut column.expr));
         }
-        self.exprs(&mut select.selection)?;
+        self.resolve_exprs(&mut select.selection)?;
         self.check_no_window("WHERE", &select.selection)?;
         let level = self.levels.last_mut().ok_or_else(|| Error::internal("a query has no scope"))?;
         (level.outputs, level.outputs_visible) = (columns, true);
@@ -39,9 +39,9 @@ impl Resolver<'_> {
             self.group_keys(keys)?;
             self.check_no_aggregate_or_window("GROUP BY", keys)?;
         }
-        self.exprs(&mut select.having)?;
+        self.resolve_exprs(&mut select.having)?;
         self.check_no_window("HAVING", &select.having)?;
-        self.exprs(&mut select.qualify)?;
+        self.resolve_exprs(&mut select.qualify)?;
         if let Some(Distinct::On(keys)) = &mut select.distinct {
             for key in keys {
                 if let Some(at) = self.sort_key(key)? {
@@ -80,13 +80,13 @@ impl Resolver<'_> {
                 SelectItem::UnnamedExpr(mut expr) => {
                     strip_column_parentheses(&mut expr);
                     let name = label(&expr);
-                    self.exprs(&mut expr)?;
+                    self.resolve_exprs(&mut expr)?;
                     columns.push(Column { name, expr });
                 }
                 SelectItem::ExprWithAlias { mut expr, alias } => {
                     strip_column_parentheses(&mut expr);
-                    self.exprs(&mut expr)?;
-                    columns.push(Column { name: fold(&alias).text, expr });
+                    self.resolve_exprs(&mut expr)?;
+                    columns.push(Column { name: fold_case(&alias).text, expr });
                 }
                 SelectItem::Wildcard(_) => {
                     let all = self.levels.last().into_iter().flat_map(|level| &level.scopes);
@@ -97,7 +97,7 @@ impl Resolver<'_> {
                     columns.extend(all.into_iter().cloned());
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                    let table = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold(name).text);
+                    let table = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);
                     columns.extend(self.columns_of_table(&table.unwrap_or_default())?);
                 }
                 other => return Err(Error::new(Code::Unsupported, format!("{other} in SELECT is not supported"))),
@@ -124,11 +124,11 @@ impl Resolver<'_> {
             return self.check_position("ORDER BY", at).map(Some);
         }
         if let (Expr::Identifier(name), Some(level)) = (&*key, self.levels.last())
-            && let Some(at) = level.output(&fold(name).text)?
+            && let Some(at) = level.output(&fold_case(name).text)?
         {
             return Ok(Some(at));
         }
-        self.exprs(key)?;
+        self.resolve_exprs(key)?;
         Ok(self.levels.last().and_then(|level| level.outputs.iter().position(|output| output.expr == *key)))
     }
 

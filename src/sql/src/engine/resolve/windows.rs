@@ -5,7 +5,7 @@
 
 use crate::engine::resolve::Resolver;
 use crate::engine::rewrite::CopyBudget;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
@@ -31,7 +31,7 @@ impl Resolver<'_> {
             sorts.iter_mut().try_for_each(|sort| walk::change(&mut sort.expr, &mut windows))?;
         }
         // An unknown name is an error even in an unused window.
-        self.exprs(&mut definitions)
+        self.resolve_exprs(&mut definitions)
     }
 }
 
@@ -52,14 +52,14 @@ impl Windows<'_> {
                 spec
             }
         };
-        match self.defined.insert(fold(name).text, spec) {
+        match self.defined.insert(fold_case(name).text, spec) {
             Some(_) => Err(invalid(name, "is defined more than once")),
             None => Ok(()),
         }
     }
 
     fn copy_of(&mut self, name: &Ident) -> Result<WindowSpec> {
-        let spec = self.defined.get(&fold(name).text).ok_or_else(|| {
+        let spec = self.defined.get(&fold_case(name).text).ok_or_else(|| {
             invalid(name, "does not exist").with_hint("define it in the WINDOW clause, before the windows that use it")
         })?;
         self.copies.take(&spec.partition_by, 1)?;
@@ -111,5 +111,5 @@ impl walk::RewritingVisitor for Windows<'_> {
 }
 
 fn invalid(window: &Ident, fault: &str) -> Error {
-    Error::new(Code::InvalidStatement, format!("window \"{}\" {fault}", fold(window).text))
+    Error::new(Code::InvalidStatement, format!("window \"{}\" {fault}", fold_case(window).text))
 }

@@ -3,10 +3,10 @@
 use crate::engine::plan::semantics::materialize;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::apply_alias;
-use crate::engine::resolve::order::{SortColumn, sorts_of};
-use crate::engine::resolve::outputs::{Naming, no_values};
+use crate::engine::resolve::order::{SortColumn, sort_columns_of};
+use crate::engine::resolve::outputs::{Naming, empty_values};
 use crate::engine::resolve::scope::unused_name;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, query};
 use model::{Code, Error, Result};
 use sqlparser::ast::{Cte, Query, SetExpr, SetOperator, TableAlias, With};
@@ -29,10 +29,10 @@ pub struct CteDefinition {
 
 impl Resolver<'_> {
     /// Defines the CTEs of a WITH for everything that follows. The caller removes them again.
-    pub fn with(&mut self, with: &mut With) -> Result<()> {
+    pub fn define_ctes(&mut self, with: &mut With) -> Result<()> {
         let first = self.ctes.len();
         for cte in &with.cte_tables {
-            let name = fold(&cte.alias.name).text;
+            let name = fold_case(&cte.alias.name).text;
             if self.ctes[first..].iter().any(|defined| defined.name == name) {
                 let message = format!("WITH defines \"{name}\" more than once");
                 return Err(Error::new(Code::InvalidStatement, message));
@@ -76,7 +76,7 @@ impl Resolver<'_> {
             };
             let defined = &mut self.ctes[at];
             (defined.columns, defined.is_later) = (columns, false);
-            defined.sorts = sorts_of(&mut cte.query);
+            defined.sorts = sort_columns_of(&mut cte.query);
             // When printed, `explicit` puts AS before the name, which WITH does not allow.
             cte.alias = TableAlias { explicit: false, ..alias(&defined.planned) };
         }
@@ -94,7 +94,7 @@ impl Resolver<'_> {
         };
         let (known, operands) = (self.ctes.len(), std::mem::replace(&mut self.operands, 1));
         if let Some(with) = with {
-            self.with(with)?;
+            self.define_ctes(with)?;
         }
         let outputs = self.body(left, Naming::Original)?;
         self.ctes[at].columns = apply_alias(Some(&cte.alias), outputs.clone())?;
@@ -117,7 +117,7 @@ impl Resolver<'_> {
             // Wrap a non-recursive query in parentheses. Otherwise the planner would keep only the terms of its UNION,
             // and ignore the other clauses.
             (false, _) => {
-                let whole = std::mem::replace(&mut *cte.query, query(SetExpr::Values(no_values())));
+                let whole = std::mem::replace(&mut *cte.query, query(SetExpr::Values(empty_values())));
                 *cte.query.body = SetExpr::Query(Box::new(whole));
             }
         }
@@ -127,7 +127,7 @@ impl Resolver<'_> {
     /// Returns the visible CTE with this name.
     ///
     /// Errors: `Unsupported` for a CTE that is defined later.
-    pub fn defined(&self, name: &str) -> Result<Option<&CteDefinition>> {
+    pub fn find_cte(&self, name: &str) -> Result<Option<&CteDefinition>> {
         match self.ctes.iter().rev().find(|defined| defined.name == name) {
             Some(defined) if defined.is_later => {
                 let message = format!("\"{name}\" of WITH RECURSIVE cannot be referenced before its definition");

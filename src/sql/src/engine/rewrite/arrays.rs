@@ -7,7 +7,7 @@ use model::Result;
 use sqlparser::ast::{Expr, Query};
 
 /// Rewrites the arrays that contain a column or a subquery. It runs last, since other rewrites look for `ARRAY[...]`.
-pub fn as_calls(query: &mut Query) -> Result<()> {
+pub fn rewrite_as_calls(query: &mut Query) -> Result<()> {
     walk::change(query, &mut Arrays { names: 0, before: Vec::new() })
 }
 

@@ -14,7 +14,7 @@ use crate::engine::functions::window_lists::window_variant_name;
 use crate::engine::functions::{bytes, json_build, matches, ordered_set, series, templates};
 use crate::engine::rewrite::{QueryRewriter, boolean, call, one, text};
 use crate::syntax::PUBLIC;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::literal;
 use model::{Code, ColumnType, Error, Result};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -58,12 +58,12 @@ impl QueryRewriter {
     /// Errors: `InvalidStatement` for clauses that the function does not take.
     pub fn rewrite_call(&self, function: &mut Function) -> Result<Option<Expr>> {
         let [ObjectNamePart::Identifier(ident)] = &function.name.0[..] else { return Ok(None) };
-        let name = fold(ident).text;
+        let name = fold_case(ident).text;
         // JSON and JSONB are one type, and so are lists and arrays.
         let name = match name.strip_prefix("jsonb_") {
             Some(rest) => format!("json_{rest}"),
             None if name == "to_jsonb" => "to_json".to_owned(),
-            None => crate::functions::array_name(&name).unwrap_or(name),
+            None => crate::functions::resolve_list_alias(&name).unwrap_or(name),
         };
         let plain = arguments(function);
         if let Some(moment) = current_time_literal(&name, rounded(self.now_us, &plain)) {
@@ -86,25 +86,25 @@ impl QueryRewriter {
             ("to_timestamp", [_, template]) if !is_strftime(template) => Some(call(templates::TO_TIMESTAMP, plain)),
             ("array_upper", [_, _]) => Some(call("array_length", plain)),
             ("array_lower", [_, _]) => Some(call("least", vec![call("array_length", plain), one()])),
-            (series::NAME, [_, _] | [_, _, _]) => Some(call("unnest", vec![call(series::LIST, plain)])),
+            (series::NAME, [_, _] | [_, _, _]) => Some(call("unnest", vec![call(series::AS_ARRAY_FUNCTION, plain)])),
             ("regexp_matches", [_, _] | [_, _, _]) => Some(call("unnest", vec![call(matches::MATCHES, plain)])),
-            ("mode", []) => Some(call(ordered_set::MOST_FREQUENT, vec![within_group_values(function)?])),
+            ("mode", []) => Some(call(ordered_set::MODE_FUNCTION, vec![within_group_values(function)?])),
             ("percentile_disc", [fraction]) => {
                 let fraction = fraction.clone();
-                Some(call(ordered_set::AT_FRACTION, vec![within_group_values(function)?, fraction]))
+                Some(call(ordered_set::PERCENTILE_DISC_FUNCTION, vec![within_group_values(function)?, fraction]))
             }
             // DataFusion's own function cuts the weight of its interpolation to six digits.
             ("percentile_cont" | "quantile_cont", [fraction]) if is_plain_ordered_set(function) => {
                 let fraction = fraction.clone();
-                Some(call(ordered_set::INTERPOLATED, vec![within_group_values(function)?, fraction]))
+                Some(call(ordered_set::PERCENTILE_CONT_FUNCTION, vec![within_group_values(function)?, fraction]))
             }
             ("json_agg", [value]) => {
-                let value = call(json_build::VALUE, vec![value.clone()]);
-                Some(call(json_build::JOINED, vec![array_agg(function, value)]))
+                let value = call(json_build::VALUE_FUNCTION, vec![value.clone()]);
+                Some(call(json_build::JOINED_FUNCTION, vec![array_agg(function, value)]))
             }
             ("json_object_agg", [_, _]) => {
-                let member = call(json_build::MEMBER, plain);
-                Some(call(json_build::OBJECT, vec![array_agg(function, member)]))
+                let member = call(json_build::MEMBER_FUNCTION, plain);
+                Some(call(json_build::OBJECT_FUNCTION, vec![array_agg(function, member)]))
             }
             _ => None,
         };

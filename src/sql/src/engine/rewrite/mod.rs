@@ -30,7 +30,7 @@ mod rows;
 mod typed;
 pub mod volatile;
 
-use crate::syntax::{fold, parts};
+use crate::syntax::{fold_case, parts};
 pub use calls::is_rewritten_aggregate;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -52,7 +52,7 @@ pub fn rewrite_query(query: &mut Query) -> Result<()> {
         query,
         &mut QueryRewriter { name_count: 0, now_us, copies: CopyBudget::new(), first_casts: HashMap::new() },
     )?;
-    arrays::as_calls(query)
+    arrays::rewrite_as_calls(query)
 }
 
 struct QueryRewriter {
@@ -157,7 +157,7 @@ impl QueryRewriter {
                     let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::Or, false))
                 }
-                None => self.row_of_any(left, compare_op, right)?,
+                None => self.rewrite_row_any(left, compare_op, right)?,
             },
             Expr::AllOp { left, compare_op, right } => match array_items(right) {
                 Some(list) => {
@@ -165,14 +165,16 @@ impl QueryRewriter {
                     let compare = |item: &Expr| binary(left.as_ref().clone(), compare_op.clone(), item.clone());
                     Some(chain_conditions(list.iter().map(compare), BinaryOperator::And, true))
                 }
-                None => self.row_of_all(left, compare_op, right)?,
+                None => self.rewrite_row_all(left, compare_op, right)?,
             },
             Expr::BinaryOp { op, .. } if is_unsupported_operator(op) => {
                 return Err(Error::new(Code::Unsupported, format!("operator {op} is not supported")));
             }
-            Expr::BinaryOp { left, op, right } => self.rows_of_comparison(left, op, right)?,
+            Expr::BinaryOp { left, op, right } => self.rewrite_row_comparison(left, op, right)?,
             Expr::InList { expr: row, list, negated } => rows::in_list(row, list, *negated, &mut self.copies)?,
-            Expr::InSubquery { expr: row, subquery, negated } => self.row_in_subquery(row, subquery, *negated)?,
+            Expr::InSubquery { expr: row, subquery, negated } => {
+                self.rewrite_row_in_subquery(row, subquery, *negated)?
+            }
             Expr::IsNull(row) => rows::test_each_value(row, Expr::IsNull),
             Expr::IsNotNull(row) => rows::test_each_value(row, Expr::IsNotNull),
             Expr::SimilarTo { negated, expr, pattern, escape_char } => {
@@ -400,7 +402,7 @@ fn hide_row_number(expr: &mut Expr) {
     if let Expr::Function(function) = expr
         && let Some(name) = function.name.0.last().and_then(|part| part.as_ident())
         && function.over.is_some()
-        && fold(name).text == "row_number"
+        && fold_case(name).text == "row_number"
     {
         *expr = call("as_written", vec![std::mem::replace(expr, null()), text("()")]);
     }

@@ -84,7 +84,7 @@ pub fn test_each_value(row: &Expr, test: impl Fn(Box<Expr>) -> Expr) -> Option<E
 
 impl QueryRewriter {
     /// Rewrites a comparison of two rows, or of a row and a single-row subquery.
-    pub fn rows_of_comparison(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
+    pub fn rewrite_row_comparison(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), row_of(right)) {
             (Some(l), Some(r)) => {
                 self.copies.take(left, 2)?;
@@ -103,14 +103,14 @@ impl QueryRewriter {
         }
     }
 
-    pub fn row_of_any(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
+    pub fn rewrite_row_any(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), subquery_of(right)) {
             (Some(row), Some(subquery)) => self.compare_with_any_row(row, op, subquery, false).map(Some),
             _ => Ok(None),
         }
     }
 
-    pub fn row_of_all(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
+    pub fn rewrite_row_all(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<Option<Expr>> {
         match (row_of(left), subquery_of(right)) {
             (Some(row), Some(subquery)) => {
                 self.compare_with_any_row(row, op, subquery, true).map(|any| Some(negated_if(true, any)))
@@ -119,7 +119,7 @@ impl QueryRewriter {
         }
     }
 
-    pub fn row_in_subquery(&mut self, row: &Expr, subquery: &Query, negated: bool) -> Result<Option<Expr>> {
+    pub fn rewrite_row_in_subquery(&mut self, row: &Expr, subquery: &Query, negated: bool) -> Result<Option<Expr>> {
         let Some(row) = row_of(row) else { return Ok(None) };
         let membership = self.compare_with_any_row(row, &BinaryOperator::Eq, subquery, false)?;
         Ok(Some(negated_if(negated, membership)))

@@ -7,7 +7,7 @@
 use crate::engine::errors::wrap;
 use crate::engine::run::gather::transform_local_nodes;
 use crate::engine::run::site::ExecutionSite;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -62,7 +62,7 @@ fn cancellable_filter(filter: &JoinFilter, site: &ExecutionSite) -> JoinFilter {
 #[derive(Debug)]
 struct CancellableCondition {
     condition: Arc<dyn PhysicalExpr>,
-    stop: Stop,
+    stop: StopFlag,
     deadline: Instant,
 }
 

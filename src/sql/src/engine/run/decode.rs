@@ -90,7 +90,7 @@ impl Decoder {
                 value.write_stored(&mut fills);
                 start
             });
-            ProjectedColumn { output, field: at + table.stored_offset(), ty: column.ty, fill }
+            ProjectedColumn { output, field: at + table.first_column_field(), ty: column.ty, fill }
         };
         let mut columns: Vec<ProjectedColumn> = projection.iter().enumerate().map(&mut wanted).collect();
         columns.sort_by_key(|wanted| wanted.field);

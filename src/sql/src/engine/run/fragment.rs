@@ -11,7 +11,7 @@ use crate::engine::run::lookups;
 use crate::engine::run::read_views::SharedReadViews;
 use crate::engine::run::site::{ExecutionSite, context_with_site};
 use crate::engine::run::split_batches;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use async_trait::async_trait;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
@@ -33,7 +33,7 @@ pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
 }
 
 /// Builds the execution context of a fragment from its request. Waits for the catalog version that it was planned on.
-pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: Stop) -> Result<ExecutionSite> {
+pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: StopFlag) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
     if schema.version() < request.catalog_version {

@@ -144,7 +144,10 @@ pub fn enable_lookups(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfR
 }
 
 /// Enables index lookups in the fragments of a router's plan, so that EXPLAIN shows them.
-pub fn for_explain(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub fn enable_lookups_for_explain(
+    plan: Arc<dyn ExecutionPlan>,
+    site: &ExecutionSite,
+) -> DfResult<Arc<dyn ExecutionPlan>> {
     let shown = plan.transform_up(&mut |node| {
         if !node.is::<GatherExec>() {
             return Ok(Transformed::no(node));

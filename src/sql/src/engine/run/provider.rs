@@ -1,6 +1,6 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
-use crate::cluster::{Schema, WHOLE_TABLE};
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::engine::errors::{missing_parameter, wrap};
 use crate::engine::functions::arrays::array_of;
 use crate::engine::limits::ROW_LIMIT_MAX;
@@ -30,7 +30,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::PartitionStream;
 use generics::{Plan, Tree};
-use model::error::nearest;
+use model::error::closest_name;
 use model::{Code, Error, Table, TableId, Value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -152,7 +152,7 @@ impl CatalogContext<'_> {
     fn no_such_table(&self, name: &str) -> Error {
         let error = Error::new(Code::NoSuchTable, format!("table \"{name}\" does not exist"));
         let names = self.schema.table_names();
-        match nearest(name, names.iter().map(String::as_str)) {
+        match closest_name(name, names.iter().map(String::as_str)) {
             Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
             None => error,
         }
@@ -167,7 +167,7 @@ fn streaming_table(rows: impl PartitionStream + 'static) -> DfResult<Arc<dyn Tab
 
 impl ContextProvider for CatalogContext<'_> {
     fn get_table_source(&self, name: TableReference) -> DfResult<Arc<dyn TableSource>> {
-        let is_whole = name.schema() == Some(WHOLE_TABLE);
+        let is_whole = name.schema() == Some(HIDDEN_COLUMNS_SCHEMA);
         let in_schema = name.schema().unwrap_or(PUBLIC);
         if let Some(columns) = self.schema.system_columns(in_schema, name.table()) {
             return streaming_table(SystemRows::new(Arc::clone(&self.schema), columns, (in_schema, name.table())));

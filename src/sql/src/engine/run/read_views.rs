@@ -80,7 +80,7 @@ pub fn begin(site: &ExecutionSite, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<
 }
 
 /// Counts the parts of a distributed plan that read storages: its gathers, and its local scans as one.
-pub fn count_parts(plan: &Arc<dyn ExecutionPlan>) -> usize {
+pub fn count_storage_readers(plan: &Arc<dyn ExecutionPlan>) -> usize {
     let gathers = count_gathers(plan);
     gathers + usize::from(!local_scans(plan).is_empty())
 }

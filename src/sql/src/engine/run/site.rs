@@ -3,7 +3,7 @@
 use crate::cluster::{BucketRange, DataReader, ReadView, Schema};
 use crate::engine::errors::wrap;
 use crate::engine::run::read_views::{self, SharedReadViews};
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
 use datafusion::execution::TaskContext;
@@ -33,7 +33,7 @@ pub struct ExecutionSite {
     /// Set if a broadcast input turned out too large. The query is then planned again without broadcasting.
     pub broadcast_failed: Arc<AtomicBool>,
     /// Set when the query is cancelled or finished.
-    pub stop: Stop,
+    pub stop: StopFlag,
 }
 
 impl std::fmt::Debug for ExecutionSite {

@@ -3,7 +3,7 @@
 //! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
 //! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`.
 
-use crate::engine::limits::value_size::{is_long, size_of as size_of_array, size_of_scalar, split_lengths};
+use crate::engine::limits::value_size::{may_be_large, size_of as size_of_array, size_of_scalar, split_lengths};
 use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::{GatherExec, transform_local_nodes};
@@ -66,7 +66,7 @@ fn constants_of(node: &dyn ExecutionPlan, input: &Schema) -> DfResult<usize> {
         root.apply(&mut |part| {
             // Skip expressions that return no long values, such as comparisons. The columns that a final aggregate
             // names have no type in its input, and do not matter.
-            if !part.data_type(input).is_ok_and(|ty| is_long(&ty)) {
+            if !part.data_type(input).is_ok_and(|ty| may_be_large(&ty)) {
                 return Ok(TreeNodeRecursion::Jump);
             }
             let Some(bytes_here) = constant_bytes(part)? else { return Ok(TreeNodeRecursion::Continue) };
@@ -98,7 +98,7 @@ fn constant_bytes(expr: &Arc<dyn PhysicalExpr>) -> DfResult<Option<usize>> {
 /// Whether the output rows of a node may share a long string.
 fn may_share(node: &dyn ExecutionPlan) -> DfResult<bool> {
     let schema = node.schema();
-    if !schema.fields().iter().any(|field| is_long(field.data_type())) {
+    if !schema.fields().iter().any(|field| may_be_large(field.data_type())) {
         return Ok(false);
     }
     // Scans and aggregates output a separate copy of the string for each row.

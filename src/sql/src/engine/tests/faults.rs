@@ -2,7 +2,7 @@
 
 use crate::cluster::{DataReader, FragmentFrames, ReadView, Scan, ScanRequest, Schema};
 use crate::engine::tests::{Fixture, input, threads};
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use async_trait::async_trait;
 use model::{Code, Error, ReplicasetName, Result, Table, Value};
 use std::sync::Arc;
@@ -249,7 +249,7 @@ fn arbitrary_bytes_are_rejected_as_a_request() {
     runner
         .run(&proptest::collection::vec(any::<u8>(), 0..200), |bytes| {
             let (engine, cluster) = (fixture.engine.clone(), fixture.cluster.node(0));
-            let run = async move { engine.run_fragment(cluster, bytes, Stop::default()).await.map(|_| ()) };
+            let run = async move { engine.run_fragment(cluster, bytes, StopFlag::default()).await.map(|_| ()) };
             prop_assert!(threads().block_on(run).is_err());
             Ok(())
         })

@@ -12,7 +12,7 @@ mod speed;
 use crate::cluster::{DataReader, FragmentFrames};
 use crate::engine::encode::write_batch;
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, runtime};
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use crate::testing::{MemoryCluster, TableBuilder};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use futures::FutureExt;
@@ -44,7 +44,8 @@ impl Fixture {
         let runner = move |cluster: Arc<dyn DataReader>, request: Vec<u8>| {
             let engine = storage.clone();
             async move {
-                Ok(Box::new(engine.run_fragment(cluster, request, Stop::default()).await?) as Box<dyn FragmentFrames>)
+                Ok(Box::new(engine.run_fragment(cluster, request, StopFlag::default()).await?)
+                    as Box<dyn FragmentFrames>)
             }
             .boxed()
         };
@@ -97,7 +98,7 @@ pub fn limits() -> Limits {
 }
 
 pub fn input(sql: &str) -> QueryInput {
-    QueryInput { query: parse(sql), params: Vec::new(), limits: limits(), stop: Stop::default() }
+    QueryInput { query: parse(sql), params: Vec::new(), limits: limits(), stop: StopFlag::default() }
 }
 
 pub fn rows_as_strings(output: &QueryOutput) -> Vec<Vec<String>> {

@@ -38,7 +38,7 @@ pub(in crate::front) fn alterations(
         // the change.
         let is_same =
             |expr: &Expr| compile_check(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
-        if let Some(expr) = check_text::condition_in(check, table).filter(is_same) {
+        if let Some(expr) = check_text::parse_condition(check, table).filter(is_same) {
             let program = compile_check(check, &expr, &after)?;
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
             alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });
@@ -52,7 +52,7 @@ pub(in crate::front) fn alterations(
 fn original_columns(table: &Table, original: &Table) -> Vec<(String, usize, ColumnType)> {
     let unconverted = |(name, mut at, _): (String, usize, ColumnType)| {
         while at >= original.columns.len() && table.rewrites.derived.contains_key(&at) {
-            at = table.rewrites.predecessor(at);
+            at = table.rewrites.source_column(at);
         }
         (name, at, table.columns[at].ty)
     };

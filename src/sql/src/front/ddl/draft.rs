@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-pub(in crate::front) struct DraftCluster {
+pub(in crate::front) struct DdlRecorder {
     cluster: Arc<dyn Cluster>,
     base: Arc<dyn Schema>,
     recorded: Mutex<RecordedChanges>,
@@ -29,7 +29,7 @@ struct RecordedChanges {
     schema: Arc<dyn Schema>,
 }
 
-impl DraftCluster {
+impl DdlRecorder {
     pub fn new(cluster: &Arc<dyn Cluster>) -> Self {
         let base = cluster.schema();
         let recorded = Mutex::new(RecordedChanges { changes: Vec::new(), schema: Arc::clone(&base) });
@@ -39,7 +39,7 @@ impl DraftCluster {
     /// Returns the recorded changes as one batch; None when IF EXISTS or IF NOT EXISTS skipped all of them.
     pub fn batch(&self) -> Option<SchemaChange> {
         let changes = self.recorded().changes.clone();
-        let tables = changes.iter().filter_map(|change| self.base.table(change.subject()));
+        let tables = changes.iter().filter_map(|change| self.base.table(change.object_name()));
         let versions: BTreeMap<String, u64> = tables.map(|table| (table.name.clone(), table.version)).collect();
         (!changes.is_empty()).then(|| SchemaChange::Batch { changes, based_on: versions.into_iter().collect() })
     }
@@ -49,7 +49,7 @@ impl DraftCluster {
     }
 }
 
-impl Authorizer for DraftCluster {
+impl Authorizer for DdlRecorder {
     fn user(&self) -> String {
         self.cluster.user()
     }
@@ -77,7 +77,7 @@ impl Authorizer for DraftCluster {
 }
 
 #[async_trait]
-impl DataReader for DraftCluster {
+impl DataReader for DdlRecorder {
     fn schema(&self) -> Arc<dyn Schema> {
         Arc::clone(&self.recorded().schema)
     }
@@ -118,7 +118,7 @@ impl DataReader for DraftCluster {
 }
 
 #[async_trait]
-impl DataWriter for DraftCluster {
+impl DataWriter for DdlRecorder {
     fn requires_single_write(&self) -> bool {
         false
     }
@@ -149,7 +149,7 @@ impl DataWriter for DraftCluster {
 }
 
 #[async_trait]
-impl CatalogWriter for DraftCluster {
+impl CatalogWriter for DdlRecorder {
     async fn change_schema(&self, change: SchemaChange, _: Instant) -> Result<()> {
         let mut recorded = self.recorded();
         recorded.schema =
@@ -168,7 +168,7 @@ impl CatalogWriter for DraftCluster {
 }
 
 #[async_trait]
-impl RoutineRunner for DraftCluster {
+impl RoutineRunner for DdlRecorder {
     async fn run_script(&self, _: (&Arc<Routine>, u64), _: ScriptInput, _: Instant) -> Result<StatementResult> {
         Err(unsupported("call procedures"))
     }

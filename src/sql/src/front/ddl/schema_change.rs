@@ -153,7 +153,7 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         AlterDraft::AddColumn { column, .. } => Alteration::AddColumn { column: column.clone() },
         AlterDraft::DropColumn { column, .. } => Alteration::DropColumn { column: name_of(column)? },
         AlterDraft::RenameColumn { from, to } => {
-            let check_texts = check_text::after_rename(table, names.column(table, from)?, &to.text);
+            let check_texts = check_text::texts_after_column_rename(table, names.column(table, from)?, &to.text);
             Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone(), check_texts }
         }
         AlterDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },

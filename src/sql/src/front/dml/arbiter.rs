@@ -45,7 +45,7 @@ impl Arbiter {
     /// The key of exactly these columns, in any order.
     ///
     /// Errors: `NoSuchColumn`; `InvalidStatement` when no key of the table is unique in them.
-    pub fn named(table: &Table, names: &NameResolver<'_>, target: &[Name]) -> Result<Self> {
+    pub fn for_columns(table: &Table, names: &NameResolver<'_>, target: &[Name]) -> Result<Self> {
         let columns = names.columns(table, target)?;
         let has_them = |arbiter: &Self| {
             arbiter.columns.len() == columns.len() && columns.iter().all(|at| arbiter.columns.contains(at))
@@ -57,7 +57,7 @@ impl Arbiter {
     }
 
     /// Encodes a row's key as bytes that are equal for equal keys; None when the key contains NULL.
-    pub fn bytes(&self, row: &[Value]) -> Option<Vec<u8>> {
+    pub fn encode_key(&self, row: &[Value]) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         for at in &self.columns {
             if row[*at].is_null() {
@@ -69,9 +69,9 @@ impl Arbiter {
     }
 
     /// Errors: `InvalidStatement` when two of the rows have the same key.
-    pub fn check_each_once(&self, rows: &[Vec<Value>]) -> Result<()> {
+    pub fn check_no_duplicate_keys(&self, rows: &[Vec<Value>]) -> Result<()> {
         let mut seen = HashSet::new();
-        if rows.iter().filter_map(|row| self.bytes(row)).all(|key| seen.insert(key)) {
+        if rows.iter().filter_map(|row| self.encode_key(row)).all(|key| seen.insert(key)) {
             return Ok(());
         }
         let message = "ON CONFLICT DO UPDATE cannot change a row twice: two of the rows have the same key";
@@ -81,7 +81,7 @@ impl Arbiter {
 
 impl DmlExecution<'_> {
     /// For each row, returns the existing row with the same key, if any.
-    pub(super) async fn rows_by(
+    pub(super) async fn find_conflicting_rows(
         &self,
         table: &Arc<Table>,
         arbiter: &Arbiter,

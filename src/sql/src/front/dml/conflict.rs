@@ -7,7 +7,7 @@ use crate::cluster::RowChange;
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, NUMBER};
-use crate::front::dml::select::{columns_read, computed_defaults, not_in_primary_key};
+use crate::front::dml::select::{columns_read, computed_defaults, reject_primary_key_assignment};
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -43,12 +43,12 @@ impl DmlExecution<'_> {
     ) -> Result<Vec<ChangedRow>> {
         let mut exists_already = vec![false; rows.len()];
         for arbiter in arbiters {
-            let found = self.rows_by(table, arbiter, &rows).await?;
+            let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
             exists_already.iter_mut().zip(found).for_each(|(exists, found)| *exists |= found.is_some());
         }
         let mut seen = HashSet::new();
         let mut is_first = |row: &[Value]| {
-            let keys = arbiters.iter().enumerate().filter_map(|(at, arbiter)| Some((at, arbiter.bytes(row)?)));
+            let keys = arbiters.iter().enumerate().filter_map(|(at, arbiter)| Some((at, arbiter.encode_key(row)?)));
             let keys: Vec<(usize, Vec<u8>)> = keys.collect();
             let is_first = keys.iter().all(|key| !seen.contains(key));
             if is_first {
@@ -72,11 +72,11 @@ impl DmlExecution<'_> {
     ) -> Result<Vec<ChangedRow>> {
         let targets: Vec<Name> = assignments.iter().map(|(name, _)| name.clone()).collect();
         let set = names.columns(table, &targets)?;
-        not_in_primary_key(table, &set, &targets, self.text)?;
+        reject_primary_key_assignment(table, &set, &targets, self.text)?;
         let written = assignments.iter().zip(&set);
         check_assigned(table, written.filter(|((_, value), _)| value.is_some()).map(|(_, column)| *column))?;
-        arbiter.check_each_once(&rows)?;
-        let found = self.rows_by(table, arbiter, &rows).await?;
+        arbiter.check_no_duplicate_keys(&rows)?;
+        let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
         let (mut changed, mut pairs) = (Vec::new(), Vec::new());
         for (row, found) in rows.into_iter().zip(found) {
             match found {

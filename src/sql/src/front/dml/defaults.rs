@@ -58,7 +58,7 @@ impl DmlExecution<'_> {
     /// Builds complete rows from the values of some columns; None stands for DEFAULT.
     ///
     /// Errors: `NullViolation`, `CheckViolation`, `WrongType`, `ValueOutOfRange`, and those of defaults.
-    pub(super) async fn complete(
+    pub(super) async fn fill_defaults(
         &self,
         table: &Table,
         columns: &[usize],

@@ -41,7 +41,7 @@ impl DmlExecution<'_> {
         let returning = insert.returning.as_deref();
         let returning = returning.map(|items| Returning::new(items, &table, &qualifier, self.params)).transpose()?;
         let given = self.evaluate_rows(insert, inserted.columns.len(), inserted.rows).await?;
-        let rows = self.complete(&table, &inserted.columns, given).await?;
+        let rows = self.fill_defaults(&table, &inserted.columns, given).await?;
         let arbiters = arbiters(insert, &table, &NameResolver { schema: &*schema, text: self.text })?;
         let looks_for_keys = arbiters.iter().any(|arbiter| !arbiter.is_primary);
         if looks_for_keys || matches!(insert.on_conflict, OnConflict::Update { .. }) {
@@ -163,7 +163,8 @@ impl DmlExecution<'_> {
 ///
 /// Errors: `NoSuchColumn`, `InvalidStatement`; `Unsupported` for DO REPLACE of a key that is not the primary one.
 fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<Vec<Arbiter>> {
-    let named = insert.conflict_target.as_deref().map(|target| Arbiter::named(table, names, target)).transpose()?;
+    let named =
+        insert.conflict_target.as_deref().map(|target| Arbiter::for_columns(table, names, target)).transpose()?;
     match (&insert.on_conflict, named) {
         (OnConflict::Replace, Some(Arbiter { is_primary: false, .. })) => {
             let message = "ON CONFLICT DO REPLACE of a key that is not the primary one is not supported";

@@ -29,7 +29,7 @@ use crate::front::expand::{nextval, views};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
 use crate::result::RowSet;
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use crate::syntax::literal;
 use crud::column_codec::ColumnCodec;
 use crud::report::PARTLY_APPLIED_PREFIX;
@@ -74,7 +74,7 @@ pub struct DmlExecution<'a> {
     pub overrides: bool,
     /// The memory limit of each of the statement's queries on each instance.
     pub memory_bytes_max: usize,
-    pub stop: &'a Stop,
+    pub stop: &'a StopFlag,
 }
 
 /// A callback that validates the rows of RETURNING before anything is written.

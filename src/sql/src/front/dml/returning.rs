@@ -9,7 +9,7 @@ use crate::front::dml::select::{columns_read, query_of_items};
 use crate::front::expand::views;
 use crate::front::params::substitute;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, ObjectNamePart, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
@@ -43,7 +43,7 @@ impl Returning {
         match item {
             SelectItem::Wildcard(_) => self.add_all(),
             SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => match &name.0[..] {
-                [ObjectNamePart::Identifier(ident)] if fold(ident).text == self.qualifier => self.add_all(),
+                [ObjectNamePart::Identifier(ident)] if fold_case(ident).text == self.qualifier => self.add_all(),
                 _ => {
                     let message = format!("RETURNING {name}.*: only rows of \"{}\" are returned", self.qualifier);
                     return Err(Error::new(Code::InvalidStatement, message));
@@ -54,7 +54,7 @@ impl Returning {
                 None => self.add_computed(item, params),
             },
             SelectItem::ExprWithAlias { expr, alias } => match self.position(expr) {
-                Some(at) => self.outputs.push(Output::Column { at, name: fold(alias).text }),
+                Some(at) => self.outputs.push(Output::Column { at, name: fold_case(alias).text }),
                 None => self.add_computed(item, params),
             },
             other => {
@@ -77,10 +77,10 @@ impl Returning {
 
     fn position(&self, expr: &Expr) -> Option<usize> {
         match expr {
-            Expr::Identifier(ident) => self.table.column_position(&fold(ident).text),
+            Expr::Identifier(ident) => self.table.column_position(&fold_case(ident).text),
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [qualifier, column] if fold(qualifier).text == self.qualifier => {
-                    self.table.column_position(&fold(column).text)
+                [qualifier, column] if fold_case(qualifier).text == self.qualifier => {
+                    self.table.column_position(&fold_case(column).text)
                 }
                 _ => None,
             },

@@ -1,6 +1,6 @@
 //! Rewrites UPDATE and DELETE as queries that return the rows to change and their new values.
 
-use crate::cluster::{RowChange, Schema, WHOLE_TABLE};
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, RowChange, Schema};
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::KeyChanges;
 use crate::front::dml::returning::Returning;
@@ -11,7 +11,7 @@ use crate::front::params::substitute;
 use crate::front::parse::template::template;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
 use crate::syntax::Name;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use crate::syntax::position::error_at;
 use generics::walk;
@@ -238,7 +238,7 @@ pub(super) fn computed_defaults(table: &Table, assignments: &[Assignment], set: 
 }
 
 /// Rejects an assignment to a primary key column, where the row can only be updated in place.
-pub(super) fn not_in_primary_key(table: &Table, set: &[usize], targets: &[Name], text: &str) -> Result<()> {
+pub(super) fn reject_primary_key_assignment(table: &Table, set: &[usize], targets: &[Name], text: &str) -> Result<()> {
     let Some(at) = set.iter().position(|column| table.primary_key.contains(column)) else { return Ok(()) };
     let what = format!("changing column \"{}\" of the primary key is not supported", targets[at].text);
     let error = error_at(Code::Unsupported, what, text, targets[at].at);
@@ -256,7 +256,7 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
                 Expr::CompoundIdentifier(parts) => parts.last(),
                 _ => None,
             };
-            let column = name.and_then(|ident| self.0.column_position(&fold(ident).text));
+            let column = name.and_then(|ident| self.0.column_position(&fold_case(ident).text));
             self.1.extend(column.filter(|column| !self.0.primary_key.contains(column)));
             Ok(())
         }
@@ -276,8 +276,8 @@ pub(super) fn target<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result
     let mut from = select.from.into_iter().next().ok_or_else(|| Error::internal("a template has no FROM"))?;
     if let TableFactor::Table { name, alias: known_as, .. } = &mut from.relation {
         let mut parts = vec![ObjectNamePart::Identifier(quoted(&table.name))];
-        if !table.is_all_visible() {
-            parts.insert(0, ObjectNamePart::Identifier(quoted(WHOLE_TABLE)));
+        if !table.are_all_columns_visible() {
+            parts.insert(0, ObjectNamePart::Identifier(quoted(HIDDEN_COLUMNS_SCHEMA)));
             alias = alias.or(Some(&table.name));
         }
         *name = ObjectName(parts);

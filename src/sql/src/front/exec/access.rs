@@ -15,7 +15,7 @@ use wire::verifier;
 const PASSWORD_BYTES_MAX: usize = 1024;
 
 impl Execution<'_> {
-    pub(in crate::front) async fn access(&self, statement: &AccessStatement) -> Result<StatementResult> {
+    pub(in crate::front) async fn execute_access(&self, statement: &AccessStatement) -> Result<StatementResult> {
         let mut change = statement.change.clone();
         let caller = self.cluster.user();
         change.names_mut().into_iter().filter(|name| *name == CURRENT_USER).for_each(|name| name.clone_from(&caller));

@@ -2,14 +2,14 @@
 //! is.
 
 use crate::cluster::Schema;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::literal;
 use model::{Distribution, Durability, ReplicasetName, Table, Value, text};
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::BTreeSet;
 
 /// Describes the atomicity of a write to these replicasets.
-pub(in crate::front) fn writes_to(table: &Table, replicasets: &BTreeSet<ReplicasetName>) -> String {
+pub(in crate::front) fn describe_write_atomicity(table: &Table, replicasets: &BTreeSet<ReplicasetName>) -> String {
     if table.is_global() {
         return "  writes through the Raft log: all or nothing in the whole cluster".into();
     }
@@ -113,9 +113,9 @@ pub(in crate::front) fn owners_of_condition(
 
 fn equality(table: &Table, qualifier: &str, name: &Expr, value: &Expr) -> Option<(usize, Value)> {
     let column = match name {
-        Expr::Identifier(ident) => fold(ident).text,
+        Expr::Identifier(ident) => fold_case(ident).text,
         Expr::CompoundIdentifier(parts) => match &parts[..] {
-            [table, column] if fold(table).text == qualifier => fold(column).text,
+            [table, column] if fold_case(table).text == qualifier => fold_case(column).text,
             _ => return None,
         },
         _ => return None,

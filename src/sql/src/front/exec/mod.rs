@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};
 use crate::front::dml::{DmlExecution, DmlLimits, DmlResult, InsertRows, RowCheck};
 use crate::front::expand::{nextval, views};
-use crate::front::params::{substitute, wrong_count};
+use crate::front::params::{substitute, wrong_count_error};
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::{Parsed, as_block, parse_with};
@@ -27,9 +27,9 @@ use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::{Insert, Statement};
-use crate::front::submission::submits;
+use crate::front::submission::is_task_insert;
 use crate::result::{RowSet, StatementResult};
-use crate::stop::Stop;
+use crate::stop::StopFlag;
 use model::{Code, Error, Result, Routine, Value};
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,19 +77,19 @@ pub struct StatementContext {
     /// The transient error that the statement is waiting to retry. It explains a timeout.
     pub retry_cause: Arc<Mutex<Option<Error>>>,
     /// Cancels the statement's queries.
-    pub stop: Stop,
+    pub stop: StopFlag,
 }
 
 impl StatementContext {
     /// Creates a context with a deadline and no other limits.
-    pub fn until(deadline: Instant) -> Self {
+    pub fn with_deadline(deadline: Instant) -> Self {
         Self {
             deadline,
             rows_max: usize::MAX,
             memory_bytes_max: usize::MAX,
             began_writing: Arc::default(),
             retry_cause: Arc::default(),
-            stop: Stop::default(),
+            stop: StopFlag::default(),
         }
     }
 
@@ -130,7 +130,7 @@ impl Executor {
         let deadline = context.deadline;
         let parsed = self.parse_cached(text)?;
         if parsed.params_count != params.len() {
-            return Err(wrong_count(parsed.params_count, params.len()));
+            return Err(wrong_count_error(parsed.params_count, params.len()));
         }
         let with_user: Vec<Value>;
         let params = match parsed.uses_current_user {
@@ -240,12 +240,12 @@ impl Execution<'_> {
     ) -> Result<StatementResult> {
         // A CALL by an administrator needs no check here: a procedure's statements are authorized as they run.
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
-            self.cluster.admit(&|schema| rights::needs(statement, schema))?;
+            self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
         }
         match statement {
-            Statement::Query(query) => self.rows(self.bind_query(query).await?).await,
+            Statement::Query(query) => self.execute_query(self.bind_query(query).await?).await,
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
-            Statement::Insert(insert) if submits(insert, &*self.cluster.schema()) => {
+            Statement::Insert(insert) if is_task_insert(insert, &*self.cluster.schema()) => {
                 let mut results = transaction::run(self, std::slice::from_ref(statement)).await?;
                 results.pop().ok_or_else(|| Error::internal("a statement has no result"))
             }
@@ -254,11 +254,11 @@ impl Execution<'_> {
                     self.dml_execution(statement).run(statement, &self.context.began_writing, check).await?;
                 Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
             }
-            Statement::Schema(schema) => self.schema(schema).await,
-            Statement::Access(access) => self.access(access).await,
-            Statement::Placement(placement) => self.placement(placement).await,
+            Statement::Schema(schema) => self.execute_ddl(schema).await,
+            Statement::Access(access) => self.execute_access(access).await,
+            Statement::Placement(placement) => self.execute_placement(placement).await,
             Statement::Call(call) => self.call(call).await,
-            Statement::Do(block) => self.block(block).await,
+            Statement::Do(block) => self.run_block(block).await,
             Statement::Transaction(statements) => {
                 // Prevents the retry after an unknown name: a transaction resolves its names before it sends anything.
                 self.context.began_writing.store(true, Ordering::Relaxed);
@@ -266,7 +266,7 @@ impl Execution<'_> {
                     // Nothing was executed. A DO block supports more than a transaction, so run it as a procedure.
                     Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
                         match as_block(self.text) {
-                            Some(block) => self.atomic_block(&block).await,
+                            Some(block) => self.run_atomic_block(&block).await,
                             None => Err(error),
                         }
                     }
@@ -286,7 +286,7 @@ impl Execution<'_> {
         Ok(query)
     }
 
-    pub(super) fn input(&self, query: Box<Query>) -> QueryRequest {
+    pub(super) fn query_request(&self, query: Box<Query>) -> QueryRequest {
         QueryRequest {
             query,
             rows_max: self.executor.limits.result_rows_max.min(self.context.rows_max),
@@ -320,9 +320,9 @@ impl Execution<'_> {
         Ok(query)
     }
 
-    pub(super) async fn rows(&self, query: Box<Query>) -> Result<StatementResult> {
+    pub(super) async fn execute_query(&self, query: Box<Query>) -> Result<StatementResult> {
         let limits = &self.executor.limits;
-        let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
+        let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
         let (mut rows, mut count) = (Vec::new(), 0);
         while let Some(more) = stream.next_encoded(&mut rows).await? {
             count += more;
@@ -367,7 +367,7 @@ impl Execution<'_> {
                     InsertRows::Constant(rows) => explain::owners_of_rows(table, &inserted.columns, rows, &*schema),
                     InsertRows::Query { .. } => explain::all_owners(table, &*schema),
                 };
-                lines.push(explain::writes_to(table, &owners));
+                lines.push(explain::describe_write_atomicity(table, &owners));
                 match inserted.rows {
                     InsertRows::Constant(rows) => {
                         lines.push(format!("  {} constant rows", rows.len()));
@@ -389,7 +389,7 @@ impl Execution<'_> {
                     selected.selection.as_ref(),
                     &*schema,
                 );
-                lines.push(explain::writes_to(&selected.table, &owners));
+                lines.push(explain::describe_write_atomicity(&selected.table, &owners));
                 if selected.moves {
                     lines.push("rows whose new key is in another bucket are inserted there, then deleted".into());
                 }
@@ -399,7 +399,7 @@ impl Execution<'_> {
         if let Some(mut query) = query {
             views::expand(&mut query, &*schema)?;
             nextval::stub_nextval(&mut query, &*schema)?;
-            lines.extend(self.executor.engine.explain(self.cluster, self.input(query), analyze).await?);
+            lines.extend(self.executor.engine.explain(self.cluster, self.query_request(query), analyze).await?);
         }
         Ok(StatementResult::of_texts("plan", &lines))
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 impl Execution<'_> {
-    pub(in crate::front) async fn placement(&self, statement: &PlacementStatement) -> Result<StatementResult> {
+    pub(in crate::front) async fn execute_placement(&self, statement: &PlacementStatement) -> Result<StatementResult> {
         let deadline =
             statement.timeout_ms.map_or(self.deadline, |timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
         self.context.began_writing.store(!statement.is_dry_run, Ordering::Relaxed);

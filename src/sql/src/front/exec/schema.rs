@@ -1,7 +1,7 @@
 //! Executes DDL statements on a worker thread, as one schema change, as a batch, or in several steps.
 
 use crate::cluster::Cluster;
-use crate::front::ddl::draft::DraftCluster;
+use crate::front::ddl::draft::DdlRecorder;
 use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
 use crate::front::expand::views;
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 impl Execution<'_> {
     /// Applies all schema changes of the SQL text atomically.
-    pub(in crate::front) async fn schema(&self, schema: &SchemaStatement) -> Result<StatementResult> {
+    pub(in crate::front) async fn execute_ddl(&self, schema: &SchemaStatement) -> Result<StatementResult> {
         let deadline = match schema.timeout_ms {
             Some(timeout_ms) => Instant::now() + Duration::from_millis(timeout_ms),
             None => self.deadline,
@@ -58,7 +58,7 @@ impl Execution<'_> {
     }
 
     async fn draft_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<Option<SchemaChange>> {
-        let draft = Arc::new(DraftCluster::new(self.cluster));
+        let draft = Arc::new(DdlRecorder::new(self.cluster));
         let cluster: Arc<dyn Cluster> = draft.clone();
         let within = StatementContext { began_writing: Arc::default(), ..self.context.clone() };
         let drafting = Execution { cluster: &cluster, context: &within, ..*self };
@@ -86,7 +86,7 @@ impl Execution<'_> {
     async fn drop_one_by_one(&self, drops: &[SchemaAction], deadline: Instant) -> Result<()> {
         self.draft_batch(drops, deadline).await?;
         for (done, action) in drops.iter().enumerate() {
-            match self.change(action, None, deadline).await {
+            match self.apply_schema_action(action, None, deadline).await {
                 Err(error) if done > 0 => {
                     let message =
                         format!("{done} of {} changes were applied before this error: {}", drops.len(), error.message);
@@ -108,7 +108,7 @@ impl Execution<'_> {
                 AlterDraft::AddColumn { column, .. } if !column.nullable && has_no_value(column) => {
                     self.add_not_null(action, table, column, deadline).await
                 }
-                _ => self.change(action, None, deadline).await,
+                _ => self.apply_schema_action(action, None, deadline).await,
             },
             SchemaAction::CreateRoutine { routine, replace } => match routine.kind {
                 RoutineKind::Procedure => {
@@ -116,18 +116,23 @@ impl Execution<'_> {
                         Language::Lua => self.check_lua(&Arc::new(routine.clone())).await?,
                         Language::Sql | Language::Plpgsql => self.check_body(routine).await?,
                     }
-                    self.change(action, None, deadline).await
+                    self.apply_schema_action(action, None, deadline).await
                 }
                 RoutineKind::Function => {
                     let routine = self.checked_function(routine).await?;
-                    self.change(&SchemaAction::CreateRoutine { routine, replace: *replace }, None, deadline).await
+                    self.apply_schema_action(
+                        &SchemaAction::CreateRoutine { routine, replace: *replace },
+                        None,
+                        deadline,
+                    )
+                    .await
                 }
             },
-            _ => self.change(action, self.view(action).await?, deadline).await,
+            _ => self.apply_schema_action(action, self.view(action).await?, deadline).await,
         }
     }
 
-    pub(in crate::front) async fn change(
+    pub(in crate::front) async fn apply_schema_action(
         &self,
         action: &SchemaAction,
         view: Option<View>,
@@ -146,13 +151,13 @@ impl Execution<'_> {
         }
         let schema = self.cluster.schema();
         // Planning may compute subqueries.
-        self.cluster.authorize(&rights::needs(&Statement::Query(query.clone()), &*schema)?)?;
+        self.cluster.authorize(&rights::required_rights(&Statement::Query(query.clone()), &*schema)?)?;
         let mut resolved = query.clone();
         let found = self.executor.engine.resolve(&*schema, &mut resolved)?;
         let view = views::define(name, columns, &resolved, found, &*schema)?;
-        let mut probe = views::without_rows(&resolved)?;
+        let mut probe = views::with_limit_zero(&resolved)?;
         views::expand(&mut probe, &*schema)?;
-        let columns = self.executor.engine.query(self.cluster, self.input(probe)).await?.columns().to_vec();
+        let columns = self.executor.engine.query(self.cluster, self.query_request(probe)).await?.columns().to_vec();
         if *replace {
             self.check_types_unchanged(&view, &columns).await?;
         }
@@ -175,7 +180,7 @@ impl Execution<'_> {
                 rights: Rights::SELECT,
             }])?;
             views::expand(&mut probe, &*schema)?;
-            self.executor.engine.query(self.cluster, self.input(probe)).await
+            self.executor.engine.query(self.cluster, self.query_request(probe)).await
         };
         let present = match planned.await {
             Ok(stream) => stream.columns().to_vec(),
@@ -220,14 +225,21 @@ impl Execution<'_> {
         let name = Name { text: column.name.clone(), at: None };
         let nullable = Column { nullable: true, ..column.clone() };
         let added = altered(AlterDraft::AddColumn { column: nullable, if_not_exists: false });
-        match self.change(&added, None, deadline).await {
-            Err(error) if error.code == Code::AlreadyExists => return self.change(action, None, deadline).await,
+        match self.apply_schema_action(&added, None, deadline).await {
+            Err(error) if error.code == Code::AlreadyExists => {
+                return self.apply_schema_action(action, None, deadline).await;
+            }
             result => result?,
         };
         let required = altered(AlterDraft::SetNotNull { column: name.clone() });
-        match self.change(&required, None, deadline).await {
+        match self.apply_schema_action(&required, None, deadline).await {
             Err(error) => {
-                self.change(&altered(AlterDraft::DropColumn { column: name, if_exists: true }), None, deadline).await?;
+                self.apply_schema_action(
+                    &altered(AlterDraft::DropColumn { column: name, if_exists: true }),
+                    None,
+                    deadline,
+                )
+                .await?;
                 Err(error)
             }
             result => result,
@@ -238,7 +250,7 @@ impl Execution<'_> {
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
         let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC, quoted(table)))?;
-        let mut stream = self.executor.engine.query(self.cluster, self.input(query)).await?;
+        let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
         while let Some(rows) = stream.next_values().await? {
             if !rows.is_empty() {
                 return Ok(true);
@@ -256,15 +268,15 @@ impl Execution<'_> {
         if *if_not_exists && self.cluster.schema().table(&name.text).is_some() {
             return Ok(0);
         }
-        let probe = views::without_rows(&*self.bind_query(query).await?)?;
-        let stream = self.executor.engine.query(self.cluster, self.input(probe)).await?;
+        let probe = views::with_limit_zero(&*self.bind_query(query).await?)?;
+        let stream = self.executor.engine.query(self.cluster, self.query_request(probe)).await?;
         let found = stream.columns().iter().map(|column| column.name.as_str()).zip(stream.stored_types());
         let definition = definition(name, columns, found.collect(), clauses)?;
         let Statement::Schema(created) = parse(&definition)?.statement else {
             return Err(Error::internal("the generated CREATE TABLE is not a DDL statement"));
         };
         for action in &created.actions {
-            self.change(action, None, deadline).await?;
+            self.apply_schema_action(action, None, deadline).await?;
         }
         if !with_data {
             return Ok(0);
@@ -285,7 +297,7 @@ impl Execution<'_> {
             Ok(changed) => Ok(changed.count),
             Err(error) => {
                 let dropped = SchemaAction::DropTable { table: name.clone(), if_exists: true, cascade: false };
-                self.change(&dropped, None, deadline).await?;
+                self.apply_schema_action(&dropped, None, deadline).await?;
                 Err(error)
             }
         }

@@ -4,10 +4,10 @@ use crate::front::exec::Execution;
 use crate::front::names::NameResolver;
 use crate::front::statement::{Insert, OnConflict, Statement};
 use crate::result::StatementResult;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use model::ColumnType::{self, BigInt, Double, Json, Text, TimestampTz};
 use model::msgpack::{write_map_len, write_str};
-use model::table::TASKS;
+use model::table::TASK_VIEW_NAME;
 use model::{Code, Column, Distribution, Engine, Error, Result, Table, TableState, Value, text};
 use sqlparser::ast::{Expr, SelectItem};
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl Execution<'_> {
 
 fn check_clauses(insert: &Insert) -> Result<()> {
     let returns_id = match insert.returning.as_deref() {
-        Some([SelectItem::UnnamedExpr(Expr::Identifier(name))]) => fold(name).text == "id",
+        Some([SelectItem::UnnamedExpr(Expr::Identifier(name))]) => fold_case(name).text == "id",
         returning => returning.is_none(),
     };
     let (rule, hint) = match () {
@@ -85,14 +85,14 @@ fn check_clauses(insert: &Insert) -> Result<()> {
         () if !returns_id => ("can return only id", "picodata.task.get(id) returns the other fields"),
         () => return Ok(()),
     };
-    Err(Error::new(Code::Unsupported, format!("INSERT INTO {TASKS} {rule}")).with_hint(hint))
+    Err(Error::new(Code::Unsupported, format!("INSERT INTO {TASK_VIEW_NAME} {rule}")).with_hint(hint))
 }
 
 /// A table definition with these columns, against which the INSERT is resolved.
 fn task_table() -> Table {
     Table {
         id: 0,
-        name: TASKS.into(),
+        name: TASK_VIEW_NAME.into(),
         version: 0,
         engine: Engine::Memtx,
         distribution: Distribution::Global,

@@ -100,7 +100,7 @@ impl Session {
             &self.cluster,
             text,
             params,
-            &StatementContext::until(Instant::now() + Duration::from_secs(60)),
+            &StatementContext::with_deadline(Instant::now() + Duration::from_secs(60)),
         ))
     }
 
@@ -240,7 +240,7 @@ fn transient_errors_are_retried_until_the_deadline() {
         &session.cluster,
         "SELECT a FROM u",
         &[],
-        &StatementContext::until(Instant::now()),
+        &StatementContext::with_deadline(Instant::now()),
     ));
     assert_eq!(late.expect_err("no time is left").code, Code::NoMaster);
     assert_eq!(session.asked().len(), 1);
@@ -294,7 +294,12 @@ fn results_are_encoded_as_messagepack() {
 fn the_future_of_a_statement_can_be_sent_between_threads() {
     fn is_send<T: Send>(_: &T) {}
     let session = Session::new();
-    is_send(&session.executor.execute(&session.cluster, "SELECT 1", &[], &StatementContext::until(Instant::now())));
+    is_send(&session.executor.execute(
+        &session.cluster,
+        "SELECT 1",
+        &[],
+        &StatementContext::with_deadline(Instant::now()),
+    ));
 }
 
 #[test]

@@ -10,10 +10,10 @@ use crate::front::exec::submit;
 use crate::front::parse::Parsed;
 use crate::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, recognise};
 use crate::front::statement::{Insert, Statement};
-use crate::front::submission::submission;
+use crate::front::submission::as_task_insert;
 use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
-use crud::wire::{self, Verb};
+use crud::wire::{self, OpKind};
 use model::msgpack::Reader;
 use model::options::EMPTY_ARRAY;
 use model::{Code, Distribution, Error, Result, Value};
@@ -38,7 +38,7 @@ pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[State
     Value::Array(params.to_vec()).write_external(&mut raw);
     let (mut parts, mut operations, mut tasks) = (Vec::with_capacity(statements.len()), Vec::new(), Vec::new());
     for (number, statement) in statements.iter().enumerate() {
-        if let Some(insert) = submission(statement, &*schema) {
+        if let Some(insert) = as_task_insert(statement, &*schema) {
             let count = execution.tasks_of(statement, insert, &mut tasks).await?;
             parts.push(BoundStatement::Tasks(insert, tasks.len() - count..tasks.len()));
             continue;
@@ -100,7 +100,7 @@ pub fn read_result(plan: &PointPlan, bound: &BoundPlan, responses: &mut Reader<'
                     count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
                 }
             }
-            PointAction::Insert { verb: Verb::InsertOrSkip, .. } => {
+            PointAction::Insert { verb: OpKind::InsertOrSkip, .. } => {
                 changed += done.first.map_or(Ok(0), |count| Reader::new(count).uint())?;
             }
             PointAction::Insert { .. } => changed += 1,

@@ -8,7 +8,7 @@ use crate::syntax::call::body_of;
 use crate::syntax::literal;
 use crate::syntax::nextval::nextval_of;
 use generics::walk;
-use model::error::nearest;
+use model::error::closest_name;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, Value};
 use sqlparser::ast::{Expr, Query, SetExpr};
 use std::collections::VecDeque;
@@ -65,7 +65,7 @@ fn for_each_row() -> Error {
 fn no_such_sequence(name: &str, schema: &dyn Schema) -> Error {
     let error = Error::new(Code::NoSuchTable, format!("sequence \"{name}\" does not exist"));
     let names = schema.sequence_names();
-    match nearest(name, names.iter().map(String::as_str)) {
+    match closest_name(name, names.iter().map(String::as_str)) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
     }

@@ -6,7 +6,7 @@
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step, Variable};
 use crate::front::statement::{Assignment, Insert, InsertSource, OnConflict, Statement};
-use crate::syntax::{PUBLIC, fold};
+use crate::syntax::{PUBLIC, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::routine::Returns;
 use model::{Code, Error, Result};
@@ -167,8 +167,8 @@ impl Columns<'_> {
     }
 
     fn alias(&mut self, alias: &TableAlias) {
-        self.names.insert(fold(&alias.name).text);
-        self.names.extend(alias.columns.iter().map(|column| fold(&column.name).text));
+        self.names.insert(fold_case(&alias.name).text);
+        self.names.extend(alias.columns.iter().map(|column| fold_case(&column.name).text));
     }
 }
 
@@ -181,7 +181,7 @@ impl RewritingVisitor for Columns<'_> {
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &select.projection {
             if let SelectItem::ExprWithAlias { alias, .. } = item {
-                self.names.insert(fold(alias).text);
+                self.names.insert(fold_case(alias).text);
             }
         }
         Ok(())
@@ -192,11 +192,11 @@ impl RewritingVisitor for Columns<'_> {
             TableFactor::Table { name, alias, .. } => {
                 if let Some(ObjectNamePart::Identifier(last)) = name.0.last() {
                     let schema = match &name.0[..] {
-                        [ObjectNamePart::Identifier(schema), _] => fold(schema).text,
+                        [ObjectNamePart::Identifier(schema), _] => fold_case(schema).text,
                         _ => PUBLIC.to_owned(),
                     };
-                    self.table(&fold(last).text, None);
-                    self.others(&schema, &fold(last).text);
+                    self.table(&fold_case(last).text, None);
+                    self.others(&schema, &fold_case(last).text);
                 }
                 alias.iter().for_each(|alias| self.alias(alias));
             }
@@ -215,9 +215,9 @@ struct Placeholders<'a> {
 impl RewritingVisitor for Placeholders<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let (name, is_qualified) = match &*expr {
-            Expr::Identifier(name) => (fold(name).text, false),
+            Expr::Identifier(name) => (fold_case(name).text, false),
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [routine, name] if fold(routine).text == self.names.routine => (fold(name).text, true),
+                [routine, name] if fold_case(routine).text == self.names.routine => (fold_case(name).text, true),
                 _ => return Ok(()),
             },
             _ => return Ok(()),

@@ -11,7 +11,7 @@ use crate::front::parse::parse_stored;
 use crate::front::parse::template::template;
 use crate::front::statement::Statement;
 use crate::syntax::parts::quoted;
-use crate::syntax::{BARRIER, Name, PUBLIC, fold};
+use crate::syntax::{BARRIER, Name, PUBLIC, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
@@ -39,7 +39,7 @@ pub(in crate::front) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) 
 }
 
 /// The tables and views that a query names, not those inside views.
-pub(in crate::front) fn names_of(query: &Query) -> Result<BTreeSet<String>> {
+pub(in crate::front) fn referenced_relations(query: &Query) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     walk_tables(&mut query.clone(), |_, name| {
         names.insert(name);
@@ -71,7 +71,7 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> RewritingVisitor for Walk
         let mut with = query.with.take();
         let mut names: Vec<String> = Vec::new();
         if let Some(with) = &mut with {
-            let all = with.cte_tables.iter().map(|cte| fold(&cte.alias.name).text);
+            let all = with.cte_tables.iter().map(|cte| fold_case(&cte.alias.name).text);
             if with.recursive {
                 names.extend(all);
             }
@@ -81,7 +81,7 @@ impl<F: FnMut(&mut TableFactor, String) -> Result<()>> RewritingVisitor for Walk
                 let walked = walk::change(&mut cte.query, self);
                 self.scopes.pop();
                 walked?;
-                names.push(fold(&cte.alias.name).text);
+                names.push(fold_case(&cte.alias.name).text);
             }
         }
         self.scopes.push(names);
@@ -204,7 +204,7 @@ pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<B
 }
 
 /// Returns the query with LIMIT 0, for finding out its columns.
-pub(in crate::front) fn without_rows(query: &Query) -> Result<Box<Query>> {
+pub(in crate::front) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
     probe.limit_clause = template("SELECT 1 LIMIT 0")?.limit_clause;
     // Keep the forms that the engine rejects, so that a view that could never be read is not created.
@@ -259,7 +259,8 @@ pub(in crate::front) fn define(
     let given = columns.iter().map(|name| Some(&name.text)).chain(std::iter::repeat(None));
     let pair = |((inner, own), given): ((String, String), Option<&String>)| (inner, given.cloned().unwrap_or(own));
     let pairs = found.into_iter().zip(given).map(pair).collect();
-    let uses = names_of(query)?.into_iter().filter(|name| schema.system_columns(PUBLIC, name).is_none()).collect();
+    let uses =
+        referenced_relations(query)?.into_iter().filter(|name| schema.system_columns(PUBLIC, name).is_none()).collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
     let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query)?, uses, calls, version: 0 };
     view.validate()?;

@@ -218,7 +218,7 @@ fn with_option(source: &mut StatementParser, kind: &str) -> Result<bool> {
 }
 
 fn refuse_granted_by(source: &StatementParser) -> Result<()> {
-    source.refuse(source.is_word("GRANTED"), "GRANTED BY")
+    source.reject_if(source.is_word("GRANTED"), "GRANTED BY")
 }
 
 fn grant(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> Result<AccessChange> {
@@ -279,7 +279,7 @@ fn set_owner(source: &mut StatementParser, routines: &mut Vec<RoutineName>) -> R
     let at = source.position();
     let kind = take_any(source, &["TABLE", "VIEW", "SEQUENCE", "PROCEDURE", "FUNCTION", "ROUTINE"]);
     let kind = kind.ok_or_else(|| source.unsupported("OWNER TO for this kind of object", at))?;
-    source.refuse(source.is_word("IF") && source.is_word_at(1, "EXISTS"), "IF EXISTS before OWNER TO")?;
+    source.reject_if(source.is_word("IF") && source.is_word_at(1, "EXISTS"), "IF EXISTS before OWNER TO")?;
     let name = if ROUTINES.contains(&kind) { routine(source, kind, routines)? } else { object(source)? };
     source.expect_word("OWNER")?;
     source.expect_word("TO")?;
@@ -363,7 +363,7 @@ fn password(source: &mut StatementParser) -> Result<Option<Password>> {
         {
             method.push_str(&source.parser.next_token().to_string().to_lowercase());
         }
-        source.refuse(method != "scram-sha-256", "PASSWORD ... USING anything but scram-sha-256")?;
+        source.reject_if(method != "scram-sha-256", "PASSWORD ... USING anything but scram-sha-256")?;
         password.scram_only = true;
     }
     Ok(Some(password))

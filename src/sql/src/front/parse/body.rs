@@ -9,8 +9,8 @@ use crate::front::parse::tokens::current_user::{self, CURRENT_USER};
 use crate::front::parse::{parse_tokens, word_is};
 use crate::front::statement::Statement;
 use crate::syntax::dialect::PicodataDialect;
-use crate::syntax::fold;
-use crate::syntax::position::{Position, error_at, from_parser, syntax};
+use crate::syntax::fold_case;
+use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
 use crate::syntax::types::column_type;
 use model::routine::{Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result};
@@ -92,7 +92,7 @@ impl BodyParser<'_> {
             Token::EOF => "the end of the body".to_owned(),
             token => format!("\"{token}\""),
         };
-        syntax(format!("expected {what}, found {found}"), self.text, self.position())
+        syntax_error(format!("expected {what}, found {found}"), self.text, self.position())
     }
 
     fn unsupported(&self, what: &str) -> Error {
@@ -143,7 +143,7 @@ impl BodyParser<'_> {
     /// `name [CONSTANT] type [NOT NULL] [:= value];`
     fn declaration(&mut self) -> Result<()> {
         let Token::Word(word) = self.token().clone() else { return Err(self.expected("a name or BEGIN")) };
-        let name = fold(&word.into_ident(sqlparser::tokenizer::Span::empty())).text;
+        let name = fold_case(&word.into_ident(sqlparser::tokenizer::Span::empty())).text;
         if self.variables.iter().any(|known| known.name == name) {
             let what = format!("\"{name}\" is declared twice, or is a parameter");
             return Err(error_at(Code::InvalidStatement, what, self.text, self.position()));
@@ -170,7 +170,7 @@ impl BodyParser<'_> {
         let mut parser = Parser::new(&PicodataDialect).with_tokens_with_locations(written);
         let ty = parser.parse_data_type().map_err(|error| from_parser(error, self.text, place))?;
         if parser.peek_token_ref().token != Token::EOF {
-            return Err(syntax("expected a type, := or ;", self.text, place));
+            return Err(syntax_error("expected a type, := or ;", self.text, place));
         }
         let ty = column_type(&ty)?;
         let mut initial = None;
@@ -299,7 +299,7 @@ impl BodyParser<'_> {
 
     fn variable_at(&self, at: usize) -> Option<usize> {
         let Token::Word(word) = &self.tokens.get(at)?.token else { return None };
-        let name = fold(&word.clone().into_ident(sqlparser::tokenizer::Span::empty())).text;
+        let name = fold_case(&word.clone().into_ident(sqlparser::tokenizer::Span::empty())).text;
         self.variables.iter().position(|variable| variable.name == name)
     }
 
@@ -315,7 +315,7 @@ impl BodyParser<'_> {
         let place = self.position();
         match self.sql_of(self.at)? {
             Statement::Query(query) => Ok(Step::ReturnQuery(query)),
-            other => Err(syntax(format!("RETURN QUERY takes a query, not {}", other.kind()), self.text, place)),
+            other => Err(syntax_error(format!("RETURN QUERY takes a query, not {}", other.kind()), self.text, place)),
         }
     }
 
@@ -348,7 +348,7 @@ impl BodyParser<'_> {
         if arguments.len() + 1 != texts.len() {
             let what =
                 format!("the message has {} % placeholders, but {} values follow", texts.len() - 1, arguments.len());
-            return Err(syntax(what, self.text, place));
+            return Err(syntax_error(what, self.text, place));
         }
         let mut hint = None;
         if self.take("using") {
@@ -410,7 +410,7 @@ impl BodyParser<'_> {
         {
             return Ok(expr.clone());
         }
-        Err(syntax("expected one expression", self.text, place))
+        Err(syntax_error("expected one expression", self.text, place))
     }
 
     fn parsed(&self, mut tokens: Vec<TokenWithSpan>) -> Result<Statement> {
@@ -433,7 +433,7 @@ impl BodyParser<'_> {
                 if into.is_some() && !has_returning(&statement) =>
             {
                 let what = format!("INTO takes a row, and this {} has no RETURNING", statement.kind());
-                return Err(syntax(what, self.text, place));
+                return Err(syntax_error(what, self.text, place));
             }
             Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {}
             Statement::Call(_) if into.is_none() => {}

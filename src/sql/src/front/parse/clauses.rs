@@ -3,12 +3,12 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::names::{Relation, unknown_schema};
-use crate::front::parse::syntax_errors::NO_LOCKS;
+use crate::front::parse::syntax_errors::NO_LOCKS_HINT;
 use crate::functions;
 use crate::syntax::literal;
 use crate::syntax::parts::quoted;
 use crate::syntax::types::column_type;
-use crate::syntax::{PUBLIC, fold};
+use crate::syntax::{PUBLIC, fold_case};
 use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
@@ -47,7 +47,7 @@ impl walk::RewritingVisitor for Clauses {
             pipe_operators,
         } = query;
         if let Some(lock) = locks.first() {
-            return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(NO_LOCKS));
+            return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(NO_LOCKS_HINT));
         }
         refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
         refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT after a query")?;
@@ -152,7 +152,7 @@ impl walk::RewritingVisitor for Clauses {
             },
             Expr::Function(function) if !self.stored => match &function.name.0[..] {
                 // A function that is not built in may be user-defined.
-                [ObjectNamePart::Identifier(name)] if functions::check(&fold(name).text).is_err() => {
+                [ObjectNamePart::Identifier(name)] if functions::check(&fold_case(name).text).is_err() => {
                     function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
                     Ok(())
                 }

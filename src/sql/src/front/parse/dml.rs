@@ -5,7 +5,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::syntax::balance::balance;
-use crate::syntax::{Name, fold, is_bare, parts};
+use crate::syntax::{Name, fold_case, has_only_body, parts};
 use generics::walk;
 use model::{Code, Error, Result};
 use sqlparser::ast::{
@@ -33,9 +33,9 @@ impl walk::ReadingVisitor for ExprCounter {
 
 impl StatementParser<'_> {
     /// Converts a DML statement and the WITH clause before it.
-    pub(in crate::front) fn change(&self, statement: ast::Statement, with: Option<With>) -> Result<Statement> {
+    pub(in crate::front) fn convert_dml(&self, statement: ast::Statement, with: Option<With>) -> Result<Statement> {
         if with.is_some() {
-            self.refuse(has_subquery_after_write(&statement), "a subquery in RETURNING or DO UPDATE after WITH")?;
+            self.reject_if(has_subquery_after_write(&statement), "a subquery in RETURNING or DO UPDATE after WITH")?;
         }
         match statement {
             ast::Statement::Insert(mut insert) => {
@@ -51,17 +51,17 @@ impl StatementParser<'_> {
     }
 
     fn insert(&self, insert: ast::Insert) -> Result<Insert> {
-        self.refuse(insert.overwrite || insert.partitioned.is_some(), "INSERT OVERWRITE or PARTITION")?;
-        self.refuse(!insert.assignments.is_empty() || !insert.after_columns.is_empty(), "INSERT ... SET")?;
-        self.refuse(insert.output.is_some(), "OUTPUT")?;
-        self.refuse(insert.ignore || insert.replace_into || insert.or.is_some(), "INSERT OR ...")?;
-        self.refuse(insert.priority.is_some() || insert.insert_alias.is_some(), "INSERT of another dialect")?;
-        self.refuse(insert.settings.is_some() || insert.format_clause.is_some(), "SETTINGS or FORMAT in INSERT")?;
-        self.refuse(insert.multi_table_insert_type.is_some(), "INSERT into several tables")?;
+        self.reject_if(insert.overwrite || insert.partitioned.is_some(), "INSERT OVERWRITE or PARTITION")?;
+        self.reject_if(!insert.assignments.is_empty() || !insert.after_columns.is_empty(), "INSERT ... SET")?;
+        self.reject_if(insert.output.is_some(), "OUTPUT")?;
+        self.reject_if(insert.ignore || insert.replace_into || insert.or.is_some(), "INSERT OR ...")?;
+        self.reject_if(insert.priority.is_some() || insert.insert_alias.is_some(), "INSERT of another dialect")?;
+        self.reject_if(insert.settings.is_some() || insert.format_clause.is_some(), "SETTINGS or FORMAT in INSERT")?;
+        self.reject_if(insert.multi_table_insert_type.is_some(), "INSERT into several tables")?;
         let ast::TableObject::TableName(table) = &insert.table else {
             return Err(self.unsupported("INSERT into anything but a table", None));
         };
-        let columns: Result<Vec<Name>> = insert.columns.iter().map(|name| self.one_part(name)).collect();
+        let columns: Result<Vec<Name>> = insert.columns.iter().map(|name| self.unqualified_name(name)).collect();
         let columns = Some(columns?).filter(|columns| !columns.is_empty());
         let (on_conflict, conflict_target) = self.on_conflict(insert.on)?;
         let source = match insert.source {
@@ -69,8 +69,8 @@ impl StatementParser<'_> {
             Some(query) => self.insert_source(query)?,
         };
         Ok(Insert {
-            table: self.one_part(table)?,
-            alias: insert.table_alias.map(|alias| fold(&alias.alias)),
+            table: self.unqualified_name(table)?,
+            alias: insert.table_alias.map(|alias| fold_case(&alias.alias)),
             columns,
             source,
             on_conflict,
@@ -88,7 +88,7 @@ impl StatementParser<'_> {
         };
         let target = match conflict.conflict_target {
             None => None,
-            Some(ast::ConflictTarget::Columns(columns)) => Some(columns.iter().map(fold).collect()),
+            Some(ast::ConflictTarget::Columns(columns)) => Some(columns.iter().map(fold_case).collect()),
             Some(ast::ConflictTarget::OnConstraint(_)) => {
                 let error = self.unsupported("ON CONFLICT ON CONSTRAINT", None);
                 return Err(error.with_hint("name the columns of the primary key: ON CONFLICT (id)"));
@@ -111,7 +111,7 @@ impl StatementParser<'_> {
     }
 
     fn insert_source(&self, mut query: Box<Query>) -> Result<InsertSource> {
-        let is_bare = is_bare(&query);
+        let is_bare = has_only_body(&query);
         match *query.body {
             SetExpr::Values(values) if is_bare => {
                 let mut rows = Vec::with_capacity(values.rows.len());
@@ -133,9 +133,9 @@ impl StatementParser<'_> {
     }
 
     fn update(&self, update: ast::Update, with: Option<With>) -> Result<Update> {
-        self.refuse(update.output.is_some(), "OUTPUT")?;
-        self.refuse(update.or.is_some(), "UPDATE OR ...")?;
-        self.refuse(!update.order_by.is_empty() || update.limit.is_some(), "ORDER BY or LIMIT in UPDATE")?;
+        self.reject_if(update.output.is_some(), "OUTPUT")?;
+        self.reject_if(update.or.is_some(), "UPDATE OR ...")?;
+        self.reject_if(!update.order_by.is_empty() || update.limit.is_some(), "ORDER BY or LIMIT in UPDATE")?;
         let (table, alias) = self.one_table(update.table, "UPDATE")?;
         let mut from = match update.from {
             None => Vec::new(),
@@ -155,10 +155,10 @@ impl StatementParser<'_> {
         for assignment in written {
             match assignment.target {
                 AssignmentTarget::ColumnName(target) => {
-                    assignments.push((self.one_part(&target)?, default_or(assignment.value)));
+                    assignments.push((self.unqualified_name(&target)?, default_or(assignment.value)));
                 }
                 AssignmentTarget::Tuple(targets) => {
-                    let names = targets.iter().map(|name| self.one_part(name)).collect::<Result<Vec<_>>>()?;
+                    let names = targets.iter().map(|name| self.unqualified_name(name)).collect::<Result<Vec<_>>>()?;
                     let values = self.tuple(assignment.value, names.len())?;
                     assignments.extend(names.into_iter().zip(values));
                 }
@@ -217,9 +217,9 @@ impl StatementParser<'_> {
     }
 
     fn delete(&self, delete: ast::Delete, with: Option<With>) -> Result<Delete> {
-        self.refuse(delete.output.is_some(), "OUTPUT")?;
-        self.refuse(!delete.order_by.is_empty() || delete.limit.is_some(), "ORDER BY or LIMIT in DELETE")?;
-        self.refuse(!delete.tables.is_empty(), "DELETE from several tables")?;
+        self.reject_if(delete.output.is_some(), "OUTPUT")?;
+        self.reject_if(!delete.order_by.is_empty() || delete.limit.is_some(), "ORDER BY or LIMIT in DELETE")?;
+        self.reject_if(!delete.tables.is_empty(), "DELETE from several tables")?;
         let (FromTable::WithFromKeyword(mut from) | FromTable::WithoutKeyword(mut from)) = delete.from;
         let only = from.pop().filter(|_| from.is_empty());
         let only = only.ok_or_else(|| self.unsupported("DELETE from several tables", None))?;
@@ -233,12 +233,12 @@ impl StatementParser<'_> {
 
     /// The one table that UPDATE or DELETE changes, and its alias.
     fn one_table(&self, from: ast::TableWithJoins, statement: &str) -> Result<(Name, Option<Name>)> {
-        self.refuse(!from.joins.is_empty(), &format!("a join as the target of {statement}"))?;
+        self.reject_if(!from.joins.is_empty(), &format!("a join as the target of {statement}"))?;
         let TableFactor::Table { name, alias, args: None, .. } = from.relation else {
             return Err(self.unsupported(&format!("{statement} of anything but a table"), None));
         };
-        self.refuse(alias.as_ref().is_some_and(|a| !a.columns.is_empty()), "an alias with columns here")?;
-        Ok((self.one_part(&name)?, alias.map(|alias| fold(&alias.name))))
+        self.reject_if(alias.as_ref().is_some_and(|a| !a.columns.is_empty()), "an alias with columns here")?;
+        Ok((self.unqualified_name(&name)?, alias.map(|alias| fold_case(&alias.name))))
     }
 }
 

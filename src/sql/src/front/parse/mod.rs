@@ -28,9 +28,9 @@ use crate::front::parse::tokens::parentheses::TokenInsertions;
 use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
-use crate::syntax::position::{Position, error_at, from_parser, syntax};
-use crate::syntax::{Name, PUBLIC, fold};
-use model::error::nearest;
+use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
+use crate::syntax::{Name, PUBLIC, fold_case};
+use model::error::closest_name;
 use model::{Code, Error, Result, Routine};
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
@@ -103,7 +103,7 @@ fn end_of_block(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
         None => Ok(()),
         Some(token) => {
             let what = "a second statement begins: send one statement per call";
-            Err(syntax(what, text, Position::of(token.span.start)))
+            Err(syntax_error(what, text, Position::of(token.span.start)))
         }
     }
 }
@@ -150,7 +150,7 @@ pub(super) fn parse_tokens(
     let recursion_max = if simple { RECURSION_SIMPLE_MAX } else { RECURSION_MAX };
     let parser = Parser::new(&PicodataDialect).with_recursion_limit(recursion_max).with_tokens_with_locations(tokens);
     let mut source = StatementParser { text, parser, replaces, overriding, is_stored };
-    source.all().map_err(|error| syntax_errors::explain(error, text, source.parser, recursion_max))
+    source.all().map_err(|error| syntax_errors::refine_error(error, text, source.parser, recursion_max))
 }
 
 /// Rejects `a. 1` and `1 .a`. The parser reads them as field accesses, but prints them as SQL that parses differently.
@@ -160,7 +160,7 @@ fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
         (previous, next) => matches!((previous, next), (Token::Number(..), Token::Period)),
     };
     let refuse = |pair: &[TokenWithSpan]| {
-        syntax("a period is allowed only between names", text, Position::of(pair[1].span.start))
+        syntax_error("a period is allowed only between names", text, Position::of(pair[1].span.start))
     };
     tokens.windows(2).find(is_wrong).map(refuse).map_or(Ok(()), Err)
 }
@@ -206,21 +206,25 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in
     let mut parts = tokens.split(is_end);
     let first = parts.next().unwrap_or_default();
     if first.len() > body_start {
-        return Err(syntax("expected ; after BEGIN", text, place(first.get(body_start))));
+        return Err(syntax_error("expected ; after BEGIN", text, place(first.get(body_start))));
     }
     let mut statements = Vec::new();
     let mut schema: Option<SchemaStatement> = None;
     let mut is_over = false;
     for part in parts.filter(|part| !part.is_empty()) {
         if is_over {
-            return Err(syntax("a statement follows COMMIT: send it in a separate call", text, place(part.first())));
+            return Err(syntax_error(
+                "a statement follows COMMIT: send it in a separate call",
+                text,
+                place(part.first()),
+            ));
         }
         if word_is(part.first(), "commit") || word_is(part.first(), "end") {
             is_over = true;
             continue;
         }
         if word_is(part.first(), "rollback") {
-            return Err(syntax("a transaction that rolls itself back does nothing", text, place(part.first())));
+            return Err(syntax_error("a transaction that rolls itself back does nothing", text, place(part.first())));
         }
         if statements.len() >= TRANSACTION_STATEMENTS_MAX {
             let message = format!("a transaction has at most {TRANSACTION_STATEMENTS_MAX} statements");
@@ -346,7 +350,7 @@ impl<'a> StatementParser<'a> {
             Token::EOF => "the end of the text".to_owned(),
             token => format!("\"{token}\""),
         };
-        Err(syntax(format!("expected {what}, found {found}"), self.text, self.position()))
+        Err(syntax_error(format!("expected {what}, found {found}"), self.text, self.position()))
     }
 
     pub fn unsupported(&self, what: &str, at: Option<Position>) -> Error {
@@ -354,7 +358,7 @@ impl<'a> StatementParser<'a> {
     }
 
     /// Fails with `what is not supported` when the clause was written.
-    pub fn refuse(&self, written: bool, what: &str) -> Result<()> {
+    pub fn reject_if(&self, written: bool, what: &str) -> Result<()> {
         if written { Err(self.unsupported(what, None)) } else { Ok(()) }
     }
 
@@ -384,22 +388,24 @@ impl<'a> StatementParser<'a> {
     }
 
     pub fn name(&mut self) -> Result<Name> {
-        self.parse_with(Parser::parse_identifier).map(|ident| fold(&ident))
+        self.parse_with(Parser::parse_identifier).map(|ident| fold_case(&ident))
     }
 
     /// The name of a table or an index: one part, as there are no schemas.
     pub fn object_name(&mut self) -> Result<Name> {
         let name = self.parse_with(|p| p.parse_object_name(false))?;
-        self.one_part(&name)
+        self.unqualified_name(&name)
     }
 
-    pub fn one_part(&self, name: &ObjectName) -> Result<Name> {
+    pub fn unqualified_name(&self, name: &ObjectName) -> Result<Name> {
         match &name.0[..] {
-            [ObjectNamePart::Identifier(ident)] => Ok(fold(ident)),
-            [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(ident)] if fold(schema).text == PUBLIC => {
-                Ok(fold(ident))
+            [ObjectNamePart::Identifier(ident)] => Ok(fold_case(ident)),
+            [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(ident)]
+                if fold_case(schema).text == PUBLIC =>
+            {
+                Ok(fold_case(ident))
             }
-            [ObjectNamePart::Identifier(schema), _] if fold(schema).text == "information_schema" => {
+            [ObjectNamePart::Identifier(schema), _] if fold_case(schema).text == "information_schema" => {
                 let what = format!("{name} is in a schema of system tables, which can only be read");
                 Err(error_at(Code::InvalidStatement, what, self.text, Position::of(schema.span.start)))
             }
@@ -423,7 +429,11 @@ impl<'a> StatementParser<'a> {
     /// Nothing may follow the statement but semicolons.
     fn end(&mut self) -> Result<()> {
         if self.take_semicolons() {
-            return Err(syntax("a second statement begins: send one statement per call", self.text, self.position()));
+            return Err(syntax_error(
+                "a second statement begins: send one statement per call",
+                self.text,
+                self.position(),
+            ));
         }
         match self.parser.peek_token_ref().token {
             Token::EOF => Ok(()),
@@ -439,7 +449,7 @@ impl<'a> StatementParser<'a> {
         {
             let at = self.position();
             let Statement::Schema(next) = self.statement()? else {
-                return Err(syntax(
+                return Err(syntax_error(
                     "a second statement begins: only schema changes can be sent together",
                     self.text,
                     at,
@@ -465,7 +475,7 @@ impl<'a> StatementParser<'a> {
             Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
                 let mut statement = self.parse_with(Parser::parse_statement)?;
                 clauses::check(&mut statement, self.is_stored)?;
-                self.change(statement, None)
+                self.convert_dml(statement, None)
             }
             Keyword::EXPLAIN => self.explain(),
             Keyword::CREATE | Keyword::ALTER | Keyword::DROP | Keyword::TRUNCATE | Keyword::COMMENT => {
@@ -491,7 +501,7 @@ impl<'a> StatementParser<'a> {
         match *query.body {
             SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change) | SetExpr::Merge(change) => {
                 balance(&mut query.with);
-                self.change(change, query.with)
+                self.convert_dml(change, query.with)
             }
             body => {
                 query = Box::new(Query { body: Box::new(body), ..*query });
@@ -518,7 +528,7 @@ impl<'a> StatementParser<'a> {
             }
             Statement::Placement(_) => Err(self.unsupported("EXPLAIN ANALYZE of a change of tiers or rules", at)),
             Statement::Explain { .. } | Statement::Schema(_) | Statement::Access(_) | Statement::Call(_) => {
-                Err(syntax("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))
+                Err(syntax_error("only SELECT, INSERT, UPDATE and DELETE can be explained", self.text, at))
             }
             statement => Ok(Statement::Explain { analyze, statement: Box::new(statement) }),
         }
@@ -572,8 +582,8 @@ impl<'a> StatementParser<'a> {
         if OTHERS.iter().any(|other| other.eq_ignore_ascii_case(&word)) {
             return self.unsupported(&format!("the statement {}", word.to_uppercase()), None);
         }
-        let error = syntax(format!("no statement begins with \"{word}\""), self.text, self.position());
-        match nearest(&word, OURS) {
+        let error = syntax_error(format!("no statement begins with \"{word}\""), self.text, self.position());
+        match closest_name(&word, OURS) {
             Some(near) if error.hint.is_none() => error.with_hint(format!("did you mean {near}?")),
             _ => error,
         }

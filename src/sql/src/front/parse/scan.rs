@@ -7,7 +7,7 @@
 
 use crate::front::parse::tokens::parentheses;
 use crate::syntax::dialect::PicodataDialect;
-use crate::syntax::position::{Position, error_at, from_parser, syntax};
+use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
 use model::{Code, Error, Result};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace};
@@ -114,7 +114,7 @@ fn join_strings(raw: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan
                 if let Some(Token::SingleQuotedString(start)) = tokens.last_mut().map(|t| &mut t.token) {
                     if !line_break {
                         let what = "two strings in a row: only strings on separate lines are joined";
-                        return Err(syntax(what, text, position(&token)));
+                        return Err(syntax_error(what, text, position(&token)));
                     }
                     start.push_str(more);
                     line_break = false;
@@ -142,12 +142,12 @@ fn number_params(tokens: &mut [TokenWithSpan], text: &str, limits: &TextLimits) 
         } else {
             let number = name.strip_prefix('$').and_then(|digits| digits.parse().ok()).filter(|n| *n > 0);
             let number: usize = number.ok_or_else(|| {
-                syntax(format!("{name} is not a valid parameter: write ?, or $1, $2 and so on"), text, at)
+                syntax_error(format!("{name} is not a valid parameter: write ?, or $1, $2 and so on"), text, at)
             })?;
             numbered = numbered.max(number);
         }
         if questions > 0 && numbered > 0 {
-            return Err(syntax("parameters must be either all ? or all $1, $2 and so on", text, at));
+            return Err(syntax_error("parameters must be either all ? or all $1, $2 and so on", text, at));
         }
         if questions.max(numbered) > limits.params_max {
             let what = format!("a statement has at most {} parameters", limits.params_max);
@@ -249,7 +249,7 @@ fn shape_of(tokens: &[TokenWithSpan], text: &str, limits: &TextLimits) -> Result
             Token::SemiColon if levels.is_empty() => (level, now) = Default::default(),
             // Nested `ARRAY<` types recurse in the parser without a limit of its own; no type of ours is written so.
             Token::Lt | Token::Neq if opens_type(before) => {
-                return Err(syntax("types of the form ARRAY<...> are not supported", text, position(token)));
+                return Err(syntax_error("types of the form ARRAY<...> are not supported", text, position(token)));
             }
             other => {
                 if *before != Token::Period && *other != Token::Period {

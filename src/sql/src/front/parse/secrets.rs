@@ -8,7 +8,7 @@
 
 use crate::front::parse::word_is;
 use crate::syntax::dialect::PicodataDialect;
-use model::error::nearest;
+use model::error::closest_name;
 use model::{Code, Error};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use std::ops::Range;
@@ -108,7 +108,8 @@ impl<'a> Lexed<'a> {
         if self.is_any(at, &["create", "alter"]) {
             return !self.is_any(at + 1, &KINDS_WITHOUT_PASSWORDS);
         }
-        let is_mistyped = || nearest(&self.text[self.ranges[at].clone()].to_lowercase(), ["create", "alter"]).is_some();
+        let is_mistyped =
+            || closest_name(&self.text[self.ranges[at].clone()].to_lowercase(), ["create", "alter"]).is_some();
         self.is_any(at + 1, &["user", "role"]) && self.ranges[at].len() < 16 && is_mistyped()
     }
 

@@ -3,10 +3,10 @@
 //! This runs on the tx thread for every execution. The caller owns and reuses the buffers. In the common case (integers
 //! and strings of the right type), values are copied from the parameters to the key as bytes.
 
-use crate::front::params::wrong_count;
+use crate::front::params::wrong_count_error;
 use crate::front::point::{ExactMatch, Filter, PointAction, PointPlan, ValueSource, write_exact};
 use crud::selection::Operator;
-use crud::wire::{self, Verb};
+use crud::wire::{self, OpKind};
 use crud::{RowWriter, compare, update};
 use model::msgpack::{self, Reader};
 use model::text::{self, is_parsed_only_in_sql};
@@ -68,7 +68,7 @@ impl BoundPlan {
         let given =
             reader.array_len().map_err(|_| Error::new(Code::Argument, "parameters must be an array of values"))?;
         if given != wanted {
-            return Err(wrong_count(wanted, given));
+            return Err(wrong_count_error(wanted, given));
         }
         self.params_start = bytes.len() - reader.rest().len();
         for _ in 0..given {
@@ -154,12 +154,12 @@ impl PointPlan {
         let table = &*self.layout.table;
         let (item, _) = bound.item(at);
         match &self.action {
-            PointAction::Select(_) => wire::write_op_head(out, Verb::Get, 0, table, 1),
-            PointAction::Delete { .. } => wire::write_op_head(out, Verb::Delete, 0, table, 1),
+            PointAction::Select(_) => wire::write_op_head(out, OpKind::Get, 0, table, 1),
+            PointAction::Delete { .. } => wire::write_op_head(out, OpKind::Delete, 0, table, 1),
             PointAction::Insert { verb, .. } => wire::write_op_head(out, *verb, wire::FLAG_NO_RETURN, table, 1),
             PointAction::Update { .. } => {
                 let flags = if bound.check { wire::FLAG_CHECK } else { 0 };
-                wire::write_op_head(out, Verb::Update, flags, table, 2);
+                wire::write_op_head(out, OpKind::Update, flags, table, 2);
             }
         }
         out.extend_from_slice(item);

@@ -18,7 +18,7 @@ pub use recognise::recognise;
 
 use crate::result::ResultColumns;
 use crud::request::Projection;
-use crud::wire::Verb;
+use crud::wire::OpKind;
 use crud::{Layout, selection::Operator};
 use model::ColumnType;
 use std::sync::Arc;
@@ -39,9 +39,9 @@ pub struct PointPlan {
 #[derive(Debug)]
 pub enum PointAction {
     Select(Select),
-    /// `Verb::Insert`, `InsertOrSkip` or `Replace` of whole rows.
+    /// `OpKind::Insert`, `InsertOrSkip` or `Replace` of whole rows.
     Insert {
-        verb: Verb,
+        verb: OpKind,
         rows: Vec<Vec<ValueSource>>,
     },
     Update {

@@ -11,11 +11,11 @@ use crate::front::point::{
 use crate::front::statement::{Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::result::{ResultColumn, ResultColumns};
 use crate::syntax::literal;
-use crate::syntax::{Name, fold, plain_select};
+use crate::syntax::{Name, fold_case, plain_select};
 use crud::Layout;
 use crud::request::Projection;
 use crud::selection::Operator;
-use crud::wire::Verb;
+use crud::wire::OpKind;
 use model::{ColumnType, Table, Value, msgpack, text};
 use sqlparser::ast::{self, BinaryOperator, Expr, LimitClause, SelectItem, TableFactor};
 use std::sync::Arc;
@@ -51,10 +51,10 @@ impl Scope {
 
     fn column(&self, expr: &Expr) -> Option<usize> {
         match expr {
-            Expr::Identifier(ident) => self.table.column_position(&fold(ident).text),
+            Expr::Identifier(ident) => self.table.column_position(&fold_case(ident).text),
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [qualifier, column] if fold(qualifier).text == self.qualifier => {
-                    self.table.column_position(&fold(column).text)
+                [qualifier, column] if fold_case(qualifier).text == self.qualifier => {
+                    self.table.column_position(&fold_case(column).text)
                 }
                 _ => None,
             },
@@ -240,13 +240,13 @@ fn scope_of(relation: &TableFactor, schema: &dyn Schema) -> Option<Scope> {
         return None;
     };
     let [ast::ObjectNamePart::Identifier(table)] = &name.0[..] else { return None };
-    let alias = alias.as_ref().map(|alias| alias.columns.is_empty().then(|| fold(&alias.name)));
+    let alias = alias.as_ref().map(|alias| alias.columns.is_empty().then(|| fold_case(&alias.name)));
     let alias = match alias {
         Some(None) => return None,
         other => other.flatten(),
     };
     let is_plain = with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty();
-    is_plain.then(|| Scope::new(schema, &fold(table), alias.as_ref()))?
+    is_plain.then(|| Scope::new(schema, &fold_case(table), alias.as_ref()))?
 }
 
 /// The stored columns to return, None for all of them as they are, and the columns of the result.
@@ -268,7 +268,7 @@ fn projection(scope: &Scope, items: &[SelectItem]) -> Option<(Option<Projection>
     for item in items {
         let (expr, alias) = match item {
             SelectItem::UnnamedExpr(expr) => (expr, None),
-            SelectItem::ExprWithAlias { expr, alias } => (expr, Some(fold(alias).text)),
+            SelectItem::ExprWithAlias { expr, alias } => (expr, Some(fold_case(alias).text)),
             _ => return None,
         };
         let column = scope.column(expr)?;
@@ -315,9 +315,9 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, PointActi
         rows.push(visible.map(value).collect::<Option<Vec<ValueSource>>>()?);
     }
     let verb = match insert.on_conflict {
-        OnConflict::Fail => Verb::Insert,
-        OnConflict::Skip => Verb::InsertOrSkip,
-        OnConflict::Replace => Verb::Replace,
+        OnConflict::Fail => OpKind::Insert,
+        OnConflict::Skip => OpKind::InsertOrSkip,
+        OnConflict::Replace => OpKind::Replace,
         OnConflict::Update { .. } => return None,
     };
     Some((table, PointAction::Insert { verb, rows }))

@@ -10,15 +10,15 @@ use crate::front::names::{NameResolver, Relation};
 use crate::front::parse::template::select_expression;
 use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
 use crate::front::rights;
-use crate::front::routine::script::{Action, KeyLookup, ROW, RowDestination, Script, Step, Target};
+use crate::front::routine::script::{Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, Target};
 use crate::front::routine::{procedure, read, tasks, wrong_width};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
-use crate::front::submission::submits;
+use crate::front::submission::is_task_insert;
 use crate::result::ResultColumns;
 use crate::syntax::nextval::nextval_of;
-use crate::syntax::{Name, fold, plain_select};
+use crate::syntax::{Name, fold_case, plain_select};
 use crud::Layout;
-use crud::wire::Verb;
+use crud::wire::OpKind;
 use generics::walk;
 use model::program::Step as Instruction;
 use model::routine::{CALL_DEPTH_MAX, Returns, Routine};
@@ -214,12 +214,12 @@ impl<'a> Compiler<'a> {
         self.script.creation_error = self.script.creation_error.take().or_else(|| check_casts(&program).err());
         for step in &mut program.steps {
             match step {
-                Instruction::Column(position) if *position < ROW && *position < frame.types.len() => {
+                Instruction::Column(position) if *position < FIRST_COLUMN_POSITION && *position < frame.types.len() => {
                     *position += frame.offset
                 }
                 // Positions past the body's variables are sequence values, which need no frame offset.
-                Instruction::Column(position) if *position < ROW => *position -= frame.types.len(),
-                Instruction::NewUuid => self.script.uuids += 1,
+                Instruction::Column(position) if *position < FIRST_COLUMN_POSITION => *position -= frame.types.len(),
+                Instruction::NewUuid => self.script.uuid_count += 1,
                 _ => {}
             }
         }
@@ -248,7 +248,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn rights(&mut self, statement: &Statement) -> Result<()> {
-        let needs = rights::needs(statement, self.schema)?;
+        let needs = rights::required_rights(statement, self.schema)?;
         if !needs.is_empty() {
             self.script.needs.push((self.as_role.clone(), needs));
         }
@@ -343,7 +343,7 @@ impl<'a> Compiler<'a> {
         let found = self.table(table)?;
         let columns = found
             .visible_positions()
-            .map(|at| (found.columns[at].name.clone(), ROW + at, found.columns[at].ty))
+            .map(|at| (found.columns[at].name.clone(), FIRST_COLUMN_POSITION + at, found.columns[at].ty))
             .collect();
         Ok(Row { target: self.target(found)?, qualifier: alias.unwrap_or(table).text.clone(), columns })
     }
@@ -365,8 +365,9 @@ impl<'a> Compiler<'a> {
                     continue;
                 }
                 Expr::BinaryOp { left: a, op: BinaryOperator::Eq, right: b } => {
-                    let part =
-                        |named: &Expr| table.primary_key.iter().position(|at| Some(ROW + at) == row.column(named));
+                    let part = |named: &Expr| {
+                        table.primary_key.iter().position(|at| Some(FIRST_COLUMN_POSITION + at) == row.column(named))
+                    };
                     let (part, value) = match (part(a), part(b)) {
                         (Some(part), _) => (Some(part), b),
                         (None, part) => (part, a),
@@ -442,7 +443,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn insert(&mut self, insert: &Insert, frame: &Frame<'_>) -> Result<Action> {
-        if submits(insert, self.schema) {
+        if is_task_insert(insert, self.schema) {
             return Err(tasks::unsupported("the task's INSERT within IF or in a procedure that it calls"));
         }
         let table = self.table(&insert.table)?;
@@ -457,9 +458,9 @@ impl<'a> Compiler<'a> {
         }
         let has_others = table.indexes.iter().any(|index| index.unique);
         let verb = match &insert.on_conflict {
-            OnConflict::Fail => Verb::Insert,
-            OnConflict::Skip if !has_others => Verb::InsertOrSkip,
-            OnConflict::Replace if insert.conflict_target.is_none() => Verb::Replace,
+            OnConflict::Fail => OpKind::Insert,
+            OnConflict::Skip if !has_others => OpKind::InsertOrSkip,
+            OnConflict::Replace if insert.conflict_target.is_none() => OpKind::Replace,
             _ => {
                 return Err(not_on_keys("this ON CONFLICT is not supported in a procedure that writes")
                     .with_hint("SELECT the row INTO variables first, and IF FOUND UPDATE it"));
@@ -518,7 +519,7 @@ impl<'a> Compiler<'a> {
                     let (Relation::Unqualified(table) | Relation::Public(table)) = Relation::named(name)? else {
                         return Err(not_on_keys(format!("\"{name}\" is not a table")));
                     };
-                    let alias = alias.as_ref().map(|alias| fold(&alias.name));
+                    let alias = alias.as_ref().map(|alias| fold_case(&alias.name));
                     Some(self.row(&table, alias.as_ref())?)
                 }
                 _ => return Err(not_on_keys("a subquery or a function in FROM is not a single-key statement")),
@@ -582,9 +583,9 @@ impl Row {
     /// The position of a plain column.
     fn column(&self, expr: &Expr) -> Option<usize> {
         let name = match expr {
-            Expr::Identifier(name) => fold(name).text,
+            Expr::Identifier(name) => fold_case(name).text,
             Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [qualifier, name] if fold(qualifier).text == self.qualifier => fold(name).text,
+                [qualifier, name] if fold_case(qualifier).text == self.qualifier => fold_case(name).text,
                 _ => return None,
             },
             _ => return None,

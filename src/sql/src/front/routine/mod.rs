@@ -3,8 +3,8 @@
 //! A procedure that writes is one transaction. It is compiled to a [`Script`], which the master of its rows runs
 //! locally, so that the rows it read are unchanged when it writes; its statements must address rows by primary key. A
 //! procedure that only reads, or has a single statement, is interpreted on the instance that received the call
-//! (`exec::routine`), and may use any statements. A procedure that submits a task along with other statements runs like `BEGIN;
-//! ...; COMMIT` ([`tasks`]).
+//! (`exec::routine`), and may use any statements. A procedure that submits a task along with other statements runs like
+//! `BEGIN; ...; COMMIT` ([`tasks`]).
 
 mod compile;
 pub mod lua;
@@ -21,7 +21,7 @@ use crate::front::parse::body::parse_body;
 use crate::front::statement::Statement;
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
-use model::error::nearest;
+use model::error::closest_name;
 use model::routine::{CALL_DEPTH_MAX, Language, Parameter, Returns, Routine, RoutineKind};
 use model::{Code, ColumnType, Error, Result, Value, text};
 use std::sync::Arc;
@@ -103,7 +103,7 @@ pub(super) fn procedure(name: &Name, text: &str, schema: &dyn Schema) -> Result<
         return Err(error.with_hint("it is a function: call it with SELECT"));
     }
     let known = schema.routine_names();
-    Err(match nearest(&name.text, known.iter().map(String::as_str)) {
+    Err(match closest_name(&name.text, known.iter().map(String::as_str)) {
         Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
         None => error,
     })

@@ -8,7 +8,7 @@ use crate::front::body::{Raise, display_text};
 use crate::front::dml::coerce_to_column;
 use crate::front::routine::{coerce_variable, unpadded};
 use crate::result::{ResultColumns, RowSet, StatementResult};
-use crud::wire::{self, Verb};
+use crud::wire::{self, OpKind};
 use crud::{Layout, RowWriter, update};
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// In a program, positions from this one up are columns of the current row; lower ones are variables.
-pub(super) const ROW: usize = 1 << 20;
+pub(super) const FIRST_COLUMN_POSITION: usize = 1 << 20;
 
 /// The maximum run time of a script, which blocks its instance while it runs.
 const BUSY_MAX: Duration = Duration::from_millis(500);
@@ -35,7 +35,7 @@ pub struct Script {
     /// The types of the variables: parameters, FOUND, CURRENT_USER, declared variables, and those of called procedures.
     pub(super) variables: Vec<ColumnType>,
     /// The maximum number of random UUIDs that it needs.
-    pub(super) uuids: usize,
+    pub(super) uuid_count: usize,
     pub(super) steps: Vec<Step>,
     /// The result columns; None if it returns the number of changed rows.
     pub(super) returns: Option<ResultColumns>,
@@ -75,7 +75,7 @@ pub(super) enum Action {
     Select { row: Option<KeyLookup>, items: Vec<Program>, into: RowDestination },
     Update { row: KeyLookup, assignments: Vec<(usize, Program)> },
     Delete { row: KeyLookup },
-    Insert { target: Target, verb: Verb, rows: Vec<Vec<Program>> },
+    Insert { target: Target, verb: OpKind, rows: Vec<Vec<Program>> },
 }
 
 /// A table and its number of buckets.
@@ -114,8 +114,8 @@ pub trait ScriptStorage {
 
 impl Script {
     /// The number of random UUIDs that it needs as input.
-    pub fn uuids(&self) -> usize {
-        self.uuids
+    pub fn uuid_count(&self) -> usize {
+        self.uuid_count
     }
 
     /// Whether one of its statements is an INSERT of several rows.
@@ -155,7 +155,7 @@ impl Script {
     /// prepared for another version of the procedure.
     pub fn run(&self, input: &ScriptInput, site: &mut dyn ScriptStorage) -> Result<StatementResult> {
         let fits = input.arguments.len() == self.parameters
-            && input.uuids.len() == self.uuids * 16
+            && input.uuids.len() == self.uuid_count * 16
             && input.numbers.len() == self.sequences.len();
         if !fits {
             return Err(Error::new(Code::SchemaChanged, "the procedure was replaced while it was called"));
@@ -224,7 +224,7 @@ struct Frame<'a> {
 impl EvalContext for Frame<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         let missing = || Error::internal("a procedure reads a column that does not exist");
-        let Some(column) = position.checked_sub(ROW) else {
+        let Some(column) = position.checked_sub(FIRST_COLUMN_POSITION) else {
             return self.values.get(position).cloned().ok_or_else(missing);
         };
         let (layout, tuple) = self.row.ok_or_else(missing)?;
@@ -348,7 +348,7 @@ impl ScriptRun<'_> {
         let mut key = Vec::with_capacity(32);
         let Some(bucket) = self.key(row, &mut key)? else { return Ok(None) };
         let mut operation = Vec::with_capacity(48);
-        wire::write_op_head(&mut operation, Verb::Get, 0, &row.target.layout.table, 1);
+        wire::write_op_head(&mut operation, OpKind::Get, 0, &row.target.layout.table, 1);
         operation.extend_from_slice(&key);
         let Some(tuple) = self.operate(&row.target, bucket, &operation)? else { return Ok(None) };
         let holds = match &row.condition {
@@ -409,7 +409,7 @@ impl ScriptRun<'_> {
         let checks = update::translate(layout, &mut Reader::new(&wanted), &mut operations)?;
         let flags = if checks { wire::FLAG_CHECK } else { 0 };
         let mut operation = Vec::with_capacity(64);
-        wire::write_op_head(&mut operation, Verb::Update, flags | wire::FLAG_NO_RETURN, &layout.table, 2);
+        wire::write_op_head(&mut operation, OpKind::Update, flags | wire::FLAG_NO_RETURN, &layout.table, 2);
         operation.extend_from_slice(&key);
         operation.extend_from_slice(&operations);
         self.operate(&row.target, bucket, &operation)?;
@@ -419,13 +419,13 @@ impl ScriptRun<'_> {
     fn delete(&mut self, row: &KeyLookup) -> Result<bool> {
         let Some(FoundRow { key, bucket, .. }) = self.find(row)? else { return Ok(false) };
         let mut operation = Vec::with_capacity(48);
-        wire::write_op_head(&mut operation, Verb::Delete, wire::FLAG_NO_RETURN, &row.target.layout.table, 1);
+        wire::write_op_head(&mut operation, OpKind::Delete, wire::FLAG_NO_RETURN, &row.target.layout.table, 1);
         operation.extend_from_slice(&key);
         self.operate(&row.target, bucket, &operation)?;
         Ok(true)
     }
 
-    fn insert(&mut self, target: &Target, verb: Verb, row: &[Program]) -> Result<u64> {
+    fn insert(&mut self, target: &Target, verb: OpKind, row: &[Program]) -> Result<u64> {
         let table = &target.layout.table;
         let value = |(at, program)| coerce_to_column(table, at, self.value(program, None)?);
         let values: Vec<Value> = row.iter().enumerate().map(value).collect::<Result<_>>()?;
@@ -433,7 +433,7 @@ impl ScriptRun<'_> {
         wire::write_op_head(&mut operation, verb, wire::FLAG_NO_RETURN, table, 1);
         let bucket = RowWriter::new(&target.layout, target.buckets).row_of_values(&values, &mut operation)?;
         let response = self.operate(target, bucket, &operation)?;
-        match response.filter(|_| verb == Verb::InsertOrSkip) {
+        match response.filter(|_| verb == OpKind::InsertOrSkip) {
             Some(count) => Reader::new(&count).uint(),
             None => Ok(1),
         }

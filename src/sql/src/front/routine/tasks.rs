@@ -9,7 +9,7 @@ use crate::front::point::recognise;
 use crate::front::program::{compile_over_variables, variable};
 use crate::front::routine::typed::walk_statement;
 use crate::front::statement::Statement;
-use crate::front::submission::submission;
+use crate::front::submission::as_task_insert;
 use generics::walk::{self, RewritingVisitor};
 use model::routine::{Returns, Routine};
 use model::{Code, ColumnType, Error, Result};
@@ -28,7 +28,7 @@ pub(in crate::front) fn unsupported(what: &str) -> Error {
 /// Errors: `Unsupported`, naming the construct that prevents running them as one transaction.
 pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) -> Result<Option<Vec<Statement>>> {
     let submits =
-        |step: &Step| matches!(step, Step::Statement { statement, .. } if submission(statement, schema).is_some());
+        |step: &Step| matches!(step, Step::Statement { statement, .. } if as_task_insert(statement, schema).is_some());
     if !body.steps.iter().any(submits) {
         return Ok(None);
     }
@@ -63,7 +63,7 @@ fn check(statement: &Statement, found: usize, params_count: usize, schema: &dyn 
     if reads.is_found_read {
         return Err(unsupported("FOUND"));
     }
-    if submission(statement, schema).is_some() {
+    if as_task_insert(statement, schema).is_some() {
         return if reads.has_query { Err(unsupported("a query in the INSERT of the task")) } else { Ok(()) };
     }
     let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user: false };

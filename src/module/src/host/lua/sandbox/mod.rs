@@ -50,7 +50,7 @@ pub fn release_ports(kind: &str, name: &str) {
 }
 
 /// All sandboxes with the bytes that they hold, the largest first. Yields.
-pub fn by_size() -> Result<Vec<(ProgramGroup, usize)>> {
+pub fn memory_by_sandbox() -> Result<Vec<(ProgramGroup, usize)>> {
     let answer = LUA.call(c"sizes", &[Arg::Number(memory_limit::limit() as u64)])?;
     let mut reader = Reader::new(&answer);
     let count = reader.array_len()? / 2;
@@ -62,7 +62,7 @@ pub fn by_size() -> Result<Vec<(ProgramGroup, usize)>> {
 
 /// Runs two garbage collection cycles in slices; the first may have begun before the garbage was created. Returns the
 /// lowest memory usage seen meanwhile, because programs start to use memory as soon as it is freed.
-pub fn collect() -> Result<usize> {
+pub fn collect_garbage() -> Result<usize> {
     let mut fewest = usize::MAX;
     LUA.call(c"flush_traces", &[])?;
     for _ in 0..2 {
@@ -102,7 +102,7 @@ pub unsafe extern "C-unwind" fn task(l: *mut lua_State) -> c_int {
 /// # Safety
 /// As `group`.
 pub unsafe extern "C-unwind" fn throttle_after_wake(_: *mut lua_State) -> c_int {
-    let _ = guard::contain(|| {
+    let _ = guard::catch_panic(|| {
         watchdog::throttle_after_wake();
         Ok(())
     });

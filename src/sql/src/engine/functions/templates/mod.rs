@@ -18,7 +18,7 @@ mod write_number;
 mod write_time;
 
 use crate::engine::errors::wrap;
-use crate::engine::functions::convert::values_as;
+use crate::engine::functions::convert::convert_array;
 use crate::engine::functions::{Function, each_row, is_text, nullable, out_of_range, text, wrong_types, wrong_value};
 use crate::engine::types::arrow_type;
 use datafusion::arrow::array::{
@@ -198,7 +198,7 @@ fn to_date(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 
 fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     if args.len() == 1 && *args[0].data_type() != DataType::Float64 {
-        return values_as(&args[0], ColumnType::Timestamp, None).and_then(|at| Ok(cast(&at, call.return_type())?));
+        return convert_array(&args[0], ColumnType::Timestamp, None).and_then(|at| Ok(cast(&at, call.return_type())?));
     }
     let micros = if args.len() == 1 {
         let seconds = args[0].as_primitive::<Float64Type>();

@@ -1,7 +1,7 @@
 //! The fields that were parsed from a date or time string, and their conversion to a timestamp.
 
 use crate::engine::functions::templates::fields::Pattern;
-use crate::engine::functions::templates::write_time::{JULIAN_OF_1970, week_one};
+use crate::engine::functions::templates::write_time::{JULIAN_OF_1970, first_iso_week_start};
 use model::temporal::{MICROS_PER_DAY, MICROS_PER_SECOND, civil_from_days, days_from_civil};
 use model::{Code, Error, Result};
 
@@ -155,7 +155,7 @@ impl ParsedTime {
                     0 => 0,
                     day => (day + 5) % 7,
                 };
-                (year, month, day) = civil_from_days(week_one(year) + (week - 1) * 7 + weekday);
+                (year, month, day) = civil_from_days(first_iso_week_start(year) + (week - 1) * 7 + weekday);
                 is_whole = true;
             }
             week => day_of_year = (week - 1) * 7 + 1,
@@ -172,7 +172,7 @@ impl ParsedTime {
             if year == 0 && self.get(TimeField::Era) == 0 {
                 return Err(invalid_value("a day of the year needs a year"));
             }
-            let first = if by_weeks { week_one(year) } else { days_from_civil(year, 1, 1) };
+            let first = if by_weeks { first_iso_week_start(year) } else { days_from_civil(year, 1, 1) };
             let (counted_year, counted_month, counted_day) = civil_from_days(first + day_of_year - 1);
             if by_weeks {
                 return Ok(first + day_of_year - 1);

@@ -210,11 +210,11 @@ fn weekday(days: i64) -> i64 {
 fn iso_week(days: i64) -> (i64, i64) {
     let thursday = days - (weekday(days) + 6) % 7 + 3;
     let (year, ..) = civil_from_days(thursday);
-    (year, days - week_one(year))
+    (year, days - first_iso_week_start(year))
 }
 
 /// Returns the Monday of the first ISO week of a year.
-pub fn week_one(year: i64) -> i64 {
+pub fn first_iso_week_start(year: i64) -> i64 {
     let fourth = days_from_civil(year, 1, 4);
     fourth - (weekday(fourth) + 6) % 7
 }

@@ -70,8 +70,8 @@ fn as_uuid(expr: Expr) -> DfResult<Expr> {
 fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(Expr, Expr)> {
     if floats::is_float_and_exact(l.data_type(), r.data_type()) {
         return Ok(match l.data_type().is_floating() {
-            true => (left, floats::for_comparison(right, r.data_type(), l.data_type())),
-            false => (floats::for_comparison(left, l.data_type(), r.data_type()), right),
+            true => (left, floats::coerce_for_comparison(right, r.data_type(), l.data_type())),
+            false => (floats::coerce_for_comparison(left, l.data_type(), r.data_type()), right),
         });
     }
     let (left_is_text, right_is_text) = (is_text(l.data_type()), is_text(r.data_type()));

@@ -76,7 +76,7 @@ fn can_represent(ty: &DataType, from: &DataType) -> bool {
 
 /// Builds a CASE that evaluates `value` only where the condition is true, and gives `other` or NULL elsewhere.
 /// DataFusion does not simplify a CASE of this form.
-pub fn only_where(condition: Expr, value: Expr, other: Option<Expr>) -> Expr {
+pub fn guard_with_case(condition: Expr, value: Expr, other: Option<Expr>) -> Expr {
     let branches = vec![(Box::new(condition), Box::new(value))];
     Expr::Case(Case::new(Some(Box::new(lit(true))), branches, other.map(Box::new)))
 }
@@ -99,7 +99,7 @@ pub fn guard_window_arguments(mut call: Box<WindowFunction>, schema: &DFSchema) 
 
 fn filtered_argument(arg: Expr, filter: &Expr, schema: &DFSchema) -> Expr {
     let is_guarded = matches!(&arg, Expr::Case(Case { when_then_expr, .. }) if *when_then_expr[0].0 == *filter);
-    if is_guarded || !may_fail(&arg, schema) { arg } else { only_where(filter.clone(), arg, None) }
+    if is_guarded || !may_fail(&arg, schema) { arg } else { guard_with_case(filter.clone(), arg, None) }
 }
 
 /// Rewrites an optimised plan so that conditions which may fail are evaluated last.
@@ -147,8 +147,8 @@ fn short_circuit(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
         }
         let left = both.left.as_ref().clone();
         Ok(Transformed::yes(match op {
-            Operator::Or => only_where(left, lit(true), Some(part)),
-            _ => only_where(left.is_false(), lit(false), Some(part)),
+            Operator::Or => guard_with_case(left, lit(true), Some(part)),
+            _ => guard_with_case(left.is_false(), lit(false), Some(part)),
         }))
     })
 }

@@ -41,7 +41,7 @@ use crate::engine::plan::semantics::range_frames;
 use crate::engine::plan::semantics::set_operations;
 use crate::engine::plan::semantics::shared_values;
 use crate::engine::plan::semantics::{evaluation_order, float_values};
-use crate::engine::plan::unnest::{refresh_outer_types, same_values, subquery_of};
+use crate::engine::plan::unnest::{null_safe_equalities, refresh_outer_types, subquery_of};
 use crate::engine::types::type_mark_of;
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -115,7 +115,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         let is_sort = matches!(node, LogicalPlan::Sort(_));
         let mut renamed = |expr: Expr| {
             let name = names.save(&expr);
-            let expr = expr.transform_up(&mut |part| match convert::as_written(&part) {
+            let expr = expr.transform_up(&mut |part| match convert::unwrap_as_written(&part) {
                 // If two windows become equal, DataFusion mistakes them for a common subexpression.
                 Some(_) if is_window => Ok(Transformed::no(part)),
                 Some(cast) => Ok(Transformed::yes(cast.clone())),
@@ -187,7 +187,7 @@ fn check_boolean(predicate: &Expr, schema: &DFSchema) -> DfResult<()> {
 
 fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
     match expr {
-        Expr::Cast(cast) => Ok(Transformed::yes(match convert::replace(&cast, schema) {
+        Expr::Cast(cast) => Ok(Transformed::yes(match convert::rewrite_cast(&cast, schema) {
             Some(converted) => converted,
             // Drop the metadata that records the type as it was written.
             None => Expr::Cast(Cast::new(cast.expr, cast.field.data_type().clone())),
@@ -467,7 +467,7 @@ fn not_distinct_as_equalities(left: &Expr, right: &Expr, schema: &DFSchema) -> O
     }
     let (l, r) = (field_of(left, schema)?, field_of(right, schema)?);
     let ty = comparison_coercion(l.data_type(), r.data_type())?;
-    conjunction(same_values(left.clone(), right.clone(), l.is_nullable() || r.is_nullable(), &ty))
+    conjunction(null_safe_equalities(left.clone(), right.clone(), l.is_nullable() || r.is_nullable(), &ty))
 }
 
 /// Rewrites `IS [NOT] TRUE` or FALSE as a comparison. DataFusion does the same later; doing it now keeps its schemas
@@ -498,7 +498,7 @@ fn as_text(expr: Expr, schema: &DFSchema) -> Expr {
     match expr.get_type(schema) {
         Ok(ty) if !ty.is_string() && !ty.is_null() && !ty.is_nested() && !ty.is_binary() => {
             let cast = Cast::new(Box::new(expr), DataType::Utf8View);
-            convert::replace(&cast, schema).unwrap_or(Expr::Cast(cast))
+            convert::rewrite_cast(&cast, schema).unwrap_or(Expr::Cast(cast))
         }
         _ => expr,
     }

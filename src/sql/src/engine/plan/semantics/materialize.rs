@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// The name prefix of a nondeterministic CTE; a number follows.
 pub const NAME_PREFIX: &str = "once:";
 /// The name prefix of a subplan that is materialized even if it is referenced only once: see `shared_values`.
-pub const ALWAYS_PREFIX: &str = "once:always:";
+pub const ALWAYS_MATERIALIZED_PREFIX: &str = "once:always:";
 
 /// Functions that return a different result on each call.
 const RANDOM_FUNCTIONS: [&str; 5] = ["random", "uuid", "gen_random_uuid", "uuidv4", "uuidv7"];
@@ -140,7 +140,7 @@ pub fn next_subplan(plan: &LogicalPlan) -> DfResult<Option<SharedSubplan>> {
     // A subplan that is correlated with an outer query is computed for each outer row instead.
     let mut shared: BTreeMap<String, SubqueryAlias> = BTreeMap::new();
     for (name, (count, alias)) in parts {
-        if (count > 1 || name.starts_with(ALWAYS_PREFIX)) && outer_columns_of(&alias.input)?.is_empty() {
+        if (count > 1 || name.starts_with(ALWAYS_MATERIALIZED_PREFIX)) && outer_columns_of(&alias.input)?.is_empty() {
             shared.insert(name, alias);
         }
     }

@@ -1,10 +1,10 @@
 //! Widens the column types of WITH RECURSIVE.
 //!
-//! The planner casts the recursive term to the types of the first term, which rounds `n + 0.25` after a first `1.0`. Such
-//! casts are found in the plan, and the query is planned again with a first term of the wider types.
+//! The planner casts the recursive term to the types of the first term, which rounds `n + 0.25` after a first `1.0`.
+//! Such casts are found in the plan, and the query is planned again with a first term of the wider types.
 
 use crate::engine::errors::translate;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, column, derived, query, quoted, select, without_joins};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -117,7 +117,7 @@ impl walk::RewritingVisitor for WidenedColumns {
     fn leave_query(&mut self, outer: &mut Query) -> Result<()> {
         for cte in outer.with.iter_mut().filter(|with| with.recursive).flat_map(|with| &mut with.cte_tables) {
             let (Some(columns), SetExpr::SetOperation { left, .. }) =
-                (self.columns.get(&fold(&cte.alias.name).text), &mut *cte.query.body)
+                (self.columns.get(&fold_case(&cte.alias.name).text), &mut *cte.query.body)
             else {
                 continue;
             };

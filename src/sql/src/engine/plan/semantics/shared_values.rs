@@ -14,10 +14,10 @@
 use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS, unsupported};
 use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_plan, replace_in_subqueries};
-use crate::engine::plan::semantics::evaluation_order::{may_fail, only_where};
+use crate::engine::plan::semantics::evaluation_order::{guard_with_case, may_fail};
 use crate::engine::plan::semantics::materialize::{self, is_self_contained, reads_work_table};
 use crate::engine::plan::unnest::{
-    OuterColumn, ShortCircuit, has_subquery, lateral_of, outer_columns_of, read_by_subqueries, subquery_of,
+    OuterColumn, ShortCircuit, columns_read_by_subqueries, has_subquery, lateral_of, outer_columns_of, subquery_of,
     with_subquery,
 };
 use datafusion::arrow::datatypes::DataType;
@@ -163,7 +163,7 @@ impl Binder {
             LogicalPlan::Distinct(Distinct::On(on)) if node.expressions().iter().any(has_subquery) => {
                 let split = SplitDistinctOn::new(on, &mut || self.new_name("__distinct_"))?;
                 let input = split.projection.clone();
-                split.above(input).map(Transformed::yes)
+                split.build_over(input).map(Transformed::yes)
             }
             _ => Ok(Transformed::no(node)),
         }
@@ -243,7 +243,7 @@ impl Binder {
             is_boolean && !condition.is_volatile() && !has_volatile_subquery(condition)
         };
         let conditions: Vec<&Expr> = self.conditions.iter().take_while(can_be_copied).collect();
-        conditions.into_iter().rfold(value, |value, condition| only_where(condition.clone(), value, None))
+        conditions.into_iter().rfold(value, |value, condition| guard_with_case(condition.clone(), value, None))
     }
 
     /// Replaces each volatile function call with a column. These functions take no arguments and cannot fail, so it is
@@ -308,7 +308,7 @@ impl Binder {
         if let Some((_, at, column)) = self.added.iter().find(|(known, ..)| *known == value) {
             return Ok((*at, column.clone()));
         }
-        let mut read = read_by_subqueries(&value)?;
+        let mut read = columns_read_by_subqueries(&value)?;
         read.extend(value.column_refs().into_iter().cloned());
         read.retain(|column| inputs.iter().any(|input| input.schema().has_column(column)));
         let Some(at) = inputs.iter().position(|input| read.iter().all(|column| input.schema().has_column(column)))
@@ -397,7 +397,7 @@ impl Binder {
 
     /// Marks a plan to be computed before the rest of the query. Its columns keep their names.
     fn materialize(&mut self, plan: LogicalPlan) -> DfResult<LogicalPlan> {
-        let table = TableReference::bare(self.new_name(materialize::ALWAYS_PREFIX));
+        let table = TableReference::bare(self.new_name(materialize::ALWAYS_MATERIALIZED_PREFIX));
         let names = columns(&plan);
         let stored = names.iter().enumerate().map(|(at, name)| Expr::Column(name.clone()).alias(format!("c{at}")));
         let restored = names.iter().enumerate().map(|(at, name)| {
@@ -428,7 +428,7 @@ fn filtered(plan: LogicalPlan, conditions: Vec<Expr>) -> DfResult<LogicalPlan> {
 }
 
 fn is_materialized(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(materialize::ALWAYS_PREFIX))
+    matches!(node, LogicalPlan::SubqueryAlias(alias) if alias.alias.table().starts_with(materialize::ALWAYS_MATERIALIZED_PREFIX))
 }
 
 /// Whether a plan may return different rows when it is read again.

@@ -14,19 +14,19 @@ impl Unnester {
     pub(super) fn distinct_on(&mut self, on: &DistinctOn) -> DfResult<LogicalPlan> {
         let split = self.split(on)?;
         let input = self.node(split.projection.clone())?.data;
-        split.above(input)
+        split.build_over(input)
     }
 
     /// Applies DISTINCT ON separately to each combination of outer values.
     pub(super) fn push_distinct_on(&mut self, on: &DistinctOn, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         let mut split = self.split(on)?;
-        let (input, keys) = self.push(&split.projection, domain)?;
+        let (input, keys) = self.push_dependent_join(&split.projection, domain)?;
         split.keys.splice(0..0, column_exprs(&keys));
         split.outputs.extend(column_exprs(&keys));
         if let Some(order) = &mut split.order {
             order.splice(0..0, column_exprs(&keys).into_iter().map(|key| key.sort(true, false)));
         }
-        Ok((split.above(input)?, keys))
+        Ok((split.build_over(input)?, keys))
     }
 
     /// Inserts a sort between a LIMIT and the DISTINCT ON below it, whose own ORDER BY is the order that the limit
@@ -40,7 +40,7 @@ impl Unnester {
             order.push(key.with_expr(ident(name)));
         }
         let input = split.projection.clone();
-        let sorted = LogicalPlan::Sort(Sort { expr: order, input: Arc::new(split.above(input)?), fetch: None });
+        let sorted = LogicalPlan::Sort(Sort { expr: order, input: Arc::new(split.build_over(input)?), fetch: None });
         let limited = LogicalPlan::Limit(Limit { input: Arc::new(sorted), ..limit.clone() });
         Projection::try_new(column_exprs(&on.schema.columns()), Arc::new(limited)).map(LogicalPlan::Projection)
     }

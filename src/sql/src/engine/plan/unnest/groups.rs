@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 impl Unnester {
     pub(super) fn push_aggregate(&mut self, aggregate: &Aggregate, domain: &Domain) -> DfResult<DecorrelatedPlan> {
-        let (input, keys) = self.push(&aggregate.input, domain)?;
+        let (input, keys) = self.push_dependent_join(&aggregate.input, domain)?;
         let inside = |exprs: &[Expr]| -> DfResult<Vec<Expr>> {
             let named = |expr: &Expr| {
                 let moved = domain.substitute_keys(expr.clone(), &keys, aggregate.input.schema())?;

@@ -42,7 +42,9 @@ use datafusion::logical_expr::{
 use datafusion::scalar::ScalarValue;
 use generics::Tree;
 use model::{Code, Error};
-pub use outer_refs::{OuterColumn, lateral_of, outer_columns_of, read_by_subqueries, subquery_of, with_subquery};
+pub use outer_refs::{
+    OuterColumn, columns_read_by_subqueries, lateral_of, outer_columns_of, subquery_of, with_subquery,
+};
 pub use outer_types::refresh_outer_types;
 use push::{DecorrelatedPlan, Domain};
 use short_circuit::Input;
@@ -107,13 +109,13 @@ fn same_keys(
     for (left, right) in left.iter().zip(right) {
         let (l, ty, l_nullable) = column_with_type(left, left_schema)?;
         let (r, _, r_nullable) = column_with_type(right, right_schema)?;
-        same.extend(same_values(l, r, l_nullable || r_nullable, &ty));
+        same.extend(null_safe_equalities(l, r, l_nullable || r_nullable, &ty));
     }
     Ok(same)
 }
 
 /// Builds the condition that two values are equal or both NULL, as equalities that a hash join can use.
-pub fn same_values(l: Expr, r: Expr, is_nullable: bool, ty: &DataType) -> Vec<Expr> {
+pub fn null_safe_equalities(l: Expr, r: Expr, is_nullable: bool, ty: &DataType) -> Vec<Expr> {
     if !is_nullable {
         return vec![l.eq(r)];
     }
@@ -207,7 +209,7 @@ impl Unnester {
         let mut input = Input::new(input);
         let mut predicates = Vec::with_capacity(hard.len());
         for expr in hard {
-            predicates.push(self.expression(expr, &mut input, &[])?);
+            predicates.push(self.unnest_expression(expr, &mut input, &[])?);
         }
         let filtered =
             LogicalPlan::Filter(Filter::try_new(conjunction(predicates).unwrap_or(lit(true)), Arc::new(input.plan))?);
@@ -229,7 +231,7 @@ impl Unnester {
         let mut exprs = Vec::new();
         for expr in node.expressions() {
             let name = names.save(&expr);
-            exprs.push(name.restore(self.expression(expr, &mut input, &[])?));
+            exprs.push(name.restore(self.unnest_expression(expr, &mut input, &[])?));
         }
         let plan = node.with_new_exprs(exprs, vec![input.plan])?;
         // A node that passes its input through also passes the new columns, so project them away.
@@ -261,9 +263,9 @@ impl Unnester {
                 seen.extend(comparison.expr.column_refs().into_iter().cloned());
             }
             if seen.iter().all(|column| left.schema().has_column(column)) {
-                self.subquery(part, &left.clone(), &mut left).map(Transformed::yes)
+                self.unnest_subquery(part, &left.clone(), &mut left).map(Transformed::yes)
             } else if seen.iter().all(|column| right.schema().has_column(column)) {
-                self.subquery(part, &right.clone(), &mut right).map(Transformed::yes)
+                self.unnest_subquery(part, &right.clone(), &mut right).map(Transformed::yes)
             } else {
                 let message = "a subquery in ON of an outer join cannot reference both sides of the join";
                 Err(wrap(Error::new(Code::Unsupported, message)))
@@ -330,7 +332,7 @@ impl Unnester {
         }
         let source = short_circuit::domain_source(input, &columns);
         let domain = Domain { outer, plan: self.distinct_values(source, column_exprs(&columns))? };
-        let (pushed, keys): DecorrelatedPlan = self.push(plan, &domain)?;
+        let (pushed, keys): DecorrelatedPlan = self.push_dependent_join(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))
     }
 }

@@ -63,7 +63,7 @@ pub fn outer_columns_of(plan: &LogicalPlan) -> DfResult<Vec<OuterColumn>> {
 }
 
 /// Returns the outer columns that the subqueries of an expression read.
-pub fn read_by_subqueries(expr: &Expr) -> DfResult<Vec<Column>> {
+pub fn columns_read_by_subqueries(expr: &Expr) -> DfResult<Vec<Column>> {
     let mut read = Vec::new();
     expr.apply(&mut |part| {
         if let Some(subquery) = subquery_of(part) {

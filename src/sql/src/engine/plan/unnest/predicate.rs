@@ -1,6 +1,6 @@
 //! Joins a subquery's result to the outer rows, and builds the expression that replaces the subquery.
 
-use crate::engine::functions::only_row;
+use crate::engine::functions::single_row_value;
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys, unsupported};
 use datafusion::common::{Column, JoinType, ScalarValue};
 use datafusion::error::Result as DfResult;
@@ -24,7 +24,12 @@ fn null() -> Expr {
 impl Unnester {
     /// Joins the subquery's result to `input`, and returns the expression that replaces the subquery. It is computed
     /// for `outer_rows`, which are all or some of the rows of `input`.
-    pub(super) fn subquery(&mut self, expr: Expr, outer_rows: &LogicalPlan, input: &mut LogicalPlan) -> DfResult<Expr> {
+    pub(super) fn unnest_subquery(
+        &mut self,
+        expr: Expr,
+        outer_rows: &LogicalPlan,
+        input: &mut LogicalPlan,
+    ) -> DfResult<Expr> {
         match expr {
             Expr::Exists(exists) => {
                 let found = self.exists(&exists.subquery.subquery, outer_rows, input)?;
@@ -80,7 +85,7 @@ impl Unnester {
         let inner = LogicalPlanBuilder::from(inner).aggregate(column_exprs(&keys), aggregates)?.build()?;
         left_join_on_keys(input, inner, Vec::new(), &outer, &keys)?;
         let column = |name: String| Expr::Column(Column::new_unqualified(name));
-        Ok(only_row(column(first), column(rows)))
+        Ok(single_row_value(column(first), column(rows)))
     }
 
     /// Rewrites `x IN (subquery)`. Counts detect an empty subquery and NULLs in it; a join with its distinct values

@@ -110,7 +110,7 @@ impl Unnester {
         Ok((plan, names.into_iter().map(Column::new_unqualified).collect()))
     }
 
-    pub(super) fn push(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    pub(super) fn push_dependent_join(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         if !domain.is_referenced_by(plan)? {
             let (left, keys) = self.copy_domain(domain)?;
             let is_one_row = matches!(plan, LogicalPlan::EmptyRelation(empty) if empty.produce_one_row);
@@ -131,16 +131,16 @@ impl Unnester {
                 Ok((plan.with_new_exprs(exprs, vec![input])?, keys))
             }
             // The rows of a subquery have no order of their own; LIMIT takes its order from below.
-            LogicalPlan::Sort(sort) => self.push(&sort.input, domain),
+            LogicalPlan::Sort(sort) => self.push_dependent_join(&sort.input, domain),
             LogicalPlan::Limit(limit) => self.push_limit(limit, domain),
             LogicalPlan::SubqueryAlias(alias) => {
-                let (input, keys) = self.push(&alias.input, domain)?;
+                let (input, keys) = self.push_dependent_join(&alias.input, domain)?;
                 let plan = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(input), alias.alias.clone())?);
                 Ok((plan, keys.into_iter().map(|key| Column::new(Some(alias.alias.clone()), key.name)).collect()))
             }
             LogicalPlan::Aggregate(aggregate) => self.push_aggregate(aggregate, domain),
             LogicalPlan::Distinct(Distinct::All(input)) => {
-                let (input, keys) = self.push(input, domain)?;
+                let (input, keys) = self.push_dependent_join(input, domain)?;
                 Ok((LogicalPlan::Distinct(Distinct::All(Arc::new(input))), keys))
             }
             LogicalPlan::Distinct(Distinct::On(on)) => self.push_distinct_on(on, domain),
@@ -149,9 +149,9 @@ impl Unnester {
             LogicalPlan::Union(union) => self.push_union(union, domain),
             LogicalPlan::Values(values) => self.push_values(values, domain),
             // UNNEST as the first table of a FROM is planned as a LATERAL one.
-            LogicalPlan::Subquery(lateral) => self.push(&lateral.subquery, domain),
+            LogicalPlan::Subquery(lateral) => self.push_dependent_join(&lateral.subquery, domain),
             LogicalPlan::Unnest(unnest) => {
-                let (input, keys) = self.push(&unnest.input, domain)?;
+                let (input, keys) = self.push_dependent_join(&unnest.input, domain)?;
                 Ok((unnest_with_options(input, unnest.exec_columns.clone(), unnest.options.clone())?, keys))
             }
             other => Err(unsupported(other)),
@@ -160,7 +160,7 @@ impl Unnester {
 
     fn push_input(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
         match plan.inputs()[..] {
-            [input] => self.push(input, domain),
+            [input] => self.push_dependent_join(input, domain),
             _ => Err(unsupported(plan)),
         }
     }
@@ -172,18 +172,18 @@ impl Unnester {
             let below = LogicalPlan::Limit(Limit { input: projection.input.clone(), ..limit.clone() });
             let swapped =
                 LogicalPlan::Projection(projection.clone()).with_new_exprs(projection.expr.clone(), vec![below])?;
-            return self.push(&swapped, domain);
+            return self.push_dependent_join(&swapped, domain);
         }
         let (input, order) = match &*limit.input {
             LogicalPlan::Sort(sort) => (&sort.input, sort.expr.clone()),
             LogicalPlan::Distinct(Distinct::On(on)) if on.sort_expr.is_some() => {
                 let sorted = self.limit_above_sort(limit, on)?;
-                return self.push(&sorted, domain);
+                return self.push_dependent_join(&sorted, domain);
             }
             _ => (&limit.input, Vec::new()),
         };
         let here = input.schema().clone();
-        let (input, keys) = self.push(input, domain)?;
+        let (input, keys) = self.push_dependent_join(input, domain)?;
         let columns = input.schema().columns();
         let inside = |expr: Expr| domain.substitute_keys(expr, &keys, &here);
         let order = order
@@ -233,7 +233,7 @@ impl Unnester {
         if lateral_of(join).is_some() {
             // The right side is handled when the lateral join is rewritten. It references the keys like any column of
             // the left side.
-            let (left, keys) = self.push(&join.left, domain)?;
+            let (left, keys) = self.push_dependent_join(&join.left, domain)?;
             let right = rename_outer_columns(join.right.as_ref().clone(), &|column| {
                 if join.left.schema().has_column(column) { None } else { domain.renamed(column, &keys) }
             })?;
@@ -245,12 +245,12 @@ impl Unnester {
         let is_inner = join.join_type == J::Inner;
         // Pushing into one side is enough if the join never returns an unmatched row of the other side.
         if !sees_right && (is_inner || keeps_left) {
-            let (left, keys) = self.push(&join.left, domain)?;
+            let (left, keys) = self.push_dependent_join(&join.left, domain)?;
             let exprs = domain.exprs_with_keys(plan, &keys)?;
             return Ok((plan.with_new_exprs(exprs, vec![left, join.right.as_ref().clone()])?, keys));
         }
         if !sees_left && (keeps_right || is_inner && !sees_here) {
-            let (right, keys) = self.push(&join.right, domain)?;
+            let (right, keys) = self.push_dependent_join(&join.right, domain)?;
             let exprs = domain.exprs_with_keys(plan, &keys)?;
             return Ok((plan.with_new_exprs(exprs, vec![join.left.as_ref().clone(), right])?, keys));
         }
@@ -262,8 +262,8 @@ impl Unnester {
         if join.null_aware {
             return Err(unsupported(plan));
         }
-        let (left, left_keys) = self.push(&join.left, domain)?;
-        let (right, right_keys) = self.push(&join.right, domain)?;
+        let (left, left_keys) = self.push_dependent_join(&join.left, domain)?;
+        let (right, right_keys) = self.push_dependent_join(&join.right, domain)?;
         let exprs =
             domain.exprs_with_keys(plan, if matches!(join.join_type, J::Right) { &right_keys } else { &left_keys })?;
         let LogicalPlan::Join(joined) = plan.with_new_exprs(exprs, vec![left, right])? else {
@@ -302,7 +302,7 @@ impl Unnester {
         let names: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let mut inputs = Vec::with_capacity(union.inputs.len());
         for input in &union.inputs {
-            let (pushed, keys) = self.push(input, domain)?;
+            let (pushed, keys) = self.push_dependent_join(input, domain)?;
             let keys = column_exprs(&keys).into_iter().zip(&names).map(|(key, name)| key.alias(name));
             let exprs: Vec<Expr> = column_exprs(&input.schema().columns()).into_iter().chain(keys).collect();
             inputs.push(Arc::new(LogicalPlanBuilder::from(pushed).project(exprs)?.build()?));

@@ -23,7 +23,7 @@ pub enum ShortCircuit {
     WhileNull,
     /// `CASE WHEN` with this number of branches.
     ByBranch(usize),
-    /// `CASE TRUE WHEN` with this number of branches, as `only_where` builds it.
+    /// `CASE TRUE WHEN` with this number of branches, as `guard_with_case` builds it.
     ByBranchOfTrue(usize),
 }
 
@@ -75,11 +75,11 @@ impl Input {
 
 impl Unnester {
     /// Replaces the subqueries of an expression. Its value is used only for rows where all of `needed` hold.
-    pub(super) fn expression(&mut self, expr: Expr, input: &mut Input, needed: &[Expr]) -> DfResult<Expr> {
+    pub(super) fn unnest_expression(&mut self, expr: Expr, input: &mut Input, needed: &[Expr]) -> DfResult<Expr> {
         let (reads, mut before) = (ShortCircuit::of(&expr), Vec::new());
         let changed = expr.map_children(&mut |operand| {
             let operand = match has_subquery(&operand) {
-                true => self.expression(operand, input, &[needed, &reads.conditions(&before)].concat())?,
+                true => self.unnest_expression(operand, input, &[needed, &reads.conditions(&before)].concat())?,
                 false => operand,
             };
             before.push(operand.clone());
@@ -92,7 +92,7 @@ impl Unnester {
         }
         let rows = rows_needing_subquery(&subquery.subquery, &input.plan, needed)?;
         let is_shared = rows.is_none() && !is_volatile(&subquery.subquery);
-        let value = self.subquery(expr.clone(), &rows.unwrap_or_else(|| input.plan.clone()), &mut input.plan)?;
+        let value = self.unnest_subquery(expr.clone(), &rows.unwrap_or_else(|| input.plan.clone()), &mut input.plan)?;
         if is_shared {
             input.joined.push((expr, value.clone()));
         }

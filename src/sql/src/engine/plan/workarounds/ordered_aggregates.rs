@@ -7,8 +7,8 @@
 //! | with WITHIN GROUP                      | stays: it names the argument                                         |
 //! | all others                             | is dropped, since it does not change the result                      |
 //!
-//! DataFusion would sort the input by one order for all aggregates of a node, and refuse a second one. It panics on an order
-//! that is not needed, and on a key that is repeated.
+//! DataFusion would sort the input by one order for all aggregates of a node, and refuse a second one. It panics on an
+//! order that is not needed, and on a key that is repeated.
 
 use crate::engine::errors::wrap;
 use crate::engine::functions::sorted::{sorted_list, sorted_text};
@@ -31,8 +31,8 @@ const KEY_COMPARING_AGGREGATES: [&str; 2] = ["first_value", "last_value"];
 
 /// Rewrites the aggregates of an optimised plan so that they accept rows in any order.
 ///
-/// Errors: `InvalidStatement` for DISTINCT with an order by anything but the argument; `Unsupported` for a separator or a
-/// position that is not a constant.
+/// Errors: `InvalidStatement` for DISTINCT with an order by anything but the argument; `Unsupported` for a separator or
+/// a position that is not a constant.
 pub fn without_input_order(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| match node {
         LogicalPlan::Aggregate(aggregate) if aggregate.aggr_expr.iter().any(|expr| as_ordered_call(expr).is_some()) => {

@@ -8,7 +8,9 @@
 //! | `SELECT price(t.a % 3) FROM t GROUP BY t.a % 3` | reading the group's key in the query of the function |
 
 use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_subqueries};
-use crate::engine::plan::unnest::{has_subquery, lateral_of, outer_columns_of, read_by_subqueries, subquery_of};
+use crate::engine::plan::unnest::{
+    columns_read_by_subqueries, has_subquery, lateral_of, outer_columns_of, subquery_of,
+};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, ExprSchema, JoinType, Spans};
 use datafusion::error::Result as DfResult;
@@ -61,7 +63,7 @@ fn with_sort_columns(sort: Sort) -> DfResult<LogicalPlan> {
     let LogicalPlan::Projection(list) = &*sort.input else { return Ok(LogicalPlan::Sort(sort)) };
     let mut exprs = list.expr.clone();
     for key in &sort.expr {
-        for column in read_by_subqueries(&key.expr)? {
+        for column in columns_read_by_subqueries(&key.expr)? {
             let is_dropped = list.input.schema().has_column(&column) && !list.schema.has_column(&column);
             let column = Expr::Column(column);
             if is_dropped && !exprs.contains(&column) {
@@ -124,7 +126,7 @@ fn computed_keys(groups: &Aggregate) -> DfResult<Vec<GroupKey>> {
     };
     let mut keys = Vec::new();
     for (at, key) in grouping_set_to_exprlist(&groups.group_expr)?.into_iter().enumerate() {
-        let mut read = read_by_subqueries(key)?;
+        let mut read = columns_read_by_subqueries(key)?;
         read.extend(key.column_refs().into_iter().cloned());
         if read.is_empty() || matches!(key, Expr::Column(_)) {
             continue;

@@ -8,7 +8,7 @@ use crate::front::program::compile_over_variables;
 use crate::front::rights;
 use crate::front::routine::Procedure;
 use crate::front::statement::Statement;
-use crate::front::submission::submission;
+use crate::front::submission::as_task_insert;
 use model::routine::Routine;
 use model::{Code, ColumnType, Decimal, Result, Value};
 use sqlparser::ast::Expr;
@@ -55,12 +55,12 @@ impl Execution<'_> {
         }
         for statement in &statements {
             // Planning may evaluate subqueries, so skip statements that the creator has no privileges for.
-            let needs = rights::needs(statement, &*self.cluster.schema())?;
+            let needs = rights::required_rights(statement, &*self.cluster.schema())?;
             match self.cluster.authorize(&needs) {
                 Err(error) if error.code == Code::AccessDenied => continue,
                 authorized => authorized?,
             }
-            if let Some(insert) = submission(statement, &*self.cluster.schema()) {
+            if let Some(insert) = as_task_insert(statement, &*self.cluster.schema()) {
                 inner.check_submission(statement, insert)?;
                 continue;
             }

@@ -40,7 +40,7 @@ impl Execution<'_> {
             let message = "an aggregate or a window function in a function without FROM is not supported";
             return Err(Error::new(Code::Unsupported, message));
         }
-        let needs = rights::needs(&Statement::Query(query), &*schema)?;
+        let needs = rights::required_rights(&Statement::Query(query), &*schema)?;
         check_calls(routine, &needs, &*schema)?;
         // Planning may compute subqueries.
         self.cluster.authorize(&needs)?;
@@ -62,8 +62,8 @@ impl Execution<'_> {
         }
         let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
         let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();
-        let probe = views::without_rows(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
-        engine.query(self.cluster, self.input(probe)).await?;
+        let probe = views::with_limit_zero(&select(items, vec![without_joins(call.into_table(alias("f")))], None))?;
+        engine.query(self.cluster, self.query_request(probe)).await?;
         Ok(Routine { needs, ..routine.clone() })
     }
 }

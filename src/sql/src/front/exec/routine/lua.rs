@@ -35,7 +35,7 @@ impl Execution<'_> {
     }
 
     /// Runs a Lua procedure that was authorized at this definitions version.
-    pub(super) async fn lua(
+    pub(super) async fn call_lua(
         &self,
         routine: &Arc<Routine>,
         arguments: Vec<Value>,

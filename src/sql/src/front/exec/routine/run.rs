@@ -10,7 +10,7 @@ use crate::front::program::compile_over_variables;
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{Procedure, Script, coerce_argument, coerce_variable, procedure, tasks, wrong_width};
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
-use crate::front::submission::submission;
+use crate::front::submission::as_task_insert;
 use crate::result::{ResultColumns, RowSet, StatementResult};
 use crate::syntax::literal;
 use futures::future::BoxFuture;
@@ -37,14 +37,14 @@ impl Execution<'_> {
             arguments.push(coerce_argument(value, parameter)?);
         }
         if routine.language == Language::Lua {
-            return self.lua(&routine, arguments, schema.definitions_version()).await;
+            return self.call_lua(&routine, arguments, schema.definitions_version()).await;
         }
         let procedure = self.executor.procedure(&routine, &*schema)?;
         self.run_procedure(&procedure, arguments, schema.definitions_version()).await
     }
 
     /// DO
-    pub(in crate::front) async fn block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
+    pub(in crate::front) async fn run_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let procedure = Procedure::compile(Arc::clone(block), &*schema)?;
         self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
@@ -52,7 +52,7 @@ impl Execution<'_> {
 
     /// Runs `BEGIN ... END` as an anonymous procedure in one transaction. Its rows must be on one replicaset, even if
     /// it is a single INSERT.
-    pub(in crate::front) async fn atomic_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
+    pub(in crate::front) async fn run_atomic_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let procedure = Procedure { is_single: false, ..Procedure::compile(Arc::clone(block), &*schema)? };
         self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
@@ -90,7 +90,7 @@ impl Execution<'_> {
         }
         let (user, now_us) = (self.cluster.user(), now_us());
         let mut input = ScriptInput { arguments, user, now_us, uuids: Vec::new(), numbers: Vec::new() };
-        for _ in 0..script.uuids() {
+        for _ in 0..script.uuid_count() {
             input.uuids.extend(self.cluster.random()?);
         }
         for (_, sequence) in &script.sequences {
@@ -141,7 +141,7 @@ impl Execution<'_> {
             return value;
         }
         let query = select_expression(expr)?;
-        let row = match self.rows(self.bind_query(&query).await?).await? {
+        let row = match self.execute_query(self.bind_query(&query).await?).await? {
             StatementResult::Rows(set) if set.count == 1 => first_row(&set)?,
             _ => Vec::new(),
         };
@@ -231,7 +231,7 @@ impl Interpreter<'_> {
         Box::pin(async move {
             let schema = self.cluster.schema();
             // Other statements convert variables to the types of their columns.
-            let typed = |statement: &Statement| match submission(statement, &*schema) {
+            let typed = |statement: &Statement| match as_task_insert(statement, &*schema) {
                 Some(_) => self.typed(statement),
                 None => Ok(statement.clone()),
             };
@@ -320,7 +320,7 @@ impl Interpreter<'_> {
             None if is_result => self.declared_rows(set, &mut Vec::new()),
             None => Ok(()),
         };
-        if let Some(insert) = submission(statement, &*self.cluster.schema()) {
+        if let Some(insert) = as_task_insert(statement, &*self.cluster.schema()) {
             self.check_task_ids(insert, into, is_result)?;
         }
         let typed = self.typed(statement)?;

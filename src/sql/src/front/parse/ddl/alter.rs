@@ -3,10 +3,10 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::column::column;
 use crate::front::parse::ddl::constraint::key_name;
-use crate::front::parse::ddl::{constraint, durability, finish, finish_all, index_columns, no_foreign_keys};
+use crate::front::parse::ddl::{constraint, durability, finish, finish_all, foreign_keys_error, index_columns};
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
-use crate::syntax::{Name, PUBLIC, fold};
+use crate::syntax::{Name, PUBLIC, fold_case};
 use model::Result;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ColumnDef, ObjectName, ObjectNamePart, RenameTableNameKind,
@@ -66,7 +66,7 @@ pub(in crate::front) fn comment(source: &mut StatementParser) -> Result<SchemaSt
         return Err(source.unsupported("COMMENT ON anything but a TABLE or a COLUMN", at));
     }
     let name = source.parse_with(|parser| parser.parse_object_name(false))?;
-    let mut parts: Vec<Name> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(fold).collect();
+    let mut parts: Vec<Name> = name.0.iter().filter_map(ObjectNamePart::as_ident).map(fold_case).collect();
     let column = if is_column { parts.pop() } else { None };
     let table = match &parts[..] {
         [table] => table.clone(),
@@ -87,22 +87,22 @@ fn draft(source: &StatementParser, operation: AlterTableOperation, actions_befor
     use AlterTableOperation as O;
     Ok(match operation {
         O::DropColumn { column_names, if_exists, drop_behavior: _, .. } => match &column_names[..] {
-            [name] => AlterDraft::DropColumn { column: fold(name), if_exists },
+            [name] => AlterDraft::DropColumn { column: fold_case(name), if_exists },
             _ => return Err(source.unsupported("DROP COLUMN of several columns", None)),
         },
         O::RenameColumn { old_column_name, new_column_name } => {
-            AlterDraft::RenameColumn { from: fold(&old_column_name), to: fold(&new_column_name) }
+            AlterDraft::RenameColumn { from: fold_case(&old_column_name), to: fold_case(&new_column_name) }
         }
         O::RenameTable { table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name) } => {
             AlterDraft::RenameTable { to: one_part(source, &name)? }
         }
-        O::AlterColumn { column_name, op } => alter_column(source, fold(&column_name), op, actions_before)?,
+        O::AlterColumn { column_name, op } => alter_column(source, fold_case(&column_name), op, actions_before)?,
         O::AddConstraint { constraint, not_valid } => {
-            source.refuse(not_valid, "NOT VALID")?;
+            source.reject_if(not_valid, "NOT VALID")?;
             add_constraint(source, constraint)?
         }
         O::DropConstraint { if_exists, name, drop_behavior: _ } => {
-            AlterDraft::DropConstraint { name: fold(&name), if_exists }
+            AlterDraft::DropConstraint { name: fold_case(&name), if_exists }
         }
         O::SetOptionsParens { options } => AlterDraft::SetDurability { durability: durability(source, &options)? },
         other => return Err(source.unsupported(&format!("ALTER TABLE ... {other}"), None)),
@@ -110,7 +110,7 @@ fn draft(source: &StatementParser, operation: AlterTableOperation, actions_befor
 }
 
 fn one_part(source: &StatementParser, name: &ObjectName) -> Result<Name> {
-    source.one_part(name)
+    source.unqualified_name(name)
 }
 
 /// Returns the alterations of ADD COLUMN: the column first, then its constraints.
@@ -158,7 +158,7 @@ fn add_constraint(source: &StatementParser, constraint: TableConstraint) -> Resu
             let name = constraint::unique(source, &key)?;
             Ok(AlterDraft::AddUnique { name, columns: index_columns(source, &key.columns)? })
         }
-        TableConstraint::ForeignKey(_) => Err(no_foreign_keys()),
+        TableConstraint::ForeignKey(_) => Err(foreign_keys_error()),
         TableConstraint::PrimaryKey(key) => {
             let name = key_name(constraint::primary_key(source, &key)?)?;
             Ok(AlterDraft::AddPrimaryKey { name, columns: index_columns(source, &key.columns)? })

@@ -5,7 +5,7 @@
 
 use crate::front::program::{ExprContext, Scope, condition};
 use crate::syntax::dialect::PicodataDialect;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use generics::walk;
 use model::{Check, ColumnType, Error, Program, Result, Table};
@@ -23,7 +23,7 @@ pub(in crate::front) fn compile(expr: &Expr, table: &str, columns: &[(String, us
 
 /// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if
 /// the text cannot be parsed.
-pub(in crate::front) fn condition_in(check: &Check, table: &Table) -> Option<Expr> {
+pub(in crate::front) fn parse_condition(check: &Check, table: &Table) -> Option<Expr> {
     let mut expr = Parser::new(&PicodataDialect).try_with_sql(&check.program.text).ok()?.parse_expr().ok()?;
     // The compiler reads from left to right, so columns first occur in the steps in the same order as in the text.
     let mut names: Vec<&str> = Vec::new();
@@ -38,11 +38,11 @@ pub(in crate::front) fn condition_in(check: &Check, table: &Table) -> Option<Exp
 }
 
 /// Returns the old and new text of each constraint that reads the column at `position`, when it is renamed to `name`.
-pub(in crate::front) fn after_rename(table: &Table, position: usize, name: &str) -> Vec<(String, String)> {
+pub(in crate::front) fn texts_after_column_rename(table: &Table, position: usize, name: &str) -> Vec<(String, String)> {
     let mut renamed = table.clone();
     name.clone_into(&mut renamed.columns[position].name);
     let reads = |check: &&Check| check.program.columns().any(|read| read == position);
-    let texts = |check: &Check| Some((check.program.text.clone(), to_sql(condition_in(check, &renamed)?).ok()?));
+    let texts = |check: &Check| Some((check.program.text.clone(), to_sql(parse_condition(check, &renamed)?).ok()?));
     table.checks.iter().filter(reads).filter_map(texts).collect()
 }
 
@@ -63,7 +63,7 @@ struct Renaming<'a> {
 impl walk::RewritingVisitor for Renaming<'_> {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Some(column) = column_of(expr) else { return Ok(()) };
-        let written = fold(column).text;
+        let written = fold_case(column).text;
         let at = self.written.iter().position(|other| *other == written).unwrap_or(self.written.len());
         let name = *self.names.get(at).ok_or_else(|| Error::internal("CHECK text has an unknown column"))?;
         *expr = Expr::Identifier(if name == written { column.clone() } else { identifier(name) });

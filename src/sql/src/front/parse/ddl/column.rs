@@ -2,14 +2,14 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::sequence::identity_sequence;
-use crate::front::parse::ddl::{constraint, no_foreign_keys};
+use crate::front::parse::ddl::{constraint, foreign_keys_error};
 use crate::front::program::{ExprContext, Scope, TypeClass, compile, is_assignable};
 use crate::front::statement::{ColumnDraft, DefaultDraft};
 use crate::syntax::literal::default_value;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::position::error_at;
 use crate::syntax::types::column_type;
-use crate::syntax::{Name, fold};
+use crate::syntax::{Name, fold_case};
 use model::program::EvalContext;
 use model::sequence::CACHE_DEFAULT;
 use model::table::ROW_ID;
@@ -20,7 +20,7 @@ use sqlparser::ast::{ColumnDef, ColumnOption, DataType, Expr, GeneratedAs};
 const HIDDEN_KEYS_CACHE: u32 = 100 * CACHE_DEFAULT;
 
 pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef) -> Result<ColumnDraft> {
-    let name = fold(&definition.name);
+    let name = fold_case(&definition.name);
     if name.text == ROW_ID {
         return Err(source.unsupported(&format!("a column named \"{ROW_ID}\""), name.at));
     }
@@ -51,7 +51,7 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
         return Err(error_at(Code::InvalidStatement, what, source.text, name.at));
     }
     for option in &definition.options {
-        let constraint = option.name.as_ref().map(fold);
+        let constraint = option.name.as_ref().map(fold_case);
         match &option.option {
             ColumnOption::Null => draft.nullable = Some(true),
             ColumnOption::NotNull => draft.nullable = Some(false),
@@ -60,7 +60,7 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
             ColumnOption::Check(check) => {
                 draft.checks.push((constraint::check(source, check)?.or(constraint), (*check.expr).clone()));
             }
-            ColumnOption::ForeignKey(_) => return Err(no_foreign_keys()),
+            ColumnOption::ForeignKey(_) => return Err(foreign_keys_error()),
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
                 draft.default = Some(default_of(expr, ty).map_err(in_column)?);

@@ -4,7 +4,7 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::parse::StatementParser;
-use crate::syntax::{Name, fold};
+use crate::syntax::{Name, fold_case};
 use model::Result;
 use model::table::check_name;
 use sqlparser::ast::{
@@ -30,7 +30,7 @@ pub(in crate::front) fn unique(source: &StatementParser, constraint: &UniqueCons
         return Err(source.unsupported("UNIQUE NULLS NOT DISTINCT", None).with_hint("make the columns NOT NULL"));
     }
     key(source, index_type.as_ref(), index_options, characteristics.as_ref())?;
-    Ok(name.as_ref().or(index_name.as_ref()).map(fold))
+    Ok(name.as_ref().or(index_name.as_ref()).map(fold_case))
 }
 
 /// Checks the clauses of a primary key and returns its name.
@@ -42,7 +42,7 @@ pub(in crate::front) fn primary_key(
 ) -> Result<Option<Name>> {
     let PrimaryKeyConstraint { name, index_name, index_type, columns: _, index_options, characteristics } = constraint;
     key(source, index_type.as_ref(), index_options, characteristics.as_ref())?;
-    Ok(name.as_ref().or(index_name.as_ref()).map(fold))
+    Ok(name.as_ref().or(index_name.as_ref()).map(fold_case))
 }
 
 /// The name of a primary key as the catalog stores it.
@@ -57,8 +57,8 @@ pub(in crate::front) fn key_name(name: Option<Name>) -> Result<Option<String>> {
 /// Errors: `Unsupported`.
 pub(in crate::front) fn check(source: &StatementParser, constraint: &CheckConstraint) -> Result<Option<Name>> {
     let CheckConstraint { name, expr: _, enforced } = constraint;
-    source.refuse(*enforced == Some(false), "NOT ENFORCED")?;
-    Ok(name.as_ref().map(fold))
+    source.reject_if(*enforced == Some(false), "NOT ENFORCED")?;
+    Ok(name.as_ref().map(fold_case))
 }
 
 fn key(
@@ -67,7 +67,7 @@ fn key(
     options: &[IndexOption],
     characteristics: Option<&ConstraintCharacteristics>,
 ) -> Result<()> {
-    source.refuse(index_type.is_some_and(|ty| *ty != IndexType::BTree), "any index but USING BTREE")?;
+    source.reject_if(index_type.is_some_and(|ty| *ty != IndexType::BTree), "any index but USING BTREE")?;
     if let Some(option) = options.iter().find(|option| **option != IndexOption::Using(IndexType::BTree)) {
         return Err(source.unsupported(&format!("\"{option}\" after a key"), None));
     }
@@ -76,5 +76,5 @@ fn key(
         let error = source.unsupported("a DEFERRABLE constraint", None);
         return Err(error.with_hint("keys are checked as each row is written: leave the clause out"));
     }
-    source.refuse(*enforced == Some(false), "NOT ENFORCED")
+    source.reject_if(*enforced == Some(false), "NOT ENFORCED")
 }

@@ -27,9 +27,9 @@ use crate::front::statement::{
     ColumnDraft, DEFAULT_TIER, DefaultDraft, DistributionDraft, RoutineName, SchemaAction, SchemaStatement,
     TableClauses,
 };
-use crate::syntax::position::{error_at, syntax};
-use crate::syntax::{Name, PUBLIC, fold};
-use model::error::nearest;
+use crate::syntax::position::{error_at, syntax_error};
+use crate::syntax::{Name, PUBLIC, fold_case};
+use model::error::closest_name;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
 use model::{Check, Code, Column, Distribution, Durability, Engine, Error, Index, Result, Table, TableState};
 use sqlparser::ast::{Expr, IndexColumn, ObjectName, OrderByExpr, SqlOption, TableConstraint};
@@ -248,7 +248,7 @@ pub(super) fn common_clause(source: &mut StatementParser, clauses: &mut TableCla
 fn set_once<T>(source: &StatementParser, slot: &mut Option<T>, value: T, clause: &str) -> Result<()> {
     match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(syntax(format!("{clause} was written twice"), source.text, source.position())),
+        Some(_) => Err(syntax_error(format!("{clause} was written twice"), source.text, source.position())),
     }
 }
 
@@ -334,7 +334,7 @@ fn distribution(source: &mut StatementParser) -> Result<DistributionDraft> {
         return source.expected("BY (columns) or GLOBALLY");
     }
     source.parse_with(|p| p.expect_token(&Token::LParen).map(|_| ()))?;
-    let key = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+    let key = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold_case).collect();
     source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     let tier = if source.take_word("IN") {
         source.expect_word("TIER")?;
@@ -356,7 +356,7 @@ pub(super) fn index_columns(source: &StatementParser, columns: &[IndexColumn]) -
         OrderByExpr { expr: Expr::Identifier(ident), options: _, with_fill: None }
             if column.operator_class.as_ref().is_none_or(is_usual) =>
         {
-            Ok(fold(ident))
+            Ok(fold_case(ident))
         }
         other => Err(source.unsupported(&format!("\"{other}\" in an index"), None).with_hint("name plain columns")),
     };
@@ -458,7 +458,7 @@ impl CreateTableBuilder<'_, '_> {
         self.columns.iter().position(|column| column.name.text == name.text).ok_or_else(|| {
             let message = format!("table \"{}\" has no column \"{}\"", self.name.text, name.text);
             let error = error_at(Code::NoSuchColumn, message, self.source.text, name.at);
-            match nearest(&name.text, self.columns.iter().map(|column| column.name.text.as_str())) {
+            match closest_name(&name.text, self.columns.iter().map(|column| column.name.text.as_str())) {
                 Some(near) => error.with_hint(format!("did you mean \"{near}\"?")),
                 None => error,
             }
@@ -495,7 +495,7 @@ impl CreateTableBuilder<'_, '_> {
         for constraint in constraints {
             match constraint {
                 TableConstraint::PrimaryKey(_) | TableConstraint::Check(_) => {}
-                TableConstraint::ForeignKey(_) => return Err(no_foreign_keys()),
+                TableConstraint::ForeignKey(_) => return Err(foreign_keys_error()),
                 TableConstraint::Unique(unique) => {
                     let name = constraint::unique(self.source, unique)?;
                     keys.push((name.map(|name| name.text), self.positions(&unique.columns)?));
@@ -531,7 +531,7 @@ pub(in crate::front) fn check_name(table: &str, read: &[&str], is_taken: impl Fn
     std::iter::once(base.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or_default()
 }
 
-pub(super) fn no_foreign_keys() -> Error {
+pub(super) fn foreign_keys_error() -> Error {
     let message = "foreign keys are not supported: a row and the row that it refers to may be on different replicasets";
     Error::new(Code::Unsupported, message).with_hint("leave REFERENCES out, and check in the statement that writes")
 }

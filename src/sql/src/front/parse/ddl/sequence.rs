@@ -55,7 +55,7 @@ pub(in crate::front) fn identity_sequence(
             SequenceOptions::MaxValue(value) => options.max = value.as_ref().map(integer).transpose()?,
             SequenceOptions::Cache(value) => options.cache = Some(integer(value)?),
             // The parser's flag is true for NO CYCLE.
-            SequenceOptions::Cycle(no) => source.refuse(!no, "CYCLE")?,
+            SequenceOptions::Cycle(no) => source.reject_if(!no, "CYCLE")?,
         }
     }
     options.sequence(ty)

@@ -5,7 +5,7 @@ use crate::front::parse::clauses;
 use crate::front::parse::ddl::finish;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
-use crate::syntax::{Name, fold};
+use crate::syntax::{Name, fold_case};
 use model::Result;
 use sqlparser::ast::SetExpr;
 use sqlparser::keywords::Keyword;
@@ -28,7 +28,8 @@ pub(in crate::front) fn create_table_as(
 ) -> Result<SchemaStatement> {
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
-        columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+        columns =
+            source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold_case).collect();
         source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
     let mut clauses = String::new();
@@ -43,7 +44,7 @@ pub(in crate::front) fn create_table_as(
     clauses::check(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
-    source.refuse(changes, "CREATE TABLE AS with a data-modifying statement")?;
+    source.reject_if(changes, "CREATE TABLE AS with a data-modifying statement")?;
     balance(&mut query);
     let with_data = !source.parser.parse_keywords(&[Keyword::WITH, Keyword::NO, Keyword::DATA]);
     if with_data && source.parser.parse_keyword(Keyword::WITH) {

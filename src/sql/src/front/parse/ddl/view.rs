@@ -5,7 +5,7 @@ use crate::front::parse::clauses;
 use crate::front::parse::ddl::finish;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
-use crate::syntax::fold;
+use crate::syntax::fold_case;
 use model::Result;
 use sqlparser::ast::SetExpr;
 use sqlparser::keywords::Keyword;
@@ -20,7 +20,8 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     let name = source.object_name()?;
     let mut columns = Vec::new();
     if source.parser.consume_token(&Token::LParen) {
-        columns = source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold).collect();
+        columns =
+            source.parse_with(|p| p.parse_comma_separated(Parser::parse_identifier))?.iter().map(fold_case).collect();
         source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()))?;
     }
     if source.take_word("WITH") {
@@ -31,7 +32,7 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     clauses::check(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
-    source.refuse(changes, "a view that changes data")?;
+    source.reject_if(changes, "a view that changes data")?;
     if source.take_word("WITH") {
         return Err(source.unsupported("WITH CHECK OPTION or WITH NO DATA", None));
     }

@@ -5,7 +5,6 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 ROOT := $(patsubst %/,%,$(dir $(abspath $(lastword $(MAKEFILE_LIST)))))
-# Everything is built in one profile, so that DataFusion is compiled only once.
 CARGO_TARGET_DIR ?= $(ROOT)/target
 export CARGO_TARGET_DIR
 # luarocks passes a compiler on the command line; each different value would rebuild the C code of dependencies.
@@ -13,9 +12,12 @@ unexport CC CFLAGS LIBFLAG
 MAKEOVERRIDES :=
 RELEASE := $(CARGO_TARGET_DIR)/release
 BUILD := $(ROOT)/build
+QUICK := $(BUILD)/quick
 OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
+# Links the tests with the optimised libraries of `make build`, but does not optimise the tests themselves.
+CARGO_TEST := UNOPTIMISED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc cargo test --release
 
 # Number of cluster tests that run in parallel. They wait much of the time, so three keep two processors busy.
 TEST_JOBS ?= 3
@@ -39,33 +41,51 @@ PACKAGES := crud peer role schedule task
 LUA_FILES := $(notdir $(wildcard $(ROOT)/lua/picodata/*.lua))
 
 export LUA_PATH := $(ROOT)/lua/?.lua;;
-export LUA_CPATH := $(BUILD)/?.so;;
+# The optimised build takes precedence over the quick one.
+export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
-.PHONY: help deps deps-tests build first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
+.PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
 	random-crud conformance functions verify fix bench tpch chaos ledger fuzz fuzz-decoders clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
 
-deps: ## install missing build dependencies: Debian packages (as root) and a Python environment
+deps: ## install the Debian packages that the build lacks (as root)
 	@$(ROOT)/.ci/deps $(VENV)
+
+deps-python: ## also create the Python environment of the demo and the tests
+	@$(ROOT)/.ci/deps $(VENV) python
 
 deps-tests: ## also install the test dependencies, such as PostgreSQL and luarocks
 	@$(ROOT)/.ci/deps $(VENV) tests
 
-build: deps ## build the module into build/
-	@test -e $(BUILD)/picodata/core.so || echo "Building the module. The first build compiles DataFusion:" \
-		"on two cores that takes about 20 minutes."
+# $(call place,LIBRARY,PATH) puts a library that cargo has built where Tarantool looks for it.
+place = mkdir -p $(dir $(2)) && { cmp -s $(1) $(2) || ln -f $(1) $(2) 2>/dev/null || install -m 755 $(1) $(2); }
+
+# $(call module,PROFILE,FOLDER) builds the module, and nothing else, with a profile of Cargo.toml.
+define module
+cd $(ROOT) && cargo build --profile $(1) --package picodata --package picodata-trampolines
+@$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_core.so,$(2)/picodata/core.so)
+@$(foreach library,picodata $(PACKAGES:%=picodata/%), \
+	$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_trampolines.so,$(2)/$(library).so);)
+endef
+
+build: deps ## build the optimised module into build/
+	@test -e $(BUILD)/picodata/core.so || echo "Building the optimised module. The first build takes" \
+		"15 to 30 minutes on two cores."
+	$(call module,release,$(BUILD))
+
+quick: deps ## build the module with little optimisation into build/quick, for trying and developing
+	@test -e $(QUICK)/picodata/core.so || echo "Building the module with little optimisation. The first build takes" \
+		"6 to 12 minutes on two cores."
+	$(call module,quick,$(QUICK))
+
+# All packages are selected, so that their dependencies get the same features as in the other builds.
+build-tests: build ## build the module and the libraries that only the tests load
 	cd $(ROOT) && cargo build --release --workspace --lib
-	@mkdir -p $(BUILD)/picodata $(BUILD)/floor/picodata
-	@place() { cmp -s $$1 $$2 || ln -f $$1 $$2 2>/dev/null || install -m 755 $$1 $$2; }; \
-	place $(RELEASE)/libpicodata_core.so $(BUILD)/picodata/core.so; \
-	for library in picodata.so $(PACKAGES:%=picodata/%.so); do \
-		place $(RELEASE)/libpicodata_trampolines.so $(BUILD)/$$library; \
-	done; \
-	place $(RELEASE)/libchecksum.so $(BUILD)/checksum.so; \
-	place $(RELEASE)/libpicodata_floor.so $(BUILD)/floor/picodata/core.so; \
-	place $(RELEASE)/libpicodata_trampolines.so $(BUILD)/floor/picodata/peer.so
+	@$(call place,$(RELEASE)/libchecksum.so,$(BUILD)/checksum.so)
+	@$(call place,$(RELEASE)/libpicodata_floor.so,$(BUILD)/floor/picodata/core.so)
+	@$(call place,$(RELEASE)/libpicodata_trampolines.so,$(BUILD)/floor/picodata/peer.so)
 
 first-build: $(OLD_BUILDS)/f16df73/build/picodata/core.so ## build the first release, for the upgrade tests
 
@@ -79,7 +99,7 @@ $(OLD_BUILDS)/%/build/picodata/core.so:
 	mkdir -p $(OLD)/target/release && cd $(ROOT) && git archive $* | tar x -C $(OLD)
 	@# Use the current profile, so that the old build reuses the compiled dependencies, which are nearly the same.
 	sed -i '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!d}' $(OLD)/Cargo.toml
-	sed -n '/^\[profile.release\]/,/^\[profile.dev/{/^\[profile.dev/!p}' $(ROOT)/Cargo.toml >> $(OLD)/Cargo.toml
+	sed -n '/^\[profile.release\]/,/^\[profile.quick/{/^\[profile.quick/!p}' $(ROOT)/Cargo.toml >> $(OLD)/Cargo.toml
 	cp -a $(RELEASE)/deps $(RELEASE)/build $(RELEASE)/.fingerprint $(OLD)/target/release/ || true
 	CARGO_TARGET_DIR=$(OLD)/target $(MAKE) -C $(OLD) build
 	rm -r $(OLD)/target
@@ -124,26 +144,29 @@ env: ## print the paths that let tarantool find the build; use as eval "$(make -
 	@echo "export LUA_CPATH='$(LUA_CPATH)'"
 	@echo "export PATH='$(ROOT)/lua/bin':\"\$$PATH\""
 
-run: build ## start four instances, load the demo data, run queries, open an SQL prompt
+IS_OPTIMISED := $(wildcard $(BUILD)/picodata/core.so)
+run: deps-python $(if $(IS_OPTIMISED),build,quick) ## start four instances, load the demo data, run queries, open an SQL prompt
+	@test -n "$(IS_OPTIMISED)" || echo "This is the quick build: queries are about ten times slower." \
+		"For the optimised one, run: make stop build run"
 	@cd $(ROOT) && PYTHON=$(PYTHON) lua/bin/picodata demo start
 
 stop: ## stop the instances that `make run` started
 	@cd $(ROOT) && lua/bin/picodata demo stop
 
-test: deps-tests build ## run all tests except the long ones of `make soak`
+test: deps-tests build-tests ## run all tests except the long ones of `make soak`
 	@status=0; $(MAKE) -s test-unit || status=1; $(MAKE) -s test-cluster || status=1; exit $$status
 
 test-unit: ## run the Rust tests
-	cd $(ROOT) && cargo test --release --workspace --no-fail-fast
+	cd $(ROOT) && $(CARGO_TEST) --workspace --no-fail-fast
 
-test-cluster: ## run the tests on real processes; needs `make build`
+test-cluster: ## run the tests on real processes; needs `make build-tests`
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest -n $(TEST_JOBS) $(TEST)
 
 .PHONY: soak soak-cluster soak-balance
 # The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
 SOAK_SEEDS ?= 2000
 SOAK ?= soak-cluster soak-balance sim differential random-crud chaos ledger fuzz
-soak: deps-tests build ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
+soak: deps-tests build-tests ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
 	@failed=; for part in $(SOAK); do $(MAKE) -s $$part SEEDS=$(SOAK_SEEDS) || failed+=" $$part"; done; \
 	test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
 
@@ -168,21 +191,21 @@ differential: deps-tests ## compare random queries on in-memory clusters with Po
 
 # Number of requests for `make random-crud`.
 REQUESTS ?= 100000
-random-crud: build ## compare random picodata.crud requests with equivalent SQL; REQUESTS=100000 SEED=...
+random-crud: deps-python build ## compare random picodata.crud requests with equivalent SQL; REQUESTS=100000 SEED=...
 	cd $(ROOT)/test/differential && $(PYTHON) crud.py --requests $(REQUESTS) $(if $(SEED),--seed $(SEED))
 
-conformance: deps ## write docs/conformance.md from the SQL tests
+conformance: deps-python ## write docs/conformance.md from the SQL tests
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.conformance
 
 functions: ## write docs/functions.md from the code
 	cd $(ROOT) && WRITE_FUNCTIONS=1 cargo test --release --package picodata-sql --lib -- functions::tests::the_function_reference_page_is_up_to_date
 
-verify: deps-tests build ## check formatting, lints, style and symbols without changing files
+verify: deps-tests build-tests ## check formatting, lints, style and symbols without changing files
 	cd $(ROOT) && cargo fmt --all --check
 	cd $(ROOT)/test && $(VENV)/bin/ruff format --check . && $(VENV)/bin/ruff check .
 	cd $(ROOT) && luacheck --quiet lua lua/bin/picodata src test
 	cd $(ROOT) && cargo clippy --release --workspace --all-targets -- -D warnings
-	cd $(ROOT) && cargo test --release --package picodata-tidy
+	cd $(ROOT) && $(CARGO_TEST) --package picodata-tidy
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest instance/test_module_loads.py sql/test_conformance.py
 
 fix: ## format the code and apply automatic lint fixes
@@ -190,7 +213,7 @@ fix: ## format the code and apply automatic lint fixes
 	cd $(ROOT) && cargo fmt --all
 	cd $(ROOT)/test && $(VENV)/bin/ruff check --fix . && $(VENV)/bin/ruff format .
 
-bench: build ## run the benchmarks and write build/bench.md
+bench: deps-python build-tests ## run the benchmarks and write build/bench.md
 	cd $(ROOT) && cargo build --release --workspace --bins
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.operations --out $(BUILD)/bench.md
 	cd $(ROOT)/test/cluster && $(PYTHON) -m bench.tasks | tee -a $(BUILD)/bench.md
@@ -207,14 +230,14 @@ MINUTES ?= 10
 CHAOS ?=
 FUZZ ?=
 
-chaos: build ## inject faults under load for MINUTES and check the results; then time the recovery of writes
+chaos: deps-python build ## inject faults under load for MINUTES and check the results; then time the recovery of writes
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.chaos --minutes $(MINUTES) $(CHAOS)
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.recovery
 
-ledger: build ## run 100,000 tasks under faults and count the effects of each
+ledger: deps-python build ## run 100,000 tasks under faults and count the effects of each
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.ledger
 
-fuzz: build ## run mutated SQL statements for MINUTES
+fuzz: deps-python build ## run mutated SQL statements for MINUTES
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.fuzz --minutes $(MINUTES) $(FUZZ)
 
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.

@@ -50,5 +50,5 @@ mod functions;
 pub mod result;
 pub mod stop;
 pub mod syntax;
-#[cfg(any(test, feature = "testing"))]
+// Not behind a feature, which would make the tests compile this crate again. The linker leaves it out of the module.
 pub mod testing;

@@ -1,6 +1,7 @@
 //! `picodata.status()`: this instance's view of the cluster.
 
 use crate::host::Call;
+use crate::local::build::QUICK_BUILD_WARNING;
 use crate::moving::stalls;
 use crate::node::progress::{self, Lag};
 use crate::node::{self, Node};
@@ -59,7 +60,8 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let count = counts.into_iter().chain(undistributed.map(|tier| tier.bucket_count)).map(u64::from).sum();
     number(out, "unserved_buckets", count);
     texts(out, "unserved", &reasons);
-    texts(out, "warnings", &Vec::from_iter(single_voter(state, &raft)));
+    let warnings = single_voter(state, &raft).into_iter().chain(QUICK_BUILD_WARNING.map(str::to_owned));
+    texts(out, "warnings", &warnings.collect::<Vec<_>>());
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
@@ -89,7 +91,7 @@ fn single_voter(state: &State, raft: &consensus::Status) -> Option<String> {
     let members = || state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     let voters: Vec<&Instance> = members().filter(|instance| raft.membership.is_voter(instance.raft_id)).collect();
     let ([voter], 2..) = (&voters[..], members().count()) else { return None };
-    Some(format!("only {} votes: the cluster stops when it does; it takes three voters to survive a loss", voter.name))
+    Some(format!("only {} votes: if it stops, so does the cluster; surviving a failure takes three voters", voter.name))
 }
 
 /// Returns an instance's storage role; None once it is expelled.

@@ -2,6 +2,7 @@
 //! under a new identity.
 
 pub mod box_cfg;
+pub mod build;
 pub mod disk_full;
 pub mod folder;
 pub mod format;

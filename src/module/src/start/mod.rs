@@ -200,6 +200,9 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         log::error!("users: the password of admin in the configuration was not set: {error}");
     }
     crate::roles::await_start(node);
+    if let Some(warning) = crate::local::build::QUICK_BUILD_WARNING {
+        log::warn!("{warning}");
+    }
     log::info!("instance {} is online, {:.3} s after its start", node.me.name, clock::now_s() - began_s);
     Ok(())
 }

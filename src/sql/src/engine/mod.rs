@@ -64,7 +64,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 /// The decoders of stored tuples and of frames, exported for tests that feed them arbitrary bytes.
-#[cfg(feature = "testing")]
 pub mod decoders {
     pub use crate::engine::run::decode::Decoder;
     pub use crate::engine::run::frames::{

@@ -99,9 +99,15 @@ fn prepared() -> Prepared {
     Prepared { schema, slices: Arc::new(slices) }
 }
 
+/// `make test` sets the variable. Reading it also makes cargo compile the tests again when it changes.
+fn require_optimisation() {
+    assert_eq!(option_env!("UNOPTIMISED_TESTS"), None, "run the measurements with cargo test --release");
+}
+
 #[test]
 #[ignore = "a measurement"]
 fn benchmark_queries_over_a_million_rows() {
+    require_optimisation();
     let cluster: Arc<dyn DataReader> = Arc::new(prepared());
     let engine = Fixture::new(1).engine;
     for sql in [
@@ -131,6 +137,7 @@ fn benchmark_queries_over_a_million_rows() {
 #[test]
 #[ignore = "a measurement"]
 fn benchmark_query_planning() {
+    require_optimisation();
     let fixture = Fixture::with_data(3);
     for sql in [
         "SELECT price FROM item WHERE id = 17",

@@ -16,8 +16,8 @@ QUICK := $(BUILD)/quick
 OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
-# Links the tests with the optimised libraries of `make build`, but does not optimise the tests themselves.
-CARGO_TEST := UNOPTIMISED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc cargo test --release
+# Links the tests with the optimized libraries of `make build`, but does not optimise the tests themselves.
+CARGO_TEST := UNOPTIMIZED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc cargo test --release
 
 # Number of cluster tests that run in parallel. They wait much of the time, so three keep two processors busy.
 TEST_JOBS ?= 3
@@ -41,7 +41,7 @@ PACKAGES := crud peer role schedule task
 LUA_FILES := $(notdir $(wildcard $(ROOT)/lua/picodata/*.lua))
 
 export LUA_PATH := $(ROOT)/lua/?.lua;;
-# The optimised build takes precedence over the quick one.
+# The optimized build takes precedence over the quick one.
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
 .PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
@@ -70,13 +70,13 @@ cd $(ROOT) && cargo build --profile $(1) --package picodata --package picodata-t
 	$(call place,$(CARGO_TARGET_DIR)/$(1)/libpicodata_trampolines.so,$(2)/$(library).so);)
 endef
 
-build: deps ## build the optimised module into build/
-	@test -e $(BUILD)/picodata/core.so || echo "Building the optimised module. The first build takes" \
+build: deps ## build the optimized module into build/
+	@test -e $(BUILD)/picodata/core.so || echo "Building the optimized module. The first build takes" \
 		"15 to 30 minutes on two cores."
 	$(call module,release,$(BUILD))
 
-quick: deps ## build the module with little optimisation into build/quick, for trying and developing
-	@test -e $(QUICK)/picodata/core.so || echo "Building the module with little optimisation. The first build takes" \
+quick: deps ## build the module with little optimization into build/quick, for trying and developing
+	@test -e $(QUICK)/picodata/core.so || echo "Building the module with little optimization. The first build takes" \
 		"6 to 12 minutes on two cores."
 	$(call module,quick,$(QUICK))
 
@@ -144,10 +144,10 @@ env: ## print the paths that let tarantool find the build; use as eval "$(make -
 	@echo "export LUA_CPATH='$(LUA_CPATH)'"
 	@echo "export PATH='$(ROOT)/lua/bin':\"\$$PATH\""
 
-IS_OPTIMISED := $(wildcard $(BUILD)/picodata/core.so)
-run: deps-python $(if $(IS_OPTIMISED),build,quick) ## start four instances, load the demo data, run queries, open an SQL prompt
-	@test -n "$(IS_OPTIMISED)" || echo "This is the quick build: queries are about ten times slower." \
-		"For the optimised one, run: make stop build run"
+IS_OPTIMIZED := $(wildcard $(BUILD)/picodata/core.so)
+run: deps-python $(if $(IS_OPTIMIZED),build,quick) ## start four instances, load the demo data, run queries, open an SQL prompt
+	@test -n "$(IS_OPTIMIZED)" || echo "This is the quick build: queries are about ten times slower." \
+		"For the optimized one, run: make stop build run"
 	@cd $(ROOT) && PYTHON=$(PYTHON) lua/bin/picodata demo start
 
 stop: ## stop the instances that `make run` started

@@ -1,4 +1,4 @@
-//! Tells the module whether it is optimised, so that a quick build can say so.
+//! Tells the module whether it is optimized, so that a quick build can say so.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -64,6 +64,18 @@ def test_logins_changes_and_denials_are_logged(audited):
     audited.wait_ready()
 
 
+def test_a_renamed_audit_file_is_followed_by_a_new_one(factory):
+    (instance,) = factory.cluster(1, audit="audit.log").start().wait_balanced()
+    instance.sql("CREATE TABLE before_rotation (id INT PRIMARY KEY)")
+    wait_for(instance, "change", what="before_rotation")
+    path = instance.folder / "data" / "audit.log"
+    rotated = path.rename(path.with_suffix(".log.1"))
+    instance.sql("CREATE TABLE after_rotation (id INT PRIMARY KEY)")
+    wait_until(path.exists, "a new file")
+    wait_for(instance, "change", what="after_rotation")
+    assert "after_rotation" not in rotated.read_text() and path.stat().st_mode & 0o777 == 0o600
+
+
 def test_an_unread_audit_pipe_does_not_block_statements(factory):
     pipe = factory.folder / "pipe"
     os.mkfifo(pipe)

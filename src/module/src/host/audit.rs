@@ -10,9 +10,9 @@ use serde::Serialize;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::Write;
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -70,6 +70,12 @@ pub fn open(path: &Path, instance: &str) -> Result<()> {
 
 fn append_to(path: &Path) -> std::io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+/// Whether the path still names the open file. After log rotation has renamed it, a new file is created.
+fn is_still_at(file: &File, path: &Path) -> bool {
+    let id = |metadata: Metadata| (metadata.dev(), metadata.ino());
+    file.metadata().is_ok_and(|open| path.metadata().map(id).is_ok_and(|named| named == id(open)))
 }
 
 fn open_error(path: &Path, error: &std::io::Error) -> Error {
@@ -136,8 +142,9 @@ fn write_all(path: &Path, mut file: Option<File>, instance: &str, lines: &Receiv
             count += next.lost + 1;
             next.append_to(&mut text, instance, 0);
         }
-        if file.is_none() {
-            file = append_to(path).ok();
+        if !file.as_ref().is_some_and(|file| is_still_at(file, path)) {
+            // If no new file can be created, the renamed one is better than none.
+            file = append_to(path).ok().or(file);
         }
         match file.as_mut().map(|file| file.write_all(&text)) {
             Some(Ok(())) => lost = 0,

@@ -100,14 +100,14 @@ fn prepared() -> Prepared {
 }
 
 /// `make test` sets the variable. Reading it also makes cargo compile the tests again when it changes.
-fn require_optimisation() {
-    assert_eq!(option_env!("UNOPTIMISED_TESTS"), None, "run the measurements with cargo test --release");
+fn require_optimization() {
+    assert_eq!(option_env!("UNOPTIMIZED_TESTS"), None, "run the measurements with cargo test --release");
 }
 
 #[test]
 #[ignore = "a measurement"]
 fn benchmark_queries_over_a_million_rows() {
-    require_optimisation();
+    require_optimization();
     let cluster: Arc<dyn DataReader> = Arc::new(prepared());
     let engine = Fixture::new(1).engine;
     for sql in [
@@ -137,7 +137,7 @@ fn benchmark_queries_over_a_million_rows() {
 #[test]
 #[ignore = "a measurement"]
 fn benchmark_query_planning() {
-    require_optimisation();
+    require_optimization();
     let fixture = Fixture::with_data(3);
     for sql in [
         "SELECT price FROM item WHERE id = 17",

@@ -206,6 +206,17 @@ def test_a_procedure_that_never_yields_is_interrupted(bank):
     bank[0].call("set_setting", "lua_busy_max_ms", None)
 
 
+def test_a_procedure_named_like_an_internal_script_is_interrupted(bank):
+    name = '"picodata.internal_job"'
+    bank[0].call("set_setting", "lua_busy_max_ms", 50)
+    # The loop ends by itself, so that a failure does not hang the instance.
+    procedure(bank, "for _ = 1, 2e9 do end", head=f"{name}()")
+    code, message = error_of(bank[0].sql, f"CALL {name}()")
+    assert (code, "without yielding" in message) == (LIMIT_EXCEEDED, True), message
+    bank[0].sql(f"DROP PROCEDURE {name}")
+    bank[0].call("set_setting", "lua_busy_max_ms", None)
+
+
 def test_only_admin_can_create_or_own_a_lua_procedure_but_others_can_call_it(bank):
     bank[0].sql(f"CREATE USER caller PASSWORD '{PASSWORD}'")
     bank[0].sql("GRANT CREATE ON SCHEMA public TO caller")

@@ -22,7 +22,9 @@ function programs.compile(key, name, parameters, text)
     end
     local locals = #parameters > 0 and ('local %s = ... '):format(table.concat(parameters, ', ')) or ''
     local instance = key and sandbox.get(key) or {env = _G}
-    local body, failure = instance.env.loadstring('local picodata = picodata ' .. locals .. text, '=' .. name)
+    -- Chunks named '=picodata.*' are picodata's own, and the watchdog spares some. '@' gives the same messages.
+    local chunk_name = (name:find('^picodata%.') and '@' or '=') .. name
+    local body, failure = instance.env.loadstring('local picodata = picodata ' .. locals .. text, chunk_name)
     instance.program = body or script.raise('SYNTAX', '%s', failure)
 end
 

@@ -125,7 +125,8 @@ impl Discovery {
     pub fn on_request(&mut self, hello: &Hello) -> Result<HelloResponse> {
         check_cluster(&self.cluster, &hello.cluster)?;
         if hello.introduction.is_some() {
-            // This lets an instance that lost its data find its cluster even if `peers` lists none of the members.
+            // Remember the calling member's address, so that an instance that lost its data finds its cluster even if
+            // `peers` lists none of the members.
             if hello.expects_instance(&self.cluster, &self.name) {
                 self.learn([&hello.address]);
             }

@@ -21,7 +21,7 @@ pub enum JoinStage {
     /// founds a cluster.
     Rejoining {
         cluster_id: String,
-        /// The UUID of the discarded data.
+        /// The instance UUID that this instance had before it discarded its data.
         replaces: String,
         /// The last known addresses of the other members.
         members: BTreeSet<Address>,

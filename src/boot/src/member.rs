@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Member {
     pub cluster_id: String,
     pub name: String,
-    /// The UUID of its data.
+    /// The instance UUID, which identifies the member's data.
     pub uuid: String,
     pub raft_id: RaftId,
 }

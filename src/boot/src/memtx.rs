@@ -72,7 +72,7 @@ impl FromIterator<(i64, i64)> for FreeSlots {
 }
 
 impl FreeSlots {
-    /// Takes a free slot for a tuple; false when none of its size is known.
+    /// Uses up a free memtx allocator slot for a tuple of `bytes`. Returns false if no slot of that size is known.
     pub fn take(&mut self, bytes: i64) -> bool {
         let sizes = bytes..=bytes + bytes / SIZE_STEP + TUPLE_BYTES;
         match self.0.range_mut(sizes).find(|(size, free)| **free >= **size) {

@@ -8,7 +8,7 @@
 use saphyr_parser::{Parser, ScanError};
 use std::collections::BTreeSet;
 
-/// More than the indentation of any enclosing block.
+/// The number of spaces added to an under-indented line: more than the indentation of any enclosing block.
 const INDENT: usize = 128;
 /// The text is parsed again after each change. This limits the bytes of all passes together.
 const PARSED_BYTES_MAX: usize = 4 << 20;

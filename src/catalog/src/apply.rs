@@ -58,7 +58,7 @@ pub enum Change {
     /// The owners of a tier's buckets.
     Buckets(TierName),
     Move(MoveId),
-    /// The relocation, or the tiers of tables.
+    /// A relocation has changed, or the tier placement of tables has.
     Relocation,
     /// The module must write the entry's `changes` to this table.
     GlobalRows(TableId),
@@ -84,7 +84,7 @@ impl State {
     /// Applies the entry at `index` of the log. Deterministic.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Outcome {
         if index <= self.index {
-            let message = format!("entry {index} was applied already: the catalog is at {}", self.index);
+            let message = format!("Raft entry {index} was applied already: the catalog is at index {}", self.index);
             return Outcome::Refused(Error::internal(message));
         }
         self.index = index;
@@ -189,7 +189,8 @@ impl State {
         }
     }
 
-    /// The version of a part, for a guard; 0 when it does not exist.
+    /// Returns the catalog version that last changed this part of the state, for compare-and-swap; 0 if the part does
+    /// not exist.
     pub fn version_of(&self, part: &StatePart) -> u64 {
         let version = match part {
             StatePart::Instance(name) => self.topology.instances.get(name).map(|instance| instance.version),

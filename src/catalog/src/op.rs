@@ -18,13 +18,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The first format with users, roles, privileges and routines.
 pub const FORMAT_WITH_USERS: Format = Format(3);
-/// The first format with batches of schema changes and column type conversion.
+/// The first cluster format version that supports DDL batches and column type conversion.
 pub const FORMAT_WITH_DDL_BATCHES: Format = Format(4);
 /// The first format with roles, tasks, schedules and labels.
 pub const FORMAT_WITH_PROGRAMS: Format = Format(5);
-/// The first format with several tiers, placement rules and balancing by memory usage.
+/// The first cluster format version that supports several tiers, placement rules and balancing by memory usage.
 pub const FORMAT_WITH_TIERS: Format = Format(6);
-/// The first format with the log entries and fields that `docs/architecture/catalog.md` lists for it.
+/// Cluster format version 7. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_7: Format = Format(7);
 
 /// One change of the cluster's state.
@@ -274,7 +274,7 @@ pub enum Guard {
     None,
     /// The catalog is at this version.
     Catalog(u64),
-    /// A part is at this version; 0 means that it does not exist.
+    /// The given part of the catalog is at this version; 0 means that the part does not exist.
     Part { part: StatePart, version: u64 },
     /// The entry is a step of a role's migration, and `ticket`, its fencing token, is still current: see
     /// `programs::migration`.

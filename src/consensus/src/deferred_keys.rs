@@ -10,7 +10,8 @@ pub const PREFIX: &str = "held ";
 /// The log index of an entry, and the number of the note within that entry.
 pub type NotePosition = (u64, u32);
 
-/// Returns the key of a note. Keys sort in log order; the marker of an unreadable table comes last.
+/// Returns the storage key of a deferred write, or without `position`, of the marker that the table is unreadable. Keys
+/// sort in log order, and the marker comes last.
 pub fn key(table: TableId, position: Option<NotePosition>) -> String {
     match position {
         Some((index, part)) => format!("{PREFIX}{table:010} {index:020} {part:010}"),
@@ -36,9 +37,10 @@ pub fn read_key(key: &str) -> Result<(TableId, Option<NotePosition>)> {
     Ok((table, position))
 }
 
-/// The error for a note whose key or contents cannot be read.
+/// Returns the error for a deferred write's record in the local key-value store (`notes`) whose key or value cannot be
+/// decoded.
 pub fn broken(key: &str) -> Error {
-    Error::new(Code::Corrupted, format!("the note \"{key}\" cannot be read"))
+    Error::new(Code::Corrupted, format!("the local metadata record \"{key}\" cannot be read"))
 }
 
 #[cfg(test)]

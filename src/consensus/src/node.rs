@@ -30,7 +30,7 @@ pub struct Node {
     rng: Rng,
     /// The ticks without a leader after which this node starts an election; randomised again for each election.
     election_timeout_ticks: u32,
-    /// The members as of `last_returned`.
+    /// The Raft membership as of the log index `last_returned`.
     pub(crate) membership: Membership,
     /// The last entry returned to the driver for applying.
     pub(crate) last_returned: u64,
@@ -219,7 +219,8 @@ impl Node {
         self.run_with_panic_guard(|node| {
             node.check_leader()?;
             if to == node.config.raft_id || !node.membership.voters.contains(&to) {
-                return Err(Error::new(Code::Argument, format!("Raft id {to} is not another voter")));
+                let message = format!("cannot transfer leadership: Raft id {to} is not another voter");
+                return Err(Error::new(Code::Argument, message));
             }
             node.raw.transfer_leader(to);
             Ok(())

@@ -43,7 +43,7 @@ impl Node {
     pub fn persisted(&mut self, number: u64) -> Result<()> {
         self.run_with_panic_guard(|node| {
             if !node.outstanding.iter().any(|outstanding| outstanding.number == number) {
-                return Err(Error::new(Code::Argument, format!("no Ready with the number {number} is outstanding")));
+                return Err(Error::new(Code::Argument, format!("no Raft Ready batch {number} awaits persistence")));
             }
             node.raw.on_persist_ready(number);
             node.unpersisted_vote = node.unpersisted_vote.filter(|vote| *vote > number);

@@ -59,7 +59,7 @@ impl PendingReads {
         self.waiting.back().is_some_and(|(request, _)| *request > self.last_request)
     }
 
-    /// Starts the next request and returns its ticket.
+    /// Starts the next ReadIndex request and returns its unique id.
     pub fn next_request(&mut self) -> [u8; READ_REQUEST_ID_BYTES] {
         self.last_request += 1;
         self.ticks_since_request = 0;

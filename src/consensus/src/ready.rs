@@ -42,7 +42,8 @@ pub struct Ready {
 }
 
 impl Ready {
-    /// Whether step 2 has anything to do. Even if not, step 3 must wait for the earlier `Ready`s.
+    /// Whether this `Ready` has anything to write or apply. Even if not, its `messages_after` must wait until the
+    /// earlier `Ready`s are durable.
     pub fn has_writes(&self) -> bool {
         self.snapshot.is_some() || !self.persist.is_empty() || !self.committed.is_empty()
     }
@@ -57,7 +58,7 @@ pub struct WriteBatch {
     pub compact_to: Option<u64>,
     /// Insert these rows into the log.
     pub entries: Vec<LogRow>,
-    /// Put these values under their keys.
+    /// The Raft state records to store, as keys and encoded values.
     pub state: Vec<(StateKey, Vec<u8>)>,
 }
 
@@ -91,7 +92,7 @@ pub enum StateKey {
 impl StateKey {
     pub const ALL: [StateKey; 4] = [Self::HardState, Self::Membership, Self::Compacted, Self::Applied];
 
-    /// The name under which it is stored.
+    /// Returns the storage key of this item of Raft state.
     pub fn name(self) -> &'static str {
         match self {
             Self::HardState => "hard_state",

@@ -226,7 +226,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.tables.layout(table).is_some_and(|layout| layout.table.engine == Engine::Vinyl)
     }
 
-    /// Whether the operation reads a bucket with unconfirmed writes.
+    /// Whether the operation reads a bucket with writes that some in-sync member may still lack.
     fn has_to_wait(&self, op: &Op<'_>) -> bool {
         if op.verb != OpKind::Get || !self.tables.layout(op.table).is_some_and(Layout::is_replicated) {
             return false;
@@ -235,7 +235,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         key.and_then(bucket_of_stored).is_ok_and(|bucket| self.unconfirmed(bucket).is_some())
     }
 
-    /// Returns the bucket's count of in-doubt writes if it has unconfirmed writes other than this batch's own.
+    /// Returns the bucket's number of writes with an unknown outcome; None if no write other than this batch's may be
+    /// unreplicated.
     fn unconfirmed(&self, bucket: BucketId) -> Option<u32> {
         let own = || self.writes.iter().filter(|written| **written == bucket).count();
         self.guard.borrow().unconfirmed_writes(bucket, own)
@@ -245,7 +246,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.guard.borrow().version()
     }
 
-    /// Commits, waits until the data that was read is confirmed, and releases the buckets.
+    /// Commits, waits until the data that was read is replicated, and releases the buckets.
     fn finish(&mut self) -> Result<(), FinishError> {
         let committed = if self.in_transaction { self.store.commit(self.durability) } else { Ok(()) };
         let in_doubt = matches!(&committed, Err(error) if error.code == Code::Unknown);
@@ -320,7 +321,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                 Ok(())
             }
             OpKind::Transaction => Err(Error::internal("transactions cannot be nested")),
-            OpKind::InsertAbsent => Err(Error::internal("InsertAbsent is only valid inside Changes")),
+            OpKind::InsertAbsent => Err(Error::internal("InsertAbsent is only valid in a Changes operation")),
             OpKind::Rows | OpKind::Upserts => self.rows(layout, op.verb, payload, out),
             OpKind::Changes => {
                 let count = self.atomically(|batch| batch.changes(layout, payload))?;
@@ -616,7 +617,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
                     let (key, expected, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);
                     self.change_expected(layout, verb, key, expected, operations)?
                 }
-                _ => return Err(Error::internal("Changes may contain only single-row writes")),
+                _ => return Err(Error::internal("a Changes operation may contain only single-row writes")),
             };
             count += u64::from(changed);
         }
@@ -675,7 +676,7 @@ pub fn pad_stored_row(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Re
 enum FinishError {
     /// The commit failed, or its outcome is unknown.
     NotCommitted(Error),
-    /// The writes are committed, but the data that was read is not confirmed.
+    /// The writes are committed, but the data that was read is not known to be replicated.
     NotConfirmed(Error),
 }
 

@@ -24,7 +24,7 @@ pub fn compare(ty: ColumnType, a: &[u8], b: &[u8]) -> Ordering {
         Boolean => a.cmp(b),
         Char { .. } | Varchar { .. } | Text | Json => text(a).cmp(text(b)),
         Varbinary => Reader::new(a).bin().unwrap_or_default().cmp(Reader::new(b).bin().unwrap_or_default()),
-        // Big-endian fields after an identical two-byte header.
+        // UUIDs compare bytewise: their fields are big-endian and follow an identical two-byte header.
         Uuid => a.cmp(b),
     }
 }

@@ -40,13 +40,13 @@ pub struct ScanId(u64);
 /// The state of every bucket of this instance's tier, on this instance.
 #[derive(Debug)]
 pub struct BucketGuard {
-    /// One for each bucket from `first` on.
+    /// The state of each bucket, starting with the bucket `first`.
     slots: Vec<Slot>,
     first: BucketId,
     is_master: bool,
     /// The number of times that this instance has become the master.
     tenures: u64,
-    /// Whether data inherited from previous masters is still unconfirmed: other in-sync members may lack it.
+    /// Whether other in-sync members may still lack rows that this master received from previous masters.
     has_unconfirmed_inherited: bool,
     /// Whether this instance has a lease: a master serves only as long as it is certain that there is no other.
     has_lease: bool,
@@ -58,7 +58,8 @@ pub struct BucketGuard {
     in_doubt_writes: BTreeMap<BucketId, u32>,
     grid: CellGrid,
     traffic: Vec<Traffic>,
-    /// The buckets that stay `Missing` whatever else is set.
+    /// The buckets that this replicaset owns but whose rows it lacks. They stay `Missing` even when `set_state` sets
+    /// another state.
     missing: Vec<BucketRange>,
 }
 
@@ -84,7 +85,7 @@ impl BucketGuard {
         }
     }
 
-    /// The catalog version that the states come from; refusals carry it.
+    /// Returns the catalog version of the bucket states, which is sent with each refusal.
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -125,7 +126,8 @@ impl BucketGuard {
         self.tenures
     }
 
-    /// Records that the data present at some point of `tenure` is confirmed. Ignored for an earlier tenure.
+    /// Records that the writes inherited from earlier masters are replicated. Ignored unless `tenure` is the current
+    /// one.
     pub fn confirm_inherited_writes(&mut self, tenure: u64) {
         if self.tenures == tenure {
             self.has_unconfirmed_inherited = false;
@@ -265,7 +267,7 @@ impl BucketGuard {
         }
     }
 
-    /// Returns and resets the request counters of each grid cell.
+    /// Returns and resets the request counters of each cell (range of adjacent buckets).
     pub fn take_traffic(&mut self) -> Vec<Traffic> {
         std::mem::replace(&mut self.traffic, vec![Traffic::default(); self.grid.cell_count()])
     }

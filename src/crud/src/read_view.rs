@@ -171,7 +171,7 @@ pub struct CachedScan<'a, C> {
     /// The scan's position; None once it can no longer use the cache.
     pub position: &'a mut Option<ChunkPosition>,
     pub columns: &'a [usize],
-    /// The time of the last change of any row.
+    /// The current logical time, on a clock that counts row changes.
     pub now: u64,
     /// Whether the rows that the scan reads may be cached: all writes so far are confirmed.
     pub may_cache: bool,

@@ -16,22 +16,22 @@ pub struct WriteReport {
 }
 
 impl WriteReport {
-    /// Records a part that succeeded.
+    /// Records that the statement succeeded on a replicaset and changed this many rows there.
     pub fn record_success(&mut self, replicaset: &ReplicasetName, changed: u64) {
         *self.record_success.entry(replicaset.clone()).or_default() += changed;
     }
 
-    /// Records a part that was refused or got no response.
+    /// Records that a replicaset rejected its share of the statement, or did not respond.
     pub fn record_failure(&mut self, replicaset: &ReplicasetName, error: Error) {
         self.failures.push((replicaset.clone(), error));
     }
 
-    /// Records the number of changes that were skipped because another part had failed.
+    /// Records the number of row changes that were not sent because the statement had failed on another replicaset.
     pub fn record_skipped(&mut self, count: usize) {
         self.record_skipped = count;
     }
 
-    /// Whether a part has failed.
+    /// Whether the statement has failed on some replicaset.
     pub fn has_failed(&self) -> bool {
         !self.failures.is_empty()
     }
@@ -45,7 +45,7 @@ impl WriteReport {
         let is_alone = self.record_success.is_empty() && self.failures.len() < 2;
         let is_known = self.failures.iter().all(|(_, error)| error.code != Code::Unknown);
         if is_alone || error.code == Code::Conflict && changed == 0 && is_known {
-            // The statement retries a conflict itself, so the replicaset's name is of no use.
+            // Name the failed replicaset, except for a conflict, which the statement retries itself.
             if let ([(replicaset, _)], true) = (&self.failures[..], error.code != Code::Conflict) {
                 error.message = format!("{} (replicaset {replicaset})", error.message);
             }

@@ -279,7 +279,8 @@ impl<'a> RowWriter<'a> {
             let message = format!("table \"{}\" has no declared primary key", table.name);
             return Error::new(Code::Unsupported, message).with_hint("insert into it with SQL");
         }
-        let message = format!("the default of column \"{}\" of table \"{}\" is computed", column.name, table.name);
+        let message =
+            format!("the default of column \"{}\" of table \"{}\" is computed only by SQL", column.name, table.name);
         Error::new(Code::Unsupported, message).with_hint("give a value, or insert with SQL")
     }
 }
@@ -319,7 +320,7 @@ pub(crate) fn write_search_value(
         .write_search_value(reader, out)
         .map_err(|error| with_column_name(layout, position, error))?;
     if is_nan(&out[start..]) && layout.is_indexed(position) {
-        // No indexed row contains NaN, and it sorts above all values.
+        // Search for a position just above infinity: NaN sorts above all values, and no indexed row contains it.
         out.truncate(start);
         Value::Double(f64::INFINITY).write_stored(out);
         return Ok(Ordering::Greater);

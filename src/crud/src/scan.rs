@@ -115,7 +115,7 @@ struct Search<'a, W> {
 #[derive(PartialEq, Eq)]
 enum TupleMatch {
     Wanted,
-    /// The tuple does not match, but a later one of the same sorted run may.
+    /// The tuple does not match, but a later tuple in index order may, so the scan continues.
     Skipped,
     /// This tuple and all later ones of the run are past the range.
     Beyond,
@@ -146,7 +146,7 @@ impl<W: IndexCursor> Search<'_, W> {
         }
     }
 
-    /// Scans the run of each bucket that has rows.
+    /// Scans each non-empty bucket separately, because the primary index is ordered by bucket first.
     fn runs(&mut self) -> Result<()> {
         let descending = self.selection.descending;
         let ranges: Vec<BucketRange> =
@@ -166,8 +166,8 @@ impl<W: IndexCursor> Search<'_, W> {
         Ok(())
     }
 
-    /// Scans one bucket's run. Returns the next bucket that the cursor reached, this bucket if the run was left early,
-    /// or None at the end of the index.
+    /// Scans the rows of one bucket in primary key order. Returns the next bucket that the cursor reached, this bucket
+    /// if the scan of it stopped early, or None at the end of the index.
     fn run(&mut self, bucket: BucketId) -> Result<Option<BucketId>> {
         let (direction, parts, key) = self.start(Some(bucket));
         self.walk.seek(direction, parts, &key)?;
@@ -229,7 +229,7 @@ impl<W: IndexCursor> Search<'_, W> {
         (Direction::new(descending, is_exclusive), parts, key)
     }
 
-    /// Returns how many of the `after` values are parts of the index's own key.
+    /// Returns how many values of the pagination cursor `after` belong to the index's own columns.
     fn after_width(&self, after: &[Vec<u8>]) -> usize {
         crate::selection::index_columns(self.layout, self.selection.index)
             .map_or(0, |columns| columns.len().min(after.len()))

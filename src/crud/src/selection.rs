@@ -315,7 +315,7 @@ fn read_after_values<'a>(layout: &Layout, reader: &mut Reader<'a>, shown: &[usiz
             format!("`after` has {len} values, a row of table \"{}\" has {}", layout.table.name, columns.len());
         return Err(Error::new(Code::Argument, message));
     }
-    // Columns at the end that are null may be missing.
+    // Trailing NULL values may be omitted from the `after` row.
     let is_nullable = |column: usize| layout.table.columns[column].nullable;
     for (at, &column) in columns.iter().enumerate() {
         given[column] = if at < len { Some(reader.raw()?) } else { is_nullable(column).then_some(&[0xc0]) };
@@ -328,7 +328,7 @@ fn malformed() -> Error {
 }
 
 impl Selection {
-    /// Appends the wire form.
+    /// Appends the selection to `out` as MessagePack, to be sent to another instance.
     pub fn write(&self, out: &mut Vec<u8>) {
         msgpack::write_array_len(out, 7);
         msgpack::write_uint(out, self.index.into());

@@ -46,7 +46,7 @@ pub struct SliceRange {
     pub lower: Option<Condition>,
     /// The upper bound, on a prefix of the index's columns, with `<` or `<=`.
     pub upper: Option<Condition>,
-    /// The only bucket of its tuples, when that is known.
+    /// The bucket of all tuples in the range, if they are known to be in one.
     pub bucket: Option<BucketId>,
 }
 

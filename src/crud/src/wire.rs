@@ -31,7 +31,7 @@ pub enum OpKind {
     Upserts = 8,
     /// `[[verb, tuple] or [verb, key, expected, Tarantool's operations], ...]` -> `[count]`; all or none
     Changes = 9,
-    /// Inside `Changes` only. `tuple`: `Conflict` when a row with the primary key is there
+    /// Inserts a tuple, or fails with `Conflict` if its primary key exists. Valid only inside a `Changes` operation.
     InsertAbsent = 10,
     /// `[operation, ...]` -> `[[response, ...]]`; atomic, and each operation sees the changes of the previous ones
     Transaction = 11,
@@ -66,12 +66,12 @@ impl OpKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum OnRowError {
-    /// The other rows are written.
+    /// Skips a row that fails, and writes the others.
     #[default]
     Continue = 0,
-    /// The rows after it are not tried.
+    /// Stops at the first row that fails; later rows are not tried.
     Stop = 1,
-    /// No row is written.
+    /// One failed row cancels the whole operation: no row is written.
     Atomic = 2,
 }
 
@@ -170,7 +170,7 @@ pub fn write_transaction_head(out: &mut Vec<u8>, operations: usize) {
 /// A decoded response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OpResponse<'a> {
-    /// Up to two objects.
+    /// Success, with a result of up to two MessagePack objects.
     Done(OpResult<'a>),
     /// The error, and the catalog version that the instance had applied when it refused.
     Refused(Error, u64),

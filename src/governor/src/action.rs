@@ -9,15 +9,15 @@ use std::fmt;
 /// One step for the module to carry out.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Action {
-    /// The rule that produced it, for the log.
+    /// The name of the governor rule that produced this action, for the log.
     pub rule: &'static str,
     pub step: Step,
     /// The catalog version that it was planned on.
     pub planned_on: u64,
 }
 
-/// Every step is idempotent. A step that calls instances ends when they have responded or timed out; its result shows
-/// in the next view.
+/// An action of the governor. Every step is idempotent. A step that calls instances ends when they have responded or
+/// timed out; its result shows in the next `View`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// Propose to the log, and plan again when it has been applied.

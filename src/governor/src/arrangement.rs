@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 
 /// The time for which an unresponsive instance that is being transferred blocks other transfers.
 const TRANSIT_MS: u64 = 60_000;
-/// Search limits: members of the worst replicasets, and spares with distinct replicasets or failure domains.
+/// Limits on the search for instance transfers: how many members of the worst-placed replicasets are tried, and how
+/// many spares with distinct replicasets or failure domains.
 const MEMBERS_MAX: usize = 64;
 const SPARES_MAX: usize = 8;
 
@@ -52,7 +53,7 @@ impl PlannedReplicaset<'_> {
 
 // Candidates are ranked by the following structs. Fields compare in order, and the smallest value wins.
 
-/// A sequence of transfers that starts with a released instance.
+/// A chain of instance transfers between replicasets, which starts with a surplus member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct TransferPath<'a> {
     /// The resulting change of the failure domain overlap; negative is an improvement.
@@ -62,7 +63,7 @@ struct TransferPath<'a> {
     to: Option<&'a ReplicasetName>,
 }
 
-/// Ranks the spares that could join a replicaset with rows.
+/// The sort key for choosing which spare joins a replicaset that already has rows; the smallest wins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RecruitRank {
     home_has_zero_weight: bool,
@@ -81,7 +82,7 @@ struct ReleaseRank {
     raft_id: Reverse<RaftId>,
 }
 
-/// Ranks the spares that could help complete a replicaset without rows.
+/// The sort key for choosing which spare joins an incomplete replicaset that has no rows yet; the smallest wins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GatherRank {
     overlap: i64,
@@ -97,7 +98,7 @@ struct SpareRank {
     is_master: bool,
 }
 
-/// Ranks the replicasets in which a spare could replace a member.
+/// The sort key for choosing the replicaset in which a spare replaces a member; the smallest wins.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SpreadRank<'a> {
     overlap_change: i64,
@@ -148,7 +149,7 @@ impl<'a> TierArrangement<'a> {
             || self.groups.iter().any(|group| group.members.iter().any(|member| is_coming(group, member)))
     }
 
-    /// The failure domain overlap between an instance and the other members of a group.
+    /// Returns the failure domain overlap between an instance and the other members of a replicaset.
     fn overlap_with_group(&self, instance: &Instance, group: &PlannedReplicaset<'_>) -> i64 {
         group
             .members
@@ -201,8 +202,8 @@ impl<'a> TierArrangement<'a> {
         instance.memory_bytes.is_none_or(|bytes| fill_limit(bytes) > used) || is_no_smaller()
     }
 
-    /// Chooses a member that a replicaset does not need. `may_go_on`: no replicaset lacks members, so the released one
-    /// may be used to improve others.
+    /// Chooses a surplus member to remove from a replicaset. `may_go_on` means that no replicaset lacks members, so the
+    /// removed one may be used to improve others.
     fn surplus(&self, group: &PlannedReplicaset<'a>, may_go_on: bool) -> Option<Transfer<'a>> {
         let has_enough = group.members.iter().filter(|member| group.is_in_sync(member)).count() >= self.factor;
         let is_over = group.members.len() > self.factor && has_enough;
@@ -229,7 +230,7 @@ impl<'a> TierArrangement<'a> {
         group.members.iter().map(ranked).min_by_key(|(rank, _)| *rank).map(|(_, transfer)| transfer)
     }
 
-    /// The healthy groups. Those with weight 0 are left alone.
+    /// Returns the healthy replicasets with a non-zero weight.
     fn usable(&self) -> impl Iterator<Item = &PlannedReplicaset<'a>> {
         self.groups.iter().filter(|group| group.is_healthy() && group.replicaset.weight > 0)
     }
@@ -238,7 +239,7 @@ impl<'a> TierArrangement<'a> {
         self.usable().filter(|group| !group.has_rows && group.members.len() + 1 == self.factor)
     }
 
-    /// The complete groups, largest failure domain overlap first.
+    /// Returns the replicasets that have all their members, those whose members share the most failure domains first.
     fn complete_groups(&self) -> Vec<&PlannedReplicaset<'a>> {
         let mut groups: Vec<_> = self.usable().filter(|group| group.members.len() == self.factor).collect();
         groups.sort_by_cached_key(|group| {
@@ -248,7 +249,8 @@ impl<'a> TierArrangement<'a> {
         groups
     }
 
-    /// Each member of these groups that an instance could replace, with the resulting change of overlap.
+    /// Returns each member of these replicasets that `instance` could replace, with the resulting change in failure
+    /// domain overlap.
     fn replacement_options<'s>(
         &'s self,
         instance: &'s Instance,

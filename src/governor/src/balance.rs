@@ -17,15 +17,16 @@ const FILL_PERCENT: u64 = 85;
 const BLOCK_BYTES: u64 = 16 << 20;
 /// Tarantool rounds the size of a row up by at most 1/20.
 const ROUNDING_DIVISOR: u64 = 20;
-/// The sum of the bucket sizes is underestimated by at most 1/50.
+/// The divisor of the memory reserved for estimation error: the sum of the bucket sizes is underestimated by at most
+/// 1/50.
 const ESTIMATE_DIVISOR: u64 = 50;
 /// A move stops growing once it reaches this size.
 const MOVE_BYTES: u64 = 64 << 20;
-/// Rounds that a forecast looks ahead.
+/// The maximum number of balancing rounds that a forecast of moves simulates.
 const ROUNDS_MAX: usize = 8;
 
-/// The bytes of this much `memtx_memory` that moves may fill. A small instance refuses writes well below
-/// `FILL_PERCENT`, so it keeps a block and an eighth free.
+/// Returns how many bytes bucket moves may fill on an instance with this `memtx_memory`. A small instance refuses
+/// writes well below `FILL_PERCENT`, so an eighth of the memory plus one allocator block stays free.
 pub fn fill_limit(memory_bytes: u64) -> u64 {
     (memory_bytes / 100 * FILL_PERCENT).min((memory_bytes / 8 * 7).saturating_sub(BLOCK_BYTES))
 }
@@ -38,12 +39,12 @@ pub struct TierBalance<'a> {
     pub replicasets: Vec<&'a Replicaset>,
     /// The state after the running moves finish.
     pub balancer: Balancer,
-    /// The moves of the tier that have a record, except aborted ones to replicasets without a master.
+    /// The tier's moves in the catalog, except aborted ones whose destination has no master.
     pub moves: Vec<&'a Move>,
 }
 
 impl<'a> TierBalance<'a> {
-    /// None while the tier has no buckets.
+    /// Builds the balancing model of a tier; None while the tier has no buckets.
     pub fn of(view: &'a View<'a>, tier: &'a Tier) -> Option<Self> {
         let state = view.state;
         let map = state.placement.map(&tier.name)?;

@@ -37,9 +37,9 @@ pub struct Leader {
     busy: BTreeMap<String, u64>,
     pending_since: Option<(SchemaChangeId, u64)>,
     moves_since: BTreeMap<MoveId, u64>,
-    /// The time of the last view.
+    /// The time when the governor's input (`View`) was last built.
     last_view: u64,
-    /// The longest interval between views, unless the process is paused.
+    /// The longest expected interval between calls of `view`. A longer one means that the process was paused.
     looks_every: u64,
     size_survey: Arc<SizeSurvey>,
     /// The latest version among each tier's records, and the time when it was first seen.
@@ -82,7 +82,8 @@ impl InstanceObservation {
 }
 
 impl Leader {
-    /// Starts a term. `looks_every` is the longest interval between calls of `view`.
+    /// Creates the governor's state for a new Raft term. `looks_every` is the longest expected interval between calls
+    /// of `view`.
     pub fn new(now: u64, looks_every: u64) -> Self {
         Self {
             record_quorum_confirmation: 0,
@@ -103,7 +104,8 @@ impl Leader {
         self.record_quorum_confirmation = began;
     }
 
-    /// The start of the last round that confirmed this leader. Also serves as the leader's own lease timestamp.
+    /// Returns the start time of the last check in which a Raft majority confirmed this leader. It is also the leader's
+    /// own lease timestamp.
     pub fn confirmed_at(&self) -> u64 {
         self.record_quorum_confirmation
     }
@@ -209,7 +211,7 @@ impl Leader {
         action
     }
 
-    /// Builds the view for planning.
+    /// Builds the input of the governor's rules from the catalog and this leader's observations.
     pub fn view<'s>(&mut self, state: &'s State, raft: RaftMembership, now: u64) -> View<'s> {
         self.discount_pause(now);
         let pending = state.schema.pending.as_ref().map(|pending| pending.id);

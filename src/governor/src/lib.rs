@@ -19,7 +19,7 @@ pub use balance::fill_limit;
 pub use leader::Leader;
 pub use view::{CaughtUpReplicas, FenceReport, InstanceReport, RaftMembership, SchemaReport, Upstream, View};
 
-/// Returns the most urgent step that is not `busy`.
+/// Returns the governor's most urgent step that is not already running (`view.busy`).
 pub fn plan(view: &View<'_>) -> Option<Action> {
     first_step(view, rules::URGENT_RULES).or_else(|| first_step(view, rules::PLACEMENT_RULES))
 }

@@ -31,7 +31,7 @@ pub struct PendingWork {
 pub struct ExpectedMove {
     pub from: String,
     pub to: String,
-    /// None for rows that change their tier.
+    /// The number of buckets; None for a relocation between tiers.
     pub buckets: Option<u32>,
     pub bytes: u64,
 }
@@ -152,7 +152,7 @@ impl PlacementPlan {
             _ => lack.clone().map(Err).or_else(|| imbalance_reason(balance).map(Err)),
         };
         match why {
-            // The relocation's own entry already reports this.
+            // Skip it: the plan's entry for the relocation already reports this obstacle.
             Some(Err(_))
                 if stuck.is_empty()
                     && view.state.placement.relocation.as_ref().is_some_and(|one| one.involves(&tier.name)) => {}
@@ -446,14 +446,14 @@ fn describe_buckets(buckets: sharding::BucketRange) -> String {
 #[derive(Debug, Default)]
 pub struct ProgressTracker {
     items: BTreeMap<String, WorkProgress>,
-    /// The rate of the latest work that ran long enough to measure.
+    /// The copy rate of the latest placement work that ran long enough to be measured.
     pub bytes_per_s: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct WorkProgress {
     total: u64,
-    /// The time in milliseconds at which it last resumed, and the bytes done by then.
+    /// The time in milliseconds at which the work last resumed, and the bytes done by then.
     began: (u64, u64),
 }
 

@@ -12,7 +12,7 @@ const STEADY_CHANGE_MAX: f64 = 0.02;
 /// The reason for collecting size reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SurveyReason {
-    /// The periodic collection.
+    /// The periodic collection of bucket sizes.
     Periodic,
     /// An operator requested the plan, perhaps so soon after a round that little can have changed.
     OnDemand,
@@ -23,17 +23,17 @@ pub enum SurveyReason {
 pub struct SizeReport {
     /// The catalog version that the master had.
     pub version: u64,
-    /// Identifies this set of readings. They are omitted if the caller already has this revision.
+    /// The revision of the bucket measurements in `readings`. They are omitted if the caller already has this revision.
     pub revision: u64,
     pub readings: Vec<CellMeasurement>,
-    /// Whether the readings are still rough estimates that further sampling will change.
+    /// Whether the reported bucket sizes are still rough estimates that further sampling will change.
     pub is_rough: bool,
     /// Bytes of `memtx_memory` in use, and how many of them are sharded rows and their indexes.
     pub used_bytes: u64,
     pub row_bytes: u64,
-    /// The id of the relocation that it sends rows for, the bytes sent and the bytes expected.
+    /// The relocation that this master is sending rows for: its id, the bytes sent and the bytes expected.
     pub sending: Option<(u64, u64, u64)>,
-    /// The problem that keeps its rows from moving.
+    /// The error that keeps this master's rows from moving, if any.
     #[serde(rename = "trouble")]
     pub problem: Option<String>,
 }
@@ -45,14 +45,14 @@ pub struct TierSizes {
     /// The size and the requests per second of each cell; None if it is not measured yet.
     pub known: Vec<Option<(Size, u32)>>,
     pub is_steady: bool,
-    /// The total size at the last round.
+    /// The tier's total size at the last collection of bucket sizes.
     bytes: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct SizeSurvey {
     pub tiers: BTreeMap<TierName, TierSizes>,
-    /// The last report of each master, without its readings.
+    /// The last size report of each master, without its bucket measurements (`readings`).
     pub masters: BTreeMap<ReplicasetName, SizeReport>,
 }
 

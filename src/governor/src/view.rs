@@ -49,7 +49,8 @@ pub struct InstanceReport {
     pub incarnation: Option<u64>,
     /// Milliseconds since its last response, or since this leader's election. `u64::MAX` if its port is closed.
     pub silent_ms: u64,
-    /// Like `silent_ms`, but the real time even if its port is closed.
+    /// Milliseconds since the instance's last response, or since this leader's election. Unlike `silent_ms`, it is not
+    /// `u64::MAX` when the port is closed.
     pub absent_ms: u64,
     /// Its `memtx_memory`; older builds do not report it.
     pub memory_bytes: Option<u64>,
@@ -111,7 +112,7 @@ pub struct SchemaReport {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceReport {
-    /// The master term that begins with this fence.
+    /// The master term for which the instance stopped replicating from the old master.
     pub term: u64,
     /// The instance's vector clock, with which it would start the term as master.
     pub kept: MemberPosition,

@@ -113,7 +113,7 @@ impl fmt::Display for Rights {
 /// The password hashes of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordVerifier {
-    /// Tarantool's: `base64(sha1(sha1(password)))`. Required to log in over IPROTO.
+    /// Tarantool's password hash, `base64(sha1(sha1(password)))`. Required to log in over IPROTO.
     pub chap_sha1: Option<String>,
     /// PostgreSQL's: `SCRAM-SHA-256$<rounds>:<salt>$<stored key>:<server key>`.
     pub scram_sha_256: Option<String>,

@@ -15,9 +15,11 @@ use std::collections::BTreeMap;
 /// The part of a table's definition that results from column type changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ColumnRewrites {
-    /// Stored positions of the first columns, in user-visible order; the others follow in stored order.
+    /// The order in which users see the columns, as stored positions. Columns that are not listed follow in stored
+    /// order.
     pub order: Vec<usize>,
-    /// While a change is pending: the trailing columns, by position, that every write derives from the earlier columns.
+    /// The expressions, by column position, with which every write computes the trailing columns from the earlier ones
+    /// while a schema change is pending.
     pub derived: BTreeMap<usize, Program>,
     /// Requests built for an older version of the definition are refused: they use columns that are no longer
     /// maintained.
@@ -29,7 +31,7 @@ impl ColumnRewrites {
         *self == Self::default()
     }
 
-    /// Maps an index in the user-visible order, counting hidden columns, to a stored position.
+    /// Maps a column's logical position, counting hidden columns, to its position in the stored tuple.
     pub fn stored_position(&self, place: usize) -> usize {
         self.order.get(place).copied().unwrap_or(place)
     }

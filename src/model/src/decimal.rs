@@ -53,7 +53,7 @@ impl Decimal {
     }
 
     pub fn to_f64(self) -> f64 {
-        // Through text, so that the result is the closest double.
+        // Convert through a string, so that the result is the closest double.
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 

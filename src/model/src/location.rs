@@ -26,7 +26,7 @@ impl TierBuckets {
 /// A list or a range of values of one column.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ValueSet {
-    /// In ascending order, once they have the column's type.
+    /// A list of values, sorted once they are converted to the column's type.
     List(Vec<Value>),
     Range(Bound<Value>, Bound<Value>),
 }
@@ -203,7 +203,7 @@ impl Tiering {
 /// The tier placement of a sharded table's rows, including a relocation in progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TableLocation {
-    /// None for a table that has always been in the tier that the cluster was founded with.
+    /// The table's current tier placement; None if it has always been in the cluster's first tier.
     pub present: Option<Box<Tiering>>,
     /// During a relocation: the placement of the row copies that must stay invisible.
     pub shadow: Option<Box<Tiering>>,

@@ -10,9 +10,9 @@ pub const LUA_DEPTH_MAX: usize = 128;
 
 /// A scalar, or the header of an array or a map.
 enum Token<'a> {
-    /// With the number of values that follow.
+    /// An array header, with the number of values that follow.
     Array(usize),
-    /// With the number of keys and values that follow.
+    /// A map header, with the number of keys and values that follow.
     Map(usize),
     Text(&'a [u8]),
     Binary,

@@ -95,11 +95,11 @@ pub trait EvalContext {
 
     /// Microseconds since 1970-01-01 UTC.
     fn now(&self) -> Result<i64> {
-        Err(Error::internal("a condition depends on the time"))
+        Err(Error::internal("a row condition must not read the current time"))
     }
 
     fn new_uuid(&self) -> Result<[u8; 16]> {
-        Err(Error::internal("a condition depends on a random value"))
+        Err(Error::internal("a row condition must not generate a random UUID"))
     }
 }
 
@@ -112,7 +112,8 @@ impl Program {
         })
     }
 
-    /// Whether the program has a `Convert` step, which older formats lack.
+    /// Whether this expression has a `Convert` step, which catalog formats before `FORMAT_WITH_DDL_BATCHES` cannot
+    /// store.
     pub fn has_convert_step(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Convert { .. }))
     }
@@ -342,12 +343,12 @@ fn integers(step: &Step, a: i64, b: i64) -> Result<i64> {
         Step::Remainder => Some(a.wrapping_rem(b)),
         _ => return Err(malformed_program()),
     };
-    result.ok_or_else(|| Error::new(Code::ValueOutOfRange, format!("{a} and {b}: the result does not fit bigint")))
+    result.ok_or_else(|| Error::new(Code::ValueOutOfRange, format!("arithmetic on {a} and {b} does not fit bigint")))
 }
 
 fn decimals(step: &Step, a: Decimal, b: Decimal) -> Result<Decimal> {
     let out_of_range =
-        || Error::new(Code::ValueOutOfRange, format!("{a} and {b}: the result has too many digits for a decimal"));
+        || Error::new(Code::ValueOutOfRange, format!("arithmetic on {a} and {b} yields too many digits for a decimal"));
     let scale = a.scale.max(b.scale);
     let same_scale = || a.rescaled(scale).zip(b.rescaled(scale)).ok_or_else(out_of_range);
     let (unscaled, scale) = match step {
@@ -370,7 +371,7 @@ fn quotient(a: Decimal, b: Decimal) -> Result<Decimal> {
         return Err(division_by_zero());
     }
     let out_of_range =
-        || Error::new(Code::ValueOutOfRange, format!("{a} and {b}: the result has too many digits for a decimal"));
+        || Error::new(Code::ValueOutOfRange, format!("arithmetic on {a} and {b} yields too many digits for a decimal"));
     let scale = a.scale.max(b.scale).max(QUOTIENT_SCALE_MIN);
     let (mut digits, mut rest) = (a.unscaled.unsigned_abs() / divisor, a.unscaled.unsigned_abs() % divisor);
     // Long division. Ten times the remainder may not fit 128 bits, so it is summed modulo the divisor.

@@ -19,7 +19,7 @@ pub type RoutineId = u32;
 /// A procedure or a function. Names are unique: there is no overloading.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Routine {
-    /// Assigned by the catalog, like `version`.
+    /// The routine's id, which the catalog assigns, as it does `version`.
     pub id: RoutineId,
     pub name: String,
     pub kind: RoutineKind,

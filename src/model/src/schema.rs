@@ -60,7 +60,7 @@ pub enum SchemaChange {
     },
     CreateRoutine {
         routine: Routine,
-        /// Whether it replaces one of this name.
+        /// OR REPLACE: whether to replace an existing routine of the same name.
         replace: bool,
     },
     RenameRoutine {
@@ -119,12 +119,13 @@ pub enum Alteration {
     SetDurability {
         durability: Durability,
     },
-    /// Changes to a wider type with the same stored form.
+    /// Changes a column to a wider type with the same stored encoding.
     SetType {
         column: String,
         ty: ColumnType,
     },
-    /// Changes to any type, as part of a batch: `using` computes each row's new value. The column loses its default.
+    /// Changes a column to any type, within a batch of schema changes. `using` computes each row's new value. The
+    /// column loses its default.
     Convert {
         column: String,
         ty: ColumnType,
@@ -204,8 +205,8 @@ impl SchemaChange {
         )
     }
 
-    /// Whether a constraint or a default in the change has a `Convert` step, which was introduced together with
-    /// batches.
+    /// Whether a CHECK or a default in this change uses the type conversion instruction `Convert`, which needs the
+    /// catalog format that introduced schema change batches.
     pub fn has_convert_step(&self) -> bool {
         let converts =
             |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if p.has_convert_step());
@@ -245,7 +246,7 @@ impl SchemaChange {
         }
     }
 
-    /// Whether this kind of change was introduced in the same format as users and roles.
+    /// Whether this change requires the catalog format that introduced users and roles.
     pub fn needs_users_format(&self) -> bool {
         let alteration = if let SchemaChange::AlterTable { alteration, .. } = self { Some(alteration) } else { None };
         let is_new = |alteration: &Alteration| {

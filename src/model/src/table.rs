@@ -33,7 +33,7 @@ impl Engine {
 pub enum Durability {
     /// The master's log alone: a change of master can lose it.
     Local,
-    /// The logs of all members of the replicaset that are in sync.
+    /// A write is acknowledged once it is in the WAL of every in-sync member of the replicaset.
     #[default]
     Replicated,
 }

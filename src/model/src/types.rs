@@ -99,10 +99,11 @@ impl ColumnType {
         match self {
             Boolean => Some(0),
             SmallInt | Integer | BigInt | Unsigned | Decimal { .. } => Some(1),
-            // A non-integer double is not equal to the decimal with the same digits.
+            // Floats get a class apart from exact numbers: a non-integer double is not equal to the decimal with the
+            // same digits.
             Real | Double => Some(2),
             Varchar { .. } | Text => Some(3),
-            // Equal under padding, but not byte for byte.
+            // Equal CHAR values may differ in padding, and so hash differently.
             Char { .. } => None,
             Varbinary => Some(4),
             Uuid => Some(5),

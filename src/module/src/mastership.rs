@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The pause before a failed attempt is retried.
 const RETRY_S: f64 = 0.1;
 
-/// Starts the fiber that runs the steps that may yield.
+/// Starts the fiber that makes this instance a master or a replica, as the catalog requires. That work may yield.
 pub fn start(node: &'static Node) -> Result<()> {
     fiber::spawn("pico_mastership", move || {
         while !fiber::is_cancelled() {

@@ -42,7 +42,8 @@ impl MemberPosition {
 pub struct SwitchPoint {
     pub term: u64,
     pub kept: MemberPosition,
-    /// Whether the master also led the previous term. It has restarted since, and may have lost the end of its log.
+    /// Whether the same instance was also master in the previous master term. It has restarted since, and may have lost
+    /// the end of its WAL.
     #[serde(default)]
     pub is_same: bool,
 }
@@ -58,7 +59,8 @@ pub struct History {
 /// The reason why an instance's rows are not part of the replicaset's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Divergence {
-    /// The instance has more rows of a member than the switch point of a later term.
+    /// The instance has more WAL rows from member `number` (`has`) than the switch point of a later master term
+    /// includes (`kept`).
     Tail { term: u64, number: u32, has: u64, kept: u64 },
     /// Too many terms have begun since the instance last followed a master.
     TooOld { seen: u64 },

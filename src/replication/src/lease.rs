@@ -49,7 +49,7 @@ impl LeaseGrants {
     /// Returns the time by which every lease granted by this leader (elected at `elected_at`) or an earlier one has
     /// expired.
     pub fn expires_at(&self, elected_at: u64, lease: u64) -> u64 {
-        // Include the lease that the pending stamp is about to grant.
+        // Include the lease that is about to be granted for the instance's pending timestamp.
         let heard = self.pending.map_or(self.received_at, |(_, heard)| heard);
         heard.max(elected_at).saturating_add(lease).saturating_add(lease / DRIFT)
     }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 struct Promise {
     /// The version of the follower's catalog record at the time of the promise.
     version: u64,
-    /// The master's position at the time of the promise.
+    /// The master's LSN when it began to wait for this follower's acknowledgements.
     floor: u64,
 }
 
@@ -25,7 +25,7 @@ pub struct Follower<N> {
     pub name: N,
     /// The version of its catalog record.
     pub version: u64,
-    /// The rows that it is known to have.
+    /// The vector clock that the follower is known to have reached.
     pub clock: Vclock,
 }
 
@@ -38,11 +38,12 @@ impl<N> Follower<N> {
     }
 }
 
-/// A master's promises, by the followers' names.
+/// The followers that a master is adding to the in-sync set, by name. It promises to wait for each on every write
+/// before the follower counts as in sync.
 #[derive(Clone, Debug)]
 pub struct InSyncCandidates<N> {
     given: BTreeMap<N, Promise>,
-    /// Followers without a promise yet, with the master's position at their last check.
+    /// Followers that are not yet candidates for the in-sync set, with the master's LSN at their last check.
     behind: BTreeMap<N, u64>,
 }
 
@@ -53,10 +54,10 @@ impl<N> Default for InSyncCandidates<N> {
 }
 
 impl<N: Ord + Clone> InSyncCandidates<N> {
-    /// Makes writes wait for each follower that has reached the master's position as of its previous check, by giving
-    /// it a promise. A follower that is far behind or stalled gets none, because it would block every write. `master`
-    /// and `clock` are the master's number and vector clock; `is_required` tells whether writes already wait for a
-    /// member.
+    /// Makes writes wait for each follower that has reached the master's position as of its previous check, so that it
+    /// can join the in-sync set. A follower that is far behind or stalled is skipped, because it would block every
+    /// write. `master` and `clock` are the master's replica id and vector clock; `is_required` tells whether writes
+    /// already wait for a member.
     pub fn add_caught_up(
         &mut self,
         followers: &[Follower<N>],
@@ -78,12 +79,14 @@ impl<N: Ord + Clone> InSyncCandidates<N> {
         }
     }
 
-    /// Whether a follower has all rows written before its promise. True for in-sync members, which have no promise.
+    /// Whether a follower has all rows written before the master promised to wait for it on every write. Always true
+    /// for members that are already in sync.
     pub fn is_caught_up(&self, name: &N, position: u64) -> bool {
         position >= self.given.get(name).map_or(0, |promise| promise.floor)
     }
 
-    /// Drops the promises for which `holds` returns false, given the follower's name and the promised record version.
+    /// Drops the in-sync candidates for which `holds` returns false, given the follower's name and the version of its
+    /// catalog record when it became a candidate.
     pub fn retain(&mut self, mut holds: impl FnMut(&N, u64) -> bool) {
         self.given.retain(|name, promise| holds(name, promise.version));
     }
@@ -92,7 +95,7 @@ impl<N: Ord + Clone> InSyncCandidates<N> {
         self.given.clear();
     }
 
-    /// Returns the names of the followers that have a promise.
+    /// Returns the followers that writes already wait for, as candidates for the in-sync set.
     pub fn names(&self) -> impl Iterator<Item = &N> {
         self.given.keys()
     }

@@ -28,11 +28,11 @@ pub struct RangeMove {
 /// Limits on concurrent moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MoveLimits {
-    /// Buckets in one move.
+    /// The maximum number of buckets in one move.
     pub buckets_max: u32,
-    /// Moves out of one replicaset.
+    /// The maximum number of concurrent moves out of one replicaset.
     pub out_max: usize,
-    /// Moves into one replicaset.
+    /// The maximum number of concurrent moves into one replicaset.
     pub in_max: usize,
 }
 
@@ -164,8 +164,8 @@ fn take_buckets(
     taken
 }
 
-/// Returns at most `count` buckets from the start of `range` if only that end adjoins buckets of `taker`, else from its
-/// end.
+/// Picks at most `count` buckets of `range` to move to `taker`: the first ones if only they adjoin its buckets,
+/// otherwise the last ones.
 fn slice_for(map: &BucketMap, range: BucketRange, count: u32, taker: &ReplicasetName) -> BucketRange {
     let count = count.clamp(1, range.count().max(1));
     let continues = |bucket| map.owner(bucket) == Some(taker);

@@ -13,13 +13,14 @@ pub const STOP_SPREAD: f64 = 0.02;
 /// too.
 pub const EMPTY_CELL_BYTES: u64 = 512;
 
-/// A group above this fraction of the mean replicaset size is placed before the small ones, which then fill the gaps.
+/// The fraction of the mean replicaset size above which a bucket group counts as large. Large groups are placed first,
+/// and small ones then fill the gaps.
 const LARGE: f64 = 0.02;
 /// A replicaset is busy if it has at least `LOAD_MIN` requests per second and more than `BUSY` times its share of the
 /// load.
 const LOAD_MIN: u64 = 100;
 const BUSY: f64 = 1.2;
-/// The number of hottest groups that are considered for a swap.
+/// The number of most loaded bucket groups that are considered for a swap between replicasets.
 const HOT_MAX: usize = 16;
 
 /// A replicaset as the balancer sees it.
@@ -37,14 +38,14 @@ pub struct ReplicasetCapacity {
 #[derive(Clone, Copy, Debug)]
 pub struct BucketGroup {
     pub buckets: BucketRange,
-    /// The index of its owner once the running moves finish.
+    /// The index of the replicaset that will own these buckets once the running moves finish.
     pub owner: usize,
-    /// Its size for balancing, and the part of that which is in memory.
+    /// The size of these buckets for balancing; `memory` is the part that is in memory.
     pub bytes: u64,
     pub memory: u64,
     /// Requests per second.
     pub load: u64,
-    /// Whether it is already part of a move.
+    /// Whether these buckets are already being moved.
     pub is_pinned: bool,
 }
 
@@ -52,9 +53,9 @@ pub struct BucketGroup {
 #[derive(Clone, Debug)]
 pub struct Balancer {
     pub replicasets: Vec<ReplicasetCapacity>,
-    /// In the order of their buckets.
+    /// The groups of adjacent buckets that can be moved, sorted by bucket.
     pub groups: Vec<BucketGroup>,
-    /// Totals per replicaset.
+    /// The total size of the bucket groups on each replicaset; `memory` is the same for their memory usage.
     pub bytes: Vec<u64>,
     pub memory: Vec<u64>,
 }
@@ -88,12 +89,14 @@ impl Balancer {
             .sum()
     }
 
-    /// Returns the fullness that all receivers would have in a perfect balance.
+    /// Returns the bytes per unit of weight that each replicaset able to receive buckets would have in a perfect
+    /// balance.
     pub fn mean(&self) -> f64 {
         self.movable_bytes() / self.receivers().map(|at| self.replicasets[at].weight).sum::<f64>()
     }
 
-    /// Returns the gap between the fullest and the emptiest receiver, relative to the mean.
+    /// Returns the gap between the fullest and the emptiest replicaset that can receive buckets, relative to the mean
+    /// fullness.
     pub fn spread(&self) -> f64 {
         extent(self.receivers().map(|at| self.fullness(at))) / self.mean().max(f64::MIN_POSITIVE)
     }
@@ -112,7 +115,7 @@ impl Balancer {
             || memory == 0 && self.groups[piece].bytes > EMPTY_CELL_BYTES
     }
 
-    /// Assigns a group to another replicaset.
+    /// Assigns a bucket group to another replicaset, and updates the size totals of both.
     pub fn reassign(&mut self, piece: usize, to: usize) {
         let BucketGroup { owner, bytes, memory, .. } = self.groups[piece];
         (self.bytes[owner], self.memory[owner]) = (self.bytes[owner] - bytes, self.memory[owner] - memory);
@@ -142,8 +145,8 @@ impl Balancer {
         self.bytes != before
     }
 
-    /// Returns each replicaset's movable groups: large ones by size, then the rest from the last bucket down, which
-    /// keeps ranges long.
+    /// Returns each replicaset's movable bucket groups: large ones by size, then the rest in descending bucket order,
+    /// to keep ranges contiguous.
     fn movable_groups(&self, large: u64) -> Vec<Vec<usize>> {
         let mut offers = vec![Vec::new(); self.replicasets.len()];
         for (at, piece) in self.groups.iter().enumerate().rev() {
@@ -155,8 +158,8 @@ impl Balancer {
         offers
     }
 
-    /// Moves each group larger than `above` from zero-weight replicasets to the receiver that is emptiest after getting
-    /// it.
+    /// Moves each bucket group larger than `above` bytes off the zero-weight replicasets, to the replicaset that is
+    /// least full after receiving it.
     fn drain(&mut self, offers: &mut [Vec<usize>], above: u64) {
         for (giver, offer) in offers.iter_mut().enumerate() {
             if self.replicasets[giver].weight > 0.0 {
@@ -177,8 +180,8 @@ impl Balancer {
         }
     }
 
-    /// Returns the common fullness and each replicaset's target size, which is at least its largest group and at most
-    /// its capacity.
+    /// Returns the bytes per unit of weight that balancing aims for, and each replicaset's target size: at least its
+    /// largest bucket group, and at most its capacity.
     fn targets(&self) -> (f64, Vec<u64>) {
         let mut largest = vec![0; self.replicasets.len()];
         self.groups.iter().for_each(|piece| largest[piece.owner] = largest[piece.owner].max(piece.bytes));
@@ -200,7 +203,7 @@ impl Balancer {
         (high, targets)
     }
 
-    /// Moves groups from replicasets above their targets to those below, without overshooting a target.
+    /// Moves bucket groups from replicasets above their target size to those below it, without overshooting a target.
     fn move_to_targets(&mut self, offers: &mut [Vec<usize>], targets: &[u64], do_all_give: bool) {
         let mut takers: Vec<usize> = self.receivers().filter(|at| self.bytes[*at] < targets[*at]).collect();
         for (giver, offer) in offers.iter_mut().enumerate() {
@@ -226,8 +229,8 @@ impl Balancer {
         }
     }
 
-    /// Moves single groups that are too large for `move_to_targets`, if that narrows a gap. Each replicaset takes part
-    /// once.
+    /// Moves single bucket groups that are too large for `move_to_targets`, if that narrows the difference in fullness
+    /// between two replicasets. Each replicaset takes part once.
     fn even_out(&mut self, offers: &[Vec<usize>], gap_min: f64) {
         let mut by_fullness: Vec<usize> = self.receivers().collect();
         by_fullness.sort_by(|a, b| self.fullness(*a).total_cmp(&self.fullness(*b)));
@@ -236,7 +239,8 @@ impl Balancer {
                 let gap = Some(self.fullness(giver) - self.fullness(taker)).filter(|gap| *gap > gap_min)?;
                 let ideal =
                     (gap / (self.replicasets[giver].weight.recip() + self.replicasets[taker].weight.recip())) as u64;
-                // Moving twice the ideal size would only reverse the gap.
+                // Skip bucket groups of about twice the ideal size or more: moving one would only reverse the
+                // imbalance.
                 let helps = |at: &&usize| self.groups[**at].bytes * 10 < ideal * 19 && self.fits(**at, taker);
                 Some((
                     place,
@@ -255,7 +259,8 @@ impl Balancer {
         loads
     }
 
-    /// Returns the receivers with clearly more than their share of the load.
+    /// Returns the overloaded replicasets: those that can receive buckets and have clearly more than their weight's
+    /// share of requests.
     fn busy(&self, loads: &[u64]) -> Vec<usize> {
         let weight: f64 = self.receivers().map(|at| self.replicasets[at].weight).sum();
         let mean = self.receivers().map(|at| loads[at] as f64).sum::<f64>() / weight;
@@ -264,8 +269,8 @@ impl Balancer {
             .collect()
     }
 
-    /// Returns the groups that cause most of a busy replicaset's load, with their share in percent. Moving them would
-    /// not help.
+    /// Returns the bucket groups that cause over half of an overloaded replicaset's load, with their share in percent.
+    /// Moving one would only move the overload.
     pub fn hot_spots(&self) -> Vec<(&BucketGroup, u64)> {
         let loads = self.loads();
         let busy = self.busy(&loads);

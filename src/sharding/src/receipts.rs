@@ -8,10 +8,11 @@ use crate::map::{BucketRange, OwnedRange};
 use model::{BucketId, Epoch};
 use std::collections::BTreeMap;
 
-/// The last move-related change to the local rows of some buckets. The epoch is that of the move's destination.
+/// A durable record of the last thing that a move did to the local rows of some buckets. The epoch is the buckets'
+/// ownership version at the move's destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
-    /// All rows have arrived.
+    /// All rows of the buckets have arrived here by a move with this epoch.
     Stored(Epoch),
     /// The rows were deleted. The epoch is 0 when they were only a partial copy.
     Deleted(Epoch),

@@ -24,7 +24,7 @@ impl CellGrid {
         self.buckets.count().div_ceil(1 << self.shift) as usize
     }
 
-    /// The cell of a bucket of the tier.
+    /// Returns the index of the cell (range of adjacent buckets) that contains a bucket of the tier.
     #[inline]
     pub fn cell_of(self, bucket: BucketId) -> usize {
         (bucket.wrapping_sub(self.buckets.first) >> self.shift) as usize
@@ -35,7 +35,8 @@ impl CellGrid {
         BucketRange::new(first, (first + (1 << self.shift) - 1).min(self.buckets.last))
     }
 
-    /// The cells that a range touches, each with its part of the range.
+    /// Splits a bucket range by cell (a group of adjacent buckets that is measured together). Returns each cell's index
+    /// and its part of the range.
     pub fn split(self, range: BucketRange) -> impl Iterator<Item = (usize, BucketRange)> {
         (self.cell_of(range.first)..=self.cell_of(range.last)).map(move |cell| {
             let whole = self.buckets_of(cell);
@@ -73,7 +74,7 @@ impl Size {
 /// enough.
 pub type CellMeasurement = (usize, Size, Option<u32>);
 
-/// Reads and writes of a cell.
+/// The numbers of reads and writes of a cell, a range of adjacent buckets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     pub reads: u32,
@@ -85,13 +86,14 @@ const WINDOW_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Cell {
-    /// The number of its buckets that this replicaset owns.
+    /// The number of buckets in this cell (range of adjacent buckets) that this replicaset owns.
     owned: u32,
     size: Option<Size>,
     /// Writes since the size was last adjusted by `adjust_to_total`, and since it was last measured.
     unfitted: u32,
     unmeasured: u32,
-    /// Requests in the current window, and the request rates of the last two.
+    /// The number of requests to these buckets in the current time window, and the request rates of the last two
+    /// windows.
     requests: u32,
     rates: [Option<u32>; 2],
 }
@@ -103,7 +105,7 @@ pub struct CellEstimates {
     grid: CellGrid,
     cells: Vec<Cell>,
     window_ms: u64,
-    /// The cell after the last one that was measured.
+    /// The index of the cell (a group of adjacent buckets) at which round-robin size measurement resumes.
     next_cell: usize,
     may_lack_sizes: bool,
 }
@@ -124,7 +126,7 @@ impl CellEstimates {
         }
     }
 
-    /// Counts the requests of the last `passed_ms`, by cell.
+    /// Records the reads and writes of the last `passed_ms` for each cell (a group of adjacent buckets).
     pub fn count_requests(&mut self, traffic: &[Traffic], passed_ms: u64) {
         for (cell, Traffic { reads, writes }) in self.cells.iter_mut().zip(traffic) {
             cell.unfitted = cell.unfitted.saturating_add(*writes);
@@ -168,13 +170,13 @@ impl CellEstimates {
         }
     }
 
-    /// Marks all cells as needing a new measurement.
+    /// Marks the size of every cell (range of adjacent buckets) as needing a new measurement.
     pub fn mark_all_stale(&mut self) {
         self.cells.iter_mut().for_each(|cell| cell.unmeasured = 1);
     }
 
-    /// Returns the next cell to measure, round-robin, and whether its size is unknown. Cells of unknown size come
-    /// first.
+    /// Returns the next cell (a group of adjacent buckets) to measure, round-robin, and whether its size is unknown.
+    /// Cells of unknown size come first.
     pub fn next_due(&mut self) -> Option<(usize, bool)> {
         let next = |is_due: fn(&Cell) -> bool| {
             (self.next_cell..self.cells.len())
@@ -187,14 +189,16 @@ impl CellEstimates {
         Some((due, unknown.is_some()))
     }
 
-    /// Stores the size of a cell, measured over `buckets` buckets. Returns the previous estimate.
+    /// Stores the size of a cell (a range of adjacent buckets), measured over `buckets` buckets. Returns the previous
+    /// estimate.
     pub fn set_measured(&mut self, cell: usize, buckets: u32, size: Size) -> Option<Size> {
         let cell = self.cells.get_mut(cell).filter(|cell| cell.owned == buckets)?;
         cell.unmeasured = 0;
         cell.size.replace(size)
     }
 
-    /// Returns the known sizes and loads, with sizes scaled up to whole cells.
+    /// Returns the known size and request rate of each cell (range of adjacent buckets). The size of a partly owned
+    /// cell is extrapolated to all its buckets.
     pub fn measurements(&self) -> Vec<CellMeasurement> {
         let reading = |(at, cell): (usize, &Cell)| {
             let size = cell.size?.scaled(self.grid.buckets_of(at).count(), cell.owned);
@@ -203,7 +207,7 @@ impl CellEstimates {
         self.cells.iter().enumerate().filter(|(_, cell)| cell.owned > 0).filter_map(reading).collect()
     }
 
-    /// Imports the readings of another member, or of an earlier process.
+    /// Imports bucket sizes measured by another member of the replicaset, or by this instance before a restart.
     pub fn import_measurements(&mut self, readings: &[CellMeasurement]) {
         for (at, size, _) in readings {
             if let Some(cell) = self.cells.get_mut(*at) {

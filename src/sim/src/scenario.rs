@@ -67,8 +67,8 @@ pub enum Defect {
     KeepsIncarnation,
     /// The source of a move accepts writes while the destination may already own the bucket.
     WritesWhileClosed,
-    /// A diverged instance trusts its local view that it has no vote and discards its data, though it reported ready
-    /// and may be promoted to voter.
+    /// A diverged instance discards its data because its own catalog says that it is not a voter, although it reported
+    /// ready and may be promoted to voter.
     WipesAtOnce,
     /// A restarted instance acts as its first incarnation if its catalog still lists it as joining.
     ForgetsEarlierIncarnations,
@@ -83,7 +83,7 @@ pub enum Defect {
     RaisesFormatEarly,
     /// A new master reports its followers as stuck for the time before they began to follow it.
     BlamesNewFollowers,
-    /// `done` is written in a separate transaction from the task's effects.
+    /// A task is marked `done` in a separate transaction from its handler's writes.
     CommitsDoneSeparately,
     /// Any worker that ever held a task may complete it.
     IgnoresTokens,

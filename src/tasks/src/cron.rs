@@ -20,9 +20,9 @@ struct Field {
     what: &'static str,
     first: u32,
     last: u32,
-    /// The number of distinct values.
+    /// The number of distinct values of the cron field: 7 for weekdays, where both 0 and 7 mean Sunday.
     count: u32,
-    /// Names of the values from `first` on.
+    /// The names accepted for the cron field's values, such as `jan` or `sun`, starting with the value `first`.
     names: &'static [&'static str],
 }
 

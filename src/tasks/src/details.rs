@@ -38,7 +38,7 @@ impl TaskDetails {
         self.errors.push(FailedAttempt { attempt, at_us, error });
     }
 
-    /// The approximate memory that it adds to a row.
+    /// Returns the approximate memory that these details add to a task's row.
     pub(crate) fn bytes(&self) -> usize {
         16 + self.errors.iter().map(|failed| 16 + failed.error.len()).sum::<usize>()
     }

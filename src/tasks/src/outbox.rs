@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// queue.
 type StreamKey = (i64, i64, i64);
 
-/// Outgoing rows by stream, write time and number.
+/// An index of undelivered follow-up tasks, ordered by `StreamKey`, write time and task number.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox(BTreeSet<(StreamKey, i64, i64)>);
 

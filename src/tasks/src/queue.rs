@@ -13,7 +13,7 @@ pub const QUEUES_MAX: usize = 256;
 pub struct Queue {
     /// The queue's relative share of task starts while other queues also have runnable tasks.
     pub weight: u32,
-    /// 0 for no limit.
+    /// The maximum number of the queue's tasks that run at once on one replicaset; 0 for no limit.
     pub running_max: usize,
     pub waiting_max: usize,
     /// Whether a task waits for earlier tasks with the same sharding key to finish.

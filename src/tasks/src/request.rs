@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 pub enum ClaimFilter {
     /// The tasks of a queue that are meant for external workers.
     Outside { queue: String },
-    /// The tasks of these handlers: either those suspected of crashes, or the others.
+    /// The tasks of these `compute` handlers: with `suspects` only those suspected of crashing an instance, otherwise
+    /// only the others.
     Compute { handlers: BTreeSet<String>, suspects: bool },
 }
 
@@ -46,7 +47,8 @@ pub enum Request {
         token: TaskToken,
         lease_ms: u64,
     },
-    /// `statements` is a MessagePack array of the arguments of `picodata.sql`.
+    /// Completes a claimed task with its result. `statements` is a MessagePack array of the arguments of
+    /// `picodata.sql`.
     Finish {
         token: TaskToken,
         result: ByteBuf,
@@ -73,7 +75,8 @@ pub enum Request {
         operation: ByteBuf,
         follow_ups: Vec<Task>,
     },
-    /// Runs an operation of `crud::wire` at most once: it is skipped if the row `receipt` already exists. Returns nil.
+    /// Runs a row operation (`crud::wire`) at most once: it is skipped if its idempotency marker, the task row
+    /// `receipt`, already exists. Returns nil.
     Once {
         receipt: TaskId,
         operation: ByteBuf,
@@ -82,7 +85,8 @@ pub enum Request {
     ScheduleStatus(TaskId),
     /// Submits the task of the schedule with this cursor now. From format 7 on.
     RunSchedule(TaskId),
-    /// Moves the cursor of a paused schedule to the present. Returns nil. From format 7 on.
+    /// Skips the periods that a paused schedule has missed, by advancing its progress row to the present. Returns nil.
+    /// Requires catalog format 7.
     SkipPausedPeriods(TaskId),
 }
 
@@ -106,7 +110,7 @@ impl Request {
         match self {
             Request::Submit(task) => task.idempotency_key.is_some(),
             Request::Claim { .. } | Request::Run(_) | Request::Transact { .. } | Request::RunSchedule(_) => false,
-            // The first execution invalidates the state that the second would need.
+            // A repeat would find the task in a different state, because the first request changed it.
             Request::Retry(_) | Request::Fail { .. } => false,
             _ => true,
         }

@@ -112,7 +112,7 @@ pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Tas
 ///
 /// Errors: `QueueFull`.
 pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
-    let id = outgoing.link().ok_or_else(|| Error::internal("a follow-up has no destination"))?;
+    let id = outgoing.link().ok_or_else(|| Error::internal("a follow-up task has no destination id"))?;
     let task = Task { state: TaskState::Waiting, ..outgoing.clone() }.with_id(id).with_link(Some(outgoing.id()));
     match submit(store, &task) {
         Err(error) if error.code == Code::IdempotencyMismatch => {
@@ -124,8 +124,8 @@ pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
     }
 }
 
-/// Finishes a delivery at either end. The source deletes the outgoing row once the delivered one is durable. The
-/// destination then clears the link, which allows the delivered row to be deleted later.
+/// Finishes the delivery of a follow-up task to another bucket. The source deletes its outbox row once the delivered
+/// row is durable. The destination then clears that row's link to it, so that it can be deleted later.
 pub fn finish_delivery(store: &mut impl TaskStore, id: TaskId) -> Result<()> {
     match store.get(id)? {
         Some(task) if task.state == TaskState::Outgoing => store.write(Some(&task), None),
@@ -269,7 +269,7 @@ pub enum Interruption {
     LeaseExpired,
     /// The instance that ran it has died, perhaps because of the task.
     WorkerDied,
-    /// The instance released the task.
+    /// The instance gave the task back to its queue without finishing it.
     Released,
 }
 
@@ -293,7 +293,7 @@ pub fn interrupt(store: &mut impl TaskStore, old: &Task, by: Interruption) -> Re
         Interruption::LeaseExpired => {
             after_failure(store, task, &TaskFailure { message, retry_after_ms: Some(0), ..TaskFailure::default() })
         }
-        // The task itself did not fail, so this attempt does not count.
+        // Refund the attempt: the task was interrupted and did not fail.
         _ => Task { state: TaskState::Waiting, at_us: 0, ..with_attempt_refunded(task) },
     };
     store.write(Some(old), Some(&new)).map(|()| new)
@@ -374,14 +374,14 @@ pub fn retry(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
             })
         }
         state => {
-            let message = format!("task {} is {}", task.id(), state.name().unwrap_or_default());
+            let message = format!("cannot retry: task {} is {}", task.id(), state.name().unwrap_or_default());
             Err(Error::new(Code::InUse, message)
                 .with_hint("only a task that waits, has failed or was cancelled can be retried"))
         }
     }
 }
 
-/// Writes a receipt; returns false if it already exists.
+/// Writes a receipt, the marker that a migration's statement has changed a bucket. Returns false if it already exists.
 pub fn write_receipt(store: &mut impl TaskStore, id: TaskId) -> Result<bool> {
     if store.get(id)?.is_some() {
         return Ok(false);

@@ -61,7 +61,7 @@ pub struct Schedule {
     /// Whether a period runs while the previous period's task is unfinished.
     pub overlap: bool,
     pub owner: RoleId,
-    /// Its first period is the one after this time.
+    /// The time from which the schedule is in effect: it first fires after this time.
     pub since_us: i64,
 }
 
@@ -103,7 +103,8 @@ impl Schedule {
         TaskId { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
     }
 
-    /// This definition as a replacement for an earlier one. With the same timing and key it keeps the earlier cursor.
+    /// Returns the schedule to store in place of `earlier`. It keeps the earlier one's progress if the timing and key
+    /// are unchanged.
     pub fn replacing(&self, earlier: Option<&Schedule>) -> Schedule {
         let is_alike =
             |other: &&Schedule| other.timing == self.timing && other.submission.place == self.submission.place;
@@ -111,7 +112,7 @@ impl Schedule {
     }
 }
 
-/// The state of a cursor besides its last period and task. Stored as an array: new fields go last.
+/// A schedule's stored progress, besides its last period and last task. Encoded as an array: new fields go last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ScheduleProgress {
@@ -137,7 +138,7 @@ pub struct ScheduleStatus {
     pub problem: Option<String>,
 }
 
-/// The decoded form of a cursor's row.
+/// A schedule's progress through its periods, decoded from the task row that stores it.
 #[derive(Clone, PartialEq)]
 struct Cursor {
     period_us: i64,
@@ -149,7 +150,7 @@ struct Cursor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextCheck {
     At(i64),
-    /// The end of this task.
+    /// Check the schedule again when this task ends.
     After(TaskId),
 }
 
@@ -279,7 +280,7 @@ impl ScheduleRunner {
         cursor.period_us = period_us;
     }
 
-    /// The last task, if it prevents the next one from being submitted.
+    /// Returns the schedule's previous task if it is unfinished and the schedule forbids overlapping runs.
     fn blocker(&self, store: &mut impl TaskStore, cursor: &Cursor) -> Result<Option<Task>> {
         let last = cursor.task.filter(|_| !self.schedule.overlap).map(|id| store.get(id)).transpose()?.flatten();
         Ok(last.filter(|task| !task.state.is_finished()))
@@ -331,7 +332,8 @@ impl ScheduleRunner {
         let (missed, now_us) = (self.schedule.missed, store.now_us());
         let period_us = if missed == MissedPolicy::All { first_us } else { self.last_period(first_us, now_us) };
         let runs = match self.blocker(store, cursor)? {
-            // Missed periods run one after the other.
+            // Wait for the previous task: under `MissedPolicy::All`, missed runs of the schedule execute one after
+            // another.
             Some(task) if missed == MissedPolicy::All && self.was_missed(period_us, &task, now_us) => {
                 return Ok(Some(task.id()));
             }
@@ -370,7 +372,7 @@ impl ScheduleRunner {
         let (row, now_us) = (store.get(self.cursor)?, store.now_us());
         let cursor = self.cursor_of(row.as_ref());
         let next_us = self.next_period(&cursor, now_us);
-        // An unfinished last task is normal, until it causes a period to be skipped or is certain to.
+        // Report an unfinished previous task only if it has made the schedule skip a period, or is certain to.
         let is_late = |task: &Task| {
             let is_due_later = task.state == TaskState::Waiting && task.at_us > next_us;
             is_due_later || next_us < now_us || row.as_ref().is_some_and(Task::skipped_last_period)

@@ -27,7 +27,7 @@ pub enum TaskState {
     /// An undelivered follow-up task, stored in the bucket of the transaction that submitted it. `link` is its id at
     /// the destination.
     Outgoing = 7,
-    /// Not a task: holds the last period of a schedule in `at_us`, and its last task in `link`.
+    /// A schedule's progress row, not a task: `at_us` is the time of its last period, and `link` is its last task.
     Cursor = 8,
     /// Not a task: records that a statement of a migration has changed this bucket.
     Receipt = 9,
@@ -93,7 +93,7 @@ pub struct Task {
     pub queue: Option<String>,
     /// The table's name at the time of submission.
     pub table: Option<String>,
-    /// A MessagePack array.
+    /// The key that the task was submitted with, as a MessagePack array.
     pub key: Option<ByteBuf>,
     /// A MessagePack array; None if it was dropped so that the result fits in the row.
     pub args: Option<ByteBuf>,
@@ -124,7 +124,8 @@ pub struct Task {
     pub result: Option<ByteBuf>,
     /// The error of the last failed attempt.
     pub error: Option<String>,
-    /// In a delivered follow-up: the id of its `Outgoing` row, while that may still exist.
+    /// For a follow-up task that has been delivered: the id of the sender's `Outgoing` row, while that row may still
+    /// exist.
     pub link_home: Option<i64>,
     pub link_number: Option<i64>,
     /// The table whose rows the task moves with. The name in `table` may refer to another table by now.
@@ -140,7 +141,7 @@ impl Task {
             .map_err(|error| Error::new(Code::Corrupted, format!("cannot decode a task's row: {error}")))
     }
 
-    /// Appends the tuple. Errors: `Internal`, which no task causes.
+    /// Appends the task's row to `out` as a MessagePack tuple. Errors: `Internal`, only on a bug.
     pub fn write_tuple(&self, out: &mut Vec<u8>) -> Result<()> {
         rmp_serde::encode::write(out, self)
             .map_err(|error| Error::internal(format!("cannot encode a task's row: {error}")))
@@ -174,7 +175,7 @@ impl Task {
         self.details.as_ref().map_or(0, |details| details.uncounted)
     }
 
-    /// Whether it is cancelled as soon as its `compute` has stopped.
+    /// Whether the task has a pending cancellation, which takes effect once its `compute` function stops.
     pub fn is_cancelling(&self) -> bool {
         self.state == TaskState::Running && self.details.as_ref().is_some_and(|details| details.is_cancelling)
     }
@@ -213,7 +214,7 @@ impl Task {
         self.expires_us.filter(|_| self.attempt == 0)
     }
 
-    /// The time until which a finished task must be kept; None if it is kept only as history.
+    /// Returns the time until which a finished task must be kept; None if it may be deleted at any time.
     pub fn kept_until_us(&self) -> Option<i64> {
         let remembered = self.remember_s.map(|seconds| i64::from(seconds) * SECOND_US);
         let has_failed = matches!(self.state, TaskState::Dead | TaskState::Lost);

@@ -129,7 +129,8 @@ pub enum WaitReason {
     Paused,
     /// The queue's `running_max` is reached.
     Limit,
-    /// An earlier task with the same key is unfinished. This one is offered again when it is first.
+    /// An earlier task with the same key is unfinished. The blocked task becomes runnable again when it is the oldest
+    /// of its key.
     Earlier(TaskId),
 }
 
@@ -141,16 +142,17 @@ pub struct TaskIndex {
     unread: BTreeSet<BucketId>,
     settings: BTreeMap<String, Queue>,
     queues: BTreeMap<String, QueueState>,
-    /// The pass of the last pick. An idle queue resumes from here, so it accumulates no credit.
+    /// The virtual time (stride scheduling) of the last queue picked. An idle queue resumes from this time, so it
+    /// accumulates no credit.
     pass: u64,
     bytes: BucketTally,
     outgoing_bytes: BucketTally,
     outbox: Outbox,
     arrived_us: i64,
-    /// The last arrival time assigned from the current clock. It is used while `arrived_us` is far ahead, after the
-    /// clock was set back.
+    /// The last task arrival time taken from the wall clock. It is used instead of `arrived_us` while that is far ahead
+    /// because the clock was set back.
     corrected_us: i64,
-    /// The latest arrival among the rows that were read.
+    /// The latest creation time among the tasks loaded from storage, which a previous master may have written.
     inherited_us: i64,
     /// Tasks whose tokens were issued by another master.
     inherited_tokens: BTreeSet<TaskId>,
@@ -161,9 +163,9 @@ pub struct TaskIndex {
     /// Timers for follow-ups that need a request to another bucket: a delivery, or a check that the outgoing row is
     /// deleted.
     pub deliveries: Timers,
-    /// Follow-ups whose outgoing rows are known to be deleted.
+    /// Delivered follow-up tasks whose outbox rows in the source bucket are known to be deleted.
     pub confirmed: BTreeSet<TaskId>,
-    /// Finished tasks that need not be kept, by end time.
+    /// Finished tasks without a required retention time, ordered by end time for deletion.
     pub history: Timers,
     pub cursors: BTreeSet<TaskId>,
 }
@@ -257,7 +259,7 @@ impl TaskIndex {
         self.read.insert(bucket, id);
     }
 
-    /// Whether the row was loaded. If not, `load` will read its latest version.
+    /// Whether the task's row has been loaded into the task index. If not, `load` will read its latest version.
     fn is_loaded(&self, id: TaskId) -> bool {
         self.read.get(&id.bucket(self.bucket_count)).is_some_and(|read| id <= *read)
     }
@@ -327,8 +329,8 @@ impl TaskIndex {
         }
     }
 
-    /// Restores the timers of a row that was checked and left unchanged. A due task is offered instead and keeps only
-    /// its expiry timer.
+    /// Restores the timers of a task that was checked and left unchanged. A due task is about to be queued for running,
+    /// so it keeps only its expiry timer.
     pub fn restore_timers(&mut self, task: &Task, is_due: bool) {
         if is_due { self.timers.track(task.expiry_us(), task.id(), true) } else { self.track_timers(task, true) }
     }
@@ -360,10 +362,10 @@ impl TaskIndex {
         self.queues.get_mut(queue)
     }
 
-    /// Checks the limits for a new task and returns its arrival time. `more` counts admitted tasks not yet passed to
-    /// `change`.
+    /// Checks the queue's limits for a new task and returns its arrival time. `more` counts the tasks that are admitted
+    /// but not yet indexed.
     ///
-    /// Errors: `QueueFull`; `NotReady` while the order of its key is not known.
+    /// Errors: `QueueFull`; `NotReady` for an ordered queue while the earlier tasks of its key are still loading.
     pub fn admit(&mut self, task: &Task, more: usize, now_us: i64) -> Result<i64> {
         let queue = task.queue();
         let Queue { waiting_max, ordered, .. } = self.settings.get(queue).copied().unwrap_or_default();
@@ -385,7 +387,8 @@ impl TaskIndex {
         if ordered || self.arrived_us - now_us <= CLOCK_CORRECTION_US {
             return Ok(self.arrived_us);
         }
-        // The clock was set back by a lot. Only ordered queues must continue from the old, later time.
+        // The clock jumped far back. Only ordered queues need arrival times that keep increasing; the others follow the
+        // clock.
         self.corrected_us = now_us.max(self.corrected_us + 1);
         Ok(self.corrected_us)
     }

@@ -42,7 +42,7 @@ impl BatchArgs {
         self.count >= BATCH_OPERATIONS_MAX || self.bytes.len() >= BATCH_BYTES_MAX
     }
 
-    /// Returns the finished arguments; the next `push` starts a new batch.
+    /// Returns the encoded arguments of the batch call; the next `push` starts a new batch.
     pub fn finish(&mut self) -> &[u8] {
         assert!(self.count > 0, "a batch without operations is not sent");
         self.bytes[2..HEAD.len()].copy_from_slice(&(self.count as u32).to_be_bytes());

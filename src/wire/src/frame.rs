@@ -236,7 +236,7 @@ fn read_bytes(raw: &[u8]) -> Result<&[u8]> {
     let head = match raw.first() {
         Some(0xa0..=0xbf) => 1,
         Some(0xc4 | 0xd9) => 2,
-        _ => return Err(Error::new(Code::Argument, "expected a scramble")),
+        _ => return Err(Error::new(Code::Argument, "the password scramble must be a string or binary data")),
     };
     Ok(&raw[head..])
 }

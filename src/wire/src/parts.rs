@@ -16,7 +16,8 @@ pub const REQUEST_BYTES_MAX: usize = u32::MAX as usize;
 
 const EXT_TYPE: i8 = 112;
 const HEAD_BYTES: usize = 32;
-/// The prefix of a part's arguments: an array of two, and an extension of `HEAD_BYTES`.
+/// The MessagePack prefix that identifies a part of a split request: the headers of a two-element array and of an
+/// extension of `HEAD_BYTES`.
 const MARK: [u8; 4] = [0x92, 0xc7, HEAD_BYTES as u8, EXT_TYPE as u8];
 
 /// Identifies a request by its sender's random id and a counter.

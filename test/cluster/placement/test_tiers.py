@@ -332,7 +332,7 @@ def test_rows_of_a_rule_are_not_stored_elsewhere_when_its_tier_is_down_or_full(f
     db, options = cluster[0], "inside = 'region=eu', can_vote = false"
     (inside,) = add_tier(cluster, "eu", 1, options, failure_domain={"region": "eu"}, memtx_memory=64 * MIB)
     outside = cluster.add(tier="eu", failure_domain={"region": "us"}).start()
-    assert outside.exit_code() != 0 and "is inside region=eu" in outside.log()
+    assert outside.exit_code() != 0 and "instances inside region=eu" in outside.log()
     db.sql(PLAIN)
     db.sql(f"ALTER TABLE t ADD RULE plus WHERE id > 0 IN TIER eu{WAIT}")
     text = "INSERT INTO t SELECT n + ?, repeat('x', 5000) FROM generate_series(1, 200) AS s(n)"

@@ -185,7 +185,7 @@ impl State {
         }
         let objects: BTreeSet<Object> = objects.into_iter().collect();
         if objects.iter().any(|object| matches!(object, Object::Program(_))) {
-            let error = Error::new(Code::InvalidStatement, "the functions of roles belong to admin");
+            let error = Error::new(Code::InvalidStatement, "only admin can own the functions of application roles");
             return Err(error.with_hint("GRANT EXECUTE on them instead"));
         }
         if let Some(owner) = access.identity(new) {

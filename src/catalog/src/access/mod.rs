@@ -29,7 +29,7 @@ pub use roles::{LOGINS_MAX, ROLES_MAX};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Object {
     Table(TableId),
-    /// A view has no id, and cannot be renamed.
+    /// A view, identified by its name: views have no id and cannot be renamed.
     View(String),
     Sequence(SequenceId),
     Schema,
@@ -38,7 +38,7 @@ pub enum Object {
     Program(String),
     /// All functions and tasks of a deployed role. From format 7 on.
     AllOfRole(String),
-    /// From format 7 on.
+    /// The database itself, for the CONNECT privilege. Requires cluster format 7.
     Database,
 }
 
@@ -138,7 +138,7 @@ impl Identity {
 }
 
 impl Access {
-    /// Whether this part still has its initial value, and so is omitted from snapshots.
+    /// Whether users, roles and privileges have never changed, so that catalog snapshots can omit them.
     pub fn is_initial(&self) -> bool {
         self.version == 0
     }
@@ -285,7 +285,7 @@ impl State {
             PrivilegeTarget::Table(name) => match self.schema.table(name) {
                 Ok(table) => table.check_public().map(|()| Object::Table(table.id)),
                 Err(_) if self.sequences.named.contains_key(name) => {
-                    let message = format!("\"{name}\" is a sequence");
+                    let message = format!("\"{name}\" is a sequence, not a table");
                     Err(Error::new(Code::InvalidStatement, message).with_hint("write SEQUENCE in front of its name"))
                 }
                 Err(_) if crate::system::is_system_table(name) => {

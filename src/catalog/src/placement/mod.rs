@@ -47,7 +47,7 @@ pub struct TierMap {
 pub struct Placement {
     /// The catalog version that last changed an owner.
     pub version: u64,
-    /// A tier is absent until its buckets are first distributed.
+    /// The bucket map of each tier whose buckets have been distributed.
     pub maps: BTreeMap<TierName, TierMap>,
     pub moves: BTreeMap<MoveId, Move>,
     move_id_last: MoveId,
@@ -137,7 +137,7 @@ impl State {
         };
         let map = BucketMap::from_ranges(owners.iter().map(owned).collect())?;
         if map.buckets() != buckets {
-            let message = format!("tier \"{tier}\" has the buckets {buckets}, not {}", map.buckets());
+            let message = format!("tier \"{tier}\" has the buckets {buckets}, but the map covers {}", map.buckets());
             return Err(Error::new(Code::Argument, message));
         }
         let placement = self.placement.make_mut();

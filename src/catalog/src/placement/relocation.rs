@@ -82,7 +82,10 @@ pub struct RelocationHeader {
 pub struct StaleBatchFilter(BTreeMap<ReplicasetName, (Tenure, u64)>);
 
 impl StaleBatchFilter {
-    /// Errors: `Conflict`.
+    /// Checks that a batch of relocated rows is current, and records its number.
+    ///
+    /// Errors: `Conflict` if the relocation is past its switch, either master has changed, or this or a later batch has
+    /// already arrived.
     pub fn admit(&mut self, state: &State, envelope: &RelocationHeader) -> Result<()> {
         let RelocationHeader { relocation, from, to, number } = envelope;
         let is_present =

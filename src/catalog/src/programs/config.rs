@@ -31,7 +31,7 @@ const KINDS: [(&str, FieldType); 6] = [
     ("map", FieldType::Map),
 ];
 
-/// One entry of the schema.
+/// One option in the schema of a role's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
     kind: FieldType,
@@ -136,7 +136,7 @@ impl Config {
         self.schema.iter().filter_map(|(name, field)| Some((name.as_str(), field, self.value(name, field)?)))
     }
 
-    /// The type of each entry, as `role.yaml` names it.
+    /// Returns the type of each configuration option of the role, as `role.yaml` names it.
     pub fn types(&self) -> BTreeMap<&str, &'static str> {
         self.schema.iter().map(|(name, field)| (name.as_str(), field.type_name())).collect()
     }

@@ -47,7 +47,7 @@ pub fn recorded_name(path: &str) -> String {
     format!("{} (in {})", kept.join("/"), unnumbered.join(", "))
 }
 
-/// The folders between `migrations` and a file that have no number.
+/// Returns the folders in a migration file's path, below `migrations`, whose names have no digits.
 pub fn unnumbered_folders(path: &str) -> impl Iterator<Item = &str> {
     folders(path).filter(|folder| !folder.contains(|c: char| c.is_ascii_digit()))
 }
@@ -88,14 +88,15 @@ pub fn check_order(applied: &[Migration], files: &[Migration]) -> Result<()> {
             if follows_all && name.matches('/').count() <= 1 && count_by_digest[digest] == 1 {
                 continue;
             }
-            let message = format!("{name} has no number, and is a copy or would run out of order");
+            let message =
+                format!("migration file {name} has no number, so it may duplicate another file or run out of order");
             return refused(Code::Config, message, "name it like 001_tables.sql, or move it out of migrations/");
         };
         let last_has_run = last == highest_applied;
         let is_copy = !numbered.insert((number.clone(), *digest));
         match last {
             Some((highest, other)) if number == highest && (is_copy || last_has_run) => {
-                let message = format!("{name} has the same number as {other}");
+                let message = format!("migration {name} has the same number as {other}");
                 return refused(Code::AlreadyExists, message, "remove it if it is a copy, or give it a higher number");
             }
             Some((highest, other)) if number < highest => {
@@ -129,8 +130,8 @@ impl Programs {
         last.map_while(|file| abandoned.release.migration(&file.name)).collect()
     }
 
-    /// Returns the record to keep if this version fails: the migrations that it is about to apply, and those left
-    /// applied by an earlier failed version.
+    /// Returns the record to keep if this role version fails to deploy: the migrations that it is about to apply, and
+    /// those left applied by an earlier failed version.
     pub(super) fn abandoned_release_on_failure(&self, role: &Role, release: &Shared<Release>) -> AbandonedRelease {
         let applied = names_of(self.applied_migrations(&role.name));
         let new = release.migrations.iter().filter(|file| !applied.contains(file.name.as_str()));

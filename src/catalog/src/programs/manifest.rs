@@ -21,7 +21,7 @@ const TIMEOUT_MS_DEFAULT: u64 = 10_000;
 pub enum HandlerKind {
     /// One transaction at the master.
     Transaction,
-    /// Claimed by the instances that the role is placed on.
+    /// A task handler that runs on the instances where the role is placed, which claim its tasks from the master.
     Compute,
     /// Claimed by workers outside the cluster.
     Outside,

@@ -19,7 +19,7 @@ pub struct Migration {
     /// A hash of its up statements. Files that first ran in format 7 or later are hashed without comments and layout.
     pub digest: u64,
     pub has_down: bool,
-    /// Whether its down part failed midway.
+    /// Whether the migration's down statements failed midway.
     pub is_half_undone: bool,
 }
 
@@ -63,9 +63,9 @@ pub struct MigrationScript {
 /// The objects that existed before the current file started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ExistingObjects {
-    /// The number of columns of each table.
+    /// The number of columns that each table had before the migration file started.
     tables: BTreeMap<TableId, usize>,
-    /// The names of views, routines, sequences, indexes and checks.
+    /// The names of the views, routines, sequences, indexes and checks that existed before the migration file started.
     names: BTreeSet<String>,
 }
 
@@ -92,7 +92,8 @@ impl MigrationScript {
         let known = |file: &Migration| migrated?.iter().find(|known| known.name == file.name);
         let differs = |file: &&Migration| known(file).is_some_and(|known| known.digest != file.digest);
         if let Some(file) = release.migrations.iter().find(differs) {
-            let error = Error::new(Code::AlreadyExists, format!("{} was applied with other statements", file.name));
+            let message = format!("migration {} was applied with other statements than its file has now", file.name);
+            let error = Error::new(Code::AlreadyExists, message);
             return Err(error.with_hint("leave it as it was, and put the change into a new file"));
         }
         if let Some(file) = release.migrations.iter().filter_map(known).find(|known| known.is_half_undone) {
@@ -115,8 +116,8 @@ impl MigrationScript {
         Ok(MigrationScript::new(state, from.archive, true, files.into_iter().cloned().collect()))
     }
 
-    /// Switches the script to undoing after a failure. Returns the first file that cannot be undone, where it will
-    /// stop.
+    /// Switches to running down migrations after a failure. Returns the first file without a down part, at which the
+    /// undo will stop.
     fn reverse(&mut self) -> Option<Migration> {
         self.failed_step = (self.step > 0).then_some(self.step);
         self.files.truncate(self.file + usize::from(self.step > 0));
@@ -144,8 +145,8 @@ impl ExistingObjects {
         }
     }
 
-    /// Whether a change drops or rewrites one of these objects. A down statement may do so if its up statement never
-    /// ran.
+    /// Whether a schema change drops or rewrites an object that existed before the migration file started. A down
+    /// statement may do so if its up statement never ran.
     fn is_harmed_by(&self, state: &State, change: &SchemaChange) -> bool {
         use SchemaChange::{AlterTable, DropIndex, DropRoutine, DropTable, DropView, Truncate};
         let table = state.schema.table(change.object_name()).ok();
@@ -241,7 +242,8 @@ impl State {
         let parts = if let Op::SchemaPrepare { change, .. } = op { change.parts() } else { &[] };
         match parts.iter().find(|part| script.failed_step.is_some() && script.older.is_harmed_by(self, part)) {
             Some(part) => {
-                Err(Error::new(Code::InUse, format!("\"{}\" existed before the migration", part.object_name())))
+                let message = format!("cannot roll back: \"{}\" existed before the migration", part.object_name());
+                Err(Error::new(Code::InUse, message))
             }
             None => Ok(()),
         }

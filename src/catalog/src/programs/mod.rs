@@ -74,7 +74,7 @@ pub enum ProgramChange {
         name: String,
         change: RoleChange,
     },
-    /// `are_given`: the labels come from the instance's configuration.
+    /// Sets an instance's labels. `are_given` is true when they come from the instance's configuration.
     SetLabels {
         instance: InstanceName,
         labels: Labels,
@@ -260,7 +260,7 @@ impl Programs {
             manifest.schedules.len().saturating_sub(self.roles.get(&manifest.name).map_or(0, |role| count_of(role)));
         let of_roles: usize = self.roles.values().map(|role| count_of(role)).sum();
         let count = of_roles + self.schedules.keys().filter(|name| !name.contains('.')).count() + added;
-        // Older builds apply the same entry without this check.
+        // Skip the limit on schedules before format 7: older builds apply the same Raft entry without checking it.
         if added == 0 || count <= SCHEDULES_MAX || state.format < crate::op::FORMAT_7 {
             return Ok(());
         }

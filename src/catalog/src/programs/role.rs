@@ -29,7 +29,7 @@ const VERSIONS_MAX: usize = 100;
 /// A version of a role as it was deployed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
-    /// The catalog version of its deploy.
+    /// The catalog version at which this role version was deployed.
     pub number: u64,
     pub manifest: Manifest,
     pub archive: Archive,
@@ -49,7 +49,7 @@ impl Release {
 /// An error of a role on one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleError {
-    /// Such as `start`, or the name of a migration.
+    /// The step that failed: a hook such as `start`, or the name of a migration.
     pub step: String,
     pub error: String,
 }
@@ -80,12 +80,12 @@ pub enum RolloutStage {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The catalog version that began it.
+    /// The rollout's id: the catalog version at which it began.
     pub id: u64,
     pub to: Shared<Release>,
     pub stage: RolloutStage,
     pub settle_ms: u64,
-    /// The instance that is trying the version now, and its incarnation.
+    /// The instance whose turn it is to try the role's new version, and its incarnation.
     pub turn: Option<(InstanceName, u64)>,
     pub switched: BTreeSet<InstanceName>,
     /// The down migrations to run once all instances have switched.

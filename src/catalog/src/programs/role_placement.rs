@@ -16,7 +16,7 @@ pub enum PlacementMode {
     #[default]
     All,
     Masters,
-    /// At most one at any time: see `LeaseWindow`.
+    /// The role runs on at most one instance at any time: see `LeaseWindow`.
     One,
     Count(usize),
 }
@@ -80,7 +80,7 @@ impl RolePlacement {
             fitting if fitting >= wanted => Ok(()),
             fitting => {
                 let message =
-                    format!("place: {fitting} instances have this tier, domain and labels; the role needs {wanted}");
+                    format!("only {fitting} instances match the role's \"place\" option, but the role needs {wanted}");
                 Err(Error::new(Code::Config, message)
                     .with_hint("add instances, or label them with picodata.set_labels"))
             }
@@ -116,7 +116,7 @@ impl RolePlacement {
 pub struct SingletonLease {
     pub instance: InstanceName,
     pub incarnation: u64,
-    /// The catalog version that granted it.
+    /// The lease's number: the catalog version at which it was granted.
     pub number: u64,
 }
 
@@ -135,7 +135,7 @@ pub struct LeaseWindow {
 impl LeaseWindow {
     /// Longer than a Raft election.
     pub const LEASE_MS: u64 = 2_000;
-    /// Allows for clock drift, and for the old holder to stop.
+    /// The extra time that a new lease holder waits, to allow for clock drift and for the old holder to stop.
     const MARGIN_MS: u64 = 300;
 
     /// Records that a read from `began_ms` to `now_ms` found this process to be the holder.

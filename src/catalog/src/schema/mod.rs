@@ -48,7 +48,7 @@ pub struct PendingChange {
     /// The log index of the change's `SchemaPrepare`.
     pub index: u64,
     pub timeout_ms: u64,
-    /// Present only for a batch.
+    /// The validated DDL batch; None for a single change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staging: Option<Shared<StagedBatch>>,
 }
@@ -69,7 +69,7 @@ pub struct Schema {
     pub pending: Option<PendingChange>,
     /// The last finished changes: the reason of the abort, or None if committed.
     pub finished: BTreeMap<SchemaChangeId, Option<String>>,
-    /// The last changes by the log index of their `SchemaPrepare`.
+    /// The ids of recent schema changes, by the Raft log index of their `SchemaPrepare` entry.
     #[serde(default)]
     pub prepared: BTreeMap<u64, SchemaChangeId>,
     /// The change that last truncated each table. A master truncates the table if its own record is older.

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RowWork {
     None,
-    /// Validate them against the new constraints, which already apply to writes.
+    /// Validate the existing rows against the new constraints, which already apply to new writes.
     Check,
-    /// Fill in their missing columns, and validate them.
+    /// Fills in the missing columns of the existing rows, and validates the rows.
     Backfill,
 }
 

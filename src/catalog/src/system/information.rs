@@ -230,7 +230,7 @@ fn catalog(state: &State) -> Value {
     optional(state.cluster.as_ref(), |cluster| text(&cluster.name))
 }
 
-/// A row that begins with the catalog, the schema and a name.
+/// Builds an `information_schema` row: the database name, `public`, the object's name, then `values`.
 fn in_public(state: &State, name: &str, values: impl IntoIterator<Item = Value>) -> Vec<Value> {
     [catalog(state), text("public"), text(name)].into_iter().chain(values).collect()
 }

@@ -28,7 +28,10 @@ impl State {
         let fills = replicaset.master_term == term && replicaset.master.is_none() && master.is_some();
         if !begins && !fills {
             let now = replicaset.master.as_ref().map_or("no master".into(), |m| format!("master \"{m}\""));
-            let message = format!("replicaset \"{name}\" is in master term {} with {now}", replicaset.master_term);
+            let message = format!(
+                "the master change is stale: replicaset \"{name}\" is in master term {} with {now}",
+                replicaset.master_term
+            );
             return Err(conflict(message));
         }
         if let Some(master) = master {

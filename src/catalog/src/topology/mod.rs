@@ -146,7 +146,7 @@ pub struct Instance {
 /// An order for an instance to discard its rows and join another replicaset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceTransfer {
-    /// None: choose the replicaset as for a new instance.
+    /// The replicaset to join; None to choose one as for a new instance.
     pub to: Option<ReplicasetName>,
 }
 
@@ -237,7 +237,7 @@ pub struct Topology {
 pub struct JoinTarget<'a> {
     pub instance: &'a Instance,
     pub replicaset: &'a Replicaset,
-    /// The master whose rows it copies; None for the first member of its replicaset.
+    /// The master whose rows the joining instance copies; None for the first member of a replicaset.
     pub donor: Option<&'a Instance>,
 }
 

@@ -45,7 +45,7 @@ impl State {
             }
         }
         if losses.lost.len() == populated().count() {
-            return Err(Error::new(Code::Argument, "no instance would be left"));
+            return Err(Error::new(Code::Argument, "no instance would be left after the recovery"));
         }
         Ok(losses)
     }

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 /// Orders the replicasets that a joining instance could fill: the smallest wins. Fields compare in order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct VacancyRank {
-    /// The replicaset has no rows, or all its members are offline.
+    /// Whether filling the vacancy is not urgent: the replicaset has no rows, or all its members are offline.
     can_wait: bool,
-    /// Copies of its rows; 0 if it has no rows.
+    /// The number of members that store the replicaset's rows; 0 if it has no rows.
     copies: usize,
     /// Prefers the replicaset that is closest to complete.
     members: Reverse<usize>,
@@ -47,7 +47,7 @@ impl State {
                 return None;
             }
             if !self.has_tiers() {
-                // Older builds apply this entry too, so choose as they do.
+                // Older builds apply this Raft entry too, so choose the same replicaset as they do.
                 return (overlap == 0).then(|| ranked(false, 0, members.len(), 0));
             }
             let has_rows = self.placement.holds_rows(name);

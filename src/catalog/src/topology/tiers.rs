@@ -210,7 +210,8 @@ impl State {
     fn drop_tier(&mut self, name: &TierName, version: u64) -> Changes {
         let tables = self.tables_in(name).join(", ");
         if !tables.is_empty() {
-            let error = Error::new(Code::InUse, format!("tier \"{name}\" has rows of {tables}"));
+            let message = format!("tier \"{name}\" has rows of {tables}, so it cannot be dropped");
+            let error = Error::new(Code::InUse, message);
             return Err(error.with_hint("move them with SET TIER or DROP RULE, and WAIT APPLIED GLOBALLY"));
         }
         if self.topology.active_tier(name)?.is_initial() {
@@ -316,8 +317,10 @@ impl Tier {
         }
         let has: Vec<String> = [domains].into_iter().chain(labels).flat_map(format_pairs).collect();
         let has = if has.is_empty() { "no failure domain or label".into() } else { has.join(", ") };
-        let message =
-            format!("tier \"{}\" is inside {}, but instance \"{name}\" has {has}", self.name, self.policy.inside);
+        let message = format!(
+            "tier \"{}\" accepts only instances inside {}, but instance \"{name}\" has {has}",
+            self.name, self.policy.inside
+        );
         Err(Error::new(Code::Config, message)
             .with_hint("correct the instance's failure_domain or labels, or the tier's `inside`"))
     }

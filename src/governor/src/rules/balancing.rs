@@ -58,7 +58,7 @@ fn start(view: &View<'_>, tier: &Tier) -> Vec<Step> {
     let able = |name: &ReplicasetName| view.live_master(name).is_some();
     let running = match view.state.has_tiers() {
         true => balance.moves_in_phases(&[Copying]).into_iter().filter(|route| able(&route.from)).collect(),
-        // Older builds delete all leftovers at once.
+        // Count finished moves as running too: older builds delete all the moved rows on the source at once.
         false => balance.moves_in_phases(&[Copying, Finished]),
     };
     routes.retain(|route| balance.moves.iter().filter(|record| record.from == route.from).count() < LEFTOVERS_MAX);

@@ -16,7 +16,7 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
     let replicaset = view.state.topology.replicasets.get(&instance.replicaset)?;
     let needed = view.state.needs_replicaset(&replicaset.name);
     let is_draining = view.state.topology.is_draining(&replicaset.name);
-    // Keep all copies until the rows have moved away.
+    // Keep the in-sync members of a draining replicaset until its rows have moved away.
     let is_copy = is_draining && instance.is_online() && replicaset.in_sync.contains(&instance.name);
     let alone = replicaset.in_sync.iter().all(|member| *member == instance.name);
     if view.raft.voters.contains(&instance.raft_id)
@@ -31,7 +31,7 @@ fn step(view: &View<'_>, instance: &Instance) -> Option<Step> {
         return None;
     }
     if replicaset.master.as_ref() == Some(&instance.name) {
-        // While it is online and other members stay, the `masters` rule waits for one of them to take over.
+        // Only a sole member steps down here. Otherwise the `masters` rule waits for another member to take over.
         let (name, term) = (replicaset.name.clone(), replicaset.master_term + 1);
         let abdicate = Op::SetMaster { replicaset: name, term, master: None, kept: None };
         return (alone && (is_draining || !instance.is_online())).then(|| propose_for(view, replicaset, abdicate));

@@ -6,12 +6,12 @@ use catalog::{Entry, Guard, InstanceState, Op};
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
     let state = view.state;
     let members = state.topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
-    // A report from before an instance's last start may come from another build.
+    // Use only reports of the current incarnation: an instance may have restarted with another build.
     let reads =
         members.map(|instance| view.incarnation_report(instance).map_or(state.format, |observed| observed.max_format));
     match reads.min() {
         Some(format) if format > state.format => {
-            // No instance may join in between.
+            // Guard on the catalog version, so that no instance with an older build joins before the format is raised.
             let guard = Guard::Catalog(state.version);
             vec![Step::Propose(Box::new(Entry::guarded(Op::RaiseFormat { format }, guard)))]
         }

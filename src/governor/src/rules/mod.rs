@@ -33,11 +33,12 @@ pub(crate) const URGENT_RULES: &[(&str, Rule)] = &[
     ("memory", memory::steps),
 ];
 
-/// These rules evaluate whole tiers, and no report from an instance makes them urgent.
+/// The governor's low-priority rules, which place replicas, masters and buckets. They evaluate whole tiers, and no
+/// report from an instance makes them urgent.
 pub(crate) const PLACEMENT_RULES: &[(&str, Rule)] =
     &[("staffing", replica_placement::steps), ("seating", master_placement::steps), ("balancing", balancing::steps)];
 
-/// A proposal that applies only if `part` is unchanged since planning.
+/// Builds a step that proposes `op`, which applies only if this part of the catalog is unchanged since planning.
 fn propose(view: &View<'_>, op: Op, part: StatePart) -> Step {
     let version = view.state.version_of(&part);
     Step::Propose(Box::new(Entry::guarded(op, Guard::Part { part, version })))

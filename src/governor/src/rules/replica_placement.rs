@@ -5,8 +5,8 @@ use crate::arrangement::{TierArrangement, Transfer};
 use crate::{Step, View};
 use catalog::{Entry, Guard, Instance, Op, PlacementOp, Tier};
 
-/// A tier must be unchanged for this long first, so that instances that start together are arranged together: each
-/// transfer costs a restart.
+/// How long a tier's topology must be unchanged before transfers that only improve placement. Instances that start
+/// together are then placed together: each transfer costs a restart.
 const CALM_MS: u64 = 2_000;
 
 pub(super) fn steps(view: &View<'_>) -> Vec<Step> {

@@ -70,7 +70,7 @@ fn choose(view: &View<'_>) -> BTreeSet<RaftId> {
     let mut candidates: Vec<&Instance> = view.state.topology.instances.values().filter(fit).collect();
     let mut max = view.state.settings.count(Setting::VotersMax).min(candidates.len()).max(1);
     if max < view.raft.voters.len() {
-        // Offline voters must not become a majority because others leave.
+        // When the voter set shrinks, keep the online voters a majority.
         max = max.min(2 * candidates.iter().filter(|candidate| candidate.is_online()).count().max(1));
     }
     let wanted = if max.is_multiple_of(2) { max - 1 } else { max };

@@ -44,7 +44,7 @@ fn observe(session: &Session, function: &'static str, args: &[u8]) {
     let first = string_at(args, 0);
     let (is_read, (key, name)) = match function.strip_prefix("picodata.") {
         Some("sql") => {
-            // A longer statement is rejected anyway.
+            // Truncate the SQL text to the statement size limit: a longer statement is rejected anyway.
             let text = prefix(first, TextLimits::default().bytes_max);
             if audited.reads && audited.writes || is_audited(is_read_only(text)) {
                 let statement = audit::Statement { text: text.to_owned(), mask_passwords: secrets::mask_passwords };
@@ -52,7 +52,7 @@ fn observe(session: &Session, function: &'static str, args: &[u8]) {
             }
             return;
         }
-        // These write and also return the row.
+        // Audit these as both a read and a write, because they return the changed row.
         Some("crud.update" | "crud.delete") => (None, ("table", first)),
         Some("crud.get" | "crud.select" | "crud.count" | "crud.min" | "crud.max" | "crud.len") => {
             (Some(true), ("table", first))
@@ -126,7 +126,7 @@ fn is_read_only(text: &str) -> Option<bool> {
         "INSERT" | "UPDATE" => &["select", "returning", "from", "table"],
         "DELETE" => &["select", "returning", "using", "table"],
         "CREATE" | "ALTER" | "DROP" => &["select", "as"],
-        // A comment, WITH, EXPLAIN, BEGIN, CALL, DO: it may be either.
+        // A statement that begins with a comment, WITH, EXPLAIN, BEGIN, CALL or DO may read or write.
         _ => return None,
     };
     let is_reading = |word: &str| reading.iter().any(|known| word.eq_ignore_ascii_case(known));

@@ -32,7 +32,7 @@ const PROPAGATION_MS: u64 = 200;
 thread_local! {
     /// The access version of the local catalog, and whether this instance is online in it.
     static LOCAL_VERSION: Cell<(u64, bool)> = const { Cell::new((0, false)) };
-    /// The number of the lease during which this instance last caught up with the log.
+    /// The generation of the lease during which this instance last caught up with the Raft log.
     static CAUGHT_UP_IN: Cell<u64> = const { Cell::new(0) };
     /// The privileges last fetched from a master.
     static FETCHED: RefCell<Option<Shared<Access>>> = const { RefCell::new(None) };

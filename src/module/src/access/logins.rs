@@ -30,7 +30,7 @@ thread_local! {
     static DUE: OnceCell<&'static WorkSignal> = const { OnceCell::new() };
     /// The master term, the logins version and the format for which Tarantool's users were last written.
     static WRITTEN: Cell<Option<(u64, u64, Format)>> = const { Cell::new(None) };
-    /// The logins version that Tarantool's users were last seen to match.
+    /// The catalog's `logins_version` at which Tarantool's users were last seen to match the catalog.
     static SEEN: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -55,7 +55,8 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// Wakes the fiber after a catalog change, or when this instance becomes writable.
+/// Wakes the fiber that syncs Tarantool's users with the catalog. Called after a catalog change, or when this instance
+/// becomes writable.
 pub fn on_change() {
     if let Some(due) = DUE.with(|cell| cell.get().copied()) {
         due.wake();

@@ -222,7 +222,9 @@ impl Plan {
         }
     }
 
-    /// Errors: `Conflict` when something else was confirmed.
+    /// Checks that the operator's confirmation string matches the current recovery plan.
+    ///
+    /// Errors: `Conflict`.
     fn check(&self, lost: &BTreeSet<InstanceName>, confirmed: &str) -> Result<()> {
         let wanted = self.confirm(lost);
         if confirmed == wanted {

@@ -26,11 +26,12 @@ use wire::message::encode;
 /// The timeouts for handing over the replicaset and the Raft leadership.
 const REPLICASET_MS: u64 = 2_000;
 const RAFT_MS: u64 = 1_000;
-/// The time that each later step gets even when `role_drain_s` is used up.
+/// The minimum time for each later shutdown step, even when `role_drain_s` is used up.
 const STEP: Duration = Duration::from_secs(1);
 const ROLES_MS: u64 = 2_000;
 const RELEASE_MS: u64 = 3_000;
-/// Exceeds the total time of all steps after `role_drain_s`. docs/operating.md and the systemd unit depend on it.
+/// The seconds added to `role_drain_s` to get the shutdown timeout; more than all later shutdown steps take.
+/// docs/operating.md and the systemd unit depend on it.
 const MARGIN_S: usize = 20;
 
 /// Starts tracking running work, and keeps Tarantool's timeout for shutdown triggers above the time that a shutdown may

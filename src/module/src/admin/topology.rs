@@ -69,7 +69,8 @@ pub fn switch_master(
     if master == to {
         return Ok(to);
     }
-    Err(Error::new(Code::Conflict, format!("instance \"{to}\" did not catch up: \"{master}\" is the master")))
+    let message = format!("switchover failed: instance \"{to}\" did not catch up: \"{master}\" is the master");
+    Err(Error::new(Code::Conflict, message))
 }
 
 /// `picodata.set_setting(name, value)`; nil resets it to its default.

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// Further jobs wait for a free fiber.
+/// The maximum number of fibers that run jobs for worker threads. Further jobs wait for a free fiber.
 const FIBERS_MAX: usize = 512;
 /// An idle fiber exits after this time.
 const IDLE_MS: u64 = 5_000;
@@ -59,7 +59,7 @@ pub fn submit(job: Job) {
                 log::error!("no fiber for a worker thread's request: {error}");
                 fibers.jobs.borrow_mut().clear();
             }
-            // The running fibers will pick the job up.
+            // No fiber could be started, but a running one will pick the job up.
             Err(_) => {}
         }
     }

@@ -29,7 +29,7 @@ pub async fn on_tx_fiber<T: Send + 'static>(f: impl FnOnce() -> Result<T> + Send
     send_to_tx(f, fibers::submit).await
 }
 
-/// Sends `f` to the tx thread, where `start` runs it, at once or later.
+/// Sends `f` to the tx thread and awaits its result. `start` is called there, and either runs the job or queues it.
 async fn send_to_tx<T: Send + 'static>(
     f: impl FnOnce() -> Result<T> + Send + 'static,
     start: impl FnOnce(fibers::Job) + Send + 'static,

@@ -149,7 +149,7 @@ pub fn is_in_task() -> bool {
 pub fn add_follow_up(task: Task) -> Result<()> {
     let running = running();
     let scope = running.as_ref().and_then(|running| running.task.as_ref());
-    let mut follow_ups = scope.ok_or_else(|| Error::internal("no handler is running"))?.follow_ups.borrow_mut();
+    let mut follow_ups = scope.ok_or_else(|| Error::internal("no task handler is running"))?.follow_ups.borrow_mut();
     if follow_ups.len() >= FOLLOW_UPS_MAX {
         let error = Error::new(Code::LimitExceeded, format!("a task has {FOLLOW_UPS_MAX} follow-ups at most"));
         return Err(error.with_hint("let the last follow-up submit the remaining tasks"));

@@ -30,7 +30,7 @@ const REPLAN_MS: u64 = 50;
 const REPLAN_SOON_MS: u64 = 5;
 /// How often the leader confirms its leadership with a majority. Leases depend on these rounds.
 const ROUND_MS: u64 = 50;
-/// The timeout of one such round.
+/// The timeout of one round in which the leader confirms its leadership with a majority.
 const ROUND_TIMEOUT_MS: u64 = 500;
 /// How often masters are queried for the sizes of their buckets; more often while some are unknown.
 const SURVEY_S: f64 = 1.0;
@@ -41,7 +41,7 @@ thread_local! {
     static WAKEUP: RefCell<Option<Rc<Event>>> = const { RefCell::new(None) };
 }
 
-/// Starts the fiber.
+/// Starts the fiber that runs the governor whenever this instance is the Raft leader.
 pub fn start(node: &'static Node) -> Result<()> {
     let wakeup = Rc::new(Event::new()?);
     WAKEUP.with_borrow_mut(|slot| *slot = Some(Rc::clone(&wakeup)));
@@ -264,7 +264,7 @@ fn is_over(node: &Node, term: u64) -> bool {
     !node.raft.is_leader() || status.term != term
 }
 
-/// The node, for handlers of this module.
+/// Returns the running instance, for the governor's RPC handlers.
 fn node() -> Result<&'static Node> {
     node::get()
 }

@@ -149,7 +149,8 @@ impl Observer {
         if fiber::is_cancelled() {
             return false;
         }
-        // A process that starts there without data must learn of the cluster before it founds another.
+        // Connect at once when the address starts to listen again: a process without data must learn of this cluster
+        // before it founds another.
         let was_listening = self.was_listening.replace(!is_gone);
         if !is_gone
             && !is_me

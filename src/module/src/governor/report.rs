@@ -40,10 +40,11 @@ pub struct Report {
     /// The members that this instance follows, by address, and the master term that this is for.
     pub follows: Option<(u64, BTreeSet<String>)>,
     pub schema: Option<(SchemaChangeId, Option<String>)>,
-    /// The term that this instance was fenced for, and the rows that it has.
+    /// The master term for which this instance stopped replicating (was fenced), and its vector clock.
     pub fenced: Option<(u64, MemberPosition)>,
     pub stuck: BTreeSet<InstanceName>,
-    /// As a master: its term, and the replicas that have caught up, each with the version of its catalog record.
+    /// Reported by a master: its master term, and the replicas that have caught up with it, each with the version of
+    /// its catalog record.
     pub in_step: Option<(u64, BTreeMap<InstanceName, u64>)>,
 }
 

@@ -114,5 +114,6 @@ fn check_role(node: &Node, version: u64, deadline: Deadline) -> Result<()> {
     node.wait_for(deadline, "the leader's catalog", |state| (state.version >= version).then_some(()))?;
     let topology = &node.state().topology;
     let is_same = topology.replicaset(&topology.instance(&node.me.name)?.replicaset)?.version <= version;
-    if is_same { Ok(()) } else { Err(Error::new(Code::Conflict, "the replicaset has changed meanwhile")) }
+    let message = "the replicaset has changed since the governor sent this request";
+    if is_same { Ok(()) } else { Err(Error::new(Code::Conflict, message)) }
 }

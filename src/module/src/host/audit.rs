@@ -86,14 +86,14 @@ fn open_error(path: &Path, error: &std::io::Error) -> Error {
 /// An event in the writer's queue.
 struct Line {
     at: SystemTime,
-    /// Its fields as JSON, each preceded by a comma.
+    /// The audit event's fields as JSON, each preceded by a comma.
     fields: Vec<u8>,
     statement: Option<Statement>,
     /// The number of lines dropped before this one.
     lost: u64,
 }
 
-/// The field `text`. The writer masks its passwords, since that takes too long for the tx thread.
+/// The SQL text of an audit event. The writer thread masks its passwords, since that takes too long for the tx thread.
 pub struct Statement {
     pub text: String,
     pub mask_passwords: fn(&str) -> String,

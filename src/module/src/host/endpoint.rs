@@ -150,7 +150,7 @@ pub fn register_with_check(name: &'static str, handler: Handler, access_check: O
     });
 }
 
-/// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `Work::Client`.
+/// Sets how a graceful shutdown treats calls of a registered function. User-facing ones default to `WorkKind::Client`.
 pub fn set_work_kind(name: &str, work: WorkKind) {
     find(name).inspect(|endpoint| endpoint.work.set(Some(work)));
 }

@@ -29,7 +29,7 @@ static START_COMMAND: OnceLock<StartCommand> = OnceLock::new();
 
 /// Whether the process restarts when Tarantool exits with an error.
 static RESTARTS_ON_FAILURE: AtomicBool = AtomicBool::new(false);
-/// The pause before that restart.
+/// The pause before the process restarts after Tarantool exits with an error.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// Whether `SIGTERM` has arrived since our handler was installed. Tarantool handles signals only between fibers.
 static IS_TERMINATING: AtomicBool = AtomicBool::new(false);

@@ -19,7 +19,7 @@ const NET_MSG_MAX: u64 = 16_384;
 
 /// How long a change of upstreams waits for this instance's own rows; after that the caller polls for them.
 const OWN_ROWS_SYNC_S: u64 = 1;
-/// The connect timeout for the members from which those rows are fetched.
+/// The connect timeout for the members from which this instance fetches its own lost rows.
 const CONNECT_S: u64 = 5;
 
 /// Prefixes of the `log` option that do not name a file.

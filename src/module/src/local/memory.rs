@@ -39,7 +39,7 @@ fn fetch_stats() -> Result<MemtxStats> {
     fetch("usage")
 }
 
-/// Refreshes the free slots. Only half of them are counted, because other writers may take some.
+/// Refreshes the count of free memtx tuple slots. Only half are counted, because other writers may take some.
 fn refresh_free_slots() -> Result<()> {
     let slots: Vec<(i64, i64)> = fetch("free_slots")?;
     FREE_SLOTS.set(slots.into_iter().map(|(size, free)| (size, free / 2)).collect());
@@ -70,7 +70,7 @@ pub fn check_row_fits(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result
         return Ok(());
     }
     let left = fetch_stats()?.left();
-    // Refresh early, because replicated writes are not counted here.
+    // Cache only part of the free memory, so that it is checked again early: replicated writes are not counted here.
     LEFT.set((left / 2).min(REFRESH_AFTER_BYTES));
     if left > slab(wanted) {
         return Ok(());

@@ -7,7 +7,7 @@ use model::{Code, Error, Result};
 /// A system space: id, name, and the format's (name, type) pairs; the first field is the primary key.
 pub type SpaceSpec = (u32, &'static str, &'static [(&'static str, &'static str)]);
 
-/// The space of notes. It is not replicated.
+/// The instance's local key-value space. It is not replicated.
 pub const LOCAL_STATE_SPACE: Space = Space(515);
 pub const LOCAL_STATE_SPEC: SpaceSpec =
     (LOCAL_STATE_SPACE.0, "_pico_marks", &[("key", "string"), ("value", "varbinary")]);
@@ -25,7 +25,7 @@ pub const BARRIER_KEY: &str = "barrier";
 pub const BOOT_ID_KEY: &str = "machine";
 /// Whether all of this instance's writes are synced to disk: 1 or 0.
 pub const SYNCED_KEY: &str = "forced";
-/// The last term whose master this instance followed or was.
+/// The key that stores the last master term in which this instance was the master or replicated from it.
 pub const SEEN_TERM_KEY: &str = "seen";
 /// The time of this instance's last graceful shutdown, in microseconds since 1970.
 pub const STOPPED_KEY: &str = "stopped";
@@ -35,12 +35,13 @@ pub fn migration_key(role: &str, are_written: bool) -> String {
     format!("migration {} {role}", if are_written { "written" } else { "refused" })
 }
 
-/// Writes a numeric note. Yields; all rows received earlier are in the WAL when it returns.
+/// Stores a number under a key in this instance's local state. Yields; all rows received earlier are in the WAL when it
+/// returns.
 pub fn write_number(key: &str, number: u64) -> Result<()> {
     write(key, &number.to_be_bytes())
 }
 
-/// Reads a numeric note; 0 if it does not exist.
+/// Reads a number from the local key-value space; 0 if the key does not exist.
 pub fn read_number(key: &str) -> Result<u64> {
     let Some(tuple) = LOCAL_STATE_SPACE.get(0, &index_key(key))? else { return Ok(0) };
     let mut bytes = Vec::new();
@@ -49,10 +50,10 @@ pub fn read_number(key: &str) -> Result<u64> {
     reader.array_len().map_err(corrupted)?;
     reader.str().map_err(corrupted)?;
     let number = reader.bin().map_err(corrupted)?.try_into().ok().map(u64::from_be_bytes);
-    number.ok_or_else(|| Error::new(Code::Corrupted, format!("the note \"{key}\" is not a number")))
+    number.ok_or_else(|| Error::new(Code::Corrupted, format!("local metadata \"{key}\" is not a number")))
 }
 
-/// Writes a note, inside the caller's transaction if there is one.
+/// Writes a value to the local key-value space, inside the caller's transaction if there is one.
 pub fn write(key: &str, bytes: &[u8]) -> Result<()> {
     let mut row = Vec::with_capacity(key.len() + bytes.len() + 16);
     write_array_len(&mut row, 2);
@@ -113,5 +114,5 @@ fn index_key(key: &str) -> Vec<u8> {
 }
 
 fn corrupted(error: Error) -> Error {
-    Error::new(Code::Corrupted, format!("cannot decode a local note: {}", error.message))
+    Error::new(Code::Corrupted, format!("cannot decode a local metadata record: {}", error.message))
 }

@@ -71,7 +71,7 @@ pub fn restart_without_log(old_raft_id: RaftId, members: BTreeSet<Address>) -> R
 
 /// The identity in this instance's folder. Errors: `NotReady`, `Storage`.
 pub fn identity() -> Result<Identity> {
-    folder()?.identity()?.ok_or_else(|| Error::internal("a running instance has no identity"))
+    folder()?.identity()?.ok_or_else(|| Error::internal("a running instance has no identity file"))
 }
 
 /// Clears the identity's backup flag, once the cluster knows of the restore. Errors: `NotReady`, `Storage`.

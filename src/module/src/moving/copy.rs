@@ -15,7 +15,7 @@ use wire::message::encode;
 const CHANGED_MAX: usize = 1_024;
 const CHANGED_BYTES_MAX: usize = 1 << 20;
 
-/// The progress of the scan over the buckets.
+/// The progress of the source's scan over the buckets of a move.
 #[derive(Default)]
 struct Scan {
     buckets: Vec<BucketId>,
@@ -125,7 +125,9 @@ impl MoveCopy {
         }
         self.rounds.on_sent(changed);
         let pulled = match answer {
-            PullAction::Ignore => return Err(Error::new(Code::Conflict, "the pull request is outdated")),
+            PullAction::Ignore => {
+                return Err(Error::new(Code::Conflict, "a newer request for the move's rows has superseded this one"));
+            }
             // An older build cannot store a part in which a row has the same unique key as a row of an earlier part.
             PullAction::SendAgain if reach == Granularity::Parts && self.latest.1 > 1 => {
                 PullResponse::StartOver { copy: pull.copy.clone() }
@@ -138,7 +140,7 @@ impl MoveCopy {
             PullAction::Send(PullResponse::Later) => PullResponse::Later,
             PullAction::Send(PullResponse::StartOver { copy }) => PullResponse::StartOver { copy },
             PullAction::Send(PullResponse::Slice { copy, source, number, last, .. }) => {
-                // The changed keys are in the payload.
+                // Leave `changed` empty: the payload already contains the changed keys.
                 self.latest =
                     (reply(&PullResponse::Slice { copy, source, number, last, changed: Vec::new() }, &payload)?, 0);
                 return Ok((self.latest.0.clone(), scanned_bytes));

@@ -154,7 +154,7 @@ impl Worker {
             }
             let next = self.with_retries(|| self.request_part(pull, number))?;
             if next.pulled != part.pulled {
-                return Err(Error::new(Code::Conflict, "the source replied with part of a different slice"));
+                return Err(Error::new(Code::Conflict, "the move's source sent part of another batch of rows"));
             }
             part = next;
         }
@@ -176,7 +176,8 @@ impl Worker {
             let is_needed = my_tenure(self.node, &state).as_ref() == Some(&self.me)
                 && state.topology.tenure(&self.record.from) == source
                 && state.placement.moves.get(&self.record.id).is_some_and(|m| m.phase == MovePhase::Copying);
-            // A bucket that was written to between two parts may have the same unique key in both.
+            // Do not retry `DuplicateKey`: a write between two parts of a bucket's transfer can put the same unique key
+            // in both.
             let is_final = matches!(error.code, Code::Conflict | Code::DuplicateKey | Code::LimitExceeded);
             if !is_needed || is_final || fiber::is_cancelled() {
                 return Err(error);

@@ -44,7 +44,7 @@ fn read_entry<'a>(
     let (elements, table, truncation, tuples) = (reader.array_len()?, reader.uint()?, reader.uint()?, list(reader)?);
     let keeps_other_rows = elements > 3 && reader.bool()?;
     let keys = if elements > 4 { list(reader)? } else { Vec::new() };
-    // The catalog here is at least as new as that of the rows: a table that is not known was dropped since.
+    // Skip an unknown table: the local catalog is at least as new as the sender's, so the table has been dropped.
     let Some(layout) = TableId::try_from(table).ok().and_then(|id| tables.get(id)) else { return Ok(()) };
     if !storage::get()?.truncations.has_applied(layout.table.id, truncation) {
         return Err(Error::new(

@@ -59,12 +59,12 @@ fn check_tenure(node: &Node, tenure: &Tenure) -> Result<()> {
     if lasts { Ok(()) } else { Err(Error::new(Code::Conflict, format!("{tenure} is not the master any more"))) }
 }
 
-/// Deletes the local rows of a move's buckets, and stops if the move or the tenure ends. The deletion is first recorded
-/// with `epoch`.
+/// Deletes the local rows of a move's buckets, and stops if the move or the tenure ends. First writes a receipt of the
+/// deletion with `epoch`, the buckets' ownership version.
 fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Result<()> {
     let is_wanted = || match node.state().placement.moves.contains_key(&record.id) {
         true => check_tenure(node, tenure),
-        false => Err(Error::new(Code::Conflict, "the move is over")),
+        false => Err(Error::new(Code::Conflict, "the bucket move has finished or was cancelled")),
     };
     is_wanted()?;
     bucket_audit::record_receipts([(record.buckets, Receipt::Deleted(epoch))])?;

@@ -26,9 +26,9 @@ const WHOLE_BYTES_MAX: usize = 255 << 20;
 pub enum Granularity {
     /// Whole buckets.
     Buckets,
-    /// Also buckets in parts.
+    /// Whole buckets, or parts of a bucket.
     Parts,
-    /// Also single rows, and keys to delete.
+    /// Single rows and keys to delete, in addition to whole and partial buckets.
     Rows,
 }
 
@@ -42,7 +42,7 @@ struct LastRow {
 /// The position of a read in a list of buckets.
 #[derive(Clone, Debug, Default)]
 pub struct ReadPosition {
-    /// The index of the bucket in the list.
+    /// The index of the current bucket in the list of buckets being read.
     pub bucket_index: usize,
     after: Option<LastRow>,
 }

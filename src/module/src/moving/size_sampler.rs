@@ -22,11 +22,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
-/// Takes the revision of the readings that the caller has; returns a `SizeReport`.
+/// The RPC that returns an instance's bucket sizes as a `SizeReport`. It takes the revision of the sizes that the
+/// caller already has.
 pub const SIZE_REPORT_RPC: &str = "picodata.peer.census";
 
 const FILE_NAME: &str = "picodata.sizes";
-/// How often replicas copy the sizes, and the file is written if they have changed.
+/// How often a replica fetches the bucket sizes from its master, and changed sizes are saved to a file.
 const SAVE_INTERVAL_MS: u64 = 5_000;
 /// Sizes below this total are not saved: measuring them again is fast.
 const SAVED_BYTES_MIN: u64 = 1 << 20;
@@ -34,7 +35,8 @@ const REQUEST_TIMEOUT_MS: u64 = 500;
 /// The memory overhead of a tuple, and of its entry in each index.
 const TUPLE_BYTES: u64 = 16;
 const ENTRY_BYTES: u64 = 20;
-/// After this much work, sampling sleeps for a multiple of that time: a smaller multiple when no other estimate exists.
+/// The time spent on size sampling between sleeps. Each sleep lasts a multiple of it, a smaller one when no other
+/// estimate exists.
 const SLICE_NS: u64 = 200_000;
 const PAUSE_FACTOR: f64 = 50.0;
 const URGENT_PAUSE_FACTOR: f64 = 5.0;
@@ -51,7 +53,7 @@ struct SizeEstimates {
     /// buckets that are not served here.
     bytes: Option<u64>,
     counted_s: f64,
-    /// The estimated and the measured total size of the cells sampled since the last report.
+    /// The estimated and the measured total size of the bucket ranges sampled since the last report.
     corrected: (u64, u64),
     reported: (u64, Vec<CellMeasurement>),
     saved: Vec<CellMeasurement>,
@@ -69,7 +71,7 @@ thread_local! {
     static SAMPLER: Cell<Option<&'static SizeSampler>> = const { Cell::new(None) };
 }
 
-/// Starts the fiber.
+/// Starts the fiber that samples bucket sizes.
 pub fn start(node: &'static Node) -> Result<()> {
     let (figures, worked_ns) = Default::default();
     let sampler = &*Box::leak(Box::new(SizeSampler {
@@ -208,7 +210,8 @@ impl SizeSampler {
             || decode(&internal::MEMORY.call_msgpack("is_dumping", &[0x90])?)?)
     }
 
-    /// Measures one cell. Returns false when none is due, or measuring must wait.
+    /// Measures the size of the next cell, a range of adjacent buckets. Returns false when none is due, or measuring
+    /// must wait.
     fn measure_next(&self) -> Result<bool> {
         let (tables, grid, (cell, is_unknown)) = {
             let SizeEstimates { tables, tally, .. } = &mut *self.figures.borrow_mut();
@@ -246,7 +249,7 @@ impl SizeSampler {
     fn throttle(&self, began_ns: u64, is_urgent: bool) {
         self.worked_ns.set(self.worked_ns.get() + clock::precise_ns() - began_ns);
         if self.worked_ns.get() >= SLICE_NS {
-            // Cap the pause: a very long slice was mostly time given to other processes.
+            // Cap the pause: a very long measurement mostly means that the OS was running other processes.
             fiber::sleep(
                 self.worked_ns.take().min(5 * SLICE_NS) as f64 / 1e9
                     * if is_urgent { URGENT_PAUSE_FACTOR } else { PAUSE_FACTOR },
@@ -260,8 +263,8 @@ impl SizeSampler {
         let master = &state.topology.replicaset(&state.topology.instance(&self.node.me.name)?.replicaset)?.master;
         if let Some(master) = master.as_ref().filter(|master| state.has_tiers() && **master != self.node.me.name) {
             let report = request_report(self.node, master, 0)?;
-            // The master's WAL still contains rows that it has since deleted, so rejoining needs less memory than
-            // replaying it.
+            // A replica that is out of memory can rejoin: the master's current rows may fit where its WAL, which
+            // includes since-deleted rows, does not.
             let fits = report.used_bytes < governor::fill_limit(self.node.config.memtx_memory_bytes);
             if fits && !self.node.status.lacks_memory_until.get().has_passed() {
                 history::force_rejoin(self.node, "its log needs more memory than its present rows".into())?;
@@ -276,7 +279,8 @@ impl SizeSampler {
         if readings != figures.saved && readings.iter().map(|(_, size, _)| size.total()).sum::<u64>() >= SAVED_BYTES_MIN
         {
             let (path, bytes) = (restart::data_folder()?, encode_compact(&readings)?);
-            // A busy disk must not block the tx thread, and losing the file only costs new measurements.
+            // Save on a worker thread and do not wait: a busy disk must not block the tx thread, and lost sizes can be
+            // measured again.
             crate::bridge::threads::handle()?.spawn_blocking(move || folder::save_small_file(&path, FILE_NAME, &bytes));
             figures.saved = readings;
         }

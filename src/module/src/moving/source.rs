@@ -22,9 +22,9 @@ use wire::message::decode;
 
 /// How long the error for an oversized bucket is returned from cache before the rows are read again.
 const REFUSED_MS: u64 = 60_000;
-/// How long a handler waits; shorter than its caller's timeout.
+/// How long a move's RPC handler waits for writes in flight; shorter than its caller's timeout.
 const WAIT_MS: u64 = 5_000;
-/// Tables that get their triggers in one turn of the loop.
+/// The number of tables on which change-tracking triggers are installed between two yields.
 const TABLES_PER_YIELD: usize = 20;
 
 /// An outgoing move.
@@ -33,15 +33,17 @@ struct OutgoingMove {
     storage: &'static Storage,
     /// A slice is being read: for vinyl that yields, with the copy borrowed.
     is_busy: Cell<bool>,
-    /// The catalog changed during that read, and the state machine has not been updated.
+    /// Whether the catalog changed while a slice was being read, so that the move's state machine still has to be
+    /// updated.
     is_behind: Cell<bool>,
     copy: RefCell<MoveCopy>,
-    /// The tracker, created at the first pull, and whether all writes that began before it have ended.
+    /// The tracker of changed rows, created at the destination's first pull, and whether all writes that began before
+    /// it have ended.
     tracker: RefCell<Option<(Rc<ChangeTracker>, bool)>>,
     /// The time at which closed buckets reopen if the copy is not finished; None while they are open, or closed for
     /// good.
     closed_until: Cell<Option<Deadline>>,
-    /// The cached error for a destination that accepts only whole buckets, and its expiry time.
+    /// The error that refused a destination which accepts only whole buckets, cached until this deadline.
     refused: RefCell<Option<(Deadline, Error)>>,
 }
 
@@ -85,8 +87,8 @@ impl OutgoingMove {
         closed.map(drop).inspect_err(|_| self.reopen_if(|_| true))
     }
 
-    /// Reopens the buckets before the copy is finished. Does nothing during a read, which checks the deadline itself
-    /// afterwards.
+    /// Resumes writes to the moving buckets if `is_late` says that their pause has lasted too long. Does nothing while
+    /// rows are being read, because the reader checks the deadline itself afterwards.
     fn reopen_if(&self, is_late: impl Fn(Deadline) -> bool) {
         if let Ok(mut copy) = self.copy.try_borrow_mut()
             && self.closed_until.get().is_some_and(is_late)
@@ -106,7 +108,7 @@ impl OutgoingMove {
     fn apply_catalog(&self, state: &State) -> Vec<SourceCommand> {
         let view = view(state, &self.record);
         self.tracker.borrow_mut().take_if(|_| view.phase != Some(MovePhase::Copying));
-        // A new table has had no write yet.
+        // Track tables created during the move too. They have no writes yet, so none is missed.
         if let Some((tracker, _)) = &*self.tracker.borrow() {
             self.storage
                 .tables()
@@ -243,14 +245,14 @@ fn delete_copy(node: &'static Node, outgoing: &OutgoingMove, me: &Tenure) {
         failpoint::trigger("move.dropping");
         DELETING.with(Clone::clone)?.run(Deadline::NEVER, || delete_rows(node, record, me, record.epoch))?;
         failpoint::trigger("move.dropped");
-        // Nothing is borrowed while the proposal waits.
+        // Release the `RefCell` borrow before proposing, which yields.
         let commands = outgoing.copy.borrow().machine.on_deleted();
         if commands.contains(&SourceCommand::ProposeDone) {
             node.propose(Op::MoveDone { id: record.id }, Deadline::after_ms(WAIT_MS))?;
         }
         Ok(())
     };
-    // If this tenure ends first, the next master, or this one after a restart, repeats the work.
+    // Retry until this tenure ends. The next master, or this one after a restart, then repeats the deletion.
     while let Err(error) = work() {
         log::warn!("move {}: the leftover rows are not deleted yet: {error}", record.id);
         if check_tenure(node, me).is_err() || !node.state().placement.moves.contains_key(&record.id) {
@@ -279,7 +281,7 @@ pub fn serve_pull(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     // The destination may have learned of the move first.
     let outgoing = node.wait_for(Deadline::after_ms(WAIT_MS / 10), "the move", |_| find(id).ok())?;
     if outgoing.is_busy.replace(true) {
-        return Err(Error::new(Code::NotReady, "another slice of this move is being read"));
+        return Err(Error::new(Code::NotReady, "another batch of this move's rows is being read"));
     }
     let answer = outgoing.serve_pull(node, &pull, reach);
     outgoing.is_busy.set(false);

@@ -54,7 +54,7 @@ thread_local! {
 struct Following {
     /// The ports of the upstream members.
     ports: RefCell<BTreeSet<u16>>,
-    /// Tarantool's connections to them.
+    /// The sockets of Tarantool's replication connections to the upstream members.
     sockets: RefCell<Vec<c_int>>,
     next_check_s: Cell<f64>,
 }
@@ -71,7 +71,7 @@ pub fn set_upstream_ports(ports: BTreeSet<u16>) {
     following.next_check_s.set(0.0);
 }
 
-/// Runs in each turn of the loop.
+/// Sets TCP_QUICKACK on the replication sockets. Runs in each event loop iteration.
 fn acknowledge() {
     let Some(following) = FOLLOWING.with(|cell| cell.get().copied()) else { return };
     let ports = following.ports.borrow();

@@ -36,7 +36,7 @@ impl PoolState {
     pub fn notify(&self, address: &str, event: LinkEvent) {
         let listeners = self.listeners.borrow().clone();
         for listener in listeners {
-            // The hook logs a listener's panic, which must not affect the connection.
+            // A listener's panic must not affect the connection; the panic hook has already logged it.
             let _ = guard::catch_panic(|| {
                 listener(address, event);
                 Ok(())

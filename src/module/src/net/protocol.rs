@@ -46,7 +46,7 @@ pub fn parse_version(answer: Result<Vec<u8>, CallError>) -> Result<u64, CallErro
         Ok(answer) => number(&answer).map_err(CallError::not_sent),
         // The instance is too old to have the procedure.
         Err(failure) if matches!(failure.error.code, Code::NoSuchFunction | Code::AccessDenied) => Ok(0),
-        // In any case, the request that needed the version has not been sent.
+        // Report any other failure as not sent: the request that needs the protocol version has not left this instance.
         Err(failure) => Err(CallError::not_sent(failure.error)),
     }
 }

@@ -107,7 +107,7 @@ impl Socket {
             match self.read(inbound.free_space()) {
                 Ok(Some(0)) => return Err(broken(&"the other side closed it")),
                 Ok(Some(count)) => inbound.on_read(count),
-                Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "cancelled")),
+                Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "the socket read was cancelled")),
                 Ok(None) if self.wait_readable(deadline) == Readiness::TimedOut => {
                     return Err(Error::new(Code::Timeout, "timed out waiting for a response"));
                 }
@@ -122,7 +122,9 @@ impl Socket {
         while !bytes.is_empty() {
             match self.write(&[IoSlice::new(bytes)]) {
                 Ok(Some(count)) => bytes = &bytes[count..],
-                Ok(None) if is_cancelled() => return Err(Error::new(Code::Cancelled, "cancelled")),
+                Ok(None) if is_cancelled() => {
+                    return Err(Error::new(Code::Cancelled, "the socket write was cancelled"));
+                }
                 Ok(None) if self.wait_writable(deadline) == Readiness::TimedOut => {
                     return Err(Error::new(Code::Timeout, "timed out waiting for the other side to read"));
                 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// The result of comparing an instance's actual schema with the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaInspection {
-    /// The catalog version that last changed a definition, or who can log in.
+    /// The catalog version of the last change to the schema or to the users who can log in.
     pub version: u64,
     pub digest: u64,
     /// Descriptions of the differences from the catalog.
@@ -23,7 +23,8 @@ pub struct SchemaInspection {
 pub struct LocalStatus {
     /// This process's incarnation; 0 until the cluster has registered it.
     pub incarnation: Cell<u64>,
-    /// The version of the catalog records about this instance that its reports refer to.
+    /// The version of this instance's assignment in the catalog that it has applied. Its reports to the leader refer to
+    /// this version.
     pub seen_version: Cell<u64>,
     /// Whether this incarnation has ever reported being ready.
     pub was_ready: Cell<bool>,
@@ -39,7 +40,7 @@ pub struct LocalStatus {
     pub lacks_memory_until: Cell<Deadline>,
     /// The number of buckets that it owns as a master but does not have in its data.
     pub missing_buckets: Cell<u32>,
-    /// Fires when any of these facts changed.
+    /// Fires when any field of the local status changes.
     pub changed: Event,
 }
 

@@ -68,7 +68,8 @@ pub struct Node {
 /// The address that a Raft message came from.
 pub struct RaftSender {
     address: Address,
-    /// The address in the catalog at that time. Once the catalog changes it, the catalog wins.
+    /// The sender's address in the catalog when the message arrived. If the catalog's address changes later, it takes
+    /// precedence.
     recorded: Option<String>,
 }
 

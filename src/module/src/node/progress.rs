@@ -14,7 +14,7 @@ use wire::message::encode;
 
 /// No entry takes this long to apply on a healthy instance.
 const SLOW_S: f64 = 3.0;
-/// The leader's list expires after this time.
+/// How long the leader's list of lagging instances stays valid.
 const LAGS_TTL_S: f64 = 2.0;
 
 /// An instance's report of its own progress.
@@ -22,12 +22,12 @@ const LAGS_TTL_S: f64 = 2.0;
 pub struct Progress {
     /// The index of the last applied entry.
     pub applied: u64,
-    /// The error that blocks it.
+    /// The error that keeps the instance from making progress.
     pub error: Option<String>,
     /// Whether its disk is full.
     #[serde(default)]
     pub full: bool,
-    /// None from builds that do not report it.
+    /// The picodata build that the instance runs; None if that build is too old to report it.
     #[serde(default)]
     pub build: Option<Build>,
     #[serde(default)]
@@ -47,7 +47,7 @@ pub struct Progress {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Build {
     pub version: String,
-    /// The newest format that it reads.
+    /// The newest storage format that this build can read.
     pub reads: Format,
 }
 
@@ -68,7 +68,7 @@ pub struct Lag {
     pub build: Option<Build>,
     #[serde(default)]
     pub schema: Option<SchemaInspection>,
-    /// As in `Progress`.
+    /// Whether the instance has no memory for writes as a master, or for its master's rows as a replica.
     #[serde(default)]
     pub lacks_memory: bool,
     #[serde(default)]
@@ -76,7 +76,7 @@ pub struct Lag {
 }
 
 impl Lag {
-    /// An instance that has every entry, and this schema.
+    /// Returns the `Lag` of an instance that has applied every Raft entry, with this result of its schema inspection.
     pub fn none(schema: Option<SchemaInspection>) -> Lag {
         Lag { entries: Some(0), schema, ..Lag::default() }
     }
@@ -84,11 +84,11 @@ impl Lag {
 
 /// The instances that may be lagging. The entry `OTHERS` applies to all instances that are not listed.
 pub type Lags = BTreeMap<InstanceName, Lag>;
-/// No instance has this name.
+/// The key in `Lags` whose entry applies to all instances that are not listed. No instance has this name.
 pub const UNLISTED_INSTANCES_KEY: &str = "";
 
 thread_local! {
-    /// The last list from the leader, and the time when it arrived.
+    /// The last list of lagging instances from the leader, and the time when it arrived.
     static LEADER_LAGS: RefCell<(Lags, f64)> = const { RefCell::new((Lags::new(), f64::NEG_INFINITY)) };
 }
 
@@ -155,9 +155,9 @@ fn error(node: &Node) -> Option<String> {
 #[derive(Debug, Default)]
 pub struct LastProgress {
     progress: Progress,
-    /// The number of entries that it was behind then.
+    /// The number of committed Raft entries that the instance had not applied at its last report.
     entries: u64,
-    /// The time since which it has made no progress.
+    /// The time since which the instance has lagged without applying any Raft entry.
     since_s: f64,
 }
 

@@ -32,7 +32,7 @@ const FORMAT_WAIT: Duration = Duration::from_secs(3);
 pub struct ProposalResult {
     /// Its index in the log.
     pub index: u64,
-    /// The catalog version after it.
+    /// The catalog version after the proposal was applied.
     pub version: u64,
     /// The result of a write to a global table.
     #[serde(with = "serde_bytes_option")]
@@ -40,7 +40,7 @@ pub struct ProposalResult {
 }
 
 thread_local! {
-    /// The guard of each fiber's proposals, by fiber id.
+    /// The precondition attached to each fiber's Raft proposals, by fiber id.
     static GUARDS: RefCell<BTreeMap<usize, Guard>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -150,7 +150,7 @@ fn no_leader() -> Error {
 
 fn attempt(node: &Node, entry: &[u8], deadline: Deadline) -> Result<ProposalResult> {
     check_size(entry.len())?;
-    // This instance could not learn of the outcome.
+    // Fail early if the local Raft node is not running: this instance could not learn the proposal's outcome.
     node.raft.check_running()?;
     let status = node.raft.status();
     let Some(leader) = status.leader else {

@@ -44,7 +44,8 @@ pub fn create_system_table(table: Table, deadline: Deadline) -> Result<()> {
 
 fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
-    // A batch may drop indexes that would refuse the rows of the next statement.
+    // After a DDL batch, also wait for the masters to update their spaces: a dropped index could still reject the next
+    // statement's rows.
     let is_batch = change.is_batch();
     let (index, id) = prepare(node, change, by, deadline)?;
     let over = node.wait_for(deadline, "the schema change", |state| {
@@ -87,7 +88,7 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
         let op = Op::SchemaPrepare { change: change.clone(), timeout_ms: timeout_ms(node, deadline), by };
         match node.propose(op, deadline) {
             Ok(answer) => {
-                // The entry is applied here; the change is pending or, with luck, over.
+                // The entry has been applied locally, so the schema change is pending or already finished.
                 let id = node.state().schema.prepared.get(&answer.index).copied();
                 return id
                     .map(|id| (answer.index, id))
@@ -122,7 +123,7 @@ pub struct ClusterWait {
     /// The name of the change in error messages.
     pub what: &'static str,
     pub includes: fn(&Instance) -> bool,
-    /// The local equivalent of the RPC.
+    /// The function that waits on this instance, as the RPC does on the others.
     pub local: WaitFn,
 }
 
@@ -192,8 +193,8 @@ pub fn serve_catch_up(call: &mut Call<'_>) -> Result<()> {
     serve_wait(call, wait_applied)
 }
 
-/// `picodata.peer.schema_applied(index, seconds)`: like `catch_up`, but a master also waits until its spaces are
-/// updated.
+/// `picodata.peer.schema_applied(index, seconds)`: waits until this instance has applied the Raft entry and, on a
+/// master, updated its spaces.
 pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
     serve_wait(call, wait_reconciled)
 }
@@ -206,6 +207,8 @@ pub fn serve_wait(call: &mut Call<'_>, wait: WaitFn) -> Result<()> {
     wait(node::get()?, index, Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 60.0))))
 }
 
+/// Waits until this instance has applied the Raft entry `index`.
+///
 /// Errors: `Timeout`.
 pub fn wait_applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
     let late = || Error::new(Code::Timeout, format!("entry {index} is not applied on this instance yet"));

@@ -14,7 +14,7 @@ use std::collections::{HashMap, HashSet};
 /// The most values that one statement can take.
 const NUMBERS_MAX: usize = 1_000_000;
 
-/// The unused values of a lease.
+/// The unused part of a range of sequence values that this instance has reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lease {
     from: i64,

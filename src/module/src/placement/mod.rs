@@ -140,7 +140,7 @@ pub fn latest_report(state: &State) -> PlacementReport {
 /// Waits briefly for a report on this catalog version.
 pub fn await_report(version: u64) {
     let is_there = || recent_report().filter(|heard| heard.version >= version).map(drop);
-    // The change is committed whether or not a report arrives.
+    // Ignore a timeout: the catalog change is committed whether or not a placement report arrives.
     let _ = RECEIVED
         .with(Clone::clone)
         .and_then(|news| news.wait_until(Deadline::after_ms(REPORT_WAIT_MS), "the leader", is_there));

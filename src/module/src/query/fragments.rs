@@ -71,7 +71,7 @@ pub fn count() -> usize {
     fragments(|fragments| fragments.len())
 }
 
-/// The keys of those fragments.
+/// Returns the keys of the fragments that this instance is running for other instances.
 pub fn keys() -> Vec<QueryKey> {
     fragments(|fragments| fragments.keys().cloned().collect())
 }

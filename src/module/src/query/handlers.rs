@@ -30,7 +30,8 @@ pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     let Arguments { text, params, .. } = Arguments::read(args, Settings::default())?;
     let snapshot = router::get()?.snapshot();
     let not_by_key = || {
-        Error::new(Code::Unsupported, "the transaction of a task takes only valid statements by primary key").with_hint(
+        let message = "the transaction of a task takes only valid statements that address rows by primary key";
+        Error::new(Code::Unsupported, message).with_hint(
             "try it between BEGIN and COMMIT, which takes the same; run other statements in `compute`, and submit \
              tasks with tx.submit",
         )

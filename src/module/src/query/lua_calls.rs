@@ -17,7 +17,7 @@ static LAST: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
     static COUNT: Cell<usize> = const { Cell::new(0) };
-    /// The calls that worker threads wait for, by number.
+    /// The fibers of the Lua procedure calls that worker threads wait for, by call number.
     static AWAITED: RefCell<BTreeMap<u64, FiberHandle>> = const { RefCell::new(BTreeMap::new()) };
 }
 

@@ -158,7 +158,8 @@ fn run_as_point(session: &Session, text: &str, params: &[u8], deadline: Deadline
         Some(plan) => {
             access::check(session, &plan.layout.table, point::rights(plan))?;
             match point::execute(plan, &snapshot, params, deadline) {
-                // Nothing was executed, so the worker threads can compile it again.
+                // Nothing was executed, so fall back to the worker threads, which compile the statement for the new
+                // schema.
                 Err(error) if error.code == Code::SchemaChanged => Ok(None),
                 result => result,
             }

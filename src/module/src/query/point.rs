@@ -20,7 +20,7 @@ thread_local! {
     static SPARE: RefCell<Vec<Buffers>> = RefCell::default();
 }
 
-/// Maximum size of the pool.
+/// The maximum number of buffer sets kept in `SPARE` for reuse.
 const SPARE_MAX: usize = 256;
 
 #[derive(Default)]
@@ -78,7 +78,7 @@ fn run(
         PointAction::Select(Select { columns, .. }) => {
             Some(StatementResult::Rows(select(plan, columns, route, deadline, buffers)?))
         }
-        // The response to a multi-row batch does not count the skipped rows.
+        // Leave this to the engine: the response to a multi-row operation does not count the rows skipped on conflict.
         PointAction::Insert { verb: OpKind::InsertOrSkip, .. } if is_sharded && keys > 1 => None,
         PointAction::Insert { verb, .. } => Some(StatementResult::Count(insert(*verb, route, deadline, buffers)?)),
         // Each key would be a separate transaction, so several keys are left to the worker threads, which group them.

@@ -10,7 +10,7 @@ struct QueryInfo {
     id: String,
     instance: String,
     session: i64,
-    /// Not sent by older builds.
+    /// The user who runs the query; None from older builds, which do not send it.
     user: Option<String>,
     text: String,
     seconds: f64,

@@ -42,7 +42,7 @@ pub fn next_query_number() -> u64 {
     if LAST_QUERY.load(Ordering::Relaxed) == 0 {
         let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let first = since_1970.as_nanos() as u64;
-        // Another thread may have been first.
+        // Ignore a failure: another thread has already initialized the counter.
         let _ = LAST_QUERY.compare_exchange(0, first, Ordering::Relaxed, Ordering::Relaxed);
     }
     LAST_QUERY.fetch_add(1, Ordering::Relaxed)
@@ -67,7 +67,7 @@ pub fn begin(
         if let Some(kept) = views.get(&key) {
             return Arc::clone(&kept.view);
         }
-        // The number of further scans is unknown.
+        // Pass the maximum scan count: later fragments of the query may add any number of scans to this read view.
         let view = fresh(usize::MAX);
         // Checked under the lock, so that a concurrent `end` runs entirely before or after this.
         if !is_wanted() {

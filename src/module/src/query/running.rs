@@ -44,7 +44,7 @@ struct Entry {
     began: Instant,
     deadline: Instant,
     abort: AbortHandle,
-    /// Interrupts a long-running step.
+    /// The flag that cancels the query in the middle of a long computation.
     stop: StopFlag,
 }
 
@@ -100,7 +100,7 @@ pub fn interrupted_statement_error(error: Error, began_writing: &AtomicBool) -> 
     if !is_about_waiting || !began_writing.load(Ordering::Relaxed) {
         return error;
     }
-    Error::new(Code::Unknown, format!("{}, but it had begun to write", error.message))
+    Error::new(Code::Unknown, format!("{}, but it had begun to write, so its outcome is unknown", error.message))
         .with_hint("check whether its changes were applied before trying again")
 }
 

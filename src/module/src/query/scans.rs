@@ -28,7 +28,7 @@ pub async fn open(request: ScanRequest, view: Arc<cluster::ReadView>) -> Result<
     let yields = request.table.engine == Engine::Vinyl;
     let of = Arc::clone(&view);
     let (first, kept) = match yields {
-        // Reading may wait for the disk, and rows change meanwhile.
+        // A vinyl read may yield, so track row changes from the start of the scan.
         true => bridge::on_tx(move || open_watched(&request, &of).map(|kept| (None, Some(kept)))).await?,
         false => bridge::on_tx(move || open_and_read(&request, &of)).await?,
     };

@@ -75,7 +75,7 @@ pub(super) fn schema_at_version(definitions: u64) -> Result<Arc<CatalogSchema>> 
     let known = schema.state.schema.version;
     if known != definitions {
         let code = if known < definitions { Code::SchemaChanged } else { Code::Conflict };
-        return Err(Error::new(code, "definitions have changed since the procedure was called"));
+        return Err(Error::new(code, "schema definitions have changed since the procedure was called"));
     }
     Ok(schema)
 }
@@ -107,7 +107,7 @@ pub(super) fn script_of(procedure: &Procedure) -> Result<&sql::front::routine::S
     procedure
         .script
         .as_ref()
-        .ok_or_else(|| Error::new(Code::SchemaChanged, "the procedure is no longer a single transaction"))
+        .ok_or_else(|| Error::new(Code::SchemaChanged, "the procedure was changed and is no longer one transaction"))
 }
 
 /// Runs a script up to its first sharded row, and records that row's bucket.
@@ -120,7 +120,7 @@ impl ScriptStorage for OwnerSearch {
     fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()> {
         if layout.is_sharded() {
             self.found = Some((layout.table.id, bucket));
-            return Err(Error::internal("a script was not forwarded to the owner of its rows"));
+            return Err(Error::internal("a procedure was not forwarded to the replicaset that owns its rows"));
         }
         let read = storage::get()?.run_one(operation);
         if let OpResponse::Refused(error, _) = wire::read_response(&mut Reader::new(&read))? {
@@ -143,7 +143,8 @@ impl ScriptStorage for MasterSite<'_, '_> {
         (self.steps)(operation, response).map_err(|error| match error.code {
             Code::WrongBucket if !is_first => {
                 let message = format!(
-                    "the procedure's rows are on several replicasets: a row of table \"{}\" is not with the first row",
+                    "the procedure's rows are on several replicasets: a row of table \"{}\" is not on the \
+                     replicaset of the first row",
                     layout.table.name
                 );
                 Error::new(Code::InvalidStatement, message)

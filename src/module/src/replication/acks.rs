@@ -59,10 +59,12 @@ struct Commits {
 struct Acks {
     /// Decides which members a write waits for.
     rules: RefCell<Rules>,
-    /// In the order of their targets, because commits end in the order of the log.
+    /// The fibers that wait for acknowledgements, sorted by the LSN that they wait for, because commits end in WAL
+    /// order.
     waiting: RefCell<VecDeque<Weak<AckWaiter>>>,
     timeout_ms: Cell<u64>,
-    /// This instance's LSN at the last report in which a follower lagged.
+    /// This instance's LSN when a follower was last seen lagging. If it is unchanged the next time, a row is written to
+    /// make followers report their positions.
     nudged: Cell<u64>,
 }
 
@@ -97,7 +99,7 @@ pub fn begin_commit() -> Result<CommitGuard> {
     Ok(CommitGuard { commits, number })
 }
 
-/// Marks a user function that may commit as running, until dropped.
+/// A guard that counts a user's function as running until dropped, because the function may commit transactions.
 pub struct FunctionGuard {
     commits: &'static Commits,
 }
@@ -139,7 +141,7 @@ pub fn await_visible_rows_replicated() -> Result<()> {
         waited?;
     }
     if commits.functions.get() > 0 {
-        // This write reaches the WAL after anything that those functions have committed.
+        // Commits of running user functions are not tracked, so write a barrier row, which reaches the WAL after them.
         notes::write_number(notes::BARRIER_KEY, 0)?;
     }
     wait(false).map_err(|error| match error.code {
@@ -342,8 +344,7 @@ impl Acks {
         self.rules.borrow().acknowledged(position)
     }
 
-    /// Checks that all members in sync had `target` rows of this instance, which is no longer master. Errors:
-    /// `Unknown`.
+    /// Checks, on a deposed master, that all in-sync members had its rows up to the LSN `target`. Errors: `Unknown`.
     fn check_shared(&self, target: u64) -> Result<()> {
         if self.rules.borrow().was_replicated_up_to(target) {
             return Ok(());

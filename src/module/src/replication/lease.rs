@@ -21,7 +21,8 @@ pub fn is_valid() -> bool {
     clock::since_boot_ns() < END_NS.get()
 }
 
-/// The number of leases begun so far. If it has changed, this instance was without a lease in between.
+/// Returns the number of master leases that this process has begun. A change means that it was without a lease in
+/// between.
 #[inline]
 pub fn generation() -> u64 {
     LEASE_COUNT.get()

@@ -126,7 +126,7 @@ pub fn serve_rollback(call: &mut Call<'_>) -> Result<()> {
     let (options, deadline) = read_options(node, args, &["down"])?;
     let (down, state) = (options.flag("down")?.unwrap_or(false), node.state());
     if down && state.format < FORMAT_7 {
-        // From format 7 on the catalog checks this.
+        // Check the order of down migrations here, because the catalog checks it only from cluster format 7 on.
         state.programs.check_down_order(state.programs.role(name)?)?;
     }
     let change = RoleChange::Rollback { down, at: node.me.name.clone(), now_us: clock::wall_us() };

@@ -54,7 +54,7 @@ struct Trial {
 /// The last failure of the version that should serve, and its restart delay.
 struct Backoff {
     release: Shared<Release>,
-    /// None once it runs again.
+    /// The role's last error; None once the role runs again.
     error: Option<RoleError>,
     pause_ms: u64,
     retry: Deadline,
@@ -151,8 +151,8 @@ impl Agent {
         }
     }
 
-    /// Whether the first pass may run: this instance must be online, because its catalog may be stale until then, and
-    /// the roles that this one needs must go first.
+    /// Whether the agent may start managing the role. This instance must be online, because its catalog may be stale
+    /// until then, and the agents of the role's dependencies must have run.
     fn may_begin(&self, state: &State, role: &Role) -> bool {
         let mut needs =
             role.active_releases().flat_map(|release| &release.manifest.needs).filter_map(|name| super::agent(name));
@@ -256,7 +256,8 @@ impl Agent {
         }
     }
 
-    /// Returns the retiring version if it is this release; otherwise unloads that and loads this release.
+    /// Returns this release of the role, loaded. Reuses the version that is being retired if it is the same release;
+    /// otherwise unloads that version first.
     fn obtain(&self, state: &State, release: &Shared<Release>) -> Result<Rc<LoadedRole>, RoleError> {
         if let Some((loaded, _)) = self.retiring.borrow_mut().take_if(|(old, _)| old.release.number == release.number) {
             loaded.is_retiring.set(false);
@@ -277,7 +278,7 @@ impl Agent {
         load().map(|(loaded, _)| loaded).map_err(|error| role_error("load", &error))
     }
 
-    /// Starts or stops a version according to its placement.
+    /// Starts or stops a role version, according to whether it should run on this instance.
     fn apply_placement(
         &self,
         state: &State,
@@ -371,7 +372,7 @@ impl Agent {
     }
 }
 
-/// Whether two versions must not be started at the same time.
+/// Whether two versions of a role must not run at the same time, because one is a singleton.
 fn excludes(one: &LoadedRole, other: &LoadedRole) -> bool {
     one.release.is_singleton() || other.release.is_singleton()
 }

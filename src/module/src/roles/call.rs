@@ -36,7 +36,7 @@ const FIBERS_MAX: usize = 32;
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 enum CallTarget {
     Named,
-    /// The role is placed here.
+    /// An instance on which the role runs.
     Holder,
     Master {
         bucket: BucketId,
@@ -46,13 +46,14 @@ enum CallTarget {
     },
 }
 
-/// The arguments of `serve_peer`: name, arguments, site, milliseconds, and the caller.
+/// A role function call forwarded to another instance: function name, arguments, target, timeout in milliseconds, and
+/// calling user.
 #[derive(Deserialize)]
 struct Request<'a>(&'a str, &'a Bytes, CallTarget, u64, #[serde(default)] Option<RoleId>);
 
 fn request(name: &str, args: &[u8], site: CallTarget, caller: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let (args, timeout_ms) = (Bytes::new(args), (deadline.left_s() * 1e3) as u64);
-    // Older builds refuse a fifth argument.
+    // Send `caller` only from cluster format 7 on: older builds reject a fifth argument.
     match node::get()?.state().format >= FORMAT_7 {
         true => encode(&(name, args, site, timeout_ms, caller)),
         false => encode(&(name, args, site, timeout_ms)),
@@ -148,7 +149,7 @@ pub fn serve_call_by_key(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let at = crud::call::parse_key_call(call.session(), Args::new(call.name(), &bytes)?)?;
     let caller = match authorize_call(call.session(), node, at.function, at.arguments, at.deadline) {
-        // A global function may begin with the name of a role.
+        // The name may be that of a global Lua function whose prefix happens to be a role's name.
         Err(unknown) if unknown.code == Code::NoSuchFunction => {
             return query::call::serve(call).map_err(|error| if error.code == unknown.code { unknown } else { error });
         }

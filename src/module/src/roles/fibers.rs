@@ -62,7 +62,7 @@ pub unsafe extern "C-unwind" fn group_state(l: *mut lua_State) -> c_int {
     // SAFETY: `l` comes from Lua.
     unsafe {
         return_bytes(l, || {
-            let state = match uint_arg(l, 1).map(ProgramGroup).ok_or_else(|| Error::internal("invalid group id"))? {
+            let state = match uint_arg(l, 1).map(ProgramGroup).ok_or_else(|| Error::internal("bad fiber group id"))? {
                 group if !group.is_open() => "closed",
                 group if LoadedRole::find(group.root()).is_some_and(|role| role.is_retiring.get()) => "retiring",
                 _ => "open",

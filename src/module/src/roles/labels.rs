@@ -28,7 +28,7 @@ pub(super) fn announce(node: &'static Node) {
     let set = move || propose::propose_idempotent(node, &entry, Deadline::after(TIMEOUT_DEFAULT)).map(drop);
     let report = |error| log::error!("the labels of this instance were not set: {error}");
     if set().is_err() {
-        // The cluster may be in the middle of an upgrade.
+        // During an upgrade the catalog format may not support labels yet, so retry once it does.
         let upgraded = move || {
             node.wait_for(Deadline::NEVER, "the format", |now| (now.format >= FORMAT_WITH_PROGRAMS).then_some(()))
         };

@@ -47,7 +47,7 @@ pub struct LoadedRole {
     crash: RefCell<Option<String>>,
     pub(super) next_check: Cell<Deadline>,
     pub(super) calls: Cell<usize>,
-    /// The open connections that its servers accepted before it began to retire.
+    /// The number of open connections that this role version's servers accepted before it began to shut down.
     connections: Cell<usize>,
     pub(super) is_retiring: Cell<bool>,
 }
@@ -66,7 +66,7 @@ pub(super) fn role_error(step: &str, error: &Error) -> RoleError {
     RoleError { step: step.to_owned(), error: error.to_text(ERROR_BYTES_MAX) }
 }
 
-/// The name of a function or task within its role.
+/// Strips the role prefix from a function or task name: `shop.total` becomes `total`.
 fn member(name: &str) -> &str {
     name.split_once('.').map_or(name, |(_, member)| member)
 }
@@ -100,7 +100,7 @@ impl LoadedRole {
         }
     }
 
-    /// The version that has the sandbox with this key.
+    /// Returns the loaded role version that runs in this Lua sandbox.
     pub(super) fn find(key: ProgramGroup) -> Option<Rc<LoadedRole>> {
         LOADED.with_borrow(|all| all.get(&key)?.upgrade())
     }

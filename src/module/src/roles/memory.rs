@@ -11,7 +11,7 @@ use model::Result;
 
 pub use crate::host::lua::memory_limit::{check, is_over_limit};
 
-/// The pause when no reset has helped.
+/// The pause before the next attempt, when resetting roles and procedures has not freed enough Lua memory.
 const PAUSE_S: f64 = 5.0;
 /// A procedure that uses less is not reset. Roles are reloaded regardless, as a last resort: the estimate misses memory
 /// that they hold through system libraries.
@@ -38,7 +38,7 @@ fn free_memory() -> Result<bool> {
     // Aim for 90% of the limit: just below it, all time would be spent collecting garbage.
     let collect =
         || memory_limit::run_memory_check(sandbox::collect_garbage).map(|bytes| bytes < memory_limit::limit() / 10 * 9);
-    // Far above the limit there may be no time to collect first.
+    // Far above the Lua memory limit, there may be no time to try garbage collection first.
     let is_urgent = is_above_percent(150);
     if !is_urgent && collect()? {
         return Ok(true);
@@ -78,6 +78,6 @@ fn reset_procedure(group: ProgramGroup, bytes: usize) {
         let total_mib = script::memory_bytes() >> 20;
         log::warn!("procedure {name}: reset, as Lua takes {total_mib} MiB; the procedure holds about {}", bytes >> 20);
     }
-    // Its fibers were woken, and end in this turn of the loop. Until then their stacks hold the memory.
+    // Yield so that the procedure's fibers, which the reset woke, can end: until then their stacks hold Lua memory.
     fiber::sleep_zero();
 }

@@ -56,7 +56,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 /// table, because every user can read the status of a role.
 fn obstacle(state: &State) -> Option<&'static str> {
     let relocation = state.placement.relocation.as_ref()?;
-    // A pause stops the copying, but not the deletion of the copies that are left.
+    // Pausing a relocation stops its copying, but not the deletion of leftover rows after the switch.
     Some(match relocation.is_before_switch() && !state.settings.boolean(Setting::Balance) {
         true => "a move between tiers, which is paused; run `picodata balance on`",
         false => "a move between tiers; `picodata status` shows its progress",
@@ -73,7 +73,7 @@ struct MigrationRunner<'a> {
     node: &'static Node,
     role: &'a str,
     rollout: u64,
-    /// The script as of this runner's last Raft entry, including its ticket.
+    /// The migration script as of this runner's last Raft entry, including its fencing token (ticket).
     script: MigrationScript,
 }
 

@@ -30,7 +30,7 @@ const SUSPECT_WORDS: [&str; 16] = [
     "backup",
 ];
 
-/// Further words in the names of folders whose files may not be meant to run.
+/// Words, in addition to `SUSPECT_WORDS`, that mark a folder whose migration files may not be meant to run.
 const SUSPECT_FOLDER_WORDS: [&str; 7] =
     ["archive", "archived", "deprecated", "disabled", "draft", "obsolete", "unused"];
 
@@ -61,7 +61,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         };
         files.extend(file.map_err(|error| error.with_subject(path))?);
     }
-    // A renamed file is found by its hash, which older records have in another form.
+    // A renamed migration file is recognised by its hash, which older builds computed differently.
     let mut compared = files.clone();
     let missing: Vec<&Migration> =
         applied.iter().filter(|old| files.iter().all(|file| file.name != old.name)).collect();
@@ -75,8 +75,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
     }
     check_order(&with_recorded_names(applied), &with_recorded_names(&compared))?;
     let Some(name) = suspect else { return Ok(files) };
-    let message =
-        format!("{name} has no number of its own, and its name looks like that of a down migration or a copy");
+    let message = format!("file {name} has no number of its own, and is named like a down migration or a backup copy");
     let hint = "name a down migration NAME.down.sql, give a migration its own number, and move anything else out of migrations/";
     Err(Error::new(Code::Config, message).with_hint(hint))
 }
@@ -113,7 +112,7 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     }
     if let Some(folder) = unnumbered_folders(path).find(|folder| is_suspect_folder(folder)) {
         let message =
-            format!("its folder \"{folder}\" has no number, and a name that suggests files which must not run");
+            format!("migration folder \"{folder}\" has no number, and a name that suggests files which must not run");
         return refused(&message, "move the folder out of migrations/, or rename it if its files have to run");
     }
     let MigrationText { up, down, normalized, refusal, has_inner_comment } = package.migration(path)?;
@@ -138,14 +137,13 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     let (steps_up, has_down) = (steps::parse_steps(up, true)?, down.is_some());
     steps::parse_steps(down.unwrap_or_default(), true)?;
     if let Some(object) = steps::created_then_dropped(&steps_up).filter(|_| has_inner_comment && !has_down) {
-        let message =
-            format!("it creates {object} and drops it again, so one of its comments may begin the down migration");
+        let message = format!("the migration creates {object} and drops it again: its `-- down` line may be mistyped");
         return refused(&message, "write `-- down` alone on a line where the down migration begins, or at the end");
     }
     Ok(Some(Migration { name, digest, has_down, is_half_undone: false }))
 }
 
-/// Reads a file that has the name of an applied migration. It gets the recorded hash if its statements are the same.
+/// Reads the file of an already applied migration. Keeps the recorded hash if the statements are unchanged.
 fn recognise(package: &Package, state: &State, role: &str, known: &Migration) -> Result<Migration> {
     let (name, text) = (&known.name, package.migration(&known.name)?);
     let mut file = Migration {
@@ -160,7 +158,7 @@ fn recognise(package: &Package, state: &State, role: &str, known: &Migration) ->
     }
     if let Some(earlier) = package.legacy_up_statements(name)?.filter(|up| earlier_digests(up).contains(&known.digest))
     {
-        // An older build may have run the down migration too, if it did not recognize its marker.
+        // An older build that missed the `-- down` marker ran the down statements as part of the up migration.
         file.has_down &= has_texts(&text.up, &earlier);
         file.digest = known.digest;
     } else if deployed_text(state, role, known)?.is_some_and(|deployed| deployed.normalized == text.normalized) {

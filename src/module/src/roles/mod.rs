@@ -60,7 +60,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 
 /// Fires when the roles served on this instance may have changed.
 pub fn change_event() -> Result<&'static Event> {
-    CHANGED.get().ok_or_else(|| Error::internal("roles are not started"))
+    CHANGED.get().ok_or_else(|| Error::internal("the role subsystem is not started"))
 }
 
 fn notify() {

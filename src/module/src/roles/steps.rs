@@ -95,7 +95,7 @@ pub enum Action {
     /// Inserts or updates rows of a table.
     Writes(String),
     Reads,
-    /// May remove objects that it does not name.
+    /// A statement that may remove objects that it does not name.
     Unknown,
 }
 
@@ -121,7 +121,7 @@ pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec
     // The parser needs the larger stack of a worker thread.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
         let mut steps = Vec::<Step>::new();
-        // The line in the last step's text at which the next joined statement would begin.
+        // Several statements may be joined into one step: track the line of its text at which the next would begin.
         let mut next_line = 1;
         for (number, LocatedStatement { text, line, column }) in (1..).zip(statements) {
             let start = |line_in_step| Start { line_in_step, line, column };

@@ -27,13 +27,14 @@ enum Object {
 pub struct CreatedObjects {
     rollout_and_term: (u64, u64),
     objects: BTreeSet<Object>,
-    /// Whether it has removed pre-existing rows or columns. Its own tables and columns may then hold the only copy of
-    /// that data.
+    /// Whether the rollout's migrations have removed pre-existing rows or columns. The tables and columns that they
+    /// created may then hold the only copy of that data.
     has_removed_data: bool,
 }
 
 impl CreatedObjects {
-    /// Forgets everything if it was recorded for another roll-out, or another leader may have run steps since.
+    /// Clears the list of created objects if it belongs to another rollout, or another Raft leader may have run
+    /// migration steps since.
     pub fn reset_if_stale(&mut self, rollout: u64, term: u64) {
         if self.rollout_and_term != (rollout, term) {
             *self = CreatedObjects { rollout_and_term: (rollout, term), ..CreatedObjects::default() };
@@ -143,7 +144,8 @@ fn find(state: &State, name: &ObjectName) -> Option<Object> {
             is_check.then(|| Object::Check(table.id, name.clone())).or_else(|| index(table, name))
         }
         ObjectName::Index(name) => {
-            // Of several tables with an index of this name, the oldest is the least likely to be the deploy's.
+            // Several tables may have an index of this name. Take the oldest, which this deploy is least likely to have
+            // created.
             schema.tables.values().filter_map(|table| index(table, name)).min()
         }
         ObjectName::View(name) => schema.views.contains_key(name).then(|| Object::View(name.clone())),

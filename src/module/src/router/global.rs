@@ -137,7 +137,7 @@ pub fn upsert(
         }
         let inserted = write_rows(layout, OpKind::Insert, std::iter::once(row), deadline);
         inserted.map(drop).map_err(|error| match error.code {
-            // Another write inserted it between the two steps.
+            // Another write inserted the row between this upsert's update and its insert.
             Code::DuplicateKey => Error { code: Code::Conflict, ..error },
             _ => error,
         })

@@ -65,7 +65,7 @@ impl TierRoute {
 /// A table's layout and the tiers that store its rows.
 pub struct TableRoute {
     pub layout: Arc<Layout>,
-    /// The tier's buckets; None for a global table.
+    /// The bucket routes of the table's own tier; None for a global table.
     pub tier: Option<Rc<TierRoute>>,
     /// The table's own tier and the tiers of its placement rules; all tiers for the task table.
     pub tiers: Vec<Rc<TierRoute>>,

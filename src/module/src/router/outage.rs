@@ -11,7 +11,8 @@ const WAIT_S: f64 = 10.0;
 
 #[derive(Clone, Copy)]
 struct Outage {
-    /// The latest version among the records of the members in sync. A restart of a member changes it.
+    /// The highest catalog version among the records of the replicaset's in-sync members. It changes when one of them
+    /// restarts.
     version: u64,
     since_s: f64,
 }

@@ -220,7 +220,7 @@ fn to_request_failures(failures: Vec<wire::FailedRow>, mode: OnRowError, positio
         (OnRowError::Stop, Some(first)) => first.position + 1..positions.len(),
         (OnRowError::Atomic, Some(_)) => 0..positions.len(),
     };
-    let cause = failures.first().map(|first| first.error.clone()).unwrap_or_else(|| Error::internal("no row error"));
+    let cause = failures.first().map(|first| first.error.clone()).unwrap_or_else(|| Error::internal("no row failed"));
     let is_transient = matches!(
         crud::retry::decide(AttemptFailure::Refused(cause.clone(), 0), true),
         crud::retry::RetryDecision::Wait { .. }

@@ -39,7 +39,7 @@ impl Router {
             let Some(Master::Remote(peer)) = &target.master else { continue };
             match peer.check_size(bytes, deadline) {
                 Err(failure) if failure.error.code == Code::LimitExceeded => return Err(failure.error),
-                // The write itself waits for an unreachable master.
+                // Ignore other failures: the write that follows this size check waits for an unreachable master.
                 _ => {}
             }
         }

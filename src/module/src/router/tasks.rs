@@ -60,7 +60,8 @@ impl RequestBatch {
         });
         let to_send = Rc::clone(&batch);
         let ahead = OPEN.with_borrow(|open| open.iter().filter(|other| Rc::ptr_eq(&other.target, target)).count());
-        // The fiber runs after those that are ready now, and one loop turn after the previous batch.
+        // Send after the fibers that are ready now have run, and one event loop iteration after the previous batch to
+        // this replicaset.
         fiber::spawn("pico_parcel", move || {
             (0..ahead).for_each(|_| fiber::sleep_zero());
             to_send.send();

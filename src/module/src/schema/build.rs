@@ -35,7 +35,8 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
             return Ok(());
         }
         all.iter().try_for_each(|work| build_table(node, pending, work))?;
-        // A new master must have the rows in the form that the commit requires.
+        // Wait for the in-sync members: if one becomes master, it must have the rows in the form that the committed
+        // schema change requires.
         if all.iter().any(|work| work.rows == RowWork::Backfill) || pending.change.parts().iter().any(makes_durable) {
             acks::await_in_sync().map_err(|error| Error { code: Code::NotReady, ..error })?;
         }

@@ -28,7 +28,7 @@ thread_local! {
     static REQUESTED_VERSION: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Starts the fiber that inspects.
+/// Starts the fiber that compares Tarantool's schema with the catalog and repairs differences.
 pub fn start(node: &'static Node) -> Result<()> {
     let due: &'static WorkSignal = Box::leak(Box::new(WorkSignal::new()?));
     DUE.set(Some(due));
@@ -50,7 +50,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// Schedules an inspection if the schema or the logins changed in the catalog.
+/// Schedules a comparison of Tarantool's schema with the catalog, if the catalog's schema or logins have changed.
 pub fn on_change(state: &State) {
     if REQUESTED_VERSION.replace(version(state)) != version(state) {
         wake();

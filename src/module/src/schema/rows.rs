@@ -13,7 +13,7 @@ use crud::{Layout, RowWriter};
 use model::{Code, Engine, Error, Result};
 use std::sync::Arc;
 
-/// Limits of one slice, after which the fiber yields.
+/// The most rows and bytes that are validated or backfilled between two yields.
 const SLICE_ROWS: usize = 256;
 const SLICE_BYTES: usize = 256 << 10;
 /// The timeout for Raft entries to be applied here. After it, the leader must repeat its request.
@@ -64,7 +64,7 @@ pub fn prepare(node: &Node, change: SchemaChangeId, work: &TableWork) -> Result<
 /// Errors: `SchemaChanged` when the change is over.
 pub fn check_pending(node: &Node, change: SchemaChangeId) -> Result<()> {
     let is_pending = node.state().schema.pending.as_ref().is_some_and(|pending| pending.id == change);
-    if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change is over")) }
+    if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change has already ended")) }
 }
 
 /// Rewrites the rows with these keys, retrying after a conflict with another writer.
@@ -113,8 +113,8 @@ fn backfill_through_raft(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Res
     }
     let state = node.state();
     if state.topology.replicasets.keys().next() != Some(&state.topology.instance(&node.me.name)?.replicaset) {
-        // Wait for the rows themselves to be backfilled, because the first replicaset may leave the cluster before it
-        // has finished.
+        // The first replicaset's master does the backfill. Wait on the rows and not on that replicaset, which may leave
+        // the cluster before it finishes.
         let is_short = |key: &Vec<u8>| {
             let row = Space(work.table.id).get(0, key).ok().flatten();
             row.is_some_and(|row| field_of(&row.to_vec(), work.table.columns.len() - 1).is_none())

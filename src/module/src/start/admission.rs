@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::message::{decode, encode};
 
-/// Shorter than the joining instance's own timeout, so that it gets the error.
+/// The timeout for handling a join request. It is shorter than the joining instance's own, so that the instance gets
+/// the error.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// `picodata.peer.discover` on a member. The caller is another member, or is looking for a cluster.
@@ -111,7 +112,7 @@ fn await_replaced_offline(node: &Node, joining: &JoiningInstance, deadline: Dead
     let Some(old) = &joining.predecessor else { return };
     let timeout = Deadline::after_ms(2 * node.state().settings.count(Setting::OfflineAfterMs) as u64);
     let is_offline = |state: &State| state.topology.instances.get(old).is_none_or(|old| !old.is_online()).then_some(());
-    // If it stays online, the catalog refuses with the reason.
+    // Ignore a timeout: if the old instance stays online, the catalog rejects the join and gives the reason.
     let _ = node.wait_for(deadline.min(timeout), "the instance to go offline", is_offline);
 }
 

@@ -53,7 +53,7 @@ pub enum DiscoveryOutcome {
 /// Errors: `Config`.
 pub fn check_advertise(config: &Config) -> Result<()> {
     if config.advertise == config.listen {
-        // If another instance ran there, binding the address would fail anyway.
+        // No probe is needed: if another instance used the listen address, binding it would fail.
         return Ok(());
     }
     let hello = encode(&Discovery::new(&config.cluster, &config.name, config.advertise.clone(), []).hello())?;

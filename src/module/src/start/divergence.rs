@@ -169,7 +169,7 @@ impl<'a> DivergenceCheck<'a> {
     /// Errors: `Timeout`, and errors from querying the members.
     fn wait_until_released(&self, answer: HistoryResponse) -> Result<()> {
         if answer.address != self.config.advertise.to_string() {
-            let message = format!("the cluster expects this instance at {}", answer.address);
+            let message = format!("the catalog lists this instance at another address, {}", answer.address);
             return Err(Error::new(Code::Unreachable, message));
         }
         let incarnation = Rc::new(Cell::new(answer.incarnation));
@@ -190,7 +190,8 @@ impl<'a> DivergenceCheck<'a> {
             match self.fetch_history(WAIT_MS, deadline) {
                 Ok(answer) if answer.can_discard_data() => break Ok(()),
                 Ok(answer) if (answer.is_needed && is_readable) || deadline.has_passed() || fiber::is_cancelled() => {
-                    break Err(Error::new(Code::Timeout, "timed out waiting until this instance is not needed"));
+                    let message = "timed out waiting for permission to discard this diverged replica's data";
+                    break Err(Error::new(Code::Timeout, message));
                 }
                 Ok(answer) => incarnation.set(answer.incarnation),
                 Err(error) => break Err(error),
@@ -228,7 +229,7 @@ impl<'a> DivergenceCheck<'a> {
         }
         let is_done = || (pending.get() == 0 || matches!(&*answered.borrow(), Some(Ok(_)))).then_some(());
         heard.wait_until(deadline, "the changes of master", is_done)?;
-        answered.take().unwrap_or_else(|| Err(Error::new(Code::Unreachable, "no member answered")))
+        answered.take().unwrap_or_else(|| Err(Error::new(Code::Unreachable, "no cluster member answered")))
     }
 }
 

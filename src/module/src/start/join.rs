@@ -27,7 +27,7 @@ pub struct JoinRequest {
     pub reads: Format,
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// The name of the dead instance that it replaces.
+    /// The name of the dead instance that the joining instance replaces.
     #[serde(default)]
     pub succeeds: Option<String>,
 }

@@ -60,7 +60,8 @@ pub fn check(config: &Config, me: &LocalIdentity, state: &State) -> Result<()> {
         return Err(expelled_error(&me.name));
     }
     if let Some(address) = answers.iter().find_map(|answer| answer.runs_at.as_ref()) {
-        let message = format!("instance \"{}\" runs at {address}, and data_dir holds a copy of its data", me.name);
+        let message =
+            format!("instance \"{}\" runs at {address} already, and data_dir holds a copy of its data", me.name);
         return Err(Error::new(Code::NameTaken, message)
             .with_hint("stop that one first, or start the copies where they cannot reach the original cluster"));
     }

@@ -43,7 +43,7 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first and the longest pause before a failed copy is retried.
 const COPY_PAUSE_S: f64 = 0.2;
 const COPY_PAUSE_MAX_S: f64 = 30.0;
-/// The pause before a copy that cannot be opened is discarded.
+/// The pause before discarding storage that was copied from the master but cannot be opened.
 const REOPEN_PAUSE_S: f64 = 1.0;
 
 thread_local! {
@@ -213,7 +213,7 @@ enum StorageOrigin {
     /// No storage yet: the instance is the first member of its replicaset.
     Empty,
     Own,
-    /// Its own storage, except for the Raft log, which has lost its tail.
+    /// The instance's existing storage, but without the Raft log, whose last entries were lost.
     WithoutLog,
     /// A copy of another member's storage.
     Copied,
@@ -289,7 +289,8 @@ fn join_and_copy(
             return Ok((placed, None));
         };
         if let JoinStage::Member { cluster_id, .. } = &identity.stage {
-            // It has lost its data, including the Raft log and votes that others rely on, so it needs a new identity.
+            // This instance has lost its data, including the Raft log and votes that others rely on, so it needs a new
+            // identity.
             log::warn!("instance {} has lost its data, and rejoins without any", config.name);
             let new_identity = identity.for_rejoin(uuid::random()?, cluster_id, BTreeSet::new());
             folder.set_identity(&new_identity)?;
@@ -316,7 +317,7 @@ fn obtain_membership(config: &Config, identity: &Identity) -> Result<(Identity, 
         JoinStage::Member { bootstrap: true, .. } if identity.is_making_storage => {
             return Ok((Identity { is_making_storage: false, ..identity.clone() }, None));
         }
-        // It has no data but belongs to an existing cluster, so it must not found another.
+        // This instance has no data but belongs to an existing cluster, so it must not bootstrap a new one.
         JoinStage::Member { .. } => match discover::find(config, identity)? {
             DiscoveryOutcome::NoCluster => return Err(no_members_error(config)),
             found => found,
@@ -326,7 +327,9 @@ fn obtain_membership(config: &Config, identity: &Identity) -> Result<(Identity, 
             DiscoveryOutcome::Cluster { cluster_id: cluster_id.clone(), answer }
         }
         JoinStage::Joining => discover::find(config, identity)?,
-        JoinStage::WithoutLog { .. } => return Err(Error::internal("an instance that has data must not copy storage")),
+        JoinStage::WithoutLog { .. } => {
+            return Err(Error::internal("an instance that has data must not copy another member's data files"));
+        }
     };
     let (stage, donor) = match found {
         DiscoveryOutcome::NoCluster => {

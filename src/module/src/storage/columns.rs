@@ -28,7 +28,7 @@ const WRITES_MAX: usize = 1_024;
 const WRITES_PER_CHUNK_MAX: usize = 512;
 /// When memory is short, a copy is evicted if it was not read during this many scans of any table.
 const SCANS_UNUSED_MAX: u64 = 256;
-/// The number of scans for which a columnar copy is kept when it covers different buckets than the scan requests.
+/// The number of scans of a different set of buckets that a table's columnar copy survives.
 const SCANS_OF_OTHER_BUCKETS_MAX: u64 = 16;
 
 static BUDGET: LazyLock<Arc<ColumnCacheBudget>> = LazyLock::new(Arc::default);
@@ -42,7 +42,7 @@ struct Copies {
     by_table: HashMap<TableId, ColumnarCopy>,
     /// The versions of tables that were scanned in full at least once.
     scanned_versions: HashMap<TableId, u64>,
-    /// Counts the full scans.
+    /// The number of full scans so far, used as a clock to find columnar copies that were not read recently.
     scans: u64,
 }
 
@@ -50,7 +50,7 @@ struct ColumnarCopy {
     chunks: ChunkCache<ChunkColumns>,
     /// The sequence number of the last scan that read this copy.
     last_scan: u64,
-    /// The number of writes to the table since the last scan.
+    /// The number of writes to the table since the last scan. Too many cause the columnar copy to be dropped.
     writes: usize,
     /// Whether the copy is about to be dropped.
     is_being_dropped: bool,
@@ -101,7 +101,7 @@ fn discard<T: Send + 'static>(memory: Vec<T>) {
     }
 }
 
-/// Returns the start position of a full scan in the table's copy; None when the table has no copy.
+/// Returns the start position of a full scan in the table's columnar copy; None when the table has no such copy.
 ///
 /// Errors: any Tarantool error.
 pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<ChunkPosition>> {
@@ -134,7 +134,8 @@ impl Copies {
         self.by_table.extract_if(|table, copy| is_wanted(*table, copy)).collect()
     }
 
-    /// Returns the start position in the copy of these buckets, if there is one, and the evicted copies.
+    /// Starts a full scan. Returns its start position in the columnar copy of these buckets, if there is one, and the
+    /// copies that were evicted.
     fn begin(
         &mut self,
         layout: &Layout,
@@ -203,7 +204,7 @@ pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>, now
         !copy.is_being_dropped && copy.writes >= WRITES_MAX + copy.chunks.count() * WRITES_PER_CHUNK_MAX
     });
     if is_too_much {
-        // The trigger cannot be removed while it runs.
+        // Drop the columnar copy later: that removes this trigger, which cannot be done while it runs.
         let is_going = inbox::post(move || {
             drop_copies(COPIES.with_borrow_mut(|copies| {
                 copies.scanned_versions.remove(&table);

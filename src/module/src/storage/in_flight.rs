@@ -30,7 +30,8 @@ impl InFlightWrites {
         Rc::clone(&self.cohort.borrow())
     }
 
-    /// Registers a writing function until the result is dropped.
+    /// Registers a user's function that may write to this bucket. It counts as in flight until the returned value is
+    /// dropped.
     pub fn begin_function(&self, bucket: BucketId) -> Rc<()> {
         let (running, mut functions) = (Rc::default(), self.functions.borrow_mut());
         if functions.len() == functions.capacity() {

@@ -27,7 +27,8 @@ static LUA: Script = Script { name: c"=picodata.index_build", source: include_st
 const ATTEMPTS_MAX: usize = 3;
 
 thread_local! {
-    /// The table whose writes are blocked during the last attempt. The schema reconciler builds one index at a time.
+    /// The table whose writes are blocked during the final attempt to build its index. The schema reconciler builds one
+    /// index at a time.
     static LOCKED: Cell<Option<TableId>> = const { Cell::new(None) };
 }
 
@@ -106,7 +107,7 @@ fn flush_log() -> Result<()> {
     notes::write_number(notes::BARRIER_KEY, 0)
 }
 
-/// The trigger on a table's space, for one attempt.
+/// A trigger on a table's space that detects rolled-back writes during one attempt to build an index.
 struct RollbackWatch(TableId);
 
 impl RollbackWatch {

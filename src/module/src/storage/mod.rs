@@ -46,7 +46,7 @@ use truncation::Truncations;
 #[derive(Debug, Default)]
 pub struct TableSet {
     by_id: HashMap<TableId, Arc<Layout>>,
-    /// Names of the tables that are left out because their rows are lost.
+    /// The names of the tables that are not served because this replicaset has lost their spaces and rows.
     lost: HashMap<TableId, String>,
 }
 
@@ -261,7 +261,8 @@ impl Storage {
         }
     }
 
-    /// Whether no table waits for a truncation.
+    /// Whether every table is served, apart from those whose space is lost: none is waiting for a TRUNCATE to be
+    /// applied.
     fn serves_all(&self) -> bool {
         let served = self.served_tables.borrow();
         served.by_id.len() + served.lost.len() == self.tables.borrow().by_id.len()

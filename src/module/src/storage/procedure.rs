@@ -39,7 +39,8 @@ pub fn mark_not_retryable(error: Error) -> Error {
     if !error.code.is_retryable() {
         return error;
     }
-    let message = format!("{}: {}, after the function had begun", error.code.name(), error.message);
+    let message =
+        format!("{}: {}, after the function had begun, so its outcome is unknown", error.code.name(), error.message);
     Error::new(Code::Unknown, message).with_hint("check whether its changes were applied before trying again")
 }
 

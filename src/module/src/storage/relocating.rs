@@ -57,7 +57,8 @@ pub(super) fn is_task_hidden(layout: &Layout, tuple: &[u8]) -> bool {
     old_and_new_bucket(layout, tuple).is_some_and(|(_, shadow)| bucket_of_stored(tuple) == Ok(shadow))
 }
 
-/// Lifts the seal once the catalog has left the sealed stage. Until then the rows may change tier at any time.
+/// Unblocks access to relocating tables once the catalog has left the stage in which they were blocked. Until then
+/// their rows may change tier at any time.
 pub(super) fn install(state: &State) {
     let stage = state.placement.relocation.as_ref().map(|relocation| relocation.stage());
     SEAL.set(SEAL.get().filter(|(sealed, _)| Some(*sealed) == stage));

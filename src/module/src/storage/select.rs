@@ -59,7 +59,7 @@ impl Storage {
         let before = self.generation(id).ok_or_else(|| self.served_tables().missing_table_error(id))?;
         let served = self.served_tables();
         served.check_present(layout)?;
-        // The current layout decides which rows are hidden.
+        // Use the table's current layout, which determines the rows that a relocation hides.
         let present = served.layout(id).ok_or_else(|| served.missing_table_error(id))?;
         check_tiering_version(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
@@ -89,7 +89,7 @@ impl Storage {
         is_open && self.holds_only(layout, buckets)
     }
 
-    /// Whether the space holds the rows of these buckets and no others, and knows how many they are.
+    /// Whether the space's tuple count is exactly the number of rows in these buckets.
     pub(super) fn holds_only(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
         let is_exact = layout.table.engine == Engine::Memtx && !layout.table.is_relocating();
         is_exact

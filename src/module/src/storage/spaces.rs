@@ -113,7 +113,7 @@ fn uniqueness(row: &[u8]) -> Result<(u32, bool)> {
         }
         reader.skip().map_err(broken)?;
     }
-    // Tarantool's default.
+    // An index without the `unique` option is unique by default in Tarantool.
     Ok((index, true))
 }
 
@@ -144,7 +144,8 @@ pub fn create_or_update(table: &Table) -> Result<()> {
     match find_space(table.id)? {
         Some(space) if name_of(&space)? == table.name => {}
         Some(space) => {
-            let message = format!("space {} is named \"{}\", not \"{}\"", table.id, name_of(&space)?, table.name);
+            let message =
+                format!("Tarantool space {} is named \"{}\", not \"{}\"", table.id, name_of(&space)?, table.name);
             return Err(Error::new(Code::AlreadyExists, message));
         }
         None => return create_all(table),

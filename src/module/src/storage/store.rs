@@ -14,7 +14,7 @@ use crud::{Layout, RowWriter};
 use model::{Code, Durability, Engine, Error, Result, TableId, msgpack};
 use std::sync::Arc;
 
-/// A store for one local transaction: its own, or the caller's if `begin` is never called.
+/// Access to Tarantool's spaces within one transaction: its own, or the caller's if `begin` is never called.
 #[derive(Default)]
 pub struct BoxStore {
     transaction: Option<Transaction>,
@@ -24,7 +24,7 @@ pub struct BoxStore {
 }
 
 impl Store for BoxStore {
-    /// Tarantool's savepoint, and the length of `undo` if that is kept.
+    /// Tarantool's savepoint, and the length of our own undo log if one is kept.
     type Savepoint = (Savepoint, Option<usize>);
 
     fn begin(&mut self) -> Result<()> {

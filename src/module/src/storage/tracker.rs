@@ -21,11 +21,12 @@ pub struct RowKey {
     pub table: TableId,
     /// The key in the primary index.
     pub key: Vec<u8>,
-    /// The row's bucket at the destination.
+    /// The bucket of the row's copy at the destination of the move or relocation.
     pub bucket: BucketId,
 }
 
-/// Returns the bucket of a tuple's copy; None if the tuple is not copied.
+/// A function that returns the destination bucket of a tuple in a move or relocation; None if the tuple is not
+/// transferred.
 pub type Destination = fn(&Layout, &[u8]) -> Option<BucketId>;
 
 pub struct ChangeTracker {

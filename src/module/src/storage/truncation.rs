@@ -81,7 +81,8 @@ pub fn last_applied(table: TableId) -> SchemaChangeId {
     mark(table).unwrap_or(0)
 }
 
-/// Like `last_applied`, but None for a table that this replicaset has never had.
+/// Returns the last TRUNCATE applied to a table's local rows, or 0 if there was none. None for a table that this
+/// replicaset has never had.
 pub fn mark(table: TableId) -> Option<SchemaChangeId> {
     let row = TRUNCATIONS.get(0, &key(table)).ok()??.to_vec();
     let mut reader = Reader::new(&row);
@@ -95,6 +96,8 @@ pub fn ensure_mark(table: TableId) -> Result<()> {
     if mark(table).is_some() { Ok(()) } else { set_mark(table, 0) }
 }
 
+/// Records `change` as the last TRUNCATE applied to the table.
+///
 /// Errors: any Tarantool error.
 pub fn set_mark(table: TableId, change: SchemaChangeId) -> Result<()> {
     let mut mark = Vec::with_capacity(16);

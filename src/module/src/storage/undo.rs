@@ -57,11 +57,15 @@ pub struct UndoRecord {
 }
 
 impl UndoRecord {
+    /// Saves the current row with this key, or its absence, before a write.
+    ///
     /// Errors: any Tarantool error.
     pub fn read(space: Space, key: Vec<u8>) -> Result<Self> {
         Ok(Self { row: space.get(0, &key)?, space, key })
     }
 
+    /// Writes the saved row back, or deletes the key if there was no row.
+    ///
     /// Errors: any Tarantool error.
     pub fn restore(self) -> Result<()> {
         match self.row {

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
 
-/// The key of a local record that is written only to take a position in the WAL.
+/// The key of a dummy local record. Committing it waits until all earlier transactions have ended.
 const MARK: &str = "settled";
 
 thread_local! {
@@ -82,8 +82,8 @@ pub fn mark_outcomes_unknown() {
     await_outcomes_in_background();
 }
 
-/// Starts a fiber that waits for the outcome of such transactions, unless one is running. The WAL is written in order,
-/// so when a transaction of our own ends, all earlier ones have ended too.
+/// Starts a fiber, unless one is running, that waits until the transactions begun outside picodata have committed or
+/// rolled back. The WAL is written in order, so when a transaction of our own ends, all earlier ones have ended too.
 pub fn await_outcomes_in_background() {
     if are_outcomes_known() || IS_SETTLING.replace(true) {
         return;

@@ -36,7 +36,7 @@ const SLICE_BYTES: usize = 4 << 20;
 pub const RETRY_US: i64 = 100 * MILLISECOND_US;
 const STALE_OFFERS_MAX: usize = 256;
 const ISOLATION_MS: u64 = 1_000;
-/// A row may always grow by this much, so that its error message fits.
+/// The bytes by which a task's row may grow regardless of the memory limit, so that its error message fits.
 const GROWTH_BYTES_FREE: usize = 2 << 10;
 
 /// The effects of a transaction that must be applied to the task index.
@@ -55,15 +55,15 @@ pub struct BatchEffects {
     pub due: Vec<Task>,
     /// Tasks that this transaction has taken from the task index to run.
     picked: Vec<TaskId>,
-    /// Tasks whose handlers have run. The next two flags tell whether the last handler must never run again, and
-    /// whether it has yielded.
+    /// The tasks whose handlers have run in this transaction. The next two flags tell whether the last handler must
+    /// never run again, and whether it has yielded.
     pub handled: Vec<TaskId>,
     pub is_irrevocable: bool,
     pub has_yielded: bool,
     has_read: bool,
 }
 
-/// A transaction, as its jobs see it.
+/// A transaction shared by several jobs on tasks, through which they read and write rows.
 pub struct Batch<'a> {
     rows: crud::batch::Batch<'a, BoxStore, TableSet>,
     pub effects: BatchEffects,
@@ -85,7 +85,7 @@ impl Batch<'_> {
     }
 
     /// Returns the next task that can start in the handler queues selected by `takes`. None when there is none, or too
-    /// many offers were stale.
+    /// many candidates from the task index were out of date.
     pub fn pick(&mut self, takes: impl Fn(&str, &HandlerQueue) -> bool) -> Result<Option<Task>> {
         let index = &self.effects.master.index;
         let is_first = |task: &Task| !matches!(index.borrow().wait_reason(task), Some(WaitReason::Earlier(_)));
@@ -160,7 +160,7 @@ impl BatchEffects {
             .with_hint("let tasks end, cancel dead ones, remember keys for less long, or raise task_memory_percent"))
     }
 
-    /// Schedules the picked tasks from index `from` on to be offered again.
+    /// Makes the tasks in `picked[from..]` available to workers again after `after_us` microseconds.
     fn put_back(&mut self, from: usize, after_us: i64) {
         let mut index = self.master.index.borrow_mut();
         self.picked.drain(from..).for_each(|id| index.timers.set(self.now_us + after_us, id));
@@ -171,8 +171,8 @@ impl BatchEffects {
         self.put_back(self.picked.len().saturating_sub(1), RETRY_US);
     }
 
-    /// Handles a handler that yielded. Marks its task if it is known; otherwise runs each handler in its own
-    /// transaction for a while.
+    /// Records which task's handler yielded inside the transaction. If that is unknown, makes each handler run in its
+    /// own transaction for a while.
     fn blame(&self) {
         match self.handled.last().filter(|_| self.has_yielded || self.handled.len() == 1) {
             Some(id) => _ = self.master.yielded_tasks.borrow_mut().insert(*id),
@@ -259,8 +259,8 @@ impl TaskStore for Subtransaction<'_, '_> {
         if router::get()?.snapshot().tier_of_task(task).is_some_and(|tier| !tier.contains(ledger.bucket(task.id()))) {
             return Err(master::wrong_tier_error(task.id()));
         }
-        // Exclude outgoing follow-ups from the limit for an incoming one, which may be one of them and could then never
-        // be delivered.
+        // Exclude outbox rows from the memory limit for an incoming follow-up task. It may come from this same outbox,
+        // which could then never drain.
         let excess = task.link().map_or(0, |_| ledger.master.index.borrow().outgoing_bytes());
         ledger.check_memory(task.bytes(), excess)?;
         ledger.master.index.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
@@ -312,7 +312,7 @@ pub fn run_one<T: 'static>(
     job: impl Fn(&mut Subtransaction<'_, '_>) -> Result<T> + 'static,
 ) -> Result<T> {
     let results = run(master, 1, move |batch, _| batch.run_subtransaction(&job))?;
-    results.into_iter().next().unwrap_or_else(|| Err(Error::internal("a job has no result")))
+    results.into_iter().next().unwrap_or_else(|| Err(Error::internal("a batched task operation returned no result")))
 }
 
 impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {

@@ -47,7 +47,7 @@ thread_local! {
     static POOL: Cell<Option<&'static ComputePool>> = const { Cell::new(None) };
 }
 
-/// None before this instance is a member.
+/// Returns the pool that runs the `compute` handlers of tasks; None before this instance joins the cluster.
 pub fn pool() -> Option<&'static ComputePool> {
     POOL.get()
 }
@@ -118,7 +118,8 @@ impl ComputePool {
         if self.has_suspect.get() { 0 } else { running_max.saturating_sub(self.running.borrow().len()) }
     }
 
-    /// Waits until there are handlers and free capacity, and returns the claim to send.
+    /// Waits until this instance has `compute` handlers and free capacity. Returns the request that claims tasks, and
+    /// the handlers' names.
     fn await_claim(&self, suspects: bool) -> Result<(Claim, BTreeSet<String>)> {
         let ready = || (self.free_capacity() > 0 || suspects).then(handlers).filter(|handlers| !handlers.is_empty());
         let handlers = self.changed.wait_until(Deadline::NEVER, "roles", ready)?;
@@ -139,7 +140,8 @@ impl ComputePool {
         claimed?.into_iter().try_for_each(|task| self.begin(task))
     }
 
-    /// Starts an attempt. A second fiber reports its result, because the first may be cancelled.
+    /// Starts an attempt at a task in a new fiber. A second fiber reports the result, because the first may be
+    /// cancelled.
     fn begin(&'static self, task: Task) -> Result<()> {
         let Some(token) = task.token() else { return Ok(()) };
         let end = move || {

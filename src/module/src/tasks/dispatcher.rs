@@ -47,12 +47,13 @@ impl FiberPool {
         });
         match spawned {
             Ok(_) => self.busy.set(self.busy.get() + slots),
-            // The entries taken from the task index are lost, so reload it.
+            // No fiber was started, so the entries taken from the task index are lost: reload the index.
             Err(_) => self.master.reload_index(),
         }
     }
 
-    /// Starts work on the rows that are due, if there are any and a slot is free. Returns whether it did.
+    /// Runs `work` on the due tasks in a pool fiber, if any are due and the pool is not full. Returns whether it
+    /// started.
     fn offer(
         &self,
         due: impl FnOnce() -> Vec<TaskId>,

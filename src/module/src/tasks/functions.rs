@@ -191,7 +191,7 @@ fn for_each_id(call: &mut Call<'_>, act: fn(TaskId, RoleId, Deadline) -> Result<
         return call.reply(&act(id, access::role(call.session())?, deadline)?);
     };
     if list.len() > LIST_MAX {
-        return Err(Error::new(Code::LimitExceeded, format!("a list has at most {LIST_MAX} tasks")));
+        return Err(Error::new(Code::LimitExceeded, format!("one call takes at most {LIST_MAX} tasks")));
     }
     let id = |item: &&[u8]| TaskId::parse(Reader::new(item).str().unwrap_or_default());
     let ids: Vec<TaskId> = list.iter().map(id).collect::<Result<_>>()?;
@@ -249,7 +249,7 @@ fn check_worker(state: &catalog::State, queue: &str, by: RoleId) -> Result<()> {
     let handlers = state.programs.manifests().flat_map(|manifest| &manifest.tasks);
     let outside = handlers.filter(|(_, handler)| handler.kind == HandlerKind::Outside);
     let verdicts = outside.map(|(name, handler)| (state.check_execute(by, name), handler.policy.queue.as_deref()));
-    // The error names a task of this queue, if there is one.
+    // Prefer a success; otherwise report the error for a handler of this queue, if there is one.
     let best = verdicts.min_by_key(|(verdict, of)| (verdict.is_err(), of.unwrap_or(DEFAULT_QUEUE) != queue));
     best.map_or(Ok(()), |(verdict, _)| verdict)
 }
@@ -306,7 +306,7 @@ pub fn fail(call: &mut Call<'_>) -> Result<()> {
     };
     if failure.is_postponed {
         if failure.retry_after_ms.is_none() || failure.is_final {
-            return Err(Error::new(Code::Argument, "use_attempt = false needs retry_after, and excludes give_up"));
+            return Err(Error::new(Code::Argument, "use_attempt = false needs retry_after and forbids give_up"));
         }
         require_format_7("use_attempt")?;
     }

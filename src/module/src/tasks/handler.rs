@@ -1,5 +1,5 @@
-//! Runs a task's handler inside a job. Its writes, its follow-ups and the state `done` are committed together;
-//! otherwise only its failure is.
+//! Runs a task's handler in a subtransaction. Its writes, its follow-up tasks and the state `done` are committed
+//! together; if it fails, only the failure is.
 
 use super::batch::{Batch, Subtransaction};
 use crate::crud::atomic;
@@ -19,12 +19,12 @@ pub fn to_task_failure(raised: LuaError) -> TaskFailure {
 
 /// The final transaction of an attempt, which runs the handler and records the outcome.
 pub struct Completion<'a> {
-    /// The row as it is stored, and as the handler sees it.
+    /// The task's row as it is stored; `attempt` is the version that the handler sees.
     pub stored: &'a Task,
     pub attempt: Task,
     /// A MessagePack array of statements to run before the handler, and the user to run them as.
     pub statements: Option<(&'a [u8], RoleId)>,
-    /// Whether the handler must not begin a second time.
+    /// Whether the task is at-most-once, so that its handler must never be started again.
     pub is_irrevocable: bool,
 }
 
@@ -43,7 +43,8 @@ impl Completion<'_> {
                 self.handle(part, handler).map_err(|failure| raised.insert(failure).error.clone())
             })
         };
-        // Lack of memory for its result or its follow-ups is not the task's fault.
+        // Do not count `QueueFull` as a failed attempt, unless the task runs at most once: lack of memory for its
+        // result or follow-ups is not its fault.
         let counts = |raised: &LuaError| raised.error.code != Code::QueueFull || self.is_irrevocable;
         match raised.filter(|raised| counts(raised) && !batch.effects.has_yielded) {
             Some(raised) => {

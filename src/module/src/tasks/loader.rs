@@ -58,7 +58,7 @@ fn read_slice(master: &TaskMaster) -> Result<Vec<Task>> {
                 // Repeat the stop request, which the previous master may not have sent. If a failover later loses the
                 // cancellation, the task just runs again.
                 TaskState::Running if task.is_cancelling() => compute::request_stop(master.node, &task),
-                // Check the cursor at once, because its schedule may have been dropped.
+                // Check a schedule's cursor row at once, because the schedule may have been dropped.
                 TaskState::Cursor => index.timers.set(0, task.id()),
                 _ => {}
             }

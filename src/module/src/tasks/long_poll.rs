@@ -55,7 +55,7 @@ fn targets() -> Vec<Rc<ReplicasetRoute>> {
 }
 
 impl TaskPoller {
-    /// Errors: `LimitExceeded`.
+    /// Returns the shared poller for this task filter and user, creating it if needed. Errors: `LimitExceeded`.
     pub fn of(want: &ClaimFilter, by: RoleId) -> Result<Rc<TaskPoller>> {
         POLLERS.with_borrow_mut(|all| {
             let key = (want.clone(), by);
@@ -94,7 +94,8 @@ impl TaskPoller {
                 RetryDecision::Fail(_) | RetryDecision::Wait { .. } => Ok(Vec::new()),
             });
             let is_open = |target: &Rc<ReplicasetRoute>| !self.watched.borrow().contains(&target.replicaset);
-            // A master may have responded while this worker was calling another.
+            // Check before sleeping: a master's long poll may have returned while this worker was calling another
+            // master.
             let is_woken =
                 || targets().iter().any(is_open) || !is_present() || self.changed.wait(deadline) == WaitOutcome::Woken;
             if !claimed.as_ref().is_ok_and(Vec::is_empty)
@@ -121,7 +122,8 @@ impl TaskPoller {
         false
     }
 
-    /// Claims from the masters in turn until the claim is full. With `watches`, skips those known to have no tasks.
+    /// Claims tasks from the masters in turn, up to the requested number. With `watches`, skips masters known to have
+    /// none.
     fn gather(self: &Rc<Self>, claim: &Claim, watches: bool) -> Result<Vec<Task>, AttemptFailure> {
         let (mut targets, mut claimed, mut failure) = (targets(), Vec::new(), None);
         let first = (random::number() as usize).checked_rem(targets.len());

@@ -29,7 +29,7 @@ pub struct TaskMaster {
     pub buckets: Cell<(u32, u32)>,
     /// The catalog version that queues, workers and schedules were last compared with.
     synced_version: Cell<u64>,
-    /// Wake the dispatcher and the loader, respectively.
+    /// Signals that wake the task dispatcher (`due`) and the fiber that loads task rows (`unread`).
     pub due: WorkSignal,
     pub unread: WorkSignal,
     /// Fires when new tasks may be available.
@@ -40,7 +40,8 @@ pub struct TaskMaster {
     pub yielded_tasks: RefCell<HashSet<TaskId>>,
     /// Until this time each handler runs in its own transaction, because an unidentified one has yielded.
     pub isolate_until: Cell<Deadline>,
-    /// Held while running an `apply` that may have crashed the previous master.
+    /// A lock held while running a task's `apply` handler that may have crashed the previous master, so that these run
+    /// one at a time.
     pub probation: Rc<FiberMutex>,
     /// Held while this process runs a task suspected of crashing processes, as a master or as a worker.
     pub suspect: Rc<FiberMutex>,

@@ -40,7 +40,7 @@ pub fn start(node: &'static Node) -> Result<()> {
     let master = master::open(node)?;
     let pool = compute::start(node)?;
     for event in [&storage::get()?.reassigned, roles::change_event()?] {
-        // None of this yields, so no event is missed.
+        // The loop yields only in `wait`, so it misses no notification.
         fiber::spawn("pico_task_news", move || {
             while !fiber::is_cancelled() {
                 master.sync_with_catalog();

@@ -41,14 +41,15 @@ fn postpone(master: &TaskMaster, id: TaskId, pause_us: i64) {
     }
 }
 
-/// Reads the rows and waits until all members in sync have them; None for deleted rows.
+/// Reads the rows of undelivered follow-up tasks, and waits until all members in sync have them; None for deleted rows.
 fn read(master: &'static TaskMaster, ids: Vec<TaskId>) -> Result<Vec<Option<Task>>> {
     batch::run(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| part.get(ids[at])))?
         .into_iter()
         .collect()
 }
 
-/// Groups the rows that can be sent now into sequences. Each sequence is sent in order, concurrently with the others.
+/// Groups the outbox rows that can be delivered now into sequences. Each sequence is sent in order, concurrently with
+/// the others.
 fn lines(master: &'static TaskMaster, ids: Vec<TaskId>) -> Result<Vec<Vec<Task>>> {
     let mut heads = Vec::new();
     for row in read(master, ids)?.into_iter().flatten() {
@@ -69,7 +70,8 @@ fn lines(master: &'static TaskMaster, ids: Vec<TaskId>) -> Result<Vec<Vec<Task>>
 
 type DeliveryResults = Vec<(Task, Result<Vec<u8>>)>;
 
-/// Sends the requests of a sequence until one fails.
+/// Delivers follow-up tasks in order, or checks whether a delivered task's outgoing row still exists. Stops at the
+/// first failure.
 fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -> DeliveryResults {
     let mut answered: DeliveryResults = Vec::new();
     for task in line {

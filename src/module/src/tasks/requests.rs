@@ -31,7 +31,7 @@ struct Job {
     request: Request,
     /// The call that `Run` makes, if the handler is a procedure.
     procedure: Option<Result<ProcedureCall>>,
-    /// Whether an at-most-once handler has started, so that no error may be retryable.
+    /// Whether an at-most-once handler has started. After that, no error may be reported as retryable.
     has_started_once: Cell<bool>,
 }
 
@@ -71,8 +71,8 @@ fn prepare(master: &TaskMaster, request: &Request) -> Option<Result<ProcedureCal
     Some(ProcedureCall::prepare(&task.name, task.args.as_ref()?, task.owner))
 }
 
-/// Whether the request would run an `apply` that may have crashed the previous master. Its worker resends it to every
-/// new master.
+/// Whether the request would run a task's `apply` handler that may have crashed the previous master. The task's worker
+/// resends such a request to every new master.
 fn is_on_probation(batch: &Batch<'_>, request: &Request) -> bool {
     let (Request::Finish { token, .. }, master) = (request, batch.effects.master) else { return false };
     let applies =
@@ -93,7 +93,7 @@ fn run_on_probation(master: &'static TaskMaster, jobs: &Rc<[Job]>, at: usize) ->
         })?;
         let jobs = Rc::clone(jobs);
         let finish = move |batch: &mut Batch<'_>, _| {
-            // A request that returned an error did not crash the process.
+            // Undo the increment of the crash count on an error: the request did not crash the process.
             jobs[at]
                 .run(batch)
                 .inspect_err(|_| _ = batch.run_subtransaction(|part| rules::undo_crash(part, token, before)))
@@ -133,7 +133,7 @@ impl Job {
         }
     }
 
-    /// Handles the requests that run no handler.
+    /// Executes a task request that runs no handler, such as a submission or a cancellation.
     fn change(&self, part: &mut Subtransaction<'_, '_>) -> Result<Vec<u8>> {
         let (by, state, nothing) = (self.caller, part.effects.state.clone(), |()| vec![0xc0]);
         let task = match &self.request {
@@ -159,7 +159,7 @@ impl Job {
             },
             Request::Deliver { outgoing, from, term } => {
                 if state.topology.replicaset(from)?.master_term > *term {
-                    return Err(Error::new(Code::Conflict, "the follow-up comes from a master whose term is over"));
+                    return Err(Error::new(Code::Conflict, "the follow-up task was sent by a former master"));
                 }
                 return rules::deliver(part, outgoing).map(nothing);
             }
@@ -201,7 +201,7 @@ impl Job {
     fn claim(&self, batch: &mut Batch<'_>, claim: &Claim, nonce: i64) -> Result<Vec<u8>> {
         let state = batch.effects.state.clone();
         if !batch.effects.master.can_write() || master::is_worker_dead(&state, &claim.worker) {
-            return Err(Error::new(Code::NotReady, "a master cannot give tasks to this worker just now"));
+            return Err(Error::new(Code::NotReady, "the master cannot write now, or the claiming worker is offline"));
         }
         let (mut count, mut rows) = (0, Vec::new());
         while count < claim.count_max && !batch.effects.is_full() {
@@ -268,7 +268,7 @@ impl Job {
         }
         match &task.error {
             None => Ok(encoding::encode_summary(&task, may_access_task(&batch.effects.state, self.caller, &task))),
-            Some(error) => Err(Error::new(Code::Procedure, format!("the attempt has failed in apply: {error}"))),
+            Some(error) => Err(Error::new(Code::Procedure, format!("the task's apply function failed: {error}"))),
         }
     }
 }

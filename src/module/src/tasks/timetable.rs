@@ -18,14 +18,14 @@ const FIRED_MAX: usize = 128;
 
 #[derive(Default)]
 pub struct Timetable {
-    /// The versions of programs and tables, and the format, that the plans were built from.
+    /// The catalog's programs version, schema version and format when the schedules were last planned.
     versions: Option<(u64, u64, Format)>,
     /// The wall clock at the last check.
     seen_us: i64,
-    /// The plans of all schedules of the tier, by cursor.
+    /// The runner of each schedule of the tier, by the id of the row that stores the schedule's progress (its cursor).
     plans: BTreeMap<TaskId, Rc<ScheduleRunner>>,
     timers: Timers,
-    /// Maps a task to the cursor that waits for it to end.
+    /// For each unfinished task that delays a schedule, the id of that schedule's progress row (its cursor).
     waiting_cursors: BTreeMap<TaskId, TaskId>,
 }
 
@@ -54,7 +54,7 @@ fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) 
 /// Errors: `NoSuchTask` when the schedule with this cursor was dropped, or is in another tier.
 pub fn schedule_runner_of(part: &Subtransaction<'_, '_>, cursor: TaskId) -> Result<Rc<ScheduleRunner>> {
     let plan = part.effects.master.timetable.borrow().plans.get(&cursor).cloned();
-    plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the schedule is not known to its master: see the master's log"))
+    plan.ok_or_else(|| Error::new(Code::NoSuchTask, "the master has not loaded this task schedule: see its log"))
 }
 
 /// Returns the policy of a schedule's handler, or the default if the handler is not deployed. The task then waits for
@@ -64,7 +64,7 @@ pub fn handler_policy(state: &State, plan: &ScheduleRunner) -> TaskPolicy {
 }
 
 impl Timetable {
-    /// Updates the plans and timers after a change of the catalog or the buckets.
+    /// Updates the schedules and their timers after a change of the catalog or of bucket ownership.
     pub fn update(&mut self, state: &State, tier: &TierName, index: &mut TaskIndex) {
         let versions = (state.programs.version, state.schema.version, state.format);
         if self.versions.replace(versions) != Some(versions) {
@@ -109,7 +109,7 @@ impl Timetable {
     }
 }
 
-/// Fires the schedules with these cursors.
+/// Submits the due tasks of schedules, each identified by the row that records its progress (its cursor).
 pub fn fire(master: &'static TaskMaster, cursors: Vec<TaskId>) -> Result<()> {
     let count = cursors.len();
     let job = move |batch: &mut batch::Batch<'_>, at: usize| {

@@ -28,7 +28,9 @@ thread_local! {
 pub struct WaitSlot(());
 
 impl WaitSlot {
-    /// Errors: `LimitExceeded`.
+    /// Takes a permit for a call that waits for tasks.
+    ///
+    /// Errors: `LimitExceeded` when too many calls are waiting.
     pub fn take() -> Result<WaitSlot> {
         if WAITING.get() >= WAITING_MAX {
             // Workers whose connections are closed leave when they are woken.

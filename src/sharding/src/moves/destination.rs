@@ -103,7 +103,7 @@ impl Destination {
                 DestinationCommand::RequestRelease { finish_index: *finish_index }
             }
             DestinationState::Cleaned => DestinationCommand::ProposeDone,
-            // Storing is local and cannot be lost; an active destination has nothing left to do.
+            // Nothing to resend: storing a slice is a local step, and an active destination has finished.
             DestinationState::Storing { .. } | DestinationState::Active => return None,
         })
     }
@@ -181,7 +181,7 @@ impl Destination {
                 self.state = DestinationState::ReadOnly { finish_index: view.index };
                 self.current_command()
             }
-            // The record is removed once the obsolete copy has been deleted.
+            // The move has ended: the catalog drops its record once the obsolete copy of the rows has been deleted.
             None => {
                 self.state = if view.moved { DestinationState::Active } else { DestinationState::Cleaned };
                 None

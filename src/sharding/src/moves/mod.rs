@@ -92,11 +92,12 @@ pub struct PullRequest {
     pub have: u64,
 }
 
-/// The source's response. It names its copy, because it may arrive late.
+/// The source's response to the destination's request for the next slice of rows. It carries the id of the copy
+/// attempt, because it may arrive late.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PullResponse<K> {
-    /// A slice, numbered from 1 within its copy. The scanned rows travel with it, as does the current row, if any, of
-    /// each key in `changed`.
+    /// A batch of rows, numbered from 1 within one copy attempt. The scanned rows are sent with it, and so is the
+    /// current row, if any, of each key in `changed`.
     Slice { copy: CopyId, source: Tenure, number: u64, changed: Vec<K>, last: bool },
     /// The source has abandoned this copy: the destination must delete it and start another.
     StartOver { copy: CopyId },

@@ -13,7 +13,7 @@ const TOUCHED_FEW: usize = 256;
 const SHRINKS_TO: (usize, usize) = (3, 4);
 /// The maximum number of rounds after the scan, even if they keep shrinking.
 const ROUNDS_MAX: u32 = 16;
-/// The longest write pause in the first attempt, and in any attempt.
+/// The maximum time for which a move blocks writes in its first attempt; `CLOSED_MAX_MS` is the limit for any attempt.
 const CLOSED_FIRST_MS: u64 = 40;
 const CLOSED_MAX_MS: u64 = 60_000;
 
@@ -25,7 +25,7 @@ pub struct CatchUpRounds {
     /// The number of rows that the current round has yet to send.
     left: usize,
     count: u32,
-    /// The number of pauses that ended before everything was sent.
+    /// The number of write pauses that expired before all changed rows were sent.
     attempts: u32,
 }
 

@@ -10,7 +10,7 @@ pub const CHANGES_MAX: usize = 1 << 20;
 pub enum SourceState {
     /// Serves reads and writes; nothing is being copied.
     Active,
-    /// Serves reads and writes, and tracks the keys that change.
+    /// The source serves reads and writes while the buckets are copied, and tracks the keys that change.
     Sending,
     /// Serves only reads. The destination may become the owner at any moment.
     Closed,

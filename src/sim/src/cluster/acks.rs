@@ -20,7 +20,8 @@ pub const FOLLOWER_TIMEOUT_US: u64 = 1_000_000;
 pub struct PendingAck {
     pub target: u64,
     pub key: Key,
-    /// The result for the client. `floor` is the number of writes that any client had seen when the operation began.
+    /// The key's list of writes, returned to the client. `floor` is the number of writes that any client had seen when
+    /// the operation began.
     pub list: Vec<WriteId>,
     pub floor: usize,
     pub is_write: bool,
@@ -42,7 +43,7 @@ pub struct FollowerPosition {
 pub struct Acks {
     pub rules: replication::Acks<InstanceName>,
     pub waiting: VecDeque<PendingAck>,
-    /// By UUID.
+    /// The position of each follower, by its instance UUID.
     pub followers: BTreeMap<String, FollowerPosition>,
     /// The number of this instance's own rows that are on disk.
     pub durable: u64,

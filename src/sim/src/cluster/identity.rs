@@ -13,7 +13,8 @@ use boot::member::InstanceRecord;
 use catalog::InstanceState;
 
 const FOUNDER: u64 = 1;
-/// The longest time that the second cluster runs before the operator notices it.
+/// The longest time before the operator notices that the founder, having lost its data folder, has founded a second
+/// cluster.
 const NOTICED_US_MAX: u64 = 8_000_000;
 
 /// The state of the founder's data folder.
@@ -115,7 +116,8 @@ impl World {
         has_copy && voters.voters.len() >= 3 && !voters.is_joint() && self.nodes.values().all(is_at_rest)
     }
 
-    /// Stops the second cluster once the operator has had time to notice it.
+    /// Stops the duplicate cluster that the founder created after losing its data, once the operator has had time to
+    /// notice it.
     pub fn stop_second_cluster_if_noticed(&mut self) -> CheckResult {
         match self.nodes.get(&FOUNDER).map(|node| node.folder) {
             Some(FolderState::SecondCluster { until_us, .. }) if until_us <= self.now_us => self.end_second_cluster(),

@@ -163,7 +163,8 @@ impl World {
         Ok(())
     }
 
-    /// Completes a fence once the old master's rows have arrived, or after a short timeout.
+    /// Stops replicating from the old master, once its rows have arrived or after a short timeout. This completes the
+    /// fencing.
     pub fn continue_fencing(&mut self, number: u64) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };

@@ -54,7 +54,7 @@ pub enum Message {
         call: CallId,
         entry: Vec<u8>,
     },
-    /// The change's position in the log; None when it was not applied.
+    /// The response to `Propose`. `index` is the entry's position in the Raft log; None when it was not applied.
     Proposed {
         call: CallId,
         index: Option<u64>,
@@ -164,7 +164,7 @@ pub struct JoinAssignment {
     pub raft_id: RaftId,
     /// The master to copy from; None for a replicaset's first member.
     pub donor: Option<u64>,
-    /// The term of that master. `index` is the log index at which the instance was admitted.
+    /// The term of the master to copy from. `index` is the Raft log index at which the instance was admitted.
     pub term: u64,
     pub index: u64,
 }

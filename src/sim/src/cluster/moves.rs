@@ -27,17 +27,17 @@ const TRUNCATE_EVERY: u64 = 5;
 /// Keys with their lists of writes; None for a key without a row.
 pub type Rows = Vec<(Key, Option<Vec<WriteId>>)>;
 
-/// A step whose rows wait for the in-sync members.
+/// A step of a bucket move or relocation that waits until the in-sync members have its writes.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Wiped,
     Stored(u64),
-    /// The first part of a truncated slice.
+    /// The first rows of a bucket move's slice whose transfer was interrupted, with the slice number.
     Truncated(u64),
     Deleted,
     /// A batch of relocated rows: the sending machine and the batch number.
     RelocationBatch(u64, u64),
-    /// A master's part of a relocation's phase.
+    /// A master's share of the work in one stage of a relocation.
     RelocationStage(RelocationStage),
 }
 
@@ -214,7 +214,7 @@ impl World {
         }
     }
 
-    /// Continues a step whose rows are now on all in-sync members.
+    /// Continues a bucket move or a relocation once all in-sync members have the rows that `step` wrote.
     pub fn on_step_acknowledged(&mut self, number: u64, id: MoveId, step: Step, tenure: &Tenure) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         if process.tenure().as_ref() != Some(tenure) {

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     pub ahead_us: u64,
-    /// The number of its microseconds per simulated second.
+    /// The clock's rate, in microseconds per simulated second; 1,000,000 means no drift.
     pub rate_ppm: u64,
 }
 
@@ -134,7 +134,7 @@ pub struct Process {
     pub raft_id: RaftId,
     pub uuid: String,
     pub name: InstanceName,
-    /// The catalog as it is published.
+    /// The catalog state that the rest of the process sees, updated once Raft's changes are on disk.
     pub state: State,
     /// Inputs that are queued while the Raft node waits for the disk.
     pub inbox: VecDeque<super::raft::RaftInput>,
@@ -148,7 +148,8 @@ pub struct Process {
     pub has_just_joined: bool,
     /// Whether the instance founded the cluster.
     pub is_founder: bool,
-    /// The pending announcement to the cluster: its time, its call id and, once applied, its log index.
+    /// The pending request that tells the cluster of this process's start: its time, its call id and, once applied, its
+    /// log index.
     pub announced: Option<(u64, CallId, Option<u64>)>,
     pub is_writable: bool,
     pub lease_end_us: u64,

@@ -32,7 +32,7 @@ pub struct RelocationState {
 
 struct Sender {
     of: (u64, Tenure),
-    /// The keys that leave, with their next owners.
+    /// The keys that move to another tier, with their destination replicasets.
     leavers: BTreeMap<Key, ReplicasetName>,
     /// Keys that have not been copied yet. `changed` has those that changed after they were sent.
     uncopied: BTreeSet<Key>,

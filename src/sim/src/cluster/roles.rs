@@ -19,7 +19,8 @@ const RENEW_MS: u64 = LeaseWindow::LEASE_MS / 8;
 #[derive(Default)]
 pub struct SingletonState {
     tenancy: LeaseWindow,
-    /// The last read through Raft, and when it began.
+    /// The context id of the last Raft read that renews the role's lease, and the time when the read began, in
+    /// milliseconds.
     read: (u64, u64),
 }
 

@@ -12,7 +12,7 @@ use replication::Vclock;
 
 /// Maximum number of rows in one response.
 const ROWS_MAX: usize = 20;
-/// A request is repeated after this long without a response.
+/// A follower repeats its request for the master's rows after this long without a response.
 const PULL_US: u64 = 300_000;
 
 impl World {
@@ -100,7 +100,8 @@ impl World {
         Some(target)
     }
 
-    /// Handles a request for a full copy. Only a master that knows the joining instance may assign it a replica number.
+    /// Handles a joining instance's request for a full copy of the rows. Only a master that knows the instance may
+    /// assign it a replica id.
     pub fn on_copy_request(&mut self, number: u64, to: u64, (call, uuid, index): (CallId, String, u64)) {
         let Some(process) = self.process(number).filter(|process| process.is_writable) else { return };
         if process.raft.applied() < index || process.master_term().is_none() {
@@ -112,7 +113,7 @@ impl World {
         if !known.contains(&uuid.as_str()) {
             return;
         }
-        // Free the numbers of members that have left or discarded their data.
+        // Free the replica ids of members that have left or discarded their data.
         let mut members = process.store.members.clone();
         let removed = members.extract_if(.., |_, member| !known.contains(&member.as_str()) || *member == uuid);
         let mut changes: Vec<Change> = removed.map(|(number, _)| Change::Member { number, uuid: None }).collect();

@@ -33,12 +33,12 @@ pub enum Change {
     Delete {
         key: Key,
     },
-    /// Assigns a number to a member of the replicaset, or frees it.
+    /// Assigns a replica id to a member of the replicaset, or frees the id.
     Member {
         number: u32,
         uuid: Option<String>,
     },
-    /// A master's first row of a term.
+    /// The row that a master writes first in a master term, with the term's number.
     Term(u64),
 }
 

@@ -19,8 +19,8 @@ use tasks::{
     KeyLocation, MILLISECOND_US, SECOND_US, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState, Worker,
 };
 
-/// The handlers: a transactional one that submits a follow-up, that follow-up, one that workers claim, and a scheduled
-/// one.
+/// The names of the simulated task handlers: one that submits a follow-up task in its transaction, that follow-up, one
+/// that workers claim, and a scheduled one.
 const CAUSE: &str = "cause";
 const FOLLOW_UP: &str = "follow-up";
 const CLAIMED: &str = "claimed";
@@ -49,7 +49,7 @@ enum TaskAction {
 pub struct Tasks {
     versions: BTreeMap<WriteId, Rc<KeyTasks>>,
     unacknowledged: BTreeMap<WriteId, Vec<TaskAction>>,
-    /// Requests on their way to the masters of keys.
+    /// Task requests that have not yet reached the master of their key.
     requests: BTreeMap<Key, Vec<TaskAction>>,
     /// For each follow-up, the task that submitted it.
     causes: BTreeMap<TaskId, TaskId>,
@@ -263,7 +263,7 @@ impl World {
             TaskAction::Deliver(outgoing) => outgoing.link().ok_or("a follow-up has no destination")?,
             TaskAction::Unlink(id) => *id,
         };
-        // The outbox repeats a request only after a lost response, which requires a fault.
+        // Allow duplicate requests only while faults are injected: the outbox resends only after a lost response.
         let (may_repeat, requests) = (!self.is_healed(), self.tasks.requests.entry(to.home as Key).or_default());
         if may_repeat || !requests.contains(&next) {
             requests.push(next);

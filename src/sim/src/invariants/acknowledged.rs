@@ -20,7 +20,8 @@ impl Acknowledged {
         self.shown.get(&key).map_or(0, Vec::len)
     }
 
-    /// Checks the result of an operation that began at `floor`. A write is the last element of its own result.
+    /// Checks the list of writes that an operation on `key` returned. `floor` is the number of writes that were visible
+    /// when it began. A write is the last element of its own result.
     pub fn check_result(&mut self, key: u64, floor: usize, list: &[u64]) -> CheckResult {
         if list.len() < floor {
             return Err(format!(

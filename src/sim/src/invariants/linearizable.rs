@@ -18,7 +18,8 @@ impl Linearizable {
         self.shown
     }
 
-    /// Checks a read that began at `floor` and saw the first `version` commands.
+    /// Checks that a read is not stale: it saw `version` commands, and clients had seen `floor` commands before it
+    /// began.
     pub fn check_read(&mut self, floor: u64, version: u64) -> CheckResult {
         if version < floor {
             return Err(format!("linearizable: a read shows {version} commands, {floor} were seen before it began"));

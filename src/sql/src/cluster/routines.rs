@@ -32,8 +32,8 @@ pub trait RoutineRunner: Send + Sync {
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()>;
 }
 
-/// The inputs of a script. They are fixed in advance, so that retries and the search for its first bucket see the same
-/// values.
+/// The inputs of a compiled procedure. They are fixed in advance, so that retries and the search for the first bucket
+/// that it accesses see the same values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ScriptInput {
     /// Values of the parameters, of their types.
@@ -43,7 +43,7 @@ pub struct ScriptInput {
     pub now_us: i64,
     /// Sixteen random bytes for each UUID.
     pub uuids: Vec<u8>,
-    /// One number for each sequence.
+    /// The next value of each sequence that the procedure uses, fetched in advance.
     pub numbers: Vec<i64>,
 }
 

@@ -64,7 +64,8 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
     }
 }
 
-/// Returns the column type in a field's type mark; None for an unmarked field.
+/// Returns the SQL type (UUID, JSON or CHAR(n)) recorded in the metadata of an Arrow string field; None if there is
+/// none.
 pub fn type_mark_of(field: &Field) -> Option<ColumnType> {
     field.metadata().get(TYPE_MARK).and_then(|mark| parse_type(mark))
 }

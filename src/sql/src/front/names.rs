@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The meaning of a name in FROM. Authorization, views and procedures all read such names through `Relation::named`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Relation {
-    /// A common table expression if one of this name is in scope, otherwise as `Public`.
+    /// A name without a schema: a common table expression if one is in scope, otherwise a relation in `public`.
     Unqualified(Name),
     /// A table, a view or a system table.
     Public(Name),

@@ -17,11 +17,11 @@ use sqlparser::ast::{
 /// The columns and variables that an expression may refer to.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
-    /// The table, as a qualifier.
+    /// The table name that may qualify column names, as in `t.a`.
     pub table: &'a str,
     /// Name, position and type of each column that may be named; none in a default.
     pub columns: &'a [(String, usize, ColumnType)],
-    /// The types of the variables that `$1`, `$2`, ... stand for; their positions are from 0.
+    /// The types of the procedure variables that `$1`, `$2`, ... stand for; `$1` is at index 0.
     pub variables: &'a [ColumnType],
     pub context: ExprContext,
 }
@@ -291,7 +291,7 @@ impl Compiler<'_> {
         let Some(from) = from.or(example_of(class)) else { return self.push(Step::Cast(to), class_of(to)) };
         if self.scope.context != ExprContext::Procedure {
             check_cast(from, to)?;
-            // Use the plain step where it is enough, because older builds know no other.
+            // Prefer `Step::Cast` where it is enough, because older builds do not support `Step::Convert`.
             let is_plain = is_assignable(class, to) && !matches!(from, ColumnType::Char { .. } | ColumnType::Real);
             return self
                 .push(if is_plain { Step::Cast(to) } else { Step::Convert { from: Some(from), to } }, class_of(to));
@@ -499,7 +499,7 @@ impl Compiler<'_> {
         };
         if !fits {
             let (a, b) = (name_of(classes.0), name_of(classes.1));
-            let message = format!("{left} and {right} cannot be compared: {a} and {b}");
+            let message = format!("{left} and {right} cannot be compared: {a} and {b} are incompatible");
             return Err(Error::new(Code::WrongType, message));
         }
         self.push(step, TypeClass::Boolean)

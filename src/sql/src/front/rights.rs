@@ -83,7 +83,7 @@ impl PrivilegeCollector<'_> {
         let mut query = template("SELECT 1")?;
         query.with = with.cloned();
         let SetExpr::Select(select) = &mut *query.body else {
-            return Err(Error::internal("a template is not a SELECT"));
+            return Err(Error::internal("generated SQL is not SELECT"));
         };
         select.from = from.to_vec();
         select.projection = returning.cloned().unwrap_or_default();

@@ -45,7 +45,7 @@ pub struct Call {
 pub struct Insert {
     pub table: Name,
     pub alias: Option<Name>,
-    /// None: all columns in their order.
+    /// The column list of the INSERT; None means all columns in table order.
     pub columns: Option<Vec<Name>>,
     pub source: InsertSource,
     pub on_conflict: OnConflict,
@@ -293,7 +293,7 @@ pub(super) struct ColumnDraft {
     pub default: Option<DefaultDraft>,
     /// `Some` if the column is the primary key, with the constraint's optional name.
     pub primary: Option<Option<Name>>,
-    /// The same for UNIQUE.
+    /// `Some` if the column is UNIQUE, with the constraint's optional name.
     pub unique: Option<Option<Name>>,
     pub checks: Vec<(Option<Name>, Expr)>,
 }

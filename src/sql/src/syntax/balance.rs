@@ -20,7 +20,7 @@ pub fn balance(ast: &mut impl walk::Tree) {
 struct Balancer;
 
 impl walk::RewritingVisitor for Balancer {
-    // Before the children: the walk then descends into the balanced tree.
+    // Balance an AND or OR chain before visiting its children, so that the traversal descends into the shallow tree.
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } = expr {
             let op = op.clone();

@@ -155,7 +155,7 @@ pub fn expression_of(query: &Query) -> Option<&Expr> {
 /// Properties of an expression that prevent copying it or moving it into a subquery.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExprContents {
-    /// A volatile function, also in a subquery.
+    /// Whether the expression or one of its subqueries calls a volatile function.
     pub is_volatile: bool,
     pub has_subquery: bool,
     /// An aggregate or a window function over the rows of the query that the expression is part of.

@@ -135,7 +135,7 @@ fn unary(token: &Token) -> Option<UnaryOperator> {
 pub fn infix(parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Parsed> {
     use Keyword as K;
     if precedence == LOWEST || precedence == HIGHEST {
-        // `quantified` has handed the operator back to the parser.
+        // Leave the operator to the parser: `quantified` signals that with these precedences.
         return None;
     }
     if has_escape(left) && precedence > level(Precedence::Like) {
@@ -185,7 +185,7 @@ impl walk::ReadingVisitor for Nesting {
         self.depth += 1;
         self.copies += usize::from(may_have_copied(expr));
         if self.depth > COPY_DEPTH_MAX || self.copies > COPIES_MAX {
-            return Err(Error::internal("an operand is too deep to be copied"));
+            return Err(Error::internal("an operand is nested too deeply to rewrite its operator"));
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ impl walk::ReadingVisitor for Nesting {
     }
 }
 
-/// Whether `infix` builds expressions of this kind.
+/// Whether `infix` builds this kind of expression, and so may have copied its operand while parsing.
 fn may_have_copied(expr: &Expr) -> bool {
     matches!(
         expr,

@@ -25,7 +25,7 @@ const COLUMNS_MAX: usize = 30_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StagedBatch {
     by: RoleId,
-    /// The original definitions of the tables that have an interim one.
+    /// The original definitions of the tables that use an interim definition while the DDL batch is pending.
     before: BTreeMap<TableId, Shared<Table>>,
     pub(crate) work: Vec<TableWork>,
     /// Whether all of its changes concern the catalog alone.
@@ -122,8 +122,8 @@ impl State {
             let has_grown = before.is_some_and(|old| old.columns.len() < changed.columns.len());
             let has_new_key = before.is_some_and(|old| old.primary_key != changed.primary_key);
             if has_new_key {
-                // The table is empty. Marking it truncated keeps it from being served until the master has changed its
-                // space.
+                // A table that gets a new primary key is empty. Mark it truncated, so that it is not served until the
+                // master has altered its space.
                 after.schema.make_mut().truncated.insert(changed.id, pending.id);
             }
             after.schema.make_mut().edit(&changed.name, version, |table| {

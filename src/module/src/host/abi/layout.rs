@@ -3,14 +3,16 @@
 
 /// The offsets that lead from an iterator to its tuple in a memtx tree.
 pub struct TreeLayout {
-    /// In an iterator: the function that advances it, the index, the leaf and the position in the leaf.
+    /// Offsets in Tarantool's tree iterator: of the function that advances it, the index, the leaf and the position in
+    /// the leaf.
     pub next: usize,
     pub index: usize,
     pub leaf: usize,
     pub position: usize,
     /// In an iterator, in some versions: a field that is nonzero while it reads an older version of the tree.
     pub view: Option<usize>,
-    /// In an index: the three-level block table, and the parameters that turn a block number into a path through it.
+    /// Offsets in a memtx index: of its three-level block table, and of the parameters that turn a block number into a
+    /// path through that table.
     pub root: usize,
     pub block_bytes: usize,
     pub shifts: [usize; 2],

@@ -8,7 +8,7 @@ pub trait MemoryReader {
     unsafe fn read<T: Copy + Default>(&self, address: usize) -> Option<T>;
 }
 
-/// Plain loads.
+/// A memory reader that dereferences addresses without checking them.
 pub struct DirectMemory;
 
 impl MemoryReader for DirectMemory {

@@ -137,8 +137,10 @@ pub unsafe fn relay_get_state(relay: *const c_void) -> c_int {
     unsafe { (symbols().relay_get_state)(relay) }
 }
 
+/// Returns a pointer to a relay's vector clock.
+///
 /// # Safety
-/// As `relay_get_state`.
+/// On the tx thread, for a member's relay.
 pub unsafe fn relay_vclock(relay: *const c_void) -> *const c_void {
     // SAFETY: guaranteed by the caller.
     unsafe { (symbols().relay_vclock)(relay) }

@@ -13,16 +13,16 @@ pub enum WorkKind {
     Client,
     /// A user's program, which can run for long and may need this instance to stay the master.
     Program,
-    /// Any other request for rows or tasks.
+    /// A request for rows or tasks that is neither a client call nor a user's program.
     Request,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     Serving,
-    /// Refuses `Work::Client`.
+    /// Refuses `WorkKind::Client`.
     Draining,
-    /// Also refuses `Work::Program`. Other instances retry those.
+    /// Refuses users' programs (`WorkKind::Program`) as well as clients' calls. Other instances retry the programs.
     Paused,
     /// Refuses all work.
     Closed,

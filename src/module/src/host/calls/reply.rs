@@ -20,7 +20,8 @@ const GET_VDBEMEM: usize = 5;
 
 type Methods = [usize; METHODS];
 
-/// Tarantool's own table; None in versions that do not wrap.
+/// Returns the address of Tarantool's method table `port_c_vtab`; None in versions that do not wrap a C procedure's
+/// result in an extra array.
 fn own_methods() -> Option<usize> {
     static OWN: OnceLock<Option<usize>> = OnceLock::new();
     *OWN.get_or_init(|| exported_address(c"port_c_vtab"))
@@ -37,7 +38,8 @@ struct Port {
     methods: *const c_void,
 }
 
-/// Returns the method table that does not wrap; None when Tarantool's table has an unknown layout.
+/// Returns a method table for Tarantool's reply port that does not wrap results in an extra array; None when
+/// Tarantool's table has an unknown layout.
 fn flat_methods() -> Option<&'static Methods> {
     static FLAT: OnceLock<Option<Methods>> = OnceLock::new();
     FLAT.get_or_init(|| {

@@ -22,7 +22,7 @@ type CallMethod = unsafe extern "C-unwind" fn(function: *mut Function, args: *mu
 #[repr(C)]
 struct Function {
     definition: usize,
-    /// `call` is the first method.
+    /// The pointer to the function's vtable, whose first entry is `call`.
     methods: usize,
 }
 

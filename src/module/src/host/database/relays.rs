@@ -64,8 +64,8 @@ fn verify(place: usize) -> Option<()> {
         if me >= MEMBERS_MAX || member.is_null() {
             return None;
         }
-        // The instance has a relay to itself, which never runs. It must be readable up to its clock and point back to
-        // its replica, which no other structure that could be at this offset does.
+        // Verify the offset on this instance's own, unused relay: only a real relay is readable up to its vector clock
+        // and points back to its `struct replica`.
         let relay: usize = CheckedMemory.read(member as usize + place)?;
         let clock = symbols::relay_vclock(relay as *const _) as usize;
         let _: u64 = CheckedMemory.read(clock + place::LSNS_OFFSET + MEMBERS_MAX as usize * size_of::<u64>())?;

@@ -1,4 +1,4 @@
-//! Box transactions as guards: an uncommitted transaction is rolled back when it goes out of scope.
+//! RAII guards for Tarantool transactions: an uncommitted transaction is rolled back when it goes out of scope.
 //!
 //! memtx aborts a transaction as soon as its fiber yields, so nothing inside one may wait; only `commit` yields.
 

@@ -152,7 +152,8 @@ pub unsafe extern "C-unwind" fn call(l: *mut lua_State) -> c_int {
             let (Some(name), Some(args)) = (bytes_arg(l, 1), bytes_arg(l, 2)) else {
                 return Err(Error::new(Code::Argument, "core.call takes a name and the arguments as MessagePack"));
             };
-            let name = std::str::from_utf8(name).map_err(|_| Error::new(Code::Argument, "the name is not UTF-8"))?;
+            let name =
+                std::str::from_utf8(name).map_err(|_| Error::new(Code::Argument, "function name is not UTF-8"))?;
             let endpoint = endpoint::find(name).ok_or_else(|| endpoint::not_registered_error(name))?;
             watchdog::throttle_if_yielded(|| endpoint.run(args))
         })

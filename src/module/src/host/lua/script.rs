@@ -61,7 +61,7 @@ impl<'a> From<&'a str> for Arg<'a> {
 #[derive(Clone, Debug)]
 pub struct LuaError {
     pub error: Error,
-    /// The retry decision of a task handler.
+    /// The delay before the next attempt, if the failed task handler requested one.
     pub retry_after_ms: Option<u64>,
     pub gives_up: bool,
     /// The frames of users' code, until `with_traceback` moves them into the message.
@@ -128,7 +128,8 @@ impl Script {
         result.map_err(|raised| Error::new(Code::Storage, raised.error.message))
     }
 
-    /// Pushes the table of functions; false when it pushes an error instead.
+    /// Pushes the script's table of functions onto the Lua stack, loading the script on first use. On failure, pushes
+    /// the error and returns false.
     unsafe fn push(&self, l: *mut lua_State) -> bool {
         // SAFETY: as in `call`.
         unsafe {

@@ -110,7 +110,8 @@ unsafe fn describe(l: *mut lua_State) -> String {
     lines.join(", ")
 }
 
-/// A program that ends in `return picodata.crud.get(...)` has no frame any more. `sandbox.run` still has its function.
+/// Recovers the caller of a tail call, such as `return picodata.crud.get(...)`. Its stack frame is gone, but
+/// `sandbox.run` still holds its function.
 unsafe fn tail_caller(l: *mut lua_State, frame: &Frame) -> Option<String> {
     if frame.source() != c"=picodata.sandbox" {
         return None;
@@ -155,7 +156,7 @@ impl Frame {
     fn text(&self) -> String {
         // SAFETY: null, or a text that the calling function owns.
         let name = (!self.name.is_null()).then(|| unsafe { CStr::from_ptr(self.name) }.to_string_lossy());
-        // The sandbox calls all entry points and modules by these names.
+        // Omit the generic names that the sandbox gives to every entry point and module.
         match name.filter(|name| !["program", "chunk"].contains(&&**name)) {
             Some(name) => format!("{}:{} in {name}", self.file(), self.line),
             None => format!("{}:{}", self.file(), self.line),

@@ -27,7 +27,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tlua::ffi::{self as lua, lua_State};
 
-/// Ticks of the watchdog in `lua_busy_max_ms`.
+/// The number of watchdog ticks into which the `lua_busy_max_ms` limit is divided.
 const TICKS: u64 = 8;
 /// How long a program marked for interruption may keep running before the process exits.
 const HANG_MS: u64 = 5_000;
@@ -62,9 +62,9 @@ enum InterruptReason {
 struct RunningProgram {
     group: Option<ProgramGroup>,
     interrupt: Option<InterruptReason>,
-    /// A loop turn, and the number of watchdog ticks that found the program running in that turn.
+    /// The number of an event loop iteration, and how many watchdog ticks found the Lua program running in it.
     ticks: (u64, u64),
-    /// Lua's memory at the first of those ticks.
+    /// The bytes that Lua used at the first watchdog tick counted in `ticks`.
     memory_bytes: usize,
     /// An address on the fiber's stack from before the program began.
     stack_start: usize,
@@ -116,7 +116,7 @@ impl ProgramGroup {
         group
     }
 
-    /// The group whose number is the key of this one's sandbox.
+    /// Returns the root program group, whose number identifies this group's Lua sandbox.
     pub fn root(self) -> ProgramGroup {
         OPEN.with_borrow(|open| open.get(&self).copied()).unwrap_or(self)
     }
@@ -293,7 +293,8 @@ pub(super) fn throttle_after_wake() {
     }
 }
 
-/// Runs work for Lua, then throttles the program if the work yielded. Work that did not yield must not be made to.
+/// Runs `work` for a Lua program, then throttles the program only if `work` yielded: throttling must not add a yield
+/// where there was none.
 pub(super) fn throttle_if_yielded<T>(work: impl FnOnce() -> T) -> T {
     let turn = TURNS.load(Relaxed);
     let result = work();

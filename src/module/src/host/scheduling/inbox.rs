@@ -101,7 +101,7 @@ fn serve(inbox: &'static Inbox) {
             return;
         }
         if drain(inbox) {
-            // There is more: let the loop poll its sockets before going on.
+            // More jobs are queued: let the event loop poll its sockets first.
             fiber::sleep_zero();
             continue;
         }

@@ -60,7 +60,7 @@ impl Participant {
     fn relocation(&self) -> Result<Relocation> {
         check_tenure(self.node, &self.tenure)?;
         let relocation = self.node.state().placement.relocation.clone().filter(|relocation| relocation.id == self.id);
-        relocation.ok_or_else(|| Error::new(Code::Conflict, "the relocation is over"))
+        relocation.ok_or_else(|| Error::new(Code::Conflict, "the relocation has finished or was cancelled"))
     }
 
     fn run(&self) {

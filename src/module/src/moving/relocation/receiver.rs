@@ -22,7 +22,7 @@ pub const RELOCATE_RPC: &str = "picodata.peer.relocate";
 pub(super) enum RelocateAction<'a> {
     /// Delete the sender's copies from the next slice of rows. The response is the position to continue from.
     Wipe(BucketCursor),
-    /// A payload.
+    /// Store these rows, which are encoded as a `Payload`.
     Rows(#[serde(borrow)] &'a serde_bytes::Bytes),
 }
 
@@ -40,7 +40,7 @@ thread_local! {
     static WRITE_LOCK: Result<Rc<FiberMutex>> = FiberMutex::new("other rows from another tier");
 }
 
-/// Runs work that writes copies, one caller at a time.
+/// Runs `work` under the lock that serializes writes of rows relocated from another tier.
 pub(super) fn with_write_lock<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     WRITE_LOCK.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
 }

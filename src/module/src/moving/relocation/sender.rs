@@ -86,7 +86,7 @@ pub(super) fn run(participant: &Participant) -> Result<()> {
 fn check_undecided(participant: &Participant) -> Result<Relocation> {
     Some(participant.relocation()?)
         .filter(Relocation::is_before_switch)
-        .ok_or_else(|| Error::new(Code::Conflict, "the relocation has left its copying and sealing phases"))
+        .ok_or_else(|| Error::new(Code::Conflict, "the relocation is no longer copying rows to the new tier"))
 }
 
 fn sealed_ms(round: u32) -> u64 {
@@ -177,8 +177,10 @@ impl Sender<'_> {
     fn deliver(&self, to: &ReplicasetName, content: &RelocateAction<'_>, deadline: Deadline) -> Result<Vec<u8>> {
         let Participant { node, id, replicaset, tenure } = self.participant;
         let attempt = |state: &State| {
-            let receiver =
-                state.topology.tenure(to).ok_or_else(|| Error::new(Code::NoMaster, "target has no master"))?;
+            let receiver = state
+                .topology
+                .tenure(to)
+                .ok_or_else(|| Error::new(Code::NoMaster, "target replicaset has no master"))?;
             let (master, number) = (receiver.instance.clone(), REQUEST_NUMBER.replace(REQUEST_NUMBER.get() + 1));
             let envelope = RelocationHeader {
                 relocation: *id,

@@ -15,13 +15,13 @@ use model::Result;
 
 /// A snapshot that is being written.
 pub struct Compaction {
-    /// The index of the last entry that it includes.
+    /// The index of the last Raft entry that the snapshot includes.
     pub index: u64,
     bytes: Vec<u8>,
     side: SnapshotSlot,
     /// How many chunks are written.
     written: usize,
-    /// Whether it has become the current snapshot.
+    /// Whether the catalog snapshot being written has become the current one.
     is_current: bool,
 }
 

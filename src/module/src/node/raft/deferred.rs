@@ -15,22 +15,22 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// The approximate size of a note with rows, and of the data applied in one transaction.
+/// The approximate size of one stored record of deferred rows, and of the data applied in one transaction.
 const CHUNK_BYTES: usize = 512 << 10;
 
 const EMPTY_ARRAY: &[u8] = &[0x90];
 
-/// The meaning of a note's bytes.
+/// The kind of a stored record of deferred global table writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum DeferredKind {
-    /// Changes of one entry.
+    /// The row changes of one Raft entry.
     Changes = 1,
     /// An array of rows that replaces the table's contents.
     AllRows = 2,
-    /// An array of further rows.
+    /// An array of rows that continues an `AllRows` record.
     MoreRows = 3,
-    /// A part of the definition that the next changes were committed under.
+    /// A chunk of the table definition under which the following deferred changes were committed.
     Definition = 4,
 }
 
@@ -42,7 +42,7 @@ pub struct DeferredWrite {
 
 #[derive(Debug)]
 struct Waiting {
-    /// The time since which none of these writes has been applied.
+    /// The time since which none of the table's deferred writes has been applied.
     since_s: f64,
     positions: BTreeSet<NotePosition>,
     /// Whether the table must not be read until all these writes are applied.
@@ -109,8 +109,9 @@ impl DeferredWrites {
         self.0.borrow().iter().filter(|(_, waiting)| waiting.is_unreadable).map(|(table, _)| *table).collect()
     }
 
-    /// Defers changes to a table, inside the caller's transaction. Their result depends on the table's encoded
-    /// `definition`, which may change before they are applied; it is empty in older formats.
+    /// Stores row changes to a global table for applying later, inside the caller's transaction. The table's encoded
+    /// `definition` is stored too, because their result depends on it and it may change meanwhile; it is empty in older
+    /// catalog formats.
     pub fn add(&self, table: TableId, index: u64, definition: &[u8], changes: &[u8]) -> Result<()> {
         let notes = definition.chunks(CHUNK_BYTES).map(|bytes| (DeferredKind::Definition, bytes));
         let notes = notes.chain([(DeferredKind::Changes, changes)]);
@@ -128,7 +129,7 @@ impl DeferredWrites {
     pub fn set_rows<'a>(&self, table: TableId, index: u64, rows: impl IntoIterator<Item = &'a [u8]>) -> Result<()> {
         self.discard(table)?;
         self.set_unreadable(table)?;
-        // The first note clears the table.
+        // Write an empty `AllRows` record first, which clears the table when it is applied.
         self.write(table, (index, 0), DeferredKind::AllRows, EMPTY_ARRAY)?;
         let mut part = 0;
         for rows in rows {
@@ -139,7 +140,8 @@ impl DeferredWrites {
                 while left > 0 && bytes.len() < CHUNK_BYTES {
                     let mut ahead = reader;
                     let row = ahead.raw()?;
-                    // A large row gets its own note: with others it might exceed the tuple size limit.
+                    // Store a large row in a record of its own: together with other rows it might exceed the tuple size
+                    // limit.
                     if count > 0 && bytes.len() + row.len() > CHUNK_BYTES {
                         break;
                     }
@@ -182,7 +184,7 @@ impl DeferredWrites {
         Ok(notes)
     }
 
-    /// Deletes the notes of applied writes, inside the caller's transaction.
+    /// Deletes the stored records of deferred writes that have been applied, inside the caller's transaction.
     pub fn remove(&self, table: TableId, notes: &[DeferredWrite]) -> Result<()> {
         notes.iter().try_for_each(|note| notes::delete(&key(table, Some(note.position))))?;
         let mut tables = self.0.borrow_mut();

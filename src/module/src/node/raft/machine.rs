@@ -179,7 +179,7 @@ impl StateMachine {
         }
     }
 
-    /// Passes the set of unreadable tables on to `rows`. Returns whether it has changed.
+    /// Tells the storage which global tables are unreadable. Returns whether that set has changed.
     fn publish_unreadable(&mut self) -> bool {
         let unreadable = self.deferred.unreadable_tables();
         let has_changed = unreadable != self.unreadable;

@@ -41,7 +41,7 @@ const DELETE_BATCH_ENTRIES: u64 = 500;
 const COMPACT_AGAIN_S: f64 = 1.0;
 /// The first format in which a catalog snapshot may be written next to the current one.
 const TWO_SLOT_FORMAT: Format = Format(2);
-/// The log may grow this many times longer while a snapshot is being sent.
+/// Multiplies the Raft log's compaction threshold while a snapshot is being sent.
 const SENDING_LOG_FACTOR: u64 = 8;
 /// No election takes this long: a cluster without a leader for this time has lost its majority.
 const ELECTION_S_MAX: f64 = 10.0;
@@ -97,7 +97,7 @@ enum Input {
 /// The numbers of Raft snapshots sent and installed since the process started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SnapshotCounts {
-    /// Counts only those that the other side received completely.
+    /// The number of snapshots that followers received completely.
     pub sent: u64,
     pub installed: u64,
 }
@@ -125,7 +125,7 @@ pub struct RaftRuntime {
 }
 
 impl RaftRuntime {
-    /// Starts the fiber.
+    /// Starts the fiber that drives the Raft node, and returns the handle to it.
     pub fn start(node: Node, machine: StateMachine, transport: Rc<dyn Transport>) -> Result<Rc<Self>> {
         let runtime = Rc::new(Self {
             inbox: RefCell::new(VecDeque::new()),
@@ -368,7 +368,7 @@ impl RaftRuntime {
     }
 }
 
-/// The fiber and what it owns.
+/// The state of the fiber that drives the Raft node.
 struct Driver {
     runtime: Rc<RaftRuntime>,
     node: Node,
@@ -386,7 +386,7 @@ struct Driver {
     compacts_at_s: f64,
     /// Whether a follower is waiting for a snapshot.
     is_snapshot_due: bool,
-    /// The rows of the snapshot that the node has for followers.
+    /// The global table rows of the snapshot that the Raft node holds for lagging followers.
     offered: Option<Rc<SnapshotRows>>,
     /// The rows of the snapshots that were passed to the node in this turn, by log index.
     arrived: BTreeMap<u64, Vec<RowChunk<'static>>>,
@@ -672,7 +672,7 @@ impl Driver {
                 Ok(Some(written)) => {
                     written.into_iter().for_each(|(index, rows)| self.proposals.on_deferred_written(index, rows))
                 }
-                // The next turn tries again.
+                // The next iteration of the Raft loop retries the deferred writes.
                 Err(error) if error.code == Code::Storage => {
                     log::warn!("raft: rows of global tables have to wait: {error}");
                     return Ok(());
@@ -715,7 +715,7 @@ impl Driver {
             return Ok(());
         }
         if !format::is_enabled_on_disk(TWO_SLOT_FORMAT) {
-            // Older builds look for the snapshot in the first slot only.
+            // Write the snapshot in place, because older builds read only the first of the two snapshot slots on disk.
             match self.machine.write_snapshot() {
                 Ok(index) => self.snapshot_index = index,
                 Err(error) => self.postpone_compaction(error)?,
@@ -736,7 +736,7 @@ impl Driver {
         is_due && clock::now_s() >= self.compacts_at_s
     }
 
-    /// A longer log does no harm: the next attempt comes later.
+    /// Schedules a retry of a log compaction that failed with a storage error; returns any other error.
     fn postpone_compaction(&mut self, error: Error) -> Result<()> {
         if error.code != Code::Storage {
             return Err(error);

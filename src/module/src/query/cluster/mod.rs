@@ -39,7 +39,7 @@ pub struct ClusterAdapter {
 /// Prevents a statement of a migration from taking effect twice.
 #[derive(Clone)]
 pub struct ExactlyOnce {
-    /// The guard for its Raft entries.
+    /// The precondition attached to the statement's Raft entries.
     pub guard: Guard,
     /// The idempotency marker stored in each bucket that the statement changes; a retry skips buckets that have it.
     pub receipt: i64,

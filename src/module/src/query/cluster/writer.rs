@@ -58,8 +58,8 @@ impl DataWriter for ClusterAdapter {
                 writes += 1;
                 // The definition may have changed since the row was read.
                 let present = schema::current().and_then(|schema| schema.state.schema.table_by_id(table.id).cloned());
-                // If a column type has changed meanwhile, allow only the third write, which undoes the insert of the
-                // new row.
+                // A key change inserts the new row, deletes the old one, and on failure undoes the insert. Only that
+                // third write may follow a change of a column's type.
                 let present =
                     present.filter(|present| writes == 3 || present.check_request_version(table.version).is_ok());
                 let written =

@@ -86,7 +86,7 @@ fn check_no_moves(state: &State) -> Result<()> {
     if state.topology.replicasets.len() < 2 || !balances && state.placement.moves.is_empty() {
         return Ok(());
     }
-    Err(Error::new(Code::Conflict, "buckets could move while the instances are copied").with_hint(
+    Err(Error::new(Code::Conflict, "cannot back up while buckets could move between replicasets").with_hint(
         "run `picodata set balance off`, wait until `picodata status` shows no moves, and set it back afterwards",
     ))
 }

@@ -1,5 +1,5 @@
-//! The master's side: assigns the joining instance a replica id, makes Tarantool write a snapshot, and serves its
-//! files.
+//! The master's side of copying its storage to a joining instance: assigns the instance a replica id, makes Tarantool
+//! write a snapshot, and serves its files.
 
 use super::{BEGIN_RPC, PART_BYTES};
 use crate::bridge;
@@ -25,7 +25,8 @@ use std::rc::Rc;
 const HANDLER_TIMEOUT_MS: u64 = 30_000;
 /// How long the files of vinyl tables are kept after a joining instance last read one.
 const KEPT_MS: u64 = 60_000;
-/// A joining instance that requests the same copy more often could not open it, and gets a new one.
+/// How many times one copy of the storage is served to the same joining instance. If it asks again, it could not open
+/// the copy, and gets a new one.
 const REUSES_MAX: u32 = 3;
 /// Tarantool numbers the members of a replicaset from 1 to this.
 const REPLICA_ID_MAX: u32 = 31;
@@ -43,7 +44,7 @@ struct FinishedCopy {
     /// The files of the copy, the snapshot first.
     files: Rc<[CopyFile]>,
     members: BTreeSet<String>,
-    /// How often each joining instance has received it.
+    /// The number of times that this copy of the storage files was served to each joining instance.
     times_served: BTreeMap<String, u32>,
 }
 
@@ -110,7 +111,7 @@ impl JoinSnapshots {
         {
             fiber::sleep(until.left_s());
             let released = self.work.run(Deadline::NEVER, || {
-                // A joining instance has read more, or another copy was made meanwhile.
+                // Keep the files if the deadline was extended meanwhile, by a joining instance's read or by a new copy.
                 if self.kept_until.get().is_some_and(|until| !until.has_passed()) {
                     return Ok(());
                 }

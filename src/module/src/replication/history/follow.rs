@@ -53,8 +53,8 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
     let deadline = Deadline::after_ms(HANDLER_TIMEOUT_MS);
     super::get()?.work.run(deadline, || {
         await_term(node, &replicaset, term, deadline)?;
-        // A term begins before it has a master. Its switch point, which is checked only once, below, is set together
-        // with the master.
+        // A master term begins before its master is chosen. Wait for that: the divergence check below runs once and
+        // needs the switch point, which is set with the master.
         node.wait_for(deadline, "the master of the new term", |state| {
             let now = state.topology.replicasets.get(&replicaset)?;
             (now.master.is_some() || now.master_term > term).then_some(())
@@ -218,7 +218,7 @@ fn pull(node: &Node, rows: &MemberPosition, members: &[Address]) -> Result<()> {
     if pulled? {
         return Ok(());
     }
-    // Tarantool would skip those rows from now on, so stop; the leader retries.
+    // Stop replicating, or Tarantool would permanently skip this instance's lost rows; the leader retries.
     box_cfg::set_replication(&node.config, &[])?;
     Err(Error::new(Code::Timeout, "timed out fetching the rows that this instance's log has lost"))
 }

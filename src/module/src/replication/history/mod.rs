@@ -50,9 +50,10 @@ struct Lineage {
     divergence: RefCell<Option<String>>,
     /// Whether the divergence is caused by rows in the local WAL, and so would be found again after a restart.
     has_diverged_wal: Cell<bool>,
-    /// How many instances the catalog knew at its last change.
+    /// The number of instances in the catalog at its last change.
     members: Cell<usize>,
-    /// How many rows it had written itself at its last report as a replica.
+    /// The number of WAL rows that this instance had written itself, as of its last report to the governor as a
+    /// replica.
     own_rows: Cell<u64>,
     /// The content of the `Followed` file in the data folder.
     followed: RefCell<Option<LastFollowedMaster>>,
@@ -69,7 +70,8 @@ thread_local! {
     static LINEAGE: OnceCell<&'static Lineage> = const { OnceCell::new() };
 }
 
-/// Loads the last seen term. `joined_in` is the term of the master that the data was copied from, if any.
+/// Initializes divergence tracking with the last master term that this instance saw. `joined_in` is the term of the
+/// master that its data was copied from, if any.
 pub fn open(joined_in: u64) -> Result<()> {
     let lineage = Lineage {
         last_term: Cell::new(notes::read_number(notes::SEEN_TERM_KEY)?.max(joined_in)),
@@ -92,7 +94,7 @@ pub fn open(joined_in: u64) -> Result<()> {
 fn get() -> Result<&'static Lineage> {
     LINEAGE
         .with(|cell| cell.get().copied())
-        .ok_or_else(|| Error::new(Code::NotReady, "this instance has no history yet"))
+        .ok_or_else(|| Error::new(Code::NotReady, "this instance has not loaded its history of master changes yet"))
 }
 
 /// Whether this instance has diverged: it has rows that its replicaset discarded in a change of master.
@@ -104,8 +106,8 @@ pub fn is_diverged() -> bool {
 pub fn wake(node: &Node) {
     if let Ok(lineage) = get() {
         lineage.due.wake();
-        // A diverged instance's fiber waits on this event instead; divergence may be found before the incarnation is
-        // known.
+        // Also wake the fiber if it has already found a divergence: it then waits on this event, possibly for the
+        // incarnation to be registered.
         node.raft.changed.notify_all();
     }
 }
@@ -185,7 +187,7 @@ pub fn start(node: &'static Node) -> Result<()> {
                 continue;
             }
             if lineage.is_diverged() {
-                // Voter status can change without a catalog change.
+                // A diverged instance waits to stop being a Raft voter, which can happen without a catalog change.
                 node.raft.changed.wait(Deadline::NEVER);
                 continue;
             }
@@ -247,9 +249,10 @@ fn repair(node: &'static Node) -> Result<()> {
     // Only an error from the actual master says anything about the local rows.
     match follow::is_master_address_current(node) {
         Some(true) => {}
-        // The leader will send `follow` again.
+        // The address is no longer the master's, so stop replicating; the leader will send `follow` again.
         Some(false) => return lineage.work.run(Deadline::NEVER, || stop_following(node, 0)),
-        // The next report records the error again.
+        // The master's identity is unknown, so do nothing; the next report to the governor records the replication
+        // error again.
         None => return Ok(()),
     }
     if !OUT_OF_SPACE.iter().any(|words| failure.contains(words)) {

@@ -16,14 +16,16 @@ impl DistributionPlanner<'_> {
         input: Arc<dyn ExecutionPlan>,
         spread: RowDistribution,
     ) -> DfResult<PlacedPlan> {
-        // Only the first phase produces the row of an empty grouping set, so it must run even if no storage is asked.
+        // Aggregate on the router when the scan needs no replicaset: only the partial phase produces the row of an
+        // empty grouping set, so it must still run.
         if node.group_expr().has_grouping_set() && self.targets(&input)?.is_empty() {
             let gathered = self.gather(input, spread)?;
             return Ok(PlacedPlan::router(with_mode(node, *node.mode(), gathered)?));
         }
         let is_whole = matches!(node.mode(), AggregateMode::Single | AggregateMode::SinglePartitioned);
         if node.mode() == &AggregateMode::Partial {
-            // DataFusion has already split it, and placing the final phase will add the gather.
+            // DataFusion has already split the aggregate into partial and final phases. The gather is added when the
+            // final phase is placed.
             let plan = with_mode(node, AggregateMode::Partial, input)?;
             return Ok(PlacedPlan {
                 plan,

@@ -36,7 +36,8 @@ impl ShardingKeyColumns {
     }
 }
 
-/// Returns the keys above a node that keeps these columns of its input, in this order.
+/// Returns the positions of the sharding keys in the output of a node that keeps only the input columns in
+/// `projection`.
 pub(super) fn keys_after_column_selection(
     keys: &[ShardingKeyColumns],
     projection: Option<&[usize]>,

@@ -103,8 +103,7 @@ enum PlanLocation {
 /// The distribution of a subplan's rows over the storages.
 #[derive(Clone, Default)]
 struct RowDistribution {
-    /// A table whose tiers and rules determine where `keys` are stored; None if the rows come from tables that differ
-    /// in these.
+    /// A table whose tier placement applies to these rows; None if they come from tables with different tiers or rules.
     tiered_like: Option<Arc<Table>>,
     /// Rows that are equal in all columns of one of these keys are on the same storage.
     keys: Vec<ShardingKeyColumns>,
@@ -165,7 +164,8 @@ impl DistributionPlanner<'_> {
         spread: RowDistribution,
     ) -> DfResult<PlacedPlan> {
         if plan.is::<CooperativeExec>() && join::is_join(&*input) {
-            // Keep a join's yield node directly above the join, even if the join has a limit.
+            // Keep the `CooperativeExec`, which yields to other tasks, directly above its join, even if the join has a
+            // limit.
             return Ok(PlacedPlan { plan: rebuild(plan, vec![input])?, location: PlanLocation::Storages(spread) });
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {

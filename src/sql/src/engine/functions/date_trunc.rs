@@ -47,7 +47,7 @@ enum Unit {
     Micros(i64),
     Week,
     Months(i64),
-    /// Centuries and millennia begin with their year 1.
+    /// A span of this many years. Centuries and millennia begin with their year 1, such as 2001.
     Years(i64),
     Decade,
 }

@@ -67,7 +67,7 @@ pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, s
         |side: &Expr| side.to_field(schema).is_ok_and(|(_, field)| type_mark_of(&field) == Some(ColumnType::Json));
     let is_of_json = match expr.op {
         O::HashArrow | O::HashLongArrow => true,
-        // These two are supported for arrays.
+        // Reject `@>` and `<@` only on strings, because arrays support them.
         O::AtArrow | O::ArrowAt => left.is_string() && right.is_string(),
         O::Minus => is_json(&expr.left),
         _ => false,

@@ -32,7 +32,7 @@ pub fn converts_arguments_to_json(function: &str) -> bool {
     ["to_json", "json_build_array", "json_build_object", VALUE_FUNCTION, MEMBER_FUNCTION].contains(&function)
 }
 
-/// Prepares an argument of such a function, so that JSON can be distinguished from plain strings.
+/// Casts an argument of a JSON-building function so that its type distinguishes JSON from plain strings.
 pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
     let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
     match value.to_field(schema) {

@@ -39,7 +39,7 @@ fn array_of_texts() -> DataType {
     DataType::List(Arc::new(Field::new_list_field(DataType::Utf8View, true)))
 }
 
-/// Coerces a string, a pattern and, if `most` is 3, optional flags.
+/// Returns the argument types of a regex function: a string, a pattern and, if `most` is 3, optional flags.
 fn texts(types: &[DataType], name: &str, most: usize) -> DfResult<Vec<DataType>> {
     match (2..=most).contains(&types.len()) && types.iter().all(is_text) {
         true => Ok(vec![DataType::Utf8View; types.len()]),

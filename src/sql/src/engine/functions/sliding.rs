@@ -15,7 +15,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 
-/// The name prefixes of these aggregates. All have a state of fixed size, and do not depend on the order of rows.
+/// The name prefixes of the aggregates that get our sliding window frames. All have a fixed-size state and do not
+/// depend on row order.
 const FAMILIES: [&str; 5] = ["bit_", "bool_", "corr", "covar_", "regr_"];
 
 pub fn functions() -> Vec<Arc<AggregateUDF>> {
@@ -129,7 +130,8 @@ struct FrameAccumulator {
 }
 
 impl FrameAccumulator {
-    /// Moves the newer rows to `older`, which must be empty.
+    /// Moves the window frame's newer rows to the `older` stack, which must be empty, as the aggregate state of each
+    /// suffix of the rows.
     fn refill(&mut self) -> DfResult<()> {
         let mut suffix = self.call.accumulator()?;
         for batch in self.newer_rows.drain(..).rev() {

@@ -120,7 +120,7 @@ fn similar_pattern(pattern: &str, escape: &str) -> String {
     while let Some(c) = chars.next() {
         match c {
             c if Some(c) == escape => match chars.next() {
-                // These mark the part that SUBSTRING returns.
+                // Drop escaped double quotes: in a SIMILAR pattern they only mark the part that SUBSTRING returns.
                 Some('"') => {}
                 next => {
                     out.push('\\');

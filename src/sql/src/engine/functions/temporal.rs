@@ -235,7 +235,7 @@ fn coerce_part(types: &[DataType]) -> DfResult<Vec<DataType>> {
 enum ExtractField {
     /// A field that Arrow extracts, and an offset to add to it.
     Arrow(DatePart, i32),
-    /// Seconds with their fraction, times a power of ten.
+    /// The seconds field with its fraction, scaled by a power of ten, as for `EXTRACT(MILLISECONDS ...)`.
     Seconds(u32),
     Epoch,
     /// A decade, century or millennium, with its length in years.

@@ -129,7 +129,7 @@ impl Accumulator for SlidingStringAgg {
 #[derive(Debug)]
 struct MemoryTrackingAccumulator {
     list: Box<dyn Accumulator>,
-    /// The number of rows added since the last list was built. Each gets a copy of the next list.
+    /// The number of rows added since the last result. Each gets its own copy of the next result list.
     rows: usize,
 }
 

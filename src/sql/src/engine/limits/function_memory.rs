@@ -52,7 +52,7 @@ struct Account {
 }
 
 impl FunctionMemory {
-    /// Creates an account of at most `bytes_max` bytes within the instance's pool.
+    /// Creates a memory tracker for one query's function results, limited to `bytes_max` within the instance's pool.
     pub fn new(instance: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
         let pool: Arc<dyn MemoryPool> = Arc::new(QueryPool::new(instance, bytes_max));
         let counted = MemoryConsumer::new("values of functions").register(&pool);
@@ -157,7 +157,7 @@ fn with_account<T>(made: &Arc<FunctionMemory>, step: impl FnOnce() -> T) -> T {
     step()
 }
 
-/// Returns the account of the query that is running on this thread; None during planning.
+/// Returns the function memory tracker of the query that is running on this thread; None during planning.
 pub fn current_function_memory() -> Option<Arc<FunctionMemory>> {
     CURRENT_ACCOUNT.with_borrow(Clone::clone)
 }
@@ -179,7 +179,7 @@ pub fn execute_tracked(plan: Arc<dyn ExecutionPlan>, context: Arc<TaskContext>) 
 
 /// Makes the tasks that a plan spawns inherit its query's account. Takes effect once per process.
 pub fn propagate_to_spawned_tasks() {
-    // This fails only if another engine in this process has already done it.
+    // Setting the tracer fails only if another engine in this process has already set it.
     let _ = set_join_set_tracer(&AccountPropagator);
 }
 

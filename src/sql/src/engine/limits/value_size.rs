@@ -75,9 +75,9 @@ impl LimitedStringBuilder {
 /// The allocation budget of this thread.
 #[derive(Clone, Copy)]
 struct Budget {
-    /// The limit for one allocation.
+    /// The maximum bytes of one allocation.
     each: usize,
-    /// The remaining total.
+    /// The bytes that may still be allocated in total.
     left: usize,
 }
 
@@ -139,9 +139,9 @@ enum Growth {
     None,
     /// The total size of all arguments.
     SumOfArguments,
-    /// A list with an element for each character.
+    /// The result is a list with one element for each character of the input.
     ElementPerCharacter,
-    /// A string for each element of a list.
+    /// The result has one string for each element of a list argument.
     StringPerElement,
 }
 

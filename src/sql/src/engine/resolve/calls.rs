@@ -172,9 +172,9 @@ impl Resolver<'_> {
 /// The planner's names of the tables that resolved arguments reference.
 #[derive(Default)]
 struct ArgumentNames {
-    /// The tables and CTEs in their subqueries.
+    /// The tables and CTEs in the subqueries of a function call's arguments.
     tables: BTreeSet<String>,
-    /// The tables whose columns they read.
+    /// The tables whose columns the function call's arguments read.
     qualifiers: BTreeSet<String>,
 }
 

@@ -155,9 +155,9 @@ struct NameVisitor<'r, 'a> {
     resolved: Vec<Query>,
     /// The call of a user-defined function that is being visited. It is resolved when the walk leaves its placeholder.
     call: Option<FunctionCall>,
-    /// The name for the column of the next query.
+    /// The result column name for the scalar subquery that is visited next.
     scalar: Option<String>,
-    /// Whether the next expression may be a whole row.
+    /// Whether the next expression visited may reference a whole table row, such as `t.*`, instead of a column.
     takes_row: bool,
 }
 

@@ -369,7 +369,7 @@ fn merge_lateral_joins(from: &mut Vec<TableWithJoins>) {
         TableFactor::UNNEST { .. } => true,
         _ => false,
     };
-    // Joins whose result is not affected by an extra table on the left.
+    // Only inner, left and cross joins give the same result when another table is added on their left.
     let is_plain = |join: &Join| {
         matches!(join.join_operator, J::Join(_) | J::Inner(_) | J::Left(_) | J::LeftOuter(_) | J::CrossJoin(_))
     };
@@ -437,7 +437,7 @@ pub fn planned_name(factor: &TableFactor) -> Option<String> {
     Some(fold_case(name).text)
 }
 
-/// Returns the marker column of a relation.
+/// Returns a reference to the internal column that shows whether a relation contributed a row to a join.
 pub fn row_marker_of(relation: &str) -> Expr {
     column(relation, ROW_MARKER)
 }

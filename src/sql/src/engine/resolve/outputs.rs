@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 pub struct Output {
     /// The name that users see.
     pub name: String,
-    /// The planner's name, which is unique in the result.
+    /// The column's name in DataFusion's plan, which is unique in the result.
     pub planned: String,
 }
 
@@ -28,7 +28,7 @@ pub enum Naming<'n> {
     Original,
     /// Names that no other operand of a set operation has, because the planner joins the operands by name.
     Operand(usize),
-    /// The name of the only column.
+    /// The given name, for the only column of a scalar subquery.
     Fixed(&'n str),
 }
 

@@ -80,10 +80,10 @@ impl Scope {
 pub struct QueryLevel {
     /// The scope of its FROM; inside LATERAL, the earlier items of that FROM.
     pub scopes: Vec<Scope>,
-    /// Its result columns, which some clauses may reference if no table has the name.
+    /// The query's result columns, which some clauses may reference if no table has a column of that name.
     pub outputs: Vec<Column>,
     pub outputs_visible: bool,
-    /// The positions of those outputs that are keys of its GROUP BY.
+    /// The positions of the query's result columns that are GROUP BY keys.
     pub keys: Vec<usize>,
 }
 

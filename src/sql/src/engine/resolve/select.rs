@@ -33,7 +33,7 @@ impl Resolver<'_> {
         }
         self.resolve_exprs(&mut select.selection)?;
         self.check_no_window("WHERE", &select.selection)?;
-        let level = self.levels.last_mut().ok_or_else(|| Error::internal("a query has no scope"))?;
+        let level = self.levels.last_mut().ok_or_else(|| Error::internal("a SELECT has no name resolution scope"))?;
         (level.outputs, level.outputs_visible) = (columns, true);
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
             self.group_keys(keys)?;

@@ -19,10 +19,10 @@ pub struct CteDefinition {
     /// The planner's name of the CTE. It is unique, since the planner rejects a name that an enclosing query also
     /// defines. A prefix marks a CTE that must run only once.
     pub planned: String,
-    /// Pairs of the user's name and the planner's.
+    /// The CTE's columns, each as the name that users see and the name in DataFusion's plan.
     pub columns: Vec<(String, String)>,
     pub sorts: Vec<SortColumn>,
-    /// Whether it is defined after the point that is being resolved.
+    /// Whether the CTE is defined later in its WITH RECURSIVE, and so cannot be referenced yet.
     is_later: bool,
     is_read: Cell<bool>,
 }

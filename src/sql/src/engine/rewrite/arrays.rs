@@ -14,7 +14,7 @@ pub fn rewrite_as_calls(query: &mut Query) -> Result<()> {
 struct Arrays {
     /// The number of columns and subqueries seen so far.
     names: usize,
-    /// The value of `names` at the start of each enclosing array.
+    /// The number of columns and subqueries seen before each enclosing `ARRAY[...]` began.
     before: Vec<usize>,
 }
 

@@ -3,7 +3,7 @@
 
 use sqlparser::ast::{Join, JoinConstraint, JoinOperator, TableFactor, TableWithJoins};
 
-/// Merges such a FROM clause into one chain, if that keeps its meaning.
+/// Rewrites `FROM b, LATERAL (...) AS c JOIN d ON ...` as one chain of joins, if that keeps its meaning.
 pub fn merge_join_chain(from: &mut Vec<TableWithJoins>) {
     let Some(last) = from.iter().rposition(|part| is_lateral(&part.relation) && !part.joins.is_empty()) else { return };
     if last == 0 || !from[1..=last].iter().all(|part| part.joins.iter().all(keeps_left)) {

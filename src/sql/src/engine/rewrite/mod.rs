@@ -61,7 +61,8 @@ struct QueryRewriter {
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
     copies: CopyBudget,
-    /// The type that each literal was first cast to.
+    /// The type of the first cast of each literal. Casts of the same literal to other types are wrapped in
+    /// `as_written`.
     first_casts: HashMap<String, String>,
 }
 
@@ -359,7 +360,7 @@ fn limit_of(fetch: Fetch, limit: Option<LimitClause>) -> Result<LimitClause> {
     }
 }
 
-/// The alias of a grouped, ordered query inside the wrapper that `hide_groups` adds.
+/// The alias of a query with GROUP BY and ORDER BY after `hide_groups` has wrapped it in an outer SELECT.
 const GROUPED: &str = "__grouped";
 
 /// Wraps the columns of a grouped derived table, so that the planner infers no dependencies from its keys.
@@ -384,7 +385,7 @@ fn hide_groups(query: &mut Query) {
     if !is_sorted {
         return select.projection.iter_mut().for_each(hide_column);
     }
-    // ORDER BY needs the unwrapped columns, so they are wrapped in an enclosing query.
+    // ORDER BY needs the original columns, so apply `hide_column` in an enclosing SELECT instead.
     let outside = |item: &SelectItem| match item {
         SelectItem::ExprWithAlias { alias, .. } => Some(parts::column(GROUPED, &alias.value)),
         SelectItem::UnnamedExpr(Expr::CompoundIdentifier(names)) => Some(parts::column(GROUPED, &names.last()?.value)),

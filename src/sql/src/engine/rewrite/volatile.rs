@@ -39,7 +39,7 @@ struct Operands<'a> {
 
 impl walk::RewritingVisitor for Operands<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        // Copies of an aggregate become one column anyway.
+        // Skip expressions with aggregates: copies of an aggregate are computed only once anyway.
         if !copies_operand(expr) || ExprContents::of(expr, self.is_aggregate).reads_other_rows {
             return Ok(());
         }
@@ -56,7 +56,7 @@ impl walk::RewritingVisitor for Operands<'_> {
 struct VolatileCalls {
     /// The current depth in subqueries, whose functions are evaluated for their own rows.
     depth: usize,
-    /// Pairs of an id and a call.
+    /// The extracted volatile calls, each preceded by the id that now refers to it.
     passed: Vec<Expr>,
 }
 

@@ -55,7 +55,7 @@ const fn lengths() -> [u8; 256] {
 #[derive(Debug)]
 pub struct Decoder {
     schema: SchemaRef,
-    /// Positions of the table's columns.
+    /// The table positions of the columns to decode.
     projection: Vec<usize>,
     /// The projected columns, in the order of their fields.
     columns: Vec<ProjectedColumn>,
@@ -151,8 +151,8 @@ impl Decoder {
         Error::new(Code::Corrupted, format!("table \"{}\": {what}", self.table))
     }
 
-    /// The first pass: records where the projected fields begin, and returns whether some are in `fills`. None if a
-    /// tuple is malformed.
+    /// Records the offset of each projected field in each tuple, as the first pass of decoding. Returns whether some
+    /// tuple predates a column and takes its value from `fills`; None if a tuple is malformed.
     fn locate(&mut self, batch: &TupleBatch) -> Option<bool> {
         for starts in &mut self.starts {
             starts.clear();

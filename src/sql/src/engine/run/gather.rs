@@ -438,7 +438,7 @@ impl BroadcastExec {
     pub fn encode(&self, out: &mut Vec<u8>) -> DfResult<()> {
         write_uint(out, self.id.into());
         write_bin(out, &encode_broadcast(&self.schema(), &[]).map_err(wrap)?);
-        // No sort keys.
+        // The encoding has a list of sort keys, which is now always empty.
         write_array_len(out, 0);
         Ok(())
     }

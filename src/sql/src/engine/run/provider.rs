@@ -42,7 +42,7 @@ pub struct ClusterTable {
     table: Arc<Table>,
     /// Positions of the table's columns that the statement may name.
     columns: Vec<usize>,
-    /// The schema of these columns.
+    /// The Arrow schema of the columns in `columns`.
     arrow: SchemaRef,
     schema: Arc<dyn Schema>,
     /// The counter that numbers the scans of a statement.

@@ -37,7 +37,7 @@ impl SharedReadViews {
         Self { key, tables, owner: Some(Owner { cluster, replicasets: Mutex::default() }) }
     }
 
-    /// Creates a storage's copy from a fragment request.
+    /// Creates the query's read view state on a storage, from the query key and tables in a fragment request.
     pub fn from_request(key: QueryKey, tables: Vec<TableId>) -> Self {
         Self { key, tables, owner: None }
     }

@@ -382,7 +382,7 @@ impl ExecutionPlan for ScanExec {
 /// The next slice with the scan that returned it; None at the end of the scan.
 type Slice = Result<Option<(Box<dyn Scan>, TupleBatch)>>;
 
-/// Runs the requests one after the other.
+/// A stream that runs the storage requests of one scan in sequence.
 struct ScanStream {
     requests: VecDeque<ScanRequest>,
     /// The pending choice of requests, made when the stream is first polled.

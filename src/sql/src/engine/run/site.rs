@@ -45,7 +45,7 @@ impl std::fmt::Debug for ExecutionSite {
 impl ExecutionSite {
     pub fn of(context: &TaskContext) -> DfResult<Arc<ExecutionSite>> {
         let site = context.session_config().get_extension::<ExecutionSite>();
-        site.ok_or_else(|| wrap(Error::internal("a plan has no execution site")))
+        site.ok_or_else(|| wrap(Error::internal("the query's session config has no ExecutionSite")))
     }
 
     /// Creates the execution context for one fragment in this process.

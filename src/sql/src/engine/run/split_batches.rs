@@ -90,7 +90,7 @@ fn constant_bytes(expr: &Arc<dyn PhysicalExpr>) -> DfResult<Option<usize>> {
     let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &one_row)?;
     match expr.evaluate(&row) {
         Ok(value) => Ok(Some(size_of_array(&value.into_array(1)?).total())),
-        // The error recurs at run time if a row needs the value.
+        // Ignore the error here: it recurs at run time if a row needs the value.
         Err(_) => Ok(None),
     }
 }

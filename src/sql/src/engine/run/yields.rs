@@ -12,10 +12,11 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::coop::CooperativeExec;
 use std::sync::Arc;
 
-/// The maximum nesting of such nodes, not counting those directly above scans.
+/// The maximum nesting depth of `CooperativeExec` (yield) nodes, not counting those directly above scans.
 const NESTED_MAX: usize = 32;
 
-/// Removes the nodes that are nested too deeply. Runs after the rule that inserts them.
+/// An optimizer rule that removes `CooperativeExec` (yield) nodes that are nested too deeply. Runs after the rule that
+/// inserts them.
 #[derive(Debug)]
 pub struct LimitYieldNesting;
 

@@ -25,7 +25,7 @@ pub(in crate::front) struct DdlRecorder {
 
 struct RecordedChanges {
     changes: Vec<SchemaChange>,
-    /// The schema after these changes.
+    /// The schema with the recorded DDL changes applied.
     schema: Arc<dyn Schema>,
 }
 
@@ -66,13 +66,13 @@ impl Authorizer for DdlRecorder {
         self.schema().authorize(needs)
     }
 
-    /// No scan of a draft returns a row.
+    /// Allows all scans: while DDL is only being recorded, no scan returns a row.
     fn check_scans(&self, _: &[TableId]) -> Result<()> {
         Ok(())
     }
 
     fn as_role(&self, _: &str) -> Result<Option<Arc<dyn Cluster>>> {
-        Err(Error::internal("a schema draft cannot run a routine"))
+        Err(Error::internal("a batch of schema changes cannot run a routine"))
     }
 }
 
@@ -101,7 +101,7 @@ impl DataReader for DdlRecorder {
     }
 
     async fn fragment(&self, _: &ReplicasetName, _: Vec<u8>, _: Instant) -> Result<Box<dyn FragmentFrames>> {
-        Err(Error::internal("a schema draft cannot query another instance"))
+        Err(Error::internal("a batch of schema changes cannot query another instance"))
     }
 
     async fn rows(&self, _: &Arc<Table>, _: Vec<Vec<Value>>, _: Instant) -> Result<Vec<Option<Vec<Value>>>> {
@@ -124,7 +124,7 @@ impl DataWriter for DdlRecorder {
     }
 
     async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
-        Err(Error::internal("a schema draft cannot write rows"))
+        Err(Error::internal("a batch of schema changes cannot write rows"))
     }
 
     async fn move_row(&self, _: &Arc<Table>, _: RowChange, _: RowChange, _: Instant) -> Result<()> {

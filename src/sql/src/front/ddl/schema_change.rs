@@ -14,7 +14,7 @@ use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The context that an action needs beside the present schema.
+/// The inputs, besides the current schema, for turning a DDL action into a schema change.
 #[derive(Default)]
 pub(in crate::front) struct Context {
     /// The view for CREATE VIEW, which the caller builds with the engine's help.
@@ -80,7 +80,7 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             }
             SchemaChange::CreateTable { table: table.clone() }
         }
-        SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a single change")),
+        SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::DropTable { table, cascade, .. } => {
             SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
         }

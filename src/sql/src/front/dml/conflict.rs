@@ -60,7 +60,7 @@ impl DmlExecution<'_> {
         Ok(absent.map(|(row, _)| (insertion(arbiters, row.clone()), row)).collect())
     }
 
-    /// DO UPDATE.
+    /// Executes `INSERT ... ON CONFLICT DO UPDATE`.
     pub(super) async fn update_or_insert(
         &self,
         table: &Arc<Table>,

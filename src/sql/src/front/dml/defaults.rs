@@ -102,7 +102,8 @@ impl DmlExecution<'_> {
 
 fn generated_always_error(table: &Table, position: usize) -> Error {
     let name = &table.columns[position].name;
-    let message = format!("column \"{name}\" of table \"{}\" is GENERATED ALWAYS AS IDENTITY", table.name);
+    let message =
+        format!("column \"{name}\" of table \"{}\" is GENERATED ALWAYS AS IDENTITY and cannot be set", table.name);
     Error::new(Code::InvalidStatement, message)
         .with_hint("leave it out or write DEFAULT; INSERT can also say OVERRIDING SYSTEM VALUE")
 }

@@ -50,7 +50,7 @@ impl DmlExecution<'_> {
         let changed = match &insert.on_conflict {
             OnConflict::Update { assignments, selection } => {
                 let names = NameResolver { schema: &*schema, text: self.text };
-                let [arbiter] = &arbiters[..] else { return Err(Error::internal("DO UPDATE of several keys")) };
+                let [arbiter] = &arbiters[..] else { return Err(Error::internal("DO UPDATE needs one conflict key")) };
                 let update = (&assignments[..], selection.as_deref());
                 self.update_or_insert(&table, &names, &qualifier, arbiter, update, rows).await?
             }
@@ -148,8 +148,10 @@ impl DmlExecution<'_> {
             }
         }
         let mut query = template("VALUES (1)")?;
-        let SetExpr::Values(values) = &mut *query.body else { return Err(Error::internal("a template is not VALUES")) };
-        let Some(pattern) = values.rows.pop() else { return Err(Error::internal("a query template has no row")) };
+        let SetExpr::Values(values) = &mut *query.body else {
+            return Err(Error::internal("generated SQL is not VALUES"));
+        };
+        let Some(pattern) = values.rows.pop() else { return Err(Error::internal("generated VALUES has no row")) };
         for row in rows {
             let mut parens = pattern.clone();
             parens.content = row.into_iter().flatten().collect();

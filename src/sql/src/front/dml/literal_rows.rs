@@ -65,7 +65,7 @@ fn subquery(from: &mut TableWithJoins) -> Result<&mut sqlparser::ast::Query> {
 }
 
 fn bad_template() -> Error {
-    Error::internal("a query template has an unexpected structure")
+    Error::internal("generated SQL has an unexpected structure")
 }
 
 /// The engine's name for a type. Stored strings already fit their lengths, so only the length of CHAR matters, for

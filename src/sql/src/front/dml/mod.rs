@@ -122,7 +122,7 @@ impl DmlExecution<'_> {
             };
             match written {
                 Err(error) if error.code == Code::Conflict && attempt < self.limits.retries_max => attempt += 1,
-                // Another row may have taken the key since the lookup.
+                // Retry on a duplicate key: another row may have been inserted with it since the lookup.
                 Err(error)
                     if error.code == Code::DuplicateKey
                         && !error.message.starts_with(PARTLY_APPLIED_PREFIX)

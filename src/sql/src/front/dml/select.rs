@@ -31,7 +31,8 @@ pub(in crate::front) struct TargetRowsQuery {
     pub selection: Option<Expr>,
     /// Columns whose old values follow the primary key in each row.
     read: Vec<usize>,
-    /// The assigned columns, whose new values follow the old values in each row; None for a DELETE.
+    /// The columns that an UPDATE assigns; None for a DELETE. In each row of the query, their new values follow the old
+    /// values.
     set: Option<Vec<usize>>,
     /// The positions in `set` of columns that are assigned a computed default.
     defaults: Vec<usize>,
@@ -152,7 +153,7 @@ impl DmlExecution<'_> {
         let returning =
             parts.returning.map(|items| Returning::new(items, &table, &qualifier.text, self.params)).transpose()?;
         let mut read = match moves {
-            // The whole row is inserted again.
+            // A change of the primary key reinserts the row, so all other columns are read.
             true => (0..table.columns.len()).filter(|at| !table.primary_key.contains(at)).collect(),
             false => columns_read(&table, values.iter().chain(selection.as_ref())),
         };
@@ -272,8 +273,8 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
 /// Builds the FROM item for the target table.
 pub(super) fn target<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result<TableWithJoins> {
     let query = template("SELECT 1 FROM t")?;
-    let SetExpr::Select(select) = *query.body else { return Err(Error::internal("a template is not a SELECT")) };
-    let mut from = select.from.into_iter().next().ok_or_else(|| Error::internal("a template has no FROM"))?;
+    let SetExpr::Select(select) = *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
+    let mut from = select.from.into_iter().next().ok_or_else(|| Error::internal("generated SQL has no FROM"))?;
     if let TableFactor::Table { name, alias: known_as, .. } = &mut from.relation {
         let mut parts = vec![ObjectNamePart::Identifier(quoted(&table.name))];
         if !table.are_all_columns_visible() {
@@ -300,7 +301,7 @@ pub(super) fn query_of_items(
     selection: Option<Expr>,
 ) -> Result<Box<Query>> {
     let mut query = template("SELECT 1")?;
-    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     select.projection = items;
     select.selection = selection;
     select.from = from;

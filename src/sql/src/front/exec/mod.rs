@@ -260,7 +260,7 @@ impl Execution<'_> {
             Statement::Call(call) => self.call(call).await,
             Statement::Do(block) => self.run_block(block).await,
             Statement::Transaction(statements) => {
-                // Prevents the retry after an unknown name: a transaction resolves its names before it sends anything.
+                // Disable the retry on an unknown name: a transaction resolves all its names before it sends anything.
                 self.context.began_writing.store(true, Ordering::Relaxed);
                 match transaction::run(self, statements).await {
                     // Nothing was executed. A DO block supports more than a transaction, so run it as a procedure.

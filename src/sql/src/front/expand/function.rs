@@ -36,7 +36,7 @@ const INLINED_PARTS_MAX: usize = 100_000;
 /// The number of calls, and bytes of function bodies, that a statement may still expand, including inside views.
 pub(in crate::front) struct ExpansionBudget {
     calls: usize,
-    /// Each body is parsed as often as it is called.
+    /// The remaining bytes of function bodies. Each call counts, because the body is parsed for each.
     bytes: usize,
 }
 
@@ -328,7 +328,8 @@ fn convert_to_type(value: Expr, ty: ColumnType) -> Result<Expr> {
     };
     match (ty, quoted_literal) {
         (ColumnType::Varchar { .. }, _) => cast(value, ColumnType::Text),
-        // A literal is padded when it is compared with a CHAR column, so it can choose an index.
+        // Keep a CHAR argument a plain literal, so that an index can be used: it is padded when compared with a CHAR
+        // column.
         (ColumnType::Char { .. }, Some(text)) => {
             Ok(Expr::Nested(Box::new(literal::expression(&Value::Text(text.trim_end_matches(' ').to_owned())))))
         }
@@ -368,7 +369,7 @@ fn as_one_row(mut body: Box<Query>) -> Result<Box<Query>> {
         return Ok(body);
     }
     let mut query = template("SELECT first_value(f.c0), count(*) FROM (SELECT 1) AS f (c0)")?;
-    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     let aggregates = select.projection.drain(..).filter_map(|item| match item {
         SelectItem::UnnamedExpr(aggregate) => Some(aggregate),
         _ => None,

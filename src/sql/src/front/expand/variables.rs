@@ -154,7 +154,7 @@ impl Columns<'_> {
         self.names.insert(alias.unwrap_or(name).to_owned());
     }
 
-    /// Adds the columns of functions and system tables.
+    /// Adds the columns of the named system table or table function to the known column names.
     fn others(&mut self, schema: &str, name: &str) {
         if let Some(columns) = self.schema.system_columns(schema, name) {
             self.names.extend(columns.iter().map(|(name, _)| (*name).to_owned()));

@@ -22,7 +22,8 @@ use std::collections::BTreeSet;
 
 /// The maximum number of view references in one statement, including nested ones.
 const EXPANSIONS_MAX: usize = 1_000;
-/// The maximum total size of their SQL. A view is parsed once for each reference.
+/// The maximum total size of the SQL text of the views expanded in one statement. A view is parsed once for each
+/// reference.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
 /// Replaces references to views with their queries, and attaches the queries of functions to their calls.
@@ -167,7 +168,7 @@ impl Expansion<'_> {
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
         let mut query = template("SELECT 1 FROM (SELECT 1) AS v")?;
         let SetExpr::Select(select) = &mut *query.body else {
-            return Err(Error::internal("a template is not a SELECT"));
+            return Err(Error::internal("generated SQL is not SELECT"));
         };
         let item = |(inner, outer): &(String, String)| SelectItem::ExprWithAlias {
             expr: Expr::Identifier(quoted(inner)),
@@ -196,7 +197,7 @@ impl Expansion<'_> {
 /// Wraps a query in a security barrier, so that outer expressions never see the rows that it filters out.
 pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
     let mut query = template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(BARRIER)))?;
-    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("a template is not a SELECT")) };
+    let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
         std::mem::swap(subquery, &mut inner);
     }
@@ -207,7 +208,7 @@ pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<B
 pub(in crate::front) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
     probe.limit_clause = template("SELECT 1 LIMIT 0")?.limit_clause;
-    // Keep the forms that the engine rejects, so that a view that could never be read is not created.
+    // Keep FETCH with WITH TIES or PERCENT, which the engine rejects, so that an unreadable view is not created.
     probe.fetch = probe.fetch.take().filter(|fetch| fetch.with_ties || fetch.percent);
     Ok(probe)
 }

@@ -329,7 +329,7 @@ fn options(source: &mut StatementParser) -> Result<Options> {
             source.expect_word("PASSWORD")?;
             options.password = Some(password(source)?);
         } else if let Some((word, hint)) = OTHERS.iter().find(|(word, _)| source.is_word(word)) {
-            return Err(source.unsupported(&format!("{word} of a user or role"), at).with_hint(*hint));
+            return Err(source.unsupported(&format!("the user or role option {word}"), at).with_hint(*hint));
         } else {
             return Ok(options);
         }

@@ -158,7 +158,7 @@ impl BodyParser<'_> {
         let (from, place) = (self.at, self.position());
         while !matches!(self.token(), Token::SemiColon | Token::EOF) && !self.is("default") && !is_start(self.token()) {
             if self.is("not") {
-                return Err(self.unsupported("NOT NULL of a variable"));
+                return Err(self.unsupported("NOT NULL on a variable"));
             }
             self.at += 1;
         }
@@ -495,7 +495,7 @@ impl BodyParser<'_> {
 
 /// An IF whose END has not come yet.
 struct OpenIf {
-    /// The steps before it.
+    /// The statements of the enclosing block that precede this IF.
     before: Vec<Step>,
     branches: Vec<(Expr, Vec<Step>)>,
     /// The condition of the branch that is being read; None in ELSE.

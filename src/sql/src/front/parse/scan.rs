@@ -18,11 +18,13 @@ pub struct TextLimits {
     pub bytes_max: usize,
     /// Tokens without white space. A token and its part of the tree take about 500 bytes.
     pub tokens_max: usize,
-    /// Open parentheses and brackets.
+    /// The maximum nesting depth of parentheses and brackets.
     pub parentheses_max: usize,
-    /// Operators and words on the path from the root of the tree to any token, excluding those linked by AND and OR.
+    /// The maximum number of operators and words on the path from the root of the syntax tree to any token, excluding
+    /// those linked by AND and OR.
     pub chain_max: usize,
-    /// ANDs and ORs on that path. Their chains are balanced after parsing, so they may be longer.
+    /// The maximum number of ANDs and ORs on a path from the root of the syntax tree. Their chains are balanced after
+    /// parsing, so they may be longer than others.
     pub and_or_max: usize,
     /// The nesting depth of ambiguous constructs: parentheses in FROM, POSITION, INTERVAL and the dots of a name. The
     /// parser tries each in two ways (a parenthesis in FROM as a query and as a join; the part after a dot as an
@@ -162,7 +164,7 @@ fn number_params(tokens: &mut [TokenWithSpan], text: &str, limits: &TextLimits) 
 struct Level {
     /// The number of set operations, such as UNION. A comma does not reset it, because their operands contain commas.
     sets: usize,
-    /// ANDs and ORs.
+    /// The number of AND and OR operators at this level of parentheses.
     links: usize,
     /// Other operators and words since the last AND, OR or comma.
     chain: usize,

@@ -40,7 +40,7 @@ const DEPTH_MAX: usize = 2;
 /// SQL text with the tokens that could be read from it.
 struct Lexed<'a> {
     text: &'a str,
-    /// Without white space and comments.
+    /// The tokens of `text`, without white space and comments.
     tokens: Vec<TokenWithSpan>,
     /// The bytes of each token.
     ranges: Vec<Range<usize>>,

@@ -9,7 +9,7 @@ use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 pub(in crate::front) fn template(text: &str) -> Result<Box<Query>> {
     match parse(text)?.statement {
         Statement::Query(query) => Ok(query),
-        other => Err(Error::internal(format!("a template must be a query, not {}", other.kind()))),
+        other => Err(Error::internal(format!("generated SQL must be a query, not {}", other.kind()))),
     }
 }
 

@@ -42,7 +42,7 @@ pub struct BoundPlan {
 }
 
 impl BoundPlan {
-    /// The number of operations.
+    /// Returns the number of bound tuples or keys, each of which is one operation.
     pub fn len(&self) -> usize {
         self.ends.len()
     }

@@ -9,11 +9,11 @@ use model::{ColumnType, Comparand, Value};
 /// Whether a value has an exactly equal stored form in a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExactMatch {
-    /// The value's stored form was appended.
+    /// The column can hold the value exactly; its stored form was appended to the output buffer.
     Equal,
-    /// No value of the column is equal to it.
+    /// The column cannot hold any value equal to the given one.
     Never,
-    /// The engine decides.
+    /// The stored bytes cannot decide the comparison, so the query engine must evaluate it.
     NeedsEngine,
 }
 

@@ -57,10 +57,11 @@ struct Compiler<'a> {
 
 /// The compilation state of one procedure body.
 struct Frame<'a> {
-    /// The offset of its variables among those of the script.
+    /// The offset of this body's variables among all variables of the compiled procedure, in which called procedures
+    /// are inlined.
     offset: usize,
     types: Vec<ColumnType>,
-    /// The types of its result columns; None when the result is discarded.
+    /// The types of the body's result columns; None when the result is discarded.
     returned: Option<Vec<ColumnType>>,
     /// The jumps to the end of the body, to be patched.
     ends: Vec<usize>,
@@ -111,7 +112,7 @@ impl<'a> Compiler<'a> {
         self.push(Step::Assign { to: frame.offset + parameters, value: constant(Value::Boolean(false)) })?;
         let caller = match &self.as_role {
             Some(role) => constant(Value::Text(role.clone())),
-            // `Script::run` sets this variable of the outermost body.
+            // Take CURRENT_USER from the outermost procedure, where `Script::run` sets it.
             None => column(self.script.parameters + 1),
         };
         self.push(Step::Assign { to: frame.offset + parameters + 1, value: caller })?;
@@ -204,12 +205,12 @@ impl<'a> Compiler<'a> {
         Ok(self.relocate(program, frame))
     }
 
-    /// The types of the body's variables, followed by those of the script's.
+    /// Returns the types of this procedure's variables, followed by those of all variables of the compiled script.
     fn types(&self, frame: &Frame<'_>) -> Vec<ColumnType> {
         [&frame.types[..], &self.script.variables].concat()
     }
 
-    /// Relocates the program's variables to their positions in the script.
+    /// Rebases the variable positions in a compiled expression from its own procedure body to the whole script.
     fn relocate(&mut self, mut program: Program, frame: &Frame<'_>) -> Program {
         self.script.creation_error = self.script.creation_error.take().or_else(|| check_casts(&program).err());
         for step in &mut program.steps {
@@ -394,7 +395,7 @@ impl<'a> Compiler<'a> {
         let Some(key) = key.into_iter().collect::<Option<Vec<Program>>>() else {
             let names: Vec<&str> = table.primary_key.iter().map(|at| table.columns[*at].name.as_str()).collect();
             let message =
-                format!("WHERE does not name a row of table \"{}\" by its key, ({})", table.name, names.join(", "));
+                format!("WHERE must identify one row of table \"{}\" by its key ({})", table.name, names.join(", "));
             return Err(not_on_keys(message));
         };
         let condition = others.map(|others| self.condition(&others, Some(row), frame)).transpose()?;
@@ -444,7 +445,7 @@ impl<'a> Compiler<'a> {
 
     fn insert(&mut self, insert: &Insert, frame: &Frame<'_>) -> Result<Action> {
         if is_task_insert(insert, self.schema) {
-            return Err(tasks::unsupported("the task's INSERT within IF or in a procedure that it calls"));
+            return Err(tasks::unsupported("the task's INSERT within IF or in a nested procedure call"));
         }
         let table = self.table(&insert.table)?;
         if insert.returning.is_some() || insert.overriding {
@@ -554,7 +555,7 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// Global tables are written through the cluster's log.
+/// Rejects a write to a global table, which goes through the Raft log and cannot be part of a transaction.
 fn require_sharded(table: &Table) -> Result<()> {
     match table.is_global() {
         true => Err(not_on_keys(format!("table \"{}\" is global: a transaction can only read it", table.name))),
@@ -596,7 +597,8 @@ impl Row {
 
 struct NextvalReplacer<'c, 'a> {
     compiler: &'c mut Compiler<'a>,
-    /// The number of the body's variables. Higher placeholders refer to the script's own variables.
+    /// The number of variables in the procedure's body. Placeholders with higher numbers refer to variables that the
+    /// compiler added.
     variables: usize,
 }
 

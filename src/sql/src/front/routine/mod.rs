@@ -31,11 +31,12 @@ use std::sync::Arc;
 pub struct Procedure {
     pub routine: Arc<Routine>,
     pub(super) body: Body,
-    /// The script for the master of its rows, if it runs as one transaction there.
+    /// The compiled form of a procedure that runs as one transaction on the master of its rows; None for other
+    /// procedures.
     pub script: Option<Script>,
     /// The statements of a body that submits a task, which are one transaction.
     pub(super) transaction: Option<Vec<Statement>>,
-    /// Whether it consists of exactly one statement, counting the procedures that it calls.
+    /// Whether the procedure consists of exactly one statement, counting those of the procedures that it calls.
     pub(super) is_single: bool,
 }
 
@@ -116,7 +117,7 @@ pub(super) fn calls_itself(kind: &str, name: &str) -> Error {
 /// Counts the SQL statements of a body, including those of the procedures that it calls.
 #[derive(Default)]
 struct Counts {
-    /// Steps of any kind, including the initializers of variables.
+    /// The number of procedure steps of any kind, including variable initializers.
     steps: usize,
     statements: usize,
     writes: usize,
@@ -124,7 +125,8 @@ struct Counts {
 }
 
 impl Counts {
-    /// The maximum number of bodies to examine; a script could not hold more.
+    /// The maximum number of procedure bodies to examine when following nested calls; a compiled script could not hold
+    /// more.
     const BODIES_MAX: usize = 1_000;
 
     /// `outermost` is the procedure that is compiled: the schema may still have the one that it replaces.

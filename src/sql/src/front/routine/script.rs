@@ -27,7 +27,8 @@ const LONG_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub struct Script {
-    /// The privileges that its statements need, each for a role or, if None, for the caller.
+    /// The privileges that the procedure's statements need, each for a named privilege role or, if None, for the
+    /// caller.
     pub needs: Vec<(Option<String>, Vec<RequiredRights>)>,
     /// Variables that receive the next value of a sequence before the script starts.
     pub sequences: Vec<(usize, Sequence)>,
@@ -37,7 +38,7 @@ pub struct Script {
     /// The maximum number of random UUIDs that it needs.
     pub(super) uuid_count: usize,
     pub(super) steps: Vec<Step>,
-    /// The result columns; None if it returns the number of changed rows.
+    /// The procedure's result columns; None if it returns the number of changed rows.
     pub(super) returns: Option<ResultColumns>,
     /// An error that prevents creating the procedure. An already stored procedure runs, and fails only if it reaches
     /// the faulty step.
@@ -101,7 +102,7 @@ pub(super) enum RowDestination {
         variables: Vec<usize>,
         is_strict: bool,
     },
-    /// The row is added to the result, with these types.
+    /// Adds the row to the procedure's result, with these column types.
     Returned(Vec<ColumnType>),
     Discard,
 }
@@ -113,7 +114,7 @@ pub trait ScriptStorage {
 }
 
 impl Script {
-    /// The number of random UUIDs that it needs as input.
+    /// Returns the number of random UUIDs that the caller must supply to run this script.
     pub fn uuid_count(&self) -> usize {
         self.uuid_count
     }
@@ -205,9 +206,9 @@ struct ScriptRun<'a> {
     count: usize,
 }
 
-/// A row that a statement names.
+/// A row that a procedure's statement has looked up by primary key.
 struct FoundRow {
-    /// The key and the row, as they are stored.
+    /// The row's primary key, bucket and tuple, in their stored encoding.
     key: Vec<u8>,
     bucket: BucketId,
     tuple: Vec<u8>,
@@ -240,7 +241,7 @@ impl EvalContext for Frame<'_> {
     fn new_uuid(&self) -> Result<[u8; 16]> {
         let at = self.uuids.replace(self.uuids.get() + 1) * 16;
         let bytes = self.input.uuids.get(at..at + 16).and_then(|bytes| bytes.try_into().ok());
-        let mut uuid: [u8; 16] = bytes.ok_or_else(|| Error::internal("a procedure was given too few UUIDs"))?;
+        let mut uuid: [u8; 16] = bytes.ok_or_else(|| Error::internal("a procedure ran out of pregenerated UUIDs"))?;
         // Version 4, the variant of RFC 9562.
         uuid[6] = (uuid[6] & 0x0f) | 0x40;
         uuid[8] = (uuid[8] & 0x3f) | 0x80;

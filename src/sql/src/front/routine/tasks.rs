@@ -23,7 +23,7 @@ pub(in crate::front) fn unsupported(what: &str) -> Error {
     )
 }
 
-/// The statements of a body that submits a task; None for other bodies.
+/// Returns the statements of a procedure body that submits a task; None for other bodies.
 ///
 /// Errors: `Unsupported`, naming the construct that prevents running them as one transaction.
 pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) -> Result<Option<Vec<Statement>>> {
@@ -33,12 +33,12 @@ pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) ->
         return Ok(None);
     }
     if routine.returns != Returns::Nothing {
-        return Err(unsupported("RETURNS TABLE beside other statements"));
+        return Err(unsupported("RETURNS TABLE together with other statements"));
     }
     let types: Vec<ColumnType> = body.variables.iter().map(|variable| variable.ty).collect();
     let mut initials = body.variables.iter().filter_map(|variable| variable.initial.as_ref());
     if let Some(initial) = initials.find(|initial| compile_over_variables(initial, &types).is_none()) {
-        return Err(unsupported(&format!("\"{initial}\" as the value of a variable")));
+        return Err(unsupported(&format!("\"{initial}\" as the initial value of a variable")));
     }
     let statement = |step: &Step| match step {
         Step::Statement { statement, into: None } => {
@@ -69,7 +69,7 @@ fn check(statement: &Statement, found: usize, params_count: usize, schema: &dyn 
     let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user: false };
     match recognise(&parsed, schema) {
         Some(_) => Ok(()),
-        None => Err(unsupported(&format!("this {}, which BEGIN ... COMMIT does not take", statement.kind()))),
+        None => Err(unsupported(&format!("this {}, which BEGIN ... COMMIT does not allow", statement.kind()))),
     }
 }
 

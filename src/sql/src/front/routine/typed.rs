@@ -77,7 +77,7 @@ fn is_padded(expr: &Expr) -> bool {
 struct Casts<'a> {
     types: &'a [ColumnType],
     values: &'a [Value],
-    /// The usage contexts of the enclosing expressions.
+    /// How each enclosing expression uses its operands, innermost last.
     usages: Vec<Usage>,
 }
 
@@ -112,7 +112,8 @@ impl RewritingVisitor for Casts<'_> {
         let place = self.usages.last().copied();
         let is_lost = match ty {
             ColumnType::Char { .. } if place == Some(Usage::PaddedComparison) => true,
-            // A string, even a NULL one, is compared with values of any type, as a quoted literal is.
+            // Cast a string variable only if it is NULL and outside a comparison. In a comparison it must take the
+            // other side's type, as a quoted literal does.
             ty if text::is_text(*ty) => value.is_null() && place != Some(Usage::Comparison),
             ColumnType::Json | ColumnType::Uuid | ColumnType::Real => true,
             ColumnType::BigInt | ColumnType::Unsigned => value.is_null() || place == Some(Usage::Arithmetic),

@@ -24,14 +24,14 @@ pub enum NumberTemplatePart {
 /// The position of a number's sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignPosition {
-    /// Before the first digit, and only if negative.
+    /// A minus sign before the first digit of a negative number.
     Default,
-    /// S before or after the digits.
+    /// The `S` pattern before the digits; `After` is `S` after them.
     Before,
     After,
     /// PR: angle brackets around a negative number.
     Around,
-    /// At a separate pattern: MI or SG.
+    /// The sign is written where the template has MI or SG.
     Separate,
 }
 
@@ -42,9 +42,9 @@ pub struct NumberTemplate {
     /// The number of digits before and after the point.
     pub whole: usize,
     pub fraction: usize,
-    /// The position of the first digit before the point that is padded with 0.
+    /// The position in the integer part from which leading zeros are printed.
     pub zeros_from: Option<usize>,
-    /// The number of digits up to the last 0 of the template.
+    /// The number of digit positions up to the template's last `0`. Trailing zeros within them are never trimmed.
     pub zeros_to: usize,
     /// FM: no padding with spaces or zeros.
     pub is_fill_mode: bool,

@@ -47,7 +47,7 @@ fn with_sorts(node: Arc<dyn ExecutionPlan>, is_order_read: bool) -> DfResult<Arc
     let window = window_functions(&*node).and_then(<[_]>::first);
     let needed = window.and_then(|function| input_order(&**function));
     let reads_order = match window {
-        // `OVER ()` numbers and collects the rows as they come.
+        // A window without keys, `OVER ()`, processes rows in input order, so that order matters.
         Some(_) => needed.is_none(),
         None if node.is::<ProjectionExec>() || node.is::<FilterExec>() => is_order_read,
         None => node.is::<GlobalLimitExec>() || node.is::<LocalLimitExec>(),

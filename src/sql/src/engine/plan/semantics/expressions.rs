@@ -205,7 +205,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
                 error.with_hint("compute it in the outer query, in a derived table or a CTE, and use its column here"),
             ))
         }
-        // Its arguments refer to grouping keys, and must stay equal to them.
+        // Leave `grouping` unchanged: its arguments must stay equal to the GROUP BY keys.
         Expr::AggregateFunction(call) if call.func.name() == "grouping" => {
             Ok(Transformed::no(Expr::AggregateFunction(call)))
         }

@@ -25,7 +25,7 @@ const ROUNDS_MAX: usize = 8;
 /// The alias of a first term whose columns are cast.
 const FIRST_TERM_ALIAS: &str = "__first";
 
-/// The columns of recursive queries, by planned name, each with the type that it is widened to.
+/// The columns of each recursive CTE, by the CTE's name in the plan, each with the type that it is widened to.
 #[derive(Default)]
 pub struct WidenedColumns {
     columns: HashMap<String, Vec<(String, Option<ast::DataType>)>>,
@@ -80,7 +80,7 @@ fn type_before_cast(expr: &Expr, projection: &Projection) -> DfResult<Option<Dat
     match expr {
         Expr::Alias(named) => type_before_cast(&named.expr, projection),
         Expr::Cast(cast) => cast.expr.get_type(projection.input.schema()).map(Some),
-        // The cast of a subquery is put inside it.
+        // Look inside a scalar subquery: the planner casts its output column instead of the subquery itself.
         Expr::ScalarSubquery(scalar) => match &*scalar.subquery {
             LogicalPlan::Projection(inner) => inner.expr.first().map_or(Ok(None), |expr| type_before_cast(expr, inner)),
             _ => Ok(None),
@@ -107,7 +107,8 @@ fn wider_type(first: &DataType, computed: &DataType, was_widened: bool) -> Optio
             let scale = (*needed).clamp(least, SCALE_MAX);
             Some(ast::DataType::Decimal(ExactNumberInfo::PrecisionAndScale(DECIMAL_PRECISION_MAX.into(), scale.into())))
         }
-        // `sqrt` and `power` return decimals in PostgreSQL, and a column with this many digits is meant to stay one.
+        // Widen to DOUBLE PRECISION only below `GROWING_SCALE`: a column with more fractional digits is meant to stay a
+        // decimal, as the results of `sqrt` and `power` do in PostgreSQL.
         DataType::Float32 | DataType::Float64 if scale < GROWING_SCALE => Some(ast::DataType::DoublePrecision),
         _ => None,
     }

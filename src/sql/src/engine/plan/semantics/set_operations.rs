@@ -52,7 +52,7 @@ pub fn coerce_union(union: Union) -> DfResult<Union> {
 struct CommonType {
     /// Whether the inputs' type marks differ, so that the column is a plain string.
     is_mixed: bool,
-    /// The type mark that all inputs have or get.
+    /// The SQL type of a string column (UUID, JSON or CHAR(n)) that all inputs have or are converted to.
     mark: Option<ColumnType>,
     ty: Option<DataType>,
 }
@@ -116,7 +116,7 @@ fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<CommonType> {
     Ok(CommonType { is_mixed, mark, ty: ty.map(|ty| with_digits(ty, &constants)) })
 }
 
-/// Whether a constant fits a marked type without truncation.
+/// Whether a string constant fits the length of a CHAR(n) or VARCHAR(n); true for other types.
 fn fits(text: &str, mark: ColumnType) -> bool {
     match mark {
         ColumnType::Char { length } | ColumnType::Varchar { length } => {

@@ -34,7 +34,7 @@ use datafusion::logical_expr::{
 use generics::{Plan, Tree};
 use std::sync::Arc;
 
-/// The prefix of the names of the added columns.
+/// The name prefix of the columns added to a plan for values that must be computed once per row.
 const COLUMN_PREFIX: &str = "__argument_";
 /// An argument with more expression nodes than this becomes a column instead of being copied to each use.
 const COPIED_NODES_MAX: usize = 32;
@@ -145,8 +145,8 @@ struct Binder {
     name_count: usize,
     /// The conditions of the CASE, AND, OR and `coalesce` around the current expression, under which it is computed.
     conditions: Vec<Expr>,
-    /// The values that have a column below the current node, with the position of its input. Equal values share a
-    /// column.
+    /// The expressions that the current node's inputs compute as added columns: expression, input position and column.
+    /// Equal expressions share a column.
     added: Vec<(Expr, usize, Column)>,
 }
 
@@ -256,7 +256,7 @@ impl Binder {
         Ok(changed.data)
     }
 
-    /// Returns the body of a call with its arguments bound. `passed` holds pairs of an id and a value.
+    /// Substitutes a function call's arguments into its body. `passed` alternates argument ids and values.
     fn bind_call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         for pair in passed.chunks_exact(2) {
             let is_meant = |part: &Expr| arguments_of(part, ARGUMENT).is_some_and(|args| args.get(1) == pair.first());
@@ -269,7 +269,8 @@ impl Binder {
             } else if has_subquery(&value) || node_count(&value)? > COPIED_NODES_MAX {
                 value = Expr::Column(self.add_column(self.guarded(value, inputs), inputs)?.1);
             }
-            // Another argument may have been copied into the body with calls of its own, which use the same ids.
+            // Skip nested calls that use the same argument ids: they may have been copied into the body with another
+            // argument.
             let has_same_id =
                 |part: &Expr| arguments_of(part, WITH_ARGUMENTS).is_some_and(|args| args.contains(&pair[0]));
             body = replace_exprs(body, &|part| match has_same_id(part) {
@@ -284,7 +285,7 @@ impl Binder {
     /// Adds a column that evaluates a body with volatile subqueries for each row, and returns it.
     fn for_each_row(&mut self, body: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         let body = match inputs {
-            // Equal subqueries would share one value.
+            // Give each subquery a unique alias; otherwise identical volatile subqueries would be evaluated only once.
             [input] if is_one_row(input) => {
                 let renamed = body.transform_up(&mut |part| {
                     let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };

@@ -133,7 +133,8 @@ fn call_of(expr: &Expr) -> Option<&AggregateFunction> {
     }
 }
 
-/// Returns the value of a `grouping` call in the empty set: one bit per argument. None for other aggregates.
+/// Returns the value of a `GROUPING(...)` call for the empty grouping set `()`: a 1 bit for each argument. None for
+/// other aggregates.
 fn grouping_of_total(expr: &Expr) -> Option<Expr> {
     let call = call_of(expr).filter(|call| call.func.name() == "grouping")?;
     Some(lit(call.params.args.iter().fold(0_i32, |bits, _| (bits << 1) | 1)))

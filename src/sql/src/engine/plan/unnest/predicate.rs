@@ -117,7 +117,8 @@ impl Unnester {
             .otherwise(lit(false))
     }
 
-    /// Joins columns with the number of the subquery's rows and of its non-NULL values; 0 where it has none.
+    /// Joins `input` with two counts of the subquery: of its rows and of its non-NULL values. Returns both as
+    /// expressions, which are 0 where the subquery has no rows.
     fn counts(
         &mut self,
         inner: &LogicalPlan,

@@ -28,7 +28,7 @@ use std::sync::Arc;
 /// Outer columns, and a plan of their distinct values.
 pub struct Domain {
     pub outer: Vec<OuterColumn>,
-    /// Its columns are those of `outer`, in this order.
+    /// A plan of the distinct values of the outer query's columns in `outer`, in that order.
     pub plan: LogicalPlan,
 }
 
@@ -231,8 +231,8 @@ impl Unnester {
         let (sees_left, sees_right) = (domain.is_referenced_by(&join.left)?, domain.is_referenced_by(&join.right)?);
         let sees_here = domain.is_referenced_at(plan)?;
         if lateral_of(join).is_some() {
-            // The right side is handled when the lateral join is rewritten. It references the keys like any column of
-            // the left side.
+            // Decorrelate only the left side. The right side is rewritten with the lateral join, and reads the outer
+            // values as columns of the left side.
             let (left, keys) = self.push_dependent_join(&join.left, domain)?;
             let right = rename_outer_columns(join.right.as_ref().clone(), &|column| {
                 if join.left.schema().has_column(column) { None } else { domain.renamed(column, &keys) }

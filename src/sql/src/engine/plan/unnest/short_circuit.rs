@@ -63,7 +63,8 @@ impl ShortCircuit {
 /// The input of a node, which gets columns for the node's subqueries.
 pub(super) struct Input {
     pub plan: LogicalPlan,
-    /// The subqueries that were joined for all rows, with their replacements. Equal expressions must stay equal.
+    /// The subqueries already joined unconditionally, each with the expression that replaces it, so that equal
+    /// subqueries get the same replacement.
     joined: Vec<(Expr, Expr)>,
 }
 

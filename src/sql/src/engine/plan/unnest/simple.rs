@@ -11,7 +11,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Ope
 use generics::Tree;
 use std::collections::HashSet;
 
-/// Whether an expression has a subquery at its own level.
+/// Whether an expression contains a subquery.
 pub fn has_subquery(expr: &Expr) -> bool {
     expr.exists(&mut |part| Ok(subquery_of(part).is_some())).unwrap_or(true)
 }

@@ -14,7 +14,7 @@ use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
 use model::temporal::MICROS_PER_DAY;
 
-/// Rewrites such comparisons in an optimised plan.
+/// Rewrites comparisons of a date column with a timestamp constant as comparisons of dates, in an optimised plan.
 pub fn compare_as_dates(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let rewritten = plan.transform_up(&mut |node| {
         // Output columns are named after their expressions, so only nodes that produce no columns are changed.

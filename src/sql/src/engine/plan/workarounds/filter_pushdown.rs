@@ -45,7 +45,7 @@ impl OptimizerRule for GuardedFilterPushdown {
             FilterChain::Deterministic(plan) => plan,
         };
         let mut at = &mut plan;
-        // The rule merges adjacent filters.
+        // Normalize every filter in the chain, because DataFusion's pushdown rule merges adjacent filters.
         while let LogicalPlan::Filter(filter) = at {
             if let Some(predicate) = normalize_predicate(&filter.predicate) {
                 filter.predicate = predicate;
@@ -68,7 +68,7 @@ fn is_above_total(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// A chain of adjacent filters, which the rule merges.
+/// A chain of adjacent filters, which DataFusion's filter pushdown merges.
 enum FilterChain {
     /// The chain has a volatile condition such as `random() < 0.5`, which must not be moved to other rows.
     Volatile(Transformed<LogicalPlan>),

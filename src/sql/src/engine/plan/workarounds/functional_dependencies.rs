@@ -105,7 +105,8 @@ fn columns_of(exprs: &[Expr]) -> HashSet<Column> {
     exprs.iter().filter_map(|expr| expr.clone().unalias_nested().data.try_as_col().cloned()).collect()
 }
 
-/// Hides the false dependencies of a grouping, if their columns are passed on.
+/// Hides the false functional dependencies that DataFusion infers from a GROUP BY, if the parent node passes their
+/// columns on.
 fn hide_in_grouping(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
     let doubtful = false_determinants(aggregate);

@@ -83,10 +83,10 @@ fn with_sort_columns(sort: Sort) -> DfResult<LogicalPlan> {
 struct GroupKey {
     /// The expression as it appears in a subquery.
     written: Expr,
-    /// The reference to its column.
+    /// The reference to the aggregate's output column for this GROUP BY key.
     reference: Expr,
-    /// Whether its columns are grouping keys too. If so, a user-written subquery reads those columns, as in PostgreSQL.
-    /// With grouping sets this gives different values.
+    /// Whether the columns in this GROUP BY expression are grouping keys too. If so, a user-written subquery reads
+    /// those columns, as in PostgreSQL; with grouping sets that gives different values from reading the expression.
     columns_are_keys: bool,
 }
 

@@ -9,7 +9,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// Applies that rule to GROUP BY only. The physical plan drops repeated sort keys by itself.
+/// Restricts DataFusion's rule that removes repeated expressions to GROUP BY. The physical plan drops repeated sort
+/// keys by itself.
 #[derive(Debug)]
 pub struct KeepSortKeys(pub Arc<dyn OptimizerRule + Send + Sync>);
 

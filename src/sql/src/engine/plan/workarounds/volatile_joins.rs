@@ -11,7 +11,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// Applies that rule, which takes a whole plan, only to plans without volatile functions.
+/// A wrapper that applies DataFusion's join elimination rule only to plans without volatile functions. The rule takes a
+/// whole plan at once.
 #[derive(Debug)]
 pub struct GuardedJoinElimination(pub Arc<dyn OptimizerRule + Send + Sync>);
 

@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 impl Execution<'_> {
-    /// CALL
+    /// Executes a CALL statement.
     pub(in crate::front) async fn call(&self, call: &Call) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let routine = procedure(&call.name, self.text, &*schema)?;
@@ -43,7 +43,7 @@ impl Execution<'_> {
         self.run_procedure(&procedure, arguments, schema.definitions_version()).await
     }
 
-    /// DO
+    /// Runs the anonymous procedure of a `DO` statement.
     pub(in crate::front) async fn run_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
         let schema = self.cluster.schema();
         let procedure = Procedure::compile(Arc::clone(block), &*schema)?;
@@ -68,7 +68,8 @@ impl Execution<'_> {
         let Some(script) = &procedure.script else { return self.body(routine, procedure, arguments).await };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
         match (self.script(routine, script, arguments, definitions).await, again) {
-            // The rows are on several replicasets, and none was written. A single statement does not need a script.
+            // The rows span several replicasets, and none was written. A single statement needs no enclosing
+            // transaction, so interpret the body instead.
             (Err(error), Some(arguments)) if error.code == Code::InvalidStatement => {
                 self.body(routine, procedure, arguments).await
             }
@@ -230,7 +231,8 @@ impl Interpreter<'_> {
     fn transaction<'s>(&'s self, statements: &'s [Statement]) -> BoxFuture<'s, Result<u64>> {
         Box::pin(async move {
             let schema = self.cluster.schema();
-            // Other statements convert variables to the types of their columns.
+            // Only task submissions need casts on variables: other statements convert them to the types of their
+            // columns.
             let typed = |statement: &Statement| match as_task_insert(statement, &*schema) {
                 Some(_) => self.typed(statement),
                 None => Ok(statement.clone()),
@@ -385,7 +387,7 @@ impl Interpreter<'_> {
         };
         match types[..] {
             [ColumnType::Text] => Ok(()),
-            _ => Err(Error::new(Code::WrongType, "RETURNING id of a task gives one value of type text")),
+            _ => Err(Error::new(Code::WrongType, "RETURNING id of a task needs one target of type text")),
         }
     }
 
@@ -398,7 +400,7 @@ impl Interpreter<'_> {
         Ok(())
     }
 
-    /// Appends rows with the types that the routine declares.
+    /// Appends the rows of `set` to `out`, cast to the column types of the routine's RETURNS TABLE.
     fn declared_rows(&self, set: &RowSet, out: &mut Vec<u8>) -> Result<()> {
         let Returns::Rows(columns) = &self.routine.returns else { return Ok(()) };
         if set.columns.len() != columns.len() {

@@ -65,7 +65,7 @@ impl walk::RewritingVisitor for Renaming<'_> {
         let Some(column) = column_of(expr) else { return Ok(()) };
         let written = fold_case(column).text;
         let at = self.written.iter().position(|other| *other == written).unwrap_or(self.written.len());
-        let name = *self.names.get(at).ok_or_else(|| Error::internal("CHECK text has an unknown column"))?;
+        let name = *self.names.get(at).ok_or_else(|| Error::internal("a CHECK constraint names an unknown column"))?;
         *expr = Expr::Identifier(if name == written { column.clone() } else { identifier(name) });
         if at == self.written.len() {
             self.written.push(written);

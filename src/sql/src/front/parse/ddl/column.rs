@@ -71,7 +71,7 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
                 draft.nullable = Some(false);
             }
             ColumnOption::Generated { .. } => return Err(source.unsupported("a generated column", name.at)),
-            other => return Err(source.unsupported(&format!("\"{other}\" of column \"{}\"", name.text), name.at)),
+            other => return Err(source.unsupported(&format!("\"{other}\" on column \"{}\"", name.text), name.at)),
         }
     }
     Ok(draft)

@@ -69,7 +69,7 @@ fn key(
 ) -> Result<()> {
     source.reject_if(index_type.is_some_and(|ty| *ty != IndexType::BTree), "any index but USING BTREE")?;
     if let Some(option) = options.iter().find(|option| **option != IndexOption::Using(IndexType::BTree)) {
-        return Err(source.unsupported(&format!("\"{option}\" after a key"), None));
+        return Err(source.unsupported(&format!("the index option \"{option}\" in a constraint"), None));
     }
     let Some(ConstraintCharacteristics { deferrable, initially, enforced }) = characteristics else { return Ok(()) };
     if *deferrable == Some(true) || *initially == Some(DeferrableInitial::Deferred) {

@@ -183,7 +183,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
 }
 
 fn create_index(source: &mut StatementParser, unique: bool) -> Result<SchemaStatement> {
-    // Writers never wait for an index.
+    // CONCURRENTLY has no effect: building an index never blocks writers.
     source.take_word("CONCURRENTLY");
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let is_named = if_not_exists || !source.is_word("ON") || source.is_word_at(1, "ON");

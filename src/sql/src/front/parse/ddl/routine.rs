@@ -91,7 +91,7 @@ pub(in crate::front) fn create_routine(
     };
     if place.is_some() && language != Language::Lua {
         return Err(source
-            .unsupported("ON TABLE", None)
+            .unsupported("ON TABLE without LANGUAGE lua", None)
             .with_hint("SQL procedures are routed to their rows automatically"));
     }
     if language == Language::Lua && kind == RoutineKind::Function {

@@ -53,7 +53,7 @@ fn options(source: &mut StatementParser) -> Result<()> {
         match (name.text.as_str(), value.as_str()) {
             ("security_barrier", "true" | "on" | "1") => {}
             ("security_barrier" | "security_invoker", "false" | "off" | "0") => {}
-            _ => return Err(source.unsupported(&format!("{} = {value} of a view", name.text), name.at)),
+            _ => return Err(source.unsupported(&format!("the view option {} = {value}", name.text), name.at)),
         }
         if !source.parser.consume_token(&Token::Comma) {
             return source.parse_with(|p| p.expect_token(&Token::RParen).map(|_| ()));

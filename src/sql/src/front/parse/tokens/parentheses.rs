@@ -20,7 +20,7 @@ pub fn add_parentheses(tokens: &mut Vec<TokenWithSpan>) {
 
 /// A JOIN that still waits for its ON or USING.
 struct OpenJoin {
-    /// The position after the JOIN.
+    /// The index of the token after the JOIN keyword.
     at: usize,
     /// Whether another join comes before the ON or USING, and so belongs to this join's right side.
     is_nest: bool,

@@ -33,12 +33,12 @@ pub struct Hello {
     pub known: BTreeSet<Address>,
     /// Set by a member that opens a connection. Builds before format 7 neither send nor read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub introduction: Option<Introduction>,
+    pub introduction: Option<HandshakeRequest>,
 }
 
 /// The first request of a member on a new connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Introduction {
+pub struct HandshakeRequest {
     pub caller: Member,
     /// The instances that the caller's catalog lists at the address it connected to.
     pub expects: BTreeSet<String>,
@@ -66,7 +66,7 @@ pub enum HelloResponse {
         #[serde(default)]
         name: Option<String>,
     },
-    /// The responder is this member, and accepts the caller's `Introduction`.
+    /// The responder is this member, and accepts the caller's `HandshakeRequest`.
     Accepted(Member),
 }
 
@@ -339,7 +339,7 @@ mod tests {
     fn an_instance_known_to_an_existing_cluster_does_not_bootstrap_a_new_one() {
         let call = |expected: &str| {
             let caller = Member { cluster_id: "id".into(), name: "i2".into(), uuid: "u".into(), raft_id: 2 };
-            let introduction = Some(Introduction { caller, expects: [expected.to_owned()].into() });
+            let introduction = Some(HandshakeRequest { caller, expects: [expected.to_owned()].into() });
             let hello = Hello { introduction, ..Discovery::new("c", "i2", address(2), []).hello() };
             let mut node = Discovery::new("c", "i1", address(1), []);
             assert_eq!(node.on_request(&hello).unwrap_err().code, Code::NotReady);

@@ -96,7 +96,7 @@ impl Identity {
                 .with_hint("restore the folder from a copy, or expel the instance and start it with an empty data_dir")
         };
         let identity: Self = rmp_serde::from_slice(bytes).map_err(|e| broken(e.to_string()))?;
-        identity.version.check("the data in data_dir", reads)?;
+        identity.version.check_readable("the data in data_dir", reads)?;
         Ok(identity)
     }
 

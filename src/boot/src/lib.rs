@@ -21,7 +21,7 @@ mod yaml_spacing;
 
 pub use address::Address;
 pub use config::Config;
-pub use discovery::{Discovery, DiscoveryDecision, Hello, HelloResponse, Introduction};
+pub use discovery::{Discovery, DiscoveryDecision, HandshakeRequest, Hello, HelloResponse};
 pub use followed::LastFollowedMaster;
 pub use identity::Identity;
 pub use member::Member;

@@ -14,7 +14,7 @@ const RESERVED_BYTES_MAX: i64 = 8 << 20;
 /// Tarantool's arena hands out memory in blocks of this size; tuples and indexes never share a block.
 const BLOCK_BYTES: i64 = 16 << 20;
 /// The overhead of a tuple: its header and its index entries.
-pub const TUPLE_BYTES: i64 = 64;
+pub const TUPLE_OVERHEAD_BYTES: i64 = 64;
 /// A slab holds at least this many tuples, unless that would exceed a block.
 const TUPLES_PER_SLAB: i64 = 100;
 /// Tarantool's size classes grow by a twentieth, and by at least 8 bytes.
@@ -46,7 +46,7 @@ impl MemtxStats {
     }
 
     /// The free memory that users' rows may still take.
-    pub fn left(&self) -> i64 {
+    pub fn bytes_left_for_rows(&self) -> i64 {
         self.free() - self.reserved()
     }
 }
@@ -57,7 +57,7 @@ fn round_up_to_blocks(bytes: i64) -> i64 {
 }
 
 /// The size of the slab that is allocated for such a tuple when no slot is free.
-pub fn slab(bytes: i64) -> i64 {
+pub fn slab_bytes_for_tuple(bytes: i64) -> i64 {
     ((bytes * TUPLES_PER_SLAB) as u64).next_power_of_two().min(BLOCK_BYTES as u64) as i64
 }
 
@@ -74,7 +74,7 @@ impl FromIterator<(i64, i64)> for FreeSlots {
 impl FreeSlots {
     /// Uses up a free memtx allocator slot for a tuple of `bytes`. Returns false if no slot of that size is known.
     pub fn take(&mut self, bytes: i64) -> bool {
-        let sizes = bytes..=bytes + bytes / SIZE_STEP + TUPLE_BYTES;
+        let sizes = bytes..=bytes + bytes / SIZE_STEP + TUPLE_OVERHEAD_BYTES;
         match self.0.range_mut(sizes).find(|(size, free)| **free >= **size) {
             Some((size, free)) => {
                 *free -= size;
@@ -94,13 +94,13 @@ mod tests {
     #[test]
     fn user_rows_cannot_use_the_reserved_memory() {
         let memory = |items, items_used, used| MemtxStats { quota: 48 * MIB, items, items_used, used };
-        assert_eq!(memory(0, 0, 0).left(), 29 * MIB);
-        assert_eq!(memory(20 * MIB, 20 * MIB, 26 * MIB).left(), 7 * MIB);
-        assert!(memory(30 * MIB, 30 * MIB, 35 * MIB).left() < 0);
+        assert_eq!(memory(0, 0, 0).bytes_left_for_rows(), 29 * MIB);
+        assert_eq!(memory(20 * MIB, 20 * MIB, 26 * MIB).bytes_left_for_rows(), 7 * MIB);
+        assert!(memory(30 * MIB, 30 * MIB, 35 * MIB).bytes_left_for_rows() < 0);
         // No block is left for indexes.
-        assert!(memory(20 * MIB, 20 * MIB, 36 * MIB - 1000).left() < 0);
+        assert!(memory(20 * MIB, 20 * MIB, 36 * MIB - 1000).bytes_left_for_rows() < 0);
         // Free slots of deleted rows do not count as free memory.
-        assert!(memory(30 * MIB, 22 * MIB, 27 * MIB).left() < 0);
+        assert!(memory(30 * MIB, 22 * MIB, 27 * MIB).bytes_left_for_rows() < 0);
         assert_eq!(MemtxStats { quota: 1 << 30, items: 0, items_used: 0, used: 0 }.reserved(), RESERVED_BYTES_MAX);
     }
 
@@ -108,9 +108,9 @@ mod tests {
     fn slab_sizes_match_those_of_tarantool() {
         let seen = [(280, 32 << 10), (1024, 128 << 10), (40_096, 4 << 20), (42_104, 8 << 20), (87_600, 16 << 20)];
         for (tuple, bytes) in seen {
-            assert_eq!(slab(tuple), bytes, "of {tuple}");
+            assert_eq!(slab_bytes_for_tuple(tuple), bytes, "of {tuple}");
         }
-        assert_eq!(slab(1 << 20), 16 << 20);
+        assert_eq!(slab_bytes_for_tuple(1 << 20), 16 << 20);
     }
 
     #[test]

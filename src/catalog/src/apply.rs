@@ -3,7 +3,7 @@
 //! An operation checks everything before it changes anything, and never panics. An invalid entry is refused in the same
 //! way on every instance.
 
-use crate::op::{Entry, Guard, Op, StatePart};
+use crate::op::{CasGuard, Entry, Op, StatePart};
 use crate::placement::MoveId;
 use crate::schema::{PendingChange, SchemaChangeId};
 use crate::settings::Setting;
@@ -90,7 +90,7 @@ impl State {
         self.index = index;
         match self.check_guard(entry).and_then(|()| self.apply_op(index, &entry.op)) {
             Ok(mut changes) => {
-                if let Guard::Migration { role, .. } = &entry.guard {
+                if let CasGuard::Migration { role, .. } = &entry.guard {
                     self.record_migration_step(role, &entry.op);
                     changes.push(Change::Programs);
                 }
@@ -176,13 +176,13 @@ impl State {
 
     fn check_guard(&self, entry: &Entry) -> Result<()> {
         match &entry.guard {
-            Guard::Migration { role, ticket } => self.check_migration_guard(role, *ticket, &entry.op),
-            Guard::None => Ok(()),
-            Guard::Catalog(version) if *version == self.version => Ok(()),
-            Guard::Catalog(version) => {
+            CasGuard::Migration { role, ticket } => self.check_migration_guard(role, *ticket, &entry.op),
+            CasGuard::None => Ok(()),
+            CasGuard::Catalog(version) if *version == self.version => Ok(()),
+            CasGuard::Catalog(version) => {
                 Err(conflict(format!("the catalog is at version {}, not {version}", self.version)))
             }
-            Guard::Part { part, version } => match self.version_of(part) {
+            CasGuard::Part { part, version } => match self.version_of(part) {
                 now if now == *version => Ok(()),
                 now => Err(conflict(format!("{} is at version {now}, not {version}", describe(part)))),
             },

@@ -19,12 +19,12 @@ pub mod topology;
 
 pub use access::{Access, Identity};
 pub use apply::{Change, Outcome};
-pub use op::{Entry, Guard, Op, StatePart};
+pub use op::{CasGuard, Entry, Op, StatePart};
 pub use placement::operations::PlacementOp;
 pub use placement::relocation::Relocation;
 pub use placement::{Move, MoveId, Placement};
 pub use schema::sequences::{SequenceState, Sequences};
-pub use schema::work::{RowWork, TableWork};
+pub use schema::work::{ExistingRowsAction, PendingTableWork};
 pub use schema::{PendingChange, Schema, SchemaChangeId};
 pub use settings::{Setting, Settings};
 pub use shared::Shared;

@@ -269,7 +269,7 @@ pub enum StatePart {
 
 /// The condition under which an entry is applied: compare-and-swap against the log itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Guard {
+pub enum CasGuard {
     #[default]
     None,
     /// The catalog is at this version.
@@ -285,7 +285,7 @@ pub enum Guard {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     pub op: Op,
-    pub guard: Guard,
+    pub guard: CasGuard,
 }
 
 /// Maximum nesting depth of an encoded entry. The decoder recurses, and a fiber's stack is small.
@@ -293,10 +293,10 @@ pub(crate) const DEPTH_MAX: usize = 48;
 
 impl Entry {
     pub fn new(op: Op) -> Self {
-        Self { op, guard: Guard::None }
+        Self { op, guard: CasGuard::None }
     }
 
-    pub fn guarded(op: Op, guard: Guard) -> Self {
+    pub fn guarded(op: Op, guard: CasGuard) -> Self {
         Self { op, guard }
     }
 
@@ -312,7 +312,7 @@ impl Entry {
     /// Errors: `Corrupted` for invalid bytes; for a newer format the message says so.
     pub fn from_bytes(bytes: &[u8], reads: Format) -> Result<Self> {
         let entry: Self = decode("a log entry", bytes, reads)?;
-        entry.op.format().check("a log entry", reads)?;
+        entry.op.format().check_readable("a log entry", reads)?;
         Ok(entry)
     }
 }
@@ -328,7 +328,7 @@ pub(crate) fn encode<T: Serialize>(value: &T, format: Format) -> Result<Vec<u8>>
 pub(crate) fn decode<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8], reads: Format) -> Result<T> {
     let corrupted = |message: String| Error::new(Code::Corrupted, message);
     let Some((format, body)) = bytes.split_first() else { return Err(corrupted(format!("{what} is empty"))) };
-    Format(*format).check(what, reads)?;
+    Format(*format).check_readable(what, reads)?;
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(body);
     deserializer.set_max_depth(DEPTH_MAX);
     T::deserialize(&mut deserializer).map_err(|e| corrupted(format!("cannot decode {what}: {e}")))

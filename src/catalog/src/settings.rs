@@ -175,7 +175,7 @@ impl Settings {
     }
 
     /// The current value of an integer setting, as `usize`.
-    pub fn count(&self, setting: Setting) -> usize {
+    pub fn integer_as_usize(&self, setting: Setting) -> usize {
         usize::try_from(self.integer(setting)).unwrap_or(0)
     }
 

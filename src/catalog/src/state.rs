@@ -71,7 +71,7 @@ impl State {
     /// Errors: `Corrupted` for invalid bytes; for a newer format the message says so.
     pub fn from_bytes(bytes: &[u8], reads: Format) -> Result<Self> {
         let state: Self = decode("a catalog snapshot", bytes, reads)?;
-        state.format.check("a catalog snapshot", reads)?;
+        state.format.check_readable("a catalog snapshot", reads)?;
         state
             .check()
             .map_err(|broken| Error::new(Code::Corrupted, format!("a catalog snapshot is inconsistent: {broken}")))?;
@@ -83,7 +83,7 @@ impl State {
     ///
     /// Errors: as `to_bytes`.
     pub fn digest(&self) -> Result<u64> {
-        let sequences = Shared::new(self.sequences.without_positions());
+        let sequences = Shared::new(self.sequences.without_next_values());
         let programs = Shared::new(self.programs.without_files());
         let comparable = Self { index: 0, sequences, programs, ..self.clone() };
         Ok(xxh3_64(&comparable.to_bytes()?))

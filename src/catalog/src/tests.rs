@@ -272,9 +272,9 @@ pub(crate) fn run(bytes: &[[u8; 4]]) -> (State, Vec<Entry>, Vec<Outcome>) {
     for (at, four) in bytes.iter().enumerate() {
         let op = if at == 0 { bootstrap(2) } else { op_for(&state, *four) };
         let guard = match four[0] / 28 {
-            0 => Guard::Catalog(state.version - u64::from(four[1] % 2).min(state.version)),
-            1 => Guard::Part { part: StatePart::Schema, version: state.schema.version },
-            _ => Guard::None,
+            0 => CasGuard::Catalog(state.version - u64::from(four[1] % 2).min(state.version)),
+            1 => CasGuard::Part { part: StatePart::Schema, version: state.schema.version },
+            _ => CasGuard::None,
         };
         let entry = Entry::guarded(op, guard);
         outcomes.push(state.apply(at as u64 + 1, &entry));

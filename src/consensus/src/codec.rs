@@ -4,7 +4,7 @@
 //! a record of the wrong kind is refused like a damaged one. raft-rs's own encoding is not used, so that the stored
 //! format does not depend on the Raft library.
 
-use crate::config::NUMBER_MAX;
+use crate::config::INDEX_TERM_OR_ID_MAX;
 use crate::membership::Membership;
 use crate::ready::LogPosition;
 use model::msgpack::{self, Reader};
@@ -148,7 +148,7 @@ fn checksum(kind: Kind, payload: &[u8]) -> [u8; 4] {
 
 fn number(reader: &mut Reader<'_>) -> Result<u64> {
     match reader.uint()? {
-        number if number < NUMBER_MAX => Ok(number),
+        number if number < INDEX_TERM_OR_ID_MAX => Ok(number),
         _ => Err(corrupted_log_error("a number is out of range")),
     }
 }
@@ -166,7 +166,7 @@ mod tests {
 
     prop_compose! {
         fn entries()(
-            index in 0..NUMBER_MAX, term in 0..NUMBER_MAX, is_change in any::<bool>(),
+            index in 0..INDEX_TERM_OR_ID_MAX, term in 0..INDEX_TERM_OR_ID_MAX, is_change in any::<bool>(),
             data in vec(any::<u8>(), 0..300), context in vec(any::<u8>(), 0..40),
         ) -> Entry {
             let entry_type = if is_change { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal } as i32;
@@ -177,7 +177,7 @@ mod tests {
     proptest! {
         #[test]
         fn records_round_trip(
-            entry in entries(), term in 0..NUMBER_MAX, vote in 0..NUMBER_MAX, commit in 0..NUMBER_MAX,
+            entry in entries(), term in 0..INDEX_TERM_OR_ID_MAX, vote in 0..INDEX_TERM_OR_ID_MAX, commit in 0..INDEX_TERM_OR_ID_MAX,
         ) {
             prop_assert_eq!(decode_entry(&encode_entry(&entry)).unwrap(), entry);
             let state = HardState { term, vote, commit };

@@ -3,7 +3,7 @@
 use model::{Code, Error, RaftId, Result};
 
 /// Indices, terms and ids on the wire stay below this, so that no sum of them can overflow.
-pub(crate) const NUMBER_MAX: u64 = 1 << 62;
+pub(crate) const INDEX_TERM_OR_ID_MAX: u64 = 1 << 62;
 
 /// A snapshot's timeout grows by one tick per this many bytes: one second per MiB with the module's tick length.
 pub(crate) const SNAPSHOT_BYTES_PER_TICK: usize = 50 << 10;
@@ -62,7 +62,7 @@ impl Config {
     pub(crate) fn check(&self) -> Result<()> {
         let wrong = |what: &str| Err(Error::new(Code::Config, format!("raft: {what}")));
         match self {
-            _ if self.raft_id == 0 || self.raft_id >= NUMBER_MAX => wrong("the raft id is out of range"),
+            _ if self.raft_id == 0 || self.raft_id >= INDEX_TERM_OR_ID_MAX => wrong("the raft id is out of range"),
             _ if self.heartbeat_ticks == 0 => wrong("heartbeat_ticks must be positive"),
             _ if self.election_ticks <= self.heartbeat_ticks => wrong("election_ticks must exceed heartbeat_ticks"),
             _ if self.election_ticks > 1 << 20 => wrong("election_ticks is too large"),

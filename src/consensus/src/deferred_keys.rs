@@ -8,11 +8,11 @@ use model::{Code, Error, Result, TableId};
 pub const PREFIX: &str = "held ";
 
 /// The log index of an entry, and the number of the note within that entry.
-pub type NotePosition = (u64, u32);
+pub type DeferredRecordPosition = (u64, u32);
 
 /// Returns the storage key of a deferred write, or without `position`, of the marker that the table is unreadable. Keys
 /// sort in log order, and the marker comes last.
-pub fn key(table: TableId, position: Option<NotePosition>) -> String {
+pub fn key(table: TableId, position: Option<DeferredRecordPosition>) -> String {
     match position {
         Some((index, part)) => format!("{PREFIX}{table:010} {index:020} {part:010}"),
         None => format!("{PREFIX}{table:010} unreadable"),
@@ -27,9 +27,9 @@ pub fn table_prefix(table: TableId) -> String {
 /// The inverse of `key`.
 ///
 /// Errors: `Corrupted`.
-pub fn read_key(key: &str) -> Result<(TableId, Option<NotePosition>)> {
+pub fn read_key(key: &str) -> Result<(TableId, Option<DeferredRecordPosition>)> {
     let mut words = key.strip_prefix(PREFIX).unwrap_or_default().split(' ');
-    let table = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| broken(key))?;
+    let table = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| corrupt_record_error(key))?;
     let position = match (words.next(), words.next()) {
         (Some(index), Some(part)) => index.parse().ok().zip(part.parse().ok()),
         _ => None,
@@ -39,7 +39,7 @@ pub fn read_key(key: &str) -> Result<(TableId, Option<NotePosition>)> {
 
 /// Returns the error for a deferred write's record in the local key-value store (`notes`) whose key or value cannot be
 /// decoded.
-pub fn broken(key: &str) -> Error {
+pub fn corrupt_record_error(key: &str) -> Error {
     Error::new(Code::Corrupted, format!("the local metadata record \"{key}\" cannot be read"))
 }
 

@@ -1,6 +1,6 @@
 //! The members of the Raft group: voters and learners, and both halves of a joint configuration.
 
-use crate::config::NUMBER_MAX;
+use crate::config::INDEX_TERM_OR_ID_MAX;
 use model::{Code, Error, RaftId, Result};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use std::collections::BTreeSet;
@@ -42,7 +42,7 @@ impl Membership {
     /// Validates a membership from disk or from another node, which raft-rs would otherwise trust.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         let lists = [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next];
-        if lists.iter().any(|list| list.iter().any(|id| *id == 0 || *id >= NUMBER_MAX)) {
+        if lists.iter().any(|list| list.iter().any(|id| *id == 0 || *id >= INDEX_TERM_OR_ID_MAX)) {
             return Err("a raft id is out of range");
         }
         if lists.iter().any(|list| list.windows(2).any(|pair| pair[0] >= pair[1])) {

@@ -4,7 +4,7 @@
 //! other, but one with a damaged disk or another version must not crash the others. So each kind of message is checked
 //! against what a correct node can send.
 
-use crate::config::NUMBER_MAX;
+use crate::config::INDEX_TERM_OR_ID_MAX;
 use crate::membership::Membership;
 use model::{Code, Error, RaftId, Result};
 use prost::Message as _;
@@ -12,7 +12,7 @@ use raft::eraftpb::{ConfChangeType, ConfChangeV2, Entry, EntryType, Message, Mes
 
 /// The state of the receiving node, against which a message is validated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Receiver {
+pub(crate) struct ReceiverState {
     pub raft_id: RaftId,
     pub term: u64,
     pub last_index: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Receiver {
 
 /// Decodes and validates a message. Errors: `Argument`, with the reason; `Corrupted` if the leader relies on entries
 /// that this node acknowledged but does not have.
-pub(crate) fn decode(bytes: &[u8], receiver: Receiver) -> Result<Message> {
+pub(crate) fn decode(bytes: &[u8], receiver: ReceiverState) -> Result<Message> {
     let message = Message::decode(bytes).map_err(|error| refused(&error.to_string()))?;
     check_envelope(&message, receiver)?;
     let kind = MessageType::from_i32(message.msg_type).ok_or_else(|| refused("its kind is unknown"))?;
@@ -39,7 +39,7 @@ pub fn with_snapshot_data(message: &[u8], change: impl FnOnce(&[u8]) -> Result<V
     Ok(message.encode_to_vec())
 }
 
-fn check_envelope(message: &Message, receiver: Receiver) -> Result<()> {
+fn check_envelope(message: &Message, receiver: ReceiverState) -> Result<()> {
     if message.to != receiver.raft_id {
         return Err(refused(&format!("it is for {}, this is {}", message.to, receiver.raft_id)));
     }
@@ -55,7 +55,7 @@ fn check_envelope(message: &Message, receiver: Receiver) -> Result<()> {
         message.commit_term,
         message.reject_hint,
     ];
-    if numbers.iter().any(|number| *number >= NUMBER_MAX) {
+    if numbers.iter().any(|number| *number >= INDEX_TERM_OR_ID_MAX) {
         return Err(refused("a number is out of range"));
     }
     if message.request_snapshot != 0 {
@@ -64,7 +64,7 @@ fn check_envelope(message: &Message, receiver: Receiver) -> Result<()> {
     Ok(())
 }
 
-fn check_kind(kind: MessageType, message: &Message, receiver: Receiver) -> Result<()> {
+fn check_kind(kind: MessageType, message: &Message, receiver: ReceiverState) -> Result<()> {
     use MessageType::*;
     match kind {
         MsgHup | MsgBeat | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum => {
@@ -97,7 +97,7 @@ fn check_kind(kind: MessageType, message: &Message, receiver: Receiver) -> Resul
     }
 }
 
-fn check_read(message: &Message, receiver: Receiver) -> Result<()> {
+fn check_read(message: &Message, receiver: ReceiverState) -> Result<()> {
     if message.term != 0 || message.entries.len() != 1 {
         return Err(refused("it is not a valid read request"));
     }
@@ -134,7 +134,7 @@ fn check_entry(entry: &Entry) -> Result<()> {
 pub(crate) fn decode_change(data: &[u8]) -> Result<ConfChangeV2> {
     let change = ConfChangeV2::decode(data).map_err(|error| refused(&error.to_string()))?;
     let known = change.changes.iter().all(|step| {
-        ConfChangeType::from_i32(step.change_type).is_some() && step.node_id > 0 && step.node_id < NUMBER_MAX
+        ConfChangeType::from_i32(step.change_type).is_some() && step.node_id > 0 && step.node_id < INDEX_TERM_OR_ID_MAX
     });
     if !known || change.transition != 0 {
         return Err(refused("a change of members is of an unknown kind"));
@@ -144,7 +144,7 @@ pub(crate) fn decode_change(data: &[u8]) -> Result<ConfChangeV2> {
 
 fn check_snapshot(message: &Message) -> Result<()> {
     let metadata = message.get_snapshot().get_metadata();
-    let is_placed = (1..NUMBER_MAX).contains(&metadata.index) && (1..=message.term).contains(&metadata.term);
+    let is_placed = (1..INDEX_TERM_OR_ID_MAX).contains(&metadata.index) && (1..=message.term).contains(&metadata.term);
     if !is_placed {
         return Err(refused("its snapshot has an invalid index or term"));
     }

@@ -4,7 +4,7 @@ use crate::config::Config;
 use crate::log::Log;
 use crate::logger::logger;
 use crate::membership::Membership;
-use crate::message::{self, Receiver};
+use crate::message::{self, ReceiverState};
 use crate::output::OutstandingReady;
 use crate::reads::PendingReads;
 use crate::ready::{CommittedEntry, LogPosition};
@@ -400,8 +400,8 @@ impl Node {
         raft.state == StateRole::Follower && raft.election_elapsed > 2 * self.config.election_ticks as usize
     }
 
-    fn receiver(&self) -> Receiver {
-        Receiver {
+    fn receiver(&self) -> ReceiverState {
+        ReceiverState {
             raft_id: self.config.raft_id,
             term: self.raw.raft.term,
             last_index: self.raw.raft.raft_log.last_index(),

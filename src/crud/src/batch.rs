@@ -11,7 +11,7 @@ use crate::guard::BucketGuard;
 use crate::layout::Layout;
 use crate::row::{RowWriter, bucket_of_stored};
 use crate::update::check_tuple;
-use crate::wire::{self, FLAG_CHECK, FLAG_NO_RETURN, FailedRow, OnRowError, Op, OpKind};
+use crate::wire::{self, FLAG_CHECK_TYPES, FLAG_NO_RETURN, FailedRow, OnRowError, Op, OpKind};
 use model::msgpack::Reader;
 use model::{BucketId, Code, Durability, Engine, Error, Result, TableId};
 use std::cell::RefCell;
@@ -257,7 +257,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             if in_doubt { guard.end_write_in_doubt(bucket) } else { guard.end_write(bucket) }
         }
         if reads && settled.is_ok() {
-            guard.confirm(&self.unconfirmed);
+            guard.confirm_in_doubt_writes(&self.unconfirmed);
             guard.confirm_inherited_writes(self.tenure);
         }
         committed.map_err(FinishError::NotCommitted)?;
@@ -316,7 +316,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             OpKind::Update => self.update(layout, &op, payload.raw()?, payload.raw()?, out),
             OpKind::Upsert => {
                 let (tuple, key, operations) = (payload.raw()?, payload.raw()?, payload.raw()?);
-                self.upsert(layout, tuple, key, operations, op.has(FLAG_CHECK))?;
+                self.upsert(layout, tuple, key, operations, op.has(FLAG_CHECK_TYPES))?;
                 wire::write_empty_result(out);
                 Ok(())
             }
@@ -466,7 +466,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         self.begin_write(layout, key)?;
         let start = out.len();
         model::msgpack::write_array_len(out, 1);
-        let is_found = self.update_checked(layout, key, operations, op.has(FLAG_CHECK), out)?;
+        let is_found = self.update_checked(layout, key, operations, op.has(FLAG_CHECK_TYPES), out)?;
         if !is_found || op.has(FLAG_NO_RETURN) {
             out.truncate(start);
             wire::write_empty_result(out);

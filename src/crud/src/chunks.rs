@@ -115,7 +115,7 @@ impl<C: ChunkContent> ChunkCache<C> {
 
     /// Returns the start position for a scan. First merges empty chunks into their successors, so that queue-like
     /// tables, with deletes at one end and inserts at the other, do not accumulate chunks.
-    pub fn start(&mut self) -> ChunkPosition {
+    pub fn begin_scan(&mut self) -> ChunkPosition {
         let last = self.chunks.len().saturating_sub(1);
         if self.chunks[..last].iter().any(|chunk| chunk.is_empty) {
             let mut changed = 0;
@@ -167,7 +167,7 @@ impl<C: ChunkContent> ChunkCache<C> {
 
     /// Returns the content of a chunk whose rows were all just read in their current version. With `may_cache`, creates
     /// the content if there is none.
-    pub(crate) fn fill(&mut self, position: ChunkPosition, rows: usize, may_cache: bool) -> Option<C> {
+    pub(crate) fn get_or_create_content(&mut self, position: ChunkPosition, rows: usize, may_cache: bool) -> Option<C> {
         let chunk = self.chunks.get_mut(position.at)?;
         chunk.is_empty = rows == 0;
         if may_cache && chunk.content.is_none() {

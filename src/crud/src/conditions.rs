@@ -56,7 +56,7 @@ fn read_one(layout: &Layout, reader: &mut Reader<'_>) -> Result<Option<ParsedCon
     let index = named.or_else(|| index_starting_with(layout, columns[0]));
     let (values, side) =
         if len == 3 { read_values(layout, name, &columns, reader)? } else { (Vec::new(), Ordering::Equal) };
-    let Some(compared) = operator.for_nearest_value(side) else { return Ok(None) };
+    let Some(compared) = operator.adjust_for_rounded_value(side) else { return Ok(None) };
     if values.is_empty() {
         let is_met = side.is_eq() || compared.accepts(Ordering::Equal);
         return Ok(is_met.then_some(ParsedCondition { operator, index, condition: None }));

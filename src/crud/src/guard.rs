@@ -6,7 +6,7 @@
 
 use model::{BucketId, Code, Error, Result};
 use sharding::BucketRange;
-use sharding::sizes::{CellGrid, Traffic};
+use sharding::sizes::{CellGrid, ReadWriteCounts};
 use std::collections::BTreeMap;
 
 /// The state of a bucket on this instance.
@@ -57,7 +57,7 @@ pub struct BucketGuard {
     /// Per bucket, the number of writes with an unknown outcome since the bucket was last confirmed.
     in_doubt_writes: BTreeMap<BucketId, u32>,
     grid: CellGrid,
-    traffic: Vec<Traffic>,
+    traffic: Vec<ReadWriteCounts>,
     /// The buckets that this replicaset owns but whose rows it lacks. They stay `Missing` even when `set_state` sets
     /// another state.
     missing: Vec<BucketRange>,
@@ -112,7 +112,7 @@ impl BucketGuard {
         self.is_master = is_master;
         (self.first, self.grid) = (buckets.first, CellGrid::new(buckets));
         self.slots.resize(buckets.count() as usize, Slot::default());
-        self.traffic.resize(self.grid.cell_count(), Traffic::default());
+        self.traffic.resize(self.grid.cell_count(), ReadWriteCounts::default());
         if !begins {
             return None;
         }
@@ -162,7 +162,7 @@ impl BucketGuard {
     }
 
     /// Errors: `Corrupted` when one of these buckets is owned but not here.
-    pub fn check_present(&self, buckets: BucketRange) -> Result<()> {
+    pub fn check_no_missing_data(&self, buckets: BucketRange) -> Result<()> {
         let missing = self.missing.iter().find(|missing| missing.overlaps(buckets));
         missing.map_or(Ok(()), |missing| Err(self.missing_rows_error(missing.first.max(buckets.first))))
     }
@@ -259,7 +259,7 @@ impl BucketGuard {
 
     /// Marks buckets as confirmed, given their counts from `unconfirmed`. A bucket with newer in-doubt writes stays
     /// unconfirmed.
-    pub fn confirm(&mut self, buckets: &[(BucketId, u32)]) {
+    pub fn confirm_in_doubt_writes(&mut self, buckets: &[(BucketId, u32)]) {
         for (bucket, doubts) in buckets {
             if self.in_doubt_writes.get(bucket) == Some(doubts) {
                 self.in_doubt_writes.remove(bucket);
@@ -268,8 +268,8 @@ impl BucketGuard {
     }
 
     /// Returns and resets the request counters of each cell (range of adjacent buckets).
-    pub fn take_traffic(&mut self) -> Vec<Traffic> {
-        std::mem::replace(&mut self.traffic, vec![Traffic::default(); self.grid.cell_count()])
+    pub fn take_request_counts(&mut self) -> Vec<ReadWriteCounts> {
+        std::mem::replace(&mut self.traffic, vec![ReadWriteCounts::default(); self.grid.cell_count()])
     }
 
     #[inline]
@@ -458,13 +458,13 @@ mod tests {
         assert_eq!(seen, [(3, 1)]);
         guard.begin_write(3).unwrap();
         guard.end_write_in_doubt(3);
-        guard.confirm(&seen);
+        guard.confirm_in_doubt_writes(&seen);
         assert_eq!(
             guard.unconfirmed_buckets_in(&all),
             [(3, 2)],
             "the second in-doubt write came after the confirmation"
         );
-        guard.confirm(&[(3, 2)]);
+        guard.confirm_in_doubt_writes(&[(3, 2)]);
         assert_eq!(guard.unconfirmed_writes(3, || 0), None);
     }
 
@@ -476,7 +476,7 @@ mod tests {
         assert_eq!(guard.unconfirmed_buckets_in(&all), []);
         guard.set_version(9, BucketRange::new(1, 10), false);
         let tenure = guard.set_version(10, BucketRange::new(1, 10), true).unwrap();
-        guard.confirm(&[(4, 0)]);
+        guard.confirm_in_doubt_writes(&[(4, 0)]);
         assert_eq!(guard.unconfirmed_buckets_in(&all), [(4, 0), (5, 0)], "others may read more than was confirmed");
         guard.confirm_inherited_writes(tenure - 1);
         assert_eq!(guard.unconfirmed_writes(4, || 1), Some(0), "that was another tenure");

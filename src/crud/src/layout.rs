@@ -200,7 +200,9 @@ impl Layout {
         fields.array_len()?;
         (0..first + self.table.first_column_field()).try_for_each(|_| fields.skip())?;
         let mut completed = whole[..whole.len() - fields.rest().len()].to_vec();
-        for value in self.table.rewrites.derive(&StoredRow { layout: self, tuple: &whole })?.derived.values() {
+        for value in
+            self.table.rewrites.compute_derived_columns(&StoredRow { layout: self, tuple: &whole })?.derived.values()
+        {
             value.write_stored(&mut completed);
         }
         Ok(Cow::Owned(completed))

@@ -191,7 +191,7 @@ impl<C: ChunkContent> CachedScan<'_, C> {
     }
 
     fn fill(&mut self, rows: usize) -> Option<C> {
-        self.position.and_then(|place| self.chunks.fill(place, rows, self.may_cache))
+        self.position.and_then(|place| self.chunks.get_or_create_content(place, rows, self.may_cache))
     }
 }
 
@@ -391,7 +391,7 @@ impl ReadViewScan {
         ends: &mut Vec<u32>,
     ) -> Result<(SliceEnd, usize)> {
         self.read(bytes, ends, |slicer, is_wanted, bytes, ends| {
-            slicer.next_until(walk, is_wanted, is_beyond, bytes, ends)
+            slicer.next_slice_until(walk, is_wanted, is_beyond, bytes, ends)
         })
     }
 
@@ -431,7 +431,7 @@ impl ReadViewScan {
         for (key, tuple) in read_view.tables.get(&self.table).iter().flat_map(|remembered| &remembered.rows) {
             if let Some(tuple) = tuple
                 && !progress.returned.contains(key)
-                && self.slicer.covers(tuple)?
+                && self.slicer.is_in_scan_range(tuple)?
             {
                 tuples.push(Rc::clone(tuple));
             }

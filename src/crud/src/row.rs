@@ -68,7 +68,7 @@ impl<'a> RowWriter<'a> {
     /// null.
     ///
     /// Errors: as `row`, and `NoSuchColumn` with the nearest name.
-    pub fn object(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
+    pub fn write_tuple_from_map(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<BucketId> {
         let columns = &self.layout.table.columns;
         let count = reader.map_len().map_err(|_| {
             Error::new(

@@ -44,7 +44,7 @@ impl Operator {
 
     /// Returns the equivalent operator when the search value is replaced by the nearest value that the column can hold.
     /// `side` is how the search value compares with that one. None when no value of the column can match.
-    pub(crate) fn for_nearest_value(self, side: Ordering) -> Option<Operator> {
+    pub(crate) fn adjust_for_rounded_value(self, side: Ordering) -> Option<Operator> {
         Some(match (self, side) {
             (operator, Ordering::Equal) => operator,
             (Operator::Equal, _) => return None,

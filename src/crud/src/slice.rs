@@ -133,7 +133,7 @@ impl Slicer {
 
     /// Like `next`, but stops before the first tuple that satisfies `is_beyond`. The slice may be larger than usual to
     /// reach it.
-    pub(crate) fn next_until(
+    pub(crate) fn next_slice_until(
         &mut self,
         walk: &mut impl IndexCursor,
         is_wanted: impl Fn(&[u8]) -> Result<bool>,
@@ -225,7 +225,7 @@ impl Slicer {
     }
 
     /// Whether a tuple is in the scan's ranges and buckets, regardless of the cursor's position.
-    pub(crate) fn covers(&self, tuple: &[u8]) -> Result<bool> {
+    pub(crate) fn is_in_scan_range(&self, tuple: &[u8]) -> Result<bool> {
         let SliceRequest { layout, ranges, buckets, .. } = &self.request;
         let bucket = if layout.is_sharded() { bucket_of_stored(tuple)? } else { 0 };
         if layout.is_sharded() && !contains(buckets, bucket) || !layout.is_visible(tuple) {

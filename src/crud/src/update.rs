@@ -10,7 +10,7 @@ use model::msgpack::{self, Reader};
 use model::{Code, ColumnType, Decimal, Error, Result, Value, text};
 
 /// The number of the first field in the operations that this module writes for Tarantool.
-pub const INDEX_BASE: i32 = 1;
+pub const FIRST_FIELD_NUMBER: i32 = 1;
 /// Maximum number of operations in one update, which is Tarantool's limit.
 pub const OPERATIONS_MAX: usize = 4000;
 
@@ -18,7 +18,7 @@ pub const OPERATIONS_MAX: usize = 4000;
 /// resulting row.
 ///
 /// Errors: `Argument`, `NoSuchColumn`, `NullViolation`, `WrongType`, `ValueOutOfRange`.
-pub fn translate(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<bool> {
+pub fn to_tarantool_operations(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<bool> {
     let count = reader.array_len().map_err(|_| malformed())?;
     if count > OPERATIONS_MAX {
         return Err(Error::new(
@@ -70,7 +70,7 @@ fn translate_one(layout: &Layout, reader: &mut Reader<'_>, out: &mut Vec<u8>) ->
 fn write_head(layout: &Layout, position: usize, operator: &str, len: usize, out: &mut Vec<u8>) {
     msgpack::write_array_len(out, len);
     msgpack::write_str(out, operator);
-    let field = position + layout.table.first_column_field() + INDEX_BASE as usize;
+    let field = position + layout.table.first_column_field() + FIRST_FIELD_NUMBER as usize;
     msgpack::write_uint(out, field as u64);
 }
 
@@ -190,7 +190,7 @@ fn malformed() -> Error {
 /// allows one operation per field.
 ///
 /// Errors: `Argument` for broken bytes.
-pub fn merge_corrections(operations: &[u8], corrections: &[u8]) -> Result<Vec<u8>> {
+pub fn merge_type_corrections(operations: &[u8], corrections: &[u8]) -> Result<Vec<u8>> {
     let list = |bytes| -> Result<Vec<(u64, &[u8])>> {
         let mut reader = Reader::new(bytes);
         let count = reader.array_len()?;

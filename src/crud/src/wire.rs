@@ -78,7 +78,7 @@ pub enum OnRowError {
 /// Flag: do not return the tuple.
 pub const FLAG_NO_RETURN: u8 = 1;
 /// Flag: check the updated row against the column types.
-pub const FLAG_CHECK: u8 = 2;
+pub const FLAG_CHECK_TYPES: u8 = 2;
 
 /// An operation whose header is decoded and whose payload is not.
 #[derive(Clone, Copy, Debug)]

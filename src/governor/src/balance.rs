@@ -5,8 +5,10 @@ use crate::arrangement::TierArrangement;
 use catalog::{Move, Replicaset, ReplicasetState, Tier};
 use model::ReplicasetName;
 use sharding::balance::{self, RangeMove, ReplicasetShare};
-use sharding::fullness::{Balancer, BucketGroup, EMPTY_CELL_BYTES, ReplicasetCapacity, START_SPREAD, STOP_SPREAD};
-use sharding::sizes::{CellGrid, Size};
+use sharding::fullness::{
+    Balancer, BucketGroup, EMPTY_CELL_BYTES, IMBALANCE_TO_START, IMBALANCE_TO_STOP, ReplicasetCapacity,
+};
+use sharding::sizes::{CellGrid, StorageSize};
 use sharding::{BucketMap, BucketRange, MovePhase};
 use std::collections::BTreeMap;
 
@@ -91,7 +93,7 @@ impl<'a> TierBalance<'a> {
 
     /// Splits a bucket range into its measured subranges (cells), and returns each with its size and request rate, if
     /// known.
-    fn cells(&self, range: BucketRange) -> impl Iterator<Item = (BucketRange, Option<(Size, u32)>)> {
+    fn cells(&self, range: BucketRange) -> impl Iterator<Item = (BucketRange, Option<(StorageSize, u32)>)> {
         let (grid, cells) = (CellGrid::new(self.map.buckets()), self.view.survey.tiers.get(&self.tier.name));
         grid.split(range).map(move |(cell, part)| {
             let known = cells.and_then(|cells| *cells.known.get(cell)?);
@@ -104,7 +106,7 @@ impl<'a> TierBalance<'a> {
     }
 
     /// The bytes that a replicaset owns now.
-    pub fn bytes_at(&self, replicaset: &ReplicasetName) -> u64 {
+    pub fn bytes_owned_by(&self, replicaset: &ReplicasetName) -> u64 {
         self.map.owned_by(replicaset).map(|range| self.bytes_of(range.buckets)).sum()
     }
 
@@ -138,7 +140,7 @@ impl<'a> TierBalance<'a> {
         let is_arranged = std::cell::LazyCell::new(|| TierArrangement::of(self.view, self.tier).is_stable());
         let is_settled = |at: &usize| match self.replicasets[*at] {
             _ if owns[*at] => true,
-            new if state.has_tiers() => topology.is_complete(new) && *is_arranged,
+            new if state.has_tiers() => topology.is_fully_replicated(new) && *is_arranged,
             new => new.state == ReplicasetState::Ready,
         };
         let stays = |of: &Replicaset| !topology.is_draining(&of.name) && of.weight > 0 && of.master_term > 0;
@@ -207,7 +209,7 @@ impl<'a> TierBalance<'a> {
             return (routes, after);
         }
         (0..rounds).find(|round| {
-            !after.run_round(if *round > 0 || self.is_rebalancing() { STOP_SPREAD } else { START_SPREAD })
+            !after.run_round(if *round > 0 || self.is_rebalancing() { IMBALANCE_TO_STOP } else { IMBALANCE_TO_START })
         });
         let (mut routes, mut bytes) = (Vec::<RangeMove>::new(), 0);
         for (piece, then) in self.balancer.groups.iter().zip(&after.groups).rev().filter(|(a, b)| a.owner != b.owner) {

@@ -106,12 +106,12 @@ impl Leader {
 
     /// Returns the start time of the last check in which a Raft majority confirmed this leader. It is also the leader's
     /// own lease timestamp.
-    pub fn confirmed_at(&self) -> u64 {
+    pub fn leadership_confirmed_at(&self) -> u64 {
         self.record_quorum_confirmation
     }
 
     /// Starts observing an instance, unless it is already observed.
-    pub fn observe(&mut self, name: &InstanceName, now: u64) {
+    pub fn start_observing_instance(&mut self, name: &InstanceName, now: u64) {
         self.instances.entry(name.clone()).or_insert_with(|| InstanceObservation {
             since: now,
             last_response: now,
@@ -130,8 +130,8 @@ impl Leader {
     /// Returns the instance's own timestamp to echo in the next request, which renews its lease; 0 if there is none.
     pub fn lease_timestamp(&mut self, name: &InstanceName) -> u64 {
         let Some(known) = self.instances.get_mut(name) else { return 0 };
-        known.grants.on_confirmed(self.record_quorum_confirmation);
-        known.grants.stamp()
+        known.grants.on_leadership_confirmed(self.record_quorum_confirmation);
+        known.grants.granted_timestamp()
     }
 
     /// Records an instance's response, with a timestamp of its clock unless it is the leader. Returns whether the
@@ -150,7 +150,7 @@ impl Leader {
         let is_current =
             topology.instances.get(name).is_some_and(|i| topology.assignment_version(i) == report.assignment_version);
         if let Some(stamp) = stamp.filter(|_| is_current) {
-            known.grants.on_stamp(stamp, now);
+            known.grants.on_response_timestamp(stamp, now);
         }
         let has_changed = known.report.as_ref() != Some(&report);
         known.report = Some(report);
@@ -219,7 +219,7 @@ impl Leader {
             self.pending_since = pending.map(|id| (id, now));
         }
         let is_unthrottled =
-            state.settings.boolean(Setting::Balance) && state.settings.count(Setting::MoveMibPerS) == 0;
+            state.settings.boolean(Setting::Balance) && state.settings.integer_as_usize(Setting::MoveMibPerS) == 0;
         self.moves_since.retain(|id, _| is_unthrottled && state.placement.moves.contains_key(id));
         for id in state.placement.moves.keys() {
             self.moves_since.entry(*id).or_insert(now);
@@ -234,7 +234,7 @@ impl Leader {
         };
         self.calm_since = state.topology.tiers.keys().map(calm).collect();
         self.busy.retain(|_, until| *until > now);
-        let lease = state.settings.count(Setting::LeaseMs) as u64 * MS;
+        let lease = state.settings.integer_as_usize(Setting::LeaseMs) as u64 * MS;
         let since_ms = |since: u64| now.saturating_sub(since) / MS;
         let observed =
             |(name, known): (&InstanceName, &InstanceObservation)| (name.clone(), known.observed(now, lease));
@@ -282,7 +282,7 @@ mod tests {
 
     fn leader() -> Leader {
         let mut leader = Leader::new(0, LOOK);
-        leader.observe(&"i2".into(), 0);
+        leader.start_observing_instance(&"i2".into(), 0);
         leader
     }
 

@@ -10,7 +10,7 @@ use model::ReplicasetName;
 use model::error::closest_name;
 use serde::{Deserialize, Serialize};
 use sharding::MovePhase;
-use sharding::fullness::{Balancer, START_SPREAD};
+use sharding::fullness::{Balancer, IMBALANCE_TO_START};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -125,7 +125,7 @@ impl PlacementPlan {
 
     /// Adds the tier's balancing work; returns the obstacle that keeps its buckets from moving, if any.
     fn balance(&mut self, view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> Option<String> {
-        self.bytes.extend(balance.replicasets.iter().map(|of| (of.name.clone(), balance.bytes_at(&of.name))));
+        self.bytes.extend(balance.replicasets.iter().map(|of| (of.name.clone(), balance.bytes_owned_by(&of.name))));
         let (routes, after) = balance.forecast_moves();
         let mut pairs: BTreeMap<_, (u32, u64)> = BTreeMap::new();
         for route in balance.moves_in_phases(&[MovePhase::Copying]).into_iter().chain(routes) {
@@ -140,7 +140,8 @@ impl PlacementPlan {
         // The forecast per replicaset is exact only if no bucket is moving or unavailable; otherwise cap it by the
         // tier's total shortfall.
         let is_exact = balance.moves.is_empty() && balance.participants().all(|at| after.replicasets[at].is_available);
-        let excess = |at: usize| if is_exact { after.bytes[at] } else { after.bytes[at].min(after.shortfall()) };
+        let excess =
+            |at: usize| if is_exact { after.bytes[at] } else { after.bytes[at].min(after.memory_shortfall_bytes()) };
         let overflowing = stuck.iter().filter(|at| excess(**at) > 0);
         self.overflow.extend(overflowing.map(|at| (balance.replicasets[*at].name.clone(), excess(*at))));
         let is_busy = !pairs.is_empty() || !balance.moves.is_empty();
@@ -158,7 +159,7 @@ impl PlacementPlan {
                     && view.state.placement.relocation.as_ref().is_some_and(|one| one.involves(&tier.name)) => {}
             Some(why) => self.add_work(format!("balance {}", tier.name), left, why),
             None => {
-                let (apart, begin) = (balance.balancer.spread() * 100.0, START_SPREAD * 100.0);
+                let (apart, begin) = (balance.balancer.relative_imbalance() * 100.0, IMBALANCE_TO_START * 100.0);
                 self.reasons.push(format!(
                     "the replicasets of tier \"{}\" are {apart:.0}% apart; moves begin above {begin:.0}%",
                     tier.name
@@ -197,7 +198,7 @@ impl PlacementPlan {
         let handing_over = || Ok("other instances are taking over its duties".into());
         let (bytes, why) = match state.placement.holds_rows(home) {
             true if state.topology.is_draining(home) => {
-                let bytes = balance.map_or(0, |balance| balance.bytes_at(home));
+                let bytes = balance.map_or(0, |balance| balance.bytes_owned_by(home));
                 (bytes, obstacle.cloned().map_or_else(|| Ok(format!("the rows of {home} go to the others")), Err))
             }
             true if !is_covered => (0, Err(format!("no remaining member of {home} is in sync"))),
@@ -232,7 +233,8 @@ impl PlacementPlan {
                 let stops = |why| format!("{why}; writes wait until {min} are in sync");
                 let is_stopped = min > 1 && group.replicaset.in_sync.len() < min;
                 let why = if is_stopped { why.map(stops).map_err(stops) } else { why };
-                let (bytes, buckets) = balance.map_or((0, None), |of| (of.bytes_at(name), Some(of.map.count_of(name))));
+                let (bytes, buckets) =
+                    balance.map_or((0, None), |of| (of.bytes_owned_by(name), Some(of.map.count_of(name))));
                 let new = arrangement.factor.saturating_sub(group.members.len()).min(spares);
                 spares -= new;
                 self.moves.extend(vec![
@@ -407,7 +409,7 @@ fn capacity_shortage(tier: &Tier, after: &Balancer, has_rows_left: bool) -> Opti
 
 fn fullest(scales: &Balancer) -> Option<(usize, f64)> {
     let fullest = scales.receivers().max_by(|a, b| scales.fullness(*a).total_cmp(&scales.fullness(*b)))?;
-    Some((fullest, (scales.fullness(fullest) / scales.mean() - 1.0) * 100.0))
+    Some((fullest, (scales.fullness(fullest) / scales.mean_fullness() - 1.0) * 100.0))
 }
 
 fn balancing_reason(balance: &TierBalance<'_>) -> String {
@@ -425,8 +427,10 @@ fn balancing_reason(balance: &TierBalance<'_>) -> String {
 /// Explains why a tier stays unbalanced by more than a MiB.
 fn imbalance_reason(balance: &TierBalance<'_>) -> Option<String> {
     let scales = &balance.balancer;
-    let (at, by) = fullest(scales)
-        .filter(|_| scales.spread() > START_SPREAD && scales.spread() * scales.mean() > f64::from(1 << 20))?;
+    let (at, by) = fullest(scales).filter(|_| {
+        scales.relative_imbalance() > IMBALANCE_TO_START
+            && scales.relative_imbalance() * scales.mean_fullness() > f64::from(1 << 20)
+    })?;
     let largest = scales.groups.iter().filter(|piece| piece.owner == at).max_by_key(|piece| piece.bytes)?;
     let is_lump = largest.bytes * 2 > scales.bytes[at];
     let why = match scales.receivers().find(|other| {

@@ -3,7 +3,7 @@
 use catalog::State;
 use model::{ReplicasetName, TierName};
 use serde::{Deserialize, Serialize};
-use sharding::sizes::{CellGrid, CellMeasurement, Size};
+use sharding::sizes::{CellGrid, CellMeasurement, StorageSize};
 use std::collections::BTreeMap;
 
 /// A tier whose bytes change by more than this share between two rounds is being loaded or emptied.
@@ -43,7 +43,7 @@ pub struct SizeReport {
 pub struct TierSizes {
     pub grid: CellGrid,
     /// The size and the requests per second of each cell; None if it is not measured yet.
-    pub known: Vec<Option<(Size, u32)>>,
+    pub known: Vec<Option<(StorageSize, u32)>>,
     pub is_steady: bool,
     /// The tier's total size at the last collection of bucket sizes.
     bytes: u64,

@@ -120,14 +120,14 @@ pub struct FenceReport {
 
 impl View<'_> {
     /// The report of the instance's current incarnation.
-    pub fn incarnation_report(&self, instance: &Instance) -> Option<&InstanceReport> {
+    pub fn current_incarnation_report(&self, instance: &Instance) -> Option<&InstanceReport> {
         self.instances.get(&instance.name).filter(|observed| observed.incarnation == Some(instance.incarnation))
     }
 
     /// Whether the instance's current incarnation responds; None if unknown, as just after an election.
     pub fn is_responding(&self, instance: &Instance) -> Option<bool> {
         let observed = self.instances.get(&instance.name)?;
-        let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
+        let offline_after_ms = self.state.settings.integer_as_usize(Setting::OfflineAfterMs) as u64;
         if observed.silent_ms >= offline_after_ms {
             return Some(false);
         }
@@ -138,17 +138,18 @@ impl View<'_> {
     /// replicaset.
     pub fn current_report(&self, instance: &Instance) -> Option<&InstanceReport> {
         let part_version = self.state.topology.assignment_version(instance);
-        self.incarnation_report(instance).filter(|observed| observed.assignment_version == part_version)
+        self.current_incarnation_report(instance).filter(|observed| observed.assignment_version == part_version)
     }
 
     /// Whether the instance must discard its rows, because it is being transferred or has diverged.
     pub fn must_discard_data(&self, instance: &Instance) -> bool {
-        instance.transfer.is_some() || self.incarnation_report(instance).is_some_and(|observed| observed.diverged)
+        instance.transfer.is_some()
+            || self.current_incarnation_report(instance).is_some_and(|observed| observed.diverged)
     }
 
     /// Whether the instance's disk is known to be full, so that it can neither be master nor acknowledge writes.
     pub fn is_disk_full(&self, instance: &Instance) -> bool {
-        self.incarnation_report(instance).is_some_and(|observed| observed.disk_full)
+        self.current_incarnation_report(instance).is_some_and(|observed| observed.disk_full)
     }
 
     /// Whether a deposed master may still be serving: it has not confirmed the change, and its lease may be valid.
@@ -159,14 +160,14 @@ impl View<'_> {
 
     /// Whether the instance responded within half of `offline_after_ms`, and so is not about to go offline.
     pub fn responded_recently(&self, instance: &Instance) -> bool {
-        let offline_after_ms = self.state.settings.count(Setting::OfflineAfterMs) as u64;
-        self.incarnation_report(instance)
+        let offline_after_ms = self.state.settings.integer_as_usize(Setting::OfflineAfterMs) as u64;
+        self.current_incarnation_report(instance)
             .is_some_and(|observed| observed.silent_ms.saturating_mul(2) < offline_after_ms)
     }
 
     /// Whether the instance has been absent long enough to be replaced.
     pub fn is_replaceable(&self, instance: &Instance) -> bool {
-        let after_ms = self.state.settings.count(Setting::ReplaceAfterS) as u64 * 1000;
+        let after_ms = self.state.settings.integer_as_usize(Setting::ReplaceAfterS) as u64 * 1000;
         let factor = if instance.state == InstanceState::Joining { JOINING_TIMEOUT_FACTOR } else { 1 };
         !instance.is_online() && after_ms > 0 && self.absent_ms(instance) >= after_ms * factor
     }
@@ -187,12 +188,12 @@ impl View<'_> {
     /// The number of buckets that a replicaset owns but whose rows its master lacks.
     pub fn missing_buckets(&self, replicaset: &ReplicasetName) -> u32 {
         self.live_master(replicaset)
-            .and_then(|master| self.incarnation_report(master))
+            .and_then(|master| self.current_incarnation_report(master))
             .map_or(0, |its| its.missing_buckets)
     }
 
     pub fn lacks_memory(&self, instance: &Instance) -> bool {
-        self.incarnation_report(instance).is_some_and(|observed| observed.lacks_memory)
+        self.current_incarnation_report(instance).is_some_and(|observed| observed.lacks_memory)
     }
 
     /// The replicaset's master, if it has one that is online.

@@ -3,7 +3,7 @@
 mod world;
 
 use governor::survey::{SizeReport, SizeSurvey, SurveyReason};
-use sharding::sizes::Size;
+use sharding::sizes::StorageSize;
 use world::World;
 
 /// Whether the tier is steady after each survey, given the bytes that each one finds.
@@ -12,7 +12,7 @@ fn steadiness(surveys: &[(SurveyReason, u64)]) -> Vec<bool> {
     let replicaset = state.topology.replicasets.values().next().unwrap();
     let mut survey = SizeSurvey::default();
     let take = |&(occasion, memory)| {
-        let report = SizeReport { readings: vec![(0, Size { memory, disk: 0 }, None)], ..SizeReport::default() };
+        let report = SizeReport { readings: vec![(0, StorageSize { memory, disk: 0 }, None)], ..SizeReport::default() };
         survey.record(&state, occasion, [(replicaset.name.clone(), report)]);
         survey.tiers[&replicaset.tier].is_steady
     };

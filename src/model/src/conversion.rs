@@ -50,8 +50,8 @@ impl ColumnRewrites {
     /// Returns the row with its derived columns computed, ignoring any values it has in their positions.
     ///
     /// Errors: those of the expressions.
-    pub fn derive<'a>(&self, row: &'a dyn EvalContext) -> Result<DerivedRow<'a>> {
-        let mut whole = DerivedRow { row, derived: BTreeMap::new() };
+    pub fn compute_derived_columns<'a>(&self, row: &'a dyn EvalContext) -> Result<RowWithDerivedValues<'a>> {
+        let mut whole = RowWithDerivedValues { row, derived: BTreeMap::new() };
         for (position, program) in &self.derived {
             let value = program.evaluate(&whole).map_err(|mut error| {
                 error.message = format!("{}: {}", program.text, error.message);
@@ -64,12 +64,12 @@ impl ColumnRewrites {
 }
 
 /// A row and the values that were derived from it, by position.
-pub struct DerivedRow<'a> {
+pub struct RowWithDerivedValues<'a> {
     row: &'a dyn EvalContext,
     pub derived: BTreeMap<usize, Value>,
 }
 
-impl EvalContext for DerivedRow<'_> {
+impl EvalContext for RowWithDerivedValues<'_> {
     fn column(&self, position: usize) -> Result<Value> {
         self.derived.get(&position).map_or_else(|| self.row.column(position), |value| Ok(value.clone()))
     }

@@ -134,7 +134,7 @@ const MESSAGE_BYTES_MIN: usize = 255;
 const ELLIPSIS: &str = "...";
 
 /// The numbers that applications may raise as their own: those between Tarantool's codes and ours.
-pub const APPLICATION_NUMBERS: std::ops::Range<u32> = 400..20_000;
+pub const APPLICATION_ERROR_NUMBERS: std::ops::Range<u32> = 400..20_000;
 
 /// An error to be reported to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,9 +152,9 @@ impl Error {
         Self { code, message: message.into(), hint: None, own_number: None }
     }
 
-    /// Creates an error raised by user code with its own number; None if that is not in `APPLICATION_NUMBERS`.
+    /// Creates an error raised by user code with its own number; None if that is not in `APPLICATION_ERROR_NUMBERS`.
     pub fn from_application(number: u32, message: &str) -> Option<Self> {
-        let own_number = Some(u16::try_from(number).ok().filter(|_| APPLICATION_NUMBERS.contains(&number))?);
+        let own_number = Some(u16::try_from(number).ok().filter(|_| APPLICATION_ERROR_NUMBERS.contains(&number))?);
         Some(Self { own_number, ..Self::new(Code::Procedure, message) })
     }
 

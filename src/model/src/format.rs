@@ -22,7 +22,7 @@ impl Format {
 
     /// Errors: `Corrupted` if this format is newer than `reads`, the build's highest. `what` names the data in the
     /// message.
-    pub fn check(self, what: &str, reads: Format) -> Result<()> {
+    pub fn check_readable(self, what: &str, reads: Format) -> Result<()> {
         if (Self::FIRST..=reads).contains(&self) {
             return Ok(());
         }

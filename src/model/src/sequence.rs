@@ -60,7 +60,7 @@ impl Sequence {
 
     /// Takes up to `count` values starting at `from`. Returns how many were available, and the next value, if there is
     /// one.
-    pub fn range(&self, from: i64, count: u32) -> (u32, Option<i64>) {
+    pub fn available_values(&self, from: i64, count: u32) -> (u32, Option<i64>) {
         let end = if self.increment > 0 { self.max } else { self.min };
         let available = (i128::from(end) - i128::from(from)) / i128::from(self.increment) + 1;
         let taken = u32::try_from(available.clamp(0, i128::from(count))).unwrap_or(count);
@@ -84,7 +84,7 @@ mod tests {
             let (mut numbers, mut next) = (Vec::new(), Some(start));
             for count in counts {
                 let Some(from) = next else { break };
-                let (taken, after) = sequence.range(from, count);
+                let (taken, after) = sequence.available_values(from, count);
                 prop_assert!(taken >= 1 && taken <= count);
                 numbers.extend((0..i64::from(taken)).map(|n| from + n * increment));
                 next = after;
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn the_maximum_value_is_usable() {
         let sequence = Sequence { start: i64::MAX - 1, ..Sequence::default() };
-        assert_eq!(sequence.range(i64::MAX - 1, 10), (2, None));
-        assert_eq!(sequence.range(5, 10), (10, Some(15)));
+        assert_eq!(sequence.available_values(i64::MAX - 1, 10), (2, None));
+        assert_eq!(sequence.available_values(5, 10), (10, Some(15)));
         assert!(Sequence { min: 5, max: 1, ..Sequence::default() }.validate().is_err());
         assert!(Sequence { increment: 0, ..Sequence::default() }.validate().is_err());
         assert!(Sequence { start: 0, ..Sequence::default() }.validate().is_err());

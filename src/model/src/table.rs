@@ -366,7 +366,7 @@ impl Table {
     ///
     /// Errors: `NullViolation`, `CheckViolation`, and those of the expressions.
     pub fn check_row(&self, row: &dyn EvalContext) -> Result<()> {
-        let row = &self.rewrites.derive(row)?;
+        let row = &self.rewrites.compute_derived_columns(row)?;
         for (position, column) in self.columns.iter().enumerate() {
             if column.loose && !column.nullable && row.column(position)?.is_null() {
                 let message = format!("column \"{}\" of table \"{}\" cannot be null", column.name, self.name);

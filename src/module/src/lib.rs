@@ -65,7 +65,7 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
     functions::register_all();
     // SAFETY: `l` comes from Lua.
     unsafe {
-        host::lua::open(
+        host::lua::open_lua_module(
             l,
             &[
                 (c"call", host::lua::call),

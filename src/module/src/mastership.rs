@@ -63,7 +63,7 @@ fn become_master(node: &Node, term: u64) -> Result<()> {
     let commit = acks::begin_commit()?;
     box_cfg::set_read_only(false)?;
     failpoint::trigger("lead.writable");
-    let begun = notes::begin_term(term);
+    let begun = notes::write_master_term_marker(term);
     drop(commit);
     failpoint::trigger("lead.begun");
     begun.or_else(|error| box_cfg::set_read_only(true).and(Err(error)))

@@ -102,7 +102,7 @@ impl History {
 
     /// Detects rows that a member wrote when it was already following the master of term `seen`. Tarantool commits a
     /// transaction that began before the instance became read-only, and an index build can take minutes.
-    pub fn late_writes(&self, seen: u64, member: &MemberPosition) -> Option<Divergence> {
+    pub fn writes_after_demotion(&self, seen: u64, member: &MemberPosition) -> Option<Divergence> {
         let cut = self.last().filter(|cut| cut.term == seen && cut.kept.number != member.number)?;
         let (has, kept) = (member.clock.get(member.number), cut.kept.clock.get(member.number));
         (has > kept).then_some(Divergence::Tail { term: seen, number: member.number, has, kept })
@@ -130,11 +130,14 @@ mod tests {
         let mut history = History::default();
         history.begin_term(2, rows(2, 7, 0), false);
         assert_eq!(
-            history.late_writes(2, &rows(1, 8, 5)),
+            history.writes_after_demotion(2, &rows(1, 8, 5)),
             Some(Divergence::Tail { term: 2, number: 1, has: 8, kept: 7 })
         );
-        assert_eq!(history.late_writes(2, &rows(1, 7, 5)), None);
+        assert_eq!(history.writes_after_demotion(2, &rows(1, 7, 5)), None);
         // The master itself, and a member that has led a later term than this history knows.
-        assert_eq!((history.late_writes(2, &rows(2, 7, 5)), history.late_writes(3, &rows(1, 8, 5))), (None, None));
+        assert_eq!(
+            (history.writes_after_demotion(2, &rows(2, 7, 5)), history.writes_after_demotion(3, &rows(1, 8, 5))),
+            (None, None)
+        );
     }
 }

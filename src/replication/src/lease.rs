@@ -21,7 +21,7 @@ pub struct LeaseGrants {
     /// A timestamp from the instance that waits for a leadership confirmation round, and the time it was received.
     pending: Option<(u64, u64)>,
     /// The instance's latest confirmed timestamp. Echoing it back grants a lease.
-    stamp: u64,
+    granted_timestamp: u64,
     /// The time at which `stamp` was received.
     received_at: u64,
 }
@@ -29,21 +29,21 @@ pub struct LeaseGrants {
 impl LeaseGrants {
     /// Records the timestamp in an instance's response. An older pending timestamp is kept, so that newer ones cannot
     /// postpone its confirmation forever.
-    pub fn on_stamp(&mut self, stamp: u64, now: u64) {
+    pub fn on_response_timestamp(&mut self, stamp: u64, now: u64) {
         self.pending.get_or_insert((stamp, now));
     }
 
     /// Records that a round which began at `round_began` has confirmed the leadership.
-    pub fn on_confirmed(&mut self, round_began: u64) {
+    pub fn on_leadership_confirmed(&mut self, round_began: u64) {
         if let Some((stamp, heard)) = self.pending.filter(|(_, heard)| *heard <= round_began) {
-            (self.stamp, self.received_at) = (stamp, heard);
+            (self.granted_timestamp, self.received_at) = (stamp, heard);
             self.pending = None;
         }
     }
 
     /// Returns the timestamp to echo back to the instance as its lease grant; 0 when there is none.
-    pub fn stamp(&self) -> u64 {
-        self.stamp
+    pub fn granted_timestamp(&self) -> u64 {
+        self.granted_timestamp
     }
 
     /// Returns the time by which every lease granted by this leader (elected at `elected_at`) or an earlier one has
@@ -68,17 +68,17 @@ mod tests {
     #[test]
     fn a_lease_is_granted_only_after_a_quorum_round_that_began_after_its_request() {
         let mut grants = LeaseGrants::default();
-        grants.on_stamp(1_000, 50);
-        grants.on_confirmed(49);
-        assert_eq!(grants.stamp(), 0, "the leader may have been deposed before it received the response");
-        grants.on_stamp(1_010, 60);
-        grants.on_confirmed(55);
-        assert_eq!(grants.stamp(), 1_000);
-        grants.on_confirmed(70);
-        assert_eq!(grants.stamp(), 1_000, "the second answer was not waited for: the first one was");
-        grants.on_stamp(1_020, 80);
-        grants.on_confirmed(80);
-        assert_eq!((grants.stamp(), grants.expires_at(0, 100)), (1_020, 185));
+        grants.on_response_timestamp(1_000, 50);
+        grants.on_leadership_confirmed(49);
+        assert_eq!(grants.granted_timestamp(), 0, "the leader may have been deposed before it received the response");
+        grants.on_response_timestamp(1_010, 60);
+        grants.on_leadership_confirmed(55);
+        assert_eq!(grants.granted_timestamp(), 1_000);
+        grants.on_leadership_confirmed(70);
+        assert_eq!(grants.granted_timestamp(), 1_000, "the second answer was not waited for: the first one was");
+        grants.on_response_timestamp(1_020, 80);
+        grants.on_leadership_confirmed(80);
+        assert_eq!((grants.granted_timestamp(), grants.expires_at(0, 100)), (1_020, 185));
         assert_eq!(grants.expires_at(200, 100), 305);
     }
 
@@ -98,10 +98,10 @@ mod tests {
                 now += ms;
                 match kind {
                     0 => answers.push(now + ahead),
-                    1 if !answers.is_empty() => grants.on_stamp(answers.remove(0), now),
+                    1 if !answers.is_empty() => grants.on_response_timestamp(answers.remove(0), now),
                     2 => if let Some(began) = round.replace(now) {
-                        grants.on_confirmed(began);
-                        returns.push(grants.stamp());
+                        grants.on_leadership_confirmed(began);
+                        returns.push(grants.granted_timestamp());
                     },
                     _ if !returns.is_empty() => lease_end = lease_end.max(expiry_time(returns.remove(0), lease)),
                     _ => {}

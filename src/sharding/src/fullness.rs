@@ -7,8 +7,8 @@ use crate::BucketRange;
 use std::cmp::Reverse;
 
 /// The gap between the fullest and the emptiest replicaset, relative to the mean, at which balancing starts and stops.
-pub const START_SPREAD: f64 = 0.10;
-pub const STOP_SPREAD: f64 = 0.02;
+pub const IMBALANCE_TO_START: f64 = 0.10;
+pub const IMBALANCE_TO_STOP: f64 = 0.02;
 /// The nominal size of an empty cell (a group of adjacent buckets), so that the buckets of a new table are balanced
 /// too.
 pub const EMPTY_CELL_BYTES: u64 = 512;
@@ -91,18 +91,18 @@ impl Balancer {
 
     /// Returns the bytes per unit of weight that each replicaset able to receive buckets would have in a perfect
     /// balance.
-    pub fn mean(&self) -> f64 {
+    pub fn mean_fullness(&self) -> f64 {
         self.movable_bytes() / self.receivers().map(|at| self.replicasets[at].weight).sum::<f64>()
     }
 
     /// Returns the gap between the fullest and the emptiest replicaset that can receive buckets, relative to the mean
     /// fullness.
-    pub fn spread(&self) -> f64 {
-        extent(self.receivers().map(|at| self.fullness(at))) / self.mean().max(f64::MIN_POSITIVE)
+    pub fn relative_imbalance(&self) -> f64 {
+        extent(self.receivers().map(|at| self.fullness(at))) / self.mean_fullness().max(f64::MIN_POSITIVE)
     }
 
     /// Returns the bytes of memory on zero-weight replicasets that do not fit into the free capacity of the others.
-    pub fn shortfall(&self) -> u64 {
+    pub fn memory_shortfall_bytes(&self) -> u64 {
         let (takers, givers): (Vec<_>, Vec<_>) =
             self.replicasets.iter().zip(&self.memory).partition(|(of, _)| of.weight > 0.0);
         let free_bytes = takers.iter().map(|(holder, memory)| holder.memory_limit.saturating_sub(**memory));
@@ -140,7 +140,7 @@ impl Balancer {
             self.drain(&mut offers, 0);
         }
         if self.bytes == before {
-            self.even_out(&offers, tolerance * level.min(self.mean()));
+            self.even_out(&offers, tolerance * level.min(self.mean_fullness()));
         }
         self.bytes != before
     }
@@ -290,7 +290,8 @@ impl Balancer {
         self.busy(&loads).into_iter().find_map(|busy| {
             let per_weight = self.replicasets[busy].weight.recip() + self.replicasets[idlest].weight.recip();
             let relief = loads[busy] / 500 + 1..=((heat(&busy) - heat(&idlest)) / per_weight * 1.5) as u64;
-            let (gap, gap_max) = (self.fullness(busy) - self.fullness(idlest), STOP_SPREAD * self.mean());
+            let (gap, gap_max) =
+                (self.fullness(busy) - self.fullness(idlest), IMBALANCE_TO_STOP * self.mean_fullness());
             let matches = |hot: usize, cool: usize| {
                 let (a, b) = (&self.groups[hot], &self.groups[cool]);
                 let gap_after = gap - (a.bytes as f64 - b.bytes as f64) * per_weight;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// A durable record of the last thing that a move did to the local rows of some buckets. The epoch is the buckets'
 /// ownership version at the move's destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receipt {
+pub enum BucketMoveReceipt {
     /// All rows of the buckets have arrived here by a move with this epoch.
     Stored(Epoch),
     /// The rows were deleted. The epoch is 0 when they were only a partial copy.
@@ -79,7 +79,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
 pub fn missing_buckets<'a>(
     owned: impl IntoIterator<Item = &'a OwnedRange>,
     received: &RangeMap<()>,
-    receipts: &RangeMap<Receipt>,
+    receipts: &RangeMap<BucketMoveReceipt>,
 ) -> Vec<BucketRange> {
     let mut missing = RangeMap::default();
     for range in owned {
@@ -88,8 +88,8 @@ pub fn missing_buckets<'a>(
             let ((was_received, same_until), (receipt, receipt_until)) = (received.get(first), receipts.get(first));
             let last = range.buckets.last.min(same_until).min(receipt_until);
             let is_missing = match receipt {
-                Some(Receipt::Stored(epoch)) if epoch >= range.epoch => false,
-                Some(Receipt::Deleted(epoch)) if epoch > range.epoch => true,
+                Some(BucketMoveReceipt::Stored(epoch)) if epoch >= range.epoch => false,
+                Some(BucketMoveReceipt::Deleted(epoch)) if epoch > range.epoch => true,
                 _ => was_received.is_some(),
             };
             if is_missing {
@@ -113,7 +113,10 @@ mod tests {
     }
 
     /// The missing ranges among the buckets 1 to 10, owned in epoch 3.
-    fn missing_with(received: &[(BucketId, BucketId, ())], receipts: &[(BucketId, BucketId, Receipt)]) -> String {
+    fn missing_with(
+        received: &[(BucketId, BucketId, ())],
+        receipts: &[(BucketId, BucketId, BucketMoveReceipt)],
+    ) -> String {
         let owned = OwnedRange { buckets: BucketRange::new(1, 10), replicaset: "r".into(), epoch: 3 };
         missing_buckets([&owned], &map(received), &map(receipts)).iter().map(|range| format!("[{range}]")).collect()
     }
@@ -122,22 +125,25 @@ mod tests {
     fn received_buckets_are_missing_from_data_restored_from_before_the_move() {
         let received = [(3, 12, ())];
         assert_eq!(missing_with(&received, &[]), "[3-10]");
-        assert_eq!(missing_with(&received, &[(5, 6, Receipt::Stored(3))]), "[3-4][7-10]");
-        assert_eq!(missing_with(&received, &[(1, 10, Receipt::Stored(3))]), "");
+        assert_eq!(missing_with(&received, &[(5, 6, BucketMoveReceipt::Stored(3))]), "[3-4][7-10]");
+        assert_eq!(missing_with(&received, &[(1, 10, BucketMoveReceipt::Stored(3))]), "");
         // They were here before, left, and came back after the backup.
-        assert_eq!(missing_with(&received, &[(1, 10, Receipt::Stored(1))]), "[3-10]");
-        assert_eq!(missing_with(&received, &[(1, 10, Receipt::Deleted(2))]), "[3-10]");
+        assert_eq!(missing_with(&received, &[(1, 10, BucketMoveReceipt::Stored(1))]), "[3-10]");
+        assert_eq!(missing_with(&received, &[(1, 10, BucketMoveReceipt::Deleted(2))]), "[3-10]");
     }
 
     #[test]
     fn initially_assigned_buckets_are_not_reported_as_missing() {
         assert_eq!(missing_with(&[], &[]), "");
-        assert_eq!(missing_with(&[], &[(1, 4, Receipt::Deleted(2)), (5, 9, Receipt::Deleted(0))]), "");
+        assert_eq!(
+            missing_with(&[], &[(1, 4, BucketMoveReceipt::Deleted(2)), (5, 9, BucketMoveReceipt::Deleted(0))]),
+            ""
+        );
     }
 
     #[test]
     fn buckets_that_moved_away_are_missing_under_an_older_catalog() {
-        assert_eq!(missing_with(&[], &[(9, 20, Receipt::Deleted(4))]), "[9-10]");
+        assert_eq!(missing_with(&[], &[(9, 20, BucketMoveReceipt::Deleted(4))]), "[9-10]");
     }
 
     proptest! {

@@ -53,30 +53,30 @@ impl Default for CellGrid {
 
 /// Bytes of rows and indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Size {
+pub struct StorageSize {
     pub memory: u64,
     pub disk: u64,
 }
 
-impl Size {
+impl StorageSize {
     pub fn total(self) -> u64 {
         self.memory + self.disk
     }
 
     /// The size times `part / whole`.
-    pub fn scaled(self, part: u32, whole: u32) -> Size {
+    pub fn scaled(self, part: u32, whole: u32) -> StorageSize {
         let scale = |bytes: u64| if part == whole { bytes } else { bytes * u64::from(part) / u64::from(whole.max(1)) };
-        Size { memory: scale(self.memory), disk: scale(self.disk) }
+        StorageSize { memory: scale(self.memory), disk: scale(self.disk) }
     }
 }
 
 /// A master's report on a cell: its number, its size, and its requests per second once those have been observed long
 /// enough.
-pub type CellMeasurement = (usize, Size, Option<u32>);
+pub type CellMeasurement = (usize, StorageSize, Option<u32>);
 
 /// The numbers of reads and writes of a cell, a range of adjacent buckets.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
+pub struct ReadWriteCounts {
     pub reads: u32,
     pub writes: u32,
 }
@@ -88,7 +88,7 @@ const WINDOW_MS: u64 = 10_000;
 struct Cell {
     /// The number of buckets in this cell (range of adjacent buckets) that this replicaset owns.
     owned: u32,
-    size: Option<Size>,
+    size: Option<StorageSize>,
     /// Writes since the size was last adjusted by `adjust_to_total`, and since it was last measured.
     unfitted: u32,
     unmeasured: u32,
@@ -127,8 +127,8 @@ impl CellEstimates {
     }
 
     /// Records the reads and writes of the last `passed_ms` for each cell (a group of adjacent buckets).
-    pub fn count_requests(&mut self, traffic: &[Traffic], passed_ms: u64) {
-        for (cell, Traffic { reads, writes }) in self.cells.iter_mut().zip(traffic) {
+    pub fn count_requests(&mut self, traffic: &[ReadWriteCounts], passed_ms: u64) {
+        for (cell, ReadWriteCounts { reads, writes }) in self.cells.iter_mut().zip(traffic) {
             cell.unfitted = cell.unfitted.saturating_add(*writes);
             cell.unmeasured = cell.unmeasured.saturating_add(*writes);
             cell.requests = cell.requests.saturating_add(reads.saturating_add(*writes));
@@ -149,7 +149,7 @@ impl CellEstimates {
 
     /// Sets all sizes to zero, for a storage without rows.
     pub fn clear(&mut self) {
-        self.cells.iter_mut().for_each(|cell| (cell.size, cell.unmeasured) = (Some(Size::default()), 0));
+        self.cells.iter_mut().for_each(|cell| (cell.size, cell.unmeasured) = (Some(StorageSize::default()), 0));
     }
 
     /// Adjusts the in-memory sizes to add up to the storage's total, which was `before` at the last call and is `total`
@@ -165,7 +165,7 @@ impl CellEstimates {
         let is_off = self.is_complete() && (sum - total).abs() * 200.0 > total;
         let factor = if is_off { total / sum.max(1.0) } else { 1.0 };
         for cell in &mut self.cells {
-            cell.size = cell.size.map(|size| Size { memory: (grown(cell) * factor).round() as u64, ..size });
+            cell.size = cell.size.map(|size| StorageSize { memory: (grown(cell) * factor).round() as u64, ..size });
             (cell.unfitted, cell.unmeasured) = (0, cell.unmeasured.max(is_off.into()));
         }
     }
@@ -177,7 +177,7 @@ impl CellEstimates {
 
     /// Returns the next cell (a group of adjacent buckets) to measure, round-robin, and whether its size is unknown.
     /// Cells of unknown size come first.
-    pub fn next_due(&mut self) -> Option<(usize, bool)> {
+    pub fn next_cell_to_measure(&mut self) -> Option<(usize, bool)> {
         let next = |is_due: fn(&Cell) -> bool| {
             (self.next_cell..self.cells.len())
                 .chain(0..self.next_cell)
@@ -191,7 +191,7 @@ impl CellEstimates {
 
     /// Stores the size of a cell (a range of adjacent buckets), measured over `buckets` buckets. Returns the previous
     /// estimate.
-    pub fn set_measured(&mut self, cell: usize, buckets: u32, size: Size) -> Option<Size> {
+    pub fn set_measured(&mut self, cell: usize, buckets: u32, size: StorageSize) -> Option<StorageSize> {
         let cell = self.cells.get_mut(cell).filter(|cell| cell.owned == buckets)?;
         cell.unmeasured = 0;
         cell.size.replace(size)
@@ -236,10 +236,10 @@ mod tests {
     #[test]
     fn size_growth_is_attributed_to_the_bucket_ranges_that_were_written() {
         let mut tally = three_empty_cells();
-        tally.count_requests(&[3, 0, 1].map(|writes| Traffic { reads: 9, writes }), 1);
+        tally.count_requests(&[3, 0, 1].map(|writes| ReadWriteCounts { reads: 9, writes }), 1);
         tally.adjust_to_total(0, 4_000);
         assert_eq!(sizes(&tally), [3_000, 0, 1_000]);
-        assert_eq!([tally.next_due(), tally.next_due()], [Some((0, false)), Some((2, false))]);
+        assert_eq!([tally.next_cell_to_measure(), tally.next_cell_to_measure()], [Some((0, false)), Some((2, false))]);
         tally.adjust_to_total(4_000, 2_000);
         assert_eq!(sizes(&tally), [1_500, 0, 500]);
     }
@@ -247,9 +247,9 @@ mod tests {
     #[test]
     fn a_short_burst_does_not_count_as_load() {
         let mut tally = three_empty_cells();
-        tally.count_requests(&[500, 500, 0].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
+        tally.count_requests(&[500, 500, 0].map(|reads| ReadWriteCounts { reads, writes: 0 }), WINDOW_MS);
         assert_eq!(tally.measurements()[0].2, None);
-        tally.count_requests(&[900, 0, 900].map(|reads| Traffic { reads, writes: 0 }), WINDOW_MS);
+        tally.count_requests(&[900, 0, 900].map(|reads| ReadWriteCounts { reads, writes: 0 }), WINDOW_MS);
         assert_eq!(tally.measurements().iter().filter_map(|reading| reading.2).collect::<Vec<_>>(), [50, 0, 0]);
     }
 }

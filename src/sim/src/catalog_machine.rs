@@ -2,7 +2,7 @@
 //! over a small set of names, so that they often conflict and depend on one another.
 
 use crate::machine::StateMachine;
-use catalog::{Entry, Guard, InstanceState, JoiningInstance, Op, State, TierSpec};
+use catalog::{CasGuard, Entry, InstanceState, JoiningInstance, Op, State, TierSpec};
 use consensus::Rng;
 use model::{
     Column, ColumnType, Distribution, Durability, Engine, Format, SchemaChange, Table, TableState, TierName, Value,
@@ -26,7 +26,7 @@ impl StateMachine for Catalog {
             None => bootstrap(),
             Some(_) => self.op(rng, id),
         };
-        let guard = if rng.chance(1, 4) { Guard::Catalog(self.state.version) } else { Guard::None };
+        let guard = if rng.chance(1, 4) { CasGuard::Catalog(self.state.version) } else { CasGuard::None };
         // Encoding cannot fail here. If it did, every instance would ignore the same undecodable bytes.
         Entry::guarded(op, guard).to_bytes().unwrap_or_else(|_| b"unencodable".to_vec())
     }

@@ -11,7 +11,7 @@ use model::{Code, RaftId};
 
 impl<M: StateMachine> World<M> {
     /// Processes all pending `Ready`s of the instance's node.
-    pub fn drive(&mut self, raft_id: RaftId) -> CheckResult {
+    pub fn process_raft_ready(&mut self, raft_id: RaftId) -> CheckResult {
         loop {
             let Some(process) = self.process(raft_id) else { return Ok(()) };
             if !process.node.has_ready() {
@@ -76,7 +76,7 @@ impl<M: StateMachine> World<M> {
         let version = u64::from_be_bytes(*version);
         let machine = M::load(bytes)?;
         let index = snapshot.position.index;
-        self.invariants.agreement.check_start(raft_id, index, machine.digest())?;
+        self.invariants.agreement.check_initial_state(raft_id, index, machine.digest())?;
         self.report.snapshots += 1;
         self.trace.log(self.now_us, || format!("{raft_id} loads the snapshot of {index}"));
         let bytes = bytes.to_vec();
@@ -165,7 +165,7 @@ impl<M: StateMachine> World<M> {
             self.record_leader(raft_id, term)?;
         }
         self.send(raft_id, syncing.messages);
-        self.drive(raft_id)
+        self.process_raft_ready(raft_id)
     }
 
     fn send(&mut self, from: RaftId, messages: Vec<OutgoingMessage>) {
@@ -203,7 +203,7 @@ impl<M: StateMachine> World<M> {
         }
         let Some(process) = self.process(to) else { return Ok(()) };
         match process.node.step(&message.bytes) {
-            Ok(()) => self.drive(to),
+            Ok(()) => self.process_raft_ready(to),
             // A read that reaches a former leader is retried.
             Err(error) if error.message.ends_with("it is a read for the leader") => Ok(()),
             Err(error) if error.code == Code::Corrupted => Err(format!("durability: {to}: {error}")),

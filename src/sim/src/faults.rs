@@ -57,7 +57,7 @@ impl<M: StateMachine> World<M> {
                     // An error is expected when the target is not a voter, or is the leader itself.
                     let _ = process.node.transfer_leader(other);
                 }
-                self.leader().map_or(Ok(()), |leader| self.drive(leader))
+                self.leader().map_or(Ok(()), |leader| self.process_raft_ready(leader))
             }
             _ => {
                 let candidates = if self.rng.chance(1, 2) { vec![raft_id, other] } else { ids };
@@ -71,7 +71,7 @@ impl<M: StateMachine> World<M> {
             // An error is expected when the node is not a voter.
             let _ = process.node.campaign();
         }
-        self.drive(raft_id)
+        self.process_raft_ready(raft_id)
     }
 
     /// Kills the process, loses some of its unsynced writes, and schedules a restart.
@@ -119,7 +119,7 @@ impl<M: StateMachine> World<M> {
         let (applied, digest) = (process.node.applied(), process.machine.digest());
         self.trace.log(self.now_us, || format!("{raft_id} starts at {applied}"));
         self.invariants.durability.check_restart(raft_id, applied)?;
-        self.invariants.agreement.check_start(raft_id, applied, digest)?;
+        self.invariants.agreement.check_initial_state(raft_id, applied, digest)?;
         self.schedule(self.now_us + tick_us, Event::Tick { raft_id, start });
         Ok(())
     }

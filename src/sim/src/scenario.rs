@@ -130,7 +130,7 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    pub fn draw(rng: &mut Rng) -> Self {
+    pub fn random(rng: &mut Rng) -> Self {
         let quality = LinkQuality {
             loss_permille: *rng.pick(&[0, 10, 50, 200]).unwrap_or(&0),
             duplicate_permille: *rng.pick(&[0, 10, 100]).unwrap_or(&0),

@@ -30,7 +30,7 @@ impl<M: StateMachine> World<M> {
     /// Proposes a write; returns its id if the instance accepted it.
     pub fn propose(&mut self, raft_id: RaftId) -> Result<Option<u64>, String> {
         self.next_id += 1;
-        let (id, floor) = (self.next_id, self.invariants.linearizable.min_visible_length());
+        let (id, floor) = (self.next_id, self.invariants.linearizable.min_visible_writes());
         let Some(process) = self.instances.get_mut(&raft_id).and_then(|instance| instance.process.as_mut()) else {
             return Ok(None);
         };
@@ -41,7 +41,7 @@ impl<M: StateMachine> World<M> {
                 self.trace.log(self.now_us, || {
                     format!("{raft_id} accepts write {id} as {}@{}", position.index, position.term)
                 });
-                self.drive(raft_id)?;
+                self.process_raft_ready(raft_id)?;
                 Ok(Some(id))
             }
             Err(error) if error.code == Code::NoLeader => Ok(None),
@@ -50,7 +50,7 @@ impl<M: StateMachine> World<M> {
     }
 
     fn read(&mut self, raft_id: RaftId) -> CheckResult {
-        let floor = self.invariants.linearizable.min_visible_length();
+        let floor = self.invariants.linearizable.min_visible_writes();
         self.next_id += 1;
         let context = self.next_id;
         let reads_locally = self.options.defect == Some(Defect::ReadsLocally);
@@ -61,7 +61,7 @@ impl<M: StateMachine> World<M> {
         }
         process.node.read_index(context).map_err(|error| format!("{raft_id} refuses a read: {error}"))?;
         process.reads.insert(context, floor);
-        self.drive(raft_id)
+        self.process_raft_ready(raft_id)
     }
 
     /// Proposes a random membership change, as an operator would.
@@ -81,7 +81,7 @@ impl<M: StateMachine> World<M> {
         match process.node.propose_members(&voters, &learners, Vec::new()) {
             Ok(_) => {
                 self.trace.log(self.now_us, || format!("{leader} proposes members {voters:?} {learners:?}"));
-                self.drive(leader)
+                self.process_raft_ready(leader)
             }
             Err(error) if matches!(error.code, Code::NoLeader | Code::Conflict) => Ok(()),
             Err(error) => Err(format!("{leader} refuses members: {error}")),

@@ -119,7 +119,7 @@ pub fn run<M: StateMachine>(options: Options) -> Result<RunReport, Box<RunFailur
 impl<M: StateMachine> World<M> {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
-        let scenario = Scenario::draw(&mut rng);
+        let scenario = Scenario::random(&mut rng);
         Self {
             network: Network::new(scenario.quality.clone()),
             trace: Trace::new(options.is_traced),
@@ -194,7 +194,7 @@ impl<M: StateMachine> World<M> {
             Event::Deliver { from, message } => self.deliver(from, message)?,
             Event::Unreachable { raft_id, to } => {
                 self.process(raft_id).map_or(Ok(()), |process| process.node.report_unreachable(to)).map_err(text)?;
-                self.drive(raft_id)?;
+                self.process_raft_ready(raft_id)?;
             }
             Event::SnapshotOutcome { raft_id, to, is_sent } => {
                 let Some(process) = self.process(raft_id) else { return Ok(false) };
@@ -203,7 +203,7 @@ impl<M: StateMachine> World<M> {
                     false => process.node.snapshot_failed(to),
                 }
                 .map_err(text)?;
-                self.drive(raft_id)?;
+                self.process_raft_ready(raft_id)?;
             }
             Event::Start { raft_id } => self.start(raft_id)?,
             Event::Heal => {
@@ -225,7 +225,7 @@ impl<M: StateMachine> World<M> {
             Some(process) if !is_stopped => process.node.tick().map_err(text)?,
             _ => return Ok(()),
         }
-        self.drive(raft_id)
+        self.process_raft_ready(raft_id)
     }
 
     /// Runs and reschedules a recurring event, until the faults are over.

@@ -27,7 +27,7 @@ fn check(replicasets: usize, point_path: bool) {
             let mut wrong = Vec::new();
             for (number, record) in slt::records(&text).iter().enumerate() {
                 let answer = session.run(number, &record.sql).await;
-                if let Some(difference) = slt::difference(record, &answer) {
+                if let Some(difference) = slt::describe_mismatch(record, &answer) {
                     wrong.push(format!("{name}:{}\n{}\n{difference}", record.line, record.sql));
                 }
             }

@@ -33,7 +33,7 @@ pub use details::{FailedAttempt, TaskDetails};
 pub use id::{TaskId, TaskToken};
 pub use queue::{DEFAULT_QUEUE, QUEUES_MAX, Queue, QueueChange};
 pub use schedule::Schedule;
-pub use submission::{KeyLocation, Submission, TaskPolicy};
+pub use submission::{HashedShardingKey, Submission, TaskPolicy};
 pub use task::{Task, TaskState, Worker};
 pub use task_index::TaskIndex;
 

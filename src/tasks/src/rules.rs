@@ -1,7 +1,7 @@
 //! State transitions of a task's row. Each function runs within one transaction on the master of the row's bucket. Its
 //! result must not leave the master until all in-sync members have that transaction.
 
-use crate::task::SUSPECT_CRASHES;
+use crate::task::CRASHES_BEFORE_ISOLATION;
 use crate::{MILLISECOND_US, SECOND_US, Task, TaskId, TaskState, TaskToken, Worker, payload};
 use model::temporal::format_timestamp;
 use model::{Code, Error, Result};
@@ -102,7 +102,7 @@ pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Tas
             deferred.insert(line);
             let beside = TaskId { home: cause.home, number: store.random() };
             let outgoing = Task { state: TaskState::Outgoing, created_us, ..task.clone() };
-            store.write(None, Some(&outgoing.with_id(beside).with_link(Some(task.id()))))?;
+            store.write(None, Some(&outgoing.with_id(beside).with_linked_task(Some(task.id()))))?;
         }
     }
     Ok(())
@@ -111,9 +111,9 @@ pub fn submit_follow_ups(store: &mut impl TaskStore, cause: TaskId, tasks: &[Tas
 /// Inserts a follow-up in its destination bucket. Idempotent, because the row is kept until `finish_delivery`.
 ///
 /// Errors: `QueueFull`.
-pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
-    let id = outgoing.link().ok_or_else(|| Error::internal("a follow-up task has no destination id"))?;
-    let task = Task { state: TaskState::Waiting, ..outgoing.clone() }.with_id(id).with_link(Some(outgoing.id()));
+pub fn insert_follow_up_task(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
+    let id = outgoing.outgoing_row_id().ok_or_else(|| Error::internal("a follow-up task has no destination id"))?;
+    let task = Task { state: TaskState::Waiting, ..outgoing.clone() }.with_id(id).with_linked_task(Some(outgoing.id()));
     match submit(store, &task) {
         Err(error) if error.code == Code::IdempotencyMismatch => {
             let error = Some(TaskFailure::from(error).message);
@@ -129,13 +129,13 @@ pub fn deliver(store: &mut impl TaskStore, outgoing: &Task) -> Result<()> {
 pub fn finish_delivery(store: &mut impl TaskStore, id: TaskId) -> Result<()> {
     match store.get(id)? {
         Some(task) if task.state == TaskState::Outgoing => store.write(Some(&task), None),
-        Some(task) => store.write(Some(&task), Some(&task.clone().with_link(None))),
+        Some(task) => store.write(Some(&task), Some(&task.clone().with_linked_task(None))),
         None => Ok(()),
     }
 }
 
 /// Gives a waiting task to a worker under a new token. Without `lease_ms` the task's timeout is used.
-pub fn start(
+pub fn start_attempt(
     store: &mut impl TaskStore,
     task: &Task,
     worker: &Worker,
@@ -155,7 +155,7 @@ pub fn start(
 }
 
 /// The time at which an instance started the running `compute` of a task.
-pub fn compute_began_us(task: &Task) -> i64 {
+pub fn compute_start_time_us(task: &Task) -> i64 {
     task.at_us - (task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT) + REPORT_MS) as i64 * MILLISECOND_US
 }
 
@@ -169,7 +169,7 @@ pub fn undo_start(store: &mut impl TaskStore, token: TaskToken) -> Result<()> {
         state: TaskState::Waiting,
         at_us: 0,
         attempt: task.attempt.saturating_sub(1),
-        ..as_unclaimed_attempt(&task)
+        ..as_attempt_without_claim(&task)
     };
     store.write(Some(&task), Some(&waiting))
 }
@@ -191,7 +191,7 @@ pub fn stale_token_error(id: TaskId) -> Error {
 /// length.
 ///
 /// Errors: `StaleToken` when the task has finished.
-pub fn extend(store: &mut impl TaskStore, task: &Task, lease_ms: Option<u64>) -> Result<Task> {
+pub fn extend_lease(store: &mut impl TaskStore, task: &Task, lease_ms: Option<u64>) -> Result<Task> {
     if task.state.is_finished() {
         return Err(stale_token_error(task.id()));
     }
@@ -207,7 +207,7 @@ pub fn extend(store: &mut impl TaskStore, task: &Task, lease_ms: Option<u64>) ->
 }
 
 /// A waiting task as its handler sees it when it runs without a claim. This version of the row is never written.
-pub fn as_unclaimed_attempt(task: &Task) -> Task {
+pub fn as_attempt_without_claim(task: &Task) -> Task {
     Task { attempt: task.attempt.saturating_add(1), nonce: None, worker: None, incarnation: None, ..task.clone() }
 }
 
@@ -255,7 +255,7 @@ fn after_failure(store: &mut impl TaskStore, mut task: Task, failure: &TaskFailu
     if failure.is_final || task.at_most_once || task.attempt >= task.attempts_max {
         return Task { state: TaskState::Dead, at_us: now_us, error, ..task };
     }
-    let failures = attempt.saturating_sub(task.excused_attempts());
+    let failures = attempt.saturating_sub(task.uncounted_attempts());
     let backoff_us = PAUSE_FIRST_US.saturating_mul(3_i64.saturating_pow(failures.saturating_sub(1)));
     let backoff_us = backoff_us.min(PAUSE_MAX_US * 4 / 5);
     let jittered_us = backoff_us + store.random().rem_euclid(backoff_us / 4);
@@ -289,7 +289,7 @@ pub fn interrupt(store: &mut impl TaskStore, old: &Task, by: Interruption) -> Re
     let task = Task { crashes: strikes, error: Some(message.clone()), ..old.clone() };
     let new = match by {
         _ if task.at_most_once => Task { state: TaskState::Lost, at_us: now_us, ..task },
-        _ if strikes > SUSPECT_CRASHES => mark_dead(task, now_us),
+        _ if strikes > CRASHES_BEFORE_ISOLATION => mark_dead(task, now_us),
         Interruption::LeaseExpired => {
             after_failure(store, task, &TaskFailure { message, retry_after_ms: Some(0), ..TaskFailure::default() })
         }
@@ -314,13 +314,13 @@ pub fn count_previous_master_crash(store: &mut impl TaskStore, task: &Task) -> R
 pub fn count_crash(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
     let now_us = store.now_us();
     change(store, task, |task| match task.crashes {
-        0..=SUSPECT_CRASHES => task.crashes = task.crashes.max(1) + 1,
+        0..=CRASHES_BEFORE_ISOLATION => task.crashes = task.crashes.max(1) + 1,
         _ => *task = mark_dead(task.clone(), now_us),
     })
 }
 
 /// Restores the crash count: the attempt ended without crashing the process. Errors: `StaleToken`.
-pub fn undo_crash(store: &mut impl TaskStore, token: TaskToken, strikes: u8) -> Result<Task> {
+pub fn restore_crash_count(store: &mut impl TaskStore, token: TaskToken, strikes: u8) -> Result<Task> {
     find_by_token(store, token).and_then(|task| change(store, &task, |task| task.crashes = strikes))
 }
 
@@ -333,7 +333,7 @@ pub fn apply_timers(store: &mut impl TaskStore, task: Task) -> Result<Option<Tas
             change(store, &task, |task| (task.state, task.at_us) = (TaskState::Expired, now_us)).map(Some)
         }
         TaskState::Running if task.at_us <= now_us => interrupt(store, &task, Interruption::LeaseExpired).map(Some),
-        state if state.is_finished() && task.link().is_none() && has_come(task.kept_until_us()) => {
+        state if state.is_finished() && task.outgoing_row_id().is_none() && has_come(task.kept_until_us()) => {
             store.write(Some(&task), None).map(|()| None)
         }
         _ => Ok(Some(task)),
@@ -369,7 +369,7 @@ pub fn retry(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
             change(store, task, |task| {
                 (task.state, task.at_us, task.created_us) = (TaskState::Waiting, 0, created_us);
                 (task.attempt, task.crashes, task.nonce, task.expires_us) = (0, 0, None, None);
-                task.attempts_max = task.attempts_max.saturating_sub(task.excused_attempts()).max(1);
+                task.attempts_max = task.attempts_max.saturating_sub(task.uncounted_attempts()).max(1);
                 task.edit_details(|details| (details.uncounted, details.is_cancelling) = (0, false));
             })
         }
@@ -382,7 +382,7 @@ pub fn retry(store: &mut impl TaskStore, task: &Task) -> Result<Task> {
 }
 
 /// Writes a receipt, the marker that a migration's statement has changed a bucket. Returns false if it already exists.
-pub fn write_receipt(store: &mut impl TaskStore, id: TaskId) -> Result<bool> {
+pub fn write_deduplication_receipt(store: &mut impl TaskStore, id: TaskId) -> Result<bool> {
     if store.get(id)?.is_some() {
         return Ok(false);
     }

@@ -12,8 +12,8 @@ use crate::cron::Cron;
 use crate::id::hash;
 use crate::rules::{self, TaskStore};
 use crate::{
-    CLOCK_CORRECTION_US, KeyLocation, MILLISECOND_US, SECOND_US, SECONDS_PER_DAY, Submission, Task, TaskId, TaskPolicy,
-    TaskState,
+    CLOCK_CORRECTION_US, HashedShardingKey, MILLISECOND_US, SECOND_US, SECONDS_PER_DAY, Submission, Task, TaskId,
+    TaskPolicy, TaskState,
 };
 use model::options::Options;
 use model::temporal::format_timestamp;
@@ -94,18 +94,18 @@ impl Schedule {
     }
 
     /// The number of its cursor's row. A schedule that is dropped and created again gets a new cursor.
-    pub fn cursor_number(&self, name: &str) -> i64 {
+    pub fn cursor_row_number(&self, name: &str) -> i64 {
         hash(name) ^ self.since_us
     }
 
     /// Returns the id of the schedule's cursor row. `home` is the location of the schedule's key, if it has one.
-    pub fn cursor(&self, name: &str, home: Option<KeyLocation>) -> TaskId {
-        TaskId { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_number(name) }
+    pub fn cursor_row_id(&self, name: &str, home: Option<HashedShardingKey>) -> TaskId {
+        TaskId { home: home.map_or(hash(name), |home| home.hash as i64), number: self.cursor_row_number(name) }
     }
 
     /// Returns the schedule to store in place of `earlier`. It keeps the earlier one's progress if the timing and key
     /// are unchanged.
-    pub fn replacing(&self, earlier: Option<&Schedule>) -> Schedule {
+    pub fn as_replacement_for(&self, earlier: Option<&Schedule>) -> Schedule {
         let is_alike =
             |other: &&Schedule| other.timing == self.timing && other.submission.place == self.submission.place;
         Schedule { since_us: earlier.filter(is_alike).unwrap_or(self).since_us, ..self.clone() }
@@ -173,12 +173,12 @@ impl ScheduleRunner {
     /// Creates the runner of a schedule. `home` is the location of the schedule's key, if it has one.
     ///
     /// Errors: `Argument` for a time zone that this build does not know.
-    pub fn new(name: &str, schedule: Arc<Schedule>, home: Option<KeyLocation>) -> Result<ScheduleRunner> {
+    pub fn new(name: &str, schedule: Arc<Schedule>, home: Option<HashedShardingKey>) -> Result<ScheduleRunner> {
         let cron = match &schedule.timing {
             Timing::Cron { line, zone } => Some(Cron::parse(line, zone)?),
             Timing::Every { .. } => None,
         };
-        let (table_id, cursor) = (home.map(|home| home.table), schedule.cursor(name, home));
+        let (table_id, cursor) = (home.map(|home| home.table), schedule.cursor_row_id(name, home));
         Ok(ScheduleRunner {
             name: name.to_owned(),
             schedule,
@@ -218,7 +218,7 @@ impl ScheduleRunner {
     fn cursor_of(&self, row: Option<&Task>) -> Cursor {
         Cursor {
             period_us: row.map_or(self.schedule.since_us, |row| row.at_us),
-            task: row.and_then(Task::link),
+            task: row.and_then(Task::outgoing_row_id),
             progress: row.and_then(|row| row.details.as_ref()?.progress.clone()).unwrap_or_default(),
         }
     }
@@ -230,7 +230,7 @@ impl ScheduleRunner {
         let mut row =
             Task { state: TaskState::Cursor, name: self.name.clone(), at_us: cursor.period_us, ..Task::default() };
         row.edit_details(|details| details.progress = Some(cursor.progress.clone()));
-        store.write(old, Some(&row.with_id(self.cursor).with_link(cursor.task)))
+        store.write(old, Some(&row.with_id(self.cursor).with_linked_task(cursor.task)))
     }
 
     /// The first period that has neither fired nor been skipped.

@@ -44,7 +44,7 @@ impl TaskPolicy {
 
 /// The table and hashes of a task's key, which determine its bucket.
 #[derive(Clone, Copy, Debug)]
-pub struct KeyLocation {
+pub struct HashedShardingKey {
     pub table: TableId,
     /// The hash of the sharding key.
     pub hash: u64,
@@ -102,7 +102,7 @@ impl Submission {
     pub fn into_task(
         self,
         defaults: &TaskPolicy,
-        home: Option<KeyLocation>,
+        home: Option<HashedShardingKey>,
         owner: RoleId,
         now_us: i64,
         random: [i64; 2],

@@ -10,7 +10,7 @@ const FAILED_KEPT_US: i64 = 7 * 86_400 * SECOND_US;
 /// The memory of a row apart from its strings and payloads, including its entries in the primary and in-memory indexes.
 const ROW_BYTES: usize = 128;
 /// After this many crashes a task runs alone; after one more it is considered their cause.
-pub(crate) const SUSPECT_CRASHES: u8 = 2;
+pub(crate) const CRASHES_BEFORE_ISOLATION: u8 = 2;
 
 /// The state of a task's row. The numeric values are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,11 +155,11 @@ impl Task {
         Task { home: id.home, number: id.number, ..self }
     }
 
-    pub fn link(&self) -> Option<TaskId> {
+    pub fn outgoing_row_id(&self) -> Option<TaskId> {
         Some(TaskId { home: self.link_home?, number: self.link_number? })
     }
 
-    pub fn with_link(self, link: Option<TaskId>) -> Task {
+    pub fn with_linked_task(self, link: Option<TaskId>) -> Task {
         Task { link_home: link.map(|id| id.home), link_number: link.map(|id| id.number), ..self }
     }
 
@@ -171,7 +171,7 @@ impl Task {
     }
 
     /// The number of attempts that were postponed or interrupted, and so do not count as failures.
-    pub(crate) fn excused_attempts(&self) -> u32 {
+    pub(crate) fn uncounted_attempts(&self) -> u32 {
         self.details.as_ref().map_or(0, |details| details.uncounted)
     }
 
@@ -206,7 +206,7 @@ impl Task {
 
     /// Whether the task is suspected of crashing its processes, and must run alone.
     pub fn is_crash_suspect(&self) -> bool {
-        self.crashes >= SUSPECT_CRASHES
+        self.crashes >= CRASHES_BEFORE_ISOLATION
     }
 
     /// The deadline for starting; None once it has started.

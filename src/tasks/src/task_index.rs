@@ -236,12 +236,12 @@ impl TaskIndex {
     }
 
     /// The position at which loading continues: a bucket, and the last id read from it.
-    pub fn next_unread(&self) -> Option<(BucketId, TaskId)> {
+    pub fn next_load_position(&self) -> Option<(BucketId, TaskId)> {
         self.unread.first().and_then(|bucket| Some((*bucket, *self.read.get(bucket)?)))
     }
 
     /// Adds the next row of the bucket that is being loaded; None marks its end.
-    pub fn load(&mut self, bucket: BucketId, row: Option<&Task>) {
+    pub fn load_next_row(&mut self, bucket: BucketId, row: Option<&Task>) {
         self.read.insert(bucket, row.map_or(TaskId::MAX, Task::id));
         let Some(task) = row else {
             self.unread.remove(&bucket);
@@ -255,7 +255,7 @@ impl TaskIndex {
     }
 
     /// Advances the loading position past a row that is not this master's.
-    pub fn skip(&mut self, bucket: BucketId, id: TaskId) {
+    pub fn advance_load_position(&mut self, bucket: BucketId, id: TaskId) {
         self.read.insert(bucket, id);
     }
 
@@ -265,7 +265,7 @@ impl TaskIndex {
     }
 
     /// Records a write of a row; None means that the row is absent.
-    pub fn change(&mut self, old: Option<&Task>, new: Option<&Task>) {
+    pub fn on_row_change(&mut self, old: Option<&Task>, new: Option<&Task>) {
         let Some(task) = old.or(new).filter(|task| self.is_loaded(task.id())) else { return };
         old.inspect(|old| self.track(old, false));
         new.inspect(|new| self.track(new, true));
@@ -323,7 +323,9 @@ impl TaskIndex {
             TaskState::Running => self.timers.track(Some(task.at_us), id, is_present),
             TaskState::Outgoing => self.deliveries.track(Some(0), id, is_present),
             TaskState::Cursor => set_member(&mut self.cursors, id, is_present),
-            _ if task.link().is_some() => self.deliveries.track(Some(task.at_us + SECOND_US), id, is_present),
+            _ if task.outgoing_row_id().is_some() => {
+                self.deliveries.track(Some(task.at_us + SECOND_US), id, is_present)
+            }
             _ if task.kept_until_us().is_some() => self.timers.track(task.kept_until_us(), id, is_present),
             _ => self.history.track(Some(task.at_us), id, is_present),
         }
@@ -435,7 +437,7 @@ impl TaskIndex {
     }
 
     /// Removes and returns the next runnable task. `started` counts a queue's started tasks not yet passed to `change`.
-    pub fn pick(
+    pub fn take_next_runnable(
         &mut self,
         takes: impl Fn(&str, &HandlerQueue) -> bool,
         started: impl Fn(&str) -> usize,
@@ -482,7 +484,7 @@ impl TaskIndex {
     }
 
     /// Whether the token of a task may have been issued by another master.
-    pub fn has_inherited_token(&self, id: TaskId) -> bool {
+    pub fn may_have_old_master_token(&self, id: TaskId) -> bool {
         self.inherited_tokens.contains(&id) || !self.is_loaded(id)
     }
 

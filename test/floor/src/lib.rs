@@ -23,7 +23,7 @@ use tlua::ffi::lua_State;
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_int {
     // SAFETY: `l` comes from Lua.
-    let results = unsafe { host::lua::open(l, &[(c"call", host::lua::call)]) };
+    let results = unsafe { host::lua::open_lua_module(l, &[(c"call", host::lua::call)]) };
     host::inbox::start().expect("a fiber for the inbox");
     try_host::register();
     try_net::register();

@@ -45,7 +45,7 @@ pub fn register() {
     endpoint::register("floor.serve", serve);
     endpoint::register("floor.stop", stop);
     endpoint::register("picodata.peer.batch", batch);
-    endpoint::register(protocol::LOG_END_PROCEDURE, |call| {
+    endpoint::register(protocol::RAFT_LOG_END_RPC, |call| {
         let mut out = Vec::new();
         protocol::write_log_end([0; 3], &mut out);
         call.reply(&out)

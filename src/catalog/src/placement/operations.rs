@@ -131,7 +131,7 @@ impl State {
             PlacementOp::PhaseDone { stage, replicaset, tenure } => {
                 self.record_relocation_stage_done(*stage, replicaset, tenure, version)
             }
-            PlacementOp::Reopen { id, round } => self.reopen_relocation(*id, *round),
+            PlacementOp::Reopen { id, round } => self.return_relocation_to_copying(*id, *round),
         }
     }
 }

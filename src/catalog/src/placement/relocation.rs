@@ -313,7 +313,7 @@ impl State {
         Ok(vec![Change::Relocation])
     }
 
-    pub(crate) fn reopen_relocation(&mut self, id: u64, round: u32) -> Changes {
+    pub(crate) fn return_relocation_to_copying(&mut self, id: u64, round: u32) -> Changes {
         let relocation = self.relocation_at((id, round, RelocationPhase::Sealing))?;
         (relocation.phase, relocation.round, relocation.done) =
             (RelocationPhase::Copying, round.saturating_add(1), BTreeMap::new());

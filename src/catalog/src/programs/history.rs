@@ -22,7 +22,7 @@ impl AbandonedRelease {
 }
 
 /// Parses a migration's version number from its path: `V1.2__add.sql` gives `[1, 2]`, preceded by the numbers of its
-/// folders. None if the path has no number, or a folder has none: see `recorded_name`.
+/// folders. None if the path has no number, or a folder has none: see `migration_record_name`.
 pub fn migration_number(path: &str) -> Option<Vec<u128>> {
     let mut names = path.split_once('/').map_or(path, |(_, inner)| inner).split('/');
     let file = first_number(names.next_back()?);
@@ -36,7 +36,7 @@ pub fn migration_number(path: &str) -> Option<Vec<u128>> {
 
 /// The name under which a file is recorded. Unnumbered folders do not affect the order, so they follow the file's name:
 /// `migrations/seed/003_rows.sql` is `migrations/003_rows.sql (in seed)`.
-pub fn recorded_name(path: &str) -> String {
+pub fn migration_record_name(path: &str) -> String {
     let Some(((root, _), (_, file))) = path.split_once('/').zip(path.rsplit_once('/')) else { return path.to_owned() };
     let unnumbered: Vec<&str> = unnumbered_folders(path).collect();
     if unnumbered.is_empty() {
@@ -201,10 +201,10 @@ mod tests {
             ("seed/a.sql", "a.sql (in seed)", &[]),
         ];
         for (path, name, number) in cases {
-            let recorded = recorded_name(&format!("migrations/{path}"));
+            let recorded = migration_record_name(&format!("migrations/{path}"));
             assert_eq!(recorded, format!("migrations/{name}"));
             assert_eq!(migration_number(&recorded).unwrap_or_default(), number, "{path}");
-            assert_eq!(recorded_name(&recorded), recorded);
+            assert_eq!(migration_record_name(&recorded), recorded);
         }
     }
 

@@ -237,7 +237,7 @@ impl Programs {
                 Err(Error::new(Code::LimitExceeded, format!("there are {SCHEDULES_MAX} schedules already")))
             }
             (Some(schedule), earlier) => {
-                self.schedules.insert(name.to_owned(), Shared::new(schedule.replacing(earlier.as_deref())));
+                self.schedules.insert(name.to_owned(), Shared::new(schedule.as_replacement_for(earlier.as_deref())));
                 Ok(())
             }
         }
@@ -273,7 +273,7 @@ impl Programs {
         let is_its = |name: &String| name.split_once('.').is_some_and(|(of, _)| of == role);
         let earlier: BTreeMap<_, _> = self.schedules.extract_if(.., |name, _| is_its(name)).collect();
         for (name, schedule) in schedules {
-            let schedule = schedule.replacing(earlier.get(name).map(|earlier| &**earlier));
+            let schedule = schedule.as_replacement_for(earlier.get(name).map(|earlier| &**earlier));
             self.schedules.insert(name.clone(), Shared::new(schedule));
         }
     }

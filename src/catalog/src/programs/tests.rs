@@ -3,7 +3,7 @@
 use super::migration::{Migration, MigrationProgress, MigrationStepRecord};
 use super::*;
 use crate::tests::{bootstrap, joining_instance, table};
-use crate::{Entry, Guard, InstanceState, Op};
+use crate::{CasGuard, Entry, InstanceState, Op};
 use model::{Format, SchemaChange};
 
 struct Cluster(State);
@@ -146,7 +146,7 @@ fn only_the_files_of_the_last_two_versions_are_kept() {
 fn a_new_leader_sees_the_applied_migration_step_and_fences_the_old_leader() {
     let mut cluster = Cluster::new();
     cluster.deploy(1, &[("1", true)]).unwrap();
-    let guard = Guard::Migration { role: "r".into(), ticket: cluster.role().running_migrations().unwrap().ticket };
+    let guard = CasGuard::Migration { role: "r".into(), ticket: cluster.role().running_migrations().unwrap().ticket };
     let change = SchemaChange::CreateTable { table: table("t", false) };
     let step = Entry::guarded(Op::SchemaPrepare { change, timeout_ms: 0, by: model::access::ADMIN }, guard);
     cluster.enter(step.clone()).unwrap();

@@ -218,7 +218,7 @@ impl State {
         let (change, table) =
             if staging.is_some() { (change.clone(), 0) } else { self.validate_change(change, version)? };
         let timeout_ms = match timeout_ms {
-            0 => self.settings.count(Setting::SchemaTimeoutS) as u64 * 1000,
+            0 => self.settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1000,
             given => given.min(TIMEOUT_MS_MAX),
         };
         let schema = self.schema.make_mut();
@@ -484,7 +484,7 @@ impl State {
                     && let Some(sequence) =
                         table.column_position(column).and_then(|at| owned_sequence(&table.columns[at]))
                 {
-                    self.sequences.make_mut().widen(sequence);
+                    self.sequences.make_mut().widen_limits(sequence);
                 }
             }
             SchemaChange::CreateView { view, .. } => {

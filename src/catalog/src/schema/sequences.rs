@@ -43,11 +43,11 @@ impl Sequences {
     }
 
     /// Widens the limits of an existing sequence.
-    pub(crate) fn widen(&mut self, sequence: &Sequence) {
+    pub(crate) fn widen_limits(&mut self, sequence: &Sequence) {
         let Some(running) = self.running.get_mut(&sequence.id) else { return };
         if running.next.is_none() {
             // The sequence was exhausted: continue after its last number.
-            let (count, _) = running.sequence.range(running.sequence.start, u32::MAX);
+            let (count, _) = running.sequence.available_values(running.sequence.start, u32::MAX);
             let next = i128::from(sequence.start) + i128::from(count) * i128::from(sequence.increment);
             let next = i64::try_from(next).ok();
             running.next = next.filter(|next| (sequence.min..=sequence.max).contains(next));
@@ -66,7 +66,7 @@ impl Sequences {
     }
 
     /// A copy without positions, for the digest: leases do not change the catalog version.
-    pub(crate) fn without_positions(&self) -> Self {
+    pub(crate) fn without_next_values(&self) -> Self {
         let mut copy = self.clone();
         copy.running.values_mut().for_each(|running| running.next = None);
         copy
@@ -88,7 +88,7 @@ impl State {
         if running.next != Some(from) {
             return Err(conflict(format!("number {from} of sequence {id} is not the next one")));
         }
-        let (_, next) = running.sequence.range(from, count);
+        let (_, next) = running.sequence.available_values(from, count);
         if let Some(running) = self.sequences.make_mut().running.get_mut(&id) {
             running.next = next;
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The work needed on existing rows, in increasing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum RowWork {
+pub enum ExistingRowsAction {
     None,
     /// Validate the existing rows against the new constraints, which already apply to new writes.
     Check,
@@ -18,24 +18,24 @@ pub enum RowWork {
 
 /// The work on one table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct TableWork {
+pub struct PendingTableWork {
     /// The definition that its space must match, with all indexes.
     pub table: Table,
-    pub rows: RowWork,
+    pub rows: ExistingRowsAction,
     /// Whether a unique index is built on existing rows.
     pub adds_unique: bool,
 }
 
-impl TableWork {
+impl PendingTableWork {
     pub(crate) fn new(table: Table) -> Self {
-        Self { table, rows: RowWork::None, adds_unique: false }
+        Self { table, rows: ExistingRowsAction::None, adds_unique: false }
     }
 
     pub(crate) fn add_index(&mut self, index: Index) {
         // Old rows lack an added column, so Tarantool would index NULL instead of the column's default.
         let mut fills = index.columns.iter().filter_map(|at| self.table.columns.get(*at)?.added.as_ref());
         if fills.any(|value| !value.is_null()) {
-            self.rows = RowWork::Backfill;
+            self.rows = ExistingRowsAction::Backfill;
         }
         self.adds_unique |= index.unique;
         self.table.indexes.push(index);
@@ -44,22 +44,24 @@ impl TableWork {
 
 impl Schema {
     /// The work for the pending change; empty if it only drops or truncates.
-    pub fn pending_table_work(&self) -> Vec<TableWork> {
+    pub fn pending_table_work(&self) -> Vec<PendingTableWork> {
         let Some(pending) = &self.pending else { return Vec::new() };
         if let Some(staging) = &pending.staging {
             return staging.work.clone();
         }
         let Some(table) = self.table_by_id(pending.table) else { return Vec::new() };
-        let mut work = TableWork::new(Table::clone(table));
+        let mut work = PendingTableWork::new(Table::clone(table));
         match &pending.change {
             SchemaChange::CreateTable { .. } => {}
             SchemaChange::CreateIndex { index, .. } => work.add_index(index.clone()),
-            SchemaChange::AlterTable { alteration: Alteration::AddCheck { .. }, .. } => work.rows = RowWork::Check,
+            SchemaChange::AlterTable { alteration: Alteration::AddCheck { .. }, .. } => {
+                work.rows = ExistingRowsAction::Check
+            }
             SchemaChange::AlterTable { alteration, .. } => {
                 // Cannot fail: `validate_alteration` has already tried it.
                 let _ = alteration.apply(&mut work.table);
                 if matches!(alteration, Alteration::SetNotNull { .. }) {
-                    work.rows = RowWork::Check;
+                    work.rows = ExistingRowsAction::Check;
                 }
             }
             _ => return Vec::new(),
@@ -80,7 +82,7 @@ impl Schema {
 impl State {
     /// Whether buckets must not move: a row that moves while masters scan a table could be missed by all of them.
     pub fn schema_change_blocks_moves(&self) -> bool {
-        let reads_buckets = |work: &TableWork| work.rows != RowWork::None && !work.table.is_global();
+        let reads_buckets = |work: &PendingTableWork| work.rows != ExistingRowsAction::None && !work.table.is_global();
         self.format >= FORMAT_WITH_DDL_BATCHES && self.schema.pending_table_work().iter().any(reads_buckets)
     }
 }

@@ -1,6 +1,6 @@
 //! The standard `information_schema`, with the columns that tools read.
 
-use super::objects::{body, columns, default_of, names, return_type_text, tables};
+use super::objects::{column_names, columns, default_of, return_type_text, routine_body_if_callable, tables};
 use super::roles::{memberships, table_privileges};
 use super::{Columns, INFORMATION_SCHEMA, NUMBER, Rows, SystemTable, TEXT, number, optional, text};
 use crate::access::Identity;
@@ -89,7 +89,7 @@ pub const TABLES: &[SystemTable] = &[
             let mut rows = Vec::new();
             for table in tables(state) {
                 for (name, _, key) in keys(table) {
-                    rows.extend(names(table, key).enumerate().map(|(at, column)| {
+                    rows.extend(column_names(table, key).enumerate().map(|(at, column)| {
                         in_public(state, &name, [text("public"), text(&table.name), text(column), number(at + 1)])
                     }));
                 }
@@ -157,7 +157,7 @@ pub const TABLES: &[SystemTable] = &[
                     optional(return_type_text(routine), text),
                     text(routine.language.name().to_uppercase()),
                     text(if routine.as_owner { "DEFINER" } else { "INVOKER" }),
-                    body(state, by, routine),
+                    routine_body_if_callable(state, by, routine),
                 ];
                 in_public(state, &routine.name, values)
             };

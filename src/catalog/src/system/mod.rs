@@ -15,7 +15,7 @@ use model::{Alteration, Code, ColumnType, Error, Result, SchemaChange, Value};
 pub use programs::{SCHEDULES, schedule_row};
 
 /// The name prefix of system tables.
-pub const PREFIX: &str = "_pico_";
+pub const TABLE_NAME_PREFIX: &str = "_pico_";
 /// The schema of the tables that the SQL standard defines.
 pub const INFORMATION_SCHEMA: &str = "information_schema";
 const PUBLIC: &str = "public";
@@ -93,10 +93,10 @@ pub fn check_names(change: &SchemaChange) -> Result<()> {
         _ => return Ok(()),
     };
     model::table::check_name("new object", name)?;
-    if !name.starts_with(PREFIX) {
+    if !name.starts_with(TABLE_NAME_PREFIX) {
         return Ok(());
     }
-    let message = format!("names that begin with {PREFIX} are reserved for the system");
+    let message = format!("names that begin with {TABLE_NAME_PREFIX} are reserved for the system");
     Err(Error::new(Code::InvalidStatement, message).with_hint("choose another name"))
 }
 

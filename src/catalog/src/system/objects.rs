@@ -24,7 +24,7 @@ pub const TABLES: &[SystemTable] = &[
             let row = |table: &Table| {
                 let (distribution, tier, key) = match &table.distribution {
                     Distribution::Global => ("global", Value::Null, Value::Null),
-                    Distribution::Sharded { key, tier } => ("sharded", text(tier), list(names(table, key))),
+                    Distribution::Sharded { key, tier } => ("sharded", text(tier), list(column_names(table, key))),
                 };
                 vec![
                     number(table.id),
@@ -98,7 +98,7 @@ pub const TABLES: &[SystemTable] = &[
                 vec![
                     text(&table.name),
                     text(name),
-                    list(names(table, columns)),
+                    list(column_names(table, columns)),
                     Value::Boolean(unique),
                     Value::Boolean(primary),
                 ]
@@ -166,7 +166,7 @@ pub const TABLES: &[SystemTable] = &[
                     text(routine.language.name()),
                     Value::Boolean(routine.as_owner),
                     owner(state, &Object::Routine(routine.id)),
-                    body(state, by, routine),
+                    routine_body_if_callable(state, by, routine),
                 ]
             };
             state.schema.routines.values().map(|routine| row(routine)).collect()
@@ -188,7 +188,7 @@ pub(super) fn columns(table: &Table) -> impl Iterator<Item = &Column> {
     table.visible_positions().map(|at| &table.columns[at])
 }
 
-pub(super) fn names<'t>(table: &'t Table, columns: &'t [usize]) -> impl Iterator<Item = &'t str> {
+pub(super) fn column_names<'t>(table: &'t Table, columns: &'t [usize]) -> impl Iterator<Item = &'t str> {
     columns.iter().map(|at| table.columns[*at].name.as_str())
 }
 
@@ -224,7 +224,7 @@ pub(super) fn return_type_text(routine: &Routine) -> Option<String> {
 }
 
 /// The body, if `by` may call the routine.
-pub(super) fn body(state: &State, by: &Identity, routine: &Routine) -> Value {
+pub(super) fn routine_body_if_callable(state: &State, by: &Identity, routine: &Routine) -> Value {
     let rights = state.access.rights(by, &Object::Routine(routine.id));
     if Rights::EXECUTE.without(rights).is_empty() { text(&routine.body) } else { Value::Null }
 }

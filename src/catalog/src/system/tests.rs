@@ -24,7 +24,7 @@ fn system_table_rows_match_their_column_definitions() {
         let everybody = state.access.roles.keys().filter_map(|role| state.access.identity(*role));
         let by = everybody.max_by_key(|by| by.role).unwrap_or_else(Identity::admin);
         for table in all() {
-            assert!(table.schema != PUBLIC || table.name.starts_with(PREFIX), "{}", table.name);
+            assert!(table.schema != PUBLIC || table.name.starts_with(TABLE_NAME_PREFIX), "{}", table.name);
             for row in table.rows(&state, &by) {
                 assert_eq!(row.len(), table.columns.len(), "{}: {row:?}", table.name);
                 for (value, (column, ty)) in row.iter().zip(table.columns) {

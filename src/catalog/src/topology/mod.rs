@@ -161,7 +161,7 @@ impl Instance {
     }
 
     /// Whether other instances may rely on this incarnation: it is online, or the catalog has not recorded it yet.
-    pub fn is_online_or_unrecorded(&self, incarnation: u64) -> bool {
+    pub fn is_online_or_new_incarnation(&self, incarnation: u64) -> bool {
         self.is_online() || self.incarnation != incarnation
     }
 }
@@ -284,7 +284,7 @@ impl Topology {
     }
 
     /// Whether a replicaset is `Ready` and has at least `replication_factor` members that stay.
-    pub fn is_complete(&self, replicaset: &Replicaset) -> bool {
+    pub fn is_fully_replicated(&self, replicaset: &Replicaset) -> bool {
         let factor = self.tiers.get(&replicaset.tier).map_or(1, |tier| tier.replication_factor as usize);
         replicaset.state == ReplicasetState::Ready
             && self.members(&replicaset.name).filter(|i| i.is_staying_in_replicaset()).count() >= factor

@@ -252,7 +252,7 @@ impl State {
 
     /// The number of members that must be in sync for a replicaset to accept writes.
     pub fn min_in_sync(&self, replicaset: &Replicaset) -> usize {
-        let setting = self.settings.count(Setting::MinInSync);
+        let setting = self.settings.integer_as_usize(Setting::MinInSync);
         match self.topology.tiers.get(&replicaset.tier).filter(|_| self.has_tiers()) {
             Some(tier) => {
                 tier.policy.min_in_sync.map_or(setting, |min| min as usize).min(tier.replication_factor as usize)
@@ -291,7 +291,8 @@ impl State {
         if tier.bucket_count == 0 {
             return Err(Error::new(Code::Config, format!("tier \"{name}\" has no buckets: its instances only vote")));
         }
-        let is_complete = self.topology.replicasets_of(name).any(|replicaset| self.topology.is_complete(replicaset));
+        let is_complete =
+            self.topology.replicasets_of(name).any(|replicaset| self.topology.is_fully_replicated(replicaset));
         if tier.is_initial() || is_complete && self.placement.map(name).is_some() {
             return Ok(tier);
         }

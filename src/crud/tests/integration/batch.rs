@@ -4,9 +4,9 @@ use crate::memory::{
     COLORS, MemoryStore, Spaces, TwoTables, USERS, colors, guard, int, pack, show, tables, text, user, user_key, users,
 };
 use crud::batch::{Batch, RESPONSES_BYTES_MAX};
-use crud::update::translate;
+use crud::update::to_tarantool_operations;
 use crud::wire::{
-    FLAG_CHECK, FLAG_NO_RETURN, OnRowError, OpKind, OpResponse, read_response, read_rows_result, write_op_head,
+    FLAG_CHECK_TYPES, FLAG_NO_RETURN, OnRowError, OpKind, OpResponse, read_response, read_rows_result, write_op_head,
 };
 use crud::{BucketGuard, BucketState, Layout};
 use model::msgpack::{self, Reader};
@@ -77,7 +77,7 @@ fn add_to_age(amount: i64) -> Vec<u8> {
     let mut sent = vec![0x91];
     sent.extend(pack(&[text("+"), text("age"), int(amount)]));
     let mut out = Vec::new();
-    assert!(translate(&tables().0, &mut Reader::new(&sent), &mut out).unwrap());
+    assert!(to_tarantool_operations(&tables().0, &mut Reader::new(&sent), &mut out).unwrap());
     out
 }
 
@@ -105,8 +105,8 @@ fn operations_see_each_other_in_order() {
         op(OpKind::Get, 0, &[&user_key(1)]),
         op(OpKind::Insert, 0, &[&ann()]),
         op(OpKind::Replace, 0, &[&user(1, "anna", int(31))]),
-        op(OpKind::Update, FLAG_CHECK, &[&user_key(1), &add_to_age(1)]),
-        op(OpKind::Update, FLAG_CHECK, &[&user_key(9), &add_to_age(1)]),
+        op(OpKind::Update, FLAG_CHECK_TYPES, &[&user_key(1), &add_to_age(1)]),
+        op(OpKind::Update, FLAG_CHECK_TYPES, &[&user_key(9), &add_to_age(1)]),
         op(OpKind::InsertOrSkip, 0, &[&bob()]),
         op(OpKind::InsertOrSkip, 0, &[&bob()]),
         op(OpKind::Delete, 0, &[&user_key(2)]),
@@ -134,10 +134,10 @@ fn an_update_that_overflows_its_column_type_changes_nothing() {
     let world = World::new();
     let answers = world.run(&[
         op(OpKind::Insert, 0, &[&ann()]),
-        op(OpKind::Update, FLAG_CHECK, &[&user_key(1), &add_to_age(40_000)]),
-        op(OpKind::Upsert, FLAG_CHECK, &[&ann(), &user_key(1), &add_to_age(40_000)]),
-        op(OpKind::Upsert, FLAG_CHECK, &[&ann(), &user_key(1), &add_to_age(1)]),
-        op(OpKind::Upsert, FLAG_CHECK, &[&bob(), &user_key(2), &add_to_age(1)]),
+        op(OpKind::Update, FLAG_CHECK_TYPES, &[&user_key(1), &add_to_age(40_000)]),
+        op(OpKind::Upsert, FLAG_CHECK_TYPES, &[&ann(), &user_key(1), &add_to_age(40_000)]),
+        op(OpKind::Upsert, FLAG_CHECK_TYPES, &[&ann(), &user_key(1), &add_to_age(1)]),
+        op(OpKind::Upsert, FLAG_CHECK_TYPES, &[&bob(), &user_key(2), &add_to_age(1)]),
     ]);
     assert_eq!(answers, ["done", "VALUE_OUT_OF_RANGE@7", "VALUE_OUT_OF_RANGE@7", "done", "done"]);
     assert_eq!(world.users(), ["1 'ann' 31", "2 'bob' 40"]);

@@ -161,7 +161,7 @@ impl World {
         self.running.push(RunningScan {
             scan,
             walk: TableCursor { table: Rc::clone(&self.table), from: (Direction::GreaterOrEqual, 0, Vec::new()) },
-            place: Some(self.chunks.start()),
+            place: Some(self.chunks.begin_scan()),
             expected: self.table.borrow().rows_in(&self.buckets),
             found: Vec::new(),
             fills,

@@ -21,7 +21,7 @@ fn object(layout: &Layout, entries: &[(&str, Value)]) -> Result<Vec<u8>> {
         msgpack::write_str(&mut sent, name);
         value.write_stored(&mut sent);
     }
-    RowWriter::new(layout, BUCKETS).object(&mut Reader::new(&sent), &mut out)?;
+    RowWriter::new(layout, BUCKETS).write_tuple_from_map(&mut Reader::new(&sent), &mut out)?;
     Ok(out)
 }
 
@@ -46,7 +46,7 @@ proptest! {
         let layout = users();
         let writer = RowWriter::new(&layout, BUCKETS);
         let _ = writer.row(&mut Reader::new(&bytes), &mut Vec::new());
-        let _ = writer.object(&mut Reader::new(&bytes), &mut Vec::new());
+        let _ = writer.write_tuple_from_map(&mut Reader::new(&bytes), &mut Vec::new());
         let _ = writer.key(&mut Reader::new(&bytes), &mut Vec::new());
     }
 }

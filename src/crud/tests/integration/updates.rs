@@ -2,7 +2,7 @@
 
 use crate::memory::{colors, column, int, table, text, user, users};
 use crud::Layout;
-use crud::update::{check_tuple, merge_corrections, translate};
+use crud::update::{check_tuple, merge_type_corrections, to_tarantool_operations};
 use model::msgpack::{self, Reader};
 use model::{Code, ColumnType, Result, Value};
 use proptest::prelude::*;
@@ -20,7 +20,7 @@ fn operations(list: &[&[Value]]) -> Vec<u8> {
 
 fn translated(layout: &Layout, list: &[&[Value]]) -> Result<(String, bool)> {
     let mut out = Vec::new();
-    let check = translate(layout, &mut Reader::new(&operations(list)), &mut out)?;
+    let check = to_tarantool_operations(layout, &mut Reader::new(&operations(list)), &mut out)?;
     Ok((Reader::new(&out).value()?.to_string(), check))
 }
 
@@ -51,7 +51,10 @@ fn invalid_operations_are_rejected() {
     assert_eq!(code(&[text("?"), text("age"), int(1)]), Code::Argument);
     assert_eq!(code(&[text("="), text("age")]), Code::Argument);
     assert_eq!(code(&[]), Code::Argument);
-    assert_eq!(translate(&layout, &mut Reader::new(&[1]), &mut Vec::new()).unwrap_err().code, Code::Argument);
+    assert_eq!(
+        to_tarantool_operations(&layout, &mut Reader::new(&[1]), &mut Vec::new()).unwrap_err().code,
+        Code::Argument
+    );
 }
 
 #[test]
@@ -83,15 +86,15 @@ fn values_computed_by_tarantool_are_rounded_to_their_column_types() {
     let kept = check_tuple(&layout, &tuple).unwrap().unwrap();
     assert_eq!(Reader::new(&kept).value().unwrap().to_string(), "[['=', 3, 4.61]]");
     let (sum, half) = ([text("+"), int(3), decimal("0.005")], [text("="), int(4), Value::Double(0.25)]);
-    let all = merge_corrections(&operations(&[&sum, &half]), &kept).unwrap();
+    let all = merge_type_corrections(&operations(&[&sum, &half]), &kept).unwrap();
     assert_eq!(Reader::new(&all).value().unwrap().to_string(), "[['=', 4, 0.25], ['=', 3, 4.61]]");
 }
 
 proptest! {
     #[test]
     fn any_bytes_are_translated_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
-        let _ = translate(&users(), &mut Reader::new(&bytes), &mut Vec::new());
+        let _ = to_tarantool_operations(&users(), &mut Reader::new(&bytes), &mut Vec::new());
         let _ = check_tuple(&users(), &bytes);
-        let _ = merge_corrections(&bytes, &bytes);
+        let _ = merge_type_corrections(&bytes, &bytes);
     }
 }

@@ -14,11 +14,13 @@ const ORPHAN_MS: u64 = 5_000;
 /// Maximum number of a replicaset's moves that may await cleanup before it starts another.
 const LEFTOVERS_MAX: usize = 64;
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn bucket_move_steps(view: &View<'_>) -> Vec<Step> {
     let state = view.state;
     let mut steps: Vec<Step> =
         state.placement.moves.values().filter_map(|record| abort_if_stuck(view, record)).collect();
-    if state.settings.boolean(Setting::Balance) && !state.schema_change_blocks_moves() && memory::steps(view).is_empty()
+    if state.settings.boolean(Setting::Balance)
+        && !state.schema_change_blocks_moves()
+        && memory::memory_size_update_steps(view).is_empty()
     {
         steps.extend(state.topology.tiers.values().flat_map(|tier| start(view, tier)));
     }
@@ -28,7 +30,7 @@ pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
 fn abort_if_stuck(view: &View<'_>, record: &Move) -> Option<Step> {
     let (state, id, to) = (view.state, record.id, &record.to);
     let age_ms = view.moves_ms.get(&id).copied().unwrap_or(0);
-    let is_late = age_ms >= state.settings.count(Setting::MoveTimeoutS) as u64 * 1000;
+    let is_late = age_ms >= state.settings.integer_as_usize(Setting::MoveTimeoutS) as u64 * 1000;
     let is_orphan =
         || view.live_master(to).is_none() && state.topology.members(to).any(|one| view.absent_ms(one) >= ORPHAN_MS);
     let abort = |reason| Op::MoveAbort { id, reason };
@@ -89,9 +91,9 @@ fn limits(view: &View<'_>, tier: &Tier, balance: &TierBalance<'_>) -> MoveLimits
         buckets_max: if balance.has_no_tables() {
             halved
         } else {
-            halved.min(settings.count(Setting::MoveBucketsMax) as u32)
+            halved.min(settings.integer_as_usize(Setting::MoveBucketsMax) as u32)
         },
-        out_max: settings.count(Setting::MovesOutMax),
-        in_max: settings.count(Setting::MovesInMax),
+        out_max: settings.integer_as_usize(Setting::MovesOutMax),
+        in_max: settings.integer_as_usize(Setting::MovesInMax),
     }
 }

@@ -7,7 +7,7 @@ use catalog::{Op, PlacementOp, ReplicasetState, StatePart, Tier};
 use model::ReplicasetName;
 use std::cmp::Reverse;
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn bucket_distribution_steps(view: &View<'_>) -> Vec<Step> {
     let step = |tier: &Tier| match (view.state.placement.map(&tier.name), tier.is_dropped) {
         (None, false) if tier.bucket_count > 0 => distribute(view, tier),
         (Some(_), true) => abandon(view, tier),

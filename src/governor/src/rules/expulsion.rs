@@ -7,7 +7,7 @@ use crate::placement_plan::WorkStatus;
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Op, StatePart};
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn instance_expulsion_steps(view: &View<'_>) -> Vec<Step> {
     let leaving = view.state.topology.instances.values().filter(|i| i.expelling && i.state != InstanceState::Expelled);
     leaving.filter_map(|instance| step(view, instance)).collect()
 }

@@ -18,7 +18,7 @@ use catalog::{Instance, Op, Replicaset};
 use model::InstanceName;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn in_sync_change_steps(view: &View<'_>) -> Vec<Step> {
     view.state.topology.replicasets.values().filter_map(|replicaset| step(view, replicaset)).collect()
 }
 

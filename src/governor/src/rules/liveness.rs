@@ -6,7 +6,7 @@ use super::propose;
 use crate::{Step, View};
 use catalog::{Instance, InstanceState, Op, StatePart};
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn online_offline_steps(view: &View<'_>) -> Vec<Step> {
     let mut offline = vec![];
     let mut online = vec![];
     for instance in view.state.topology.instances.values() {

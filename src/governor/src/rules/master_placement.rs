@@ -11,7 +11,7 @@ const CALM_MS: u64 = 5_000;
 /// A replicaset, its master, and a member that could take over.
 pub(crate) type Switchover<'a> = (&'a Replicaset, &'a Instance, &'a Instance);
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn switchover_steps(view: &View<'_>) -> Vec<Step> {
     let is_due = |(replicaset, ..): &Switchover<'_>| {
         replicaset.successor.is_none() && view.topology_stable_ms(&replicaset.tier) >= CALM_MS
     };

@@ -23,7 +23,7 @@ use model::InstanceName;
 use replication::{MemberPosition, Vclock};
 use std::cmp::Reverse;
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn master_change_steps(view: &View<'_>) -> Vec<Step> {
     view.state.topology.replicasets.values().filter_map(|replicaset| step(view, replicaset)).collect()
 }
 
@@ -62,8 +62,9 @@ fn elect(view: &View<'_>, replicaset: &Replicaset) -> Option<Step> {
         return None; // The replicaset is leaving and owns no buckets, so it needs no master.
     }
     let term = replicaset.master_term;
-    let fenced =
-        |candidate: &Instance| view.incarnation_report(candidate)?.fenced.as_ref().filter(|fenced| fenced.term == term);
+    let fenced = |candidate: &Instance| {
+        view.current_incarnation_report(candidate)?.fenced.as_ref().filter(|fenced| fenced.term == term)
+    };
     let unfenced: Vec<&Instance> =
         candidates(view, replicaset).filter(|candidate| fenced(candidate).is_none()).collect();
     let deposed = replicaset.deposed.as_ref().and_then(|name| view.state.topology.instances.get(name));

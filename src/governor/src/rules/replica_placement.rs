@@ -3,13 +3,13 @@
 use super::propose_for;
 use crate::arrangement::{TierArrangement, Transfer};
 use crate::{Step, View};
-use catalog::{Entry, Guard, Instance, Op, PlacementOp, Tier};
+use catalog::{CasGuard, Entry, Instance, Op, PlacementOp, Tier};
 
 /// How long a tier's topology must be unchanged before transfers that only improve placement. Instances that start
 /// together are then placed together: each transfer costs a restart.
 const CALM_MS: u64 = 2_000;
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn replica_transfer_steps(view: &View<'_>) -> Vec<Step> {
     let next = |tier: &Tier| {
         let arrangement = TierArrangement::of(view, tier);
         let improvement =
@@ -33,5 +33,5 @@ fn step(view: &View<'_>, Transfer { instance, to }: Transfer<'_>) -> Option<Step
         return Some(propose_for(view, home, Op::HandOver { replicaset: home.name.clone(), to }));
     }
     let op = Op::Placement(PlacementOp::Transfer { instance: instance.name.clone(), to: to.cloned() });
-    Some(Step::Propose(Box::new(Entry::guarded(op, Guard::Catalog(view.state.version)))))
+    Some(Step::Propose(Box::new(Entry::guarded(op, CasGuard::Catalog(view.state.version)))))
 }

@@ -7,7 +7,7 @@
 use crate::{Step, Upstream, View};
 use catalog::{Instance, Replicaset};
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn configure_upstream_steps(view: &View<'_>) -> Vec<Step> {
     view.state.topology.replicasets.values().flat_map(|replicaset| set_up(view, replicaset)).collect()
 }
 
@@ -20,7 +20,9 @@ fn set_up(view: &View<'_>, replicaset: &Replicaset) -> Vec<Step> {
     let Some(master) = members().find(|member| replicaset.master.as_ref() == Some(&member.name)) else { return vec![] };
     let wanted = Upstream { term: replicaset.master_term, peers: [master.address.clone()].into() };
     let is_wrong = |member: &&Instance| {
-        view.incarnation_report(member).and_then(|o| o.follows.as_ref()).is_some_and(|follows| *follows != wanted)
+        view.current_incarnation_report(member)
+            .and_then(|o| o.follows.as_ref())
+            .is_some_and(|follows| *follows != wanted)
     };
     let replicas = members()
         .filter(|member| member.name != master.name && !view.must_discard_data(member) && !view.is_disk_full(member));

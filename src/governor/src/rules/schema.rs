@@ -7,7 +7,7 @@ use catalog::{Instance, Op, PendingChange, StatePart};
 use model::{InstanceName, ReplicasetName};
 use std::collections::BTreeSet;
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn pending_change_steps(view: &View<'_>) -> Vec<Step> {
     let Some(pending) = &view.state.schema.pending else { return vec![] };
     let id = pending.id;
     if let Some(reason) = failure(view, pending) {
@@ -47,8 +47,8 @@ fn is_exempt(view: &View<'_>, replicaset: &ReplicasetName) -> bool {
 /// The error of the first instance, by name, on which the change failed.
 fn failure(view: &View<'_>, pending: &PendingChange) -> Option<String> {
     let instances = view.state.topology.instances.values();
-    let mut reports =
-        instances.filter_map(|i| view.incarnation_report(i).and_then(|o| o.schema.as_ref()).map(|report| (i, report)));
+    let mut reports = instances
+        .filter_map(|i| view.current_incarnation_report(i).and_then(|o| o.schema.as_ref()).map(|report| (i, report)));
     let (instance, report) = reports.find(|(_, report)| report.id == pending.id && report.error.is_some())?;
     Some(format!("instance \"{}\": {}", instance.name, report.error.as_deref().unwrap_or_default()))
 }
@@ -69,7 +69,7 @@ fn wait_reasons(view: &View<'_>, pending: &PendingChange) -> Vec<String> {
 /// The instances among `which` that have not reported the change done.
 fn behind(view: &View<'_>, pending: &PendingChange, which: impl Fn(&Instance) -> bool) -> BTreeSet<InstanceName> {
     let done = |i: &Instance| {
-        view.incarnation_report(i).and_then(|o| o.schema.as_ref()).is_some_and(|report| report.id == pending.id)
+        view.current_incarnation_report(i).and_then(|o| o.schema.as_ref()).is_some_and(|report| report.id == pending.id)
     };
     let instances = view.state.topology.instances.values();
     instances.filter(|i| which(i) && !done(i)).map(|i| i.name.clone()).collect()

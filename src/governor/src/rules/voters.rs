@@ -10,7 +10,7 @@ use catalog::{Instance, InstanceState, Setting};
 use model::RaftId;
 use std::collections::BTreeSet;
 
-pub(super) fn steps(view: &View<'_>) -> Vec<Step> {
+pub(super) fn voter_change_steps(view: &View<'_>) -> Vec<Step> {
     let topology = &view.state.topology;
     let known = || topology.instances.values().filter(|instance| instance.state != InstanceState::Expelled);
     if view.raft.is_joint || view.raft.voters.is_empty() {
@@ -68,7 +68,7 @@ fn choose(view: &View<'_>) -> BTreeSet<RaftId> {
         lasts && (instance.is_online() && view.is_reachable(instance) || votes(instance))
     };
     let mut candidates: Vec<&Instance> = view.state.topology.instances.values().filter(fit).collect();
-    let mut max = view.state.settings.count(Setting::VotersMax).min(candidates.len()).max(1);
+    let mut max = view.state.settings.integer_as_usize(Setting::VotersMax).min(candidates.len()).max(1);
     if max < view.raft.voters.len() {
         // When the voter set shrinks, keep the online voters a majority.
         max = max.min(2 * candidates.iter().filter(|candidate| candidate.is_online()).count().max(1));

@@ -12,7 +12,7 @@ use model::{
 };
 use replication::{MemberPosition, Vclock};
 use sharding::MovePhase;
-use sharding::sizes::{CellGrid, Size};
+use sharding::sizes::{CellGrid, StorageSize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write;
@@ -269,7 +269,7 @@ impl World {
             let grid = CellGrid::new(entry.map.buckets());
             let reading = |cell| {
                 let (memory, load) = self.rows.get(&grid.buckets_of(cell).first).copied().unwrap_or_default();
-                (cell, Size { memory, disk: 0 }, Some(load))
+                (cell, StorageSize { memory, disk: 0 }, Some(load))
             };
             (
                 entry.map.ranges()[0].replicaset.clone(),

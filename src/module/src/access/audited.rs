@@ -33,7 +33,7 @@ pub fn on_change(state: &State) {
     let users: HashMap<RoleId, AuditScope> = users.map(|role| (role.id, role.audited)).collect();
     let is_wanted = audit::is_open() && !users.is_empty();
     AUDITED.replace(users);
-    endpoint::set_observer(is_wanted.then_some(observe));
+    endpoint::set_call_observer(is_wanted.then_some(observe));
 }
 
 fn observe(session: &Session, function: &'static str, args: &[u8]) {

@@ -15,7 +15,7 @@ pub const ACCESS_APPLIED_RPC: &str = "picodata.peer.access_applied";
 ///
 /// Errors: the catalog's rejections; `NotReady` while an instance runs a build that does not support the change;
 /// `Unknown` when the change is committed but the deadline passed before all instances had it.
-pub fn change(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()> {
+pub fn propose_and_wait(change: AccessChange, by: RoleId, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
     node::names::check_access_change(&change)?;
     let is_about_logins = change.affects_logins();
@@ -43,6 +43,6 @@ fn applied_with_logins(node: &Node, index: u64, deadline: Deadline) -> Result<()
 }
 
 /// `picodata.peer.access_applied(index, seconds)`
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_access_applied(call: &mut Call<'_>) -> Result<()> {
     schema_change::serve_wait(call, applied_with_logins)
 }

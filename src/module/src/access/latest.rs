@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use wire::message::{decode, encode};
 
-pub const ACCESS_RPC: &str = "picodata.peer.access";
+pub const FETCH_PRIVILEGES_RPC: &str = "picodata.peer.access";
 
 /// The timeout for catching up with the cluster, or for fetching the privileges from a master.
 const WAIT_MS: u64 = 1_000;
@@ -50,7 +50,7 @@ pub struct AccessView {
 
 impl AccessView {
     /// Errors: `Unreachable` for a sharded table while the privileges may be stale.
-    pub fn check(&self, table: TableId) -> Result<()> {
+    pub fn check_up_to_date_for(&self, table: TableId) -> Result<()> {
         let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
         if self.is_up_to_date || is_global() {
             return Ok(());
@@ -66,7 +66,7 @@ pub fn on_change(node: &Node, state: &State) {
     let instances = &state.topology.instances;
     let is_online = instances.get(&node.me.name).is_some_and(Instance::is_online);
     LOCAL_VERSION.set((state.access.version, is_online));
-    let lease_ms = state.settings.count(Setting::LeaseMs) as u64;
+    let lease_ms = state.settings.integer_as_usize(Setting::LeaseMs) as u64;
     OFFLINE.with_borrow_mut(|offline| {
         offline.retain(|name, _| instances.get(name).is_some_and(|record| record.state == InstanceState::Offline));
         for record in instances.values().filter(|record| record.state == InstanceState::Offline) {
@@ -87,9 +87,9 @@ pub fn may_still_authorize_requests(instance: &Instance) -> bool {
 
 /// Returns the local access version; None while the local privileges may be stale.
 #[inline]
-pub fn version() -> Option<u64> {
+pub fn local_privileges_version() -> Option<u64> {
     let (version, is_online) = LOCAL_VERSION.get();
-    (is_online && lease::is_valid() && CAUGHT_UP_IN.get() == lease::generation()).then_some(version)
+    (is_online && lease::is_valid() && CAUGHT_UP_IN.get() == lease::acquisition_count()).then_some(version)
 }
 
 /// Returns the catalog with up-to-date privileges, catching up only if the local ones may be stale.
@@ -97,7 +97,11 @@ pub fn version() -> Option<u64> {
 /// Errors: `NotReady` before this instance is a member.
 pub fn access_view() -> Result<AccessView> {
     let node = node::get()?;
-    if version().is_some() { Ok(AccessView { state: node.state(), is_up_to_date: true }) } else { latest_access_view() }
+    if local_privileges_version().is_some() {
+        Ok(AccessView { state: node.state(), is_up_to_date: true })
+    } else {
+        latest_access_view()
+    }
 }
 
 /// Like `access_view`, but always catches up, so that it includes all changes made before the call.
@@ -117,7 +121,7 @@ pub fn latest_access_view() -> Result<AccessView> {
 
 /// Catches up with the Raft log. Returns whether that succeeded in time.
 fn catch_up(node: &Node) -> bool {
-    let lease = lease::generation();
+    let lease = lease::acquisition_count();
     let is_done = node.catch_up(Deadline::after_ms(WAIT_MS)).is_ok();
     if is_done {
         CAUGHT_UP_IN.set(lease);
@@ -138,7 +142,7 @@ fn fetch_from_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<
             write_uint(&mut args, known);
             let recipient = Recipient::from(state.topology.instance(&master)?);
             let answer = node
-                .call(&recipient, ACCESS_RPC, &args, Deadline::after_ms(WAIT_MS))
+                .call(&recipient, FETCH_PRIVILEGES_RPC, &args, Deadline::after_ms(WAIT_MS))
                 .map_err(CallError::into_read_error)?;
             let mut reader = Reader::new(&answer);
             if reader.take_nil() { Ok(None) } else { decode(reader.bin()?).map(Some) }
@@ -159,15 +163,15 @@ fn fetch_from_masters(node: &'static Node, state: &Arc<State>) -> Result<Option<
 /// `picodata.peer.access(version)`: returns the up-to-date privileges, or nil when the caller already has that version.
 ///
 /// Errors: `NotReady` when this instance's privileges may be stale too.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_fetch_privileges(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let known = reader.uint()?;
-    if lease::is_valid() && version().is_none() {
+    if lease::is_valid() && local_privileges_version().is_none() {
         catch_up(node::get()?);
     }
-    let version =
-        version().ok_or_else(|| Error::new(Code::NotReady, "this instance has no contact with the Raft leader"))?;
+    let version = local_privileges_version()
+        .ok_or_else(|| Error::new(Code::NotReady, "this instance has no contact with the Raft leader"))?;
     let mut reply = Vec::new();
     match version <= known {
         true => write_nil(&mut reply),

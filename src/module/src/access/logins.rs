@@ -88,7 +88,7 @@ fn sync_users(node: &Node) -> Result<()> {
 /// Like `sync_users`, but unconditionally: the users were changed manually.
 ///
 /// Errors: Tarantool's.
-pub fn repair(node: &Node) -> Result<()> {
+pub fn force_sync_users(node: &Node) -> Result<()> {
     WRITTEN.set(None);
     sync_users(node)
 }
@@ -96,7 +96,7 @@ pub fn repair(node: &Node) -> Result<()> {
 /// Returns a description of Tarantool's users, their grants and our functions, and their differences from the catalog.
 ///
 /// Errors: Tarantool's.
-pub fn inspect(state: &State) -> Result<(String, Vec<String>)> {
+pub fn compare_users_with_catalog(state: &State) -> Result<(String, Vec<String>)> {
     decode(&LUA.call_msgpack("inspect", &users_and_functions(state))?)
 }
 

@@ -99,7 +99,7 @@ impl Caller {
             if let PrivilegeTarget::Table(name) = &need.on
                 && let Ok(table) = state.schema.table(name)
             {
-                self.view.check(table.id)?;
+                self.view.check_up_to_date_for(table.id)?;
             }
         }
         if state.access.version >= self.view.state.access.version {
@@ -137,7 +137,7 @@ pub fn check(session: &Session, table: &Table, needed: Rights) -> Result<()> {
 }
 
 fn is_cached(user: RoleId, table: TableId, needed: Rights) -> bool {
-    let Some(version) = latest::version() else { return false };
+    let Some(version) = latest::local_privileges_version() else { return false };
     RIGHTS_CACHE.with_borrow(|known| {
         let known = known.get(&user).filter(|known| known.version == version);
         known.and_then(|known| known.tables.get(&table)).is_some_and(|rights| rights.has(needed))
@@ -152,7 +152,7 @@ fn check_in_catalog(session: &Session, table: &Table, needed: Rights) -> Result<
         return check_manual_user(user);
     }
     let authorize = |view: AccessView| -> Result<u64> {
-        view.check(table.id)?;
+        view.check_up_to_date_for(table.id)?;
         let caller = caller_for(session, view)?;
         let state = &caller.view.state;
         state.check_table_privileges(&caller.identity, table, needed).map(|()| state.access.version)

@@ -33,7 +33,7 @@ pub fn apply_configured(node: &Node) -> Result<()> {
     if should_set(&node.state(), &hash, last.is_some() && !is_unchanged) {
         let made = verifier::from_password(password.as_bytes(), &random::bytes()?)?;
         let change = AccessChange::AlterRole { name: "admin".into(), can_log_in: None, verifier: Some(made) };
-        change::change(change, ADMIN, Deadline::after_ms(TIMEOUT_MS))?;
+        change::propose_and_wait(change, ADMIN, Deadline::after_ms(TIMEOUT_MS))?;
         log::info!("users: the password of admin was set from this instance's configuration");
     }
     if is_unchanged { Ok(()) } else { notes::write(KEY, hash.as_bytes()) }

@@ -35,7 +35,7 @@ pub fn accept_loss(node: &Node, confirmed: Option<&str>) -> Result<Vec<u8>> {
     match confirmed {
         None => {}
         Some(confirmed) if confirmed == plan.confirm => {
-            bucket_audit::accept_missing(&state, me)?;
+            bucket_audit::accept_bucket_data_loss(&state, me)?;
             log::warn!("{}", plan.summary);
             audit::record_for_client("recover", &[("message", plan.summary.as_str().into())]);
             router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;

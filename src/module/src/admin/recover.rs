@@ -11,7 +11,7 @@
 use crate::host::{Call, Deadline, fiber, process};
 use crate::net::{CallError, protocol};
 use crate::node::{self, Node, Recipient};
-use catalog::{Entry, Guard, Instance, InstanceState, Op, RecoveryLosses, Setting, State};
+use catalog::{CasGuard, Entry, Instance, InstanceState, Op, RecoveryLosses, Setting, State};
 use model::msgpack::{Reader, write_array_len, write_map_len, write_str};
 use model::{Code, Error, InstanceName, Result};
 use serde::Deserialize;
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 /// The RPC that returns the end of an instance's Raft log.
-pub const LOG_END_RPC: &str = protocol::LOG_END_PROCEDURE;
+pub const LOG_END_RPC: &str = protocol::RAFT_LOG_END_RPC;
 
 /// How long to wait for a majority to respond.
 const MAJORITY_MS: u64 = 2_000;
@@ -69,7 +69,7 @@ enum RecoveryMode {
 /// Errors: `Argument` when there is a majority and the lost instances have no unique data, when a lost instance
 /// responds, when another instance has a longer log, or for invalid names; `Unreachable` when an instance neither
 /// responds nor is listed as lost; `Conflict` when the plan differs from the confirmed one.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_recover(call: &mut Call<'_>) -> Result<()> {
     let usage = |e: rmp_serde::decode::Error| {
         Error::new(Code::Argument, format!("picodata.recover takes {{lost = {{names}}, confirm = text}}: {e}"))
     };
@@ -86,14 +86,14 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let Some(confirmed) = options.confirm else { return call.reply(&plan.encode(&lost)) };
     plan.check(&lost, &confirmed)?;
     // A master that is partitioned together with the lost instances may still hold a lease.
-    fiber::sleep(node.state().settings.count(Setting::LeaseMs) as f64 / 1e3);
+    fiber::sleep(node.state().settings.integer_as_usize(Setting::LeaseMs) as f64 / 1e3);
     // The lost instances may have come back meanwhile.
     plan = self::plan(node, &lost)?;
     plan.check(&lost, &confirmed)?;
     log::warn!("{}", plan.summary(&lost));
     match plan.mode {
         RecoveryMode::Majority { version } => {
-            let entry = Entry::guarded(Op::Recover { lost: lost.clone() }, Guard::Catalog(version));
+            let entry = Entry::guarded(Op::Recover { lost: lost.clone() }, CasGuard::Catalog(version));
             let deadline = Deadline::after_ms(WRITE_MS);
             crate::node::propose::propose(node, &entry, deadline, deadline)?;
             call.reply(&plan.encode(&lost))

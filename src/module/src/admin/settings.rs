@@ -6,7 +6,7 @@ use catalog::Setting;
 use model::Result;
 use model::msgpack::{write_array_len, write_map_len, write_str};
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_list_settings(call: &mut Call<'_>) -> Result<()> {
     let state = node::get()?.state();
     let mut out = Vec::with_capacity(4096);
     write_array_len(&mut out, Setting::ALL.len());

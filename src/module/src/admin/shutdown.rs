@@ -54,7 +54,7 @@ pub fn prepare(node: &'static Node) -> Result<()> {
 }
 
 fn drain_s(state: &State) -> usize {
-    state.settings.count(Setting::RoleDrainS)
+    state.settings.integer_as_usize(Setting::RoleDrainS)
 }
 
 /// Runs the shutdown; returns when the process may exit. Yields.
@@ -72,20 +72,20 @@ pub fn run() -> Result<()> {
         drain::set_phase(Phase::Draining);
         tasks::wake();
         computes.await_idle(deadline);
-        computes.release_all(Deadline::after_ms(RELEASE_MS));
+        computes.interrupt_and_requeue_all(Deadline::after_ms(RELEASE_MS));
     }
     step_down(node, deadline);
 
-    let notified = stopping::announce(node, Deadline::after(STEP));
+    let notified = stopping::notify_online_instances(node, Deadline::after(STEP));
     drain::set_phase(Phase::Closed);
     if let Err(error) = roles::shut_down(deadline.max(Deadline::after_ms(ROLES_MS))) {
         log::warn!("stopping: {error}");
     }
-    watchdog::close_all();
+    watchdog::close_all_program_groups();
     drain::await_running(Deadline::after(STEP), || true);
     hand_raft_over(node);
-    stopping::flush(node, notified, Deadline::after(STEP));
-    notes::write_number(notes::STOPPED_KEY, clock::wall_us().unsigned_abs())
+    stopping::await_responses_delivered(node, notified, Deadline::after(STEP));
+    notes::write_number(notes::SHUTDOWN_TIME_KEY, clock::wall_us().unsigned_abs())
 }
 
 /// Lets running calls finish, and hands the replicaset and Raft's leadership over. New programs stay refused.
@@ -106,8 +106,8 @@ fn step_down(node: &Node, deadline: Deadline) {
 /// call waits for a refused one.
 fn finish_calls(deadline: Deadline) -> bool {
     loop {
-        let (began, fragments) = (Instant::now(), fragments::keys());
-        drain::await_running(deadline, || !fragments.iter().any(fragments::is_known));
+        let (began, fragments) = (Instant::now(), fragments::running_query_keys());
+        drain::await_running(deadline, || !fragments.iter().any(fragments::is_fragment_running));
         drain::set_phase(Phase::Paused);
         let has_finished = drain::await_running(deadline.min(Deadline::after(began.elapsed() + STEP)), || true);
         if has_finished || deadline.has_passed() || fiber::is_cancelled() {

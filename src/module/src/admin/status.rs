@@ -1,7 +1,7 @@
 //! `picodata.status()`: this instance's view of the cluster.
 
 use crate::host::Call;
-use crate::local::build::QUICK_BUILD_WARNING;
+use crate::local::build::UNOPTIMIZED_BUILD_WARNING;
 use crate::moving::stalls;
 use crate::node::progress::{self, Lag};
 use crate::node::{self, Node};
@@ -11,7 +11,7 @@ use model::Result;
 use model::msgpack::{write_array_len, write_bool, write_map_len, write_nil, write_str, write_uint};
 use sharding::MovePhase;
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_status(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut out = Vec::with_capacity(1024);
     write_status(node, &node.state(), &mut out)?;
@@ -23,7 +23,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let raft = node.raft.status();
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
-    let snapshots = node.raft.snapshots();
+    let snapshots = node.raft.snapshot_counts();
     write_map_len(out, 20);
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
@@ -60,7 +60,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let count = counts.into_iter().chain(undistributed.map(|tier| tier.bucket_count)).map(u64::from).sum();
     number(out, "unserved_buckets", count);
     texts(out, "unserved", &reasons);
-    let warnings = single_voter(state, &raft).into_iter().chain(QUICK_BUILD_WARNING.map(str::to_owned));
+    let warnings = single_voter(state, &raft).into_iter().chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned));
     texts(out, "warnings", &warnings.collect::<Vec<_>>());
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());

@@ -148,7 +148,7 @@ fn change(call: &mut Call<'_>, change: SchemaChange, ignored: Option<Code>, time
     if !(seconds > 0.0 && seconds <= 3600.0) {
         return Err(Error::new(Code::Argument, "timeout must be a number of seconds, more than 0 and at most 3600"));
     }
-    let changed = match schema_change::change(
+    let changed = match schema_change::propose_and_wait(
         change,
         access::role(call.session())?,
         Deadline::after(Duration::from_secs_f64(seconds)),

@@ -12,7 +12,7 @@ use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, Rights, SchemaChange, TableId};
 
 /// The arguments of `call(table, key, 'read'|'write', function, args[, opts])`.
-pub struct KeyCall<'a> {
+pub struct CallByKeyArgs<'a> {
     pub table: TableId,
     pub stored_key: Vec<u8>,
     pub is_write: bool,
@@ -33,7 +33,7 @@ pub fn call(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Errors: `Argument`, `NoSuchTable`, those of a key.
-pub fn parse_key_call<'a>(session: &Session, mut args: Args<'a>) -> Result<KeyCall<'a>> {
+pub fn parse_key_call<'a>(session: &Session, mut args: Args<'a>) -> Result<CallByKeyArgs<'a>> {
     let route = table_of(session, &mut args, Rights::NONE)?;
     let key = args.required("the key")?;
     let is_write = match args.text("the mode")? {
@@ -54,7 +54,7 @@ pub fn parse_key_call<'a>(session: &Session, mut args: Args<'a>) -> Result<KeyCa
     }
     let mut stored_key = Vec::new();
     bucket_of_key(&route, key, &mut stored_key)?;
-    Ok(KeyCall { table: route.layout.table.id, stored_key, is_write, function, arguments, deadline })
+    Ok(CallByKeyArgs { table: route.layout.table.id, stored_key, is_write, function, arguments, deadline })
 }
 
 /// Appends a primary key as it is stored; returns its bucket.
@@ -89,7 +89,7 @@ pub fn truncate(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(call.session(), &mut args, Rights::TRUNCATE)?;
     let (deadline, _) = read_options(&args.options()?, &route)?;
-    schema_change::change(
+    schema_change::propose_and_wait(
         SchemaChange::Truncate { table: route.layout.table.name.clone() },
         access::role(call.session())?,
         deadline,

@@ -63,7 +63,7 @@ fn write_many(call: &mut Call<'_>, verb: OpKind, is_object: bool) -> Result<()> 
     let failures = match &route.tier {
         Some(_) => {
             let router = router::get()?;
-            router.check_rows(&route, &rows, deadline)?;
+            router.check_row_sizes(&route, &rows, deadline)?;
             router.write_rows(Rc::clone(&rows), deadline)
         }
         None => write_global(&route, &rows, deadline)?,
@@ -150,14 +150,14 @@ fn read_row(
     }
     let tuple_start = rows.bytes.len();
     let bucket = match is_object {
-        true => writer.object(reader, &mut rows.bytes)?,
+        true => writer.write_tuple_from_map(reader, &mut rows.bytes)?,
         false => writer.row(reader, &mut rows.bytes)?,
     };
     let tuple = tuple_start..rows.bytes.len();
     if is_upsert {
         let mut tail = Vec::new();
         writer.key_of_stored(&rows.bytes[tuple.clone()], &mut tail)?;
-        let check = update::translate(&route.layout, reader, &mut tail)?;
+        let check = update::to_tarantool_operations(&route.layout, reader, &mut tail)?;
         msgpack::write_bool(&mut tail, check);
         rows.bytes.append(&mut tail);
     }

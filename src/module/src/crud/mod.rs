@@ -11,7 +11,7 @@ pub mod select;
 
 use crate::access;
 use crate::host::{Call, Deadline, Session};
-use crate::router::{self, Snapshot, TableRoute};
+use crate::router::{self, RoutingSnapshot, TableRoute};
 use ::crud::request::{Args, Options, Projection};
 use ::crud::wire::OpKind;
 use model::{Code, Result, Rights};
@@ -23,7 +23,7 @@ use std::rc::Rc;
 /// Errors: `Argument`, `NoSuchTable`, `AccessDenied`.
 fn table_of(session: &Session, args: &mut Args<'_>, needed: Rights) -> Result<Rc<TableRoute>> {
     let name = args.text("the name of a table")?;
-    let snapshot: Rc<Snapshot> = router::get()?.snapshot();
+    let snapshot: Rc<RoutingSnapshot> = router::get()?.snapshot();
     let route = snapshot.table(name)?;
     access::check(session, &route.layout.table, needed)?;
     atomic::check_table_allowed(&route.layout.table, needed)?;

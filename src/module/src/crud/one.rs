@@ -7,7 +7,7 @@ use crate::router::{self, TableRoute, global};
 use crud::request::Args;
 use crud::result_set::write_result;
 use crud::update;
-use crud::wire::{FLAG_CHECK, FLAG_NO_RETURN, OpKind, write_op_head};
+use crud::wire::{FLAG_CHECK_TYPES, FLAG_NO_RETURN, OpKind, write_op_head};
 use model::msgpack::Reader;
 use model::{BucketId, Result, Rights};
 use std::ops::Range;
@@ -108,7 +108,7 @@ fn append_row(prepared: &mut PreparedOperation, row: &[u8], is_object: bool) -> 
     let start = prepared.operation.len();
     let (writer, mut reader) = (prepared.route.writer(), Reader::new(row));
     prepared.bucket = match is_object {
-        true => writer.object(&mut reader, &mut prepared.operation)?,
+        true => writer.write_tuple_from_map(&mut reader, &mut prepared.operation)?,
         false => writer.row(&mut reader, &mut prepared.operation)?,
     };
     Ok(start..prepared.operation.len())
@@ -172,9 +172,9 @@ pub fn update(call: &mut Call<'_>) -> Result<()> {
         let (key, operations) = (args.required("the key")?, args.required("the operations")?);
         let (deadline, shape) = read_options(&args.options()?, &route)?;
         let mut translated = Vec::new();
-        let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
+        let check = update::to_tarantool_operations(&route.layout, &mut Reader::new(operations), &mut translated)?;
         let mut prepared = PreparedOperation::new(route, deadline, shape);
-        let flags = if check { FLAG_CHECK } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
+        let flags = if check { FLAG_CHECK_TYPES } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
         prepared.write_header(OpKind::Update, flags, 2);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
         if prepared.route.tier.is_none() {
@@ -196,9 +196,9 @@ fn upsert_row(call: &mut Call<'_>, is_object: bool) -> Result<()> {
     let operations = args.required("the operations")?;
     let (deadline, shape) = read_options(&args.options()?, &route)?;
     let mut translated = Vec::new();
-    let check = update::translate(&route.layout, &mut Reader::new(operations), &mut translated)?;
+    let check = update::to_tarantool_operations(&route.layout, &mut Reader::new(operations), &mut translated)?;
     let mut prepared = PreparedOperation::new(route, deadline, shape);
-    prepared.write_header(OpKind::Upsert, if check { FLAG_CHECK } else { 0 }, 3);
+    prepared.write_header(OpKind::Upsert, if check { FLAG_CHECK_TYPES } else { 0 }, 3);
     let tuple = append_row(&mut prepared, row, is_object)?;
     let mut key = Vec::new();
     prepared.route.writer().key_of_stored(&prepared.operation[tuple.clone()], &mut key)?;

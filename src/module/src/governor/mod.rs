@@ -8,7 +8,7 @@ pub mod report;
 mod steps;
 
 use crate::host::{Deadline, Event, clock, failpoint, fiber};
-use crate::node::progress::{self, Build, Lag};
+use crate::node::progress::{self, BuildInfo, Lag};
 use crate::node::{self, Node};
 use crate::placement::PlacementPlanner;
 use catalog::State;
@@ -23,7 +23,7 @@ use std::rc::Rc;
 pub use steps::serve_apply_schema;
 
 /// The RPC by which the leader tells instances to apply a schema change.
-pub const SCHEMA_RPC: &str = "picodata.peer.apply_schema";
+pub const APPLY_SCHEMA_RPC: &str = "picodata.peer.apply_schema";
 
 /// The replanning interval, needed because timeouts raise no event. It is shorter while waiting for a lease to expire.
 const REPLAN_MS: u64 = 50;
@@ -58,7 +58,7 @@ pub fn start(node: &'static Node) -> Result<()> {
 }
 
 /// Wakes the governor after a catalog change.
-pub fn on_change() {
+pub fn on_catalog_change() {
     WAKEUP.with_borrow(|slot| {
         if let Some(wakeup) = slot {
             wakeup.notify_all();
@@ -190,11 +190,12 @@ impl Term {
 
     /// Stores the list of instances that lag behind the Raft log, which is sent with the next report requests.
     fn publish_lags(&self, state: &State, commit: u64, now_s: f64) {
-        let builds: BTreeSet<Option<Build>> = self.observers.values().map(|observer| observer.build()).collect();
+        let builds: BTreeSet<Option<BuildInfo>> =
+            self.observers.values().map(|observer| observer.reported_build()).collect();
         let usual = Lag::none(self.node.status.inspection.borrow().clone());
         let lag = |(name, observer): (&InstanceName, &Rc<Observer>)| {
             let mut lag = observer.lag(commit, now_s);
-            lag.build = observer.build().filter(|_| builds.len() > 1);
+            lag.build = observer.reported_build().filter(|_| builds.len() > 1);
             // A joining instance may take long to apply its first entry.
             if state.topology.instances.get(name).is_none_or(|instance| !instance.is_online()) {
                 lag.error = None;

@@ -1,10 +1,10 @@
 //! The leader's observer of one instance: a fiber that polls the instance for its report.
 
-use crate::governor::report::{self, PING_MS, Report};
+use crate::governor::report::{self, LONG_POLL_MAX_MS, Report};
 use crate::host::fiber::FiberHandle;
 use crate::host::{Deadline, Event, clock, fiber};
 use crate::net::{CallError, Socket};
-use crate::node::progress::{self, Build, Lag, LastProgress, Progress};
+use crate::node::progress::{self, BuildInfo, Lag, LastProgressReport, ProgressReport};
 use crate::node::{Node, Recipient};
 use crate::replication::lease;
 use crate::router;
@@ -16,7 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use wire::message::{decode, encode};
 
-/// A response may take this much longer than `PING_MS`.
+/// A response may take this much longer than `LONG_POLL_MAX_MS`.
 const GRACE_MS: u64 = 400;
 /// The pause before an unreachable instance is polled again.
 const RETRY_MS: u64 = 50;
@@ -31,7 +31,7 @@ const SILENT_MS: u64 = 500;
 
 /// Returns the lease duration in milliseconds.
 pub fn lease_ms(node: &Node) -> u64 {
-    node.state().settings.count(Setting::LeaseMs) as u64
+    node.state().settings.integer_as_usize(Setting::LeaseMs) as u64
 }
 
 pub struct Observer {
@@ -42,7 +42,7 @@ pub struct Observer {
     /// The last report. It is sent with the next request, and the instance delays an identical response.
     report: RefCell<Option<Report>>,
     /// The instance's last reported progress in the Raft log.
-    progress: RefCell<Option<LastProgress>>,
+    progress: RefCell<Option<LastProgressReport>>,
     fiber: RefCell<Option<FiberHandle>>,
     /// Whether a process listened at the address at the last probe.
     was_listening: Cell<bool>,
@@ -56,7 +56,7 @@ impl Observer {
         address: &str,
         (wakeup, leader): (Rc<Event>, Rc<RefCell<Leader>>),
     ) -> Result<Rc<Self>> {
-        leader.borrow_mut().observe(name, clock::since_boot_ns());
+        leader.borrow_mut().start_observing_instance(name, clock::since_boot_ns());
         let observer = Rc::new(Self {
             name: name.clone(),
             address: address.to_owned(),
@@ -102,12 +102,12 @@ impl Observer {
         let (report, progress) = (report::report(node)?, progress::progress(node));
         let has_changed = self.record_report(node, report, Some(progress), None);
         // No request is sent: the last leadership confirmation is the lease's timestamp.
-        let stamp_ns = if self.may_have_lease(node) { self.leader.borrow().confirmed_at() } else { 0 };
+        let stamp_ns = if self.may_have_lease(node) { self.leader.borrow().leadership_confirmed_at() } else { 0 };
         if lease::renew(stamp_ns, lease_ms(node)) {
             router::wake_waiters();
         }
         if !has_changed {
-            node.status.changed.wait(Deadline::after_ms(PING_MS));
+            node.status.changed.wait(Deadline::after_ms(LONG_POLL_MAX_MS));
         }
         Ok(has_changed)
     }
@@ -121,7 +121,7 @@ impl Observer {
         let stamp_ns = self.leader.borrow_mut().lease_timestamp(&self.name);
         let stamp_ns = if self.may_have_lease(node) { stamp_ns } else { 0 };
         let args = report::encode_args(&known, stamp_ns, lease_ms(node), &progress::encode_lags()?);
-        let deadline = Deadline::after_ms(PING_MS + GRACE_MS);
+        let deadline = Deadline::after_ms(LONG_POLL_MAX_MS + GRACE_MS);
         let answer = node.call(&target, report::REPORT_RPC, &args, deadline).map_err(CallError::into_read_error)?;
         let mut reader = Reader::new(&answer);
         let count = reader.array_len()?;
@@ -164,7 +164,13 @@ impl Observer {
     }
 
     /// Records a report and returns whether it has changed.
-    fn record_report(&self, node: &Node, report: Report, progress: Option<Progress>, stamp_ns: Option<u64>) -> bool {
+    fn record_report(
+        &self,
+        node: &Node,
+        report: Report,
+        progress: Option<ProgressReport>,
+        stamp_ns: Option<u64>,
+    ) -> bool {
         // This observer was stopped, and another may be running for the same name.
         if fiber::is_cancelled() {
             return false;
@@ -192,14 +198,19 @@ impl Observer {
     }
 
     /// Records the instance's progress in the Raft log.
-    fn record_progress(&self, node: &Node, progress: Progress) {
+    fn record_progress(&self, node: &Node, progress: ProgressReport) {
         let mut following = self.progress.borrow_mut();
-        *following = Some(LastProgress::next(following.as_ref(), progress, node.raft.status().commit, clock::now_s()));
+        *following = Some(LastProgressReport::from_report(
+            following.as_ref(),
+            progress,
+            node.raft.status().commit,
+            clock::now_s(),
+        ));
     }
 
     /// Returns the instance's build; None before its first report, or if it does not report one.
-    pub fn build(&self) -> Option<Build> {
-        self.progress.borrow().as_ref().and_then(|heard| heard.build().cloned())
+    pub fn reported_build(&self) -> Option<BuildInfo> {
+        self.progress.borrow().as_ref().and_then(|heard| heard.build_info().cloned())
     }
 
     /// Returns the instance's lag behind `commit`. It is unknown before the first report, and for older builds.

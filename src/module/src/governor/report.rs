@@ -1,7 +1,7 @@
 //! This instance's report to the governor: `picodata.peer.report`.
 //!
 //! The leader long-polls for it. A response that would repeat the last one is delayed until something changes or
-//! `PING_MS` passes. So changes reach the leader at once, and silence means that the tx thread is stuck.
+//! `LONG_POLL_MAX_MS` passes. So changes reach the leader at once, and silence means that the tx thread is stuck.
 
 use crate::host::lua::internal;
 use crate::host::{Call, Deadline, clock};
@@ -24,7 +24,7 @@ use wire::message::{decode, encode};
 pub const REPORT_RPC: &str = "picodata.peer.report";
 
 /// The longest time for which a response waits for a change.
-pub const PING_MS: u64 = 100;
+pub const LONG_POLL_MAX_MS: u64 = 100;
 /// How long a replica counts as out of memory. It retries each second, and looks healthy during the attempt.
 const LACKS_MEMORY_MS: u64 = 2_000;
 
@@ -153,7 +153,7 @@ pub fn report(node: &Node) -> Result<Report> {
         schema: facts.schema.borrow().clone(),
         fenced: facts.fenced.borrow().clone(),
         stuck: if is_master {
-            acks::stuck_members(state.settings.count(Setting::OfflineAfterMs) as u64)
+            acks::stuck_members(state.settings.integer_as_usize(Setting::OfflineAfterMs) as u64)
         } else {
             BTreeSet::new()
         },
@@ -186,7 +186,7 @@ fn watch_leader(node: &Node) {
 
 /// The handler: returns the current report, a timestamp, and this instance's progress in the Raft log. A change of
 /// progress alone does not end the wait.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_instance_report(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
@@ -203,7 +203,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     watch_leader(node);
     let mut bytes = encode(&report(node)?)?;
     if bytes == known {
-        node.status.changed.wait(Deadline::after_ms(PING_MS));
+        node.status.changed.wait(Deadline::after_ms(LONG_POLL_MAX_MS));
         bytes = encode(&report(node)?)?;
     }
     let progress = encode(&progress::progress(node))?;

@@ -3,7 +3,7 @@
 //! A handler leaves its result in the instance's `LocalStatus`, and the next report takes it to the leader. All these
 //! RPCs are idempotent.
 
-use super::SCHEMA_RPC;
+use super::APPLY_SCHEMA_RPC;
 use crate::host::{Call, Deadline, WaitOutcome, failpoint};
 use crate::node::Node;
 use crate::node::propose;
@@ -40,9 +40,12 @@ pub fn execute(node: &'static Node, step: &Step) -> Result<()> {
             while node.raft.is_leader() && node.raft.changed.wait(until) == WaitOutcome::Woken {}
             Ok(())
         }
-        Step::ConfigureReplication { replicaset, term, instance, peers } => {
-            node.invoke(instance, history::FOLLOW_RPC, &history::follow_args(replicaset, *term, peers), deadline)
-        }
+        Step::ConfigureReplication { replicaset, term, instance, peers } => node.request_discarding_result(
+            instance,
+            history::FOLLOW_RPC,
+            &history::follow_args(replicaset, *term, peers),
+            deadline,
+        ),
         Step::Fence { replicaset, term, instances, reach } => {
             let args = history::fence_args(replicaset, *term, reach.as_ref())?;
             invoke_all(node, instances, history::FENCE_RPC, &args, deadline)
@@ -52,7 +55,7 @@ pub fn execute(node: &'static Node, step: &Step) -> Result<()> {
             write_array_len(&mut args, 2);
             write_uint(&mut args, *id);
             write_uint(&mut args, node.state().version);
-            invoke_all(node, instances, SCHEMA_RPC, &args, deadline)
+            invoke_all(node, instances, APPLY_SCHEMA_RPC, &args, deadline)
         }
     }
 }
@@ -69,7 +72,7 @@ fn invoke_all(
         .iter()
         .map(|name| {
             let (name, args) = (name.clone(), args.to_vec());
-            let task = move || node.invoke(&name, rpc, &args, deadline);
+            let task = move || node.request_discarding_result(&name, rpc, &args, deadline);
             Box::new(task) as crate::host::concurrently::Task<Result<()>>
         })
         .collect();

@@ -24,10 +24,10 @@ pub type Handler = fn(&mut Call<'_>) -> Result<()>;
 pub type AccessCheck = fn(&Session, &str) -> Result<()>;
 
 /// Checks that the named function may be called in the transaction that the running fiber has open.
-pub type Restriction = fn(&str) -> Result<()>;
+pub type TransactionCheck = fn(&str) -> Result<()>;
 
 /// A callback that receives the session, name and arguments of each call of a user-facing function.
-pub type Observer = fn(&Session, &'static str, &[u8]);
+pub type CallObserver = fn(&Session, &'static str, &[u8]);
 
 /// A registered function. The first field is the binary interface to the crate `trampolines`. An `Endpoint` lives as
 /// long as the process.
@@ -95,8 +95,8 @@ const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
 
 thread_local! {
     static ENDPOINTS: RefCell<HashMap<&'static str, &'static Endpoint>> = RefCell::new(HashMap::new());
-    static OBSERVER: Cell<Option<Observer>> = const { Cell::new(None) };
-    static RESTRICTION: Cell<Option<Restriction>> = const { Cell::new(None) };
+    static OBSERVER: Cell<Option<CallObserver>> = const { Cell::new(None) };
+    static RESTRICTION: Cell<Option<TransactionCheck>> = const { Cell::new(None) };
     static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
 }
 
@@ -117,12 +117,12 @@ pub fn check_no_transaction(function: &str) -> Result<()> {
 }
 
 /// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
-pub fn override_transaction_check(restriction: Option<Restriction>) {
+pub fn override_transaction_check(restriction: Option<TransactionCheck>) {
     RESTRICTION.set(restriction);
 }
 
 /// Sets or clears the observer of user-facing calls.
-pub fn set_observer(observer: Option<Observer>) {
+pub fn set_call_observer(observer: Option<CallObserver>) {
     OBSERVER.set(observer);
 }
 
@@ -201,7 +201,7 @@ unsafe extern "C" fn enter_from_iproto(
     args: *const c_char,
     args_end: *const c_char,
 ) -> c_int {
-    guard::guard(|| {
+    guard::run_at_ffi_boundary(|| {
         // SAFETY: an `Endpoint` is never freed; Tarantool passes the two ends of one byte string.
         let (endpoint, args) = unsafe {
             let len = args_end.offset_from_unsigned(args);
@@ -213,7 +213,7 @@ unsafe extern "C" fn enter_from_iproto(
         if let Some(access_check) = PEER_CHECK.get().filter(|_| endpoint.is_for_peers) {
             access_check(session, endpoint.name)?;
         }
-        let arrived = if endpoint.is_for_peers { reassembly::receive(args)? } else { Reassembly::Unsplit };
+        let arrived = if endpoint.is_for_peers { reassembly::receive_request_part(args)? } else { Reassembly::Unsplit };
         let args = match &arrived {
             Reassembly::Unsplit => args,
             Reassembly::Incomplete => &[],

@@ -55,7 +55,7 @@ pub fn is_tx_thread() -> bool {
 /// Initializes this module. Must be called first, on the tx thread, when the library is loaded.
 pub fn init() -> Result<()> {
     IS_TX.set(true);
-    symbols::find()?;
+    symbols::resolve_all()?;
     stay_loaded()?;
     failpoint::init();
     process::save_start_command();

@@ -95,7 +95,7 @@ pub fn listen(config: &Config) -> Result<()> {
 }
 
 /// Whether this process has called `box.cfg`.
-pub fn is_open() -> Result<bool> {
+pub fn is_configured() -> Result<bool> {
     Reader::new(&internal::BOX_CFG.call_msgpack("is_open", &[0x90])?).bool()
 }
 

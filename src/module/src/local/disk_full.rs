@@ -25,7 +25,7 @@ pub fn on_write_failed() {
         return;
     }
     let probe = || {
-        while !fiber::is_cancelled() && notes::write_number(notes::BARRIER_KEY, 0).is_err() {
+        while !fiber::is_cancelled() && notes::write_number(notes::WAL_BARRIER_KEY, 0).is_err() {
             fiber::sleep(if is_full() { FULL_S } else { PAUSE_S });
         }
         SINCE_S.set(None);

@@ -7,7 +7,7 @@
 use super::notes;
 use crate::host::clock;
 use crate::host::lua::internal;
-use boot::memtx::{FreeSlots, MemtxStats, TUPLE_BYTES, slab};
+use boot::memtx::{FreeSlots, MemtxStats, TUPLE_OVERHEAD_BYTES, slab_bytes_for_tuple};
 use model::{Code, Error, Result};
 use serde::Deserialize;
 use std::cell::{Cell, RefCell};
@@ -60,19 +60,19 @@ fn full_error() -> Error {
 ///
 /// Errors: `Storage` when memory is short.
 pub fn check_row_fits(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result<()> {
-    let wanted = bytes as i64 + TUPLE_BYTES;
+    let wanted = bytes as i64 + TUPLE_OVERHEAD_BYTES;
     let left = LEFT.get();
-    if left > slab(wanted) {
+    if left > slab_bytes_for_tuple(wanted) {
         LEFT.set(left - wanted);
         return Ok(());
     }
     if take_slot(wanted) {
         return Ok(());
     }
-    let left = fetch_stats()?.left();
+    let left = fetch_stats()?.bytes_left_for_rows();
     // Cache only part of the free memory, so that it is checked again early: replicated writes are not counted here.
     LEFT.set((left / 2).min(REFRESH_AFTER_BYTES));
-    if left > slab(wanted) {
+    if left > slab_bytes_for_tuple(wanted) {
         return Ok(());
     }
     refresh_free_slots()?;
@@ -86,7 +86,8 @@ pub fn check_row_fits(bytes: usize, is_on_disk: impl FnOnce() -> bool) -> Result
 /// Whether a row was rejected recently, and another of its size would be too.
 pub fn is_full() -> bool {
     let is_refused = |(wanted, at_s): &(i64, f64)| {
-        let has_free_memory = || fetch_stats().is_ok_and(|memory| memory.left() > slab(*wanted));
+        let has_free_memory =
+            || fetch_stats().is_ok_and(|memory| memory.bytes_left_for_rows() > slab_bytes_for_tuple(*wanted));
         let has_free_slot = || refresh_free_slots().is_ok() && take_slot(*wanted);
         clock::now_s() - at_s < FULL_S && !has_free_memory() && !has_free_slot()
     };
@@ -99,8 +100,8 @@ pub fn is_full() -> bool {
 ///
 /// Errors: `Storage` when memory is short.
 pub fn check_entry_fits(bytes: usize) -> Result<()> {
-    let wanted = bytes as i64 + TUPLE_BYTES;
-    if fetch_stats()?.left() < 2 * slab(wanted) {
+    let wanted = bytes as i64 + TUPLE_OVERHEAD_BYTES;
+    if fetch_stats()?.bytes_left_for_rows() < 2 * slab_bytes_for_tuple(wanted) {
         refresh_free_slots()?;
         if !(take_slot(wanted) && take_slot(wanted)) {
             return Err(full_error());

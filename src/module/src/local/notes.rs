@@ -13,22 +13,22 @@ pub const LOCAL_STATE_SPEC: SpaceSpec =
     (LOCAL_STATE_SPACE.0, "_pico_marks", &[("key", "string"), ("value", "varbinary")]);
 /// The space that records the last TRUNCATE applied to each table, and which buckets moves have added or deleted here.
 /// It is replicated with the rows.
-pub const TRUNCATIONS: Space = Space(516);
+pub const TRUNCATIONS_SPACE: Space = Space(516);
 pub const TRUNCATIONS_SPEC: SpaceSpec =
-    (TRUNCATIONS.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]);
+    (TRUNCATIONS_SPACE.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]);
 
 /// The last term that this instance was fenced for.
-pub const FENCE_KEY: &str = "fence";
+pub const FENCED_TERM_KEY: &str = "fence";
 /// Written as a barrier: once it is in the WAL, so are all earlier writes.
-pub const BARRIER_KEY: &str = "barrier";
+pub const WAL_BARRIER_KEY: &str = "barrier";
 /// The machine's boot id when this instance was last online.
 pub const BOOT_ID_KEY: &str = "machine";
 /// Whether all of this instance's writes are synced to disk: 1 or 0.
-pub const SYNCED_KEY: &str = "forced";
+pub const ALL_WRITES_SYNCED_KEY: &str = "forced";
 /// The key that stores the last master term in which this instance was the master or replicated from it.
 pub const SEEN_TERM_KEY: &str = "seen";
 /// The time of this instance's last graceful shutdown, in microseconds since 1970.
-pub const STOPPED_KEY: &str = "stopped";
+pub const SHUTDOWN_TIME_KEY: &str = "stopped";
 
 /// The key for the last Raft index at which a role migration's global rows were written here, or rejected.
 pub fn migration_key(role: &str, are_written: bool) -> String {
@@ -94,16 +94,17 @@ pub fn check_rows_fit(bytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// Writes the replicated marker row that begins a master term. It is stored in `TRUNCATIONS` under the unused table id
+/// Writes the replicated marker row that begins a master term. It is stored in `TRUNCATIONS_SPACE` under the unused
+/// table id
 /// 0.
 ///
 /// Errors: Tarantool's.
-pub fn begin_term(term: u64) -> Result<()> {
+pub fn write_master_term_marker(term: u64) -> Result<()> {
     let mut row = Vec::with_capacity(16);
     write_array_len(&mut row, 2);
     write_uint(&mut row, 0);
     write_uint(&mut row, term);
-    TRUNCATIONS.replace(&row).map(drop)
+    TRUNCATIONS_SPACE.replace(&row).map(drop)
 }
 
 fn index_key(key: &str) -> Vec<u8> {

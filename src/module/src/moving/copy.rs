@@ -1,7 +1,7 @@
 //! Builds the slices that the source of a move sends to the destination: first all rows of the buckets, then the rows
 //! that changed meanwhile.
 
-use super::payload::{Granularity, Payload, ReadPosition};
+use super::payload::{Payload, ReadPosition, TransferUnit};
 use crate::storage::tracker::{ChangeTracker, RowKey};
 use model::msgpack::{write_array_len, write_bin, write_uint};
 use model::{BucketId, Code, Error, Result};
@@ -51,8 +51,8 @@ impl Slice<'_> {
         }
         self.changed += 1;
         match self.payload.granularity {
-            Granularity::Rows => self.outcome = self.payload.add_changed(key),
-            Granularity::Parts | Granularity::Buckets => _ = self.scan.resend.insert(key.bucket),
+            TransferUnit::Rows => self.outcome = self.payload.add_changed(key),
+            TransferUnit::Parts | TransferUnit::Buckets => _ = self.scan.resend.insert(key.bucket),
         }
         true
     }
@@ -83,7 +83,7 @@ impl MoveCopy {
 
     /// Collects the keys of changed rows. Errors: `Conflict` when changes were missed; the copy is then abandoned.
     pub fn collect_changes(&mut self, tracker: &ChangeTracker, is_closed: bool) -> Result<()> {
-        let keys = tracker.take(is_closed).inspect_err(|_| self.machine.abandon_copy())?;
+        let keys = tracker.take_changed_keys(is_closed).inspect_err(|_| self.machine.abandon_copy())?;
         if self.machine.serves_writes() {
             keys.into_iter().for_each(|key| self.machine.on_write(key));
         }
@@ -96,7 +96,7 @@ impl MoveCopy {
         &mut self,
         view: &MoveView,
         pull: &PullRequest,
-        reach: Granularity,
+        reach: TransferUnit,
         is_closed: bool,
     ) -> Result<(Vec<u8>, usize)> {
         let backlog = self.machine.backlog();
@@ -129,7 +129,7 @@ impl MoveCopy {
                 return Err(Error::new(Code::Conflict, "a newer request for the move's rows has superseded this one"));
             }
             // An older build cannot store a part in which a row has the same unique key as a row of an earlier part.
-            PullAction::SendAgain if reach == Granularity::Parts && self.latest.1 > 1 => {
+            PullAction::SendAgain if reach == TransferUnit::Parts && self.latest.1 > 1 => {
                 PullResponse::StartOver { copy: pull.copy.clone() }
             }
             PullAction::SendAgain => {

@@ -2,7 +2,7 @@
 //! change of owner, and opens the buckets for writes.
 
 use super::stalls::{self, StalledOperation};
-use super::{PULL_RPC, RELEASE_RPC, check_tenure, delete_rows, intake, my_tenure, view};
+use super::{PULL_RPC, RELEASE_BUCKETS_RPC, check_tenure, delete_rows, intake, my_tenure, view};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::net::{CallError, protocol};
 use crate::node::{Node, Recipient};
@@ -11,7 +11,7 @@ use catalog::{Entry, Move, Op, State};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_uint};
 use model::{BucketId, Code, Error, Result};
 use sharding::moves::{Destination, DestinationCommand, MovePhase, PullRequest, PullResponse, Tenure};
-use sharding::receipts::Receipt;
+use sharding::receipts::BucketMoveReceipt;
 use wire::message::{decode, encode};
 
 const CALL_TIMEOUT_MS: u64 = 10_000;
@@ -30,13 +30,13 @@ struct SlicePart {
     has_more: bool,
 }
 
-pub struct Worker {
+pub struct IncomingMoveWorker {
     node: &'static Node,
     record: Move,
     me: Tenure,
 }
 
-impl Worker {
+impl IncomingMoveWorker {
     pub fn new(node: &'static Node, record: Move, me: Tenure) -> Self {
         Self { node, record, me }
     }
@@ -95,7 +95,10 @@ impl Worker {
             DestinationCommand::Store { number } => Ok(machine.on_stored(number)),
             DestinationCommand::ProposeFinish { source, destination } => {
                 check_tenure(self.node, &self.me)?;
-                bucket_audit::record_receipts([(self.record.buckets, Receipt::Stored(self.record.epoch))])?;
+                bucket_audit::record_move_receipts([(
+                    self.record.buckets,
+                    BucketMoveReceipt::Stored(self.record.epoch),
+                )])?;
                 failpoint::trigger("move.finishing");
                 self.propose(Op::MoveFinish { id: self.record.id, source, destination })
             }
@@ -219,7 +222,7 @@ impl Worker {
         write_array_len(&mut args, 2);
         write_uint(&mut args, self.record.id);
         write_uint(&mut args, finish_index);
-        Reader::new(&self.call(RELEASE_RPC, &args)?).bool()
+        Reader::new(&self.call(RELEASE_BUCKETS_RPC, &args)?).bool()
     }
 
     /// Calls an RPC of the source's master.

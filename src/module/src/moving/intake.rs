@@ -54,7 +54,12 @@ fn read_entry<'a>(
     }
     if !keeps_other_rows {
         write(&std::mem::take(changes))?;
-        sweep::delete(std::slice::from_ref(layout), BucketRange::new(bucket, bucket), |_, _| true, || Ok(()))?;
+        sweep::delete_bucket_rows(
+            std::slice::from_ref(layout),
+            BucketRange::new(bucket, bucket),
+            |_, _| true,
+            || Ok(()),
+        )?;
     }
     let change = |is_put| move |bytes| Change { layout, truncation, bytes, is_put };
     changes.extend(tuples.into_iter().map(change(true)).chain(keys.into_iter().map(change(false))));
@@ -64,7 +69,7 @@ fn read_entry<'a>(
 fn write(changes: &[Change<'_>]) -> Result<()> {
     let mut left = changes.iter().peekable();
     while let Some(engine) = left.peek().map(|first| first.layout.table.engine) {
-        sweep::write(|| {
+        sweep::write_and_await_replicas(|| {
             let mut bytes = 0;
             while let Some(change) = left.next_if(|next| bytes < SLICE_BYTES && next.layout.table.engine == engine) {
                 bytes += change.bytes.len().max(SLICE_BYTES / ROWS_PER_TRANSACTION);

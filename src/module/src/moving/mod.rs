@@ -21,13 +21,13 @@ use crate::storage::bucket_audit;
 use catalog::{Move, MoveId, State};
 use model::{Code, Epoch, Error, Result};
 use sharding::moves::{MoveView, Tenure};
-use sharding::receipts::Receipt;
+use sharding::receipts::BucketMoveReceipt;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 
 pub const PULL_RPC: &str = "picodata.peer.move_pull";
-pub const RELEASE_RPC: &str = "picodata.peer.move_release";
+pub const RELEASE_BUCKETS_RPC: &str = "picodata.peer.move_release";
 
 thread_local! {
     /// Incoming moves that have a running fiber, each with the tenure in which it started.
@@ -67,8 +67,8 @@ fn delete_rows(node: &Node, record: &Move, tenure: &Tenure, epoch: Epoch) -> Res
         false => Err(Error::new(Code::Conflict, "the bucket move has finished or was cancelled")),
     };
     is_wanted()?;
-    bucket_audit::record_receipts([(record.buckets, Receipt::Deleted(epoch))])?;
-    sweep::delete(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
+    bucket_audit::record_move_receipts([(record.buckets, BucketMoveReceipt::Deleted(epoch))])?;
+    sweep::delete_bucket_rows(&sweep::sharded_tables()?, record.buckets, |_, _| true, is_wanted)
 }
 
 /// Starts and updates the work on moves after a catalog change. Called on Raft's fiber; does not wait.
@@ -90,7 +90,7 @@ pub fn on_change(node: &'static Node, state: &Arc<State>) {
         let (m, me, key) = (m.clone(), me.clone(), name.clone());
         let spawned = fiber::spawn("pico_move", move || {
             let id = m.id;
-            if let Err(error) = destination::Worker::new(node, m, me).run() {
+            if let Err(error) = destination::IncomingMoveWorker::new(node, m, me).run() {
                 log::warn!("move {id}: {error}");
             }
             INCOMING.with_borrow_mut(|arriving| arriving.remove(&key));

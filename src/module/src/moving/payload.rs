@@ -23,7 +23,7 @@ const WHOLE_BYTES_MAX: usize = 255 << 20;
 
 /// The smallest unit of transfer that the receiver's build supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Granularity {
+pub enum TransferUnit {
     /// Whole buckets.
     Buckets,
     /// Whole buckets, or parts of a bucket.
@@ -49,7 +49,7 @@ pub struct ReadPosition {
 
 /// A payload that is being built.
 pub struct Payload {
-    pub granularity: Granularity,
+    pub granularity: TransferUnit,
     bytes: Vec<u8>,
     /// The number of bucket entries.
     count: usize,
@@ -58,7 +58,7 @@ pub struct Payload {
 }
 
 impl Payload {
-    pub fn new(reach: Granularity) -> Self {
+    pub fn new(reach: TransferUnit) -> Self {
         Self { granularity: reach, bytes: Vec::new(), count: 0, bytes_max: 0 }
     }
 
@@ -136,7 +136,7 @@ impl Payload {
             let behind = behind.as_ref().filter(|behind| behind.table == id);
             let (mut rows, mut row_count) = (Vec::new(), 0);
             last = self.read_table(layout, bucket, behind, tables.len(), (&mut rows, &mut row_count))?;
-            let keeps_other_rows = behind.is_some() || self.granularity == Granularity::Rows;
+            let keeps_other_rows = behind.is_some() || self.granularity == TransferUnit::Rows;
             write_array_len(&mut tables, if keeps_other_rows { 4 } else { 3 });
             write_uint(&mut tables, id.into());
             write_uint(&mut tables, truncation::last_applied(id));
@@ -169,7 +169,7 @@ impl Payload {
             None => space.iterate(0, IteratorKind::Eq, &bucket_key(bucket))?,
             Some(behind) => space.iterate(0, IteratorKind::Gt, &behind.key)?,
         };
-        let bytes_max = if self.granularity == Granularity::Buckets { WHOLE_BYTES_MAX } else { self.bytes_max };
+        let bytes_max = if self.granularity == TransferUnit::Buckets { WHOLE_BYTES_MAX } else { self.bytes_max };
         loop {
             let start = rows.len();
             if !tuples.copy_next(rows)? {
@@ -183,7 +183,7 @@ impl Payload {
             if self.bytes.len() + others + rows.len() < bytes_max {
                 continue;
             }
-            if self.granularity == Granularity::Buckets {
+            if self.granularity == TransferUnit::Buckets {
                 let mib = WHOLE_BYTES_MAX >> 20;
                 let message = format!("bucket {bucket} exceeds the {mib} MiB that can be sent at once");
                 return Err(Error::new(Code::LimitExceeded, message));

@@ -16,7 +16,7 @@ use crud::Layout;
 use governor::survey::SizeReport;
 use model::{Code, Engine, Error, InstanceName, Result, TableId};
 use sharding::BucketRange;
-use sharding::sizes::{CellEstimates, CellGrid, CellMeasurement, Size};
+use sharding::sizes::{CellEstimates, CellGrid, CellMeasurement, StorageSize};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ pub(super) fn on_change(state: &State) {
     }
 }
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_bucket_sizes(call: &mut Call<'_>) -> Result<()> {
     let [known]: [u64; 1] = decode(call.args())?;
     let sampler = SAMPLER
         .get()
@@ -175,7 +175,7 @@ impl SizeSampler {
         let figures = &mut *self.figures.borrow_mut();
         let passed_s = clock::now_s() - std::mem::replace(&mut figures.counted_s, clock::now_s());
         figures.tally.count_requests(
-            &self.storage.guard.borrow_mut().take_traffic(),
+            &self.storage.guard.borrow_mut().take_request_counts(),
             (passed_s * 1e3).min(SAVE_INTERVAL_MS as f64) as u64,
         );
         let before = std::mem::replace(&mut figures.bytes, (!self.storage.has_unserved_rows()).then_some(row_bytes));
@@ -215,14 +215,15 @@ impl SizeSampler {
     fn measure_next(&self) -> Result<bool> {
         let (tables, grid, (cell, is_unknown)) = {
             let SizeEstimates { tables, tally, .. } = &mut *self.figures.borrow_mut();
-            let Some(due) = (self.is_master() && !tables.is_empty()).then(|| tally.next_due()).flatten() else {
+            let Some(due) = (self.is_master() && !tables.is_empty()).then(|| tally.next_cell_to_measure()).flatten()
+            else {
                 return Ok(false);
             };
             (Rc::clone(tables), tally.grid(), due)
         };
         let BucketRange { first, last } = grid.buckets_of(cell);
         let is_here = |bucket| self.storage.guard.borrow().is_readable(bucket);
-        let (mut size, owned) = (Size::default(), (first..=last).filter(|bucket| is_here(*bucket)).count());
+        let (mut size, owned) = (StorageSize::default(), (first..=last).filter(|bucket| is_here(*bucket)).count());
         for layout in tables.iter() {
             let (mut sweep, mut has_more) = (BucketCursor::new(layout.table.id, BucketRange { first, last }), true);
             let bytes = if is_on_disk(layout) { &mut size.disk } else { &mut size.memory };

@@ -2,7 +2,7 @@
 //! copy.
 
 use super::copy::MoveCopy;
-use super::payload::Granularity;
+use super::payload::TransferUnit;
 use super::stalls::{self, StalledOperation};
 use super::{check_tenure, delete_rows, sweep, throttle, view};
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber};
@@ -94,7 +94,7 @@ impl OutgoingMove {
             && self.closed_until.get().is_some_and(is_late)
         {
             log::info!("move {}: writes resume, the rest of the copy takes too long", self.record.id);
-            copy.rounds.on_reopened();
+            copy.rounds.on_writes_resumed();
             self.reopen();
         }
     }
@@ -137,14 +137,14 @@ impl OutgoingMove {
         self.copy.borrow_mut().collect_changes(tracker, is_closed).inspect_err(|_| _ = self.tracker.take())
     }
 
-    fn serve_pull(self: &Rc<Self>, node: &Node, pull: &PullRequest, reach: Granularity) -> Result<Vec<u8>> {
+    fn serve_pull(self: &Rc<Self>, node: &Node, pull: &PullRequest, reach: TransferUnit) -> Result<Vec<u8>> {
         if let Some((_, error)) =
-            self.refused.borrow().as_ref().filter(|(until, _)| reach == Granularity::Buckets && !until.has_passed())
+            self.refused.borrow().as_ref().filter(|(until, _)| reach == TransferUnit::Buckets && !until.has_passed())
         {
             return Err(error.clone());
         }
         // Missing buckets are an error: the destination would serve them as empty.
-        self.storage.guard.borrow().check_present(self.record.buckets)?;
+        self.storage.guard.borrow().check_no_missing_data(self.record.buckets)?;
         if !self.is_closed() {
             throttle::await_read_budget(node, Deadline::after_ms(WAIT_MS / 10))?;
         }
@@ -267,16 +267,16 @@ fn find(id: MoveId) -> Result<Rc<OutgoingMove>> {
     found.ok_or_else(|| Error::new(Code::NotReady, format!("move {id} is not known on this instance yet")))
 }
 
-/// Takes `[id, pull]`, plus one element for each level of `Granularity`; returns the result of `MoveCopy::serve_pull`.
+/// Takes `[id, pull]`, plus one element for each level of `TransferUnit`; returns the result of `MoveCopy::serve_pull`.
 pub fn serve_pull(node: &'static Node, call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     let elements = reader.array_len()?;
     let id = reader.uint()?;
     let pull: PullRequest = decode(reader.bin()?)?;
     let reach = match elements {
-        _ if elements < 3 || protocol::own_version() < protocol::VERSION_WITH_MULTIPART => Granularity::Buckets,
-        3 => Granularity::Parts,
-        _ => Granularity::Rows,
+        _ if elements < 3 || protocol::own_version() < protocol::VERSION_WITH_MULTIPART => TransferUnit::Buckets,
+        3 => TransferUnit::Parts,
+        _ => TransferUnit::Rows,
     };
     // The destination may have learned of the move first.
     let outgoing = node.wait_for(Deadline::after_ms(WAIT_MS / 10), "the move", |_| find(id).ok())?;

@@ -84,7 +84,7 @@ impl BucketCursor {
         })?;
         for keys in keys.chunks(ROWS_PER_TRANSACTION) {
             let began_ns = clock::precise_ns();
-            write(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
+            write_and_await_replicas(|| keys.iter().try_for_each(|key| Space(self.table).delete(0, key).map(drop)))?;
             // This is background work: leave the CPU to client requests.
             fiber::sleep(((clock::precise_ns() - began_ns) as f64 / 1e9).min(DELETE_PAUSE_S_MAX));
         }
@@ -93,7 +93,7 @@ impl BucketCursor {
 }
 
 /// Runs one transaction and waits for the members in sync, so that they never lag by more than one.
-pub fn write(statements: impl FnOnce() -> Result<()>) -> Result<()> {
+pub fn write_and_await_replicas(statements: impl FnOnce() -> Result<()>) -> Result<()> {
     let transaction = Transaction::begin()?;
     statements()?;
     transaction.commit()?;
@@ -101,7 +101,7 @@ pub fn write(statements: impl FnOnce() -> Result<()>) -> Result<()> {
 }
 
 /// Deletes the matching rows of these buckets on all members in sync. Stops when `is_wanted` returns an error.
-pub fn delete(
+pub fn delete_bucket_rows(
     layouts: &[Arc<Layout>],
     buckets: BucketRange,
     should_delete: impl Fn(&Layout, &[u8]) -> bool,

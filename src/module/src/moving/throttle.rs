@@ -29,7 +29,8 @@ pub fn record_bytes_read(state: &State, bytes: usize) {
     );
     sources.sort();
     sources.dedup();
-    let bytes_per_s = (state.settings.count(Setting::MoveMibPerS) << 20) as f64 / sources.len().max(1) as f64;
+    let bytes_per_s =
+        (state.settings.integer_as_usize(Setting::MoveMibPerS) << 20) as f64 / sources.len().max(1) as f64;
     if bytes_per_s > 0.0 {
         DUE_S.set(DUE_S.get().max(clock::now_s() - BURST_S) + bytes as f64 / bytes_per_s);
     }
@@ -39,7 +40,8 @@ pub fn record_bytes_read(state: &State, bytes: usize) {
 pub fn await_read_budget(node: &Node, deadline: Deadline) -> Result<()> {
     loop {
         let settings = node.state().settings.clone();
-        let left_s = if settings.count(Setting::MoveMibPerS) == 0 { 0.0 } else { DUE_S.get() - clock::now_s() };
+        let left_s =
+            if settings.integer_as_usize(Setting::MoveMibPerS) == 0 { 0.0 } else { DUE_S.get() - clock::now_s() };
         let until = match settings.boolean(Setting::Balance) {
             true if left_s <= 0.0 => return Ok(()),
             _ if deadline.has_passed() || crate::host::fiber::is_cancelled() => {

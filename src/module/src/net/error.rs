@@ -24,11 +24,11 @@ impl CallError {
         CallError { error, status: RequestStatus::NotSent }
     }
 
-    pub fn sent(error: Error) -> CallError {
+    pub fn after_send(error: Error) -> CallError {
         CallError { error, status: RequestStatus::Sent }
     }
 
-    pub fn answered(error: Error) -> CallError {
+    pub fn from_response(error: Error) -> CallError {
         CallError { error, status: RequestStatus::Answered }
     }
 

@@ -229,7 +229,7 @@ impl Link {
         for frame in self.frames.borrow_mut().iter_mut() {
             let error = match outbound.is_unwritten(frame.chunk) {
                 true => CallError::not_sent(cause.clone()),
-                false => CallError::sent(cause.clone()),
+                false => CallError::after_send(cause.clone()),
             };
             for key in frame.content.keys() {
                 if let Some(wait) = waits.get_mut(*key) {
@@ -296,10 +296,10 @@ impl Link {
                         return outcome;
                     }
                 }
-                None => return Err(CallError::sent(Error::internal("a waiting call is no longer registered"))),
+                None => return Err(CallError::after_send(Error::internal("a waiting call is no longer registered"))),
             }
             if fiber::is_cancelled() {
-                return Err(CallError::sent(cancelled()));
+                return Err(CallError::after_send(cancelled()));
             }
             fiber::suspend();
         }
@@ -447,7 +447,7 @@ impl Link {
             match answer {
                 Ok(answer) => self.deliver(request.content, answer),
                 // This affects no other request, and the request may have been executed.
-                Err(error) => self.settle_all(request.content.keys(), &CallError::sent(error)),
+                Err(error) => self.settle_all(request.content.keys(), &CallError::after_send(error)),
             }
             self.notify_capacity();
         }
@@ -487,11 +487,11 @@ impl Link {
                     }
                 }
                 _ => {
-                    self.settle_all(&keys, &CallError::sent(self.malformed_batch_error()));
+                    self.settle_all(&keys, &CallError::after_send(self.malformed_batch_error()));
                 }
             },
             (Content::Batch(keys), ResponseBody::Error(number, text)) => {
-                self.settle_all(&keys, &CallError::answered(from_wire(number, &text)));
+                self.settle_all(&keys, &CallError::from_response(from_wire(number, &text)));
             }
         }
     }
@@ -509,7 +509,7 @@ impl Content {
 fn outcome_of(answer: ResponseBody<'_>) -> Outcome {
     match answer {
         ResponseBody::Values(values) => Ok(values.to_vec()),
-        ResponseBody::Error(number, text) => Err(CallError::answered(from_wire(number, &text))),
+        ResponseBody::Error(number, text) => Err(CallError::from_response(from_wire(number, &text))),
     }
 }
 
@@ -531,7 +531,7 @@ impl ExpiringCalls for Link {
         for wait in self.waits.borrow_mut().iter_mut().filter(|wait| wait.outcome.is_none()) {
             if wait.deadline.has_passed() {
                 let error = Error::new(Code::Timeout, format!("{} did not answer in time", self.address));
-                settle(wait, Err(CallError::sent(error)));
+                settle(wait, Err(CallError::after_send(error)));
             } else {
                 next = next.min(wait.deadline);
             }

@@ -125,7 +125,7 @@ impl Peer {
     /// needed.
     ///
     /// Errors: why there is no connection.
-    pub fn identify(self: &Rc<Self>, deadline: Deadline) -> Result<Option<String>, CallError> {
+    pub fn instance_uuid(self: &Rc<Self>, deadline: Deadline) -> Result<Option<String>, CallError> {
         self.link(deadline).map(|_| self.instance.borrow().clone())
     }
 

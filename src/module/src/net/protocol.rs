@@ -7,7 +7,7 @@ use model::{Code, Result};
 use std::sync::OnceLock;
 
 /// The RPC that returns the end of an instance's Raft log and, as a fourth number, its protocol version.
-pub const LOG_END_PROCEDURE: &str = "picodata.peer.log_end";
+pub const RAFT_LOG_END_RPC: &str = "picodata.peer.log_end";
 /// The first protocol in which requests and slices of buckets may come in parts.
 pub const VERSION_WITH_MULTIPART: u64 = 1;
 /// The first protocol in which the rows of global tables come before the message of Raft's snapshot.
@@ -23,14 +23,14 @@ pub fn own_version() -> u64 {
     *OWN.get_or_init(chosen)
 }
 
-/// Writes the response of `LOG_END_PROCEDURE`.
+/// Writes the response of `RAFT_LOG_END_RPC`.
 pub fn write_log_end(log_end: [u64; 3], out: &mut Vec<u8>) {
     let protocol = Some(own_version()).filter(|own| *own > 0);
     write_array_len(out, log_end.len() + usize::from(protocol.is_some()));
     log_end.into_iter().chain(protocol).for_each(|number| write_uint(out, number));
 }
 
-/// Returns the protocol version from a response to `LOG_END_PROCEDURE`; 0 if the instance reports none.
+/// Returns the protocol version from a response to `RAFT_LOG_END_RPC`; 0 if the instance reports none.
 ///
 /// Errors: the call's, such as `NotReady`.
 pub fn parse_version(answer: Result<Vec<u8>, CallError>) -> Result<u64, CallError> {

@@ -53,7 +53,7 @@ fn announce_to(node: &Node, member: &Address) {
     }
 }
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_announce_start(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
@@ -61,12 +61,12 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     let raft_id = if count > 2 { Some(reader.uint()?) } else { None };
     failpoint::trigger("start.heard");
     if let Some(raft_id) = raft_id.filter(|raft_id| !node.is_expelled(*raft_id)) {
-        node.record_sender(raft_id, &address)?;
+        node.record_sender_address(raft_id, &address)?;
     }
     if is_forwarded {
         connect(node, &address)?;
     } else {
-        connect_and_forward(node, &address, raft_id)?;
+        reconnect_and_notify_leader(node, &address, raft_id)?;
     }
     let mut reply = Vec::new();
     write_nil(&mut reply);
@@ -74,7 +74,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// Reconnects to the instance at `address` and forwards the announcement to the leader, with the Raft id if known.
-pub fn connect_and_forward(node: &Node, address: &str, raft_id: Option<RaftId>) -> Result<()> {
+pub fn reconnect_and_notify_leader(node: &Node, address: &str, raft_id: Option<RaftId>) -> Result<()> {
     connect(node, address)?;
     if let Some(leader) = node.raft.leader().filter(|leader| *leader != node.me.raft_id) {
         // Best effort: if this instance knows no leader or an old one, other members were notified too.

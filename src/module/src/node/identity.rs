@@ -13,7 +13,7 @@ use crate::local::format;
 use crate::net::{Pool, SERVICE_USER, Verifier};
 use crate::node;
 use boot::member::InstanceRecord;
-use boot::{Address, Config, Hello, HelloResponse, Introduction, Member};
+use boot::{Address, Config, HandshakeRequest, Hello, HelloResponse, Member};
 use catalog::op::FORMAT_7;
 use catalog::{Instance, InstanceState};
 use model::msgpack::{Reader, write_array_len, write_bin};
@@ -75,7 +75,7 @@ pub fn is_handshake_enabled() -> bool {
 }
 
 /// Creates a pool that connects only to members of this instance's cluster.
-pub fn pool(config: &Config, own: Member) -> Result<Rc<Pool>> {
+pub fn new_connection_pool(config: &Config, own: Member) -> Result<Rc<Pool>> {
     let client = Client { cluster: config.cluster.clone(), address: config.advertise.clone(), own };
     let verifier = is_handshake_enabled().then(|| Box::new(client) as Box<dyn Verifier>);
     Pool::with_verifier(SERVICE_USER, &config.cluster_secret, verifier)
@@ -95,7 +95,7 @@ impl Verifier for Client {
             name: self.own.name.clone(),
             address: self.address.clone(),
             known: BTreeSet::new(),
-            introduction: Some(Introduction { caller: self.own.clone(), expects }),
+            introduction: Some(HandshakeRequest { caller: self.own.clone(), expects }),
         };
         let mut args = Vec::new();
         write_array_len(&mut args, 1);
@@ -130,7 +130,7 @@ fn names_of(is_wanted: impl Fn(&Instance) -> bool) -> BTreeSet<String> {
 /// Checks a member's introduction and returns this instance's identity.
 ///
 /// Errors: `ForeignCluster`, `NameTaken`; `NotReady`.
-pub fn accept(hello: &Hello, caller: &Member) -> Result<HelloResponse> {
+pub fn accept_handshake(hello: &Hello, caller: &Member) -> Result<HelloResponse> {
     let (own, state) = (local_member()?, node::get().ok().map(node::Node::state));
     let record = state.as_ref().and_then(|state| state.topology.instances.get(&caller.name.as_str().into()));
     let record = record.map(|record| InstanceRecord {
@@ -149,12 +149,12 @@ pub fn accept(hello: &Hello, caller: &Member) -> Result<HelloResponse> {
 }
 
 /// Allows all further RPCs on the running fiber's connection.
-pub fn mark_accepted() {
+pub fn mark_connection_accepted() {
     ACCEPTED.with_borrow_mut(|accepted| accepted.extend(session::socket().map(|socket| (socket, session::id()))));
 }
 
 /// Errors: `NotReady` on a connection whose caller had to introduce itself and has not.
-pub fn check_accepted(session: &Session) -> Result<()> {
+pub fn check_connection_accepted(session: &Session) -> Result<()> {
     let session_at = |socket| ACCEPTED.with_borrow(|accepted| accepted.get(&socket).copied());
     if session::socket().and_then(session_at) == Some(session::id()) || session.user() == ADMIN_UID {
         return Ok(());

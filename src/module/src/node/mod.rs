@@ -141,7 +141,7 @@ impl Node {
 
     /// Records the address that a Raft message came from. A voter that has moved gets its replies there: without its
     /// vote there may be no leader to record the new address.
-    pub fn record_sender(&self, raft_id: RaftId, address: &str) -> Result<()> {
+    pub fn record_sender_address(&self, raft_id: RaftId, address: &str) -> Result<()> {
         let state = self.state();
         let recorded = state.topology.instance_by_raft_id(raft_id).map(|instance| &instance.address);
         let mut senders = self.senders.borrow_mut();
@@ -194,11 +194,17 @@ impl Node {
 
     /// Calls an RPC on an instance, which may be this one, and discards the result. Errors: `NoSuchInstance`, and the
     /// RPC's.
-    pub fn invoke(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<()> {
+    pub fn request_discarding_result(
+        &self,
+        name: &InstanceName,
+        rpc: &'static str,
+        args: &[u8],
+        deadline: Deadline,
+    ) -> Result<()> {
         self.request(name, rpc, args, deadline).map(drop)
     }
 
-    /// Like `invoke`, but returns the result.
+    /// Like `request_discarding_result`, but returns the result.
     pub fn request(&self, name: &InstanceName, rpc: &'static str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>> {
         if *name == self.me.name {
             let endpoint = endpoint::find(rpc).ok_or_else(|| endpoint::not_registered_error(rpc))?;
@@ -211,7 +217,7 @@ impl Node {
     ///
     /// Errors: `NoLeader` when none appears within the time that an election may take; `Storage`.
     pub fn catch_up(&self, deadline: Deadline) -> Result<()> {
-        self.raft.catch_up(deadline.min(self.raft.leader_deadline()))
+        self.raft.catch_up(deadline.min(self.raft.leader_wait_deadline()))
     }
 
     /// Proposes a change through the current leader and waits until it is applied here. Waits for a leader only as long
@@ -221,9 +227,9 @@ impl Node {
     pub fn propose(&self, op: Op, deadline: Deadline) -> Result<crate::node::propose::ProposalResult> {
         crate::node::propose::propose(
             self,
-            &Entry::guarded(op, propose::guard()),
+            &Entry::guarded(op, propose::current_cas_guard()),
             deadline,
-            deadline.min(self.raft.leader_deadline()),
+            deadline.min(self.raft.leader_wait_deadline()),
         )
     }
 }

@@ -19,7 +19,7 @@ const LAGS_TTL_S: f64 = 2.0;
 
 /// An instance's report of its own progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Progress {
+pub struct ProgressReport {
     /// The index of the last applied entry.
     pub applied: u64,
     /// The error that keeps the instance from making progress.
@@ -29,7 +29,7 @@ pub struct Progress {
     pub full: bool,
     /// The picodata build that the instance runs; None if that build is too old to report it.
     #[serde(default)]
-    pub build: Option<Build>,
+    pub build: Option<BuildInfo>,
     #[serde(default)]
     pub schema: Option<SchemaInspection>,
     /// Its `memtx_memory`.
@@ -45,13 +45,13 @@ pub struct Progress {
 
 /// The picodata build that an instance runs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Build {
+pub struct BuildInfo {
     pub version: String,
     /// The newest storage format that this build can read.
     pub reads: Format,
 }
 
-impl Build {
+impl BuildInfo {
     pub fn current() -> Self {
         Self { version: env!("CARGO_PKG_VERSION").to_owned(), reads: format::newest_readable() }
     }
@@ -65,7 +65,7 @@ pub struct Lag {
     pub error: Option<String>,
     /// Its build; None if unknown, or if all instances run the same build.
     #[serde(default)]
-    pub build: Option<Build>,
+    pub build: Option<BuildInfo>,
     #[serde(default)]
     pub schema: Option<SchemaInspection>,
     /// Whether the instance has no memory for writes as a master, or for its master's rows as a replica.
@@ -110,25 +110,25 @@ pub fn lag(node: &Node, name: &InstanceName) -> Lag {
     });
     if *name != node.me.name {
         let reported = reported.unwrap_or_default();
-        let build = reported.build.clone().or_else(|| reported.entries.map(|_| Build::current()));
+        let build = reported.build.clone().or_else(|| reported.entries.map(|_| BuildInfo::current()));
         return Lag { build, ..reported };
     }
-    let Progress { applied, error, build, schema, lacks_memory, missing_buckets, .. } = progress(node);
+    let ProgressReport { applied, error, build, schema, lacks_memory, missing_buckets, .. } = progress(node);
     let known = || node.raft.status().commit.saturating_sub(applied);
     let entries = reported.map_or_else(|| Some(known()), |reported| reported.entries);
     Lag { entries, error, build, schema, lacks_memory, missing_buckets }
 }
 
 /// Returns this instance's own progress.
-pub fn progress(node: &Node) -> Progress {
-    Progress {
+pub fn progress(node: &Node) -> ProgressReport {
+    ProgressReport {
         applied: node.raft.applied(),
         error: error(node),
         full: disk_full::is_full(),
         memory_bytes: Some(node.config.memtx_memory_bytes),
         lacks_memory: memory::is_full() || !node.status.lacks_memory_until.get().has_passed(),
         missing_buckets: node.status.missing_buckets.get(),
-        build: Some(Build::current()),
+        build: Some(BuildInfo::current()),
         schema: node.status.inspection.borrow().clone(),
     }
 }
@@ -144,7 +144,7 @@ fn error(node: &Node) -> Option<String> {
     if still_s >= SLOW_S {
         return Some(format!("it has been stuck at the entry after {} for {still_s:.0} s", node.raft.applied()));
     }
-    let (table, waited_s) = node.raft.oldest_deferred().filter(|(_, waited_s)| *waited_s >= SLOW_S)?;
+    let (table, waited_s) = node.raft.oldest_deferred_write().filter(|(_, waited_s)| *waited_s >= SLOW_S)?;
     let state = node.state();
     let name = state.schema.table_by_id(table).map_or_else(|| table.to_string(), |table| format!("\"{}\"", table.name));
     let cause = "for its definition, which comes from the replicaset's master, or for memory";
@@ -153,22 +153,28 @@ fn error(node: &Node) -> Option<String> {
 
 /// The leader's record of an instance's last progress report.
 #[derive(Debug, Default)]
-pub struct LastProgress {
-    progress: Progress,
+pub struct LastProgressReport {
+    progress: ProgressReport,
     /// The number of committed Raft entries that the instance had not applied at its last report.
     entries: u64,
     /// The time since which the instance has lagged without applying any Raft entry.
     since_s: f64,
 }
 
-impl LastProgress {
+impl LastProgressReport {
     /// Records a new report; `commit` is the leader's commit index.
-    pub fn next(before: Option<&LastProgress>, progress: Progress, commit: u64, now_s: f64) -> LastProgress {
+    pub fn from_report(
+        before: Option<&LastProgressReport>,
+        progress: ProgressReport,
+        commit: u64,
+        now_s: f64,
+    ) -> LastProgressReport {
         let entries = commit.saturating_sub(progress.applied);
-        let is_stuck =
-            |before: &&LastProgress| entries > 0 && before.entries > 0 && before.progress.applied == progress.applied;
+        let is_stuck = |before: &&LastProgressReport| {
+            entries > 0 && before.entries > 0 && before.progress.applied == progress.applied
+        };
         let since_s = before.filter(is_stuck).map_or(now_s, |before| before.since_s);
-        LastProgress { progress, entries, since_s }
+        LastProgressReport { progress, entries, since_s }
     }
 
     /// Computes the lag. `is_silent` means that the instance has not responded since its last report.
@@ -180,11 +186,11 @@ impl LastProgress {
         let stuck_message = || format!("it has applied no entries after {} for {still_s:.0} s", self.progress.applied);
         let error = self.progress.error.clone();
         let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stuck_message));
-        let Progress { schema, lacks_memory, missing_buckets, .. } = self.progress.clone();
+        let ProgressReport { schema, lacks_memory, missing_buckets, .. } = self.progress.clone();
         Lag { entries: Some(self.entries), error, build: None, schema, lacks_memory, missing_buckets }
     }
 
-    pub fn build(&self) -> Option<&Build> {
+    pub fn build_info(&self) -> Option<&BuildInfo> {
         self.progress.build.as_ref()
     }
 }

@@ -7,7 +7,7 @@ use crate::net::RequestStatus;
 use crate::node::raft::disk::check_size;
 use crate::node::{self, Node, progress};
 use boot::Address;
-use catalog::{Entry, Guard, Instance, InstanceState, Op};
+use catalog::{CasGuard, Entry, Instance, InstanceState, Op};
 use model::msgpack::{Reader, write_array_len, write_bin, write_double};
 use model::{Code, Error, Format, Result};
 use serde::{Deserialize, Serialize};
@@ -41,18 +41,18 @@ pub struct ProposalResult {
 
 thread_local! {
     /// The precondition attached to each fiber's Raft proposals, by fiber id.
-    static GUARDS: RefCell<BTreeMap<usize, Guard>> = const { RefCell::new(BTreeMap::new()) };
+    static GUARDS: RefCell<BTreeMap<usize, CasGuard>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Runs `work` so that whatever it proposes has this guard.
-pub fn with_guard<T>(guard: Option<Guard>, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn with_cas_guard<T>(guard: Option<CasGuard>, work: impl FnOnce() -> Result<T>) -> Result<T> {
     GUARDS.with_borrow_mut(|guards| guards.extend(guard.map(|guard| (fiber::id(), guard))));
     let result = catch_panic(work);
     GUARDS.with_borrow_mut(|guards| guards.remove(&fiber::id()));
     result
 }
 
-pub(super) fn guard() -> Guard {
+pub(super) fn current_cas_guard() -> CasGuard {
     GUARDS.with_borrow(|guards| guards.get(&fiber::id()).cloned().unwrap_or_default())
 }
 
@@ -185,7 +185,7 @@ pub fn propose_as_leader(node: &Node, entry: Vec<u8>, deadline: Deadline) -> Res
 }
 
 /// The handler on the leader: takes `[entry, seconds]`, returns a `ProposalResult`.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_proposal(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     if reader.array_len()? != 2 {
         return Err(Error::new(Code::Argument, "propose takes a Raft entry and a timeout in seconds"));

@@ -11,7 +11,7 @@ use model::{Code, Engine, Error, InstanceName, Result, RoleId, SchemaChange, Tab
 use std::time::Duration;
 
 pub const CATCH_UP_RPC: &str = "picodata.peer.catch_up";
-pub const APPLIED_RPC: &str = "picodata.peer.schema_applied";
+pub const SCHEMA_APPLIED_RPC: &str = "picodata.peer.schema_applied";
 
 /// How long to wait for an instance to apply the change before rechecking that it is still online.
 const ROUND_MS: u64 = 1_000;
@@ -28,7 +28,7 @@ const FIBERS_MAX: usize = 32;
 ///
 /// Errors: the catalog's rejections; `SchemaAborted` with the reason; `Timeout` before anything was proposed; `Unknown`
 /// when the deadline passed after that.
-pub fn change(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
+pub fn propose_and_wait(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()> {
     for part in change.parts() {
         check_engine(part)?;
         catalog::system::check_names(part)?;
@@ -57,7 +57,7 @@ fn carry_out(change: SchemaChange, by: RoleId, deadline: Deadline) -> Result<()>
     };
     failpoint::trigger("schema.finished");
     let everywhere = ClusterWait {
-        rpc: if is_batch { APPLIED_RPC } else { CATCH_UP_RPC },
+        rpc: if is_batch { SCHEMA_APPLIED_RPC } else { CATCH_UP_RPC },
         what: "the schema change",
         includes: Instance::is_online,
         local: if is_batch { wait_reconciled } else { wait_applied },
@@ -110,7 +110,7 @@ fn prepare(node: &Node, change: SchemaChange, by: RoleId, deadline: Deadline) ->
 fn timeout_ms(node: &Node, deadline: Deadline) -> u64 {
     const MARGIN: f64 = 0.8;
     let left_ms = (deadline.left_s() * 1e3 * MARGIN) as u64;
-    left_ms.min(node.state().settings.count(Setting::SchemaTimeoutS) as u64 * 1_000).max(1)
+    left_ms.min(node.state().settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1_000).max(1)
 }
 
 /// A function that waits until the log entry with the given index has had some effect on this instance.
@@ -195,7 +195,7 @@ pub fn serve_catch_up(call: &mut Call<'_>) -> Result<()> {
 
 /// `picodata.peer.schema_applied(index, seconds)`: waits until this instance has applied the Raft entry and, on a
 /// master, updated its spaces.
-pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_wait_schema_applied(call: &mut Call<'_>) -> Result<()> {
     serve_wait(call, wait_reconciled)
 }
 

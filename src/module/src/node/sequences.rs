@@ -103,7 +103,7 @@ fn lease(sequence: &Sequence, missing: usize, deadline: Deadline) -> Result<Leas
             .get(&sequence.id)
             .ok_or_else(|| Error::new(Code::SchemaChanged, "the sequence was dropped while a statement used it"))?;
         let from = running.next.ok_or_else(|| sequence_exhausted(&running.sequence))?;
-        let (count, _) = running.sequence.range(from, wanted);
+        let (count, _) = running.sequence.available_values(from, wanted);
         match node.propose(Op::SequenceLease { id: sequence.id, from, count }, deadline) {
             Ok(_) => return Ok(Lease { from, count }),
             Err(error) if error.code == Code::Conflict && !deadline.has_passed() => {

@@ -8,7 +8,7 @@ use model::{Result, TableId};
 
 pub const TABLE_EXISTS_RPC: &str = "picodata.peer.table_exists";
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_table_exists(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     reader.array_len()?;

@@ -166,7 +166,7 @@ pub fn state_after(state: &State, op: Op) -> Result<State> {
     after.apply(state.index + 1, &Entry::new(op)).into_result().map(|_| after)
 }
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_placement_plan(call: &mut Call<'_>) -> Result<()> {
     let [op]: [Option<Op>; 1] = decode(call.args())?;
     let (node, planner) = (node::get()?, PLANNER.with_borrow(Weak::upgrade).ok_or_else(no_leader)?);
     planner.collect_size_reports(SurveyReason::OnDemand);

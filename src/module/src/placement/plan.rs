@@ -57,7 +57,8 @@ impl Plan {
         warnings.extend(plan.overflow.iter().map(|(name, bytes)| {
             format!("warning: {} will stay on {name}: the others have no memory left for moves", mib(*bytes))
         }));
-        let limit = Some((after.settings.count(Setting::MoveMibPerS) as u64) << 20).filter(|limit| *limit > 0);
+        let limit =
+            Some((after.settings.integer_as_usize(Setting::MoveMibPerS) as u64) << 20).filter(|limit| *limit > 0);
         let speed = measured.unwrap_or(BYTES_PER_S).min(limit.unwrap_or(u64::MAX));
         let bytes: u64 = plan.moves.iter().map(|shipment| shipment.bytes).sum();
         let line = |ExpectedMove { from, to, buckets, bytes }: &ExpectedMove| {

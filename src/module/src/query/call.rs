@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// `call(table, key, 'read'|'write', name, args[, opts])`. A procedure is routed by its own definition, so the key is
 /// ignored for it. Only `admin` may call Lua functions.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_routed_function_call(call: &mut Call<'_>) -> Result<()> {
     let session = call.session();
     let mut args = Args::new(call.name(), call.args())?;
     for _ in 0..3 {

@@ -176,7 +176,7 @@ fn counts_at(owner: &ReplicasetName, tier: &TierName, deadline: Deadline) -> Res
 
 /// `picodata.peer.row_counts(tier)`: `[[table id, rows], ...]` of the tier's tables, as this instance estimates them
 /// from its own rows; nothing when it has no bucket of the tier.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_row_counts(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let tier: TierName = reader.str()?.into();

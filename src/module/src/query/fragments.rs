@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 pub const FRAGMENT_RPC: &str = "picodata.peer.fragment";
-pub const NEXT_RPC: &str = "picodata.peer.fragment_next";
+pub const NEXT_FRAMES_RPC: &str = "picodata.peer.fragment_next";
 pub const CANCEL_RPC: &str = "picodata.peer.fragment_cancel";
 
 /// The size at which a response takes no more frames.
@@ -67,17 +67,17 @@ fn fragments<T>(f: impl FnOnce(&mut HashMap<Key, Fragment>) -> T) -> T {
 }
 
 /// The number of fragments that this instance is running for other instances.
-pub fn count() -> usize {
+pub fn running_count() -> usize {
     fragments(|fragments| fragments.len())
 }
 
 /// Returns the keys of the fragments that this instance is running for other instances.
-pub fn keys() -> Vec<QueryKey> {
+pub fn running_query_keys() -> Vec<QueryKey> {
     fragments(|fragments| fragments.keys().cloned().collect())
 }
 
 /// Whether the fragment is still running: not fully read, cancelled or timed out.
-pub fn is_known(key: &Key) -> bool {
+pub fn is_fragment_running(key: &Key) -> bool {
     fragments(|fragments| fragments.contains_key(key))
 }
 
@@ -122,7 +122,7 @@ fn key_args(key: &Key) -> Vec<u8> {
 }
 
 pub(super) fn master_of(replicaset: &ReplicasetName) -> Result<Recipient> {
-    router::outage::check(replicaset)?;
+    router::outage::check_not_down_too_long(replicaset)?;
     let state = node::get()?.state();
     let record = state.topology.replicaset(replicaset)?;
     let master = record
@@ -174,7 +174,7 @@ fn call_error(address: &Recipient, error: CallError) -> Error {
 impl FragmentFrames for RemoteFrames {
     async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while self.ready.is_empty() && !self.is_over {
-            self.fetch(NEXT_RPC, key_args(&self.key)).await?;
+            self.fetch(NEXT_FRAMES_RPC, key_args(&self.key)).await?;
         }
         Ok(self.ready.pop_front())
     }
@@ -198,7 +198,7 @@ impl Drop for RemoteFrames {
 }
 
 /// `picodata.peer.fragment(router, number, request, seconds)`: returns `[is over, [frame, ...]]`.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let key = read_key(&mut reader)?;
@@ -227,7 +227,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// `picodata.peer.fragment_next(router, number)`: the next frames, in the same form.
-pub fn serve_next(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_next_frames(call: &mut Call<'_>) -> Result<()> {
     let key = argument(call)?;
     let (abort, registration) = AbortHandle::new_pair();
     let frames = fragments(|fragments| {

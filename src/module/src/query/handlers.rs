@@ -99,7 +99,7 @@ impl ProcedureCall {
             Value::Array(arguments).write_external(&mut args);
             return Ok(Self::Lua { routine, args, role });
         }
-        let procedure = scripts::compiled(&routine, schema)?;
+        let procedure = scripts::compiled_procedure(&routine, schema)?;
         let script = procedure.script.as_ref().ok_or_else(|| {
             Error::new(
                 Code::Unsupported,

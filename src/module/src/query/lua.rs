@@ -109,7 +109,7 @@ fn target_bucket(routine: &Routine, values: &[Value]) -> Result<Option<(TableId,
 }
 
 /// `picodata.peer.lua(definitions, name, role, bucket or nil, arguments[, milliseconds, client or nil])`
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_peer_procedure_call(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let reply = execute(&args)?;
     call.reply(&reply)

@@ -52,7 +52,7 @@ fn start(body: impl FnOnce() + 'static) -> Result<FiberHandle> {
 /// Runs a procedure for a worker thread. Dropping the future cancels it.
 ///
 /// Errors: the body's; `LimitExceeded`; `NotReady` during shutdown.
-pub async fn run<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+pub async fn run_for_worker_thread<T: Send + 'static>(body: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     struct CancelOnDrop(u64);
     impl Drop for CancelOnDrop {
         fn drop(&mut self) {

@@ -34,15 +34,15 @@ use crate::router;
 use arguments::Arguments;
 use catalog::{Setting, State};
 use cluster::ClusterAdapter;
-pub use cluster::ExactlyOnce;
+pub use cluster::MigrationStatementGuard;
 use model::msgpack::Reader;
 use model::{Code, Error, Result, Value};
 use running::{RunningQuery, interrupted_statement_error};
 use sql::cluster::Cluster;
 use sql::engine::Engine;
-use sql::front::bridge::{LimitedEngine, QueryLimits};
+use sql::front::bridge::{EngineWithLimits, QueryLimits};
 use sql::front::parse::secrets;
-use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, is_simple, parse};
+use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, can_parse_on_small_stack, parse};
 use sql::result::StatementResult;
 use sql::stop::StopFlag;
 use std::cell::RefCell;
@@ -73,7 +73,7 @@ impl Sql {
             let engine = Arc::new(Engine::new(POOL_BYTES));
             let bounds = Arc::new(QueryLimits::new(0, 0, 0));
             apply_limits(&bounds, &node.state());
-            let queries = LimitedEngine { engine: Arc::clone(&engine), limits: Arc::clone(&bounds) };
+            let queries = EngineWithLimits { engine: Arc::clone(&engine), limits: Arc::clone(&bounds) };
             // The settings limit the size of results, so the executor's own limit is disabled.
             let limits = Limits { result_rows_max: usize::MAX, ..Limits::default() };
             let executor = Executor::new(Arc::new(queries), limits);
@@ -98,13 +98,13 @@ pub fn on_change(node: &Node, state: &Arc<State>) {
 
 fn apply_limits(bounds: &QueryLimits, state: &State) {
     let settings = &state.settings;
-    bounds.rows_max.store(settings.count(Setting::SqlRowsMax), Ordering::Relaxed);
-    bounds.memory_bytes_max.store(settings.count(Setting::SqlMemoryMaxMb) << 20, Ordering::Relaxed);
-    bounds.slots.resize(settings.count(Setting::SqlConcurrentMax));
+    bounds.rows_max.store(settings.integer_as_usize(Setting::SqlRowsMax), Ordering::Relaxed);
+    bounds.memory_bytes_max.store(settings.integer_as_usize(Setting::SqlMemoryMaxMb) << 20, Ordering::Relaxed);
+    bounds.slots.resize(settings.integer_as_usize(Setting::SqlConcurrentMax));
 }
 
 /// `picodata.sql(text[, params[, opts]])`.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_sql(call: &mut Call<'_>) -> Result<()> {
     let result = execute_call(call)?;
     call.reply(&result.into_map())
 }
@@ -137,7 +137,7 @@ pub fn run_internal(
     session: &Session,
     text: &str,
     params: &[u8],
-    once: Option<ExactlyOnce>,
+    once: Option<MigrationStatementGuard>,
 ) -> Result<StatementResult> {
     run_on_threads(Sql::get()?, session, text, params, ClusterAdapter::internal(once), deadline_of(session))
 }
@@ -145,7 +145,8 @@ pub fn run_internal(
 /// The deadline of a statement that begins now.
 fn deadline_of(session: &Session) -> Deadline {
     Deadline::after(session.settings().timeout.unwrap_or_else(|| {
-        let seconds = schema::current().map_or(60, |schema| schema.state.settings.count(Setting::SqlTimeoutS) as u64);
+        let seconds =
+            schema::current().map_or(60, |schema| schema.state.settings.integer_as_usize(Setting::SqlTimeoutS) as u64);
         Duration::from_secs(seconds)
     }))
 }
@@ -174,7 +175,7 @@ fn point_plan(text: &str, version: u64) -> Option<Arc<Option<PointPlan>>> {
     if let Some(known) = STATEMENTS.with_borrow_mut(|statements| statements.get(text, version).cloned()) {
         return Some(known);
     }
-    if !is_simple(text) {
+    if !can_parse_on_small_stack(text) {
         return None;
     }
     let schema = schema::current().filter(|schema| schema.state.schema.version == version)?;

@@ -4,7 +4,7 @@
 use crate::host::Deadline;
 use crate::router::execute::Request;
 use crate::router::scatter::{EncodedRows, RowFailure};
-use crate::router::{self, Snapshot, TableRoute};
+use crate::router::{self, RoutingSnapshot, TableRoute};
 use crud::report::WriteReport;
 use crud::wire::{OnRowError, OpKind};
 use model::msgpack::Reader;
@@ -45,7 +45,7 @@ pub fn rights(plan: &PointPlan) -> Rights {
 /// Errors: as crud's functions.
 pub fn execute(
     plan: &PointPlan,
-    snapshot: &Snapshot,
+    snapshot: &RoutingSnapshot,
     params: &[u8],
     deadline: Deadline,
 ) -> Result<Option<StatementResult>> {
@@ -175,12 +175,12 @@ fn insert_many(verb: OpKind, route: &TableRoute, deadline: Deadline, bound: &Bou
         rows.spans.push((start..rows.bytes.len(), bucket));
     }
     let router = router::get()?;
-    router.check_rows(route, &rows, deadline)?;
+    router.check_row_sizes(route, &rows, deadline)?;
     let failures = router.write_rows(rows, deadline);
     if failures.is_empty() {
         return Ok(bound.len() as u64);
     }
-    let owner = |at: usize| route.target(bound.item(at).1).map(|target| &target.replicaset);
+    let owner = |at: usize| route.bucket_owner(bound.item(at).1).map(|target| &target.replicaset);
     let mut report = WriteReport::default();
     for at in (0..bound.len()).filter(|at| failures.iter().all(|failure| failure.position != *at)) {
         owner(at).into_iter().for_each(|replicaset| report.record_success(replicaset, 1));

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Instant, SystemTime};
 use tokio::task::AbortHandle;
 
-pub const END_RPC: &str = "picodata.peer.moment_end";
+pub const END_READ_VIEW_RPC: &str = "picodata.peer.moment_end";
 
 /// The timeout for telling a storage that a query has ended.
 const END_TIMEOUT_MS: u64 = 1_000;
@@ -105,7 +105,7 @@ pub fn end_everywhere(key: &QueryKey, replicasets: Vec<ReplicasetName>) {
             for replicaset in replicasets {
                 // If the call is lost, the storage ends the read view at the query's deadline.
                 let _ = super::fragments::master_of(&replicaset)
-                    .map(|address| node.call(&address, END_RPC, &args, Deadline::after_ms(END_TIMEOUT_MS)));
+                    .map(|address| node.call(&address, END_READ_VIEW_RPC, &args, Deadline::after_ms(END_TIMEOUT_MS)));
             }
         };
         let _ = fiber::spawn("pico_moment_end", notify);

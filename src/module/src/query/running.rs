@@ -223,11 +223,11 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
     write_str(&mut out, "name");
     write_str(&mut out, name);
     let numbers = [
-        ("fragments", fragments::count()),
-        ("scans", scans::count()),
+        ("fragments", fragments::running_count()),
+        ("scans", scans::open_count()),
         ("moments", read_views::count()),
         ("memory_bytes", Sql::get()?.engine.memory_bytes()),
-        ("columnar_bytes", columns::bytes()),
+        ("columnar_bytes", columns::cached_bytes()),
     ];
     for (name, number) in numbers {
         write_str(&mut out, name);

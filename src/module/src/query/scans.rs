@@ -36,7 +36,7 @@ pub async fn open(request: ScanRequest, view: Arc<cluster::ReadView>) -> Result<
 }
 
 /// How many scans are open here.
-pub fn count() -> usize {
+pub fn open_count() -> usize {
     CURSORS.with_borrow(HashMap::len)
 }
 

@@ -135,7 +135,7 @@ impl Schema for CatalogSchema {
 
     fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
         let by = self.caller();
-        Ok(Arc::new(Self { state: Arc::new(self.state.after_change(by.role, change)?), ..self.visible_to(&by) }))
+        Ok(Arc::new(Self { state: Arc::new(self.state.with_change_applied(by.role, change)?), ..self.visible_to(&by) }))
     }
 
     fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
@@ -199,7 +199,7 @@ impl Schema for CatalogSchema {
     }
 
     fn password_length_min(&self) -> usize {
-        self.state.settings.count(Setting::PasswordLengthMin)
+        self.state.settings.integer_as_usize(Setting::PasswordLengthMin)
     }
 
     fn row_count(&self, table: TableId) -> Option<u64> {

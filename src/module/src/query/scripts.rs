@@ -48,7 +48,7 @@ fn run_at_rows(
     input: &ScriptInput,
     deadline: Deadline,
 ) -> Result<StatementResult> {
-    let procedure = compiled(routine, schema_at_version(definitions)?)?;
+    let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
     let (script, mut search) = (script_of(&procedure)?, OwnerSearch::default());
     let local_result = script.run(input, &mut search);
     let Some(place) = search.found else { return local_result };
@@ -87,7 +87,7 @@ pub(super) fn routine_of(schema: &CatalogSchema, name: &str) -> Result<Arc<Routi
 }
 
 /// Returns the procedure compiled for this schema. Yields if it must be compiled first.
-pub(super) fn compiled(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
+pub(super) fn compiled_procedure(routine: &Arc<Routine>, schema: Arc<CatalogSchema>) -> Result<Arc<Procedure>> {
     let sql = Sql::get()?;
     let is_named = routine.id != 0;
     let known = if is_named { sql.executor.cached_procedure(&routine.name, schema.state.version) } else { None };
@@ -157,7 +157,7 @@ impl ScriptStorage for MasterSite<'_, '_> {
 
 /// `picodata.peer.script(definitions, name, routine or nil, ...)`, where the rest is the call's encoded inputs.
 /// Returns the result in the form of `picodata.sql`.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_run_script(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let reply = execute(&args)?;
     call.reply(&reply)
@@ -172,7 +172,7 @@ fn execute(args: &[u8]) -> Result<Vec<u8>> {
         false => Arc::new(decode::<Routine>(reader.bin()?)?),
         true => routine_of(&schema, name)?,
     };
-    let procedure = compiled(&routine, schema)?;
+    let procedure = compiled_procedure(&routine, schema)?;
     let script = script_of(&procedure)?;
     let input = script.read_input(&mut reader)?;
     let mut out = Vec::new();

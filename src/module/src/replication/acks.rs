@@ -85,39 +85,39 @@ fn commits() -> Result<&'static Commits> {
 }
 
 /// Marks a commit as possibly not yet in the WAL, until dropped.
-pub struct CommitGuard {
+pub struct InFlightCommitGuard {
     commits: &'static Commits,
     number: u64,
 }
 
 /// Registers a commit. Errors: `Storage` when there is no memory.
-pub fn begin_commit() -> Result<CommitGuard> {
+pub fn begin_commit() -> Result<InFlightCommitGuard> {
     let commits = commits()?;
     let number = commits.last.get() + 1;
     commits.last.set(number);
     commits.in_flight.borrow_mut().insert(number);
-    Ok(CommitGuard { commits, number })
+    Ok(InFlightCommitGuard { commits, number })
 }
 
 /// A guard that counts a user's function as running until dropped, because the function may commit transactions.
-pub struct FunctionGuard {
+pub struct RunningUserFunctionGuard {
     commits: &'static Commits,
 }
 
 /// Registers a function that may commit. Errors: `Storage` when there is no memory.
-pub fn begin_function() -> Result<FunctionGuard> {
+pub fn register_running_function() -> Result<RunningUserFunctionGuard> {
     let commits = commits()?;
     commits.functions.set(commits.functions.get() + 1);
-    Ok(FunctionGuard { commits })
+    Ok(RunningUserFunctionGuard { commits })
 }
 
-impl Drop for FunctionGuard {
+impl Drop for RunningUserFunctionGuard {
     fn drop(&mut self) {
         self.commits.functions.set(self.commits.functions.get() - 1);
     }
 }
 
-impl Drop for CommitGuard {
+impl Drop for InFlightCommitGuard {
     fn drop(&mut self) {
         self.commits.in_flight.borrow_mut().remove(&self.number);
         if self.commits.awaited.get() > 0 {
@@ -142,7 +142,7 @@ pub fn await_visible_rows_replicated() -> Result<()> {
     }
     if commits.functions.get() > 0 {
         // Commits of running user functions are not tracked, so write a barrier row, which reaches the WAL after them.
-        notes::write_number(notes::BARRIER_KEY, 0)?;
+        notes::write_number(notes::WAL_BARRIER_KEY, 0)?;
     }
     wait(false).map_err(|error| match error.code {
         Code::Unknown => Error::new(
@@ -170,7 +170,7 @@ fn acks() -> &'static Acks {
 /// Updates the members to wait for after a catalog change.
 pub fn on_change(node: &'static Node, state: &State) {
     let acks = acks();
-    acks.timeout_ms.set(state.settings.count(Setting::AckTimeoutMs) as u64);
+    acks.timeout_ms.set(state.settings.integer_as_usize(Setting::AckTimeoutMs) as u64);
     let Some(me) = state.topology.instances.get(&node.me.name) else { return };
     let Some(replicaset) = state.topology.replicasets.get(&me.replicaset) else { return };
     let numbers = ReplicaIds::read();
@@ -251,7 +251,7 @@ pub fn force_position_reports(term: u64) {
         return;
     }
     let nudged = fiber::spawn("pico_nudge", move || {
-        if let Err(error) = notes::begin_term(term) {
+        if let Err(error) = notes::write_master_term_marker(term) {
             log::warn!("replication: cannot write the row that makes followers report: {error}");
         }
     });

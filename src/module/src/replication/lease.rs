@@ -24,7 +24,7 @@ pub fn is_valid() -> bool {
 /// Returns the number of master leases that this process has begun. A change means that it was without a lease in
 /// between.
 #[inline]
-pub fn generation() -> u64 {
+pub fn acquisition_count() -> u64 {
     LEASE_COUNT.get()
 }
 

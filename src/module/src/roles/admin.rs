@@ -1,7 +1,7 @@
 //! `picodata.role.deploy`, `configure`, `rollback` and `drop`. Each returns when all online instances have applied the
 //! change.
 
-use super::loaded::{KIND, LoadedRole};
+use super::loaded::{LoadedRole, SANDBOX_KIND};
 use super::package::Package;
 use super::{migrate, status};
 use crate::host::lua::sandbox;
@@ -76,7 +76,7 @@ fn inspect(release: &Release, package: &Package, check: fn(&LoadedRole) -> Resul
         loaded.unload();
         (validated, offers)
     });
-    sandbox::release_ports(KIND, &release.manifest.name);
+    sandbox::release_ports(SANDBOX_KIND, &release.manifest.name);
     let (validated, offers) = inspected.map_err(|error| match error.code {
         Code::Syntax | Code::Config => error,
         _ => Error { code: Code::RoleFailed, ..error.with_subject("init.lua") },
@@ -151,7 +151,7 @@ pub fn serve_configure(call: &mut Call<'_>) -> Result<()> {
     }
     let configure = |from: &Config, to: &Config| {
         let change = RoleChange::Configure { before: from.clone(), config: to.clone() };
-        super::change(ProgramChange::Role { name: name.into(), change }, deadline)?;
+        super::propose_and_await_change(ProgramChange::Role { name: name.into(), change }, deadline)?;
         // Catch up, to see the errors that other instances have reported meanwhile.
         node.catch_up(deadline)
     };
@@ -182,7 +182,7 @@ pub fn serve_drop(call: &mut Call<'_>) -> Result<()> {
         check_no_tasks(call.session(), name)?;
     }
     let change = RoleChange::Drop { forgets_migrations: options.flag("forget_migrations")?.unwrap_or(false) };
-    super::change(ProgramChange::Role { name: name.into(), change }, deadline)
+    super::propose_and_await_change(ProgramChange::Role { name: name.into(), change }, deadline)
 }
 
 fn check_no_tasks(session: &Session, role: &str) -> Result<()> {

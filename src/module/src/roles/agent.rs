@@ -4,7 +4,7 @@
 //! At most two versions are loaded: the serving one, and either a version on trial during this instance's turn of a
 //! roll-out, or a retiring version whose calls have not ended yet.
 
-use super::loaded::{KIND, LoadedRole, role_error};
+use super::loaded::{LoadedRole, SANDBOX_KIND, role_error};
 use super::package::Package;
 use super::singleton::{self, Lease};
 use crate::host::lua::sandbox;
@@ -112,7 +112,7 @@ impl Agent {
         self.trial.borrow().as_ref()?.loaded.clone().ok()
     }
 
-    pub fn loaded(&self) -> impl Iterator<Item = Rc<LoadedRole>> {
+    pub fn loaded_versions(&self) -> impl Iterator<Item = Rc<LoadedRole>> {
         let retiring = self.retiring.borrow().clone().map(|(loaded, _)| loaded);
         [self.serving_version.borrow().clone(), self.trial_version(), retiring].into_iter().flatten()
     }
@@ -143,9 +143,9 @@ impl Agent {
                 self.reconcile(&state, role);
             }
             // Release ports only now, so that a new version can take over those of the version that it replaces.
-            sandbox::release_ports(KIND, &self.name);
+            sandbox::release_ports(SANDBOX_KIND, &self.name);
             super::notify();
-            if !self.node.state().programs.roles.contains_key(&self.name) && self.loaded().next().is_none() {
+            if !self.node.state().programs.roles.contains_key(&self.name) && self.loaded_versions().next().is_none() {
                 return;
             }
         }
@@ -160,7 +160,7 @@ impl Agent {
     }
 
     fn unload_all(&self) {
-        let all: Vec<Rc<LoadedRole>> = self.loaded().collect();
+        let all: Vec<Rc<LoadedRole>> = self.loaded_versions().collect();
         // Stop the versions before unregistering them, so that the fiber that enforces the singleton lease can still
         // interrupt them.
         all.iter().for_each(|loaded| loaded.stop());
@@ -288,7 +288,7 @@ impl Agent {
     ) -> Result<(), RoleError> {
         let may_run = || !release.is_singleton() || self.lease.is_held();
         if role.runs_on(state, release, &self.node.me.name) && may_run() {
-            let others = self.loaded().filter(|other| !Rc::ptr_eq(other, loaded) && excludes(other, loaded));
+            let others = self.loaded_versions().filter(|other| !Rc::ptr_eq(other, loaded) && excludes(other, loaded));
             others.for_each(|other| other.stop());
             loaded.ensure_running(&release.manifest.config, may_run)?;
             self.schedule_pass(loaded.next_check.get());
@@ -304,7 +304,7 @@ impl Agent {
         if let Some(old) = self.serving_version.replace(to) {
             self.retire(true);
             old.is_retiring.set(true);
-            let drain_ms = self.node.state().settings.count(Setting::RoleDrainS) as u64 * 1_000;
+            let drain_ms = self.node.state().settings.integer_as_usize(Setting::RoleDrainS) as u64 * 1_000;
             self.retiring.replace(Some((old, Deadline::after_ms(drain_ms))));
         }
     }
@@ -381,7 +381,7 @@ fn excludes(one: &LoadedRole, other: &LoadedRole) -> bool {
 fn check_schedules(state: &State, release: &Release) -> Result<(), RoleError> {
     release.manifest.schedules.iter().try_for_each(|(name, schedule)| {
         let found = router::submission::policy_of(state, &schedule.submission.task);
-        let found = found.and_then(|_| router::get()?.key_location_of(&schedule.submission));
+        let found = found.and_then(|_| router::get()?.hash_sharding_key(&schedule.submission));
         found.map(drop).map_err(|error| role_error(&format!("schedule {name}"), &error))
     })
 }

@@ -61,7 +61,7 @@ fn request(name: &str, args: &[u8], site: CallTarget, caller: RoleId, deadline: 
 }
 
 /// `picodata.peer.role_call(name, arguments, site, milliseconds[, caller])`
-pub fn serve_peer(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_forwarded_call(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let request: Request<'_> = decode(&bytes)?;
     // The audit names the caller, and not the service user of the instance that forwarded the call.
@@ -144,14 +144,15 @@ pub fn serve_call_by_key(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let name = items(call.args())?.get(3).and_then(|name| Reader::new(name).str().ok());
     if name.is_none_or(|name| node.state().programs.role_of(name).is_none()) {
-        return query::call::serve(call);
+        return query::call::serve_routed_function_call(call);
     }
     let bytes = call.copy_args();
     let at = crud::call::parse_key_call(call.session(), Args::new(call.name(), &bytes)?)?;
     let caller = match authorize_call(call.session(), node, at.function, at.arguments, at.deadline) {
         // The name may be that of a global Lua function whose prefix happens to be a role's name.
         Err(unknown) if unknown.code == Code::NoSuchFunction => {
-            return query::call::serve(call).map_err(|error| if error.code == unknown.code { unknown } else { error });
+            return query::call::serve_routed_function_call(call)
+                .map_err(|error| if error.code == unknown.code { unknown } else { error });
         }
         admitted => admitted?,
     };
@@ -164,7 +165,7 @@ pub fn serve_call_by_key(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// `picodata.role.call(name[, args[, {on=, timeout=}]])`
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_role_call(call: &mut Call<'_>) -> Result<()> {
     let (node, bytes) = (node::get()?, call.copy_args());
     let mut given = Args::new(call.name(), &bytes)?;
     let (name, args) = (given.text("the name of a function")?, given.optional()?.unwrap_or(EMPTY_ARRAY));

@@ -37,7 +37,7 @@ unsafe fn run_body(l: *mut lua_State, key: ProgramGroup, group: ProgramGroup, is
     // SAFETY: guaranteed by the caller.
     let body =
         || unsafe { script::protected_call(l, 0) }.inspect_err(|raised| original = Some(raised.error.to_string()));
-    let Err(LuaError { error, .. }) = watchdog::run(Some(group), body) else { return true };
+    let Err(LuaError { error, .. }) = watchdog::run_program(Some(group), body) else { return true };
     drop(connection);
     let scrub = |text: &str| role.as_ref().map_or_else(|| text.to_owned(), |role| role.mask_secrets(text));
     let is_interrupted = matches!(error.code, Code::LimitExceeded | Code::Cancelled);

@@ -10,16 +10,19 @@ use model::Result;
 use model::options::string_map;
 
 /// `picodata.set_labels(instance, labels)`: replaces all labels of an instance.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_set_labels(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let (instance, labels) = (args.text("the name of an instance")?.into(), string_map(args.required("the labels")?)?);
     args.end()?;
-    super::change(ProgramChange::SetLabels { instance, labels, are_given: false }, Deadline::after(TIMEOUT_DEFAULT))
+    super::propose_and_await_change(
+        ProgramChange::SetLabels { instance, labels, are_given: false },
+        Deadline::after(TIMEOUT_DEFAULT),
+    )
 }
 
 /// Applies the `labels` option if it has changed since this instance last started. Otherwise the labels set by
 /// `set_labels` since then are kept.
-pub(super) fn announce(node: &'static Node) {
+pub(super) fn apply_configured_labels(node: &'static Node) {
     let (instance, labels) = (node.me.name.clone(), node.config.labels.clone());
     if node.state().programs.configured_labels.get(&instance).map_or(labels.is_empty(), |given| *given == labels) {
         return;

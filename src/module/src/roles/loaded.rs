@@ -3,7 +3,7 @@
 use super::package::Package;
 use crate::host::context::CallContext;
 use crate::host::lua::sandbox;
-use crate::host::lua::script::{Arg, COMMON, LuaError, Script};
+use crate::host::lua::script::{Arg, LuaError, PROGRAM_HELPERS, Script};
 use crate::host::lua::watchdog::{self, ProgramGroup};
 use crate::host::{Deadline, audit, drain, fiber};
 use crate::storage::programs::{sanitize_result, with_program_name};
@@ -19,11 +19,14 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tasks::{Task, encoding};
 
-static LUA: Script =
-    Script { name: c"=picodata.runtime", source: include_str!("runtime.lua"), uses: &[&COMMON, &sandbox::LUA] };
+static LUA: Script = Script {
+    name: c"=picodata.runtime",
+    source: include_str!("runtime.lua"),
+    uses: &[&PROGRAM_HELPERS, &sandbox::LUA],
+};
 
 /// The kind of its sandboxes.
-pub(super) const KIND: &str = "role";
+pub(super) const SANDBOX_KIND: &str = "role";
 /// Maximum number of calls of one version that run or wait on one instance.
 const CALLS_MAX: usize = 2_000;
 const CHECK_MS: u64 = 1_000;
@@ -53,9 +56,9 @@ pub struct LoadedRole {
 }
 
 /// A connection that a retiring version waits for, until this is dropped.
-pub(super) struct Connection<'a>(&'a LoadedRole);
+pub(super) struct OpenConnectionGuard<'a>(&'a LoadedRole);
 
-impl Drop for Connection<'_> {
+impl Drop for OpenConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.connections.set(self.0.connections.get() - 1);
         self.0.notify_if_drained();
@@ -107,7 +110,7 @@ impl LoadedRole {
 
     /// Creates the sandbox and compiles the files in it. This does not count against the role's timeout.
     fn unpack(&self, package: &Package) -> Result<(), LuaError> {
-        sandbox::open(self.group, KIND, &self.manifest().name)?;
+        sandbox::open(self.group, SANDBOX_KIND, &self.manifest().name)?;
         for (path, content) in entries(&package.0)? {
             fiber::sleep_zero();
             let args = [Arg::Number(self.group.0), path.into(), Arg::Bytes(Reader::new(content).bin()?)];
@@ -255,10 +258,10 @@ impl LoadedRole {
     }
 
     /// Registers a connection. None if the version is already retiring: new connections must not keep it loaded.
-    pub(super) fn register_connection(&self) -> Option<Connection<'_>> {
+    pub(super) fn register_connection(&self) -> Option<OpenConnectionGuard<'_>> {
         (!self.is_retiring.get()).then(|| {
             self.connections.set(self.connections.get() + 1);
-            Connection(self)
+            OpenConnectionGuard(self)
         })
     }
 
@@ -282,7 +285,7 @@ impl LoadedRole {
 
     /// Errors: `NotReady` when it cannot accept a call now.
     pub(super) fn check_capacity(&self) -> Result<()> {
-        super::memory::check()?;
+        super::memory::check_within_limit()?;
         if self.calls.get() >= CALLS_MAX {
             return Err(Error::new(
                 Code::NotReady,
@@ -317,7 +320,7 @@ impl LoadedRole {
 
     /// Runs the `compute` of a task. Errors: `Unknown` when the deadline has passed; `Cancelled` when the version
     /// ended.
-    pub fn compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, LuaError> {
+    pub fn run_task_compute(&self, task: &Task, deadline: Deadline) -> Result<Vec<u8>, LuaError> {
         // For a role with `place: one`, computing must stop when the lease ends.
         let group = self.start_group.get().filter(|_| self.release.is_singleton()).unwrap_or(self.group);
         self.run_counted(
@@ -330,7 +333,7 @@ impl LoadedRole {
     }
 
     /// Whether `compute` may run. Running attempts are interrupted when this becomes false.
-    pub fn may_compute(&self) -> bool {
+    pub fn may_run_compute_handler(&self) -> bool {
         if self.release.is_singleton() { self.is_started() } else { self.group.is_open() }
     }
 
@@ -348,7 +351,7 @@ impl LoadedRole {
             computed.map_or(Arg::Nil, Arg::Bytes),
         ];
         let handle = || context_of(task).enter(|| LUA.call(c"handle", &args));
-        watchdog::run(Some(self.group), handle).map_err(|raised| self.scrubbed(raised))
+        watchdog::run_program(Some(self.group), handle).map_err(|raised| self.scrubbed(raised))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::host::{Deadline, event_loop, fiber};
 use crate::storage::programs;
 use model::Result;
 
-pub use crate::host::lua::memory_limit::{check, is_over_limit};
+pub use crate::host::lua::memory_limit::{check_within_limit, is_over_limit};
 
 /// The pause before the next attempt, when resetting roles and procedures has not freed enough Lua memory.
 const PAUSE_S: f64 = 5.0;
@@ -17,7 +17,7 @@ const PAUSE_S: f64 = 5.0;
 /// that they hold through system libraries.
 const PROCEDURE_BYTES_MIN: usize = 1 << 20;
 
-pub(super) fn start() -> Result<()> {
+pub(super) fn start_memory_monitor() -> Result<()> {
     let shortage = memory_limit::start()?;
     event_loop::on_each_iteration(|| _ = is_over_limit());
     fiber::spawn("pico_lua_memory", move || {
@@ -26,7 +26,7 @@ pub(super) fn start() -> Result<()> {
             if is_over_limit() && free_memory() != Ok(true) {
                 fiber::sleep(PAUSE_S);
             }
-            memory_limit::notify();
+            memory_limit::notify_state_changed();
             super::notify();
         }
     })
@@ -45,7 +45,8 @@ fn free_memory() -> Result<bool> {
     }
     let mut is_collected = !is_urgent;
     for (group, bytes) in memory_limit::run_memory_check(sandbox::memory_by_sandbox)? {
-        let agent = super::agents().into_iter().find(|agent| agent.loaded().any(|loaded| loaded.group == group));
+        let agent =
+            super::agents().into_iter().find(|agent| agent.loaded_versions().any(|loaded| loaded.group == group));
         if agent.is_none() && bytes < PROCEDURE_BYTES_MIN {
             continue;
         }
@@ -74,7 +75,7 @@ fn reload(agent: &Agent, bytes: usize) -> Result<()> {
 }
 
 fn reset_procedure(group: ProgramGroup, bytes: usize) {
-    if let Some(name) = programs::reset(group) {
+    if let Some(name) = programs::abort_procedure_on_oom(group) {
         let total_mib = script::memory_bytes() >> 20;
         log::warn!("procedure {name}: reset, as Lua takes {total_mib} MiB; the procedure holds about {}", bytes >> 20);
     }

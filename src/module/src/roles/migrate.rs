@@ -3,16 +3,16 @@
 
 use super::loaded::role_error;
 use super::package::Package;
-use super::steps::{self, Effect, LocatedStatement, Step};
+use super::steps::{self, LocatedStatement, MigrationStep, StatementKind};
 use super::undo::CreatedObjects;
-use crate::host::session::{Origin, Session};
+use crate::host::session::{Session, SessionOrigin};
 use crate::host::{Deadline, failpoint, fiber};
 use crate::local::notes;
 use crate::node::{Node, TIMEOUT_DEFAULT};
-use crate::query::{self, ExactlyOnce};
+use crate::query::{self, MigrationStatementGuard};
 use catalog::programs::migration::{MigrationProgress, MigrationScript, MigrationStepRecord};
 use catalog::programs::{ProgramChange, RoleChange};
-use catalog::{Guard, Op, Setting, State};
+use catalog::{CasGuard, Op, Setting, State};
 use model::access::ADMIN;
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
@@ -146,12 +146,12 @@ impl<'a> MigrationRunner<'a> {
     /// Describes the parts of a failed file that will not be undone, for the error message.
     fn describe_leftovers(
         &self,
-        steps: &[Step],
+        steps: &[MigrationStep],
         down: Vec<LocatedStatement>,
         created: &CreatedObjects,
     ) -> Result<String> {
         let (state, at, mut text) = (self.node.state(), self.script.step, String::new());
-        if has(&steps[..=at], Effect::Rows) && has(&steps[at..], Effect::Rows) {
+        if has(&steps[..=at], StatementKind::Rows) && has(&steps[at..], StatementKind::Rows) {
             text += "; rows that this file has changed may stay so: look at them before it runs again";
         }
         if !self.script.is_down
@@ -198,22 +198,25 @@ impl<'a> MigrationRunner<'a> {
             return Ok(());
         }
         let receipt = xxh3_64(&encode(&(self.rollout, file, is_down, step))?) as i64;
-        let once = ExactlyOnce { guard: Guard::Migration { role: self.role.to_owned(), ticket }, receipt };
-        query::run_internal(&Session::new(ADMIN, Origin::default()), text, &[], Some(once)).map(drop)
+        let once =
+            MigrationStatementGuard { guard: CasGuard::Migration { role: self.role.to_owned(), ticket }, receipt };
+        query::run_internal(&Session::new(ADMIN, SessionOrigin::default()), text, &[], Some(once)).map(drop)
     }
 }
 
-fn has(steps: &[Step], effect: Effect) -> bool {
+fn has(steps: &[MigrationStep], effect: StatementKind) -> bool {
     steps.iter().any(|step| step.effect == effect)
 }
 
 /// Returns the down steps for a file that failed at step `failed`. They run one by one, because each may find nothing
 /// to undo. Down statements cannot be matched to up statements, so those that change rows run only if all up statements
 /// that change rows ran; likewise for privileges.
-fn partial_down_steps(up: &[Step], failed: usize, down: Vec<LocatedStatement>) -> Result<Vec<Step>> {
+fn partial_down_steps(up: &[MigrationStep], failed: usize, down: Vec<LocatedStatement>) -> Result<Vec<MigrationStep>> {
     let (done, left) = up.split_at(failed.min(up.len()));
     let mut down = steps::parse_steps(down, false)?;
-    down.retain(|Step { effect, .. }| *effect == Effect::Schema || has(done, *effect) && !has(left, *effect));
+    down.retain(|MigrationStep { effect, .. }| {
+        *effect == StatementKind::Schema || has(done, *effect) && !has(left, *effect)
+    });
     Ok(down)
 }
 

@@ -5,7 +5,7 @@ use super::package::{MigrationText, Package};
 use super::steps::{self, LocatedStatement};
 use catalog::State;
 use catalog::op::FORMAT_7;
-use catalog::programs::history::{check_order, migration_number, recorded_name, unnumbered_folders};
+use catalog::programs::history::{check_order, migration_number, migration_record_name, unnumbered_folders};
 use catalog::programs::migration::Migration;
 use model::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
@@ -43,14 +43,14 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
         path.starts_with("migrations/") && path.ends_with(".sql") && !path.ends_with(".down.sql")
     };
     let mut paths: Vec<&str> = package.paths()?.into_iter().filter(is_up).collect();
-    paths.sort_by_cached_key(|path| (migration_number(&recorded_name(path)), digit_groups(path)));
-    let numbers: Vec<_> = paths.iter().map(|path| migration_number(&recorded_name(path))).collect();
+    paths.sort_by_cached_key(|path| (migration_number(&migration_record_name(path)), digit_groups(path)));
+    let numbers: Vec<_> = paths.iter().map(|path| migration_number(&migration_record_name(path))).collect();
     let (applied, mut files) = (state.programs.applied_migrations(role), Vec::new());
     let mut suspect = None;
     for (at, path) in paths.into_iter().enumerate() {
         let is_shared = numbers[..at].last() == Some(&numbers[at]) || numbers.get(at + 1) == Some(&numbers[at]);
         // Builds before format 7 record the path as it is.
-        let name = recorded_name(path);
+        let name = migration_record_name(path);
         let known = applied.iter().find(|known| known.name == name || known.name == path);
         if (is_shared || numbers[at].is_none()) && is_suspect(path) && known.is_none() {
             suspect = Some(path);
@@ -81,7 +81,7 @@ pub fn list(package: &Package, state: &State, role: &str) -> Result<Vec<Migratio
 }
 
 fn with_recorded_names(files: &[Migration]) -> Vec<Migration> {
-    files.iter().map(|file| Migration { name: recorded_name(&file.name), ..file.clone() }).collect()
+    files.iter().map(|file| Migration { name: migration_record_name(&file.name), ..file.clone() }).collect()
 }
 
 /// Orders files with the same number: `v1_step2.sql` runs before `v1_step10.sql`.
@@ -127,7 +127,7 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
         _ => return Ok(None),
     }
     let (name, digest) = if state.format >= FORMAT_7 {
-        (recorded_name(path), digest_of(&normalized))
+        (migration_record_name(path), digest_of(&normalized))
     } else if let Some(earlier) = package.legacy_up_statements(path)?.filter(|earlier| has_texts(&up, earlier)) {
         (path.to_owned(), digest_of(&earlier.join(";")))
     } else {
@@ -136,7 +136,7 @@ fn check_new(package: &Package, state: &State, path: &str) -> Result<Option<Migr
     };
     let (steps_up, has_down) = (steps::parse_steps(up, true)?, down.is_some());
     steps::parse_steps(down.unwrap_or_default(), true)?;
-    if let Some(object) = steps::created_then_dropped(&steps_up).filter(|_| has_inner_comment && !has_down) {
+    if let Some(object) = steps::find_created_then_dropped(&steps_up).filter(|_| has_inner_comment && !has_down) {
         let message = format!("the migration creates {object} and drops it again: its `-- down` line may be mistyped");
         return refused(&message, "write `-- down` alone on a line where the down migration begins, or at the end");
     }

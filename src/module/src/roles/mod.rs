@@ -39,7 +39,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub const APPLIED_RPC: &str = "picodata.peer.roles_applied";
+pub const ROLES_APPLIED_RPC: &str = "picodata.peer.roles_applied";
 
 /// How long the start of the process waits for roles.
 const START_MS: u64 = 60_000;
@@ -54,7 +54,7 @@ thread_local! {
 
 pub fn start(node: &'static Node) -> Result<()> {
     CHANGED.set(Some(Box::leak(Box::new(Event::new()?))));
-    memory::start()?;
+    memory::start_memory_monitor()?;
     migrate::start(node)
 }
 
@@ -72,8 +72,8 @@ pub fn on_change(node: &'static Node, state: &State) {
     if NOTIFIED_VERSION.replace(state.version) == state.version {
         return;
     }
-    watchdog::set_busy_max_ms(state.settings.count(Setting::LuaBusyMaxMs) as u64);
-    memory_limit::set_limit(state.settings.count(Setting::LuaMemoryMaxMb) << 20);
+    watchdog::set_busy_max_ms(state.settings.integer_as_usize(Setting::LuaBusyMaxMs) as u64);
+    memory_limit::set_limit(state.settings.integer_as_usize(Setting::LuaMemoryMaxMb) << 20);
     programs::on_change(state);
     for name in state.programs.roles.keys().filter(|name| agent(name).is_none() && !IS_STOPPING.get()) {
         if let Err(error) = start_agent(node, name) {
@@ -126,7 +126,7 @@ fn await_agents(node: &Node, deadline: Deadline) -> Result<()> {
 
 /// Sets this instance's labels and waits for its roles. This is the last step of startup.
 pub fn await_start(node: &'static Node) {
-    labels::announce(node);
+    labels::apply_configured_labels(node);
     wake_agents();
     if let Err(error) = await_agents(node, Deadline::after_ms(START_MS)) {
         log::warn!("{error}");
@@ -141,7 +141,7 @@ pub fn shut_down(deadline: Deadline) -> Result<()> {
 }
 
 /// Proposes a change, and waits until every online instance has applied it.
-pub fn change(change: ProgramChange, deadline: Deadline) -> Result<()> {
+pub fn propose_and_await_change(change: ProgramChange, deadline: Deadline) -> Result<()> {
     let node = node::get()?;
     let is_about_roles = matches!(change, ProgramChange::Role { .. } | ProgramChange::SetLabels { .. });
     node.propose(Op::Programs(change), deadline)?;
@@ -150,7 +150,7 @@ pub fn change(change: ProgramChange, deadline: Deadline) -> Result<()> {
 
 fn await_everywhere(node: &'static Node, with_roles: bool, deadline: Deadline) -> Result<()> {
     let everywhere = ClusterWait {
-        rpc: if with_roles { APPLIED_RPC } else { schema_change::CATCH_UP_RPC },
+        rpc: if with_roles { ROLES_APPLIED_RPC } else { schema_change::CATCH_UP_RPC },
         what: "the change",
         includes: Instance::is_online,
         local: if with_roles { applied } else { schema_change::wait_applied },
@@ -165,6 +165,6 @@ fn applied(node: &Node, index: u64, deadline: Deadline) -> Result<()> {
 }
 
 /// `picodata.peer.roles_applied(index, seconds)`: returns when the local roles have applied a Raft entry.
-pub fn serve_applied(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_wait_roles_applied(call: &mut Call<'_>) -> Result<()> {
     schema_change::serve_wait(call, applied)
 }

@@ -3,10 +3,10 @@
 
 use super::steps::LocatedStatement;
 use crate::host::clock;
-use crate::host::lua::script::{Arg, COMMON, Script};
+use crate::host::lua::script::{Arg, PROGRAM_HELPERS, Script};
 use crate::host::lua::watchdog;
 use boot::yaml;
-use catalog::programs::history::recorded_name;
+use catalog::programs::history::migration_record_name;
 use catalog::programs::{Archive, FILES_BYTES_MAX, Manifest, Programs};
 use model::msgpack::{Reader, write_bin, write_map_len, write_str};
 use model::options::entries;
@@ -17,7 +17,8 @@ use std::ffi::CStr;
 use wire::message::decode;
 use xxhash_rust::xxh3::xxh3_64;
 
-static LUA: Script = Script { name: c"=picodata.package", source: include_str!("package.lua"), uses: &[&COMMON] };
+static LUA: Script =
+    Script { name: c"=picodata.package", source: include_str!("package.lua"), uses: &[&PROGRAM_HELPERS] };
 
 /// The size of an uploaded piece: a Raft entry must be smaller than 1 MiB.
 const PIECE_BYTES: usize = 256 << 10;
@@ -98,7 +99,7 @@ impl Package {
         if !name.ends_with(')') {
             return Ok(name);
         }
-        Ok(self.paths()?.into_iter().find(|path| recorded_name(path) == name).unwrap_or(name))
+        Ok(self.paths()?.into_iter().find(|path| migration_record_name(path) == name).unwrap_or(name))
     }
 
     /// Reads a migration. Its down part follows the line `-- down`, or is in `NAME.down.sql`. Errors: `Config`.
@@ -140,6 +141,6 @@ fn read_manifest(bytes: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn read(function: &CStr, text: &[u8]) -> Result<Vec<u8>> {
-    let read = watchdog::run(None, || LUA.call(function, &[Arg::Bytes(text)]));
+    let read = watchdog::run_program(None, || LUA.call(function, &[Arg::Bytes(text)]));
     read.map_err(|raised| Error { code: Code::Config, ..raised.error })
 }

@@ -55,7 +55,10 @@ fn renew(agent: &Agent) {
             agent.due.wake();
         }
         if !is_held {
-            agent.loaded().filter(|loaded| loaded.release.is_singleton()).for_each(|loaded| loaded.end_fibers());
+            agent
+                .loaded_versions()
+                .filter(|loaded| loaded.release.is_singleton())
+                .for_each(|loaded| loaded.end_fibers());
         }
         is_held
     };

@@ -16,7 +16,7 @@ use wire::message::encode;
 const CATCH_UP_MS: u64 = 500;
 
 /// `status([name])`: one role, or an array of all.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_role_status(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let name = args.optional()?.map(|name| Reader::new(name).str().map(str::to_owned)).transpose()?;
     args.end()?;

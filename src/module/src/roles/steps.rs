@@ -14,7 +14,7 @@ use std::fmt;
 
 /// The kind of thing that a statement changes.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Effect {
+pub enum StatementKind {
     Schema,
     Rights,
     Rows,
@@ -37,14 +37,14 @@ struct Start {
 }
 
 /// One statement, or schema changes that take effect together.
-pub struct Step {
-    pub effect: Effect,
+pub struct MigrationStep {
+    pub effect: StatementKind,
     pub text: String,
     pub actions: Vec<Action>,
     starts: Vec<Start>,
 }
 
-impl Step {
+impl MigrationStep {
     /// Converts an error's position in this step's text to a position in the file.
     pub fn with_file_position(&self, error: Error) -> Error {
         locate(&self.starts, error)
@@ -117,10 +117,10 @@ impl fmt::Display for ObjectName {
 /// Parses statements into steps. With `joins`, consecutive schema changes form one atomic step.
 ///
 /// Errors: `Syntax`; `Unsupported` for a statement that could not be made to take effect only once.
-pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec<Step>> {
+pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec<MigrationStep>> {
     // The parser needs the larger stack of a worker thread.
     bridge::run(Deadline::after(TIMEOUT_DEFAULT), async move {
-        let mut steps = Vec::<Step>::new();
+        let mut steps = Vec::<MigrationStep>::new();
         // Several statements may be joined into one step: track the line of its text at which the next would begin.
         let mut next_line = 1;
         for (number, LocatedStatement { text, line, column }) in (1..).zip(statements) {
@@ -129,14 +129,14 @@ pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec
                 .map_err(|error| locate(&[start(1)], error).with_subject(format_args!("statement {number}")))?;
             let lines = text.matches('\n').count() + 2;
             match steps.last_mut() {
-                Some(last) if joins && effect == Effect::Schema && last.effect == effect => {
+                Some(last) if joins && effect == StatementKind::Schema && last.effect == effect => {
                     last.text += &format!("\n;\n{text}");
                     last.actions.extend(actions);
                     last.starts.push(start(next_line));
                     next_line += lines;
                 }
                 _ => {
-                    steps.push(Step { effect, text, actions, starts: vec![start(1)] });
+                    steps.push(MigrationStep { effect, text, actions, starts: vec![start(1)] });
                     next_line = 1 + lines;
                 }
             }
@@ -145,20 +145,20 @@ pub fn parse_steps(statements: Vec<LocatedStatement>, joins: bool) -> Result<Vec
     })
 }
 
-fn analyze(text: &str) -> Result<(Effect, Vec<Action>)> {
+fn analyze(text: &str) -> Result<(StatementKind, Vec<Action>)> {
     let fills = |action: &SchemaAction| matches!(action, SchemaAction::CreateTableAs { .. });
     Ok(match parse(text)?.statement {
         Statement::Schema(schema) if !schema.actions.iter().any(fills) => {
-            (Effect::Schema, schema.actions.iter().filter_map(schema_action).collect())
+            (StatementKind::Schema, schema.actions.iter().filter_map(schema_action).collect())
         }
         Statement::Insert(insert) if insert.table.text != TASK_VIEW_NAME => {
-            (Effect::Rows, vec![Action::Writes(insert.table.text)])
+            (StatementKind::Rows, vec![Action::Writes(insert.table.text)])
         }
-        Statement::Update(update) => (Effect::Rows, update_actions(&update)),
-        Statement::Delete(delete) => (Effect::Rows, vec![Action::Erases(ObjectName::Table(delete.table.text))]),
-        Statement::Access(access) if access.drops_owned.is_some() => (Effect::Rights, vec![Action::Unknown]),
-        Statement::Access(access) => (Effect::Rights, access_actions(&access.change)),
-        Statement::Query(_) => (Effect::Nothing, vec![Action::Reads]),
+        Statement::Update(update) => (StatementKind::Rows, update_actions(&update)),
+        Statement::Delete(delete) => (StatementKind::Rows, vec![Action::Erases(ObjectName::Table(delete.table.text))]),
+        Statement::Access(access) if access.drops_owned.is_some() => (StatementKind::Rights, vec![Action::Unknown]),
+        Statement::Access(access) => (StatementKind::Rights, access_actions(&access.change)),
+        Statement::Query(_) => (StatementKind::Nothing, vec![Action::Reads]),
         _ => {
             let message = "a migration cannot contain CALL, DO, CREATE TABLE AS, transactions, tasks or tier changes";
             return Err(Error::new(Code::Unsupported, message)
@@ -226,7 +226,7 @@ fn alteration_action(table: String, alteration: &AlterDraft) -> Option<Action> {
 
 /// Returns an object that these steps create and drop again without using it for anything lasting. That suggests a file
 /// whose down migration was mistaken for part of its up migration.
-pub fn created_then_dropped(steps: &[Step]) -> Option<&ObjectName> {
+pub fn find_created_then_dropped(steps: &[MigrationStep]) -> Option<&ObjectName> {
     let actions: Vec<&Action> = steps.iter().flat_map(|step| &step.actions).collect();
     let dropped: Vec<&ObjectName> = actions
         .iter()

@@ -4,7 +4,7 @@
 //! it created the table. The record is in the leader's memory: a new leader does not know the objects created before
 //! its term, and drops none of them.
 
-use super::steps::{Action, Effect, ObjectName, Step};
+use super::steps::{Action, MigrationStep, ObjectName, StatementKind};
 use catalog::State;
 use model::{RoleId, RoutineId, SequenceId, Table, TableId};
 use std::collections::BTreeSet;
@@ -42,8 +42,8 @@ impl CreatedObjects {
     }
 
     /// Records an up step, given the catalog before and after it. A step on rows may have failed halfway.
-    pub fn record_step(&mut self, step: &Step, before: &State, after: &State, has_succeeded: bool) {
-        if has_succeeded || step.effect == Effect::Rows {
+    pub fn record_step(&mut self, step: &MigrationStep, before: &State, after: &State, has_succeeded: bool) {
+        if has_succeeded || step.effect == StatementKind::Rows {
             let mut renamed = Vec::new();
             for action in &step.actions {
                 self.has_removed_data |= match action {
@@ -58,7 +58,7 @@ impl CreatedObjects {
                 };
             }
         }
-        if has_succeeded && matches!(step.effect, Effect::Schema | Effect::Rights) {
+        if has_succeeded && matches!(step.effect, StatementKind::Schema | StatementKind::Rights) {
             let older = objects(before);
             self.objects.extend(objects(after).into_iter().filter(|object| !older.contains(object)));
         }
@@ -66,7 +66,7 @@ impl CreatedObjects {
 
     /// Returns the reason why these down steps must not run automatically, as the end of a sentence that begins with
     /// "it".
-    pub fn reason_not_to_undo(&self, state: &State, steps: &[Step]) -> Option<String> {
+    pub fn reason_not_to_undo(&self, state: &State, steps: &[MigrationStep]) -> Option<String> {
         let mut renamed = Vec::new();
         for action in steps.iter().flat_map(|step| &step.actions) {
             let (verb, name, cascade) = match action {

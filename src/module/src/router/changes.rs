@@ -8,7 +8,7 @@ use crate::host::{Deadline, fiber};
 use crud::Layout;
 use crud::report::WriteReport;
 use crud::retry::{self, AttemptFailure, RetryDecision};
-use crud::update::INDEX_BASE;
+use crud::update::FIRST_FIELD_NUMBER;
 use crud::wire::{self, OpKind, OpResponse};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Engine, Error, Result, Table, Value};
@@ -121,7 +121,7 @@ impl Router {
             receipt: TaskId::in_bucket(bucket, receipt),
             operation: operation(table, &changes).into(),
         };
-        let answers = self.task_requests(by_bucket.into_iter().map(request).collect(), deadline)?;
+        let answers = self.run_task_requests(by_bucket.into_iter().map(request).collect(), deadline)?;
         answers.into_iter().find_map(Result::err).map_or(Ok(changes.len() as u64), Err)
     }
 
@@ -133,7 +133,7 @@ impl Router {
     ) -> Result<Vec<ReplicasetOutcome>, AttemptFailure> {
         let mut parts: HashMap<*const ReplicasetRoute, (Rc<ReplicasetRoute>, Vec<EncodedChange>)> = HashMap::new();
         for change in changes {
-            let target = self.target(layout.table.id, change.0).map_err(AttemptFailure::NotSent)?;
+            let target = self.bucket_owner(layout.table.id, change.0).map_err(AttemptFailure::NotSent)?;
             parts.entry(Rc::as_ptr(&target)).or_insert_with(|| (target, Vec::new())).1.push(change);
         }
         let task = |(target, changes): (Rc<ReplicasetRoute>, Vec<EncodedChange>)| -> Task<ReplicasetOutcome> {
@@ -212,7 +212,7 @@ fn encode(route: &TableRoute, change: &RowChange) -> Result<EncodedChange> {
                 route.writer().check(*column, value)?;
                 msgpack::write_array_len(&mut out, 3);
                 msgpack::write_str(&mut out, "=");
-                let field = column + route.layout.table.first_column_field() + INDEX_BASE as usize;
+                let field = column + route.layout.table.first_column_field() + FIRST_FIELD_NUMBER as usize;
                 msgpack::write_uint(&mut out, field as u64);
                 value.write_stored(&mut out);
             }

@@ -1,6 +1,6 @@
 //! Sends one operation to the master of its bucket, and retries until it gets a response or the deadline passes.
 
-use super::{Master, ReplicasetRoute, Router, TableRoute, outage, peer};
+use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, outage, peer};
 use crate::host::Deadline;
 use crate::node;
 use crate::storage;
@@ -51,7 +51,7 @@ impl Router {
     /// Errors: permanent errors of the storage; `Timeout` when the deadline passed and nothing was done; `Unknown` when
     /// a write was sent and got no response.
     pub fn execute(&self, request: &Request<'_>) -> Result<Reply> {
-        let mut known = request.route.target(request.bucket);
+        let mut known = request.route.bucket_owner(request.bucket);
         let reply = self.with_retries(request.deadline, request.is_write, || match known.take() {
             Some(target) => self.attempt(request, target),
             None => self.attempt_with_current_catalog(request).map_err(AttemptFailure::NotSent)?,
@@ -65,10 +65,10 @@ impl Router {
         snapshot.check_request(original)?;
         let route = snapshot.table_by_id(original.id)?;
         if !route.is_relocated_since(original) {
-            return Ok(self.attempt(request, &*snapshot.target(request.bucket)?));
+            return Ok(self.attempt(request, &*snapshot.bucket_owner(request.bucket)?));
         }
         let (bucket, operation) = route.writer().rebucket_operation(request.operation)?;
-        Ok(self.attempt(&Request { operation: &operation, ..*request }, &*snapshot.target(bucket)?))
+        Ok(self.attempt(&Request { operation: &operation, ..*request }, &*snapshot.bucket_owner(bucket)?))
     }
 
     /// Repeats `attempt` while it fails with transient errors, until the deadline.
@@ -115,9 +115,9 @@ impl Router {
     /// The replicaset that owns a bucket of a table now.
     ///
     /// Errors: `SchemaChanged` when the table was dropped.
-    pub fn target(&self, table: TableId, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
+    pub fn bucket_owner(&self, table: TableId, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
         let snapshot = self.snapshot();
-        snapshot.table_by_id(table).and_then(|_| snapshot.target(bucket))
+        snapshot.table_by_id(table).and_then(|_| snapshot.bucket_owner(bucket))
     }
 }
 
@@ -131,21 +131,22 @@ pub(super) fn run_on_master(
     deadline: Deadline,
 ) -> Result<Vec<u8>, AttemptFailure> {
     match master_of(target)? {
-        Master::Local => Ok(storage::get().map_err(AttemptFailure::NotSent)?.run_one(operation)),
-        Master::Remote(peer) => peer::send_operation(peer, operation, durability, deadline),
+        MasterRoute::Local => Ok(storage::get().map_err(AttemptFailure::NotSent)?.run_one(operation)),
+        MasterRoute::Remote(peer) => peer::send_operation(peer, operation, durability, deadline),
     }
 }
 
 /// Whether the cluster has lost its majority, as far as this instance can tell.
 pub fn has_no_leader() -> bool {
-    node::get().is_ok_and(|node| node.raft.leader_deadline().has_passed())
+    node::get().is_ok_and(|node| node.raft.leader_wait_deadline().has_passed())
 }
 
 /// Returns the replicaset's master. Errors: `NoMaster`; `Timeout` after a long outage.
 #[inline]
-pub(super) fn master_of(target: &ReplicasetRoute) -> Result<&Master, AttemptFailure> {
+pub(super) fn master_of(target: &ReplicasetRoute) -> Result<&MasterRoute, AttemptFailure> {
     let missing = || Error::new(Code::NoMaster, format!("replicaset {} has no master just now", target.replicaset));
-    let master = outage::check(&target.replicaset).and_then(|()| target.master.as_ref().ok_or_else(missing));
+    let master =
+        outage::check_not_down_too_long(&target.replicaset).and_then(|()| target.master.as_ref().ok_or_else(missing));
     master.map_err(|error| AttemptFailure::Refused(error, 0))
 }
 
@@ -170,7 +171,7 @@ impl Router {
         deadline: Deadline,
     ) -> Result<Vec<u8>> {
         self.with_retries(deadline, function.is_write, || {
-            function.run(&*self.target(table, bucket).map_err(AttemptFailure::NotSent)?, args, deadline)
+            function.run(&*self.bucket_owner(table, bucket).map_err(AttemptFailure::NotSent)?, args, deadline)
         })
     }
 
@@ -187,7 +188,7 @@ impl Router {
             let (snapshot, mut present) = (self.snapshot(), Vec::with_capacity(key.len() + 4));
             let bucket =
                 snapshot.table_by_id(table)?.writer().rebucket(wire::OpKind::Get, Reader::new(key), &mut present)?;
-            Ok((snapshot.target(bucket)?, args(&present, snapshot.switched)?))
+            Ok((snapshot.bucket_owner(bucket)?, args(&present, snapshot.switched)?))
         };
         self.with_retries(deadline, function.is_write, || {
             address().map_err(AttemptFailure::NotSent).and_then(|(target, args)| function.run(&target, &args, deadline))
@@ -198,8 +199,8 @@ impl Router {
 impl RemoteFunction {
     fn run(&self, target: &ReplicasetRoute, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, AttemptFailure> {
         match master_of(target)? {
-            Master::Local => (self.local)(args).map_err(|error| AttemptFailure::Refused(error, 0)),
-            Master::Remote(peer) => peer::call(peer, self.endpoint, args, deadline),
+            MasterRoute::Local => (self.local)(args).map_err(|error| AttemptFailure::Refused(error, 0)),
+            MasterRoute::Remote(peer) => peer::call(peer, self.endpoint, args, deadline),
         }
     }
 }

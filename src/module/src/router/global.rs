@@ -70,7 +70,7 @@ pub fn write_rows<'a>(
 /// Applies an empty update to the rows with these keys, which fills in their missing columns.
 ///
 /// Errors: as `write`; `Conflict` when one of the rows was deleted.
-pub fn pad_rows(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
+pub fn fill_missing_columns(table: &Table, keys: &[&[u8]], deadline: Deadline) -> Result<()> {
     let mut changes = Vec::new();
     msgpack::write_array_len(&mut changes, keys.len());
     for key in keys {

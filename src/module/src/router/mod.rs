@@ -36,10 +36,10 @@ pub struct ReplicasetRoute {
     pub replicaset: ReplicasetName,
     /// The tier's buckets that the replicaset owns, in order.
     pub ranges: Vec<BucketRange>,
-    pub master: Option<Master>,
+    pub master: Option<MasterRoute>,
 }
 
-pub enum Master {
+pub enum MasterRoute {
     /// This instance.
     Local,
     Remote(InstancePeer),
@@ -56,7 +56,7 @@ pub struct TierRoute {
 impl TierRoute {
     /// The owner of a bucket.
     #[inline]
-    pub fn target(&self, bucket: BucketId) -> Option<&Rc<ReplicasetRoute>> {
+    pub fn bucket_owner(&self, bucket: BucketId) -> Option<&Rc<ReplicasetRoute>> {
         let owner = self.owners.get(bucket.checked_sub(self.buckets.offset + 1)? as usize)?;
         self.targets.get(usize::from(*owner))
     }
@@ -78,8 +78,8 @@ impl TableRoute {
 
     /// The owner of one of the table's buckets.
     #[inline]
-    pub fn target(&self, bucket: BucketId) -> Option<&Rc<ReplicasetRoute>> {
-        self.tiers.iter().find_map(|tier| tier.target(bucket))
+    pub fn bucket_owner(&self, bucket: BucketId) -> Option<&Rc<ReplicasetRoute>> {
+        self.tiers.iter().find_map(|tier| tier.bucket_owner(bucket))
     }
 
     /// Whether a relocation has changed the buckets of rows since the given definition of the table.
@@ -90,7 +90,7 @@ impl TableRoute {
 
 /// One version of the catalog, ready for look-ups.
 #[derive(Default)]
-pub struct Snapshot {
+pub struct RoutingSnapshot {
     pub version: u64,
     /// The catalog version of the last table change. Anything compiled from definitions is valid while it stays the
     /// same.
@@ -105,7 +105,7 @@ pub struct Snapshot {
     tiers: HashMap<TierName, Rc<TierRoute>>,
 }
 
-impl Snapshot {
+impl RoutingSnapshot {
     /// A table by its name.
     ///
     /// Errors: `NoSuchTable` with the nearest name.
@@ -133,8 +133,8 @@ impl Snapshot {
     }
 
     /// The owner of a bucket of any tier. Errors: `SchemaChanged` when its tier was dropped.
-    pub fn target(&self, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
-        let target = self.tiers.values().find_map(|tier| tier.target(bucket)).cloned();
+    pub fn bucket_owner(&self, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
+        let target = self.tiers.values().find_map(|tier| tier.bucket_owner(bucket)).cloned();
         target.ok_or_else(|| Error::new(Code::SchemaChanged, format!("bucket {bucket} does not belong to any tier")))
     }
 
@@ -143,19 +143,24 @@ impl Snapshot {
         self.table_by_id(original.id)?.layout.table.check_request_version(original.version)
     }
 
-    fn new(state: &State, resolver: &MasterResolver<'_>, tables: &TableSet, before: &Snapshot) -> Result<Snapshot> {
+    fn new(
+        state: &State,
+        resolver: &MasterResolver<'_>,
+        tables: &TableSet,
+        before: &RoutingSnapshot,
+    ) -> Result<RoutingSnapshot> {
         let mut tiers = HashMap::new();
         for tier in state.placement.maps.keys() {
             let route = tier_route(state, resolver, tier, before.tiers.get(tier))?;
             tiers.extend(route.map(|route| (tier.clone(), Rc::new(route))));
         }
-        let mut snapshot = Snapshot {
+        let mut snapshot = RoutingSnapshot {
             version: state.version,
             schema_version: state.schema.version,
             has_pending_schema_change: state.schema.pending.is_some(),
             switched: state.placement.switched,
             tiers,
-            ..Snapshot::default()
+            ..RoutingSnapshot::default()
         };
         for layout in tables.iter() {
             let tier = match &layout.table.distribution {
@@ -187,14 +192,14 @@ struct MasterResolver<'a> {
 }
 
 impl MasterResolver<'_> {
-    fn master_of(&self, state: &State, replicaset: &ReplicasetName) -> Result<Option<Master>> {
+    fn master_of(&self, state: &State, replicaset: &ReplicasetName) -> Result<Option<MasterRoute>> {
         let master = state.topology.replicasets.get(replicaset).and_then(|replicaset| replicaset.master.as_ref());
         let Some(name) = master else { return Ok(None) };
         if name == self.me {
-            return Ok(Some(Master::Local));
+            return Ok(Some(MasterRoute::Local));
         }
         let Some(instance) = state.topology.instances.get(name) else { return Ok(None) };
-        Ok(Some(Master::Remote(self.pool.peer(&instance.address)?.with_expected_uuid(&instance.uuid))))
+        Ok(Some(MasterRoute::Remote(self.pool.peer(&instance.address)?.with_expected_uuid(&instance.uuid))))
     }
 }
 
@@ -242,7 +247,7 @@ fn add_range(ranges: &mut Vec<BucketRange>, range: BucketRange) {
 
 /// The router of this process.
 pub struct Router {
-    snapshot: RefCell<Rc<Snapshot>>,
+    snapshot: RefCell<Rc<RoutingSnapshot>>,
     /// Fires when the catalog, a connection or this instance's role changes, so that waiting requests retry.
     pub changed: Event,
 }
@@ -271,13 +276,13 @@ pub fn get() -> Result<&'static Router> {
 /// Errors: `Storage` when there is no memory.
 pub fn install(state: &State, me: &InstanceName, is_writable: bool, pool: &Pool) -> Result<()> {
     let storage = storage::get()?;
-    storage.install(state, me, is_writable);
+    storage.apply_catalog(state, me, is_writable);
     if let Ok(node) = crate::node::get() {
         node.status.missing_buckets.set(storage.missing_count());
     }
     outage::on_change(state);
     let router = get()?;
-    let snapshot = Snapshot::new(state, &MasterResolver { me, pool }, &storage.tables(), &router.snapshot())?;
+    let snapshot = RoutingSnapshot::new(state, &MasterResolver { me, pool }, &storage.tables(), &router.snapshot())?;
     *router.snapshot.borrow_mut() = Rc::new(snapshot);
     router.changed.notify_all();
     Ok(())
@@ -294,7 +299,7 @@ pub fn wake_waiters() {
 
 impl Router {
     /// The current snapshot. It stays unchanged when the catalog changes later.
-    pub fn snapshot(&self) -> Rc<Snapshot> {
+    pub fn snapshot(&self) -> Rc<RoutingSnapshot> {
         Rc::clone(&self.snapshot.borrow())
     }
 

@@ -38,7 +38,7 @@ pub(super) fn on_change(state: &State) {
 
 /// Errors: `Timeout`, which is never retried, when the replicaset has been down for too long.
 #[inline]
-pub fn check(replicaset: &ReplicasetName) -> Result<()> {
+pub fn check_not_down_too_long(replicaset: &ReplicasetName) -> Result<()> {
     let down_s = OUTAGES.with_borrow(|outages| outages.get(replicaset).map(|outage| clock::now_s() - outage.since_s));
     let Some(down_s) = down_s.filter(|down_s| *down_s >= WAIT_S) else { return Ok(()) };
     let message = format!("replicaset {replicaset} has no master: no member in sync has been online for {down_s:.0} s");

@@ -15,7 +15,7 @@ pub fn send_operation(
     durability: Durability,
     deadline: Deadline,
 ) -> Result<Vec<u8>, AttemptFailure> {
-    stopping::check(peer).map_err(AttemptFailure::NotSent)?;
+    stopping::check_peer_accepts_requests(peer).map_err(AttemptFailure::NotSent)?;
     peer.call_batched(operation, durability, deadline).map_err(to_failure)
 }
 
@@ -23,7 +23,7 @@ pub fn send_operation(
 ///
 /// Errors: the function's own error, as `Refused`; network errors.
 pub fn call(peer: &InstancePeer, endpoint: &str, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, AttemptFailure> {
-    stopping::check(peer).map_err(AttemptFailure::NotSent)?;
+    stopping::check_peer_accepts_requests(peer).map_err(AttemptFailure::NotSent)?;
     peer.call(endpoint, args, Priority::Normal, deadline).map_err(to_failure)
 }
 

@@ -2,7 +2,7 @@
 //! merges the results.
 
 use super::execute::{master_of, run_on_master};
-use super::{Master, ReplicasetRoute, Router, TableRoute, peer};
+use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, peer};
 use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
 use crate::node;
@@ -102,7 +102,7 @@ impl Router {
         }
         for &position in remaining {
             let bucket = rows.spans[position].1;
-            let target = route.target(bucket);
+            let target = route.bucket_owner(bucket);
             let target = target
                 .ok_or_else(|| Error::internal(format!("bucket {bucket} does not belong to the table's tier")))?;
             parts.entry(Rc::as_ptr(target)).or_insert_with(|| (Rc::clone(target), Vec::new())).1.push(position);
@@ -173,7 +173,7 @@ impl Router {
 /// all.
 fn targets(route: &TableRoute, selection: &Selection) -> Result<Vec<(Rc<ReplicasetRoute>, Vec<BucketRange>)>> {
     if let Some(bucket) = selection.single_bucket(&route.writer())?
-        && let Some(target) = route.target(bucket)
+        && let Some(target) = route.bucket_owner(bucket)
     {
         return Ok(vec![(Rc::clone(target), vec![BucketRange::new(bucket, bucket)])]);
     }
@@ -273,11 +273,11 @@ fn select_at(
     deadline: Deadline,
 ) -> Result<FoundRows, AttemptFailure> {
     let peer = match master_of(target)? {
-        Master::Local => {
+        MasterRoute::Local => {
             let found = storage::get().and_then(|storage| storage.select(layout, selection, ranges, count_only));
             return found.map_err(|error| AttemptFailure::Refused(error, 0));
         }
-        Master::Remote(peer) => peer,
+        MasterRoute::Remote(peer) => peer,
     };
     let mut args = Vec::new();
     let names_version = node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_DDL_BATCHES);

@@ -15,7 +15,7 @@ use model::{Code, Error, InstanceName, Result};
 use std::cell::RefCell;
 use wire::message::{decode, encode};
 
-pub const STOPPING_RPC: &str = "picodata.peer.stopping";
+pub const SHUTDOWN_NOTICE_RPC: &str = "picodata.peer.stopping";
 
 const FIBERS_MAX: usize = 64;
 const ECHO_MS: u64 = 1_000;
@@ -31,7 +31,7 @@ thread_local! {
 }
 
 /// Errors: `NotReady` when the peer has announced that it is stopping.
-pub fn check(peer: &InstancePeer) -> Result<()> {
+pub fn check_peer_accepts_requests(peer: &InstancePeer) -> Result<()> {
     STOPPING.with_borrow_mut(|all| {
         let Some(at) = all.iter().position(|one| one.uuid == peer.uuid()) else { return Ok(()) };
         let StoppingPeer { name, incarnation, .. } = &all[at];
@@ -45,14 +45,14 @@ pub fn check(peer: &InstancePeer) -> Result<()> {
 }
 
 /// Notifies all online instances that this one is stopping. Returns those that responded.
-pub fn announce(node: &'static Node, deadline: Deadline) -> Vec<InstanceName> {
+pub fn notify_online_instances(node: &'static Node, deadline: Deadline) -> Vec<InstanceName> {
     let state = node.state();
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != node.me.name);
     notify(node, others.map(|other| other.name.clone()).collect(), deadline)
 }
 
 /// Waits until these instances have received all responses sent so far, by repeating the exchange after them.
-pub fn flush(node: &'static Node, notified: Vec<InstanceName>, deadline: Deadline) {
+pub fn await_responses_delivered(node: &'static Node, notified: Vec<InstanceName>, deadline: Deadline) {
     notify(node, notified, deadline);
 }
 
@@ -61,7 +61,7 @@ fn notify(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> 
         Box::new(move || {
             let args = encode(&(&node.me.name, node.status.incarnation.get())).ok()?;
             // An older build lacks this endpoint; its requests are simply rejected.
-            node.invoke(&name, STOPPING_RPC, &args, deadline).ok().map(|()| name)
+            node.request_discarding_result(&name, SHUTDOWN_NOTICE_RPC, &args, deadline).ok().map(|()| name)
         })
     };
     let notified = concurrently::run("pico_stopping", FIBERS_MAX, names.into_iter().map(notify_one).collect());
@@ -69,7 +69,7 @@ fn notify(node: &'static Node, names: Vec<InstanceName>, deadline: Deadline) -> 
 }
 
 /// `picodata.peer.stopping(name, incarnation)`
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_shutdown_notice(call: &mut Call<'_>) -> Result<()> {
     let (node, args) = (node::get()?, call.copy_args());
     let (name, incarnation): (InstanceName, u64) = decode(&args)?;
     if name == node.me.name {
@@ -82,5 +82,5 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     });
     // Yield, so that the operations batched in this event loop turn are sent first.
     fiber::sleep_zero();
-    node.invoke(&name, STOPPING_RPC, &args, Deadline::after_ms(ECHO_MS))
+    node.request_discarding_result(&name, SHUTDOWN_NOTICE_RPC, &args, Deadline::after_ms(ECHO_MS))
 }

@@ -11,7 +11,7 @@ use model::routine::RoutineKind;
 use model::{Code, Error, Result, RoleId};
 use sql::cluster::Operation;
 use tasks::request::Request;
-use tasks::{KeyLocation, Schedule, Submission, Task, TaskId, TaskPolicy};
+use tasks::{HashedShardingKey, Schedule, Submission, Task, TaskId, TaskPolicy};
 
 static PROCEDURE_POLICY: TaskPolicy =
     TaskPolicy { queue: None, at_most_once: None, attempts: None, timeout_ms: None, priority: None };
@@ -37,7 +37,7 @@ pub fn policy_of<'s>(state: &'s State, name: &str) -> Result<&'s TaskPolicy> {
 
 impl Router {
     /// Locates the key of a submission, if it has one. Errors: `NoSuchTable`, `Argument`, errors for an invalid key.
-    pub fn key_location_of(&self, submission: &Submission) -> Result<Option<KeyLocation>> {
+    pub fn hash_sharding_key(&self, submission: &Submission) -> Result<Option<HashedShardingKey>> {
         let Some((table, key)) = &submission.place else { return Ok(None) };
         let snapshot = self.snapshot();
         let route = snapshot.table(table)?;
@@ -50,12 +50,12 @@ impl Router {
         }
         let (hash, whole) = route.writer().hashes_of_key(key)?;
         let table = route.layout.table.id;
-        Ok(Some(KeyLocation { table, hash, scope: whole ^ u64::from(table) }))
+        Ok(Some(HashedShardingKey { table, hash, scope: whole ^ u64::from(table) }))
     }
 
-    /// Returns the id of the task row that records a schedule's progress (its cursor). Errors: as `key_location_of`.
-    pub fn schedule_cursor_id(&self, name: &str, schedule: &Schedule) -> Result<TaskId> {
-        self.key_location_of(&schedule.submission).map(|home| schedule.cursor(name, home))
+    /// Returns the id of the task row that records a schedule's progress (its cursor). Errors: as `hash_sharding_key`.
+    pub fn schedule_progress_row_id(&self, name: &str, schedule: &Schedule) -> Result<TaskId> {
+        self.hash_sharding_key(&schedule.submission).map(|home| schedule.cursor_row_id(name, home))
     }
 
     /// Builds the task row from the MessagePack options of `submit`. Does not yield.
@@ -63,7 +63,7 @@ impl Router {
     /// Errors: `Argument`, `LimitExceeded`, `NoSuchFunction`, `NoSuchTable`, `AccessDenied`.
     pub fn build_task(&self, options: &[u8], caller: RoleId) -> Result<Task> {
         let (submission, state) = (Submission::read(options)?, node::get()?.state());
-        let (policy, home) = (policy_of(&state, &submission.task)?, self.key_location_of(&submission)?);
+        let (policy, home) = (policy_of(&state, &submission.task)?, self.hash_sharding_key(&submission)?);
         state.check_execute(caller, &submission.task)?;
         // The task of a role's function belongs to its caller. A procedure does not: it runs with its owner's rights.
         let owner = context::caller().filter(|_| !is_procedure(&state, &submission.task)).unwrap_or(caller);

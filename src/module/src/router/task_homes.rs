@@ -2,7 +2,7 @@
 //! tier, so a request by id searches the tiers.
 
 use super::tasks::send_to;
-use super::{Master, ReplicasetRoute, Router, Snapshot};
+use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot};
 use crate::host::Deadline;
 use crate::node;
 use crud::retry::AttemptFailure;
@@ -18,7 +18,7 @@ fn no_such_task(id: TaskId) -> Error {
     Error::new(Code::NoSuchTask, format!("there is no task {id}"))
 }
 
-impl Snapshot {
+impl RoutingSnapshot {
     /// Returns the tier for tasks with this table and key, or without a key. None when the table was dropped: such
     /// tasks stay where they are.
     pub fn tier_of_tasks(&self, place: Option<(TableId, &[u8])>) -> Option<&TierBuckets> {
@@ -39,7 +39,8 @@ impl Snapshot {
 
     fn master_in(&self, tier: Option<&TierBuckets>, id: TaskId) -> Result<Rc<ReplicasetRoute>, AttemptFailure> {
         let tier = tier.ok_or_else(|| no_such_task(id));
-        tier.and_then(|tier| self.target(sharding::bucket_in(tier, id.home as u64))).map_err(AttemptFailure::NotSent)
+        tier.and_then(|tier| self.bucket_owner(sharding::bucket_in(tier, id.home as u64)))
+            .map_err(AttemptFailure::NotSent)
     }
 
     /// Whether a transaction touches sharded rows. Errors: `SchemaChanged` when they have changed tier since it was
@@ -81,7 +82,7 @@ impl Router {
             }
             // These ids come from `TaskId::in_bucket`, so `home` is the bucket id minus 1.
             Request::Transact { .. } | Request::Once { .. } | Request::Unclaim { .. } => {
-                snapshot.target((id.home as BucketId).wrapping_add(1)).map_err(AttemptFailure::NotSent)?
+                snapshot.bucket_owner((id.home as BucketId).wrapping_add(1)).map_err(AttemptFailure::NotSent)?
             }
             Request::Exists(_) => {
                 return encode(&self.replicaset_of_task(id, deadline)?.is_some()).map_err(AttemptFailure::NotSent);
@@ -116,7 +117,7 @@ impl Router {
         let mut targets =
             tiers.iter().map(|tier| snapshot.master_in(Some(&tier.buckets), id)).collect::<Result<Vec<_>, _>>()?;
         // Try the local master first, so that a local task does not wait for another tier.
-        targets.sort_by_key(|target| !matches!(target.master, Some(Master::Local)));
+        targets.sort_by_key(|target| !matches!(target.master, Some(MasterRoute::Local)));
         for target in &targets {
             match ask(target) {
                 // A master that does not have the task also reports a stale token.

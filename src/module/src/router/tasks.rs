@@ -2,7 +2,7 @@
 //! into batches; each batch is one RPC and one transaction.
 
 use super::execute::master_of;
-use super::{Master, ReplicasetRoute, Router, TableRoute, peer};
+use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, peer};
 use crate::host::concurrently::{self, Task};
 use crate::host::{Deadline, Event, endpoint, fiber};
 use crate::node::{self, schema_change};
@@ -99,12 +99,12 @@ pub fn call_master(
     deadline: Deadline,
 ) -> Result<Vec<u8>, AttemptFailure> {
     match master_of(target)? {
-        Master::Local => {
+        MasterRoute::Local => {
             let endpoint =
                 endpoint::find(name).ok_or_else(|| AttemptFailure::NotSent(endpoint::not_registered_error(name)))?;
             endpoint.run(args).map_err(|error| AttemptFailure::Refused(error, 0))
         }
-        Master::Remote(peer) => peer::call(peer, name, args, deadline),
+        MasterRoute::Remote(peer) => peer::call(peer, name, args, deadline),
     }
 }
 
@@ -172,7 +172,11 @@ impl Router {
     }
 
     /// Runs many task requests concurrently, as `admin`.
-    pub fn task_requests(&'static self, requests: Vec<Request>, deadline: Deadline) -> Result<Vec<Result<Vec<u8>>>> {
+    pub fn run_task_requests(
+        &'static self,
+        requests: Vec<Request>,
+        deadline: Deadline,
+    ) -> Result<Vec<Result<Vec<u8>>>> {
         let ask = |request: Request| -> Task<_> {
             Box::new(move || self.task_request(model::access::ADMIN, &request, deadline))
         };

@@ -23,7 +23,7 @@ pub(super) fn encode_transaction(operations: &[Operation]) -> Vec<u8> {
 pub fn get_batch(route: &TableRoute, gets: &[(BucketId, Vec<u8>)], deadline: Deadline) -> Option<Vec<Option<Vec<u8>>>> {
     let mut groups: Vec<(&ReplicasetRoute, Vec<usize>)> = Vec::new();
     for (position, (bucket, _)) in gets.iter().enumerate() {
-        let target = &**route.target(*bucket)?;
+        let target = &**route.bucket_owner(*bucket)?;
         match groups.iter_mut().find(|(known, _)| known.replicaset == target.replicaset) {
             Some((_, positions)) => positions.push(position),
             None => groups.push((target, vec![position])),
@@ -94,7 +94,7 @@ impl Router {
             if route.tier.is_none() {
                 continue;
             }
-            let target = self.target(op.table.id, op.bucket)?;
+            let target = self.bucket_owner(op.table.id, op.bucket)?;
             match &only {
                 None => only = Some((target, &op.table.name)),
                 Some((known, _)) if known.replicaset == target.replicaset => {}

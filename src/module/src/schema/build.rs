@@ -6,7 +6,7 @@ use crate::host::{Deadline, failpoint, space};
 use crate::node::Node;
 use crate::replication::acks;
 use crate::storage::{self, spaces};
-use catalog::{PendingChange, RowWork, TableWork};
+use catalog::{ExistingRowsAction, PendingChange, PendingTableWork};
 use model::{Alteration, Code, Durability, Error, Result, SchemaChange, TableState};
 
 /// Returns when this instance has completed its part of the change.
@@ -20,7 +20,8 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
     }
     if node.master_term().is_none() {
         return all.iter().try_for_each(|work| {
-            let has_come = || spaces::is_as_defined(&work.table).map(|is_there| is_there.then_some(())).transpose();
+            let has_come =
+                || spaces::matches_definition(&work.table).map(|is_there| is_there.then_some(())).transpose();
             node.storage_changed.wait_until(deadline, "the master's schema change", has_come)?
         });
     }
@@ -37,7 +38,9 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         all.iter().try_for_each(|work| build_table(node, pending, work))?;
         // Wait for the in-sync members: if one becomes master, it must have the rows in the form that the committed
         // schema change requires.
-        if all.iter().any(|work| work.rows == RowWork::Backfill) || pending.change.parts().iter().any(makes_durable) {
+        if all.iter().any(|work| work.rows == ExistingRowsAction::Backfill)
+            || pending.change.parts().iter().any(makes_durable)
+        {
             acks::await_in_sync().map_err(|error| Error { code: Code::NotReady, ..error })?;
         }
         Ok(())
@@ -45,13 +48,13 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
 }
 
 /// Rows are prepared first, because a replica treats the space's new format as the sign that they are done.
-fn build_table(node: &Node, pending: &PendingChange, work: &TableWork) -> Result<()> {
-    rows::check_pending(node, pending.id)?;
+fn build_table(node: &Node, pending: &PendingChange, work: &PendingTableWork) -> Result<()> {
+    rows::check_change_is_pending(node, pending.id)?;
     let (state, table) = (node.state(), &work.table);
-    if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
+    if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
         return Err(storage::lost_table_error(&table.name));
     }
-    rows::prepare(node, pending.id, work)?;
+    rows::validate_and_backfill(node, pending.id, work)?;
     if state.schema.table_by_id(table.id).is_some_and(|known| known.state == TableState::Operable) {
         spaces::update_format(table)?;
     }

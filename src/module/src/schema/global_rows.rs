@@ -16,7 +16,9 @@ pub struct GlobalRows;
 impl GlobalRowStore for GlobalRows {
     fn is_ready(&self, state: &State, table: TableId) -> Result<bool> {
         match state.schema.table_by_id(table).filter(|_| !state.schema.is_building_unique_index(table)) {
-            Some(table) => Ok(spaces::is_unique_as_defined(table)? && spaces::is_nullable_as_defined(table)?),
+            Some(table) => {
+                Ok(spaces::uniqueness_matches_definition(table)? && spaces::nullability_matches_definition(table)?)
+            }
             None => Ok(false),
         }
     }

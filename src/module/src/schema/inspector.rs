@@ -1,7 +1,7 @@
 //! Compares Tarantool's spaces, formats, indexes, users and grants with the catalog whenever either changes.
 //! `picodata.status()` shows the differences, and a master repairs all of them except lost rows.
 
-use super::reconciler::{self, SLICE_TABLES};
+use super::reconciler::{self, TABLES_PER_YIELD};
 use crate::access::logins;
 use crate::host::{WorkSignal, fiber, space};
 use crate::node::{self, Node, SchemaInspection};
@@ -103,7 +103,7 @@ fn inspect_once(node: &Node, last: &mut Option<SchemaInspection>) -> Result<bool
     }
     if can_repair && node.master_term().is_some() && !space::is_read_only() {
         log::info!("schema: repairing differences from the catalog");
-        reconciler::repair(node).and(logins::repair(node))?;
+        reconciler::force_reconcile(node).and(logins::force_sync_users(node))?;
     }
     Ok(!can_repair)
 }
@@ -121,16 +121,16 @@ impl Findings {
         let mut findings = Self::default();
         let tables = state.schema.tables.values().filter(|table| table.state == TableState::Operable);
         for (done, table) in (1..).zip(tables) {
-            if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
+            if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
                 findings.lost += 1;
                 findings.differs.push(format!("table {} has lost its space, with its rows", table.name));
-                if storage::get()?.mark_lost(table.id) {
+                if storage::get()?.mark_space_missing(table.id) {
                     router::install(&node.state(), &node.me.name, !space::is_read_only(), &node.pool)?;
                 }
             } else {
                 findings.add_table(table)?;
             }
-            if done % SLICE_TABLES == 0 {
+            if done % TABLES_PER_YIELD == 0 {
                 fiber::sleep_zero();
             }
         }
@@ -139,7 +139,7 @@ impl Findings {
             findings.digest.update(routine.name.as_bytes());
             findings.digest.update(&routine.version.to_be_bytes());
         }
-        let (present, differs) = logins::inspect(state)?;
+        let (present, differs) = logins::compare_users_with_catalog(state)?;
         findings.digest.update(present.as_bytes());
         findings.differs.extend(differs);
         Ok(findings)

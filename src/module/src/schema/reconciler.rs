@@ -24,7 +24,7 @@ const RETRY_MS: u64 = 200;
 /// How long lagging members may delay dropping an index of a global table.
 const MEMBERS_TIMEOUT_MS: u64 = 1_000;
 /// The number of tables compared with their spaces in one event loop iteration.
-pub(super) const SLICE_TABLES: usize = 100;
+pub(super) const TABLES_PER_YIELD: usize = 100;
 
 thread_local! {
     static DUE: Cell<Option<&'static WorkSignal>> = const { Cell::new(None) };
@@ -82,7 +82,7 @@ pub fn reconcile(node: &Node) -> Result<()> {
 /// Reconciles unconditionally, after Tarantool's schema was changed by hand.
 ///
 /// Errors: any Tarantool error.
-pub(super) fn repair(node: &Node) -> Result<()> {
+pub(super) fn force_reconcile(node: &Node) -> Result<()> {
     node.schema_work.run(Deadline::NEVER, || create_services(node).and_then(|()| apply_catalog(node)))
 }
 
@@ -109,20 +109,20 @@ fn apply_catalog(node: &Node) -> Result<()> {
     let storage = storage::get()?;
     for (done, table) in (1..).zip(tables()) {
         let is_ahead = work.iter().any(|work| work.table.id == table.id) && spaces::has_index(table.id, 0)?;
-        if spaces::is_lost(table.id, state.schema.truncated.get(&table.id).copied())? {
-            storage.mark_lost(table.id);
+        if spaces::has_space_disappeared(table.id, state.schema.truncated.get(&table.id).copied())? {
+            storage.mark_space_missing(table.id);
         } else if !is_ahead {
             let made = spaces::update_format(table).and_then(|()| spaces::create_or_update(table));
             failures.record(format_args!("table \"{}\"", table.name), made);
         }
-        if done % SLICE_TABLES == 0 {
+        if done % TABLES_PER_YIELD == 0 {
             fiber::sleep_zero();
         }
     }
     storage.truncations.pending(state).into_iter().try_for_each(|(table, change)| {
         match state.schema.table_by_id(table).is_some_and(|table| table.is_global()) {
             // A global table needs only the truncation mark, because each instance has already emptied its own copy.
-            true => truncation::set_mark(table, change),
+            true => truncation::set_last_applied(table, change),
             false => storage.truncations.truncate(table, change),
         }
     })?;

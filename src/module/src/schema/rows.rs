@@ -7,7 +7,7 @@ use crate::local::memory;
 use crate::node::Node;
 use crate::router;
 use crate::storage;
-use catalog::{RowWork, SchemaChangeId, State, TableWork};
+use catalog::{ExistingRowsAction, PendingTableWork, SchemaChangeId, State};
 use crud::compare::field_of;
 use crud::{Layout, RowWriter};
 use model::{Code, Engine, Error, Result};
@@ -22,8 +22,8 @@ const LOG_TIMEOUT_MS: u64 = 5_000;
 /// Validates the existing rows and fills in their missing columns, as `work` requires.
 ///
 /// Errors: that of the first invalid row; `SchemaChanged` when the change ended meanwhile.
-pub fn prepare(node: &Node, change: SchemaChangeId, work: &TableWork) -> Result<()> {
-    if work.rows == RowWork::None {
+pub fn validate_and_backfill(node: &Node, change: SchemaChangeId, work: &PendingTableWork) -> Result<()> {
+    if work.rows == ExistingRowsAction::None {
         return Ok(());
     }
     storage::get()?.await_operations()?;
@@ -48,7 +48,7 @@ pub fn prepare(node: &Node, change: SchemaChangeId, work: &TableWork) -> Result<
             }
             bytes += row.len().max(SLICE_BYTES / SLICE_ROWS);
             layout.verify(&row)?;
-            if work.rows == RowWork::Backfill && layout.padded(&row)?.is_some() {
+            if work.rows == ExistingRowsAction::Backfill && layout.padded(&row)?.is_some() {
                 let mut key = Vec::new();
                 RowWriter::new(&layout, 0).key_of_stored(&row, &mut key)?;
                 short.push(key);
@@ -56,13 +56,13 @@ pub fn prepare(node: &Node, change: SchemaChangeId, work: &TableWork) -> Result<
         }
         backfill(node, change, (work, &layout), &short)?;
         fiber::sleep_zero();
-        check_pending(node, change)?;
+        check_change_is_pending(node, change)?;
     }
     Ok(())
 }
 
 /// Errors: `SchemaChanged` when the change is over.
-pub fn check_pending(node: &Node, change: SchemaChangeId) -> Result<()> {
+pub fn check_change_is_pending(node: &Node, change: SchemaChangeId) -> Result<()> {
     let is_pending = node.state().schema.pending.as_ref().is_some_and(|pending| pending.id == change);
     if is_pending { Ok(()) } else { Err(Error::new(Code::SchemaChanged, "the schema change has already ended")) }
 }
@@ -71,7 +71,7 @@ pub fn check_pending(node: &Node, change: SchemaChangeId) -> Result<()> {
 fn backfill(
     node: &Node,
     change: SchemaChangeId,
-    (work, layout): (&TableWork, &Layout),
+    (work, layout): (&PendingTableWork, &Layout),
     keys: &[Vec<u8>],
 ) -> Result<()> {
     if keys.is_empty() {
@@ -79,7 +79,7 @@ fn backfill(
     }
     failpoint::trigger("schema.backfilling");
     loop {
-        check_pending(node, change)?;
+        check_change_is_pending(node, change)?;
         match if layout.is_sharded() { backfill_locally(layout, keys) } else { backfill_through_raft(node, work, keys) }
         {
             Err(error) if error.code == Code::Conflict => {}
@@ -105,7 +105,7 @@ fn backfill_locally(layout: &Layout, keys: &[Vec<u8>]) -> Result<()> {
 
 /// Backfills a global table. The master of the first replicaset proposes the update through Raft, and the others wait
 /// for it.
-fn backfill_through_raft(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Result<()> {
+fn backfill_through_raft(node: &Node, work: &PendingTableWork, keys: &[Vec<u8>]) -> Result<()> {
     if work.adds_unique {
         let message = "a global table cannot get a unique index while its rows are rewritten";
         return Err(Error::new(Code::Unsupported, message)
@@ -124,8 +124,10 @@ fn backfill_through_raft(node: &Node, work: &TableWork, keys: &[Vec<u8>]) -> Res
     }
     let is_there = |key: &&Vec<u8>| !matches!(Space(work.table.id).get(0, key), Ok(None));
     let keys: Vec<&[u8]> = keys.iter().filter(is_there).map(Vec::as_slice).collect();
-    router::global::pad_rows(&work.table, &keys, Deadline::after_ms(LOG_TIMEOUT_MS)).map_err(|error| match error.code {
-        Code::Unknown => Error { code: Code::NotReady, ..error },
-        _ => error,
+    router::global::fill_missing_columns(&work.table, &keys, Deadline::after_ms(LOG_TIMEOUT_MS)).map_err(|error| {
+        match error.code {
+            Code::Unknown => Error { code: Code::NotReady, ..error },
+            _ => error,
+        }
     })
 }

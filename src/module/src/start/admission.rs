@@ -23,12 +23,12 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 pub fn serve_discover(call: &mut Call<'_>) -> Result<()> {
     let hello: Hello = decode(argument(call.args())?)?;
     if let Some(introduction) = hello.introduction.as_ref().filter(|_| identity::is_handshake_enabled()) {
-        let answer = identity::accept(&hello, &introduction.caller).inspect_err(|error| {
+        let answer = identity::accept_handshake(&hello, &introduction.caller).inspect_err(|error| {
             if error.code == Code::ForeignCluster {
                 second_cluster::abandon_if_unused(&hello);
             }
         })?;
-        identity::mark_accepted();
+        identity::mark_connection_accepted();
         return reply(call, &encode(&answer)?);
     }
     let node = node::get()?;
@@ -110,7 +110,7 @@ fn admit(node: &'static Node, request: JoinRequest, deadline: Deadline) -> Resul
 /// Waits for the instance being replaced to go offline: one that has just died is online until the governor notices.
 fn await_replaced_offline(node: &Node, joining: &JoiningInstance, deadline: Deadline) {
     let Some(old) = &joining.predecessor else { return };
-    let timeout = Deadline::after_ms(2 * node.state().settings.count(Setting::OfflineAfterMs) as u64);
+    let timeout = Deadline::after_ms(2 * node.state().settings.integer_as_usize(Setting::OfflineAfterMs) as u64);
     let is_offline = |state: &State| state.topology.instances.get(old).is_none_or(|old| !old.is_online()).then_some(());
     // Ignore a timeout: if the old instance stays online, the catalog rejects the join and gives the reason.
     let _ = node.wait_for(deadline.min(timeout), "the instance to go offline", is_offline);

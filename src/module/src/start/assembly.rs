@@ -36,12 +36,12 @@ use std::sync::Arc;
 
 /// Starts Raft from the state on disk, and all background fibers. The storage must be open. `joined_in` is the term of
 /// the master from which the storage was originally copied.
-pub fn assemble(config: Config, me: LocalIdentity, bootstrap: bool, joined_in: u64) -> Result<&'static Node> {
+pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in: u64) -> Result<&'static Node> {
     inbox::start()?;
-    let pool = identity::pool(&config, me.member())?;
+    let pool = identity::new_connection_pool(&config, me.member())?;
     let log = restore_log(&me, bootstrap)?;
     let (state, snapshot_index) = machine::restore(&log)?;
-    membership::check(&config, &me, &state)?;
+    membership::check_still_member(&config, &me, &state)?;
     let applied = log.applied();
     let catalog = PublishedCatalog::new(state.clone())?;
     let raft_node = consensus::Node::new(consensus::Config::new(me.raft_id, seed(&me)), log)?;
@@ -136,7 +136,7 @@ fn on_change(state: &Arc<State>) {
     tell(&|| logins::on_change());
     tell(&|| moving::on_change(node, state));
     tell(&|| roles::on_change(node, state));
-    tell(&|| governor::on_change());
+    tell(&|| governor::on_catalog_change());
 }
 
 /// Sends Raft messages over the pool's connections.

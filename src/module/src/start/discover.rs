@@ -72,7 +72,7 @@ pub fn check_advertise(config: &Config) -> Result<()> {
 /// Searches until the cluster is found or `join_timeout` passes.
 ///
 /// Errors: `ForeignCluster`, `NameTaken` and other permanent errors; `Timeout`.
-pub fn find(config: &Config, identity: &Identity) -> Result<DiscoveryOutcome> {
+pub fn find_cluster(config: &Config, identity: &Identity) -> Result<DiscoveryOutcome> {
     let pool = Pool::new(SERVICE_USER, &config.cluster_secret)?;
     let peers = config.peers.iter().chain(&identity.called_by).cloned();
     let discovery = Discovery::new(&config.cluster, &config.name, config.advertise.clone(), peers);

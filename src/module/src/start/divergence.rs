@@ -12,7 +12,7 @@
 //! Storage that Tarantool could not read is handled the same way, unless no other member has the replicaset's rows.
 
 use super::passwords;
-use crate::governor::report::{self, PING_MS, Report};
+use crate::governor::report::{self, LONG_POLL_MAX_MS, Report};
 use crate::host::{Deadline, Event, clock, failpoint, fiber, process};
 use crate::local::folder::DataFolder;
 use crate::local::{restart, uuid};
@@ -244,7 +244,7 @@ fn serve_introduction(args: &[u8]) -> Result<Vec<u8>> {
     let hello: Hello = decode(reader.bin()?)?;
     let caller = &hello.introduction.as_ref().ok_or_else(starting)?.caller;
     let mut reply = Vec::new();
-    write_bin(&mut reply, &encode(&identity::accept(&hello, caller)?)?);
+    write_bin(&mut reply, &encode(&identity::accept_handshake(&hello, caller)?)?);
     Ok(reply)
 }
 
@@ -254,7 +254,7 @@ fn serve_report(args: &[u8], incarnation: u64, is_over: &Event) -> Result<Vec<u8
     let mut reader = Reader::new(args);
     reader.array_len()?;
     if reader.bin()? == report {
-        is_over.wait(Deadline::after_ms(PING_MS));
+        is_over.wait(Deadline::after_ms(LONG_POLL_MAX_MS));
     }
     let mut reply = Vec::with_capacity(report.len() + 16);
     write_array_len(&mut reply, 2);

@@ -12,7 +12,7 @@ use std::ffi::c_int;
 use tlua::ffi::lua_State;
 use wire::message::decode;
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_start(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let mut reader = Reader::new(&args);
     if reader.array_len()? != 1 {

@@ -23,7 +23,7 @@ const TIMEOUT_MS: u64 = 500;
 /// this data is a copy of a running instance's, because it would receive that instance's messages.
 ///
 /// Restarts the process without its Raft log if the log belongs to a Raft id that the instance has since given up.
-pub fn check(config: &Config, me: &LocalIdentity, state: &State) -> Result<()> {
+pub fn check_still_member(config: &Config, me: &LocalIdentity, state: &State) -> Result<()> {
     if state.topology.instances.is_empty() {
         return Ok(());
     }
@@ -107,7 +107,7 @@ pub fn expelled_error(name: &InstanceName) -> Error {
     Error::new(Code::NameTaken, message).with_hint("to join again, start it with an empty data_dir")
 }
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_membership_check(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
     let name: InstanceName = reader.str()?.into();

@@ -58,7 +58,7 @@ pub fn start(options: &[u8]) -> Result<()> {
         let error = Error::new(Code::Config, "picodata.start was already called in this process");
         return Err(error.with_hint("run each instance in a process of its own"));
     }
-    if box_cfg::is_open()? {
+    if box_cfg::is_configured()? {
         let error = Error::new(Code::Config, "this process has already opened its storage with box.cfg");
         return Err(error.with_hint("call picodata.start in a new process; it calls box.cfg itself"));
     }
@@ -98,10 +98,10 @@ fn passwords(config: &Config) -> Passwords {
 /// Enables the fast paths that read Tarantool's internal structures directly, if their memory layout is known for this
 /// build.
 fn enable_fast_paths() {
-    if !crate::host::readahead::enable() {
+    if !crate::host::readahead::enable_tuple_prefetch() {
         log::warn!("this build of Tarantool has an unknown tree layout; scans do not prefetch");
     }
-    if !crate::host::relays::enable() {
+    if !crate::host::relays::enable_direct_reads() {
         log::warn!("this build of Tarantool has an unknown relay layout; acknowledgements are polled through Lua");
     }
 }
@@ -172,7 +172,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
     crate::host::process::set_opening_storage(false);
     failpoint::trigger("start.storage_open");
     enable_fast_paths();
-    let node = assembly::assemble(config, me, bootstrap, joined_in)?;
+    let node = assembly::start_node(config, me, bootstrap, joined_in)?;
     let _notes = wait_log::BackgroundWaitLog::start(node)?;
     let is_founder = bootstrap && node.state().cluster.is_none();
     if is_founder {
@@ -200,7 +200,7 @@ fn run(config: Config, folder: &DataFolder, identity: Identity) -> Result<()> {
         log::error!("users: the password of admin in the configuration was not set: {error}");
     }
     crate::roles::await_start(node);
-    if let Some(warning) = crate::local::build::QUICK_BUILD_WARNING {
+    if let Some(warning) = crate::local::build::UNOPTIMIZED_BUILD_WARNING {
         log::warn!("{warning}");
     }
     log::info!("instance {} is online, {:.3} s after its start", node.me.name, clock::now_s() - began_s);
@@ -318,7 +318,7 @@ fn obtain_membership(config: &Config, identity: &Identity) -> Result<(Identity, 
             return Ok((Identity { is_making_storage: false, ..identity.clone() }, None));
         }
         // This instance has no data but belongs to an existing cluster, so it must not bootstrap a new one.
-        JoinStage::Member { .. } => match discover::find(config, identity)? {
+        JoinStage::Member { .. } => match discover::find_cluster(config, identity)? {
             DiscoveryOutcome::NoCluster => return Err(no_members_error(config)),
             found => found,
         },
@@ -326,7 +326,7 @@ fn obtain_membership(config: &Config, identity: &Identity) -> Result<(Identity, 
             let answer = discover::request_rejoin(config, identity, cluster_id, members)?;
             DiscoveryOutcome::Cluster { cluster_id: cluster_id.clone(), answer }
         }
-        JoinStage::Joining => discover::find(config, identity)?,
+        JoinStage::Joining => discover::find_cluster(config, identity)?,
         JoinStage::WithoutLog { .. } => {
             return Err(Error::internal("an instance that has data must not copy another member's data files"));
         }
@@ -416,7 +416,7 @@ fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
         return Err(expelled_error(&node.me.name));
     }
     let is_synced = node.config.wal_mode == WalMode::Fsync;
-    let was_synced = notes::read_number(notes::SYNCED_KEY)? == 1;
+    let was_synced = notes::read_number(notes::ALL_WRITES_SYNCED_KEY)? == 1;
     if was_synced && !is_synced {
         record_synced(false)?;
     }
@@ -463,7 +463,7 @@ fn go_online(node: &Node, is_founder: bool, is_new: bool) -> Result<()> {
 /// durable, and after, so that a power loss cannot lose this record together with the first unsynced rows.
 fn record_synced(is_synced: bool) -> Result<()> {
     restart::sync_wal()?;
-    notes::write_number(notes::SYNCED_KEY, is_synced.into())?;
+    notes::write_number(notes::ALL_WRITES_SYNCED_KEY, is_synced.into())?;
     restart::sync_wal()
 }
 

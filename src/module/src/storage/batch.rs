@@ -17,7 +17,7 @@ pub const OPERATIONS_MAX: usize = 16_384;
 const CONCURRENCY_MAX: usize = 16;
 
 /// Takes one argument, an array of operations, and returns an array of their results in the same order.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_batch(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     if reader.array_len()? != 1 {
         return Err(Error::new(Code::Argument, "a batch request takes exactly one argument"));

@@ -7,14 +7,14 @@
 
 use super::{Storage, get};
 use crate::host::{IteratorKind, Space, Transaction, fiber};
-use crate::local::notes::TRUNCATIONS;
+use crate::local::notes::TRUNCATIONS_SPACE;
 use crate::replication::acks;
 use catalog::{Instance, State};
 use crud::BucketState;
 use crud::row::bucket_of_stored;
 use model::msgpack::{Reader, write_array_len, write_bool, write_uint};
 use model::{BucketId, Code, Engine, Epoch, ReplicasetName, Result, TableId};
-use sharding::receipts::{self, RangeMap, Receipt};
+use sharding::receipts::{self, BucketMoveReceipt, RangeMap};
 use sharding::{BucketMap, BucketRange};
 use std::cell::Cell;
 
@@ -38,45 +38,48 @@ fn key(number: u64) -> Vec<u8> {
     key
 }
 
-fn read_receipts() -> Result<RangeMap<Receipt>> {
-    let mut rows = TRUNCATIONS.iterate(0, IteratorKind::Ge, &key(KEY_BASE))?;
+fn read_receipts() -> Result<RangeMap<BucketMoveReceipt>> {
+    let mut rows = TRUNCATIONS_SPACE.iterate(0, IteratorKind::Ge, &key(KEY_BASE))?;
     let (mut receipts, mut row) = (RangeMap::default(), Vec::new());
     while rows.copy_next(&mut row)? {
         let mut reader = Reader::new(&row);
         reader.array_len()?;
         let buckets = BucketRange::new((reader.uint()? - KEY_BASE) as BucketId, reader.uint()? as BucketId);
         let epoch = reader.uint()? as Epoch;
-        receipts.set(buckets, Some(if reader.bool()? { Receipt::Stored(epoch) } else { Receipt::Deleted(epoch) }));
+        receipts.set(
+            buckets,
+            Some(if reader.bool()? { BucketMoveReceipt::Stored(epoch) } else { BucketMoveReceipt::Deleted(epoch) }),
+        );
         row.clear();
     }
     Ok(receipts)
 }
 
-fn row(buckets: BucketRange, receipt: Receipt) -> Vec<u8> {
-    let (Receipt::Stored(epoch) | Receipt::Deleted(epoch)) = receipt;
+fn row(buckets: BucketRange, receipt: BucketMoveReceipt) -> Vec<u8> {
+    let (BucketMoveReceipt::Stored(epoch) | BucketMoveReceipt::Deleted(epoch)) = receipt;
     let mut row = Vec::with_capacity(32);
     write_array_len(&mut row, 4);
     write_uint(&mut row, KEY_BASE + u64::from(buckets.first));
     write_uint(&mut row, buckets.last.into());
     write_uint(&mut row, epoch);
-    write_bool(&mut row, matches!(receipt, Receipt::Stored(_)));
+    write_bool(&mut row, matches!(receipt, BucketMoveReceipt::Stored(_)));
     row
 }
 
 /// Writes receipts, and waits until all members in sync have them.
 ///
 /// Errors: any Tarantool error; `Timeout`.
-pub fn record_receipts(new: impl IntoIterator<Item = (BucketRange, Receipt)>) -> Result<()> {
+pub fn record_move_receipts(new: impl IntoIterator<Item = (BucketRange, BucketMoveReceipt)>) -> Result<()> {
     let before = read_receipts()?;
     let mut after = before.clone();
     new.into_iter().for_each(|(buckets, receipt)| after.set(buckets, Some(receipt)));
     if after != before {
         let transaction = Transaction::begin()?;
         for (buckets, _) in before.without(&after) {
-            TRUNCATIONS.delete(0, &key(KEY_BASE + u64::from(buckets.first)))?;
+            TRUNCATIONS_SPACE.delete(0, &key(KEY_BASE + u64::from(buckets.first)))?;
         }
         for (buckets, receipt) in after.without(&before) {
-            TRUNCATIONS.replace(&row(buckets, receipt))?;
+            TRUNCATIONS_SPACE.replace(&row(buckets, receipt))?;
         }
         transaction.commit()?;
     }
@@ -86,13 +89,13 @@ pub fn record_receipts(new: impl IntoIterator<Item = (BucketRange, Receipt)>) ->
 /// Accepts the data loss in owned buckets whose data is missing: they stay empty, or keep the rows of the backup. They
 /// are served again after the next `install`.
 ///
-/// Errors: as `record_receipts`.
-pub fn accept_missing(state: &State, me: &Instance) -> Result<()> {
+/// Errors: as `record_move_receipts`.
+pub fn accept_bucket_data_loss(state: &State, me: &Instance) -> Result<()> {
     let storage = get()?;
     let Some(map) = state.placement.map(&me.tier) else { return Ok(()) };
     let missing = storage.guard.borrow().missing().to_vec();
     let owned = map.owned_by(&me.replicaset).filter(|range| missing.iter().any(|some| some.overlaps(range.buckets)));
-    record_receipts(owned.map(|range| (range.buckets, Receipt::Stored(range.epoch))))?;
+    record_move_receipts(owned.map(|range| (range.buckets, BucketMoveReceipt::Stored(range.epoch))))?;
     storage.bucket_audit.compared_version.set(None);
     Ok(())
 }
@@ -105,7 +108,12 @@ impl Storage {
 
     /// Returns the owned buckets whose data is missing; None if unchanged since the last call. Empty on a replica,
     /// which may still receive them.
-    pub(super) fn find_missing(&self, state: &State, me: &Instance, is_master: bool) -> Option<Vec<BucketRange>> {
+    pub(super) fn find_missing_buckets(
+        &self,
+        state: &State,
+        me: &Instance,
+        is_master: bool,
+    ) -> Option<Vec<BucketRange>> {
         let compared = &self.bucket_audit.compared_version;
         let Some(map) = state.placement.map(&me.tier).filter(|_| is_master) else {
             compared.set(None);

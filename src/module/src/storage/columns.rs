@@ -71,14 +71,14 @@ impl ChunkContent for ChunkColumns {
 }
 
 /// Bytes of all columns that are kept on this instance.
-pub fn bytes() -> usize {
+pub fn cached_bytes() -> usize {
     BUDGET.used()
 }
 
 /// Applies the memory limit and drops outdated copies. `version` returns the current version of each table that this
 /// instance may read.
-pub fn install(state: &State, version: impl Fn(TableId) -> Option<u64>) {
-    BUDGET.set_max(state.settings.count(Setting::SqlColumnarMaxMb) << 20);
+pub fn apply_catalog(state: &State, version: impl Fn(TableId) -> Option<u64>) {
+    BUDGET.set_max(state.settings.integer_as_usize(Setting::SqlColumnarMaxMb) << 20);
     let evicted = COPIES.with_borrow_mut(|copies| {
         copies.scanned_versions.retain(|table, read| version(*table) == Some(*read));
         let is_too_much = BUDGET.used() > BUDGET.max();
@@ -104,7 +104,7 @@ fn discard<T: Send + 'static>(memory: Vec<T>) {
 /// Returns the start position of a full scan in the table's columnar copy; None when the table has no such copy.
 ///
 /// Errors: any Tarantool error.
-pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<ChunkPosition>> {
+pub fn begin_cached_scan(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<ChunkPosition>> {
     let table = layout.table.id;
     if BUDGET.max() == 0 || Space(table).len(0)? <= SLICE_ROWS_MAX {
         return Ok(None);
@@ -120,7 +120,7 @@ pub fn begin(layout: &Arc<Layout>, buckets: &[BucketRange]) -> Result<Option<Chu
         return Ok(None);
     }
     // Writes from before the trigger was set may still be waiting for the WAL.
-    watching::mark_outcomes_unknown();
+    watching::mark_external_txns_in_flight();
     let copy = ColumnarCopy { chunks, last_scan: 0, writes: 0, is_being_dropped: false };
     Ok(COPIES.with_borrow_mut(|copies| {
         copies.by_table.insert(table, copy);
@@ -145,9 +145,9 @@ impl Copies {
         let (now, table) = (self.scans, layout.table.id);
         match self.by_table.get_mut(&table) {
             Some(copy) if copy.chunks.matches(layout, buckets) => {
-                watching::await_outcomes_in_background();
+                watching::spawn_external_txn_waiter();
                 (copy.last_scan, copy.writes) = (now, 0);
-                return (Some(copy.chunks.start()), Vec::new());
+                return (Some(copy.chunks.begin_scan()), Vec::new());
             }
             _ => {}
         }
@@ -182,7 +182,7 @@ pub fn next_slice(
             *position = None;
             return scan.next(walk, &mut batch.bytes, &mut batch.ends);
         };
-        let (now, keeps) = (watching::last_change_time(), watching::are_outcomes_known());
+        let (now, keeps) = (watching::last_change_time(), watching::are_all_rollbacks_tracked());
         let course = CachedScan { chunks: &mut copy.chunks, position, columns, now, may_cache: keeps };
         let (has_more, kept) = scan.next_by_chunks(walk, course, &mut batch.bytes, &mut batch.ends)?;
         discard(copy.chunks.take_discarded());

@@ -56,7 +56,7 @@ pub fn preview_update(
     match if check { check_tuple(layout, &row)? } else { None } {
         None => Ok(Some((row, operations.to_vec()))),
         Some(kept) => {
-            let operations = update::merge_corrections(operations, &kept)?;
+            let operations = update::merge_type_corrections(operations, &kept)?;
             Ok(preview(&operations)?.map(|row| (row, operations)))
         }
     }

@@ -32,7 +32,7 @@ impl InFlightWrites {
 
     /// Registers a user's function that may write to this bucket. It counts as in flight until the returned value is
     /// dropped.
-    pub fn begin_function(&self, bucket: BucketId) -> Rc<()> {
+    pub fn register_writing_function(&self, bucket: BucketId) -> Rc<()> {
         let (running, mut functions) = (Rc::default(), self.functions.borrow_mut());
         if functions.len() == functions.capacity() {
             functions.retain(|(_, function)| function.strong_count() > 0);

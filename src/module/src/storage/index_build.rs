@@ -104,7 +104,7 @@ fn restart(reason: &str) {
 
 /// Returns when all earlier transactions are committed or rolled back.
 fn flush_log() -> Result<()> {
-    notes::write_number(notes::BARRIER_KEY, 0)
+    notes::write_number(notes::WAL_BARRIER_KEY, 0)
 }
 
 /// A trigger on a table's space that detects rolled-back writes during one attempt to build an index.

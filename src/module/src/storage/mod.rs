@@ -158,7 +158,7 @@ pub fn get() -> Result<&'static Storage> {
         None => {
             // After a failed commit Tarantool rolls changes back without firing triggers.
             txn::on_failed_commit(|| {
-                watching::invalidate(None);
+                watching::invalidate_views_and_caches(None);
                 disk_full::on_write_failed();
                 index_build::on_failed_commit();
             });
@@ -218,7 +218,7 @@ impl Storage {
 
     /// Records that a table's space is missing, which takes effect at the next `install`. Returns false if already
     /// recorded.
-    pub fn mark_lost(&self, table: TableId) -> bool {
+    pub fn mark_space_missing(&self, table: TableId) -> bool {
         self.lost.borrow_mut().insert(table)
     }
 
@@ -294,7 +294,7 @@ impl Storage {
         }
         acks::await_visible_rows_replicated()?;
         let mut guard = self.guard.borrow_mut();
-        guard.confirm(&unsettled);
+        guard.confirm_in_doubt_writes(&unsettled);
         guard.confirm_inherited_writes(tenure);
         Ok(())
     }
@@ -308,13 +308,14 @@ impl Storage {
     }
 
     /// Applies a catalog state. `is_writable`: whether box accepts writes.
-    pub fn install(&self, state: &State, me: &InstanceName, is_writable: bool) {
+    pub fn apply_catalog(&self, state: &State, me: &InstanceName, is_writable: bool) {
         let tables = Rc::new(TableSet::from_state(state, &self.tables.borrow()));
-        relocating::install(state);
+        relocating::unblock_tables_if_stage_ended(state);
         let due = self.truncations.pending(state);
         let unreadable = self.unreadable.borrow();
         let stays_lost = |id: &TableId| {
-            tables.get(*id).is_some() && spaces::is_lost(*id, state.schema.truncated.get(id).copied()).unwrap_or(true)
+            tables.get(*id).is_some()
+                && spaces::has_space_disappeared(*id, state.schema.truncated.get(id).copied()).unwrap_or(true)
         };
         self.lost.borrow_mut().retain(stays_lost);
         let lost = self.lost.borrow().clone();
@@ -326,14 +327,14 @@ impl Storage {
         let replicaset = state.topology.replicasets.get(&instance.replicaset);
         let is_master = is_writable && replicaset.is_some_and(|r| r.master.as_ref() == Some(me));
         let tables = self.tables();
-        columns::install(state, |table| {
+        columns::apply_catalog(state, |table| {
             let layout = tables.get(table).filter(|layout| is_master || !layout.is_sharded());
             layout
                 .filter(|layout| !lost.contains(&table) && !layout.table.is_relocating())
                 .map(|layout| layout.table.version)
         });
         let Some(map) = state.placement.map(&instance.tier) else { return };
-        let missing = self.find_missing(state, instance, is_master);
+        let missing = self.find_missing_buckets(state, instance, is_master);
         let mut guard = self.guard.borrow_mut();
         guard.set_instance(me.as_str());
         if let Some(missing) = missing {

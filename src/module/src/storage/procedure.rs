@@ -14,7 +14,7 @@ pub const PROCEDURE_RPC: &str = "picodata.peer.procedure";
 /// Handles a function call from a router, and returns the function's first result. Arguments: the stored key, whether
 /// the function writes, its name, its arguments and, unless it is 0, the catalog version of the last relocation
 /// (`Placement::switched`).
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_call_from_router(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let reply = execute(&args)?;
     call.reply(&reply)
@@ -55,9 +55,9 @@ impl Storage {
         is_write: bool,
         run: impl FnOnce() -> Result<Vec<u8>>,
     ) -> Result<Vec<u8>> {
-        let _tracked = drain::track(WorkKind::Program);
+        let _tracked = drain::track_work(WorkKind::Program);
         self.check_lease();
-        super::relocating::check_call(switched)?;
+        super::relocating::check_function_call_allowed(switched)?;
         // The tables that a function uses are unknown, so all must be available.
         if !self.serves_all() {
             return Err(Error::new(Code::NotReady, "a table of this instance is being emptied"));
@@ -70,8 +70,8 @@ impl Storage {
         }
         acks::check_in_sync()?;
         self.guard.borrow_mut().begin_write(bucket)?;
-        let _begun = self.in_flight.begin_function(bucket);
-        let function = acks::begin_function();
+        let _begun = self.in_flight.register_writing_function(bucket);
+        let function = acks::register_running_function();
         let result = run();
         drop(function);
         // Also after an error: the function may have committed before it failed.

@@ -3,7 +3,7 @@
 //! A procedure gets a sandbox at its first call on an instance. The sandbox keeps its globals and fibers until the
 //! procedure is replaced or dropped and its last call has ended.
 
-use crate::host::lua::script::{Arg, COMMON, INTERNAL, LuaError, Script};
+use crate::host::lua::script::{Arg, INTERNAL, LuaError, PROGRAM_HELPERS, Script};
 use crate::host::lua::watchdog::{self, ProgramGroup};
 use crate::host::lua::{memory_limit, sandbox};
 use crate::host::{Deadline, audit, session};
@@ -19,7 +19,7 @@ use std::rc::Rc;
 static LUA: Script = Script {
     name: c"=picodata.programs",
     source: include_str!("programs.lua"),
-    uses: &[&INTERNAL, &COMMON, &sandbox::LUA],
+    uses: &[&INTERNAL, &PROGRAM_HELPERS, &sandbox::LUA],
 };
 
 const KIND: &str = "procedure";
@@ -116,7 +116,7 @@ pub fn on_change(state: &State) {
 
 /// Interrupts the calls and fibers of a procedure that holds too much memory; its next call gets a new sandbox. Returns
 /// its name, unless it has been replaced.
-pub fn reset(group: ProgramGroup) -> Option<String> {
+pub fn abort_procedure_on_oom(group: ProgramGroup) -> Option<String> {
     group.close_with_out_of_memory();
     sandbox::close(group);
     let removed = bodies().borrow_mut().extract_if(.., |_, body| body.group == group).next();
@@ -135,7 +135,7 @@ fn width_of(routine: &Routine) -> Arg<'static> {
 pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, LuaError> {
     let body = body_of(routine)?;
     let args = [Arg::Number(body.group.0), Arg::Bytes(args), width_of(routine), Arg::Nil];
-    let rows = watchdog::run(Some(body.group), || LUA.call(c"run", &args));
+    let rows = watchdog::run_program(Some(body.group), || LUA.call(c"run", &args));
     rows.map_err(|raised| with_program_name(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 

@@ -46,7 +46,7 @@ pub fn old_and_new_bucket(layout: &Layout, tuple: &[u8]) -> Option<(BucketId, Bu
 }
 
 /// The bucket that a tuple is relocated to; None if it stays or is itself a copy.
-pub fn destination(layout: &Layout, tuple: &[u8]) -> Option<BucketId> {
+pub fn destination_bucket(layout: &Layout, tuple: &[u8]) -> Option<BucketId> {
     old_and_new_bucket(layout, tuple)
         .filter(|(present, _)| bucket_of_stored(tuple) == Ok(*present))
         .map(|(_, next)| next)
@@ -59,7 +59,7 @@ pub(super) fn is_task_hidden(layout: &Layout, tuple: &[u8]) -> bool {
 
 /// Unblocks access to relocating tables once the catalog has left the stage in which they were blocked. Until then
 /// their rows may change tier at any time.
-pub(super) fn install(state: &State) {
+pub(super) fn unblock_tables_if_stage_ended(state: &State) {
     let stage = state.placement.relocation.as_ref().map(|relocation| relocation.stage());
     SEAL.set(SEAL.get().filter(|(sealed, _)| Some(*sealed) == stage));
 }
@@ -80,7 +80,7 @@ pub fn check_not_sealed(layout: &Layout) -> Result<()> {
 /// from ours. `switched` is the catalog version of the last relocation that the router knows.
 ///
 /// Errors: `BucketLocked`.
-pub(super) fn check_call(switched: u64) -> Result<()> {
+pub(super) fn check_function_call_allowed(switched: u64) -> Result<()> {
     if SEAL.get().is_some() || node::get()?.state().placement.switched != switched {
         return Err(Error::new(Code::BucketLocked, "rows are moving to another tier"));
     }
@@ -91,7 +91,7 @@ impl Storage {
     /// Stops serving the relocating tables for this stage of the relocation, and waits for the writes in flight.
     ///
     /// Errors: `Timeout`.
-    pub fn seal(&self, stage: RelocationStage, deadline: Deadline) -> Result<()> {
+    pub fn block_relocating_tables(&self, stage: RelocationStage, deadline: Deadline) -> Result<()> {
         SEAL.set(Some((stage, Seal::Functions)));
         self.await_barrier(&self.in_flight.barrier(|_| true), deadline)?;
         SEAL.set(SEAL.get().map(|(stage, _)| (stage, Seal::Tables)));

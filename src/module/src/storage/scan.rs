@@ -101,7 +101,7 @@ impl Storage {
         };
         let scan = ReadViewScan::new(view, slices, yields)?;
         let goes_by_copy = scan.is_full() && counted.is_none() && !layout.table.is_relocating();
-        let place = if goes_by_copy { columns::begin(&layout, &buckets)? } else { None };
+        let place = if goes_by_copy { columns::begin_cached_scan(&layout, &buckets)? } else { None };
         Ok(ScanCursor {
             storage: self,
             table: Arc::clone(&request.table),
@@ -125,7 +125,7 @@ impl Storage {
     ) -> Result<Option<usize>> {
         let is_open = request.index == 0 && matches!(&request.ranges[..], [range] if *range == KeyRange::default());
         let id = layout.table.id;
-        if !request.count_only || !is_open || !self.holds_only(layout, buckets) || view.has_changes(id) {
+        if !request.count_only || !is_open || !self.stores_only_these_buckets(layout, buckets) || view.has_changes(id) {
             return Ok(None);
         }
         Space(id).len(0).map(Some)

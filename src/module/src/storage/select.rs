@@ -14,7 +14,7 @@ pub const SELECT_RPC: &str = "picodata.peer.select";
 /// Arguments: table id, selection, bucket ranges as `[first, last, first, last, ...]`, whether only the number is
 /// wanted, and from format 4 on the version of the router's definition.
 /// Returns an array of stored tuples in the selection's order, or the number.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_select(call: &mut Call<'_>) -> Result<()> {
     let args = call.copy_args();
     let mut reader = Reader::new(&args);
     let count = reader.array_len()?;
@@ -86,11 +86,11 @@ impl Storage {
     fn covers_whole_space(&self, layout: &Layout, selection: &Selection, buckets: &[BucketRange]) -> bool {
         let all = Selection::default();
         let is_open = *selection == all || *selection == Selection { descending: true, ..all };
-        is_open && self.holds_only(layout, buckets)
+        is_open && self.stores_only_these_buckets(layout, buckets)
     }
 
     /// Whether the space's tuple count is exactly the number of rows in these buckets.
-    pub(super) fn holds_only(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
+    pub(super) fn stores_only_these_buckets(&self, layout: &Layout, buckets: &[BucketRange]) -> bool {
         let is_exact = layout.table.engine == Engine::Memtx && !layout.table.is_relocating();
         is_exact
             && (!layout.is_sharded() || (!self.has_unserved_rows() && self.guard.borrow().are_all_readable(buckets)))

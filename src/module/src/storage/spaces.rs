@@ -47,7 +47,7 @@ pub fn exists(table: &Table) -> Result<bool> {
 /// Whether the space exists and has exactly the unique indexes of the definition, fully built.
 ///
 /// Errors: any Tarantool error.
-pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
+pub fn uniqueness_matches_definition(table: &Table) -> Result<bool> {
     let mut iterator = INDEX.iterate(0, IteratorKind::Eq, &key(&[table.id.into()]))?;
     let (mut wanted, mut row, mut has_primary) = (0, Vec::new(), false);
     while iterator.copy_next(&mut row)? {
@@ -70,7 +70,7 @@ pub fn is_unique_as_defined(table: &Table) -> Result<bool> {
 /// Whether the space and its indexes allow NULL wherever the definition does.
 ///
 /// Errors: any Tarantool error.
-pub fn is_nullable_as_defined(table: &Table) -> Result<bool> {
+pub fn nullability_matches_definition(table: &Table) -> Result<bool> {
     let takes_nulls = |row: &[u8], at: usize| {
         let fields = field_of(row, at).and_then(|list| rmp_serde::from_slice::<Vec<Field>>(list).ok());
         fields.unwrap_or_default().iter().enumerate().all(|(place, Field { field, is_nullable })| {
@@ -120,7 +120,7 @@ fn uniqueness(row: &[u8]) -> Result<(u32, bool)> {
 /// Whether the table's space and all its indexes exist, and the space matches the definition.
 ///
 /// Errors: any Tarantool error.
-pub fn is_as_defined(table: &Table) -> Result<bool> {
+pub fn matches_definition(table: &Table) -> Result<bool> {
     Ok(exists(table)? && find_space(table.id)?.is_some_and(|space| space == space_row(table)))
 }
 
@@ -162,7 +162,7 @@ pub fn create_or_update(table: &Table) -> Result<()> {
             }
         }
     }
-    truncation::ensure_mark(table.id)
+    truncation::ensure_truncation_record(table.id)
 }
 
 /// Writes a row to `_index`, which builds the index if necessary. May yield.
@@ -210,7 +210,7 @@ fn create_all(table: &Table) -> Result<()> {
     for row in defined_index_rows(table).values() {
         INDEX.insert(row)?;
     }
-    truncation::ensure_mark(table.id)?;
+    truncation::ensure_truncation_record(table.id)?;
     transaction.commit()
 }
 
@@ -222,14 +222,15 @@ pub fn is_table_space(space: TableId) -> Result<bool> {
     write_field(&mut bucket, BUCKET_FIELD, "unsigned", false);
     let has_buckets =
         |row: Vec<u8>| field_of(&row, SPACE_FORMAT).and_then(|format| field_of(format, 0)) == Some(&bucket);
-    Ok(truncation::mark(space).is_some() || find_space(space)?.is_some_and(has_buckets))
+    Ok(truncation::recorded_truncation(space).is_some() || find_space(space)?.is_some_and(has_buckets))
 }
 
 /// Whether the table's space existed on this replicaset and is now missing. A later TRUNCATE clears this state.
 ///
 /// Errors: any Tarantool error.
-pub fn is_lost(table: TableId, truncated: Option<SchemaChangeId>) -> Result<bool> {
-    Ok(!has_index(table, 0)? && truncation::mark(table).is_some_and(|seen| seen >= truncated.unwrap_or(0)))
+pub fn has_space_disappeared(table: TableId, truncated: Option<SchemaChangeId>) -> Result<bool> {
+    Ok(!has_index(table, 0)?
+        && truncation::recorded_truncation(table).is_some_and(|seen| seen >= truncated.unwrap_or(0)))
 }
 
 /// All indexes, as (space, index), of the spaces from this id on.
@@ -267,7 +268,7 @@ pub fn drop_space(table: TableId) -> Result<()> {
         INDEX.delete(0, &key(&[table.into(), index.into()]))?;
     }
     TRUNCATE.delete(0, &key(&[table.into()]))?;
-    truncation::delete_mark(table)?;
+    truncation::delete_last_applied(table)?;
     SPACE.delete(0, &key(&[table.into()]))?;
     transaction.commit()
 }

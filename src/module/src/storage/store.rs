@@ -9,7 +9,7 @@ use crate::replication::acks;
 use crud::batch::Store;
 use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
-use crud::update::INDEX_BASE;
+use crud::update::FIRST_FIELD_NUMBER;
 use crud::{Layout, RowWriter};
 use model::{Code, Durability, Engine, Error, Result, TableId, msgpack};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Store for BoxStore {
     type Savepoint = (Savepoint, Option<usize>);
 
     fn begin(&mut self) -> Result<()> {
-        self.undo = undo::is_needed().then(Vec::new);
+        self.undo = undo::is_index_build_running().then(Vec::new);
         self.transaction = Some(Transaction::begin()?);
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Store for BoxStore {
     fn savepoint(&mut self) -> Result<Self::Savepoint> {
         // Keep undo records during an index build even in the caller's transaction: it writes global tables, which are
         // on memtx.
-        if self.transaction.is_none() && self.undo.is_none() && undo::is_needed() {
+        if self.transaction.is_none() && self.undo.is_none() && undo::is_index_build_running() {
             self.undo = Some(Vec::new());
         }
         Ok((Savepoint::new()?, self.undo.as_ref().map(Vec::len)))
@@ -107,7 +107,7 @@ impl Store for BoxStore {
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.has_written = true;
         self.save_for_undo(space, Row::Key(key))?;
-        append(Space(space).update(0, key, operations, INDEX_BASE).map_err(translate_error)?, out)
+        append(Space(space).update(0, key, operations, FIRST_FIELD_NUMBER).map_err(translate_error)?, out)
     }
 }
 

@@ -27,12 +27,12 @@ pub struct RowKey {
 
 /// A function that returns the destination bucket of a tuple in a move or relocation; None if the tuple is not
 /// transferred.
-pub type Destination = fn(&Layout, &[u8]) -> Option<BucketId>;
+pub type DestinationBucketFn = fn(&Layout, &[u8]) -> Option<BucketId>;
 
 pub struct ChangeTracker {
     storage: &'static Storage,
     buckets: BucketRange,
-    destination: Destination,
+    destination: DestinationBucketFn,
     tables: RefCell<BTreeSet<TableId>>,
     fresh: RefCell<BTreeSet<RowKey>>,
     pending: RefCell<(BTreeSet<RowKey>, Barrier)>,
@@ -45,7 +45,7 @@ thread_local! {
 
 impl ChangeTracker {
     /// Creates a tracker for rows in these buckets. It covers the tables passed to `watch`, until it is dropped.
-    pub fn new(storage: &'static Storage, buckets: BucketRange, destination: Destination) -> Rc<Self> {
+    pub fn new(storage: &'static Storage, buckets: BucketRange, destination: DestinationBucketFn) -> Rc<Self> {
         let (tables, fresh, ripening, has_missed) = Default::default();
         let tracker = Rc::new(Self {
             storage,
@@ -82,7 +82,7 @@ impl ChangeTracker {
     /// Takes the ready keys, or all keys if the caller knows that writes are closed.
     ///
     /// Errors: `Conflict` when changes were missed.
-    pub fn take(&self, is_closed: bool) -> Result<BTreeSet<RowKey>> {
+    pub fn take_changed_keys(&self, is_closed: bool) -> Result<BTreeSet<RowKey>> {
         if self.has_missed_changes.get() {
             return Err(Error::new(Code::Conflict, "some changes were not tracked: the copy restarts"));
         }

@@ -7,7 +7,7 @@
 //! never created.
 
 use crate::host::{Space, Transaction, failpoint};
-use crate::local::notes::TRUNCATIONS;
+use crate::local::notes::TRUNCATIONS_SPACE;
 use catalog::{SchemaChangeId, State};
 use model::msgpack::{self, Reader};
 use model::{Result, TableId};
@@ -66,7 +66,7 @@ impl Truncations {
     pub fn truncate(&self, table: TableId, change: SchemaChangeId) -> Result<()> {
         self.emptying.borrow_mut().insert(table);
         self.record_truncation(table);
-        super::watching::invalidate(Some(table));
+        super::watching::invalidate_views_and_caches(Some(table));
         let result = empty(table, change);
         self.emptying.borrow_mut().remove(&table);
         if result.is_ok() {
@@ -78,13 +78,13 @@ impl Truncations {
 
 /// The last truncation applied to a table's local rows; 0 if none.
 pub fn last_applied(table: TableId) -> SchemaChangeId {
-    mark(table).unwrap_or(0)
+    recorded_truncation(table).unwrap_or(0)
 }
 
 /// Returns the last TRUNCATE applied to a table's local rows, or 0 if there was none. None for a table that this
 /// replicaset has never had.
-pub fn mark(table: TableId) -> Option<SchemaChangeId> {
-    let row = TRUNCATIONS.get(0, &key(table)).ok()??.to_vec();
+pub fn recorded_truncation(table: TableId) -> Option<SchemaChangeId> {
+    let row = TRUNCATIONS_SPACE.get(0, &key(table)).ok()??.to_vec();
     let mut reader = Reader::new(&row);
     reader.array_len().and_then(|_| reader.uint()).and_then(|_| reader.uint()).ok()
 }
@@ -92,25 +92,25 @@ pub fn mark(table: TableId) -> Option<SchemaChangeId> {
 /// Writes an initial mark, which records that the replicaset has the table.
 ///
 /// Errors: any Tarantool error.
-pub fn ensure_mark(table: TableId) -> Result<()> {
-    if mark(table).is_some() { Ok(()) } else { set_mark(table, 0) }
+pub fn ensure_truncation_record(table: TableId) -> Result<()> {
+    if recorded_truncation(table).is_some() { Ok(()) } else { set_last_applied(table, 0) }
 }
 
 /// Records `change` as the last TRUNCATE applied to the table.
 ///
 /// Errors: any Tarantool error.
-pub fn set_mark(table: TableId, change: SchemaChangeId) -> Result<()> {
+pub fn set_last_applied(table: TableId, change: SchemaChangeId) -> Result<()> {
     let mut mark = Vec::with_capacity(16);
     msgpack::write_array_len(&mut mark, 2);
     msgpack::write_uint(&mut mark, table.into());
     msgpack::write_uint(&mut mark, change);
-    TRUNCATIONS.replace(&mark).map(drop)
+    TRUNCATIONS_SPACE.replace(&mark).map(drop)
 }
 
 fn empty(table: TableId, change: SchemaChangeId) -> Result<()> {
     let transaction = Transaction::begin()?;
     Space(table).truncate()?;
-    set_mark(table, change)?;
+    set_last_applied(table, change)?;
     failpoint::trigger("truncate.emptying");
     transaction.commit()?;
     failpoint::trigger("truncate.emptied");
@@ -120,8 +120,8 @@ fn empty(table: TableId, change: SchemaChangeId) -> Result<()> {
 /// Deletes the mark of a dropped table, inside the caller's transaction.
 ///
 /// Errors: any Tarantool error.
-pub fn delete_mark(table: TableId) -> Result<()> {
-    TRUNCATIONS.delete(0, &key(table)).map(drop)
+pub fn delete_last_applied(table: TableId) -> Result<()> {
+    TRUNCATIONS_SPACE.delete(0, &key(table)).map(drop)
 }
 
 fn key(table: TableId) -> Vec<u8> {

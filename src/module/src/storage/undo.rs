@@ -35,7 +35,7 @@ pub unsafe extern "C-unwind" fn index_begins(l: *mut lua_State) -> c_int {
 }
 
 /// Whether an index is being built. Reads memtx, so it must not be called inside a vinyl transaction.
-pub fn is_needed() -> bool {
+pub fn is_index_build_running() -> bool {
     let is_unfinished =
         |&(of, index): &(TableId, u32)| spaces::has_index(of, index) == Ok(true) && Space(of).len(index).is_err();
     BUILDING.with_borrow_mut(|begun| {
@@ -46,7 +46,11 @@ pub fn is_needed() -> bool {
 
 /// The tables with an index that is being built.
 pub fn tables_with_index_build() -> Vec<TableId> {
-    if is_needed() { BUILDING.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect()) } else { Vec::new() }
+    if is_index_build_running() {
+        BUILDING.with_borrow(|begun| begun.iter().map(|(table, _)| *table).collect())
+    } else {
+        Vec::new()
+    }
 }
 
 /// A row as it was before a write.

@@ -72,20 +72,20 @@ fn set_trigger(function: &str, table: TableId) -> Result<()> {
 
 /// Whether every change in memory is either final or will be reported to `invalidate` if rolled back. This is not known
 /// for a transaction begun outside picodata until its WAL write ends: Tarantool rolls it back without firing a trigger.
-pub fn are_outcomes_known() -> bool {
+pub fn are_all_rollbacks_tracked() -> bool {
     SETTLED.get() >= UNSETTLED.get()
 }
 
 /// Records that transactions begun outside picodata may be in flight.
-pub fn mark_outcomes_unknown() {
+pub fn mark_external_txns_in_flight() {
     UNSETTLED.set(CLOCK.get());
-    await_outcomes_in_background();
+    spawn_external_txn_waiter();
 }
 
 /// Starts a fiber, unless one is running, that waits until the transactions begun outside picodata have committed or
 /// rolled back. The WAL is written in order, so when a transaction of our own ends, all earlier ones have ended too.
-pub fn await_outcomes_in_background() {
-    if are_outcomes_known() || IS_SETTLING.replace(true) {
+pub fn spawn_external_txn_waiter() {
+    if are_all_rollbacks_tracked() || IS_SETTLING.replace(true) {
         return;
     }
     // A trigger must not yield.
@@ -106,7 +106,7 @@ pub fn await_outcomes_in_background() {
 }
 
 fn settle() -> Result<()> {
-    while !are_outcomes_known() {
+    while !are_all_rollbacks_tracked() {
         let until = UNSETTLED.get();
         let transaction = Transaction::begin()?;
         notes::write_number(MARK, until)?;
@@ -119,7 +119,7 @@ fn settle() -> Result<()> {
 
 /// Invalidates read views and columnar copies after a truncation, or a rollback that did not fire the trigger. `table`
 /// is None when the table is unknown.
-pub fn invalidate(table: Option<TableId>) {
+pub fn invalidate_views_and_caches(table: Option<TableId>) {
     CLOCK.set(CLOCK.get() + 1);
     read_views::invalidate(table);
     columns::invalidate(table);
@@ -130,7 +130,7 @@ fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Re
     CLOCK.set(now);
     let (old, new) = (old.map(Tuple::to_vec), new.map(Tuple::to_vec));
     if txn::is_started_externally() {
-        mark_outcomes_unknown();
+        mark_external_txns_in_flight();
     }
     new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::on_row_change(table, tuple));
     columns::on_row_change(table, old.as_deref(), new.as_deref(), now);
@@ -150,7 +150,7 @@ pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     });
     if let Err(error) = notified {
         log::error!("a running query was not notified of a change: {error}");
-        invalidate(None);
+        invalidate_views_and_caches(None);
     }
     0
 }
@@ -166,13 +166,13 @@ pub unsafe extern "C-unwind" fn space_truncated(l: *mut lua_State) -> c_int {
         let Some(bytes) = tuple.as_ref().map(Tuple::to_vec) else { return Ok(()) };
         let mut reader = Reader::new(&bytes);
         reader.array_len()?;
-        invalidate(TableId::try_from(reader.uint()?).ok());
-        mark_outcomes_unknown();
+        invalidate_views_and_caches(TableId::try_from(reader.uint()?).ok());
+        mark_external_txns_in_flight();
         Ok(())
     });
     if let Err(error) = notified {
         log::error!("running queries were not notified of a truncation: {error}");
-        invalidate(None);
+        invalidate_views_and_caches(None);
     }
     0
 }

@@ -20,7 +20,7 @@ fn change_queue(call: &Call<'_>, read: impl FnOnce(&mut Args<'_>) -> Result<Queu
     let mut args = Args::new(call.name(), call.args())?;
     let (name, change) = (args.text("the name of a queue")?.to_owned(), read(&mut args)?);
     args.end()?;
-    roles::change(ProgramChange::SetQueue { name, change }, Deadline::after(TIMEOUT_DEFAULT))
+    roles::propose_and_await_change(ProgramChange::SetQueue { name, change }, Deadline::after(TIMEOUT_DEFAULT))
 }
 
 /// `task.set_queue(name, settings)`
@@ -49,10 +49,13 @@ pub fn set_schedule(call: &mut Call<'_>) -> Result<()> {
     let state = node.state();
     policy_of(&state, &schedule.submission.task)?;
     state.check_execute(schedule.owner, &schedule.submission.task)?;
-    let in_force = schedule.replacing(state.programs.schedules.get(name).map(|earlier| &**earlier));
-    let plan = ScheduleRunner::new(name, Arc::new(in_force), router.key_location_of(&schedule.submission)?)?;
+    let in_force = schedule.as_replacement_for(state.programs.schedules.get(name).map(|earlier| &**earlier));
+    let plan = ScheduleRunner::new(name, Arc::new(in_force), router.hash_sharding_key(&schedule.submission)?)?;
     router.ensure_task_table(deadline)?;
-    roles::change(ProgramChange::SetSchedule { name: name.into(), schedule: Some(Box::new(schedule)) }, deadline)?;
+    roles::propose_and_await_change(
+        ProgramChange::SetSchedule { name: name.into(), schedule: Some(Box::new(schedule)) },
+        deadline,
+    )?;
     // A cron expression may match only times that its time zone skips.
     let next_us = Some(plan.period_after(clock::wall_us())).filter(|at_us| *at_us < i64::MAX);
     call.reply(&encode(&serde_json::json!({"next_at": next_us.map(|at_us| format_timestamp(at_us, true))}))?)
@@ -67,20 +70,26 @@ fn schedule_name(call: &Call<'_>) -> Result<String> {
 /// `schedule.drop(name)`
 pub fn drop_schedule(call: &mut Call<'_>) -> Result<()> {
     let name = schedule_name(call)?;
-    roles::change(ProgramChange::SetSchedule { name, schedule: None }, Deadline::after(TIMEOUT_DEFAULT))
+    roles::propose_and_await_change(
+        ProgramChange::SetSchedule { name, schedule: None },
+        Deadline::after(TIMEOUT_DEFAULT),
+    )
 }
 
 /// `schedule.pause(name)`
 pub fn pause_schedule(call: &mut Call<'_>) -> Result<()> {
     let name = schedule_name(call)?;
-    roles::change(ProgramChange::PauseSchedule { name, is_paused: true }, Deadline::after(TIMEOUT_DEFAULT))
+    roles::propose_and_await_change(
+        ProgramChange::PauseSchedule { name, is_paused: true },
+        Deadline::after(TIMEOUT_DEFAULT),
+    )
 }
 
 /// `schedule.resume(name)`
 pub fn resume_schedule(call: &mut Call<'_>) -> Result<()> {
     let (name, deadline) = (schedule_name(call)?, Deadline::after(TIMEOUT_DEFAULT));
     skip_paused_periods(call.session(), &name, deadline)?;
-    roles::change(ProgramChange::PauseSchedule { name, is_paused: false }, deadline)
+    roles::propose_and_await_change(ProgramChange::PauseSchedule { name, is_paused: false }, deadline)
 }
 
 /// Makes the schedule's master skip the periods of the pause. The catalog does not record when a pause ended, so a
@@ -93,7 +102,7 @@ fn skip_paused_periods(session: &Session, name: &str, deadline: Deadline) -> Res
         return Ok(());
     }
     // A schedule whose table or time zone is missing has no master to notify.
-    let Ok(cursor) = router.schedule_cursor_id(name, state.programs.schedule(name)?) else { return Ok(()) };
+    let Ok(cursor) = router.schedule_progress_row_id(name, state.programs.schedule(name)?) else { return Ok(()) };
     match router.task_request(access::role(session)?, &Request::SkipPausedPeriods(cursor), deadline) {
         // The schedule has no cursor yet, or its master has an older build that cannot decode this request.
         Err(error) if matches!(error.code, Code::NoSuchTask | Code::Argument) => Ok(()),
@@ -106,13 +115,13 @@ pub fn run_schedule(call: &mut Call<'_>) -> Result<()> {
     let (name, deadline) = (schedule_name(call)?, Deadline::after(TIMEOUT_DEFAULT));
     let (node, router) = (node::get()?, router::get()?);
     node.catch_up(deadline)?;
-    require_format_7("schedule.run")?;
-    let cursor = router.schedule_cursor_id(&name, node.state().programs.schedule(&name)?)?;
+    require_catalog_format_7("schedule.run")?;
+    let cursor = router.schedule_progress_row_id(&name, node.state().programs.schedule(&name)?)?;
     call.reply(&router.task_request(access::role(call.session())?, &Request::RunSchedule(cursor), deadline)?)
 }
 
 /// Errors: `NotReady` while a master may be of a build that lacks this feature.
-pub(super) fn require_format_7(feature: &str) -> Result<()> {
+pub(super) fn require_catalog_format_7(feature: &str) -> Result<()> {
     if node::get()?.state().format >= FORMAT_7 {
         return Ok(());
     }

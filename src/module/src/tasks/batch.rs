@@ -90,7 +90,10 @@ impl Batch<'_> {
         let index = &self.effects.master.index;
         let is_first = |task: &Task| !matches!(index.borrow().wait_reason(task), Some(WaitReason::Earlier(_)));
         for _ in 0..STALE_OFFERS_MAX {
-            let Some(offer) = index.borrow_mut().pick(&takes, |queue| self.effects.counts_of(queue).1) else { break };
+            let Some(offer) = index.borrow_mut().take_next_runnable(&takes, |queue| self.effects.counts_of(queue).1)
+            else {
+                break;
+            };
             self.effects.picked.push(offer.id);
             match self.effects.read(offer.id)?.filter(|task| offer.matches(task) && is_first(task)) {
                 Some(task) if task.expiry_us().is_some_and(|at_us| at_us <= self.effects.now_us) => {
@@ -109,9 +112,9 @@ impl BatchEffects {
         let state = master.node.state();
         Ok(BatchEffects {
             master,
-            table: master::table()?,
+            table: master::task_table_route()?,
             now_us: clock::wall_us(),
-            bytes_max: master.bytes_max(&state),
+            bytes_max: master.task_rows_bytes_max(&state),
             state,
             changes: Vec::new(),
             bytes: (0, 0),
@@ -232,7 +235,7 @@ impl TaskStore for Subtransaction<'_, '_> {
         }
         // When memory is short, drop the arguments of a finished follow-up. Its row must be kept for a while, but they
         // are not needed.
-        if let Some(done) = new.as_mut().filter(|new| new.state == TaskState::Done && new.link().is_some()) {
+        if let Some(done) = new.as_mut().filter(|new| new.state == TaskState::Done && new.outgoing_row_id().is_some()) {
             done.args.take_if(|_| ledger.master.index.borrow().bytes() > ledger.bytes_max / 2);
         }
         let verb = if new.is_some() { OpKind::Replace } else { OpKind::Delete };
@@ -261,7 +264,7 @@ impl TaskStore for Subtransaction<'_, '_> {
         }
         // Exclude outbox rows from the memory limit for an incoming follow-up task. It may come from this same outbox,
         // which could then never drain.
-        let excess = task.link().map_or(0, |_| ledger.master.index.borrow().outgoing_bytes());
+        let excess = task.outgoing_row_id().map_or(0, |_| ledger.master.index.borrow().outgoing_bytes());
         ledger.check_memory(task.bytes(), excess)?;
         ledger.master.index.borrow_mut().admit(task, ledger.counts_of(task.queue()).0, ledger.now_us)
     }
@@ -282,7 +285,7 @@ struct JobQueue<T, F> {
 /// read. A failed job keeps the writes of its successful subtransactions. Yields.
 ///
 /// Errors: `Cancelled`, `Storage`.
-pub fn run<T: 'static>(
+pub fn run_jobs<T: 'static>(
     master: &'static TaskMaster,
     count: usize,
     job: impl Fn(&mut Batch<'_>, usize) -> Result<T> + 'static,
@@ -311,13 +314,13 @@ pub fn run_one<T: 'static>(
     master: &'static TaskMaster,
     job: impl Fn(&mut Subtransaction<'_, '_>) -> Result<T> + 'static,
 ) -> Result<T> {
-    let results = run(master, 1, move |batch, _| batch.run_subtransaction(&job))?;
+    let results = run_jobs(master, 1, move |batch, _| batch.run_subtransaction(&job))?;
     results.into_iter().next().unwrap_or_else(|| Err(Error::internal("a batched task operation returned no result")))
 }
 
 impl<T, F: Fn(&mut Batch<'_>, usize) -> Result<T>> JobQueue<T, F> {
     fn transact(&self) {
-        watchdog::throttle();
+        watchdog::throttle_program();
         let (storage, mut done) = (self.master.storage, Vec::new());
         storage.check_lease();
         let (tables, _begun) = (storage.served_tables(), storage.in_flight.begin_transaction());
@@ -376,7 +379,7 @@ fn commit(Batch { rows, effects: mut ledger }: Batch<'_>) -> Result<bool> {
         ledger.put_back(0, 0);
         return Ok(false);
     }
-    ledger.changes.iter().for_each(|(old, new)| master.index.borrow_mut().change(old.as_ref(), new.as_ref()));
+    ledger.changes.iter().for_each(|(old, new)| master.index.borrow_mut().on_row_change(old.as_ref(), new.as_ref()));
     failpoint::trigger("task.committing");
     // Acknowledgement of the written rows also covers all rows that were read.
     let has_written = rows.has_written();

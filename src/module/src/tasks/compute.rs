@@ -22,7 +22,7 @@ use tasks::rules::LEASE_MS_DEFAULT;
 use tasks::{Task, TaskToken, payload};
 use wire::message::{decode, encode};
 
-pub const STOP_RPC: &str = "picodata.peer.task_stop";
+pub const STOP_TASK_RPC: &str = "picodata.peer.task_stop";
 
 /// Maximum number of tasks in one claim: small enough to leave some for other instances.
 const CLAIM_MAX: usize = 16;
@@ -80,7 +80,12 @@ pub fn start(node: &'static Node) -> Result<&'static ComputePool> {
 pub fn request_stop(node: &'static Node, task: &Task) {
     let Some((worker, token)) = task.token_holder().zip(task.token()) else { return };
     let ask = move || {
-        node.invoke(&worker.name.as_str().into(), STOP_RPC, &encode(&[token])?, Deadline::after(TIMEOUT_DEFAULT))
+        node.request_discarding_result(
+            &worker.name.as_str().into(),
+            STOP_TASK_RPC,
+            &encode(&[token])?,
+            Deadline::after(TIMEOUT_DEFAULT),
+        )
     };
     _ = fiber::spawn("pico_task_stop", move || {
         if let Err(error) = ask() {
@@ -90,7 +95,7 @@ pub fn request_stop(node: &'static Node, task: &Task) {
 }
 
 /// `picodata.peer.task_stop(token)`: interrupts an attempt.
-pub fn serve_stop(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_interrupt_attempt(call: &mut Call<'_>) -> Result<()> {
     let (token,): (TaskToken,) = decode(call.args())?;
     let Some(pool) = pool() else { return Ok(()) };
     match pool.running.borrow().get(&token) {
@@ -114,7 +119,7 @@ fn handlers() -> BTreeSet<String> {
 
 impl ComputePool {
     fn free_capacity(&self) -> usize {
-        let running_max = self.node.state().settings.count(Setting::TaskComputeMax);
+        let running_max = self.node.state().settings.integer_as_usize(Setting::TaskComputeMax);
         if self.has_suspect.get() { 0 } else { running_max.saturating_sub(self.running.borrow().len()) }
     }
 
@@ -217,7 +222,7 @@ impl ComputePool {
     }
 
     /// Interrupts all attempts, and waits until their tasks are back in their queues.
-    pub fn release_all(&self, deadline: Deadline) {
+    pub fn interrupt_and_requeue_all(&self, deadline: Deadline) {
         for (token, computing) in self.running.borrow().iter().filter(|(_, computing)| computing.is_running()) {
             log::warn!("stopping: task {} is still running after role_drain_s, and is interrupted", token.id);
             computing.cancel();
@@ -230,17 +235,19 @@ impl ComputePool {
 fn compute(node: &Node, task: &Task, token: TaskToken) -> Request {
     let kind = |loaded: &roles::LoadedRole| loaded.manifest().tasks.get(&task.name).map(|handler| handler.kind);
     let Some(loaded) = roles::serving_version(&task.name)
-        .filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_compute())
+        .filter(|loaded| kind(loaded) == Some(HandlerKind::Compute) && loaded.may_run_compute_handler())
     else {
         return Request::Release(token);
     };
     let timeout_ms = task.timeout_ms.unwrap_or(LEASE_MS_DEFAULT);
     let deadline = Deadline::after_ms(timeout_ms);
     let storable = |result: Vec<u8>| Ok(payload::check("the result of compute", &result).map(|_| result)?);
-    match loaded.compute(task, deadline).and_then(storable) {
+    match loaded.run_task_compute(task, deadline).and_then(storable) {
         Ok(result) => Request::Finish { token, result: result.into(), statements: EMPTY_ARRAY.to_vec().into() },
         Err(_) if fiber::is_cancelled() => Request::Release(token),
-        Err(_) if !loaded.may_compute() || task.at_most_once && deadline.has_passed() => Request::Release(token),
+        Err(_) if !loaded.may_run_compute_handler() || task.at_most_once && deadline.has_passed() => {
+            Request::Release(token)
+        }
         Err(raised) if deadline.has_passed() => {
             let hint = format!("the task's option timeout is {} s", timeout_ms as f64 / 1e3);
             Request::Fail { token, failure: raised.error.with_hint(hint).into() }

@@ -76,14 +76,17 @@ pub fn run(master: &'static TaskMaster) {
         }
         let now_us = clock::wall_us();
         let has_started = [
-            schedules.offer(|| master.timetable.borrow_mut().take_due(&master.index.borrow(), now_us), timetable::fire),
+            schedules.offer(
+                || master.timetable.borrow_mut().take_due(&master.index.borrow(), now_us),
+                timetable::run_due_schedules,
+            ),
             timing.offer(
                 || timers::take_due_tasks(master, now_us),
-                |master, ids| timers::for_each(master, ids, timers::handle_due_task),
+                |master, ids| timers::run_for_each_task(master, ids, timers::handle_due_task),
             ),
             history.offer(
                 || timers::expired_history(master, now_us),
-                |master, ids| timers::for_each(master, ids, timers::delete_finished),
+                |master, ids| timers::run_for_each_task(master, ids, timers::delete_finished),
             ),
             outbox.offer(|| master.index.borrow_mut().deliveries.take(now_us, outbox::DELIVERIES_MAX), outbox::run),
             start_runner(&runners),
@@ -119,8 +122,8 @@ fn start_runner(runners: &FiberPool) -> bool {
     // Track the whole run, so that a graceful shutdown cannot come between claiming a task and running its handler.
     let may_start = may_start && drain::accepts(WorkKind::Program);
     let run = move || {
-        let _tracked = drain::track(WorkKind::Program);
-        if drain::accepts(WorkKind::Program) { runner::run(master, count, suspects) } else { Ok(()) }
+        let _tracked = drain::track_work(WorkKind::Program);
+        if drain::accepts(WorkKind::Program) { runner::run_task_batch(master, count, suspects) } else { Ok(()) }
     };
     let work = move || if suspects { master.suspect.run(Deadline::after_ms(0), run) } else { run() };
     may_start.then(|| runners.start(slots, work)).is_some()

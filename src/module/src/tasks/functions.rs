@@ -1,15 +1,15 @@
 //! `picodata.task.*`: the functions for clients that submit tasks, and for workers.
 
-use super::admin::require_format_7;
+use super::admin::require_catalog_format_7;
 use super::long_poll::TaskPoller;
-use super::waiting::{self, TASK_END_RPC, WaitSlot};
+use super::waiting::{self, TASK_END_RPC, WaitPermit};
 use crate::access;
 use crate::crud::atomic;
 use crate::host::concurrently::{self, Task};
 use crate::host::drain::{self, WorkKind};
 use crate::host::{Call, Deadline, fiber, session};
 use crate::node::{self, TIMEOUT_DEFAULT};
-use crate::router::{self, Master, ReplicasetRoute, tasks::call_master};
+use crate::router::{self, MasterRoute, ReplicasetRoute, tasks::call_master};
 use ::crud::request::{Args, TIMEOUT_DEFAULT_MS};
 use ::crud::retry::AttemptFailure;
 use catalog::programs::HandlerKind;
@@ -71,7 +71,7 @@ pub fn run(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;
     let ((_, deadline), by, _slot) =
-        (options(args, &[], WAIT_MS_DEFAULT)?, access::role(call.session())?, WaitSlot::take()?);
+        (options(args, &[], WAIT_MS_DEFAULT)?, access::role(call.session())?, WaitPermit::take()?);
     let (id, _) = submit_task(map, by, deadline)?;
     let ended = await_end(id, by, deadline).map_err(|error| {
         Error::new(Code::Unknown, error.message)
@@ -82,18 +82,18 @@ pub fn run(call: &mut Call<'_>) -> Result<()> {
 
 /// `wait(id[, {timeout=}])`
 pub fn wait(call: &mut Call<'_>) -> Result<()> {
-    let ((id, deadline), _slot) = (id_of(call, WAIT_MS_DEFAULT)?, WaitSlot::take()?);
+    let ((id, deadline), _slot) = (id_of(call, WAIT_MS_DEFAULT)?, WaitPermit::take()?);
     call.reply(&await_end(id, access::role(call.session())?, deadline)?)
 }
 
 /// Returns a predicate for whether a waiting caller should still be served: its connection is open, and this instance
 /// is not stopping.
 fn caller_presence() -> impl Fn() -> bool {
-    let (was_connected, is_client) = (session::is_connected(), drain::current() == Some(WorkKind::Client));
+    let (was_connected, is_client) = (session::is_connected(), drain::current_work_kind() == Some(WorkKind::Client));
     move || session::is_connected() == was_connected && !(is_client && drain::is_stopping())
 }
 
-/// Waits for a task to end, and returns it. The caller must hold a `WaitSlot`.
+/// Waits for a task to end, and returns it. The caller must hold a `WaitPermit`.
 fn await_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let is_present = caller_presence();
     loop {
@@ -118,7 +118,7 @@ fn await_end_until(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>
     let answered_by = Deadline::after_ms(left_ms() + 1_000);
     router.with_retries(deadline, false, || {
         let wait = |target: &std::rc::Rc<ReplicasetRoute>| match target.master {
-            Some(Master::Local) => {
+            Some(MasterRoute::Local) => {
                 waiting::await_task_end(id, by, deadline).map_err(|error| AttemptFailure::Refused(error, 0))
             }
             _ => call_master(
@@ -169,7 +169,7 @@ pub fn cancel(call: &mut Call<'_>) -> Result<()> {
         if !entries(&answer)?.iter().any(is_running) {
             return Ok(answer);
         }
-        let stopped = WaitSlot::take().and_then(|_slot| await_end(id, by, deadline));
+        let stopped = WaitPermit::take().and_then(|_slot| await_end(id, by, deadline));
         stopped.map_err(|error| {
             let message = format!("the task's compute function may still be running: {}", error.message);
             Error::new(Code::Unknown, message).with_hint("the task is cancelled when it stops: wait for it")
@@ -229,7 +229,7 @@ pub fn claim(call: &mut Call<'_>) -> Result<()> {
     let tasks = match options.duration_ms("wait", 0.0..=3_600.0)?.unwrap_or(0) {
         0 => exchange.claim_now(&claim)?,
         wait_ms => {
-            let _slot = WaitSlot::take()?;
+            let _slot = WaitPermit::take()?;
             exchange.claim(&claim, Deadline::after_ms(wait_ms), caller_presence())?
         }
     };
@@ -259,11 +259,11 @@ fn token_of(args: &mut Args<'_>) -> Result<TaskToken> {
 }
 
 /// `extend(token[, seconds])`
-pub fn extend(call: &mut Call<'_>) -> Result<()> {
+pub fn extend_lease(call: &mut Call<'_>) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let token = token_of(&mut args)?;
     let lease_ms = match args.optional()?.map(|seconds| Reader::new(seconds).number()) {
-        None => require_format_7("extend").map_or(LEASE_MS_DEFAULT, |()| 0),
+        None => require_catalog_format_7("extend").map_or(LEASE_MS_DEFAULT, |()| 0),
         Some(Ok(seconds)) if (0.001..=7.0 * SECONDS_PER_DAY).contains(&seconds) => (seconds * 1e3) as u64,
         Some(_) => return Err(Error::new(Code::Argument, "a lease must be a number of seconds, up to 7 days")),
     };
@@ -308,7 +308,7 @@ pub fn fail(call: &mut Call<'_>) -> Result<()> {
         if failure.retry_after_ms.is_none() || failure.is_final {
             return Err(Error::new(Code::Argument, "use_attempt = false needs retry_after and forbids give_up"));
         }
-        require_format_7("use_attempt")?;
+        require_catalog_format_7("use_attempt")?;
     }
     send_request(call, &Request::Fail { token, failure }, deadline)
 }

@@ -18,7 +18,7 @@ pub fn to_task_failure(raised: LuaError) -> TaskFailure {
 }
 
 /// The final transaction of an attempt, which runs the handler and records the outcome.
-pub struct Completion<'a> {
+pub struct CompletionTransaction<'a> {
     /// The task's row as it is stored; `attempt` is the version that the handler sees.
     pub stored: &'a Task,
     pub attempt: Task,
@@ -28,7 +28,7 @@ pub struct Completion<'a> {
     pub is_irrevocable: bool,
 }
 
-impl Completion<'_> {
+impl CompletionTransaction<'_> {
     /// Runs the handler, which returns the task's result. Returns the updated task, done or failed.
     ///
     /// Errors: those of the statements, and of writing the row. Nothing is changed in that case.

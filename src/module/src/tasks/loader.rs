@@ -13,7 +13,7 @@ const RETRY_S: f64 = 0.1;
 pub fn run(master: &'static TaskMaster) {
     while !fiber::is_cancelled() {
         master.unread.wait();
-        while master.index.borrow().next_unread().is_some() && !fiber::is_cancelled() {
+        while master.index.borrow().next_load_position().is_some() && !fiber::is_cancelled() {
             if let Err(error) = load(master) {
                 log::debug!("tasks: loading is restarted: {error}");
                 fiber::sleep(RETRY_S);
@@ -34,10 +34,10 @@ fn load(master: &TaskMaster) -> Result<()> {
 
 /// Loads one slice of rows; returns the tasks that can start at once.
 fn read_slice(master: &TaskMaster) -> Result<Vec<Task>> {
-    let (table, (offset, _)) = (master::table()?, master.buckets.get());
+    let (table, (offset, _)) = (master::task_table_route()?, master.buckets.get());
     let (space, until_ns) = (Space(table.layout.table.id), clock::precise_ns() + SLICE_NS);
     let (state, mut index, mut due) = (master.node.state(), master.index.borrow_mut(), Vec::new());
-    while let Some((bucket, after)) = index.next_unread().filter(|_| clock::precise_ns() < until_ns) {
+    while let Some((bucket, after)) = index.next_load_position().filter(|_| clock::precise_ns() < until_ns) {
         let mut bytes = Vec::new();
         master::write_key(&mut bytes, offset + bucket, after);
         let mut rows = space.iterate(0, IteratorKind::Gt, &bytes)?;
@@ -46,10 +46,10 @@ fn read_slice(master: &TaskMaster) -> Result<Vec<Task>> {
             let row = rows.copy_next(&mut bytes)?.then(|| Task::from_tuple(&bytes)).transpose()?;
             let row = row.filter(|task| task.bucket == offset + bucket);
             if let Some(hidden) = row.as_ref().filter(|_| !table.layout.is_visible(&bytes)) {
-                index.skip(bucket, hidden.id());
+                index.advance_load_position(bucket, hidden.id());
                 continue;
             }
-            index.load(bucket, row.as_ref());
+            index.load_next_row(bucket, row.as_ref());
             let Some(task) = row else { break };
             let is_orphan = || task.token_holder().is_some_and(|worker| master::is_worker_dead(&state, &worker));
             match task.state {

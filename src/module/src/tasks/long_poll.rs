@@ -51,7 +51,11 @@ pub fn wake_all() {
 }
 
 fn targets() -> Vec<Rc<ReplicasetRoute>> {
-    super::master::table().iter().flat_map(|table| &table.tiers).flat_map(|tier| tier.targets.clone()).collect()
+    super::master::task_table_route()
+        .iter()
+        .flat_map(|table| &table.tiers)
+        .flat_map(|tier| tier.targets.clone())
+        .collect()
 }
 
 impl TaskPoller {
@@ -140,7 +144,7 @@ impl TaskPoller {
             let answer = send_to(&target, self.user, &request, deadline);
             let tasks = answer.and_then(|answer| decode::<Vec<Task>>(&answer).map_err(AttemptFailure::NoAnswer));
             if let (Err(AttemptFailure::NoAnswer(_)), Some(buckets)) = (&tasks, target.ranges.first()) {
-                report::unclaim(TaskId::in_bucket(buckets.first, 0), nonce);
+                report::release_unanswered_claim(TaskId::in_bucket(buckets.first, 0), nonce);
             }
             if watches && !tasks.as_ref().is_ok_and(|tasks| tasks.len() == count_max) {
                 self.watch(target, tasks.is_err());

@@ -71,7 +71,7 @@ pub fn open(node: &'static Node) -> Result<&'static TaskMaster> {
         isolate_until: Cell::new(Deadline::after_ms(0)),
         probation: FiberMutex::new("other tasks of the previous master")?,
         suspect: FiberMutex::new("a task that runs alone")?,
-        stopped_us: notes::read_number(notes::STOPPED_KEY)? as i64,
+        stopped_us: notes::read_number(notes::SHUTDOWN_TIME_KEY)? as i64,
     }))));
     get()
 }
@@ -82,7 +82,7 @@ pub fn get() -> Result<&'static TaskMaster> {
 }
 
 /// The task table. Errors: `NotReady` until this instance knows it.
-pub fn table() -> Result<Rc<TableRoute>> {
+pub fn task_table_route() -> Result<Rc<TableRoute>> {
     router::get()?
         .task_table()
         .ok_or_else(|| Error::new(Code::NotReady, "the task table does not exist on this instance yet"))
@@ -108,7 +108,7 @@ pub fn is_worker_dead(state: &State, worker: &Worker) -> bool {
 impl TaskMaster {
     /// Brings the task index in line with the catalog and the writable buckets. Does not yield.
     pub fn sync_with_catalog(&self) {
-        let Ok(table) = table() else { return };
+        let Ok(table) = task_table_route() else { return };
         let (state, guard, mut index) = (self.node.state(), self.storage.guard.borrow(), self.index.borrow_mut());
         let tenure = guard.is_master().then(|| guard.tenure());
         let Ok(tier) = state.topology.tier(&self.node.config.tier.as_str().into()) else { return };
@@ -155,7 +155,8 @@ impl TaskMaster {
 
     /// Whether a transaction on tasks could succeed now.
     pub fn can_write(&self) -> bool {
-        let is_open = table().is_ok_and(|table| storage::relocating::check_not_sealed(&table.layout).is_ok());
+        let is_open =
+            task_table_route().is_ok_and(|table| storage::relocating::check_not_sealed(&table.layout).is_ok());
         self.is_master() && is_open && lease::is_valid() && acks::check_in_sync().is_ok()
     }
 
@@ -182,7 +183,7 @@ impl TaskMaster {
     }
 
     /// The memory limit for all task rows on this instance.
-    pub fn bytes_max(&self, state: &State) -> usize {
-        self.node.config.memtx_memory_bytes as usize / 100 * state.settings.count(Setting::TaskMemoryPercent)
+    pub fn task_rows_bytes_max(&self, state: &State) -> usize {
+        self.node.config.memtx_memory_bytes as usize / 100 * state.settings.integer_as_usize(Setting::TaskMemoryPercent)
     }
 }

@@ -43,7 +43,7 @@ fn postpone(master: &TaskMaster, id: TaskId, pause_us: i64) {
 
 /// Reads the rows of undelivered follow-up tasks, and waits until all members in sync have them; None for deleted rows.
 fn read(master: &'static TaskMaster, ids: Vec<TaskId>) -> Result<Vec<Option<Task>>> {
-    batch::run(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| part.get(ids[at])))?
+    batch::run_jobs(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| part.get(ids[at])))?
         .into_iter()
         .collect()
 }
@@ -75,7 +75,7 @@ type DeliveryResults = Vec<(Task, Result<Vec<u8>>)>;
 fn send(line: Vec<Task>, from: &ReplicasetName, term: u64, deadline: Deadline) -> DeliveryResults {
     let mut answered: DeliveryResults = Vec::new();
     for task in line {
-        let request = match (task.state, task.link()) {
+        let request = match (task.state, task.outgoing_row_id()) {
             (_, None) => continue,
             (TaskState::Outgoing, _) => Request::Deliver { outgoing: task.clone().into(), from: from.clone(), term },
             (_, Some(outgoing)) => Request::Exists(outgoing),
@@ -113,5 +113,5 @@ fn deliver(master: &'static TaskMaster, mut ids: Vec<TaskId>) -> Result<()> {
             ),
         }
     }
-    timers::for_each(master, finished, |part, id| rules::finish_delivery(part, id))
+    timers::run_for_each_task(master, finished, |part, id| rules::finish_delivery(part, id))
 }

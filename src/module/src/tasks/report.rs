@@ -30,13 +30,13 @@ pub fn send(request: &Request) -> Result<()> {
 /// Like `send`, but in the background.
 pub fn send_in_background(request: Request) {
     _ = fiber::spawn("pico_task_report", move || {
-        let _tracked = drain::track(WorkKind::Request);
+        let _tracked = drain::track_work(WorkKind::Request);
         _ = send(&request);
     });
 }
 
 /// Releases the tasks of a claim that got no response but may have been committed. `at` is a task id that routes the
 /// request to the master that got the claim.
-pub fn unclaim(at: TaskId, nonce: i64) {
+pub fn release_unanswered_claim(at: TaskId, nonce: i64) {
     send_in_background(Request::Unclaim { at, nonce });
 }

@@ -1,7 +1,7 @@
 //! `picodata.peer.tasks`: handles task requests on the master that owns the tasks' buckets.
 
 use super::batch::{self, Batch, Subtransaction};
-use super::handler::Completion;
+use super::handler::CompletionTransaction;
 use super::master::{self, TaskMaster};
 use super::{runner, timetable};
 use crate::host::{Call, Deadline, clock};
@@ -35,7 +35,7 @@ struct Job {
     has_started_once: Cell<bool>,
 }
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_task_requests(call: &mut Call<'_>) -> Result<()> {
     let master = master::get()?;
     let requests: Vec<(RoleId, Request)> = decode(call.args())?;
     let job = |(by, request)| Job {
@@ -46,7 +46,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     };
     let jobs: Rc<[Job]> = requests.into_iter().map(job).collect();
     let (shared, answered) = (Rc::clone(&jobs), Cell::new(0));
-    let results = batch::run(master, jobs.len(), move |batch, at| match &shared[at] {
+    let results = batch::run_jobs(master, jobs.len(), move |batch, at| match &shared[at] {
         job if is_on_probation(batch, &job.request) => Ok(None),
         _ if answered.get() >= RESPONSES_BYTES_MAX => Err(response_full_error()),
         job => job.run(batch).inspect(|answer| answered.set(answered.get() + answer.len())).map(Some),
@@ -62,7 +62,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
 
 fn peek(master: &TaskMaster, token: TaskToken) -> Option<Task> {
     master.storage.check_lease();
-    master.read(&*master::table().ok()?, token.id).ok()?
+    master.read(&*master::task_table_route().ok()?, token.id).ok()?
 }
 
 fn prepare(master: &TaskMaster, request: &Request) -> Option<Result<ProcedureCall>> {
@@ -77,7 +77,7 @@ fn is_on_probation(batch: &Batch<'_>, request: &Request) -> bool {
     let (Request::Finish { token, .. }, master) = (request, batch.effects.master) else { return false };
     let applies =
         |task: Task| batch.effects.state.programs.handler(&task.name).is_some_and(|handler| handler.has_apply);
-    master.index.borrow().has_inherited_token(token.id) && peek(master, *token).is_some_and(applies)
+    master.index.borrow().may_have_old_master_token(token.id) && peek(master, *token).is_some_and(applies)
 }
 
 /// Runs a request whose handler may have crashed the previous master. Such requests run one at a time, and the task's
@@ -96,9 +96,9 @@ fn run_on_probation(master: &'static TaskMaster, jobs: &Rc<[Job]>, at: usize) ->
             // Undo the increment of the crash count on an error: the request did not crash the process.
             jobs[at]
                 .run(batch)
-                .inspect_err(|_| _ = batch.run_subtransaction(|part| rules::undo_crash(part, token, before)))
+                .inspect_err(|_| _ = batch.run_subtransaction(|part| rules::restore_crash_count(part, token, before)))
         };
-        batch::run(master, 1, finish)?.pop().unwrap_or_else(|| Err(response_full_error()))
+        batch::run_jobs(master, 1, finish)?.pop().unwrap_or_else(|| Err(response_full_error()))
     })
 }
 
@@ -138,7 +138,7 @@ impl Job {
         let (by, state, nothing) = (self.caller, part.effects.state.clone(), |()| vec![0xc0]);
         let task = match &self.request {
             Request::Submit(task) => rules::submit(part, task)?,
-            Request::Get(id) => return Ok(describe(part.effects.master, &rules::find(part, *id)?, by)),
+            Request::Get(id) => return Ok(encode_task_details(part.effects.master, &rules::find(part, *id)?, by)),
             Request::Cancel(id) => match rules::find(part, *id)? {
                 task if may_access_task(&state, by, &task) => cancel(part, task)?,
                 _ => {
@@ -148,7 +148,7 @@ impl Job {
             Request::Retry(id) => rules::find(part, *id).and_then(|task| rules::retry(part, &task))?,
             Request::Extend { token, lease_ms } => {
                 let lease_ms = Some(*lease_ms).filter(|lease_ms| *lease_ms > 0);
-                authorized_task(part, *token, by).and_then(|task| rules::extend(part, &task, lease_ms))?
+                authorized_task(part, *token, by).and_then(|task| rules::extend_lease(part, &task, lease_ms))?
             }
             Request::Fail { token, failure } => {
                 authorized_task(part, *token, by).and_then(|task| rules::fail(part, &task, task.clone(), failure))?
@@ -161,7 +161,7 @@ impl Job {
                 if state.topology.replicaset(from)?.master_term > *term {
                     return Err(Error::new(Code::Conflict, "the follow-up task was sent by a former master"));
                 }
-                return rules::deliver(part, outgoing).map(nothing);
+                return rules::insert_follow_up_task(part, outgoing).map(nothing);
             }
             Request::Unclaim { at, nonce } => {
                 let claimed = part.get(*at).and_then(|_| part.effects.master.index.borrow().tokens_of_claim(*nonce))?;
@@ -174,7 +174,7 @@ impl Job {
                 return rules::submit_follow_ups(part, *at, follow_ups).map(|()| answer);
             }
             Request::Once { receipt, operation } => {
-                let is_new = rules::write_receipt(part, *receipt)?;
+                let is_new = rules::write_deduplication_receipt(part, *receipt)?;
                 return if is_new { (part.steps)(operation, &mut Vec::new()) } else { Ok(()) }.map(nothing);
             }
             Request::ScheduleStatus(cursor) => {
@@ -207,7 +207,7 @@ impl Job {
         while count < claim.count_max && !batch.effects.is_full() {
             let picked = batch.pick(handler_queue_filter(&state, &claim.want, self.caller));
             let start = |task: Task| {
-                batch.run_subtransaction(|part| rules::start(part, &task, &claim.worker, nonce, claim.lease_ms))
+                batch.run_subtransaction(|part| rules::start_attempt(part, &task, &claim.worker, nonce, claim.lease_ms))
             };
             let started = picked.and_then(|task| task.map(start).transpose());
             match started {
@@ -229,8 +229,12 @@ impl Job {
 
     fn run_claimed(&self, batch: &mut Batch<'_>, token: TaskToken) -> Result<Task> {
         let task = batch.run_subtransaction(|part| rules::find_by_token(part, token))?;
-        let ending =
-            Completion { stored: &task, attempt: task.clone(), statements: None, is_irrevocable: task.at_most_once };
+        let ending = CompletionTransaction {
+            stored: &task,
+            attempt: task.clone(),
+            statements: None,
+            is_irrevocable: task.at_most_once,
+        };
         let begin = || self.has_started_once.set(task.at_most_once);
         match (&self.procedure, runner::role_of(&task.name)) {
             _ if task.state == TaskState::Done => Ok(ending.attempt),
@@ -261,7 +265,8 @@ impl Job {
                 .ok_or_else(|| not_loaded(&task))?;
             let has_apply = loaded.manifest().tasks.get(&task.name).ok_or_else(|| not_loaded(&task))?.has_apply;
             let statements = Some((statements, self.caller));
-            let ending = Completion { stored: &task, attempt: task.clone(), statements, is_irrevocable: false };
+            let ending =
+                CompletionTransaction { stored: &task, attempt: task.clone(), statements, is_irrevocable: false };
             task = ending.run(batch, |task| {
                 if has_apply { loaded.run_task_transaction(task, Some(result)) } else { Ok(result.into()) }
             })?;
@@ -299,7 +304,7 @@ pub fn handler_queue_filter(
 }
 
 /// Encodes the details of a task that the user may see.
-pub fn describe(master: &TaskMaster, task: &Task, by: RoleId) -> Vec<u8> {
+pub fn encode_task_details(master: &TaskMaster, task: &Task, by: RoleId) -> Vec<u8> {
     let state = master.node.state();
     let waits_for = (task.state == TaskState::Waiting).then(|| describe_wait_reason(master, &state, task));
     encoding::encode_full(task, may_access_task(&state, by, task), waits_for.as_deref())

@@ -5,7 +5,7 @@
 //! crashed the previous master. In the last case the claim is the record that identifies it after another crash.
 
 use super::batch::{self, Batch};
-use super::handler::Completion;
+use super::handler::CompletionTransaction;
 use super::master::TaskMaster;
 use super::report;
 use crate::host::{Deadline, failpoint, random};
@@ -40,23 +40,23 @@ pub fn handler_queue_filter(state: &State, suspects: bool) -> impl Fn(&str, &Han
 }
 
 /// Runs up to `count` tasks. Errors: the first error that prevented a task from being written.
-pub fn run(master: &'static TaskMaster, count: usize, suspects: bool) -> Result<()> {
+pub fn run_task_batch(master: &'static TaskMaster, count: usize, suspects: bool) -> Result<()> {
     let tokens: Rc<[Cell<Option<TaskToken>>]> = vec![Cell::new(None); count].into();
     let shared = Rc::clone(&tokens);
     let mut results =
-        batch::run(master, count, move |batch, at| run_next(batch, suspects).map(|its| shared[at].set(its)))?;
+        batch::run_jobs(master, count, move |batch, at| run_next(batch, suspects).map(|its| shared[at].set(its)))?;
     let mut claimed = Vec::new();
     for (token, result) in tokens.iter().zip(&results).filter_map(|(token, result)| Some((token.get()?, result))) {
-        if result.is_ok() { claimed.push(token) } else { report::unclaim(token.id, token.nonce) }
+        if result.is_ok() { claimed.push(token) } else { report::release_unanswered_claim(token.id, token.nonce) }
     }
     if !claimed.is_empty() {
         failpoint::trigger("task.claimed");
         let requests = claimed.iter().copied().map(Request::Run).collect();
         for (token, answer) in
-            claimed.into_iter().zip(router::get()?.task_requests(requests, Deadline::after_ms(SEND_MS))?)
+            claimed.into_iter().zip(router::get()?.run_task_requests(requests, Deadline::after_ms(SEND_MS))?)
         {
             match &answer {
-                Err(error) if error.code.is_retryable() => report::unclaim(token.id, token.nonce),
+                Err(error) if error.code.is_retryable() => report::release_unanswered_claim(token.id, token.nonce),
                 Err(_) => report::send_in_background(Request::Release(token)),
                 Ok(_) => {}
             }
@@ -72,16 +72,17 @@ fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<TaskToken>> 
     let Some(task) = batch.pick(handler_queue_filter(&state, suspects))? else { return Ok(None) };
     let is_doubtful = task.crashes > 0 || master.index.borrow().is_from_previous_master(&task);
     if let Some(loaded) = role_of(&task.name).filter(|_| !is_doubtful && !task.at_most_once) {
-        let ending = Completion {
+        let ending = CompletionTransaction {
             stored: &task,
-            attempt: rules::as_unclaimed_attempt(&task),
+            attempt: rules::as_attempt_without_claim(&task),
             statements: None,
             is_irrevocable: false,
         };
         return ending.run(batch, |task| loaded.run_task_transaction(task, None)).map(|_| None);
     }
     batch.run_subtransaction(|part| {
-        let started = rules::start(part, &task, &super::as_worker(master.node), random::number(), Some(LEASE_MS))?;
+        let started =
+            rules::start_attempt(part, &task, &super::as_worker(master.node), random::number(), Some(LEASE_MS))?;
         Ok(if is_doubtful { rules::count_previous_master_crash(part, &started)? } else { started }.token())
     })
 }

@@ -22,14 +22,14 @@ pub fn take_due_tasks(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
 /// rejected.
 pub fn expired_history(master: &TaskMaster, now_us: i64) -> Vec<TaskId> {
     let (state, mut index) = (master.node.state(), master.index.borrow_mut());
-    let is_too_much = index.history.count() >= state.settings.count(Setting::TaskHistoryMax) + ROWS_MAX;
-    let is_too_large = index.bytes() > master.bytes_max(&state) / 4 * 3;
+    let is_too_much = index.history.count() >= state.settings.integer_as_usize(Setting::TaskHistoryMax) + ROWS_MAX;
+    let is_too_large = index.bytes() > master.task_rows_bytes_max(&state) / 4 * 3;
     // Keep a finished task for at least a second, so that waiting callers can read its result.
     index.history.take(now_us - if is_too_much || is_too_large { SECOND_US } else { HISTORY_US }, ROWS_MAX)
 }
 
 /// Runs a job for each task row, and sets a short retry timer for the rows that fail. Errors: the first failure.
-pub fn for_each(
+pub fn run_for_each_task(
     master: &'static TaskMaster,
     ids: Vec<TaskId>,
     job: fn(&mut Subtransaction<'_, '_>, TaskId) -> Result<()>,
@@ -37,7 +37,7 @@ pub fn for_each(
     let ids: Rc<[TaskId]> = ids.into();
     let shared = Rc::clone(&ids);
     let results =
-        batch::run(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| job(part, shared[at])))?;
+        batch::run_jobs(master, ids.len(), move |batch, at| batch.run_subtransaction(|part| job(part, shared[at])))?;
     let (mut index, mut outcome) = (master.index.borrow_mut(), Ok(()));
     for (id, result) in ids.iter().zip(results) {
         if result.is_err() && index.owns(*id) {
@@ -73,12 +73,14 @@ pub fn handle_due_task(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<
 fn was_stopped_with_master(part: &Subtransaction<'_, '_>, task: &Task) -> bool {
     let handler = part.effects.state.programs.handler(&task.name);
     handler.is_some_and(|handler| handler.kind == HandlerKind::Compute)
-        && rules::compute_began_us(task) < part.effects.master.stopped_us
+        && rules::compute_start_time_us(task) < part.effects.master.stopped_us
 }
 
 pub fn delete_finished(part: &mut Subtransaction<'_, '_>, id: TaskId) -> Result<()> {
     match part.get(id)? {
-        Some(task) if task.state.is_finished() && task.kept_until_us().is_none() && task.link().is_none() => {
+        Some(task)
+            if task.state.is_finished() && task.kept_until_us().is_none() && task.outgoing_row_id().is_none() =>
+        {
             part.write(Some(&task), None)
         }
         _ => Ok(()),

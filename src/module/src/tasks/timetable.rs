@@ -35,14 +35,14 @@ pub fn schedule_exists(state: &State, cursor: &Task) -> bool {
         .programs
         .schedules
         .get(&cursor.name)
-        .is_some_and(|schedule| schedule.cursor_number(&cursor.name) == cursor.number)
+        .is_some_and(|schedule| schedule.cursor_row_number(&cursor.name) == cursor.number)
 }
 
 /// Builds a schedule's plan; None for a schedule of another tier. Errors: those of its table, its key and its time
 /// zone.
 fn plan_in(tier: &TierName, state: &State, name: &str, schedule: Arc<Schedule>) -> Result<Option<ScheduleRunner>> {
     let router = router::get()?;
-    let home = router.key_location_of(&schedule.submission)?;
+    let home = router.hash_sharding_key(&schedule.submission)?;
     if router.snapshot().tier_of_tasks(state.schedule_key(&schedule)).is_some_and(|its| its.tier != *tier) {
         return Ok(None);
     }
@@ -110,7 +110,7 @@ impl Timetable {
 }
 
 /// Submits the due tasks of schedules, each identified by the row that records its progress (its cursor).
-pub fn fire(master: &'static TaskMaster, cursors: Vec<TaskId>) -> Result<()> {
+pub fn run_due_schedules(master: &'static TaskMaster, cursors: Vec<TaskId>) -> Result<()> {
     let count = cursors.len();
     let job = move |batch: &mut batch::Batch<'_>, at: usize| {
         let (cursor, state) = (cursors[at], batch.effects.state.clone());
@@ -126,5 +126,5 @@ pub fn fire(master: &'static TaskMaster, cursors: Vec<TaskId>) -> Result<()> {
         }
         Ok(())
     };
-    batch::run(master, count, job)?.into_iter().collect()
+    batch::run_jobs(master, count, job)?.into_iter().collect()
 }

@@ -25,32 +25,32 @@ thread_local! {
 }
 
 /// A permit for one waiting call, held until dropped.
-pub struct WaitSlot(());
+pub struct WaitPermit(());
 
-impl WaitSlot {
+impl WaitPermit {
     /// Takes a permit for a call that waits for tasks.
     ///
     /// Errors: `LimitExceeded` when too many calls are waiting.
-    pub fn take() -> Result<WaitSlot> {
+    pub fn take() -> Result<WaitPermit> {
         if WAITING.get() >= WAITING_MAX {
             // Workers whose connections are closed leave when they are woken.
             super::long_poll::wake_one_per_kind();
             fiber::sleep_zero();
         }
-        WaitSlot::take_up_to(WAITING_MAX)
+        WaitPermit::take_up_to(WAITING_MAX)
     }
 
-    fn take_up_to(count_max: usize) -> Result<WaitSlot> {
+    fn take_up_to(count_max: usize) -> Result<WaitPermit> {
         if WAITING.get() >= count_max {
             let error = Error::new(Code::LimitExceeded, format!("at most {WAITING_MAX} calls can wait for tasks"));
             return Err(error.with_hint("spread workers over instances, or claim several tasks in one call"));
         }
         WAITING.set(WAITING.get() + 1);
-        Ok(WaitSlot(()))
+        Ok(WaitPermit(()))
     }
 }
 
-impl Drop for WaitSlot {
+impl Drop for WaitPermit {
     fn drop(&mut self) {
         WAITING.set(WAITING.get() - 1);
     }
@@ -59,11 +59,11 @@ impl Drop for WaitSlot {
 /// `picodata.peer.task_end(id, user, milliseconds)`: returns the task when it has ended. Errors: `Timeout`.
 pub fn serve_task_end(call: &mut Call<'_>) -> Result<()> {
     let (id, by, wait_ms): (TaskId, RoleId, u64) = decode(call.args())?;
-    let _slot = WaitSlot::take()?;
+    let _slot = WaitPermit::take()?;
     call.reply(&await_task_end(id, by, Deadline::after_ms(wait_ms))?)
 }
 
-/// Like `serve_end`, for a local caller that already holds a `WaitSlot`.
+/// Like `serve_end`, for a local caller that already holds a `WaitPermit`.
 pub fn await_task_end(id: TaskId, by: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
     let master = master::get()?;
     let ended = Rc::clone(master.awaited.borrow_mut().entry(id).or_insert(Rc::new(Event::new()?)));
@@ -78,14 +78,14 @@ fn watch(master: &TaskMaster, ended: &Event, (id, by): (TaskId, RoleId), deadlin
     let arrival = deadline.min(Deadline::after_ms(ARRIVAL_MS));
     loop {
         master.storage.check_lease();
-        let row = master.read(&*master::table()?, id)?;
+        let row = master.read(&*master::task_table_route()?, id)?;
         if row.is_none() && !arrival.has_passed() && ended.wait(arrival) != WaitOutcome::Cancelled {
             continue;
         }
         let task = rules::require_task(id, row)?;
         if task.state.is_finished() {
             acks::await_visible_rows_replicated().map_err(|error| Error { code: Code::NotReady, ..error })?;
-            return Ok(requests::describe(master, &task, by));
+            return Ok(requests::encode_task_details(master, &task, by));
         }
         if fiber::is_cancelled() {
             return Err(Error::new(Code::Cancelled, format!("cancelled while waiting for task {id}")));
@@ -107,7 +107,7 @@ fn watch(master: &TaskMaster, ended: &Event, (id, by): (TaskId, RoleId), deadlin
 /// time.
 pub fn serve_task_available(call: &mut Call<'_>) -> Result<()> {
     let (want, by, wait_ms): (ClaimFilter, RoleId, u64) = decode(call.args())?;
-    let (master, _slot) = (master::get()?, WaitSlot::take_up_to(WAITING_MAX + WATCHES_RESERVED)?);
+    let (master, _slot) = (master::get()?, WaitPermit::take_up_to(WAITING_MAX + WATCHES_RESERVED)?);
     let outcome = || match master.is_master() {
         true => (master.index.borrow().runnable_count(requests::handler_queue_filter(&master.node.state(), &want, by))
             > 0)

@@ -56,7 +56,7 @@ impl CatchUpRounds {
     }
 
     /// Records that writes were resumed before everything was sent.
-    pub fn on_reopened(&mut self) {
+    pub fn on_writes_resumed(&mut self) {
         *self = Self { attempts: self.attempts.saturating_add(1), ..Self::default() };
     }
 }
@@ -105,7 +105,7 @@ mod tests {
         for _ in 0..40 {
             bounds.push(rounds.write_pause_ms(1).unwrap());
 
-            rounds.on_reopened();
+            rounds.on_writes_resumed();
         }
         assert_eq!(bounds[..6], [40, 80, 160, 320, 640, 1_280]);
         assert_eq!(bounds[39], CLOSED_MAX_MS);

@@ -1,7 +1,7 @@
 //! Holds client operations at a master until they are acknowledged, by the rules of `replication::Acks`. The master
 //! learns the followers' positions from their requests for rows.
 
-use super::moves::Step;
+use super::moves::MoveStep;
 use super::store::{Key, WriteId};
 use super::world::World;
 use crate::invariants::CheckResult;
@@ -27,7 +27,7 @@ pub struct PendingAck {
     pub is_write: bool,
     pub since_us: u64,
     /// Set when the waiter is a step of a bucket move, not a client.
-    pub step: Option<(MoveId, Step, Tenure)>,
+    pub step: Option<(MoveId, MoveStep, Tenure)>,
 }
 
 /// A follower's position at its last request for rows.
@@ -129,7 +129,7 @@ impl World {
     pub fn respond_to_clients(&mut self, number: u64) -> CheckResult {
         let (now_us, acknowledges_alone) = (self.now_us, self.options.defect == Some(Defect::AcknowledgesAlone));
         let Some(process) = self.process(number) else { return Ok(()) };
-        let timeout_us = process.state.settings.count(Setting::AckTimeoutMs) as u64 * 1_000;
+        let timeout_us = process.state.settings.integer_as_usize(Setting::AckTimeoutMs) as u64 * 1_000;
         let acknowledged = match acknowledges_alone {
             true => process.acks.durable,
             false => process.acks.acknowledged(&process.state, process.store.number, now_us),

@@ -3,7 +3,7 @@
 use super::acks::PendingAck;
 use super::node::{Node, OnDurable, ProposalOrigin};
 use super::raft::RaftInput;
-use super::scenario::KEYS;
+use super::scenario::KEY_COUNT;
 use super::store::{Change, Key, WriteId};
 use super::world::World;
 use crate::catalog_machine::table;
@@ -15,7 +15,7 @@ use model::{SchemaChange, Value};
 impl World {
     /// Reads or writes a random key at an instance that serves it.
     pub fn run_client(&mut self) -> CheckResult {
-        let key = self.rng.range(0, KEYS);
+        let key = self.rng.range(0, KEY_COUNT);
         let now_us = self.now_us;
         let Some(number) = self.pick_server(key) else {
             self.report.refused += 1;
@@ -33,7 +33,7 @@ impl World {
             return Ok(());
         }
         if !is_write {
-            let (list, target) = (process.store.list(key).to_vec(), process.store.written());
+            let (list, target) = (process.store.writes_of_key(key).to_vec(), process.store.own_row_count());
             process.acks.waiting.push_back(PendingAck {
                 target,
                 key,
@@ -45,7 +45,7 @@ impl World {
             });
             return self.respond_to_clients(number);
         }
-        self.append(number, key, id);
+        self.append_write_to_key(number, key, id);
         Ok(())
     }
 
@@ -56,17 +56,17 @@ impl World {
             .nodes
             .values()
             .filter(is_awake)
-            .filter(|node| self.serves(node, key))
+            .filter(|node| self.serves_reads_of_key(node, key))
             .map(|node| node.number)
             .collect();
         self.rng.pick(&serving).copied()
     }
 
     /// Appends a write to the list of a key. The client gets its response once the write is acknowledged.
-    pub fn append(&mut self, number: u64, key: Key, id: WriteId) {
+    pub fn append_write_to_key(&mut self, number: u64, key: Key, id: WriteId) {
         let (now_us, floor) = (self.now_us, self.invariants.acknowledged.min_visible_writes(key));
         let Some(process) = self.process(number) else { return };
-        let (mut list, target) = (process.store.list(key).to_vec(), process.store.written() + 1);
+        let (mut list, target) = (process.store.writes_of_key(key).to_vec(), process.store.own_row_count() + 1);
         list.push(id);
         process.moves.record_write(key);
         process.relocating.record_write(key);
@@ -75,9 +75,10 @@ impl World {
     }
 
     /// Whether an instance would read a key now.
-    pub fn serves(&self, node: &Node, key: Key) -> bool {
-        node.member()
-            .is_some_and(|process| process.serves(self.clock_of(node.number)) && process.may_read_and_write(key).0)
+    pub fn serves_reads_of_key(&self, node: &Node, key: Key) -> bool {
+        node.member().is_some_and(|process| {
+            process.is_serving_master(self.local_time_us(node.number)) && process.may_read_and_write(key).0
+        })
     }
 
     /// Checks that no two instances are master of the same replicaset, that no bucket is active twice, and that rows
@@ -86,11 +87,11 @@ impl World {
         let (mut serving, mut writers) = (Vec::new(), Vec::new());
         for node in self.nodes.values() {
             let Some(process) = node.member() else { continue };
-            if process.serves(self.clock_of(node.number))
+            if process.is_serving_master(self.local_time_us(node.number))
                 && let Some(replicaset) = process.replicaset()
             {
                 serving.push((replicaset.name.clone(), node.number, replicaset.master_term));
-                let taken = (0..KEYS).filter(|key| process.may_read_and_write(*key).1);
+                let taken = (0..KEY_COUNT).filter(|key| process.may_read_and_write(*key).1);
                 writers.extend(taken.map(|key| (key, node.number)));
                 if let Some(table) = process.state.schema.tables.get(super::tiers::TABLE) {
                     process

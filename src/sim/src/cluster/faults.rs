@@ -11,7 +11,7 @@ impl World {
     /// Injects a fault and reports the state of the links to the `accuracy` invariant.
     pub fn inject_fault(&mut self) -> CheckResult {
         self.inject_random_fault()?;
-        self.invariants.accuracy.record_links(self.network.is_healthy(), self.now_us);
+        self.invariants.accuracy.record_network_health(self.network.is_healthy(), self.now_us);
         Ok(())
     }
 
@@ -86,7 +86,8 @@ impl World {
     /// Picks a random serving master, or this machine if there is none.
     fn master_or(&mut self, number: u64) -> Option<u64> {
         let now_us = self.now_us;
-        let serves = |node: &&Node| node.process().is_some_and(|process| process.serves(node.clock.at(now_us)));
+        let serves =
+            |node: &&Node| node.process().is_some_and(|process| process.is_serving_master(node.clock.at(now_us)));
         let masters: Vec<u64> = self.nodes.values().filter(serves).map(|node| node.number).collect();
         self.rng.pick(&masters).copied().or(Some(number))
     }
@@ -118,7 +119,7 @@ impl World {
         self.trace.log(self.now_us, || "the faults are over".to_owned());
         self.network.heal();
         self.network.quality = LinkQuality::GOOD;
-        self.invariants.accuracy.record_links(true, self.now_us);
+        self.invariants.accuracy.record_network_health(true, self.now_us);
         self.scenario.disk_latency_max_us = self.scenario.disk_latency_max_us.min(2_000);
         self.scenario.disk_stall_permille = 0;
         self.scenario.clients_every_us = 20_000;

@@ -2,7 +2,7 @@
 //! member.
 
 use super::message::{CallId, JoinAssignment, Message};
-use super::node::{Joining, Process, ProcessState, ProposalOrigin};
+use super::node::{PendingJoin, Process, ProcessState, ProposalOrigin};
 use super::raft::RaftInput;
 use super::store::Store;
 use super::world::World;
@@ -34,7 +34,7 @@ impl World {
         let is_member = node.identity.raft_id.is_some() && node.disk.image.store.number > 0;
         match is_member {
             true => self.start_member(number, seed)?,
-            false => node.run = ProcessState::Joining(Joining::default()),
+            false => node.run = ProcessState::Joining(PendingJoin::default()),
         }
         let start = self.nodes.get(&number).map_or(0, |node| node.starts);
         self.begin_ticking(number, start, now_us);
@@ -78,7 +78,7 @@ impl World {
             fencing: None,
             pull: None,
             master_contact_us: None,
-            acks: super::acks::Acks { durable: store.written(), ..Default::default() },
+            acks: super::acks::Acks { durable: store.own_row_count(), ..Default::default() },
             moves: super::moves::Moves::default(),
             relocating: Default::default(),
             singleton: Default::default(),
@@ -98,7 +98,7 @@ impl World {
             return Ok(());
         }
         self.invariants.durability.check_restart(raft_id, applied)?;
-        self.invariants.agreement.check_start(raft_id, applied, digest)
+        self.invariants.agreement.check_initial_state(raft_id, applied, digest)
     }
 
     /// Sends or repeats the join request of a process without data.
@@ -107,7 +107,7 @@ impl World {
         let others: Vec<u64> =
             self.nodes.values().filter(|node| node.member().is_some()).map(|node| node.number).collect();
         let Some(member) = self.rng.pick(&others).copied() else { return };
-        let succeeds = self.predecessor(number);
+        let succeeds = self.instance_replaced_by(number);
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let (instance, replaces) = (
             catalog::JoiningInstance { predecessor: succeeds, ..node.joining_instance() },
@@ -123,7 +123,7 @@ impl World {
         }
         self.calls += 1;
         let call = self.calls;
-        *joining = Joining { call, since_us: now_us, is_copying: false };
+        *joining = PendingJoin { call, since_us: now_us, is_copying: false };
         let op = Op::Join { instance, tier: node.tier.clone(), replaces };
         let Ok(entry) = Entry::new(op).to_bytes() else { return };
         self.send(number, member, Message::Join { call, from: number, entry });
@@ -176,7 +176,7 @@ impl World {
         }
         let (donor, index) = (place.donor, place.index);
         node.identity.raft_id = Some(place.raft_id);
-        *joining = Joining { call: next, since_us: now_us, is_copying: true };
+        *joining = PendingJoin { call: next, since_us: now_us, is_copying: true };
         self.calls = next;
         self.joined_in.insert(number, place.term);
         match donor {
@@ -207,7 +207,7 @@ impl World {
             process.follows = follows;
             process.has_just_joined = true;
         }
-        self.pull(number);
+        self.request_rows_from_master(number);
         Ok(())
     }
 
@@ -230,14 +230,14 @@ impl World {
             // A delayed request from an earlier attempt may have incremented the incarnation again.
             if adopts && process.incarnation != incarnation {
                 process.incarnation = incarnation;
-                return self.on_change(number);
+                return self.on_catalog_change(number);
             }
             return Ok(());
         }
         match process.announced {
             None if is_first => {
                 process.incarnation = incarnation;
-                self.on_change(number)
+                self.on_catalog_change(number)
             }
             None => {
                 let op = Op::Join { instance, tier, replaces: None };
@@ -260,7 +260,7 @@ impl World {
             }
             Some((_, _, Some(index))) if process.raft.applied() >= index => {
                 process.incarnation = incarnation;
-                self.on_change(number)
+                self.on_catalog_change(number)
             }
             Some((at_us, _, _)) if now_us > at_us + ANNOUNCE_US => self.crash(number),
             Some(_) => Ok(()),

@@ -23,12 +23,12 @@ pub struct Transaction<T> {
 
 /// The durable contents of a disk, which survive a crash.
 #[derive(Clone, Debug, Default)]
-pub struct Image {
+pub struct DurableState {
     pub raft: RaftImage<Catalog>,
     pub store: Store,
 }
 
-impl Image {
+impl DurableState {
     fn write<T>(&mut self, transaction: &Transaction<T>) -> CheckResult {
         if let Some(raft) = &transaction.raft {
             self.raft.write(raft)?;
@@ -41,7 +41,7 @@ impl Image {
 
 #[derive(Clone, Debug)]
 pub struct Journal<T> {
-    pub image: Image,
+    pub image: DurableState,
     unsynced: VecDeque<Transaction<T>>,
     busy_until_us: u64,
     /// The period during which the disk is full.
@@ -50,7 +50,7 @@ pub struct Journal<T> {
 
 impl<T> Default for Journal<T> {
     fn default() -> Self {
-        Self { image: Image::default(), unsynced: VecDeque::new(), busy_until_us: 0, full_us: 0..0 }
+        Self { image: DurableState::default(), unsynced: VecDeque::new(), busy_until_us: 0, full_us: 0..0 }
     }
 }
 

@@ -47,7 +47,7 @@ pub struct LeaderState {
 impl World {
     /// Runs the leader's periodic work.
     pub fn run_governor(&mut self, number: u64) -> CheckResult {
-        let clock_us = self.clock_of(number);
+        let clock_us = self.local_time_us(number);
         let Some(process) = self.process(number) else { return Ok(()) };
         let (is_leader, term) = (process.raft.role() == Role::Leader, process.raft.term());
         if !is_leader {
@@ -68,7 +68,7 @@ impl World {
         self.begin_round(number, clock_us)?;
         self.request_reports(number, clock_us);
         self.survey(number, clock_us)?;
-        self.plan(number)
+        self.run_governor_steps(number)
     }
 
     fn survey(&mut self, number: u64, clock_us: u64) -> CheckResult {
@@ -99,7 +99,7 @@ impl World {
     }
 
     /// Records that a majority has confirmed this node's leadership as of the start of the round.
-    pub fn round_confirmed(&mut self, number: u64, context: u64) {
+    pub fn on_leadership_confirmed(&mut self, number: u64, context: u64) {
         let Some(process) = self.process(number) else { return };
         let (is_leader, term) = (process.raft.role() == Role::Leader, process.raft.term());
         let Some(office) = process.leader_state.as_mut().filter(|office| is_leader && office.term == term) else {
@@ -113,17 +113,17 @@ impl World {
     fn request_reports(&mut self, number: u64, clock_us: u64) {
         let first_call = self.calls + 1;
         let Some(process) = self.process(number) else { return };
-        let lease_us = process.state.settings.count(Setting::LeaseMs) as u64 * 1_000;
+        let lease_us = process.state.settings.integer_as_usize(Setting::LeaseMs) as u64 * 1_000;
         let known = process.state.topology.instances.values().filter(|i| i.state != InstanceState::Expelled);
         let known: BTreeSet<InstanceName> = known.map(|instance| instance.name.clone()).collect();
         let Some(office) = &mut process.leader_state else { return };
         // The leader renews its own lease without a message, from the time of the last confirmed round.
-        let confirmed_us = office.leader.confirmed_at() / NS_IN_US;
+        let confirmed_us = office.leader.leadership_confirmed_at() / NS_IN_US;
         process.lease_end_us = process.lease_end_us.max(lease::expiry_time(confirmed_us, lease_us));
         office.leader.retain(|name| known.contains(name));
         let mut messages = Vec::new();
         for name in known {
-            office.leader.observe(&name, clock_us * NS_IN_US);
+            office.leader.start_observing_instance(&name, clock_us * NS_IN_US);
             if office.calls.get(&name).is_some_and(|(_, at_us)| clock_us < at_us + REPORT_RETRY_US) {
                 continue;
             }
@@ -145,7 +145,7 @@ impl World {
         call: u64,
         (report, stamp_us): (InstanceReport, u64),
     ) -> CheckResult {
-        let clock_us = self.clock_of(number);
+        let clock_us = self.local_time_us(number);
         let name = name_of(from);
         let Some(process) = self.process(number) else { return Ok(()) };
         let Some(office) = &mut process.leader_state else { return Ok(()) };
@@ -169,14 +169,14 @@ impl World {
 
     /// Records the end of a governor step.
     pub fn step_ended(&mut self, number: u64, key: &str, is_done: bool) {
-        let now_ns = self.clock_of(number) * NS_IN_US;
+        let now_ns = self.local_time_us(number) * NS_IN_US;
         if let Some(office) = self.leader_state(number) {
             office.leader.end_step(key, is_done, now_ns);
         }
     }
 
-    pub fn plan(&mut self, number: u64) -> CheckResult {
-        let clock_us = self.clock_of(number);
+    pub fn run_governor_steps(&mut self, number: u64) -> CheckResult {
+        let clock_us = self.local_time_us(number);
         for _ in 0..PLANS_MAX {
             let Some(action) = self.next_action(number, clock_us) else { return Ok(()) };
             self.trace.log(self.now_us, || format!("i{number} {}: {}", action.rule, action.step));
@@ -249,7 +249,7 @@ impl World {
     fn check_offline(&mut self, number: u64, op: &Op) -> CheckResult {
         let Op::SetInstanceState { instance, incarnation, state: InstanceState::Offline } = op else { return Ok(()) };
         let Some(process) = self.process(number) else { return Ok(()) };
-        let offline_after_us = process.state.settings.count(Setting::OfflineAfterMs) as u64 * 1_000;
+        let offline_after_us = process.state.settings.integer_as_usize(Setting::OfflineAfterMs) as u64 * 1_000;
         let report = process.leader_state.as_ref().and_then(|office| office.leader.report(instance));
         let is_set_free = process.state.topology.instances.get(instance).is_some_and(|one| one.transfer.is_some());
         if is_set_free || report.is_some_and(|report| report.diverged || report.incarnation != Some(*incarnation)) {
@@ -268,7 +268,7 @@ impl World {
         let Op::SetInSync { replicaset, in_sync, .. } = op else { return Ok(()) };
         let Some(process) = self.process(number) else { return Ok(()) };
         let (topology, settings) = (&process.state.topology, &process.state.settings);
-        let timeout_us = settings.count(Setting::OfflineAfterMs) as u64 * 1_000 + 2 * REPORT_RETRY_US;
+        let timeout_us = settings.integer_as_usize(Setting::OfflineAfterMs) as u64 * 1_000 + 2 * REPORT_RETRY_US;
         let Some(before) = topology.replicasets.get(replicaset) else { return Ok(()) };
         let removed = before
             .in_sync

@@ -4,7 +4,7 @@
 use super::acks::FOLLOWER_TIMEOUT_US;
 use super::journal::Transaction;
 use super::message::{CallId, Message};
-use super::node::{Fencing, OnDurable, Process, ProcessState, number_of};
+use super::node::{OnDurable, PendingFence, Process, ProcessState, number_of};
 use super::store::Change;
 use super::world::World;
 use crate::invariants::CheckResult;
@@ -34,7 +34,7 @@ impl World {
 
     /// Responds to pending report requests if the report has changed or they have waited long enough.
     pub fn send_reports(&mut self, number: u64) {
-        let (now_us, clock_us) = (self.now_us, self.clock_of(number));
+        let (now_us, clock_us) = (self.now_us, self.local_time_us(number));
         let Some(node) = self.nodes.get(&number) else { return };
         let (is_full, reads, defect) = (node.disk.is_full(now_us), node.reads, self.options.defect);
         let Some(process) = self.process(number) else { return };
@@ -55,7 +55,7 @@ impl World {
     }
 
     /// Reacts to a catalog change on this instance.
-    pub fn on_change(&mut self, number: u64) -> CheckResult {
+    pub fn on_catalog_change(&mut self, number: u64) -> CheckResult {
         let now_us = if self.options.defect == Some(Defect::BlamesNewFollowers) { 0 } else { self.now_us };
         let Some(process) = self.process(number) else { return Ok(()) };
         process.acks.on_change((&process.name, process.store.number), &process.state, now_us);
@@ -75,7 +75,7 @@ impl World {
         self.assign_joining_instances(number);
         self.send_reports(number);
         self.respond_to_clients(number)?;
-        self.plan(number)
+        self.run_governor_steps(number)
     }
 
     /// Returns whether this instance's rows match its replicaset's history. If they do not, marks it as diverged for
@@ -101,7 +101,7 @@ impl World {
         let is_trusting = self.options.defect == Some(Defect::WipesAtOnce);
         let Some(process) = self.process(number).filter(|process| process.is_diverged) else { return Ok(()) };
         let Some(me) = process.catalog_entry() else { return Ok(()) };
-        let is_counted_on = me.is_online_or_unrecorded(process.incarnation) && !is_trusting;
+        let is_counted_on = me.is_online_or_new_incarnation(process.incarnation) && !is_trusting;
         let is_voter = process.raft.membership().is_voter(process.raft_id);
         if is_counted_on || is_voter || !process.state.topology.can_discard_data(me) {
             return Ok(());
@@ -127,7 +127,7 @@ impl World {
         process.is_changing = true;
         process.stop_following(term);
         let seen = Some(term).filter(|term| *term > process.store.last_term);
-        self.write(
+        self.start_disk_write(
             number,
             Transaction { raft: None, rows: vec![], followed_term: seen, on_durable: OnDurable::TookOver { term } },
         );
@@ -145,7 +145,7 @@ impl World {
             self.changes_of_master += 1;
             self.trace.log(self.now_us, || format!("i{number} accepts writes as the master of term {term}"));
         }
-        self.on_change(number)
+        self.on_catalog_change(number)
     }
 
     /// Stops this instance from following any other, for a term that has no master yet.
@@ -158,7 +158,7 @@ impl World {
         }
         process.is_changing = true;
         process.is_writable = false;
-        process.fencing = Some(Fencing { term, reach: reach.unwrap_or_default(), until_us: now_us + CATCH_UP_US });
+        process.fencing = Some(PendingFence { term, reach: reach.unwrap_or_default(), until_us: now_us + CATCH_UP_US });
         self.continue_fencing(number);
         Ok(())
     }
@@ -168,10 +168,10 @@ impl World {
     pub fn continue_fencing(&mut self, number: u64) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
-        let is_due = |f: &mut Fencing| process.store.clock.covers(&f.reach) || now_us >= f.until_us;
-        let Some(Fencing { term, .. }) = process.fencing.take_if(is_due) else { return };
+        let is_due = |f: &mut PendingFence| process.store.clock.covers(&f.reach) || now_us >= f.until_us;
+        let Some(PendingFence { term, .. }) = process.fencing.take_if(is_due) else { return };
         process.stop_following(term);
-        self.write(
+        self.start_disk_write(
             number,
             Transaction { raft: None, rows: vec![], followed_term: None, on_durable: OnDurable::Fenced { term } },
         );
@@ -186,7 +186,7 @@ impl World {
             let kept = MemberPosition::new(process.store.number, process.store.clock.clone());
             process.fenced = Some(FenceReport { term, kept });
         }
-        self.on_change(number)
+        self.on_catalog_change(number)
     }
 
     /// Starts to follow the master of a term.
@@ -202,7 +202,7 @@ impl World {
         }
         process.is_changing = true;
         process.stop_following(0);
-        self.write(
+        self.start_disk_write(
             number,
             Transaction { raft: None, rows: vec![], followed_term: None, on_durable: OnDurable::Followed { follows } },
         );
@@ -210,16 +210,16 @@ impl World {
     }
 
     /// Continues a change of master, once all rows received from the old master are on disk.
-    pub fn on_old_rows_durable(&mut self, number: u64, follows: Upstream) -> CheckResult {
+    pub fn on_old_master_rows_durable(&mut self, number: u64, follows: Upstream) -> CheckResult {
         let matches_history = self.check_history(number);
         let Some(process) = self.process(number) else { return Ok(()) };
         if !matches_history {
             process.is_changing = false;
-            return self.on_change(number);
+            return self.on_catalog_change(number);
         }
         let term = follows.term;
         let seen = Some(term).filter(|term| *term > process.store.last_term);
-        self.write(
+        self.start_disk_write(
             number,
             Transaction {
                 raft: None,
@@ -236,8 +236,8 @@ impl World {
         process.is_changing = false;
         process.store.last_term = process.store.last_term.max(term);
         process.follows = follows;
-        self.pull(number);
-        self.on_change(number)
+        self.request_rows_from_master(number);
+        self.on_catalog_change(number)
     }
 
     /// Reports the pending schema change as applied on this instance.
@@ -258,7 +258,7 @@ impl Process {
     }
 
     /// The number of the machine that this instance follows.
-    pub fn followed_machine(&self) -> Option<u64> {
+    pub fn upstream_node_number(&self) -> Option<u64> {
         self.follows.peers.first().map(|peer| number_of(peer))
     }
 
@@ -281,10 +281,10 @@ impl Process {
             members: self.acks.add_in_sync_candidates(&followers, mine, defect),
         });
         let follows = |master: &Instance| {
-            self.followed_machine() == Some(number_of(master.name.as_str())) && self.is_linked(now_us)
+            self.upstream_node_number() == Some(number_of(master.name.as_str())) && self.is_linked(now_us)
         };
         let is_in_place = topology.is_replicating(record, follows);
-        let after_us = self.state.settings.count(Setting::OfflineAfterMs) as u64 * 1_000;
+        let after_us = self.state.settings.integer_as_usize(Setting::OfflineAfterMs) as u64 * 1_000;
         let stuck = self.acks.stalled_members(&self.state, self.store.number, after_us, now_us);
         InstanceReport {
             incarnation: Some(self.incarnation),

@@ -6,7 +6,7 @@ use super::journal::Transaction;
 use super::message::Message;
 use super::node::{OnDurable, Process, ProposalOrigin, number_of};
 use super::raft::RaftInput;
-use super::scenario::KEYS;
+use super::scenario::KEY_COUNT;
 use super::store::{Change, Key, WriteId};
 use super::tiers::bucket_of;
 use super::world::World;
@@ -29,7 +29,7 @@ pub type Rows = Vec<(Key, Option<Vec<WriteId>>)>;
 
 /// A step of a bucket move or relocation that waits until the in-sync members have its writes.
 #[derive(Clone, Copy, Debug)]
-pub enum Step {
+pub enum MoveStep {
     Wiped,
     Stored(u64),
     /// The first rows of a bucket move's slice whose transfer was interrupted, with the slice number.
@@ -125,7 +125,7 @@ fn view(state: &State, record: &Move) -> MoveView {
 /// Returns the keys that hash to the buckets of a move, regardless of the tier that stores them now.
 fn keys_of(state: &State, record: &Move) -> Vec<Key> {
     let Some(tier) = state.topology.tiers.get(&record.tier).map(catalog::Tier::buckets) else { return vec![] };
-    (0..KEYS).filter(|key| record.buckets.contains(sharding::bucket_in(&tier, *key))).collect()
+    (0..KEY_COUNT).filter(|key| record.buckets.contains(sharding::bucket_in(&tier, *key))).collect()
 }
 
 impl World {
@@ -188,15 +188,15 @@ impl World {
     fn delete_copy(&mut self, number: u64, id: MoveId) {
         let Some(one) = self.process(number).and_then(|process| process.moves.leaving.get(&id)) else { return };
         let rows = one.keys.iter().map(|key| (*key, None)).collect();
-        self.change_rows(number, id, Step::Deleted, rows);
+        self.change_rows(number, id, MoveStep::Deleted, rows);
     }
 
     /// Writes rows of a move, and waits for the members in sync.
-    pub fn change_rows(&mut self, number: u64, id: MoveId, step: Step, rows: Rows) {
+    pub fn change_rows(&mut self, number: u64, id: MoveId, step: MoveStep, rows: Rows) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
         let Some(tenure) = process.tenure() else { return };
-        let target = process.store.written() + rows.len() as u64;
+        let target = process.store.own_row_count() + rows.len() as u64;
         let changes = rows.into_iter().map(|(key, list)| match list {
             Some(list) => Change::Put { key, list },
             None => Change::Delete { key },
@@ -205,7 +205,7 @@ impl World {
         let step = Some((id, step, tenure));
         let waiting = PendingAck { target, key: 0, list: vec![], floor: 0, is_write: false, since_us: now_us, step };
         if changes.is_empty() {
-            self.write(
+            self.start_disk_write(
                 number,
                 Transaction { raft: None, rows: vec![], followed_term: None, on_durable: OnDurable::Write(waiting) },
             );
@@ -215,19 +215,19 @@ impl World {
     }
 
     /// Continues a bucket move or a relocation once all in-sync members have the rows that `step` wrote.
-    pub fn on_step_acknowledged(&mut self, number: u64, id: MoveId, step: Step, tenure: &Tenure) -> CheckResult {
+    pub fn on_step_acknowledged(&mut self, number: u64, id: MoveId, step: MoveStep, tenure: &Tenure) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         if process.tenure().as_ref() != Some(tenure) {
             return Ok(());
         }
-        if let Step::RelocationBatch(from, parcel) = step {
+        if let MoveStep::RelocationBatch(from, parcel) = step {
             self.send(number, from, Message::RelocationAck { batch: parcel });
             return Ok(());
         }
-        if let Step::RelocationStage(stage) = step {
+        if let MoveStep::RelocationStage(stage) = step {
             return self.report_stage_done(number, stage);
         }
-        if let Step::Deleted = step {
+        if let MoveStep::Deleted = step {
             let orders = process.moves.leaving.get(&id).map_or(vec![], |one| one.machine.on_deleted());
             let is_due = orders.contains(&SourceCommand::ProposeDone);
             return if is_due { self.propose(number, Op::MoveDone { id }) } else { Ok(()) };
@@ -235,10 +235,10 @@ impl World {
         let Some(one) = process.moves.arriving.get_mut(&id) else { return Ok(()) };
         one.is_busy = false;
         let command = match step {
-            Step::Wiped => one.machine.on_wiped(),
-            Step::Stored(slice) => one.machine.on_stored(slice),
-            Step::Truncated(slice) => one.machine.on_interrupted(slice),
-            Step::Deleted | Step::RelocationBatch(..) | Step::RelocationStage(_) => None,
+            MoveStep::Wiped => one.machine.on_wiped(),
+            MoveStep::Stored(slice) => one.machine.on_stored(slice),
+            MoveStep::Truncated(slice) => one.machine.on_interrupted(slice),
+            MoveStep::Deleted | MoveStep::RelocationBatch(..) | MoveStep::RelocationStage(_) => None,
         };
         self.run_move_command(number, id, command)
     }
@@ -252,7 +252,7 @@ impl World {
             Some(DestinationCommand::Wipe) if !one.is_busy => {
                 one.is_busy = true;
                 let rows = keys_of(state, &one.record).into_iter().map(|key| (key, None)).collect();
-                self.change_rows(number, id, Step::Wiped, rows);
+                self.change_rows(number, id, MoveStep::Wiped, rows);
             }
             Some(DestinationCommand::Pull(pull)) => {
                 source.into_iter().for_each(|to| self.send(number, to, Message::MovePull { id, pull: pull.clone() }));
@@ -339,7 +339,7 @@ impl World {
                     one.truncated_slice = slice;
                     rows.truncate(1);
                 }
-                let step = if is_cut { Step::Truncated(slice) } else { Step::Stored(slice) };
+                let step = if is_cut { MoveStep::Truncated(slice) } else { MoveStep::Stored(slice) };
                 self.change_rows(number, id, step, rows);
                 Ok(())
             }
@@ -359,7 +359,7 @@ impl World {
         }
     }
 
-    pub fn on_released(&mut self, number: u64, id: MoveId) {
+    pub fn on_source_released_buckets(&mut self, number: u64, id: MoveId) {
         let Some(one) = self.process(number).and_then(|process| process.moves.arriving.get_mut(&id)) else { return };
         if !one.machine.serves_writes() && one.machine.serves_reads() {
             one.machine.on_released();

@@ -58,12 +58,12 @@ pub struct Node {
 pub enum ProcessState {
     Down,
     /// The process has no data yet. It requests a replicaset assignment, then a copy of the master's rows.
-    Joining(Joining),
+    Joining(PendingJoin),
     Member(Box<Process>),
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Joining {
+pub struct PendingJoin {
     pub call: CallId,
     pub since_us: u64,
     pub is_copying: bool,
@@ -122,7 +122,7 @@ pub enum ProposalOrigin {
 /// The state of a member that is being fenced for a change of master, and waits for the old master's last rows. A
 /// member has at most one.
 #[derive(Clone, Debug)]
-pub struct Fencing {
+pub struct PendingFence {
     pub term: u64,
     pub reach: Vclock,
     pub until_us: u64,
@@ -159,7 +159,7 @@ pub struct Process {
     pub is_diverged: bool,
     /// Whether a change of the master that it follows is under way.
     pub is_changing: bool,
-    pub fencing: Option<Fencing>,
+    pub fencing: Option<PendingFence>,
     /// The pending request for rows: its call id and start time.
     pub pull: Option<(CallId, u64)>,
     /// The time of the master's last response.
@@ -196,7 +196,7 @@ impl Process {
     }
 
     /// Whether the instance serves what its replicaset owns, at this time of its own clock.
-    pub fn serves(&self, clock_us: u64) -> bool {
+    pub fn is_serving_master(&self, clock_us: u64) -> bool {
         clock_us < self.lease_end_us && self.is_writable && self.master_term().is_some()
     }
 }

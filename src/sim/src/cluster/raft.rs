@@ -29,11 +29,11 @@ impl World {
     pub fn push_input(&mut self, number: u64, input: RaftInput) -> CheckResult {
         let Some(process) = self.process(number) else { return Ok(()) };
         process.inbox.push_back(input);
-        self.drive(number)
+        self.process_raft_ready(number)
     }
 
     /// Processes the node's inputs and `Ready`s, up to the next disk write.
-    pub fn drive(&mut self, number: u64) -> CheckResult {
+    pub fn process_raft_ready(&mut self, number: u64) -> CheckResult {
         loop {
             let Some(process) = self.process(number).filter(|process| !process.is_writing) else { return Ok(()) };
             if let Some(input) = process.inbox.pop_front() {
@@ -105,7 +105,7 @@ impl World {
             process.is_writing = true;
         }
         let then = OnDurable::Raft(Box::new(written));
-        self.write(
+        self.start_disk_write(
             number,
             Transaction { raft: Some(transaction), rows: vec![], followed_term: None, on_durable: then },
         );
@@ -163,11 +163,11 @@ impl World {
         }
         self.send_raft_messages(number, written.messages);
         for context in written.reads {
-            self.round_confirmed(number, context);
+            self.on_leadership_confirmed(number, context);
             self.on_lease_confirmed(number, context);
         }
         if has_changes {
-            self.on_change(number)?;
+            self.on_catalog_change(number)?;
         }
         Ok(())
     }
@@ -181,7 +181,7 @@ impl World {
         let lost = process.proposals.split_off(&(index + 1));
         let passed = std::mem::replace(&mut process.proposals, lost);
         self.report.snapshots += 1;
-        self.invariants.agreement.check_start(raft_id, index, digest)?;
+        self.invariants.agreement.check_initial_state(raft_id, index, digest)?;
         // The outcome of these proposals is unknown; their callers find out from the catalog.
         drop(passed);
         Ok(())

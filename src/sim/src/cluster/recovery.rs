@@ -1,7 +1,7 @@
 //! The conditions that a cluster must reach after the faults stop, and the final checks of its data.
 
 use super::node::Node;
-use super::scenario::KEYS;
+use super::scenario::KEY_COUNT;
 use super::world::World;
 use crate::invariants::CheckResult;
 use crate::invariants::rest::CONVERGENCE_MAX_US;
@@ -31,7 +31,7 @@ impl World {
             if missing.is_some() || !self.invariants.quiescence.is_reached(healed_us) {
                 return Ok(false);
             }
-            self.invariants.copies.check_when_idle(&leader.state)?;
+            self.invariants.copies.check_when_governor_idle(&leader.state)?;
         }
         if missing.is_some() {
             return Ok(false);
@@ -44,7 +44,7 @@ impl World {
 
     /// Whether every key has been written since the faults stopped. Clients then pause, so that the replicas converge.
     pub fn are_clients_paused(&self) -> bool {
-        self.written_since_heal.len() as u64 == KEYS
+        self.written_since_heal.len() as u64 == KEY_COUNT
     }
 
     /// Describes the first recovery condition that does not hold yet.
@@ -75,7 +75,7 @@ impl World {
             }
         }
         if !self.are_clients_paused() {
-            return Some(format!("only the keys {:?} of {KEYS} could be written", self.written_since_heal));
+            return Some(format!("only the keys {:?} of {KEY_COUNT} could be written", self.written_since_heal));
         }
         if !leader.state.placement.moves.is_empty() {
             return Some("buckets are still moving".into());
@@ -122,12 +122,12 @@ impl World {
 
     /// Checks that the masters have all data that any client has seen.
     fn check_lists(&mut self) -> CheckResult {
-        for key in 0..KEYS {
+        for key in 0..KEY_COUNT {
             let owners: Vec<Vec<u64>> = self
                 .nodes
                 .values()
-                .filter(|node| self.serves(node, key))
-                .map(|node| node.disk.image.store.list(key).to_vec())
+                .filter(|node| self.serves_reads_of_key(node, key))
+                .map(|node| node.disk.image.store.writes_of_key(key).to_vec())
                 .collect();
             for list in owners {
                 self.invariants.acknowledged.check_result(

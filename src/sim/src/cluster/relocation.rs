@@ -1,9 +1,9 @@
 //! Relocation of keys to another tier: drives the catalog's phases and its `StaleBatchFilter` as the module does.
 
 use super::message::Message;
-use super::moves::{Rows, Step};
+use super::moves::{MoveStep, Rows};
 use super::node::{Process, number_of};
-use super::scenario::KEYS;
+use super::scenario::KEY_COUNT;
 use super::store::Key;
 use super::tiers::{TABLE, bucket_by_tiering, bucket_of};
 use super::world::World;
@@ -69,7 +69,7 @@ impl Sender {
                 (state.placement.owner(bucket_of(state, key)?)?, state.placement.owner(bucket_by_tiering(next, key))?);
             (from == home && to != home).then(|| (key, to.clone()))
         };
-        let leavers: BTreeMap<_, _> = (0..KEYS).filter_map(leaver).collect();
+        let leavers: BTreeMap<_, _> = (0..KEY_COUNT).filter_map(leaver).collect();
         Self { of, uncopied: leavers.keys().copied().collect(), leavers, changed: BTreeSet::new(), flight: None }
     }
 }
@@ -90,7 +90,7 @@ impl World {
                 let tier = state.topology.replicasets.get(&home).and_then(|home| state.placement.map(&home.tier));
                 let is_copy = |key: &&Key| bucket_of(state, **key).and_then(|bucket| tier?.owner(bucket)).is_none();
                 let copies = store.lists.keys().filter(is_copy).map(|key| (*key, None)).collect();
-                self.change_rows(number, relocation.id, Step::RelocationStage(stage), copies);
+                self.change_rows(number, relocation.id, MoveStep::RelocationStage(stage), copies);
             }
             return Ok(());
         }
@@ -118,7 +118,7 @@ impl World {
             phase
                 if is_awaited && (is_even || phase == RelocationPhase::Copying) && relocating.is_due(stage, now_us) =>
             {
-                self.change_rows(number, relocation.id, Step::RelocationStage(stage), vec![]);
+                self.change_rows(number, relocation.id, MoveStep::RelocationStage(stage), vec![]);
             }
             _ => {}
         }
@@ -160,7 +160,7 @@ impl World {
         let Some(process) = self.process(number).filter(is_addressed) else { return };
         let is_late = process.state.version >= envelope.relocation;
         if process.relocating.gate.admit(&process.state, envelope).is_ok() || stores_late_rows && is_late {
-            self.change_rows(number, envelope.relocation, Step::RelocationBatch(from, envelope.number), rows);
+            self.change_rows(number, envelope.relocation, MoveStep::RelocationBatch(from, envelope.number), rows);
         }
     }
 

@@ -75,7 +75,7 @@ impl World {
 
     /// Runs an instance's step of the roll-out, and renews its lease.
     pub fn run_role(&mut self, number: u64) -> CheckResult {
-        let (now_ms, fails, context) = (self.clock_of(number) / 1_000, self.rng.chance(1, 30), self.calls + 1);
+        let (now_ms, fails, context) = (self.local_time_us(number) / 1_000, self.rng.chance(1, 30), self.calls + 1);
         self.calls = context;
         let Some(process) = self.process(number) else { return Ok(()) };
         let turn = process.rollout_step(fails);
@@ -95,7 +95,8 @@ impl World {
 
     /// Renews the singleton lease after a read through Raft has completed.
     pub fn on_lease_confirmed(&mut self, number: u64, context: u64) {
-        let (now_ms, skips_wait) = (self.clock_of(number) / 1_000, self.options.defect == Some(Defect::SkipsLeaseWait));
+        let (now_ms, skips_wait) =
+            (self.local_time_us(number) / 1_000, self.options.defect == Some(Defect::SkipsLeaseWait));
         let Some(process) = self.process(number).filter(|process| process.singleton.read.0 == context) else { return };
         let (Some(seat), SingletonState { tenancy, read }) = (process.singleton_lease(), &mut process.singleton) else {
             return;
@@ -108,7 +109,7 @@ impl World {
 
     fn holders(&self) -> Vec<u64> {
         let holds = |node: &&Node| {
-            node.process().is_some_and(|it| it.singleton.tenancy.is_valid_at(self.clock_of(node.number) / 1_000))
+            node.process().is_some_and(|it| it.singleton.tenancy.is_valid_at(self.local_time_us(node.number) / 1_000))
         };
         self.nodes.values().filter(holds).map(|node| node.number).collect()
     }

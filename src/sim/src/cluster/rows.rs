@@ -17,23 +17,23 @@ const PULL_US: u64 = 300_000;
 
 impl World {
     /// Asks the master for the next rows.
-    pub fn pull(&mut self, number: u64) {
+    pub fn request_rows_from_master(&mut self, number: u64) {
         let (now_us, call) = (self.now_us, self.calls + 1);
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let (uuid, clock) = (node.uuid(), node.disk.image.store.clock.clone());
         let Some(process) = node.process_mut() else { return };
-        let Some(master) = process.followed_machine() else { return };
+        let Some(master) = process.upstream_node_number() else { return };
         process.pull = Some((call, now_us));
         self.calls = call;
         self.send(number, master, Message::Pull { call, uuid, clock });
     }
 
     /// Repeats a request for rows whose response was lost.
-    pub fn pull_again(&mut self, number: u64) {
+    pub fn retry_row_request(&mut self, number: u64) {
         let now_us = self.now_us;
         let Some(process) = self.process(number) else { return };
-        if process.followed_machine().is_some() && process.pull.is_none_or(|(_, at_us)| now_us > at_us + PULL_US) {
-            self.pull(number);
+        if process.upstream_node_number().is_some() && process.pull.is_none_or(|(_, at_us)| now_us > at_us + PULL_US) {
+            self.request_rows_from_master(number);
         }
     }
 
@@ -82,7 +82,10 @@ impl World {
         let clock = process.store.clock.clone();
         let rows: Vec<Row> = rows.into_iter().filter(|row| row.lsn > clock.get(row.number)).collect();
         rows.iter().for_each(|row| process.store.apply(row));
-        self.write(number, Transaction { raft: None, rows, followed_term: None, on_durable: OnDurable::Pulled });
+        self.start_disk_write(
+            number,
+            Transaction { raft: None, rows, followed_term: None, on_durable: OnDurable::Pulled },
+        );
         self.continue_fencing(number);
     }
 
@@ -95,8 +98,8 @@ impl World {
             process.store.apply(&row);
             rows.push(row);
         }
-        let target = process.store.written();
-        self.write(number, Transaction { raft: None, rows, followed_term: None, on_durable: then });
+        let target = process.store.own_row_count();
+        self.start_disk_write(number, Transaction { raft: None, rows, followed_term: None, on_durable: then });
         Some(target)
     }
 

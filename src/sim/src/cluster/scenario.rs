@@ -7,7 +7,7 @@ use model::Value;
 use std::collections::BTreeMap;
 
 pub const BUCKETS: u32 = 8;
-pub const KEYS: u64 = 12;
+pub const KEY_COUNT: u64 = 12;
 
 /// The settings of a run. Times are in microseconds of the simulated clock.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct ClusterScenario {
 }
 
 impl ClusterScenario {
-    pub fn draw(rng: &mut Rng) -> Self {
+    pub fn random(rng: &mut Rng) -> Self {
         let quality = LinkQuality {
             loss_permille: *rng.pick(&[0, 5, 20]).unwrap_or(&0),
             duplicate_permille: *rng.pick(&[0, 10, 50]).unwrap_or(&0),

@@ -65,11 +65,11 @@ impl Store {
 
     /// Builds the next row of this instance, without applying it.
     pub fn next_row(&self, change: Change) -> Row {
-        Row { number: self.number, lsn: self.written() + 1, change }
+        Row { number: self.number, lsn: self.own_row_count() + 1, change }
     }
 
     /// The number of rows that this instance has written itself.
-    pub fn written(&self) -> u64 {
+    pub fn own_row_count(&self) -> u64 {
         self.clock.get(self.number)
     }
 
@@ -101,7 +101,7 @@ impl Store {
         self.log.iter().skip(from).filter(is_new).take(rows_max).cloned().collect()
     }
 
-    pub fn list(&self, key: Key) -> &[WriteId] {
+    pub fn writes_of_key(&self, key: Key) -> &[WriteId] {
         self.lists.get(&key).map_or(&[], Vec::as_slice)
     }
 }

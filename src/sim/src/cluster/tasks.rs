@@ -3,11 +3,11 @@
 //! A transaction is one more write in the list of its key, and the simulator stores the key's task rows after that
 //! write. Replication, changes of master and moves therefore treat tasks like any other writes.
 
-use super::scenario::KEYS;
+use super::scenario::KEY_COUNT;
 use super::store::{Key, WriteId};
 use super::world::{World, error_text};
 use crate::invariants::CheckResult;
-use crate::invariants::once::Effect;
+use crate::invariants::once::HandlerEffect;
 use crate::scenario::Defect;
 use consensus::Rng;
 use model::{Code, Error, ReplicasetName, Result};
@@ -16,7 +16,7 @@ use std::rc::Rc;
 use tasks::rules::{self, TaskStore};
 use tasks::schedule::{MissedPolicy, ScheduleRunner, Timing};
 use tasks::{
-    KeyLocation, MILLISECOND_US, SECOND_US, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState, Worker,
+    HashedShardingKey, MILLISECOND_US, SECOND_US, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState, Worker,
 };
 
 /// The names of the simulated task handlers: one that submits a follow-up task in its transaction, that follow-up, one
@@ -32,7 +32,7 @@ const PERIOD_MS: u64 = 1_500;
 #[derive(Clone, Default)]
 struct KeyTasks {
     rows: BTreeMap<TaskId, Rc<Task>>,
-    effects: Vec<Effect>,
+    effects: Vec<HandlerEffect>,
     written_on: Option<ReplicasetName>,
 }
 
@@ -98,8 +98,8 @@ impl TaskStore for Transaction {
     }
 }
 
-fn home(key: Key) -> Option<KeyLocation> {
-    Some(KeyLocation { table: 1, hash: key, scope: key })
+fn home(key: Key) -> Option<HashedShardingKey> {
+    Some(HashedShardingKey { table: 1, hash: key, scope: key })
 }
 
 impl Transaction {
@@ -131,21 +131,22 @@ impl Transaction {
             (TaskState::Outgoing, _) => self.next.push(TaskAction::Deliver(task)),
             (TaskState::Waiting, CLAIMED) => {
                 let (worker, nonce) = (Worker { name: "w".into(), incarnation: None }, self.random());
-                let started = rules::start(self, &task, &worker, nonce, Some(LEASE_MS))?;
+                let started = rules::start_attempt(self, &task, &worker, nonce, Some(LEASE_MS))?;
                 self.next.push(TaskAction::Finish(started.into()));
             }
             (TaskState::Waiting, name) => {
                 self.key_tasks.effects.extend(causes.get(&task.id()).map(|cause| (*cause, true)));
                 if name == CAUSE {
-                    let target = self.rng.range(0, KEYS);
+                    let target = self.rng.range(0, KEY_COUNT);
                     let follow_up = self.new_task(FOLLOW_UP, target, None);
                     causes.insert(follow_up.id(), task.id());
                     self.key_tasks.effects.push((task.id(), false));
                     rules::submit_follow_ups(self, task.id(), std::slice::from_ref(&follow_up))?;
-                    let outgoing = self.key_tasks.rows.values().find(|row| row.link() == Some(follow_up.id()));
+                    let outgoing =
+                        self.key_tasks.rows.values().find(|row| row.outgoing_row_id() == Some(follow_up.id()));
                     self.next.extend(outgoing.cloned().map(TaskAction::Deliver));
                 }
-                rules::complete(self, &task, rules::as_unclaimed_attempt(&task), vec![0xc0])?;
+                rules::complete(self, &task, rules::as_attempt_without_claim(&task), vec![0xc0])?;
             }
             _ => _ = rules::apply_timers(self, Task::clone(&task))?,
         }
@@ -159,12 +160,19 @@ fn is_open(task: &&Rc<Task>) -> bool {
 
 impl World {
     fn key_tasks(&self, number: u64, key: Key) -> Option<&Rc<KeyTasks>> {
-        self.nodes.get(&number)?.process()?.store.list(key).iter().rev().find_map(|id| self.tasks.versions.get(id))
+        self.nodes
+            .get(&number)?
+            .process()?
+            .store
+            .writes_of_key(key)
+            .iter()
+            .rev()
+            .find_map(|id| self.tasks.versions.get(id))
     }
 
     /// Runs one task transaction on the master of a random key.
     pub fn work_on_tasks(&mut self) -> CheckResult {
-        let key = self.rng.range(0, KEYS);
+        let key = self.rng.range(0, KEY_COUNT);
         let Some(number) = self.pick_server(key) else { return Ok(()) };
         let writes = self
             .process(number)
@@ -210,9 +218,9 @@ impl World {
         let Some(requests) = self.tasks.requests.get_mut(&tx.key).filter(|all| !all.is_empty()) else { return Ok(()) };
         let at = self.rng.range(0, requests.len() as u64) as usize;
         match if self.rng.chance(1, 8) { requests[at].clone() } else { requests.swap_remove(at) } {
-            TaskAction::Deliver(row) => {
-                rules::deliver(tx, &row).map(|()| tx.next.push(TaskAction::Unlink(row.id()))).map_err(error_text)
-            }
+            TaskAction::Deliver(row) => rules::insert_follow_up_task(tx, &row)
+                .map(|()| tx.next.push(TaskAction::Unlink(row.id())))
+                .map_err(error_text),
             TaskAction::Unlink(id) => rules::finish_delivery(tx, id).map_err(error_text),
             TaskAction::Finish(claimed) => {
                 let row = match claimed.token() {
@@ -220,7 +228,7 @@ impl World {
                     _ => rules::find(tx, claimed.id()),
                 };
                 let Some(row) = row.ok().filter(|row| row.state != TaskState::Done) else { return Ok(()) };
-                self.invariants.once.finish(&claimed, &row)?;
+                self.invariants.once.check_attempt_is_current(&claimed, &row)?;
                 tx.key_tasks.effects.push((row.id(), false));
                 rules::complete(tx, &row, row.clone(), vec![0xc0]).map(drop).map_err(error_text)
             }
@@ -235,7 +243,7 @@ impl World {
         for desk in tx.first_half.into_iter().chain([tx.key_tasks]) {
             self.calls += 1;
             self.tasks.versions.insert(self.calls, Rc::new(desk));
-            self.append(number, tx.key, self.calls);
+            self.append_write_to_key(number, tx.key, self.calls);
         }
         let is_early = |next: &mut TaskAction| {
             matches!(
@@ -256,11 +264,11 @@ impl World {
     fn run_task_action(&mut self, next: TaskAction) -> CheckResult {
         let to = match &next {
             TaskAction::Respond(id) => {
-                self.invariants.once.accept(*id);
+                self.invariants.once.record_acknowledged(*id);
                 return Ok(());
             }
-            TaskAction::Finish(task) => self.invariants.once.begin(task).map(|()| task.id())?,
-            TaskAction::Deliver(outgoing) => outgoing.link().ok_or("a follow-up has no destination")?,
+            TaskAction::Finish(task) => self.invariants.once.check_task_start(task).map(|()| task.id())?,
+            TaskAction::Deliver(outgoing) => outgoing.outgoing_row_id().ok_or("a follow-up has no destination")?,
             TaskAction::Unlink(id) => *id,
         };
         // Allow duplicate requests only while faults are injected: the outbox resends only after a lost response.
@@ -273,8 +281,8 @@ impl World {
 
     /// Returns the masters' task data for all keys; None while some key has no master.
     fn all_key_tasks(&self) -> Option<Vec<Rc<KeyTasks>>> {
-        let master = |key| self.nodes.values().find(|node| self.serves(node, key));
-        (0..KEYS).map(|key| Some(self.key_tasks(master(key)?.number, key).cloned().unwrap_or_default())).collect()
+        let master = |key| self.nodes.values().find(|node| self.serves_reads_of_key(node, key));
+        (0..KEY_COUNT).map(|key| Some(self.key_tasks(master(key)?.number, key).cloned().unwrap_or_default())).collect()
     }
 
     /// Describes the unfinished task work, if there is any.
@@ -292,10 +300,12 @@ impl World {
             let ticks = desk.rows.values().filter(|task| task.name == TICK);
             let periods: Vec<&str> = ticks.clone().filter_map(|task| task.idempotency_key.as_deref()).collect();
             let last_us = ticks.clone().find(|task| task.state == TaskState::Cursor).map_or(0, |cursor| cursor.at_us);
-            self.invariants.once.check_periods(&periods, (last_us / (PERIOD_MS as i64 * MILLISECOND_US)) as usize)?;
+            self.invariants
+                .once
+                .check_one_task_per_period(&periods, (last_us / (PERIOD_MS as i64 * MILLISECOND_US)) as usize)?;
         }
         let rows: Vec<&Task> = desks.iter().flat_map(|desk| desk.rows.values()).map(Rc::as_ref).collect();
-        let effects: Vec<Effect> = desks.iter().flat_map(|desk| desk.effects.clone()).collect();
+        let effects: Vec<HandlerEffect> = desks.iter().flat_map(|desk| desk.effects.clone()).collect();
         self.report.tasks = rows.iter().filter(|task| task.state == TaskState::Done).count() as u64;
         self.invariants.once.check_final(&rows, &effects, |task| task.name == CAUSE)
     }

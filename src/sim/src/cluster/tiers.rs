@@ -1,7 +1,7 @@
 //! A cluster of two tiers: the placement of its machines and keys, its bucket sizes, and the operator's changes.
 
 use super::node::{Node, name_of};
-use super::scenario::KEYS;
+use super::scenario::KEY_COUNT;
 use super::store::Key;
 use super::world::World;
 use crate::catalog_machine::table;
@@ -14,7 +14,7 @@ use model::{
     BucketId, InstanceName, PlacementChange, ReplicasetName, SchemaChange, TierName, Tiering, TieringChange, Value,
     ValueSet,
 };
-use sharding::sizes::{CellGrid, Size};
+use sharding::sizes::{CellGrid, StorageSize};
 use std::collections::BTreeMap;
 
 /// The table whose rules place all keys.
@@ -55,14 +55,16 @@ impl World {
     /// Returns the bucket sizes that the serving masters report. A key's size grows with its number.
     pub fn size_reports(&self) -> Vec<(ReplicasetName, SizeReport)> {
         let size_report = |node: &Node| {
-            let process = node.member().filter(|it| it.state.has_tiers() && it.serves(self.clock_of(node.number)))?;
+            let process = node
+                .member()
+                .filter(|it| it.state.has_tiers() && it.is_serving_master(self.local_time_us(node.number)))?;
             let (state, home) = (&process.state, &process.replicaset()?.name);
             let map = state.placement.map(&node.tier)?;
             let is_latest = map.ranges().iter().max_by_key(|range| range.epoch)?.replicaset == *home;
             let unit = if is_latest && self.options.defect == Some(Defect::InflatesSizes) { 10_000 } else { 1_000 };
             let reading = |(cell, part): (usize, sharding::BucketRange)| {
                 let keys = process.store.lists.keys().filter(|key| bucket_of(state, **key) == Some(part.first));
-                (cell, Size { memory: keys.map(|key| (key + 1) * unit).sum(), disk: 0 }, None)
+                (cell, StorageSize { memory: keys.map(|key| (key + 1) * unit).sum(), disk: 0 }, None)
             };
             let cells = map.owned_by(home).flat_map(|range| CellGrid::new(map.buckets()).split(range.buckets));
             Some((home.clone(), SizeReport { readings: cells.map(reading).collect(), ..SizeReport::default() }))
@@ -87,7 +89,7 @@ impl World {
             self.propose(leader, Op::SchemaPrepare { change, timeout_ms: 2_000, by: ADMIN })?;
         }
         // A replicaset may be left with one member, and no spare.
-        if self.is_healed() && state.settings.count(Setting::MinInSync) > 1 {
+        if self.is_healed() && state.settings.integer_as_usize(Setting::MinInSync) > 1 {
             self.propose(leader, Op::PutSetting { name: Setting::MinInSync.name().into(), value: Value::Integer(1) })?;
         }
         for expelled in state.topology.instances.values().filter(|one| one.state == InstanceState::Expelled) {
@@ -102,7 +104,7 @@ impl World {
 
     /// Returns the instance that a machine without data replaces: its old identity if it lost its folder, or one that
     /// is down.
-    pub fn predecessor(&self, number: u64) -> Option<InstanceName> {
+    pub fn instance_replaced_by(&self, number: u64) -> Option<InstanceName> {
         let new =
             self.nodes.get(&number).filter(|node| node.identity.generation > 0 && node.identity.replaces.is_none())?;
         if new.folder == super::identity::FolderState::Replacing {
@@ -120,7 +122,8 @@ impl World {
         let op = match self.rng.range(0, 16) {
             0..=3 => relocate(TieringChange::SetTier(tier)),
             4..=6 => {
-                let values = ValueSet::List((rule..KEYS).step_by(3).map(|key| Value::Integer(key as i64)).collect());
+                let values =
+                    ValueSet::List((rule..KEY_COUNT).step_by(3).map(|key| Value::Integer(key as i64)).collect());
                 relocate(TieringChange::AddRule { name, column: "id".into(), values, tier })
             }
             7..=8 => relocate(TieringChange::DropRule { name, if_exists: false }),

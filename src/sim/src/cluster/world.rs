@@ -7,8 +7,9 @@ use super::raft::RaftInput;
 use super::scenario::ClusterScenario;
 use super::store::Key;
 use crate::invariants::{
-    Acknowledged, Agreement, CheckResult, Commit, Copies, Durability, ExactlyOnce, FailureDetectorAccuracy, InSync,
-    Liveness, OneLeader, OneMaster, OneOwner, Quiescence, RowsInAssignedTier,
+    AcknowledgedWritesSurvive, Agreement, CheckResult, CommittedEntriesAgree, Durability, ExactlyOnce,
+    FailureDetectorAccuracy, InSync, Liveness, MaxRedundancy, OneLeader, OneMaster, OneOwner, Quiescence,
+    RowsInAssignedTier,
 };
 use crate::network::Network;
 use crate::queue::EventQueue;
@@ -123,17 +124,17 @@ impl Event {
 #[derive(Default)]
 pub struct ClusterInvariants {
     pub one_leader: OneLeader,
-    pub commit: Commit,
+    pub commit: CommittedEntriesAgree,
     pub agreement: Agreement,
     pub durability: Durability,
     pub one_master: OneMaster,
     pub one_owner: OneOwner,
     pub in_sync: InSync,
-    pub acknowledged: Acknowledged,
+    pub acknowledged: AcknowledgedWritesSurvive,
     pub accuracy: FailureDetectorAccuracy,
     pub once: ExactlyOnce,
     pub in_tier: RowsInAssignedTier,
-    pub copies: Copies,
+    pub copies: MaxRedundancy,
     pub quiescence: Quiescence,
 }
 
@@ -181,7 +182,7 @@ pub fn run(options: Options) -> Result<ClusterReport, Box<RunFailure>> {
 impl World {
     fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
-        let terms = ClusterScenario::draw(&mut rng);
+        let terms = ClusterScenario::random(&mut rng);
         let terms = if options.has_tiers { terms.with_tiers(&mut rng) } else { terms };
         Self {
             network: Network::new(terms.quality.clone()),
@@ -354,7 +355,7 @@ impl World {
         }
         self.announce(number)?;
         self.continue_fencing(number);
-        self.pull_again(number);
+        self.retry_row_request(number);
         self.send_rows(number, true);
         self.send_reports(number);
         self.assign_joining_instances(number);
@@ -373,13 +374,13 @@ impl World {
     fn on_synced(&mut self, number: u64) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&number) else { return Ok(()) };
         let then = node.disk.sync()?;
-        let durable = node.disk.image.store.written();
+        let durable = node.disk.image.store.own_row_count();
         let Some(process) = node.process_mut() else { return Ok(()) };
         process.acks.durable = durable;
         match then {
             OnDurable::Raft(written) => {
                 self.on_ready_durable(number, *written)?;
-                self.drive(number)?;
+                self.process_raft_ready(number)?;
             }
             OnDurable::Write(mut waiting) => {
                 waiting.target = waiting.target.max(1);
@@ -387,11 +388,11 @@ impl World {
                     process.acks.waiting.push_back(waiting);
                 }
             }
-            OnDurable::Pulled => self.pull(number),
+            OnDurable::Pulled => self.request_rows_from_master(number),
             OnDurable::Written => {}
             OnDurable::Copied { to, call, uuid } => self.send_copy(number, to, call, &uuid),
             OnDurable::Fenced { term } => self.on_fence_durable(number, term)?,
-            OnDurable::Followed { follows } => self.on_old_rows_durable(number, follows)?,
+            OnDurable::Followed { follows } => self.on_old_master_rows_durable(number, follows)?,
             OnDurable::TermRecorded { follows, term } => self.on_term_recorded(number, follows, term)?,
             OnDurable::TookOver { term } => self.on_takeover_durable(number, term)?,
         }
@@ -400,7 +401,7 @@ impl World {
     }
 
     /// Starts a write to the disk of a machine.
-    pub fn write(&mut self, number: u64, transaction: Transaction<OnDurable>) {
+    pub fn start_disk_write(&mut self, number: u64, transaction: Transaction<OnDurable>) {
         let factor = if self.rng.chance(self.scenario.disk_stall_permille, 1000) { 20 } else { 1 };
         let latency_us = self.rng.range(10, self.scenario.disk_latency_max_us.max(11)) * factor;
         let now_us = self.now_us;
@@ -479,11 +480,11 @@ impl World {
             }
             Message::Report { call, report, stamp_us } => {
                 self.on_report(to, from, call, (*report, stamp_us))?;
-                self.plan(to)
+                self.run_governor_steps(to)
             }
             Message::Refused { call } => {
                 self.on_connection_refused(to, from, call);
-                self.plan(to)
+                self.run_governor_steps(to)
             }
             Message::Fence { replicaset, term, reach } => self.fence(to, &replicaset, term, reach),
             Message::Follow { replicaset, term, peers } => self.follow(to, &replicaset, Upstream { term, peers }),
@@ -525,7 +526,7 @@ impl World {
                 Ok(())
             }
             Message::Released { id } => {
-                self.on_released(to, id);
+                self.on_source_released_buckets(to, id);
                 Ok(())
             }
             Message::RelocationBatch { envelope, rows } => {
@@ -541,7 +542,7 @@ impl World {
         self.nodes.get_mut(&number)?.process_mut()
     }
 
-    pub fn clock_of(&self, number: u64) -> u64 {
+    pub fn local_time_us(&self, number: u64) -> u64 {
         let leaps = self.options.defect == Some(Defect::ClockJumps) && number.is_multiple_of(2);
         // Once a second the clock is two seconds ahead for a moment.
         let leap_us = if leaps && (self.now_us / 500_000).is_multiple_of(2) { 2_000_000 } else { 0 };

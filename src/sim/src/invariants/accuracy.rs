@@ -16,7 +16,7 @@ pub struct FailureDetectorAccuracy {
 }
 
 impl FailureDetectorAccuracy {
-    pub fn record_links(&mut self, are_fine: bool, now_us: u64) {
+    pub fn record_network_health(&mut self, are_fine: bool, now_us: u64) {
         self.links_healthy_since_us = are_fine.then(|| self.links_healthy_since_us.unwrap_or(now_us));
     }
 
@@ -66,8 +66,8 @@ mod tests {
     fn marking_a_healthy_instance_offline_is_detected() {
         let mut invariant = FailureDetectorAccuracy::default();
         invariant.check_offline(1, 2, 5000, 1000).unwrap();
-        invariant.record_links(true, 5000);
-        invariant.record_links(true, 5500);
+        invariant.record_network_health(true, 5000);
+        invariant.record_network_health(true, 5500);
         invariant.check_offline(1, 2, 6000, 1000).unwrap();
         assert!(invariant.check_offline(1, 2, 6001, 1000).is_err());
         invariant.record_outage(2, 6000);
@@ -76,7 +76,7 @@ mod tests {
         invariant.check_offline(2, 1, 7000, 1000).unwrap();
         assert!(invariant.check_offline(1, 3, 7000, 1000).is_err());
         assert!(invariant.check_offline(1, 2, 7001, 1000).is_err());
-        invariant.record_links(false, 7000);
+        invariant.record_network_health(false, 7000);
         invariant.check_offline(1, 2, 9000, 1000).unwrap();
     }
 }

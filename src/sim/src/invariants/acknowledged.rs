@@ -9,12 +9,12 @@ use super::CheckResult;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub struct Acknowledged {
+pub struct AcknowledgedWritesSurvive {
     /// By key, the longest list returned to any client.
     shown: BTreeMap<u64, Vec<u64>>,
 }
 
-impl Acknowledged {
+impl AcknowledgedWritesSurvive {
     /// Returns the minimum number of writes that an operation starting now must see.
     pub fn min_visible_writes(&self, key: u64) -> usize {
         self.shown.get(&key).map_or(0, Vec::len)
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn lost_and_stale_and_swapped_writes_are_detected() {
-        let mut invariant = Acknowledged::default();
+        let mut invariant = AcknowledgedWritesSurvive::default();
         let early = invariant.min_visible_writes(7);
         invariant.check_result(7, 0, &[1, 2, 3]).unwrap();
         invariant.check_result(7, early, &[1, 2]).unwrap();

@@ -16,7 +16,7 @@ pub struct Agreement {
 
 impl Agreement {
     /// Checks the state as of `index` with which an instance starts, from its disk or from a snapshot.
-    pub fn check_start(&mut self, raft_id: RaftId, index: u64, digest: u64) -> CheckResult {
+    pub fn check_initial_state(&mut self, raft_id: RaftId, index: u64, digest: u64) -> CheckResult {
         self.last.insert(raft_id, index);
         match self.applied.get(&index) {
             Some((_, known)) if *known != digest => {
@@ -57,11 +57,11 @@ mod tests {
     #[test]
     fn gaps_repeats_and_differing_entries_or_states_are_detected() {
         let mut invariant = Agreement::default();
-        invariant.check_start(1, 4, 40).unwrap();
+        invariant.check_initial_state(1, 4, 40).unwrap();
         invariant.check_apply(1, at(5, 1), 50).unwrap();
         invariant.check_apply(1, at(6, 1), 60).unwrap();
         let mut other = |start, position, digest| {
-            invariant.check_start(2, start, 0).ok();
+            invariant.check_initial_state(2, start, 0).ok();
             invariant.check_apply(2, position, digest)
         };
         other(4, at(5, 1), 50).unwrap();
@@ -69,7 +69,7 @@ mod tests {
         assert!(other(5, at(5, 1), 50).is_err(), "again");
         assert!(other(4, at(5, 2), 50).is_err(), "another entry");
         assert!(other(4, at(5, 1), 51).is_err(), "a different state");
-        assert!(invariant.check_start(2, 5, 51).is_err());
-        invariant.check_start(2, 5, 50).unwrap();
+        assert!(invariant.check_initial_state(2, 5, 51).is_err());
+        invariant.check_initial_state(2, 5, 50).unwrap();
     }
 }

@@ -6,12 +6,12 @@ use consensus::LogPosition;
 use model::RaftId;
 
 #[derive(Debug, Default)]
-pub struct Commit {
+pub struct CommittedEntriesAgree {
     /// The term of the committed entry at each index; 0 until a node reports it.
     terms: Vec<u64>,
 }
 
-impl Commit {
+impl CommittedEntriesAgree {
     pub fn check_commit(&mut self, raft_id: RaftId, position: LogPosition) -> CheckResult {
         let index = position.index as usize;
         if self.terms.len() <= index {
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn two_entries_at_one_index_are_detected() {
-        let mut invariant = Commit::default();
+        let mut invariant = CommittedEntriesAgree::default();
         invariant.check_commit(1, LogPosition { index: 7, term: 2 }).unwrap();
         invariant.check_commit(2, LogPosition { index: 7, term: 2 }).unwrap();
         invariant.check_commit(2, LogPosition { index: 6, term: 1 }).unwrap();

@@ -5,14 +5,14 @@ use super::CheckResult;
 use catalog::{Instance, Op, PlacementOp, Replicaset, State};
 
 #[derive(Debug, Default)]
-pub struct Copies;
+pub struct MaxRedundancy;
 
 fn lacks_copies(state: &State, replicaset: &Replicaset) -> bool {
     let factor = state.topology.tiers.get(&replicaset.tier).map_or(0, |tier| tier.replication_factor as usize);
     replicaset.in_sync.len() < factor && state.placement.owns_buckets(&replicaset.name)
 }
 
-impl Copies {
+impl MaxRedundancy {
     /// Checks the catalog state after an operation was applied.
     pub fn check_after_op(&self, op: &Op, state: &State) -> CheckResult {
         let Op::Placement(PlacementOp::Transfer { instance, .. }) = op else { return Ok(()) };
@@ -25,7 +25,7 @@ impl Copies {
     }
 
     /// Checks the catalog state once the governor has nothing left to do.
-    pub fn check_when_idle(&self, state: &State) -> CheckResult {
+    pub fn check_when_governor_idle(&self, state: &State) -> CheckResult {
         let topology = &state.topology;
         let is_spare = |one: &&Instance| {
             one.is_online() && one.is_staying_in_replicaset() && !state.placement.holds_rows(&one.replicaset)

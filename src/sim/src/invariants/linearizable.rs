@@ -14,7 +14,7 @@ pub struct Linearizable {
 
 impl Linearizable {
     /// Returns the minimum length that an operation starting now must see.
-    pub fn min_visible_length(&self) -> u64 {
+    pub fn min_visible_writes(&self) -> u64 {
         self.shown
     }
 
@@ -45,10 +45,10 @@ mod tests {
     #[test]
     fn stale_reads_and_reordered_writes_are_detected() {
         let mut invariant = Linearizable::default();
-        let (early, floor) = (invariant.min_visible_length(), invariant.min_visible_length());
+        let (early, floor) = (invariant.min_visible_writes(), invariant.min_visible_writes());
         invariant.check_write(floor, 3).unwrap();
         invariant.check_read(early, 0).unwrap();
-        let late = invariant.min_visible_length();
+        let late = invariant.min_visible_writes();
         assert!(invariant.check_read(late, 3).is_err(), "misses the acknowledged write");
         assert!(invariant.check_write(late, 3).is_err());
         invariant.check_read(late, 4).unwrap();

@@ -17,10 +17,10 @@ pub mod one_owner;
 pub mod rest;
 
 pub use accuracy::FailureDetectorAccuracy;
-pub use acknowledged::Acknowledged;
+pub use acknowledged::AcknowledgedWritesSurvive;
 pub use agreement::Agreement;
-pub use commit::Commit;
-pub use copies::Copies;
+pub use commit::CommittedEntriesAgree;
+pub use copies::MaxRedundancy;
 pub use durability::Durability;
 pub use in_sync::InSync;
 pub use in_tier::RowsInAssignedTier;
@@ -39,7 +39,7 @@ pub type CheckResult = Result<(), String>;
 #[derive(Debug, Default)]
 pub struct Invariants {
     pub one_leader: OneLeader,
-    pub commit: Commit,
+    pub commit: CommittedEntriesAgree,
     pub agreement: Agreement,
     pub durability: Durability,
     pub linearizable: Linearizable,

@@ -7,7 +7,7 @@ use tasks::{Task, TaskId, TaskState};
 
 /// The effect of a handler: the id of the task that a client submitted, and whether the effect is that of its
 /// follow-up.
-pub type Effect = (TaskId, bool);
+pub type HandlerEffect = (TaskId, bool);
 
 #[derive(Debug, Default)]
 pub struct ExactlyOnce {
@@ -17,12 +17,12 @@ pub struct ExactlyOnce {
 
 impl ExactlyOnce {
     /// Records that a task was acknowledged to its client.
-    pub fn accept(&mut self, id: TaskId) {
+    pub fn record_acknowledged(&mut self, id: TaskId) {
         self.accepted.insert(id);
     }
 
     /// Checks a worker's start of a task.
-    pub fn begin(&mut self, task: &Task) -> CheckResult {
+    pub fn check_task_start(&mut self, task: &Task) -> CheckResult {
         match task.at_most_once && !self.begun.insert(task.id()) {
             true => Err(format!("once: task {} runs at most once, and has begun twice", task.id())),
             false => Ok(()),
@@ -30,7 +30,7 @@ impl ExactlyOnce {
     }
 
     /// Checks that the attempt which a worker completes is still the current one in the task's row.
-    pub fn finish(&self, claimed: &Task, row: &Task) -> CheckResult {
+    pub fn check_attempt_is_current(&self, claimed: &Task, row: &Task) -> CheckResult {
         match claimed.attempt == row.attempt {
             true => Ok(()),
             false => {
@@ -40,8 +40,13 @@ impl ExactlyOnce {
     }
 
     /// Checks all rows and effects once every task has finished. `follows_up` tells which tasks submit a follow-up.
-    pub fn check_final(&self, rows: &[&Task], effects: &[Effect], follows_up: impl Fn(&Task) -> bool) -> CheckResult {
-        let mut counts = BTreeMap::<Effect, i32>::new();
+    pub fn check_final(
+        &self,
+        rows: &[&Task],
+        effects: &[HandlerEffect],
+        follows_up: impl Fn(&Task) -> bool,
+    ) -> CheckResult {
+        let mut counts = BTreeMap::<HandlerEffect, i32>::new();
         effects.iter().for_each(|effect| *counts.entry(*effect).or_default() += 1);
         for task in rows.iter().filter(|task| task.state == TaskState::Done && task.digest.is_some()) {
             *counts.entry((task.id(), false)).or_default() -= 1;
@@ -55,7 +60,7 @@ impl ExactlyOnce {
     }
 
     /// Checks that a schedule has one task for each of the `passed` periods that its cursor has covered.
-    pub fn check_periods(&self, periods: &[&str], passed: usize) -> CheckResult {
+    pub fn check_one_task_per_period(&self, periods: &[&str], passed: usize) -> CheckResult {
         match periods.len() == passed && periods.iter().collect::<BTreeSet<_>>().len() == passed {
             true => Ok(()),
             false => Err(format!("once: {passed} periods have the tasks {periods:?}")),

@@ -2,9 +2,9 @@
 //!
 //! Rows are written one by one, but the writer for each column is chosen once per batch.
 
-use crate::engine::errors::translate;
+use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::{convert::to_text, interval_text};
-use crate::engine::types::type_mark_of;
+use crate::engine::types::column_type_from_metadata;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, PrimitiveArray, RecordBatch,
     StringViewArray,
@@ -106,7 +106,7 @@ fn writer<'a>(array: &'a ArrayRef, field: &Field) -> Result<Writer<'a>> {
         }),
         // A struct with named fields is printed with the names, by the arm below.
         DataType::Struct(fields) if fields.iter().all(|field| is_numbered(field.name())) => {
-            let rows = to_text(array).map_err(translate)?.as_string_view().clone();
+            let rows = to_text(array).map_err(from_datafusion_error)?.as_string_view().clone();
             Box::new(move |row, out| write_str(out, rows.value(row)))
         }
         _ => formatted_writer(array)?,
@@ -141,7 +141,7 @@ fn decimal_writer(array: &ArrayRef, scale: i8) -> Result<Writer<'_>> {
 
 fn string_writer<'a>(array: &'a ArrayRef, field: &Field) -> Writer<'a> {
     let array: &StringViewArray = array.as_string_view();
-    if type_mark_of(field) == Some(ColumnType::Uuid) {
+    if column_type_from_metadata(field) == Some(ColumnType::Uuid) {
         return Box::new(move |row, out| match parse_uuid(array.value(row)) {
             Ok(uuid) => Value::Uuid(uuid).write_external(out),
             Err(_) => write_str(out, array.value(row)),

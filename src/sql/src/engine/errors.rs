@@ -7,12 +7,12 @@ use datafusion::sql::sqlparser::parser::ParserError;
 use model::{Code, Error};
 
 /// Wraps a picodata error so that it can pass through DataFusion.
-pub fn wrap(error: Error) -> DataFusionError {
+pub fn to_datafusion_error(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
 /// Converts a DataFusion error into a picodata error. An error made by `wrap` is returned unchanged.
-pub fn translate(error: DataFusionError) -> Error {
+pub fn from_datafusion_error(error: DataFusionError) -> Error {
     if let Some(ours) = find_wrapped(&error) {
         return ours.clone();
     }

@@ -1,7 +1,7 @@
 //! Formats plans for EXPLAIN: the nodes that run on the router, and below each gather those that run on the storages.
 
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
-use crate::engine::run::gather::{FragmentRun, GatherExec};
+use crate::engine::run::gather::{FragmentRunStats, GatherExec};
 use crate::engine::run::lookups::CollectKeysExec;
 use crate::engine::run::split_batches::SplitBatchesExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -23,7 +23,7 @@ pub fn analyzed_lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     let visited = plan.apply(&mut |node| {
         if let Some(gather) = node.downcast_ref::<GatherExec>() {
             gathers += 1;
-            gather.runs().iter().for_each(|run| out.extend(run_lines(gathers, run)));
+            gather.finished_fragment_runs().iter().for_each(|run| out.extend(run_lines(gathers, run)));
         }
         Ok(TreeNodeRecursion::Continue)
     });
@@ -51,7 +51,7 @@ pub fn total_line(rows: usize, elapsed: Duration) -> String {
     format!("Query: rows={rows}, time={}", show_time(elapsed.as_micros() as u64))
 }
 
-fn run_lines(gather: usize, run: &FragmentRun) -> Vec<String> {
+fn run_lines(gather: usize, run: &FragmentRunStats) -> Vec<String> {
     let summary = &run.summary;
     let head = match run.is_local {
         true => format!("Gather {gather}, {} (here): rows={}", run.replicaset, summary.rows),

@@ -41,7 +41,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
 use distribution::DistributionOptions;
-use errors::translate;
+use errors::from_datafusion_error;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use limits::value_size::size_of_scalar;
@@ -51,7 +51,7 @@ use plan::semantics::materialize;
 use plan::{scalar_subqueries, unnest};
 pub use resolve::Output;
 pub use run::fragment::FrameStream;
-use run::frames::Request;
+use run::frames::RunFragmentRequest;
 use run::read_views::SharedReadViews;
 use run::site::ExecutionSite;
 use run::{cancellation, fragment, lookups, provider, read_views, split_batches};
@@ -67,7 +67,7 @@ use std::time::Instant;
 pub mod decoders {
     pub use crate::engine::run::decode::Decoder;
     pub use crate::engine::run::frames::{
-        Encoder, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, error_frame,
+        Encoder, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast, error_frame,
     };
 }
 
@@ -228,7 +228,7 @@ impl Engine {
             let (logical, _) = self.logical_plan(&mut running, &input).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
-            let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(translate)?;
+            let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(from_datafusion_error)?;
             Ok(if running.has_hidden_values() { explain::redacted_lines(&plan) } else { explain::plan_lines(&plan) })
         };
         with_deadline(limits.deadline, explain).await
@@ -257,7 +257,7 @@ impl Engine {
         request: Vec<u8>,
         stop: StopFlag,
     ) -> Result<FrameStream> {
-        let request = Request::decode(&request)?;
+        let request = RunFragmentRequest::decode(&request)?;
         let site = Arc::new(fragment::site_of(cluster, &request, stop).await?);
         let context = self.session.task_context(site.clone(), &self.pool);
         FrameStream::start(&request.plan, context, &site)
@@ -310,7 +310,7 @@ impl Engine {
     async fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check(&input.query)?;
         let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params)?;
-        running.tables = provider::tables_of(&plan).map_err(translate)?;
+        running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.tables)?;
         let plan = self.materialize_shared_subplans(running, plan).await?;
         Ok((self.inline_scalar_subqueries(running, plan).await?, outputs))
@@ -322,12 +322,15 @@ impl Engine {
         running: &mut RunningQuery,
         mut plan: LogicalPlan,
     ) -> Result<LogicalPlan> {
-        while let Some(part) = materialize::next_subplan(&plan).map_err(translate)? {
+        while let Some(part) = materialize::next_subplan(&plan).map_err(from_datafusion_error)? {
             running.share_read_views();
             let inner = self.inline_scalar_subqueries(running, part.plan.clone()).await?;
             let (CollectedRows { batches, reservation: held }, _) = self.execute(running, &inner, usize::MAX).await?;
             running.reservations.push(held);
-            plan = part.with_rows(&batches).and_then(|rows| materialize::replace(plan, &[rows])).map_err(translate)?;
+            plan = part
+                .with_rows(&batches)
+                .and_then(|rows| materialize::replace(plan, &[rows]))
+                .map_err(from_datafusion_error)?;
         }
         Ok(plan)
     }
@@ -338,7 +341,7 @@ impl Engine {
         plan: LogicalPlan,
     ) -> BoxFuture<'a, Result<LogicalPlan>> {
         async move {
-            let subqueries = scalar_subqueries::find(&plan).map_err(translate)?;
+            let subqueries = scalar_subqueries::find(&plan).map_err(from_datafusion_error)?;
             if subqueries.is_empty() {
                 return Ok(plan);
             }
@@ -349,7 +352,7 @@ impl Engine {
             for subquery in subqueries {
                 let inner = self.inline_scalar_subqueries(running, subquery.subquery.as_ref().clone()).await?;
                 let value = self.run_scalar_subquery(running, &inner).await?;
-                bytes = bytes.saturating_add(size_of_scalar(&value).map_err(translate)?.total());
+                bytes = bytes.saturating_add(size_of_scalar(&value).map_err(from_datafusion_error)?.total());
                 if bytes > SUBQUERY_BYTES_MAX {
                     let max_mib = SUBQUERY_BYTES_MAX >> 20;
                     let message = format!("the results of scalar subqueries take more than {max_mib} MiB together");
@@ -359,7 +362,7 @@ impl Engine {
                 }
                 values.push((subquery, value));
             }
-            scalar_subqueries::replace(plan, &values).map_err(translate)
+            scalar_subqueries::replace_with_values(plan, &values).map_err(from_datafusion_error)
         }
         .boxed()
     }
@@ -373,8 +376,8 @@ impl Engine {
             return Err(functions::too_many_rows());
         }
         match first {
-            Some(batch) => ScalarValue::try_from_array(batch.column(0), 0).map_err(translate),
-            None => ScalarValue::try_new_null(plan.schema().field(0).data_type()).map_err(translate),
+            Some(batch) => ScalarValue::try_from_array(batch.column(0), 0).map_err(from_datafusion_error),
+            None => ScalarValue::try_new_null(plan.schema().field(0).data_type()).map_err(from_datafusion_error),
         }
     }
 
@@ -385,16 +388,16 @@ impl Engine {
         running: &RunningQuery,
         logical: &LogicalPlan,
     ) -> Result<(LogicalPlan, Vec<MemoryReservation>)> {
-        let (plan, domains) = unnest::unnest(logical.clone()).map_err(translate)?;
+        let (plan, domains) = unnest::unnest(logical.clone()).map_err(from_datafusion_error)?;
         let (mut computed, mut reservations) = (Vec::new(), Vec::new());
         for domain in domains {
             running.share_read_views();
-            let inner = materialize::replace(domain.plan.clone(), &computed).map_err(translate)?;
+            let inner = materialize::replace(domain.plan.clone(), &computed).map_err(from_datafusion_error)?;
             let (rows, _) = self.execute_decorrelated(running, &inner, usize::MAX).await?;
-            computed.push(domain.with_rows(&rows.batches).map_err(translate)?);
+            computed.push(domain.with_rows(&rows.batches).map_err(from_datafusion_error)?);
             reservations.push(rows.reservation);
         }
-        Ok((materialize::replace(plan, &computed).map_err(translate)?, reservations))
+        Ok((materialize::replace(plan, &computed).map_err(from_datafusion_error)?, reservations))
     }
 
     async fn physical_plan(
@@ -404,7 +407,8 @@ impl Engine {
         options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = self.session.physical_plan(logical).await?;
-        self.session.check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(translate)?)
+        self.session
+            .check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(from_datafusion_error)?)
     }
 
     /// Builds the plan to execute: its joins can be cancelled, and nodes that copy values get small batches.
@@ -414,9 +418,9 @@ impl Engine {
         logical: &LogicalPlan,
         options: DistributionOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = split_batches::split_before_copying(self.physical_plan(running, logical, options).await?)
-            .map_err(translate)?;
-        cancellation::make_joins_cancellable(plan, &running.site).map_err(translate)
+        let plan = split_batches::insert_split_nodes(self.physical_plan(running, logical, options).await?)
+            .map_err(from_datafusion_error)?;
+        cancellation::make_joins_cancellable(plan, &running.site).map_err(from_datafusion_error)
     }
 
     async fn execute(
@@ -454,16 +458,16 @@ impl Engine {
         let context = self.session.task_context(running.site_for(&plan), &self.pool);
         let held = MemoryConsumer::new("result").register(context.memory_pool());
         let mut bytes = RecordBatchMemoryCounter::new();
-        let mut stream = function_memory::execute_tracked(plan, context).map_err(translate)?;
+        let mut stream = function_memory::execute_tracked(plan, context).map_err(from_datafusion_error)?;
         let (mut batches, mut rows) = (Vec::new(), 0);
         while let Some(batch) = stream.next().await {
-            let batch = batch.map_err(translate)?;
+            let batch = batch.map_err(from_datafusion_error)?;
             rows += batch.num_rows();
             if rows > rows_max {
                 let message = format!("the result has more than {rows_max} rows");
                 return Err(Error::new(Code::LimitExceeded, message).with_hint("add LIMIT, or raise the limit on rows"));
             }
-            held.try_grow(bytes.count_batch(&batch)).map_err(translate)?;
+            held.try_grow(bytes.count_batch(&batch)).map_err(from_datafusion_error)?;
             batches.push(batch);
         }
         Ok(CollectedRows { batches, reservation: held })

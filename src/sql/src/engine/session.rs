@@ -1,14 +1,14 @@
 //! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
 
 use crate::cluster::Schema;
-use crate::engine::errors::translate;
+use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::arithmetic::OperatorPlanner;
 use crate::engine::functions::ranks::with_signed_result;
 use crate::engine::functions::{aggregates, scalars};
 use crate::engine::limits::function_memory::FunctionMemory;
 use crate::engine::limits::memory::QueryPool;
 use crate::engine::limits::value_size::{
-    check_columns, check_constants, with_folding_budget, with_planning_budget, with_size_limit,
+    check_column_count, check_constants, with_folding_budget, with_planning_budget, with_size_limit,
 };
 use crate::engine::plan::physical::early_stop::StopAtLimits;
 use crate::engine::plan::physical::partitions::CoalesceToOnePartition;
@@ -197,37 +197,38 @@ impl Session {
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query)?;
             widened.apply(&mut query)?;
-            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query)).map_err(translate)?;
+            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query))
+                .map_err(from_datafusion_error)?;
             if !widened.add_from(&plan)? {
                 break (plan, outputs);
             }
         };
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
-        let plan = plan.with_param_values(ParamValues::List(params)).map_err(translate)?;
+        let plan = plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?;
         let plan = outer_columns::expose_outer_columns(plan)
             .and_then(grouping_arguments::arguments_to_columns)
-            .and_then(shared_values::bind)
-            .map_err(translate)?;
-        check_columns(&plan).map_err(translate)?;
-        Ok((expressions::apply(plan).map_err(translate)?, outputs))
+            .and_then(shared_values::compute_once_per_row)
+            .map_err(from_datafusion_error)?;
+        check_column_count(&plan).map_err(from_datafusion_error)?;
+        Ok((expressions::apply_type_rules(plan).map_err(from_datafusion_error)?, outputs))
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.
     pub async fn physical_plan(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimised =
-            with_folding_budget(|| self.state.optimize(plan)).and_then(functional_dependencies::remove_opaque);
+        let optimised = with_folding_budget(|| self.state.optimize(plan))
+            .and_then(functional_dependencies::unwrap_hidden_expressions);
         let optimised =
             optimised.and_then(ordered_aggregates::without_input_order).and_then(date_comparisons::compare_as_dates);
         let optimised = optimised.and_then(join_keys::keys_to_columns).and_then(window_keys::keys_to_columns);
-        let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(translate)?;
-        check_constants(&plan, BATCH_ROWS).map_err(translate)?;
+        let plan = optimised.and_then(evaluation_order::evaluate_fallible_last).map_err(from_datafusion_error)?;
+        check_constants(&plan, BATCH_ROWS).map_err(from_datafusion_error)?;
         let planned = self.state.query_planner().create_physical_plan(&plan, &self.state);
-        with_planning_budget(planned).await.map_err(translate)
+        with_planning_budget(planned).await.map_err(from_datafusion_error)
     }
 
     /// Checks that every node gets its input in the order and partitioning that it requires, and returns the plan.
     pub fn check_plan(&self, plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-        SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(translate)
+        SanityCheckPlan::new().optimize(plan, self.state.config_options()).map_err(from_datafusion_error)
     }
 
     /// Creates DataFusion's task context for running a plan in this process, with the query's share of the instance's

@@ -66,7 +66,7 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
 
 /// Returns the SQL type (UUID, JSON or CHAR(n)) recorded in the metadata of an Arrow string field; None if there is
 /// none.
-pub fn type_mark_of(field: &Field) -> Option<ColumnType> {
+pub fn column_type_from_metadata(field: &Field) -> Option<ColumnType> {
     field.metadata().get(TYPE_MARK).and_then(|mark| parse_type(mark))
 }
 
@@ -94,7 +94,7 @@ pub fn column_type_of(ty: &DataType) -> Option<ColumnType> {
 
 /// Returns the type that results show for a field.
 pub fn result_type(field: &Field) -> ResultType {
-    if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = type_mark_of(field) {
+    if let Some(ty @ (ColumnType::Uuid | ColumnType::Json)) = column_type_from_metadata(field) {
         return ty.into();
     }
     match field.data_type() {

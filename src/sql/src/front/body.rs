@@ -21,7 +21,7 @@ pub struct Variable {
 }
 
 /// The variable that says whether the last statement found a row.
-pub const FOUND: &str = "found";
+pub const FOUND_VARIABLE: &str = "found";
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {

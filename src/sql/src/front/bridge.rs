@@ -1,9 +1,9 @@
 //! Implements `QueryEngine` on top of `engine`. This is the only file of the front end that imports the engine.
 
 use crate::cluster::{Cluster, Schema};
-use crate::engine::errors::translate;
-use crate::engine::limits::value_size::rows_to_copy;
-use crate::engine::types::{column_type_of, type_mark_of};
+use crate::engine::errors::from_datafusion_error;
+use crate::engine::limits::value_size::rows_within_copy_limit;
+use crate::engine::types::{column_type_from_metadata, column_type_of};
 use crate::engine::{Engine, Limits, QueryInput, QueryOutput, encode};
 use crate::front::exec::slots::QuerySlots;
 use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
@@ -38,12 +38,12 @@ impl QueryLimits {
 
 /// The query engine together with the limits that it applies to each query.
 #[derive(Clone)]
-pub struct LimitedEngine {
+pub struct EngineWithLimits {
     pub engine: Arc<Engine>,
     pub limits: Arc<QueryLimits>,
 }
 
-impl LimitedEngine {
+impl EngineWithLimits {
     fn input(&self, request: QueryRequest) -> QueryInput {
         let limits = Limits {
             rows_max: request.rows_max.min(self.limits.rows_max.load(Ordering::Relaxed)),
@@ -55,7 +55,7 @@ impl LimitedEngine {
 }
 
 #[async_trait]
-impl QueryEngine for LimitedEngine {
+impl QueryEngine for EngineWithLimits {
     async fn query(&self, cluster: &Arc<dyn Cluster>, request: QueryRequest) -> Result<Box<dyn RowStream>> {
         let _slot = self.limits.slots.take(request.deadline).await?;
         let output = self.engine.query(cluster.clone(), self.input(request)).await?;
@@ -101,13 +101,13 @@ impl RowStream for Batches {
     }
 
     fn stored_types(&self) -> Vec<Option<ColumnType>> {
-        let stored = |field: &FieldRef| type_mark_of(field).or_else(|| column_type_of(field.data_type()));
+        let stored = |field: &FieldRef| column_type_from_metadata(field).or_else(|| column_type_of(field.data_type()));
         self.output.schema.fields().iter().map(stored).collect()
     }
 
     async fn next_encoded(&mut self, out: &mut Vec<u8>) -> Result<Option<usize>> {
         let Some(batch) = self.output.batches.pop() else { return Ok(None) };
-        let (rows, fit) = (batch.num_rows(), rows_to_copy(&batch).map_err(translate)?);
+        let (rows, fit) = (batch.num_rows(), rows_within_copy_limit(&batch).map_err(from_datafusion_error)?);
         if fit < rows {
             self.output.batches.push(batch.slice(fit, rows - fit));
         }

@@ -25,7 +25,7 @@ mod submission;
 
 pub use cache::StatementCache;
 pub use exec::{Executor, Limits, StatementContext};
-pub use parse::scan::{TextLimits, is_simple};
+pub use parse::scan::{TextLimits, can_parse_on_small_stack};
 pub use parse::{Parsed, parse, parse_with};
 pub use point::PointPlan;
 pub use queries::{QueryEngine, QueryRequest, RowStream};

@@ -2,7 +2,7 @@
 
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema};
 use crate::syntax::position::error_at;
-use crate::syntax::{Name, PUBLIC, fold_case};
+use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::{Code, Error, Result, Table};
 use sqlparser::ast::{ObjectName, ObjectNamePart};
@@ -27,7 +27,7 @@ impl Relation {
         match &name.0[..] {
             [ObjectNamePart::Identifier(table)] => Ok(Self::Unqualified(fold_case(table))),
             [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(table)] => match &*fold_case(schema).text {
-                PUBLIC => Ok(Self::Public(fold_case(table))),
+                PUBLIC_SCHEMA => Ok(Self::Public(fold_case(table))),
                 HIDDEN_COLUMNS_SCHEMA => Ok(Self::WithHiddenColumns(fold_case(table))),
                 INFORMATION_SCHEMA => Ok(Self::Information),
                 _ => Err(unknown_schema(name)),
@@ -64,7 +64,7 @@ impl NameResolver<'_> {
                 let message = format!("\"{}\" is a view: only tables can be changed", name.text);
                 return error_at(Code::InvalidStatement, message, self.text, name.at);
             }
-            if self.schema.system_columns(PUBLIC, &name.text).is_some() {
+            if self.schema.system_columns(PUBLIC_SCHEMA, &name.text).is_some() {
                 let message = format!("\"{}\" is a system table: it can only be read", name.text);
                 return error_at(Code::InvalidStatement, message, self.text, name.at);
             }

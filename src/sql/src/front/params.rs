@@ -1,6 +1,6 @@
 //! Replaces each placeholder in a syntax tree with a literal that has exactly the type of the parameter's value.
 
-use crate::syntax::UNNAMED;
+use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::literal::{expression, expression_not_ordinal};
 use generics::walk;
 use model::{Code, Error, Result, Value};
@@ -59,7 +59,7 @@ impl walk::RewritingVisitor for Substitution<'_> {
             if let SelectItem::UnnamedExpr(expr) = item
                 && self.value(expr).is_some()
             {
-                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', UNNAMED) };
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', UNNAMED_COLUMN) };
             }
         }
         if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {

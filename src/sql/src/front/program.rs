@@ -80,7 +80,7 @@ pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Program, TypeCla
 /// Compiles an expression and its cast to a type.
 ///
 /// Errors: as `condition`.
-pub(super) fn conversion(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -> Result<Program> {
+pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -> Result<Program> {
     let mut compiler = Compiler { scope, steps: Vec::new() };
     compiler.cast(expr, ty)?;
     Ok(Program { text: format!("{expr} as {ty}"), steps: compiler.steps })

@@ -4,11 +4,11 @@
 
 use crate::cluster::Schema;
 use crate::front::expand::{function, views};
-use crate::front::parse::template::template;
+use crate::front::parse::template::parse_query_template;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
 use crate::front::submission::is_task_insert;
 use crate::syntax::nextval::nextval_of;
-use crate::syntax::{Name, PUBLIC};
+use crate::syntax::{Name, PUBLIC_SCHEMA};
 use generics::walk;
 use model::{Error, PrivilegeTarget, RequiredRights, Result, Rights};
 use sqlparser::ast::{
@@ -64,7 +64,7 @@ impl PrivilegeCollector<'_> {
         }
         let mut query = query.clone();
         views::walk_tables(&mut query, |_, name| {
-            if self.schema.system_columns(PUBLIC, &name).is_none() {
+            if self.schema.system_columns(PUBLIC_SCHEMA, &name).is_none() {
                 self.add(PrivilegeTarget::Table(name), Rights::SELECT);
             }
             Ok(())
@@ -80,7 +80,7 @@ impl PrivilegeCollector<'_> {
         returning: Option<&Vec<SelectItem>>,
         expressions: Vec<&Expr>,
     ) -> Result<()> {
-        let mut query = template("SELECT 1")?;
+        let mut query = parse_query_template("SELECT 1")?;
         query.with = with.cloned();
         let SetExpr::Select(select) = &mut *query.body else {
             return Err(Error::internal("generated SQL is not SELECT"));

@@ -375,7 +375,7 @@ proptest! {
 
     #[test]
     fn simple_statements_are_queries_or_dml(text in vocabulary()) {
-        if is_simple(&text) && let Ok(parsed) = parse(&text) {
+        if can_parse_on_small_stack(&text) && let Ok(parsed) = parse(&text) {
             prop_assert!(matches!(parsed.statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)));
         }
     }

@@ -47,7 +47,7 @@ fn names_of(line: &'static str) -> &'static str {
 const SYNTAX: [&str; 3] = ["all", "cube", "rollup"];
 
 /// Whether users may call a function. `array_...` functions have `list_...` aliases, and `json_...` have `jsonb_...`.
-pub fn is_listed(name: &str) -> bool {
+pub fn is_callable_by_users(name: &str) -> bool {
     let is_known = |name: &str| NAMES.contains(name);
     let also =
         |prefix: &str, own: &str| name.strip_prefix(prefix).is_some_and(|rest| is_known(&format!("{own}{rest}")));
@@ -72,8 +72,8 @@ fn takes_lambda(name: &str) -> bool {
 }
 
 /// Errors: `NoSuchFunction`; `Unsupported` for functions that take a lambda expression.
-pub fn check(name: &str) -> Result<()> {
-    if is_listed(name) {
+pub fn check_supported(name: &str) -> Result<()> {
+    if is_callable_by_users(name) {
         return Ok(());
     }
     if takes_lambda(name) {

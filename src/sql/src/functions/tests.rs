@@ -1,6 +1,6 @@
 //! Generates `docs/functions.md` (`make functions`) and checks that it is up to date and complete.
 
-use super::{GROUPS, is_listed, names, names_of};
+use super::{GROUPS, is_callable_by_users, names, names_of};
 use crate::engine::{function_names, runtime};
 use crate::testing::Session;
 use model::Code;
@@ -101,7 +101,8 @@ fn function_list_lines_have_four_columns_and_unique_names() {
 #[test]
 fn every_function_is_listed_or_internal() {
     let inside: BTreeSet<String> = INTERNAL.split_whitespace().map(str::to_owned).collect();
-    let hidden: BTreeSet<String> = function_names().into_iter().flatten().filter(|name| !is_listed(name)).collect();
+    let hidden: BTreeSet<String> =
+        function_names().into_iter().flatten().filter(|name| !is_callable_by_users(name)).collect();
     assert_eq!(hidden, inside);
 }
 

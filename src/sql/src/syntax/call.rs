@@ -16,7 +16,7 @@ use sqlparser::ast::{
 /// `as_numeric(value, 'type')`: a number as a decimal with all its digits; any other value as a decimal of that type.
 pub const AS_NUMERIC: &str = "as_numeric";
 /// `single_row_value(value, rows)`: the value if `rows` is at most 1, otherwise an error.
-pub const ONLY_ROW: &str = "only_row";
+pub const SINGLE_ROW_FUNCTION: &str = "only_row";
 /// `trim_padding(text)`: a text without the spaces at its end.
 pub const TRIM_PADDING: &str = "trim_padding";
 
@@ -50,7 +50,7 @@ impl FunctionCall {
 
     /// Extracts the call from a function name and arguments. For any other function, returns None and leaves `args`
     /// intact.
-    pub fn take(name: &ObjectName, args: &mut Vec<FunctionArg>) -> Option<Self> {
+    pub fn extract(name: &ObjectName, args: &mut Vec<FunctionArg>) -> Option<Self> {
         let name = called_function(name)?;
         let mut values = std::mem::take(args).into_iter().filter_map(|arg| match arg {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
@@ -63,7 +63,7 @@ impl FunctionCall {
     /// Extracts the call from an expression built by `into_expr`.
     pub fn take_from(expr: &mut Expr) -> Option<Self> {
         let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
-        Self::take(name, &mut list.args)
+        Self::extract(name, &mut list.args)
     }
 }
 
@@ -77,7 +77,7 @@ fn called_function(name: &ObjectName) -> Option<String> {
 }
 
 /// The function's query, if the expression is a call.
-pub fn body_of(expr: &Expr) -> Option<&Query> {
+pub fn called_function_body(expr: &Expr) -> Option<&Query> {
     let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return None };
     match list.args.first()? {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Subquery(body))) => called_function(name).map(|_| &**body),
@@ -86,7 +86,7 @@ pub fn body_of(expr: &Expr) -> Option<&Query> {
 }
 
 /// A call of one of the engine's functions.
-pub fn builtin(name: &str, args: impl IntoIterator<Item = Expr>) -> Expr {
+pub fn builtin_call(name: &str, args: impl IntoIterator<Item = Expr>) -> Expr {
     function(ObjectName::from(vec![Ident::new(name)]), unnamed(args))
 }
 
@@ -154,7 +154,7 @@ pub fn expression_of(query: &Query) -> Option<&Expr> {
 
 /// Properties of an expression that prevent copying it or moving it into a subquery.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ExprContents {
+pub struct ExprRewriteHazards {
     /// Whether the expression or one of its subqueries calls a volatile function.
     pub is_volatile: bool,
     pub has_subquery: bool,
@@ -164,7 +164,7 @@ pub struct ExprContents {
     pub returns_rows: bool,
 }
 
-impl ExprContents {
+impl ExprRewriteHazards {
     pub fn of(expr: &Expr, is_aggregate: &dyn Fn(&str) -> bool) -> Self {
         let mut reader = ContentsReader { is_aggregate, depth: 0, found: Self::default() };
         // The reader returns no error.
@@ -177,7 +177,7 @@ struct ContentsReader<'a> {
     is_aggregate: &'a dyn Fn(&str) -> bool,
     /// The number of enclosing subqueries.
     depth: usize,
-    found: ExprContents,
+    found: ExprRewriteHazards,
 }
 
 impl walk::ReadingVisitor for ContentsReader<'_> {

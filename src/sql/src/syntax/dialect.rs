@@ -92,7 +92,11 @@ impl Dialect for PicodataDialect {
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         let is_name = matches!(&parser.peek_token_ref().token, Token::Word(word) if names_function(word.keyword))
             && parser.peek_nth_token_ref(1).token != Token::LParen;
-        if is_name { Some(parser.parse_identifier().map(Expr::Identifier)) } else { operators::prefix(parser) }
+        if is_name {
+            Some(parser.parse_identifier().map(Expr::Identifier))
+        } else {
+            operators::parse_prefix_operator(parser)
+        }
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {

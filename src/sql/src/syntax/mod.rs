@@ -14,11 +14,11 @@ use position::Position;
 use sqlparser::ast;
 
 /// The schema that contains user tables.
-pub const PUBLIC: &str = "public";
+pub const PUBLIC_SCHEMA: &str = "public";
 /// The alias of a security barrier: a derived table whose filtered-out rows outer expressions must never see.
-pub const BARRIER: &str = "pico$barrier";
+pub const SECURITY_BARRIER_ALIAS: &str = "pico$barrier";
 /// The name of an unnamed output column.
-pub const UNNAMED: &str = "?column?";
+pub const UNNAMED_COLUMN: &str = "?column?";
 
 /// A case-folded identifier and its position in the SQL text.
 #[derive(Clone, Debug, PartialEq)]

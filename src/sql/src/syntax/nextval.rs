@@ -1,6 +1,6 @@
 //! Recognises calls of `nextval('sequence')`.
 
-use crate::syntax::{PUBLIC, literal};
+use crate::syntax::{PUBLIC_SCHEMA, literal};
 use model::Value;
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 
@@ -32,7 +32,7 @@ fn sequence_name(written: &str) -> String {
         None => name.trim().to_lowercase(),
     };
     match written.split_once('.') {
-        Some((schema, name)) if folded(schema) == PUBLIC => folded(name),
+        Some((schema, name)) if folded(schema) == PUBLIC_SCHEMA => folded(name),
         _ => folded(written),
     }
 }

@@ -96,7 +96,7 @@ pub fn precedence(parser: &Parser) -> Option<u8> {
 }
 
 /// Parses a prefix operator with its operand; None where the parser's own reading is right.
-pub fn prefix(parser: &mut Parser) -> Option<Parsed> {
+pub fn parse_prefix_operator(parser: &mut Parser) -> Option<Parsed> {
     if keyword(parser, 0) == Keyword::NOT && keyword(parser, 1) == Keyword::EXISTS {
         parser.advance_token();
         return Some(parser.parse_subexpr(level(Precedence::UnaryNot)).map(|operand| match operand {

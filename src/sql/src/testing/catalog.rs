@@ -72,7 +72,7 @@ impl Catalog {
                 return Err(Error::new(Code::SchemaChanged, "the sequence was dropped"));
             };
             let from = next.ok_or_else(|| crate::cluster::sequence_exhausted(sequence))?;
-            let (taken, _) = sequence.range(from, (count - numbers.len()) as u32);
+            let (taken, _) = sequence.available_values(from, (count - numbers.len()) as u32);
             numbers.extend((0..i64::from(taken)).map(|n| from + n * sequence.increment));
             self.apply(Op::SequenceLease { id: sequence.id, from, count: taken })?;
         }

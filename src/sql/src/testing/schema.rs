@@ -84,7 +84,7 @@ impl Schema for MemorySchema {
     }
 
     fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {
-        Ok(Arc::new(Self { state: self.state.after_change(ADMIN, change)?, ..self.clone() }))
+        Ok(Arc::new(Self { state: self.state.with_change_applied(ADMIN, change)?, ..self.clone() }))
     }
 
     fn authorize(&self, needs: &[RequiredRights]) -> Result<()> {
@@ -108,7 +108,7 @@ impl Schema for MemorySchema {
     }
 
     fn password_length_min(&self) -> usize {
-        self.state.settings.count(::catalog::Setting::PasswordLengthMin)
+        self.state.settings.integer_as_usize(::catalog::Setting::PasswordLengthMin)
     }
 
     fn bucket_count(&self, tier: &TierName) -> Option<u32> {

@@ -3,7 +3,7 @@
 use super::{FragmentRunner, MemoryCluster, point};
 use crate::cluster::{Cluster, FragmentFrames};
 use crate::engine::Engine;
-use crate::front::bridge::{LimitedEngine, QueryLimits};
+use crate::front::bridge::{EngineWithLimits, QueryLimits};
 use crate::front::{Executor, Limits, StatementContext};
 use crate::result::StatementResult;
 use crate::stop::StopFlag;
@@ -39,7 +39,7 @@ impl Session {
         };
         let cluster = MemoryCluster::new(replicasets).with_runner(runner);
         let bounds = QueryLimits::new(usize::MAX, MEMORY_BYTES_MAX, QUERIES_MAX);
-        let queries = LimitedEngine { engine, limits: Arc::new(bounds) };
+        let queries = EngineWithLimits { engine, limits: Arc::new(bounds) };
         let nodes = (0..replicasets).map(|at| cluster.node(at)).collect();
         Session { nodes, cluster, executor: Executor::new(Arc::new(queries), Limits::default()), point_path }
     }

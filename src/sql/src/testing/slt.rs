@@ -88,7 +88,7 @@ fn record(head: &str, words: &[&str], block: &[&str]) -> Record {
 }
 
 /// Describes how a result differs from the expected one; None when it matches.
-pub fn difference(record: &Record, answer: &Result<StatementResult>) -> Option<String> {
+pub fn describe_mismatch(record: &Record, answer: &Result<StatementResult>) -> Option<String> {
     match (&record.expected, answer) {
         (Expected::Error(pattern), Err(error)) => {
             let is_meant = error.message.contains(pattern.as_str()) || error.code.name() == pattern;
@@ -179,11 +179,11 @@ mod tests {
         Value::Array(vec![Value::Integer(1), Value::Text(String::new())]).write_external(&mut rows);
         Value::Array(vec![Value::Integer(2), Value::Text("b".into())]).write_external(&mut rows);
         let answer = Ok(StatementResult::Rows(RowSet { columns: Default::default(), rows, count: 2 }));
-        assert_eq!(difference(&records[1], &answer), None);
-        assert!(difference(&records[0], &Err(Error::internal("x"))).is_some());
-        assert_eq!(difference(&records[2], &Ok(StatementResult::Count(3))), None);
-        assert!(difference(&records[2], &Ok(StatementResult::Count(2))).is_some());
-        assert_eq!(difference(&records[3], &Err(Error::new(Code::Internal, "no such thing here"))), None);
-        assert!(difference(&records[3], &Ok(StatementResult::Count(2))).is_some());
+        assert_eq!(describe_mismatch(&records[1], &answer), None);
+        assert!(describe_mismatch(&records[0], &Err(Error::internal("x"))).is_some());
+        assert_eq!(describe_mismatch(&records[2], &Ok(StatementResult::Count(3))), None);
+        assert!(describe_mismatch(&records[2], &Ok(StatementResult::Count(2))).is_some());
+        assert_eq!(describe_mismatch(&records[3], &Err(Error::new(Code::Internal, "no such thing here"))), None);
+        assert!(describe_mismatch(&records[3], &Ok(StatementResult::Count(2))).is_some());
     }
 }

@@ -1,7 +1,7 @@
 //! The rows of one replicaset: real stored tuples, ordered by their keys.
 
 use crate::cluster::{Bound, ScanRequest, TupleBatch};
-use ::catalog::{RowWork, TableWork};
+use ::catalog::{ExistingRowsAction, PendingTableWork};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::program::EvalContext;
 use model::{BucketId, Code, Error, Result, Table, TableId, Value};
@@ -103,14 +103,14 @@ impl Store {
     /// Validates and rewrites the rows of a table, as a master does for a pending schema change.
     ///
     /// Errors: those of `insert`.
-    pub fn apply_table_work(&mut self, work: &TableWork) -> Result<()> {
+    pub fn apply_table_work(&mut self, work: &PendingTableWork) -> Result<()> {
         let table = &work.table;
         self.add_columns(table);
-        if work.rows == RowWork::None && !work.adds_unique {
+        if work.rows == ExistingRowsAction::None && !work.adds_unique {
             return Ok(());
         }
         for Stored { bucket, mut row, .. } in self.tables.remove(&table.id).unwrap_or_default() {
-            let derived = table.rewrites.derive(&Row(&row))?.derived;
+            let derived = table.rewrites.compute_derived_columns(&Row(&row))?.derived;
             derived.into_iter().for_each(|(position, value)| row[position] = value);
             self.insert(table, bucket, row)?;
         }

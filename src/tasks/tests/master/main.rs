@@ -7,7 +7,7 @@ use model::{Code, Result};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tasks::rules::{self, Interruption, TaskFailure, TaskStore};
-use tasks::{KeyLocation, SECOND_US, Submission, Task, TaskId, TaskIndex, TaskPolicy, TaskState, Worker};
+use tasks::{HashedShardingKey, SECOND_US, Submission, Task, TaskId, TaskIndex, TaskPolicy, TaskState, Worker};
 
 const BUCKETS: u32 = 4;
 
@@ -35,7 +35,7 @@ impl TaskStore for Master {
 
     fn write(&mut self, old: Option<&Task>, new: Option<&Task>) -> Result<()> {
         assert_eq!(self.rows.remove(&old.or(new).unwrap().id()).as_ref(), old);
-        self.index.change(old, new);
+        self.index.on_row_change(old, new);
         if let Some(new) = new {
             let mut tuple = Vec::new();
             new.write_tuple(&mut tuple)?;
@@ -61,9 +61,9 @@ impl Master {
 
     /// Loads one more row into the index; false if none is left.
     fn read_one(&mut self) -> bool {
-        let Some((bucket, behind)) = self.index.next_unread() else { return false };
+        let Some((bucket, behind)) = self.index.next_load_position() else { return false };
         let row = self.rows.values().find(|task| task.id() > behind && task.id().bucket(BUCKETS) == bucket);
-        self.index.load(bucket, row);
+        self.index.load_next_row(bucket, row);
         row.filter(|task| task.state == TaskState::Waiting && task.at_us == 0)
             .inspect(|task| self.index.mark_runnable(task));
         true
@@ -79,7 +79,7 @@ impl Master {
         let (submission, random) = (Submission::read(&packed(&options)).unwrap(), [0, self.random()]);
         let task = submission.into_task(
             &TaskPolicy::default(),
-            Some(KeyLocation { table: 1, hash: key, scope: key }),
+            Some(HashedShardingKey { table: 1, hash: key, scope: key }),
             1,
             self.now_us,
             random,
@@ -89,15 +89,15 @@ impl Master {
 
     fn start(&mut self, task: &Task) -> Task {
         let nonce = self.random();
-        rules::start(self, task, &Worker { name: "i1".into(), incarnation: Some(1) }, nonce, None).unwrap()
+        rules::start_attempt(self, task, &Worker { name: "i1".into(), incarnation: Some(1) }, nonce, None).unwrap()
     }
 
     fn complete(&mut self, task: &Task) -> Task {
-        rules::complete(self, task, rules::as_unclaimed_attempt(task), vec![0xc0]).unwrap()
+        rules::complete(self, task, rules::as_attempt_without_claim(task), vec![0xc0]).unwrap()
     }
 
     fn next(&mut self) -> Option<Task> {
-        let mut offers = std::iter::from_fn(|| self.index.pick(|_, _| true, |_| 0));
+        let mut offers = std::iter::from_fn(|| self.index.take_next_runnable(|_, _| true, |_| 0));
         offers.find_map(|offer| self.rows.get(&offer.id).filter(|task| offer.matches(task)).cloned())
     }
 
@@ -126,7 +126,8 @@ fn retries_back_off_from_a_second_to_an_hour_and_dead_tasks_are_kept_for_a_week(
     let (mut task, mut pauses) = (master.submit(1, json!({})).unwrap(), Vec::new());
     while task.state == TaskState::Waiting {
         pauses.push((task.at_us - master.now_us) / SECOND_US);
-        task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), &TaskFailure::default()).unwrap();
+        task =
+            rules::fail(&mut master, &task, rules::as_attempt_without_claim(&task), &TaskFailure::default()).unwrap();
     }
     assert_eq!((task.state, task.attempt, pauses[1]), (TaskState::Dead, 10, 1));
     assert!(pauses.is_sorted() && (2_880..=3_600).contains(&pauses[9]), "{pauses:?}");
@@ -179,12 +180,12 @@ fn a_claim_that_reached_no_worker_is_fully_undone() {
 fn a_follow_up_is_not_deleted_while_it_may_be_delivered_again() {
     let mut master = Master::new();
     let outgoing =
-        Task { state: TaskState::Outgoing, ..Task::default() }.with_link(Some(TaskId { home: 1, number: 2 }));
-    rules::deliver(&mut master, &outgoing).unwrap();
+        Task { state: TaskState::Outgoing, ..Task::default() }.with_linked_task(Some(TaskId { home: 1, number: 2 }));
+    rules::insert_follow_up_task(&mut master, &outgoing).unwrap();
     let task = master.next().unwrap();
     master.complete(&task);
     assert!(master.keeps(&task, 100 * 86_400) && master.index.history.count() == 0);
-    rules::deliver(&mut master, &outgoing).unwrap();
+    rules::insert_follow_up_task(&mut master, &outgoing).unwrap();
     assert_eq!(master.next(), None);
     rules::finish_delivery(&mut master, task.id()).unwrap();
     assert_eq!(master.index.history.count(), 1);
@@ -197,10 +198,10 @@ fn a_postponed_attempt_is_not_counted_and_does_not_increase_the_backoff() {
     let later = TaskFailure { retry_after_ms: Some(0), is_postponed: true, ..TaskFailure::default() };
     let failure = TaskFailure { message: "no".into(), ..TaskFailure::default() };
     for failure in std::iter::repeat_n(&later, 20).chain([&failure]) {
-        task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), failure).unwrap();
+        task = rules::fail(&mut master, &task, rules::as_attempt_without_claim(&task), failure).unwrap();
     }
     assert_eq!((task.state, task.attempt, (task.at_us - master.now_us) / SECOND_US), (TaskState::Waiting, 21, 1));
-    task = rules::fail(&mut master, &task, rules::as_unclaimed_attempt(&task), &failure).unwrap();
+    task = rules::fail(&mut master, &task, rules::as_attempt_without_claim(&task), &failure).unwrap();
     let failed: Vec<u32> = task.details.as_ref().unwrap().errors.iter().map(|failed| failed.attempt).collect();
     assert_eq!((task.state, failed), (TaskState::Dead, vec![21, 22]));
     assert_eq!(rules::retry(&mut master, &task).unwrap().attempts_max, 2);

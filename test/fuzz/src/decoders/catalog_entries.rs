@@ -1,7 +1,7 @@
 //! Fuzzes sequences of catalog log entries, applied to a cluster with two instances and a table.
 
 use crate::harness::{joined, parts};
-use catalog::{Entry, Guard, InstanceState, JoiningInstance, Op, State, StatePart, TierSpec};
+use catalog::{CasGuard, Entry, InstanceState, JoiningInstance, Op, State, StatePart, TierSpec};
 use model::program::Step;
 use model::{
     Alteration, Check, Column, ColumnType, Format, Generated, Index, Program, SchemaChange, Sequence, Value, View,
@@ -133,16 +133,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds: Vec<Vec<u8>> = ops
         .into_iter()
         .map(|op| {
-            let guard = Guard::Part { part: StatePart::Schema, version: 8 };
+            let guard = CasGuard::Part { part: StatePart::Schema, version: 8 };
             joined([
-                encode(op.clone(), Guard::None),
-                encode(Op::SchemaCommit { id: 9 }, Guard::None),
+                encode(op.clone(), CasGuard::None),
+                encode(Op::SchemaCommit { id: 9 }, CasGuard::None),
                 encode(op, guard),
             ])
         })
         .collect();
     for sequence in super::op_sequences::all().into_iter().chain([initial_ops()]) {
-        seeds.push(joined(sequence.into_iter().map(|op| encode(op, Guard::None))));
+        seeds.push(joined(sequence.into_iter().map(|op| encode(op, CasGuard::None))));
     }
     seeds
 }

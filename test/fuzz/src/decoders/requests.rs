@@ -38,7 +38,7 @@ pub fn run(data: &[u8]) {
     let writer = RowWriter::new(&layout, BUCKETS);
     arguments(&layout, data);
     search(&writer, &tuple, data);
-    for written in [RowWriter::row, RowWriter::object] {
+    for written in [RowWriter::row, RowWriter::write_tuple_from_map] {
         let mut out = Vec::new();
         if let Ok(bucket) = written(&writer, &mut Reader::new(data), &mut out) {
             check_stored(&writer, bucket, &out);
@@ -49,7 +49,7 @@ pub fn run(data: &[u8]) {
         assert_eq!(crud::row::bucket_of_stored(&out), Ok(bucket));
     }
     out.clear();
-    if update::translate(&layout, &mut Reader::new(data), &mut out).is_ok() {
+    if update::to_tarantool_operations(&layout, &mut Reader::new(data), &mut out).is_ok() {
         assert_one_object(&out);
     }
     let _ = conditions::read_index(&layout, &mut Reader::new(data));

@@ -6,7 +6,7 @@ use model::msgpack::Reader;
 use model::{Distribution, Value};
 use sql::cluster::Schema;
 use sql::front::point::{BindOutcome, BoundPlan, recognise};
-use sql::front::{is_simple, parse};
+use sql::front::{can_parse_on_small_stack, parse};
 use std::sync::Arc;
 
 /// The byte that separates the SQL text from its parameters.
@@ -16,7 +16,7 @@ pub fn run(data: &[u8]) {
     thread_local!(static SCHEMA: Arc<dyn Schema> = super::cluster().node(0).schema());
     let end = data.iter().position(|byte| *byte == END_OF_TEXT).unwrap_or(data.len());
     let (text, params) = (std::str::from_utf8(&data[..end]), data.get(end + 1..).unwrap_or_default());
-    let Some(text) = text.ok().filter(|text| is_simple(text)) else { return };
+    let Some(text) = text.ok().filter(|text| can_parse_on_small_stack(text)) else { return };
     let schema = SCHEMA.with(Arc::clone);
     let Some(plan) = parse(text).ok().and_then(|parsed| recognise(&parsed, &*schema)) else { return };
     let buckets = match &plan.layout.table.distribution {

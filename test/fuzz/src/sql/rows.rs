@@ -4,7 +4,7 @@ use crate::harness::{joined, parts};
 use model::{Error, Table, Value};
 use sql::cluster::TupleBatch;
 use sql::engine::decoders::{
-    Decoder, Encoder, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, error_frame,
+    Decoder, Encoder, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast, error_frame,
 };
 use sql::engine::types::table_schema;
 use sql::testing::encode_tuple;
@@ -52,8 +52,8 @@ pub fn run(data: &[u8]) {
         }
         SHIPPED => drop(decode_broadcast(data)),
         _ => {
-            if let Ok(request) = Request::decode(data) {
-                assert_eq!(Request::decode(&request.encode()), Ok(request));
+            if let Ok(request) = RunFragmentRequest::decode(data) {
+                assert_eq!(RunFragmentRequest::decode(&request.encode()), Ok(request));
             }
         }
     }
@@ -79,8 +79,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let frames = vec![encoder.batch(&rows), encoder.batch(&rows), Ok(encoder.end(7, Some("plan".into())))];
     let frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.expect("a frame")).collect();
     let shipped = encode_broadcast(&schema, &[rows]).expect("encodable rows");
-    let request =
-        Request { broadcasts: [(1, Arc::new(shipped.clone()))].into(), plan: vec![7; 9], ..Request::default() };
+    let request = RunFragmentRequest {
+        broadcasts: [(1, Arc::new(shipped.clone()))].into(),
+        plan: vec![7; 9],
+        ..RunFragmentRequest::default()
+    };
     let error = error_frame(&Error::internal("it broke").with_hint("repair it"));
     vec![
         [vec![TUPLES], joined(tuples)].concat(),

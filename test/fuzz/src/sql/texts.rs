@@ -2,7 +2,7 @@
 
 use sql::engine::STACK_BYTES;
 use sql::front::parse::scan::scan;
-use sql::front::{Statement, TextLimits, is_simple, parse};
+use sql::front::{Statement, TextLimits, can_parse_on_small_stack, parse};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Half of a fiber's stack, since the caller needs some too.
@@ -10,7 +10,7 @@ const FIBER_STACK_BYTES: usize = 256 << 10;
 
 pub fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
-    let stack_bytes = if is_simple(text) { FIBER_STACK_BYTES } else { STACK_BYTES };
+    let stack_bytes = if can_parse_on_small_stack(text) { FIBER_STACK_BYTES } else { STACK_BYTES };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(stack_bytes).spawn_scoped(scope, || check_text(text));
         thread.expect("a thread").join().expect("no panic");

@@ -1,6 +1,6 @@
 //! The definition that a table has while a batch is pending.
 
-use crate::schema::work::{RowWork, TableWork};
+use crate::schema::work::{ExistingRowsAction, PendingTableWork};
 use model::program::Step;
 use model::{Check, ColumnType, Index, Program, Table, Value};
 
@@ -9,12 +9,12 @@ fn name(own: &str, id: u32, is_taken: bool) -> String {
     if is_taken { format!("_pico_pending_{id}") } else { own.to_owned() }
 }
 
-pub(super) fn for_new_table(table: &Table, is_name_taken: bool) -> TableWork {
-    TableWork::new(Table { name: name(&table.name, table.id, is_name_taken), ..table.clone() })
+pub(super) fn work_for_new_table(table: &Table, is_name_taken: bool) -> PendingTableWork {
+    PendingTableWork::new(Table { name: name(&table.name, table.id, is_name_taken), ..table.clone() })
 }
 
 /// Builds the interim definition: the old one, plus the new constraints and indexes, and the new columns as hidden.
-pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: bool) -> TableWork {
+pub(super) fn work_for_altered_table(before: &Table, after: &Table, is_truncated: bool) -> PendingTableWork {
     let durability = before.durability.max(after.durability);
     let mut table = Table { version: after.version, durability, ..before.clone() };
     for (position, column) in after.columns.iter().enumerate() {
@@ -40,11 +40,11 @@ pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: boo
     table.checks.extend(after.checks.iter().filter(|check| !before.checks.contains(check)).cloned());
     let is_indexed = |position: &&usize| after.indexes.iter().any(|index| index.columns.contains(position));
     table.checks.extend(after.rewrites.derived.keys().filter(is_indexed).filter_map(|at| not_nan(after, *at)));
-    let mut work = TableWork::new(table);
+    let mut work = PendingTableWork::new(table);
     if !after.rewrites.derived.is_empty() {
-        work.rows = RowWork::Backfill;
+        work.rows = ExistingRowsAction::Backfill;
     } else if work.table.checks.len() > before.checks.len() {
-        work.rows = RowWork::Check;
+        work.rows = ExistingRowsAction::Check;
     }
     for index in after.indexes.iter().filter(|index| before.indexes.iter().all(|old| old.id != index.id)) {
         let is_taken = before.indexes.iter().any(|old| old.name == index.name);
@@ -52,9 +52,9 @@ pub(super) fn for_altered_table(before: &Table, after: &Table, is_truncated: boo
     }
     if before.primary_key != after.primary_key {
         work.table.checks.insert(0, Check::always_false());
-        work.rows = RowWork::Check;
+        work.rows = ExistingRowsAction::Check;
     } else if is_truncated {
-        work.rows = RowWork::None;
+        work.rows = ExistingRowsAction::None;
     }
     work
 }

@@ -9,7 +9,7 @@ mod interim;
 #[cfg(test)]
 mod tests;
 
-use crate::schema::work::TableWork;
+use crate::schema::work::PendingTableWork;
 use crate::schema::{PendingChange, Schema, SchemaChangeId};
 use crate::shared::Shared;
 use crate::state::State;
@@ -27,7 +27,7 @@ pub struct StagedBatch {
     by: RoleId,
     /// The original definitions of the tables that use an interim definition while the DDL batch is pending.
     before: BTreeMap<TableId, Shared<Table>>,
-    pub(crate) work: Vec<TableWork>,
+    pub(crate) work: Vec<PendingTableWork>,
     /// Whether all of its changes concern the catalog alone.
     pub(crate) is_instant: bool,
 }
@@ -36,7 +36,7 @@ impl State {
     /// The state as it would be after one change of a batch, for the next one to build on.
     ///
     /// Errors: those of the change.
-    pub fn after_change(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
+    pub fn with_change_applied(&self, by: RoleId, change: &SchemaChange) -> Result<State> {
         let mut after = self.clone();
         after.prepare_and_commit(by, change, 0, self.version + 1)?;
         Ok(after)
@@ -95,12 +95,12 @@ impl State {
         let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
         for table in after.schema.changed_at(version) {
             let Some(before) = self.schema.table_by_id(table.id) else {
-                staging.work.push(interim::for_new_table(&table, self.schema.tables.contains_key(&table.name)));
+                staging.work.push(interim::work_for_new_table(&table, self.schema.tables.contains_key(&table.name)));
                 continue;
             };
             let truncates =
                 |part: &PendingChange| part.table == table.id && matches!(part.change, SchemaChange::Truncate { .. });
-            staging.work.push(interim::for_altered_table(before, &table, parts.iter().any(truncates)));
+            staging.work.push(interim::work_for_altered_table(before, &table, parts.iter().any(truncates)));
             staging.before.insert(table.id, before.clone());
         }
         Ok(staging)
@@ -172,7 +172,7 @@ impl Schema {
 
     /// Puts the interim definitions in force, without the indexes that are yet to be built.
     pub(crate) fn apply_interim_definitions(&mut self, staging: &StagedBatch) {
-        for TableWork { table, .. } in &staging.work {
+        for PendingTableWork { table, .. } in &staging.work {
             if let Some(before) = staging.before.get(&table.id) {
                 let announced = Table { indexes: before.indexes.clone(), ..table.clone() };
                 self.tables.insert(before.name.clone(), Shared::new(announced));
@@ -183,7 +183,7 @@ impl Schema {
     /// Rolls back the pending batch. New columns remain as dropped columns, because rows may have them. Table and index
     /// ids are not reused, because masters drop the objects with these ids.
     pub(crate) fn abort_batch(&mut self, staging: &StagedBatch, version: u64) {
-        for TableWork { table: built, .. } in &staging.work {
+        for PendingTableWork { table: built, .. } in &staging.work {
             self.table_id_last = self.table_id_last.max(built.id);
             let Some(before) = staging.before.get(&built.id) else { continue };
             let last = self.index_id_last.entry(built.id).or_default();

@@ -33,7 +33,7 @@ static SYMBOLS: OnceLock<Symbols> = OnceLock::new();
 /// Resolves all symbols. Must run before any other call into Tarantool.
 ///
 /// Errors: `Unsupported` when the Tarantool executable lacks a symbol.
-pub fn find() -> Result<()> {
+pub fn resolve_all() -> Result<()> {
     if SYMBOLS.get().is_some() {
         return Ok(());
     }

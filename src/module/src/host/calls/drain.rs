@@ -67,14 +67,14 @@ pub fn stopping_error() -> Error {
 }
 
 /// The kind of work that the running fiber does, if it is tracked.
-pub fn current() -> Option<WorkKind> {
+pub fn current_work_kind() -> Option<WorkKind> {
     RUNNING.with_borrow(|running| running.get(&fiber::id()).map(|(work, _)| *work))
 }
 
 /// Keeps a fiber's work tracked until it is dropped.
-pub struct WorkGuard(usize);
+pub struct InFlightWorkGuard(usize);
 
-impl Drop for WorkGuard {
+impl Drop for InFlightWorkGuard {
     fn drop(&mut self) {
         RUNNING.with_borrow_mut(|running| running.remove(&self.0));
         ENDED.get().filter(|_| is_stopping()).inspect(|ended| ended.notify_all());
@@ -82,21 +82,21 @@ impl Drop for WorkGuard {
 }
 
 /// Tracks the work of the running fiber. None when it is part of work that is tracked already.
-pub fn track(work: WorkKind) -> Option<WorkGuard> {
+pub fn track_work(work: WorkKind) -> Option<InFlightWorkGuard> {
     let fiber = fiber::id();
     LAST_SERIAL.set(LAST_SERIAL.get() + 1);
     let number = RUNNING.with_borrow_mut(|running| running.entry(fiber).or_insert((work, LAST_SERIAL.get())).1);
-    (number == LAST_SERIAL.get()).then(|| WorkGuard(fiber))
+    (number == LAST_SERIAL.get()).then(|| InFlightWorkGuard(fiber))
 }
 
 /// Tracks a call that arrived over a connection. Local calls are always accepted: running work may depend on them.
 ///
 /// Errors: `NotReady` when the instance refuses this kind of work.
-pub fn admit(work: WorkKind) -> Result<Option<WorkGuard>> {
+pub fn admit(work: WorkKind) -> Result<Option<InFlightWorkGuard>> {
     if ENDED.get().is_none() || !session::is_connected() {
         return Ok(None);
     }
-    match track(work) {
+    match track_work(work) {
         Some(_) if !accepts(work) => Err(stopping_error()),
         tracked => Ok(tracked),
     }

@@ -25,7 +25,7 @@ pub enum Reassembly {
 
 /// Errors: those of `wire::parts`; the request has not been executed then.
 #[inline]
-pub fn receive(args: &[u8]) -> Result<Reassembly> {
+pub fn receive_request_part(args: &[u8]) -> Result<Reassembly> {
     match RequestPart::read(args)? {
         None => Ok(Reassembly::Unsplit),
         Some(part) => reassemble(&part),

@@ -104,7 +104,10 @@ unsafe extern "C-unwind" fn call(function: *mut Function, args: *mut Port, resul
         if *(*args).methods.add(DUMP_LUA) != host.dump_msgpack_to_lua {
             return (host.call)(function, args, result);
         }
-        if guard::guard(|| nested::check_depth(std::slice::from_raw_parts((*args).data, (*args).len as usize))) != 0 {
+        if guard::run_at_ffi_boundary(|| {
+            nested::check_depth(std::slice::from_raw_parts((*args).data, (*args).len as usize))
+        }) != 0
+        {
             return -1;
         }
         CALLS.set(CALLS.get() + 1);

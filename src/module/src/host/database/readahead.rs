@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Offsets in a leaf, in bytes: they are the same in all versions.
 mod place {
     /// The block kind, the tuple count, the number of the next leaf, and pairs of a tuple pointer and a hint.
-    pub const KIND_OFFSET: usize = 0x00;
-    pub const LEN_OFFSET: usize = 0x02;
+    pub const KIND_OFFSET_IN_TREE_BLOCK: usize = 0x00;
+    pub const TUPLE_COUNT_OFFSET_IN_LEAF: usize = 0x02;
     pub const NEXT_LEAF_OFFSET: usize = 0x04;
-    pub const TUPLES_OFFSET: usize = 0x10;
-    pub const TUPLE_STRIDE: usize = 0x10;
+    pub const TUPLES_OFFSET_IN_LEAF: usize = 0x10;
+    pub const LEAF_ENTRY_BYTES: usize = 0x10;
 }
 
 const KIND_LEAF: u16 = 4;
@@ -93,14 +93,14 @@ unsafe fn block<M: MemoryReader, const T: usize>(memory: &M, index: usize, numbe
 unsafe fn leaf<M: MemoryReader>(memory: &M, address: usize) -> Option<(u16, u32)> {
     // SAFETY: guaranteed by the caller.
     unsafe {
-        let kind: u16 = memory.read(address + place::KIND_OFFSET)?;
-        let len: u16 = memory.read(address + place::LEN_OFFSET)?;
+        let kind: u16 = memory.read(address + place::KIND_OFFSET_IN_TREE_BLOCK)?;
+        let len: u16 = memory.read(address + place::TUPLE_COUNT_OFFSET_IN_LEAF)?;
         (kind == KIND_LEAF && len <= LEN_MAX).then_some((len, memory.read(address + place::NEXT_LEAF_OFFSET)?))
     }
 }
 
 /// Detects the tree layout of this Tarantool build. Needs `box.cfg`. Returns whether prefetching is enabled.
-pub fn enable() -> bool {
+pub fn enable_tuple_prefetch() -> bool {
     let walks: [fn() -> Option<usize>; TREE_LAYOUTS.len()] = [verify::<0>, verify::<1>, verify::<2>];
     let known = walks.iter().enumerate().filter(|_| cfg!(target_arch = "x86_64"));
     let found = known.filter_map(|(number, verify)| Some((number, verify()?))).next();
@@ -125,7 +125,7 @@ fn verify<const T: usize>() -> Option<usize> {
             let cursor = TreeCursor::of::<_, T>(&CheckedMemory, iterator)?;
             let address = block::<_, T>(&CheckedMemory, cursor.index, cursor.leaf)?;
             let (len, next_leaf) = leaf(&CheckedMemory, address)?;
-            let at = address + place::TUPLES_OFFSET + usize::from(cursor.position) * place::TUPLE_STRIDE;
+            let at = address + place::TUPLES_OFFSET_IN_LEAF + usize::from(cursor.position) * place::LEAF_ENTRY_BYTES;
             let is_same = CheckedMemory.read::<usize>(at)? == tuple.as_ptr() as usize;
             if cursor.position >= len || !is_same || *function.get_or_insert(next) != next {
                 return None;
@@ -198,7 +198,7 @@ unsafe fn look_ahead_in_tree<const T: usize>(iterator: usize, tree_next: usize) 
     }
 }
 
-const LEAF_BYTES: usize = place::TUPLES_OFFSET + LEN_MAX as usize * place::TUPLE_STRIDE;
+const LEAF_BYTES: usize = place::TUPLES_OFFSET_IN_LEAF + LEN_MAX as usize * place::LEAF_ENTRY_BYTES;
 /// The header of a tuple and its first fields.
 const TUPLE_BYTES: usize = 2 * CACHE_LINE;
 
@@ -206,7 +206,7 @@ const TUPLE_BYTES: usize = 2 * CACHE_LINE;
 /// The address is that of a leaf with a tuple at `position`.
 #[inline]
 unsafe fn prefetch_tuple(leaf: usize, position: u16) -> Option<()> {
-    let at = leaf + place::TUPLES_OFFSET + usize::from(position) * place::TUPLE_STRIDE;
+    let at = leaf + place::TUPLES_OFFSET_IN_LEAF + usize::from(position) * place::LEAF_ENTRY_BYTES;
     // SAFETY: guaranteed by the caller.
     prefetch(unsafe { DirectMemory.read(at)? }, TUPLE_BYTES);
     Some(())

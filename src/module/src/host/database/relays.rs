@@ -12,8 +12,8 @@ use std::cell::Cell;
 
 /// Byte offsets in a vector clock: the bitmap of replica ids, and the array of their LSNs.
 mod place {
-    pub const IDS_OFFSET: usize = 0x00;
-    pub const LSNS_OFFSET: usize = 0x10;
+    pub const VCLOCK_IDS_OFFSET: usize = 0x00;
+    pub const VCLOCK_LSNS_OFFSET: usize = 0x10;
 }
 
 /// Replica ids are less than this.
@@ -32,17 +32,17 @@ thread_local! {
 unsafe fn component<M: MemoryReader>(memory: &M, clock: usize, id: u32) -> Option<u64> {
     // SAFETY: guaranteed by the caller.
     unsafe {
-        let numbers: u32 = memory.read(clock + place::IDS_OFFSET)?;
+        let numbers: u32 = memory.read(clock + place::VCLOCK_IDS_OFFSET)?;
         match numbers & (1 << id) {
             0 => Some(0),
-            _ => memory.read(clock + place::LSNS_OFFSET + id as usize * size_of::<u64>()),
+            _ => memory.read(clock + place::VCLOCK_LSNS_OFFSET + id as usize * size_of::<u64>()),
         }
     }
 }
 
 /// Checks the vector clock layout against Lua and finds the offset of the relay. Needs `box.cfg`. Returns whether
 /// direct reads are enabled.
-pub fn enable() -> bool {
+pub fn enable_direct_reads() -> bool {
     let mut known = layout::RELAY_OFFSETS.iter().copied().filter(|_| cfg!(target_pointer_width = "64"));
     RELAY.set(known.find(|place| verify(*place).is_some()));
     RELAY.get().is_some()
@@ -68,7 +68,7 @@ fn verify(place: usize) -> Option<()> {
         // and points back to its `struct replica`.
         let relay: usize = CheckedMemory.read(member as usize + place)?;
         let clock = symbols::relay_vclock(relay as *const _) as usize;
-        let _: u64 = CheckedMemory.read(clock + place::LSNS_OFFSET + MEMBERS_MAX as usize * size_of::<u64>())?;
+        let _: u64 = CheckedMemory.read(clock + place::VCLOCK_LSNS_OFFSET + MEMBERS_MAX as usize * size_of::<u64>())?;
         let mut fields = (relay..clock).step_by(size_of::<usize>());
         fields.find(|field| CheckedMemory.read(*field) == Some(member as usize))?;
         (symbols::relay_get_state(relay as *const _) != RELAY_FOLLOWS).then_some(())

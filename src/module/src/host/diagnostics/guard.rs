@@ -15,7 +15,7 @@ pub fn catch_panic<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
 }
 
 /// Runs `f` as the body of a C function that Tarantool calls: 0, or -1 with the error raised.
-pub fn guard(f: impl FnOnce() -> Result<()>) -> c_int {
+pub fn run_at_ffi_boundary(f: impl FnOnce() -> Result<()>) -> c_int {
     match catch_panic(f) {
         Ok(()) => 0,
         Err(error) => crate::host::error::raise(&error),

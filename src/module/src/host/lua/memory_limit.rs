@@ -50,7 +50,7 @@ pub fn is_over_limit() -> bool {
 }
 
 /// Errors: `NotReady` while Lua is over its limit.
-pub fn check() -> Result<()> {
+pub fn check_within_limit() -> Result<()> {
     if !is_over_limit() {
         return Ok(());
     }
@@ -61,10 +61,10 @@ pub fn check() -> Result<()> {
 /// Waits until Lua is within its limit. Errors: as `check`, when the deadline passes first.
 pub fn await_free_memory(deadline: Deadline) -> Result<()> {
     let Some(signals) = SIGNALS.get() else { return Ok(()) };
-    signals.changed.wait_until(deadline, "memory", || check().ok()).or_else(|_| check())
+    signals.changed.wait_until(deadline, "memory", || check_within_limit().ok()).or_else(|_| check_within_limit())
 }
 
-pub fn notify() {
+pub fn notify_state_changed() {
     SIGNALS.get().inspect(|signals| signals.changed.notify_all());
 }
 
@@ -74,19 +74,19 @@ pub fn run_memory_check<T>(work: impl FnOnce() -> T) -> T {
     IS_INSPECTED.set(true);
     let result = work();
     IS_INSPECTED.set(false);
-    notify();
+    notify_state_changed();
     result
 }
 
 /// Whether running programs must pause. A program that allocates in every turn would otherwise exhaust the memory
 /// before an inspection ends.
-pub(super) fn must_pause() -> bool {
+pub(super) fn must_pause_programs() -> bool {
     IS_INSPECTED.get() && is_above_percent(125)
 }
 
-pub(super) fn pause() {
+pub(super) fn pause_during_memory_check() {
     if let Some(signals) = SIGNALS.get() {
         // A cancelled program continues, so that it can finish.
-        let _ = signals.changed.wait_until(Deadline::NEVER, "memory", || (!must_pause()).then_some(()));
+        let _ = signals.changed.wait_until(Deadline::NEVER, "memory", || (!must_pause_programs()).then_some(()));
     }
 }

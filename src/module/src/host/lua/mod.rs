@@ -28,11 +28,11 @@ unsafe extern "C-unwind" {
 ///
 /// # Safety
 /// `l` is the state that Tarantool passed in.
-pub unsafe fn open(l: *mut lua_State, functions: &[(&CStr, lua_CFunction)]) -> c_int {
+pub unsafe fn open_lua_module(l: *mut lua_State, functions: &[(&CStr, lua_CFunction)]) -> c_int {
     // SAFETY: one slot for the table and one for a function; a new C call has at least 20. Nothing with a destructor
     // is alive when the error is raised.
     unsafe {
-        if guard::guard(super::init) != 0 {
+        if guard::run_at_ffi_boundary(super::init) != 0 {
             return luaT_error(l);
         }
         lua::lua_createtable(l, 0, functions.len() as c_int);

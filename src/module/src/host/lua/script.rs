@@ -23,7 +23,8 @@ pub struct Script {
 
 pub static INTERNAL: Script =
     Script { name: c"=picodata.internal", source: include_str!("internal/internal.lua"), uses: &[] };
-pub static COMMON: Script = Script { name: c"=picodata.script", source: include_str!("script.lua"), uses: &[] };
+pub static PROGRAM_HELPERS: Script =
+    Script { name: c"=picodata.script", source: include_str!("script.lua"), uses: &[] };
 
 #[derive(Clone, Copy)]
 pub enum Arg<'a> {
@@ -173,7 +174,7 @@ unsafe fn error_on_stack(l: *mut lua_State) -> LuaError {
         if let Some(text) = bytes_arg(l, -1) {
             return Error::new(Code::Procedure, String::from_utf8_lossy(text)).into();
         }
-        let is_described = COMMON.push(l) && {
+        let is_described = PROGRAM_HELPERS.push(l) && {
             lua::lua_getfield(l, -1, c"describe".as_ptr());
             lua::lua_pushvalue(l, -3);
             lua::lua_pcall(l, 1, 1, 0) == 0

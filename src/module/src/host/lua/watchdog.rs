@@ -177,7 +177,7 @@ impl InterruptReason {
 
 /// Closes all groups at the end of a graceful shutdown. Cancelling their fibers is not enough: a loop around `pcall`
 /// would continue, and Tarantool 3 exits with a fatal error when a fiber does not end.
-pub fn close_all() {
+pub fn close_all_program_groups() {
     OPEN.with_borrow_mut(BTreeMap::clear);
     runs()
         .values_mut()
@@ -199,7 +199,10 @@ fn interrupt_where(matches_run: impl Fn(usize, &RunningProgram) -> bool) {
 ///
 /// Errors: the program's, with its traceback; `LimitExceeded` when it ran too long without yielding or used too much
 /// memory; `Cancelled` when its group was closed.
-pub fn run<T>(group: Option<ProgramGroup>, program: impl FnOnce() -> Result<T, LuaError>) -> Result<T, LuaError> {
+pub fn run_program<T>(
+    group: Option<ProgramGroup>,
+    program: impl FnOnce() -> Result<T, LuaError>,
+) -> Result<T, LuaError> {
     start()?;
     if group.is_some_and(|group| !group.is_open()) {
         return Err(InterruptReason::GroupClosed.error().into());
@@ -244,9 +247,9 @@ pub fn run_on_new_fiber<T: 'static>(
     let for_fiber = Rc::clone(&shared);
     let handle = fiber::spawn("pico_program", move || {
         let (over, result, id) = &*for_fiber;
-        throttle();
+        throttle_program();
         id.set(fiber::id());
-        let ended = (!fiber::is_cancelled()).then(|| run(Some(group), program));
+        let ended = (!fiber::is_cancelled()).then(|| run_program(Some(group), program));
         id.set(0);
         result.replace(ended);
         over.notify_all();
@@ -271,7 +274,7 @@ pub fn without_yielding<T>(work: impl FnOnce() -> T) -> Option<T> {
 
 /// Delays a program until the instance has had time for its own work after a long loop turn. Otherwise many programs,
 /// each within its limit, could together make the instance lose its lease.
-pub fn throttle() {
+pub fn throttle_program() {
     while !fiber::is_cancelled() {
         match THROTTLED_UNTIL.get().filter(|until| !until.has_passed()) {
             Some(until) => fiber::sleep(until.left_s()),
@@ -286,10 +289,10 @@ pub fn throttle() {
 pub(super) fn throttle_after_wake() {
     let is_needed = IS_OVERDUE.load(Relaxed)
         || THROTTLED_UNTIL.get().is_some_and(|until| !until.has_passed())
-        || memory_limit::must_pause();
+        || memory_limit::must_pause_programs();
     if is_needed && ProgramGroup::current().is_some() {
-        memory_limit::pause();
-        throttle();
+        memory_limit::pause_during_memory_check();
+        throttle_program();
     }
 }
 

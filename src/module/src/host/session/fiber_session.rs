@@ -33,7 +33,7 @@ thread_local! {
 
 /// Returns the user that the running fiber acts as, if that overrides the connection's user.
 #[inline]
-pub(super) fn acting() -> Option<u32> {
+pub(super) fn impersonated_user() -> Option<u32> {
     if ACTING_COUNT.get() == 0 { None } else { ACTING.with_borrow(|acting| acting.get(&fiber::id()).copied()) }
 }
 

@@ -21,7 +21,7 @@ pub struct Session {
     is_acting: bool,
     settings: Settings,
     /// Looked up on first use, because operations by key do not need it.
-    origin: OnceCell<Origin>,
+    origin: OnceCell<SessionOrigin>,
 }
 
 /// The limits of a session's statements. The cluster's own limits apply as well.
@@ -43,7 +43,7 @@ impl Default for Settings {
 
 /// Where a session's calls come from. The default is this instance itself.
 #[derive(Clone, Default)]
-pub struct Origin {
+pub struct SessionOrigin {
     /// The number of the session in `picodata.queries`.
     pub id: u64,
     /// The client to name in audit events; None for internal work, or when auditing is off.
@@ -54,7 +54,7 @@ pub struct Origin {
 
 impl Session {
     /// Creates a session that does not depend on Tarantool's, with the default settings.
-    pub fn new(user: u32, origin: Origin) -> Self {
+    pub fn new(user: u32, origin: SessionOrigin) -> Self {
         Self { user, is_acting: false, settings: Settings::default(), origin: origin.into() }
     }
 
@@ -62,7 +62,7 @@ impl Session {
     /// logged-in user. It must be used on this fiber only.
     #[inline]
     pub(in crate::host) fn of_running_fiber() -> Self {
-        let acting = fiber_session::acting();
+        let acting = fiber_session::impersonated_user();
         let user = acting.unwrap_or_else(fiber_session::logged_in_user);
         Self { user, is_acting: acting.is_some(), settings: Settings::default(), origin: OnceCell::new() }
     }
@@ -86,7 +86,11 @@ impl Session {
         self.settings
     }
 
-    pub fn origin(&self) -> &Origin {
-        self.origin.get_or_init(|| Origin { id: id(), client: audit::client(), function_caller: context::caller() })
+    pub fn origin(&self) -> &SessionOrigin {
+        self.origin.get_or_init(|| SessionOrigin {
+            id: id(),
+            client: audit::client(),
+            function_caller: context::caller(),
+        })
     }
 }

@@ -15,7 +15,7 @@ use wire::message::{decode, encode};
 /// Takes tables with their new tierings, and a timeout in milliseconds; returns bytes by destination.
 pub const ESTIMATE_RPC: &str = "picodata.peer.leavers";
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_size_estimate(call: &mut Call<'_>) -> Result<()> {
     let (tierings, timeout_ms): (Vec<(TableId, Tiering)>, u64) = decode(call.args())?;
     let (state, storage, deadline) = (node::get()?.state(), storage::get()?, Deadline::after_ms(timeout_ms));
     let (tables, mut bytes) = (storage.tables(), BTreeMap::<&ReplicasetName, u64>::new());

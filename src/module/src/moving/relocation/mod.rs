@@ -98,7 +98,7 @@ impl Participant {
         storage::get()?.await_scans()?;
         failpoint::trigger("relocation.cleaning");
         receiver::with_write_lock(|| {
-            sweep::delete(
+            sweep::delete_bucket_rows(
                 &relocating_tables()?,
                 ALL_BUCKETS,
                 |layout, tuple| !layout.is_visible(tuple),

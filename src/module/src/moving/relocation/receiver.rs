@@ -45,7 +45,7 @@ pub(super) fn with_write_lock<T>(work: impl FnOnce() -> Result<T>) -> Result<T> 
     WRITE_LOCK.with(Clone::clone)?.run(Deadline::after_ms(CALL_TIMEOUT_MS), work)
 }
 
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_relocate_request(call: &mut Call<'_>) -> Result<()> {
     let (node, args) = (node::get()?, call.copy_args());
     let [RelocateRequest { envelope, version, content }] = decode(&args)?;
     node.wait_for(Deadline::after_ms(CALL_TIMEOUT_MS), "the sender's catalog", |state| {

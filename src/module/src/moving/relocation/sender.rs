@@ -4,7 +4,7 @@
 use super::receiver::{self, RelocateAction, RelocateRequest};
 use super::{CALL_TIMEOUT_MS, Participant, relocating_tables};
 use crate::host::{Deadline, failpoint, fiber};
-use crate::moving::payload::{Granularity, Payload};
+use crate::moving::payload::{Payload, TransferUnit};
 use crate::moving::stalls::{self, StalledOperation};
 use crate::moving::sweep::{ALL_BUCKETS, BucketCursor, SLICE_BYTES};
 use crate::moving::throttle;
@@ -60,9 +60,9 @@ pub(super) fn run(participant: &Participant) -> Result<()> {
         (is_settled(state) || check_undecided(participant).is_err()).then_some(())
     })?;
     // Missing buckets are an error: the other tier would serve the table without their rows.
-    storage::get()?.guard.borrow().check_present(ALL_BUCKETS)?;
+    storage::get()?.guard.borrow().check_no_missing_data(ALL_BUCKETS)?;
     let (layouts, tracker) =
-        (relocating_tables()?, ChangeTracker::new(storage::get()?, ALL_BUCKETS, relocating::destination));
+        (relocating_tables()?, ChangeTracker::new(storage::get()?, ALL_BUCKETS, relocating::destination_bucket));
     layouts.iter().for_each(|layout| tracker.watch(layout.table.id));
     tracker.await_writes(Deadline::after_ms(CALL_TIMEOUT_MS))?;
     let mut sender = Sender {
@@ -115,7 +115,7 @@ impl Sender<'_> {
                     let before = sent;
                     has_more = sweep.next(layout, |tuple| {
                         seen += 1;
-                        let Some(bucket) = relocating::destination(layout, tuple) else { return Ok(()) };
+                        let Some(bucket) = relocating::destination_bucket(layout, tuple) else { return Ok(()) };
                         // Restored data can have outdated rows of buckets that moved away.
                         if !storage.guard.borrow().is_readable(crud::row::bucket_of_stored(tuple)?) {
                             return Ok(());
@@ -144,12 +144,12 @@ impl Sender<'_> {
             .placement
             .owner(bucket)
             .ok_or_else(|| Error::internal(format!("bucket {bucket} has no owner")))?;
-        Ok(self.outbox.entry(owner.clone()).or_insert_with(|| Payload::new(Granularity::Rows)))
+        Ok(self.outbox.entry(owner.clone()).or_insert_with(|| Payload::new(TransferUnit::Rows)))
     }
 
     /// Sends the changed rows, holding back payloads smaller than `bytes_min`. Returns the number of changed rows.
     fn send_changes(&mut self, is_sealed: bool, bytes_min: usize, deadline: Deadline) -> Result<usize> {
-        self.changed.append(&mut self.tracker.take(is_sealed)?);
+        self.changed.append(&mut self.tracker.take_changed_keys(is_sealed)?);
         let count = self.changed.len();
         while let Some(key) = self.changed.first().cloned() {
             let payload = self.payload_for(key.bucket)?;
@@ -233,7 +233,7 @@ impl Sender<'_> {
         let deadline = Deadline::after_ms(sealed_ms(round));
         let is_over = || !party.relocation().is_ok_and(|relocation| relocation.stage() == stage);
         let mut finish = || {
-            storage::get()?.seal(stage, deadline)?;
+            storage::get()?.block_relocating_tables(stage, deadline)?;
             failpoint::trigger("relocation.sealed");
             // The stage may have ended already. Writes have then resumed, so the changed keys cannot be assumed to be
             // committed.

@@ -4,7 +4,7 @@
 use super::{Link, Outcome, PendingCallGuard};
 use crate::host::Deadline;
 use crate::host::clock;
-use crate::net::protocol::{self, LOG_END_PROCEDURE};
+use crate::net::protocol::{self, RAFT_LOG_END_RPC};
 use crate::net::{BATCH_PROCEDURE, CallError, Priority, RequestStatus};
 use model::{Code, Error};
 use std::cell::Cell;
@@ -42,7 +42,7 @@ impl Link {
     /// Whether the other side supports this protocol version.
     pub fn supports(&self, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
         if self.protocol.get().is_none() {
-            let answer = self.call_whole(LOG_END_PROCEDURE, &[0x90], Priority::Normal, deadline);
+            let answer = self.call_whole(RAFT_LOG_END_RPC, &[0x90], Priority::Normal, deadline);
             self.protocol.set(Some(protocol::parse_version(answer)?));
         }
         Ok(self.protocol.get() >= Some(protocol))
@@ -78,7 +78,7 @@ impl Link {
         let answer = self.call(BATCH_PROCEDURE, batch.finish(), Priority::Normal, deadline)?;
         match batch::split_results(&answer).as_deref() {
             Ok([answer]) => Ok(answer.to_vec()),
-            _ => Err(CallError::sent(self.malformed_batch_error())),
+            _ => Err(CallError::after_send(self.malformed_batch_error())),
         }
     }
 

@@ -36,7 +36,7 @@ pub enum CompactionStep {
 
 impl Compaction {
     pub fn new(index: u64, bytes: Vec<u8>) -> Result<Self> {
-        let side = disk::catalog_head()?.map_or(SnapshotSlot::First, |head| head.side.other());
+        let side = disk::read_snapshot_head()?.map_or(SnapshotSlot::First, |head| head.side.other());
         Ok(Self { index, bytes, side, written: 0, is_current: false })
     }
 

@@ -8,7 +8,7 @@
 
 use crate::host::clock;
 use crate::local::notes;
-use consensus::deferred_keys::{NotePosition, PREFIX, broken, key, read_key, table_prefix};
+use consensus::deferred_keys::{DeferredRecordPosition, PREFIX, corrupt_record_error, key, read_key, table_prefix};
 use model::msgpack::{Reader, write_array_len};
 use model::{Result, TableId};
 use std::cell::RefCell;
@@ -35,7 +35,7 @@ pub enum DeferredKind {
 }
 
 pub struct DeferredWrite {
-    pub position: NotePosition,
+    pub position: DeferredRecordPosition,
     pub kind: DeferredKind,
     pub bytes: Vec<u8>,
 }
@@ -44,7 +44,7 @@ pub struct DeferredWrite {
 struct Waiting {
     /// The time since which none of the table's deferred writes has been applied.
     since_s: f64,
-    positions: BTreeSet<NotePosition>,
+    positions: BTreeSet<DeferredRecordPosition>,
     /// Whether the table must not be read until all these writes are applied.
     is_unreadable: bool,
 }
@@ -158,7 +158,7 @@ impl DeferredWrites {
         Ok(())
     }
 
-    fn write(&self, table: TableId, place: NotePosition, kind: DeferredKind, bytes: &[u8]) -> Result<()> {
+    fn write(&self, table: TableId, place: DeferredRecordPosition, kind: DeferredKind, bytes: &[u8]) -> Result<()> {
         notes::write(&key(table, Some(place)), &[&[kind as u8], bytes].concat())?;
         self.0.borrow_mut().entry(table).or_default().positions.insert(place);
         Ok(())
@@ -169,13 +169,13 @@ impl DeferredWrites {
         let (mut notes, mut bytes_len) = (Vec::new(), 0);
         notes::for_each(&table_prefix(table), |key, bytes| {
             let (_, Some(place)) = read_key(key)? else { return Ok(true) };
-            let (kind, bytes) = bytes.split_first().ok_or_else(|| broken(key))?;
+            let (kind, bytes) = bytes.split_first().ok_or_else(|| corrupt_record_error(key))?;
             let kind = match kind {
                 1 => DeferredKind::Changes,
                 2 => DeferredKind::AllRows,
                 3 => DeferredKind::MoreRows,
                 4 => DeferredKind::Definition,
-                _ => return Err(broken(key)),
+                _ => return Err(corrupt_record_error(key)),
             };
             bytes_len += bytes.len();
             notes.push(DeferredWrite { position: place, kind, bytes: bytes.to_vec() });

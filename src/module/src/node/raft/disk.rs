@@ -10,9 +10,9 @@ use model::msgpack::{Reader, write_array_len, write_bin, write_str, write_uint};
 use model::{Code, Error, Result};
 
 /// Ids of the local spaces. Users' tables start at `catalog`'s first table id, above all of these.
-pub const LOG: u32 = 512;
-pub const STATE: u32 = 513;
-pub const CATALOG: u32 = 514;
+pub const LOG_SPACE_ID: u32 = 512;
+pub const STATE_SPACE_ID: u32 = 513;
+pub const CATALOG_SPACE_ID: u32 = 514;
 
 /// A tuple holds at most 1 MiB by Tarantool's default; a chunk stays well below.
 const CHUNK_BYTES_MAX: usize = 512 << 10;
@@ -22,9 +22,9 @@ pub const ENTRY_BYTES_MAX: usize = (1 << 20) - (4 << 10);
 
 /// The definitions of these spaces.
 pub const SPACES: &[SpaceSpec] = &[
-    (LOG, "_pico_raft_log", &[("index", "unsigned"), ("term", "unsigned"), ("entry", "varbinary")]),
-    (STATE, "_pico_raft_state", &[("key", "string"), ("value", "varbinary")]),
-    (CATALOG, "_pico_catalog", &[("chunk", "unsigned"), ("bytes", "varbinary")]),
+    (LOG_SPACE_ID, "_pico_raft_log", &[("index", "unsigned"), ("term", "unsigned"), ("entry", "varbinary")]),
+    (STATE_SPACE_ID, "_pico_raft_state", &[("key", "string"), ("value", "varbinary")]),
+    (CATALOG_SPACE_ID, "_pico_catalog", &[("chunk", "unsigned"), ("bytes", "varbinary")]),
 ];
 
 /// Persists the changes of a `Ready`, in order.
@@ -42,27 +42,27 @@ pub fn write(persist: &WriteBatch) -> Result<()> {
         write_uint(&mut row, entry.index);
         write_uint(&mut row, entry.term);
         write_bin(&mut row, &entry.bytes);
-        Space(LOG).replace(&row)?;
+        Space(LOG_SPACE_ID).replace(&row)?;
     }
     for (key, value) in &persist.state {
         row.clear();
         write_array_len(&mut row, 2);
         write_str(&mut row, key.name());
         write_bin(&mut row, value);
-        Space(STATE).replace(&row)?;
+        Space(STATE_SPACE_ID).replace(&row)?;
     }
     Ok(())
 }
 
 /// Deletes the log, the persistent state and the catalog; this instance's notes are kept.
 pub fn clear() -> Result<()> {
-    clear_spaces(&[LOG, STATE, CATALOG])
+    clear_spaces(&[LOG_SPACE_ID, STATE_SPACE_ID, CATALOG_SPACE_ID])
 }
 
 /// Deletes all instance-specific data, after the storage was copied from another instance. Rows of global tables are
 /// local too; they are replaced when a Raft snapshot arrives.
 pub fn clear_all() -> Result<()> {
-    clear_spaces(&[LOG, STATE, CATALOG, notes::LOCAL_STATE_SPACE.0])
+    clear_spaces(&[LOG_SPACE_ID, STATE_SPACE_ID, CATALOG_SPACE_ID, notes::LOCAL_STATE_SPACE.0])
 }
 
 fn clear_spaces(spaces: &[u32]) -> Result<()> {
@@ -89,14 +89,14 @@ fn delete_log(side: IteratorKind, index: u64) -> Result<()> {
         key
     };
     let mut to_delete = Vec::new();
-    let mut tuples = Space(LOG).iterate(0, side, &key(index))?;
+    let mut tuples = Space(LOG_SPACE_ID).iterate(0, side, &key(index))?;
     let mut tuple = Vec::new();
     while tuples.copy_next(&mut tuple)? {
         to_delete.push(read_log_row(&tuple)?.index);
         tuple.clear();
     }
     for index in to_delete {
-        Space(LOG).delete(0, &key(index))?;
+        Space(LOG_SPACE_ID).delete(0, &key(index))?;
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn delete_log(side: IteratorKind, index: u64) -> Result<()> {
 /// The log's rows in order.
 pub fn read_log() -> Result<Vec<LogRow>> {
     let mut rows = Vec::new();
-    for_each(LOG, |tuple| {
+    for_each(LOG_SPACE_ID, |tuple| {
         rows.push(read_log_row(tuple)?);
         Ok(())
     })?;
@@ -122,7 +122,7 @@ fn read_log_row(tuple: &[u8]) -> Result<LogRow> {
 /// Reads Raft's persistent state. Empty on an instance that was never a member.
 pub fn read_state() -> Result<Vec<(StateKey, Vec<u8>)>> {
     let mut values = Vec::new();
-    for_each(STATE, |tuple| {
+    for_each(STATE_SPACE_ID, |tuple| {
         let mut reader = Reader::new(tuple);
         reader.array_len().map_err(corrupted)?;
         let name = reader.str().map_err(corrupted)?;
@@ -188,12 +188,12 @@ fn write_catalog_row(key: u64, bytes: &[u8]) -> Result<()> {
     write_array_len(&mut row, 2);
     write_uint(&mut row, key);
     write_bin(&mut row, bytes);
-    Space(CATALOG).replace(&row).map(drop)
+    Space(CATALOG_SPACE_ID).replace(&row).map(drop)
 }
 
 /// Reads the pointer to the current snapshot; None if there is no snapshot yet.
-pub fn catalog_head() -> Result<Option<SnapshotHead>> {
-    let Some(tuple) = Space(CATALOG).get(0, &[0x91, 0])? else { return Ok(None) };
+pub fn read_snapshot_head() -> Result<Option<SnapshotHead>> {
+    let Some(tuple) = Space(CATALOG_SPACE_ID).get(0, &[0x91, 0])? else { return Ok(None) };
     let tuple = tuple.to_vec();
     let mut reader = Reader::new(&tuple);
     reader.array_len().and_then(|_| reader.skip()).map_err(corrupted)?;
@@ -221,7 +221,7 @@ pub fn delete_last_chunks(side: SnapshotSlot) -> Result<bool> {
     let (below, above) = side.keys();
     let mut end = vec![0x91];
     write_uint(&mut end, above);
-    let mut tuples = Space(CATALOG).iterate(0, IteratorKind::Lt, &end)?;
+    let mut tuples = Space(CATALOG_SPACE_ID).iterate(0, IteratorKind::Lt, &end)?;
     let mut to_delete = Vec::with_capacity(CHUNKS);
     while to_delete.len() < CHUNKS
         && let Some(tuple) = tuples.next_tuple()?
@@ -237,7 +237,7 @@ pub fn delete_last_chunks(side: SnapshotSlot) -> Result<bool> {
     for key in &to_delete {
         let mut row = vec![0x91];
         write_uint(&mut row, *key);
-        Space(CATALOG).delete(0, &row)?;
+        Space(CATALOG_SPACE_ID).delete(0, &row)?;
     }
     Ok(to_delete.len() < CHUNKS)
 }
@@ -253,10 +253,10 @@ pub fn write_catalog(index: u64, bytes: &[u8]) -> Result<()> {
 
 /// Reads the catalog snapshot and its log index; None if there is no snapshot yet.
 pub fn read_catalog() -> Result<Option<(u64, Vec<u8>)>> {
-    let Some(SnapshotHead { index, side }) = catalog_head()? else { return Ok(None) };
+    let Some(SnapshotHead { index, side }) = read_snapshot_head()? else { return Ok(None) };
     let (below, above) = side.keys();
     let mut bytes = Vec::new();
-    for_each(CATALOG, |tuple| {
+    for_each(CATALOG_SPACE_ID, |tuple| {
         let mut reader = Reader::new(tuple);
         reader.array_len().map_err(corrupted)?;
         let key = reader.uint().map_err(corrupted)?;

@@ -11,7 +11,7 @@ use crate::node::raft::deferred::{DeferredKind, DeferredWrites};
 use crate::node::raft::disk;
 use crate::node::raft::snapshot::{self, SnapshotContents, SnapshotRows};
 use catalog::op::FORMAT_WITH_DDL_BATCHES;
-use catalog::{Change, Entry, Guard, InstanceState, Op, Outcome, Shared, State};
+use catalog::{CasGuard, Change, Entry, InstanceState, Op, Outcome, Shared, State};
 use consensus::{CommittedEntry, EntryPayload, Log, LogPosition, Membership, WriteBatch};
 use model::{Code, Error, InstanceName, RaftId, Result, SchemaChange, Table, TableId, TableState};
 use std::cell::RefCell;
@@ -71,18 +71,18 @@ impl PublishedCatalog {
 }
 
 /// Called after each transaction that applied something, with the new state.
-pub type Listener = Box<dyn Fn(&Arc<State>)>;
+pub type ApplyListener = Box<dyn Fn(&Arc<State>)>;
 
 pub struct StateMachine {
     state: State,
     applied: u64,
     snapshot_index: u64,
     rows: Rc<dyn GlobalRowStore>,
-    deferred: DeferredWrites,
+    deferred_writes: DeferredWrites,
     /// The set last passed to `rows.set_unreadable`.
     unreadable: BTreeSet<TableId>,
     published: Rc<PublishedCatalog>,
-    listener: Listener,
+    listener: ApplyListener,
 }
 
 /// Reads the catalog's state from disk: the snapshot, and on it the log's entries that were applied.
@@ -107,20 +107,20 @@ impl StateMachine {
         snapshot_index: u64,
         rows: Rc<dyn GlobalRowStore>,
         published: Rc<PublishedCatalog>,
-        listener: Listener,
+        listener: ApplyListener,
     ) -> Result<Self> {
         let (held, unreadable) = (DeferredWrites::default(), BTreeSet::new());
         held.reload()?;
         let mut machine =
-            Self { state, applied, snapshot_index, rows, deferred: held, unreadable, published, listener };
+            Self { state, applied, snapshot_index, rows, deferred_writes: held, unreadable, published, listener };
         machine.mark_missing_unreadable()?;
         machine.publish_unreadable();
         Ok(machine)
     }
 
     /// Returns the deferred writes.
-    pub fn deferred(&self) -> DeferredWrites {
-        self.deferred.clone()
+    pub fn deferred_writes(&self) -> DeferredWrites {
+        self.deferred_writes.clone()
     }
 
     pub fn applied(&self) -> u64 {
@@ -158,9 +158,9 @@ impl StateMachine {
     fn mark_missing_unreadable(&self) -> Result<()> {
         let tables = self.state.schema.tables.values().filter(is_operable_global).map(|table| table.id);
         let transaction = Transaction::begin()?;
-        for table in tables.filter(|table| !self.deferred.has(*table)) {
+        for table in tables.filter(|table| !self.deferred_writes.has(*table)) {
             if !self.rows.is_ready(&self.state, table)? {
-                self.deferred.set_unreadable(table)?;
+                self.deferred_writes.set_unreadable(table)?;
             }
         }
         transaction.commit()
@@ -174,14 +174,14 @@ impl StateMachine {
     }
 
     fn reload_deferred(&self) {
-        if let Err(error) = self.deferred.reload() {
+        if let Err(error) = self.deferred_writes.reload() {
             log::error!("raft: cannot read the deferred writes to global tables: {error}");
         }
     }
 
     /// Tells the storage which global tables are unreadable. Returns whether that set has changed.
     fn publish_unreadable(&mut self) -> bool {
-        let unreadable = self.deferred.unreadable_tables();
+        let unreadable = self.deferred_writes.unreadable_tables();
         let has_changed = unreadable != self.unreadable;
         if has_changed {
             self.rows.set_unreadable(unreadable.clone());
@@ -195,7 +195,7 @@ impl StateMachine {
     ///
     /// Errors: as `write`.
     pub fn apply_deferred(&mut self) -> Result<Option<DeferredResults>> {
-        for table in self.deferred.tables() {
+        for table in self.deferred_writes.tables() {
             if self.rows.is_ready(&self.state, table)? {
                 let written = self.apply_deferred_batch(table).inspect_err(|_| self.reload_deferred())?;
                 if self.publish_unreadable() {
@@ -208,7 +208,7 @@ impl StateMachine {
     }
 
     fn apply_deferred_batch(&self, table: TableId) -> Result<DeferredResults> {
-        let notes = self.deferred.next_batch(table)?;
+        let notes = self.deferred_writes.next_batch(table)?;
         let mut written = Vec::with_capacity(notes.len());
         let transaction = Transaction::begin()?;
         let mut definition = Vec::new();
@@ -229,7 +229,7 @@ impl StateMachine {
                 DeferredKind::MoreRows => self.rows.load(&self.state, table, &note.bytes)?,
             }
         }
-        self.deferred.remove(table, &notes)?;
+        self.deferred_writes.remove(table, &notes)?;
         failpoint::trigger("held.releasing");
         transaction.commit()?;
         failpoint::trigger("held.released");
@@ -325,14 +325,14 @@ impl StateMachine {
             self.record_in_audit(position.index, &op);
             if let Op::GlobalWrite { table, changes, .. } = op {
                 let definition = self.definition(table)?;
-                if self.deferred.has(table) || !self.rows.is_ready(&self.state, table)? {
+                if self.deferred_writes.has(table) || !self.rows.is_ready(&self.state, table)? {
                     let noted =
                         if self.state.format >= FORMAT_WITH_DDL_BATCHES { encode(&*definition)? } else { Vec::new() };
-                    self.deferred.add(table, position.index, &noted, &changes)?;
+                    self.deferred_writes.add(table, position.index, &noted, &changes)?;
                     applied.is_deferred = true;
                 } else {
                     let rows = applied.rows.insert(self.write_rows(definition, &changes)?);
-                    if let Guard::Migration { role, .. } = &decoded.guard {
+                    if let CasGuard::Migration { role, .. } = &decoded.guard {
                         notes::write_number(&notes::migration_key(role, rows.is_ok()), position.index)?;
                     }
                 }
@@ -362,12 +362,12 @@ impl StateMachine {
         let is_global = || self.state.schema.table_by_id(table).is_some_and(|table| table.is_global());
         match change {
             SchemaChange::CreateTable { .. } if is_global() && !self.rows.is_ready(&self.state, table)? => {
-                self.deferred.set_unreadable(table)
+                self.deferred_writes.set_unreadable(table)
             }
-            SchemaChange::DropTable { .. } => self.deferred.discard(table),
+            SchemaChange::DropTable { .. } => self.deferred_writes.discard(table),
             SchemaChange::Truncate { .. } => {
-                if self.deferred.has(table) {
-                    self.deferred.set_rows(table, self.applied, [])?;
+                if self.deferred_writes.has(table) {
+                    self.deferred_writes.set_rows(table, self.applied, [])?;
                 }
                 self.rows.clear(&self.state, table)
             }
@@ -377,13 +377,13 @@ impl StateMachine {
 
     fn install(&mut self, snapshot: &SnapshotContents<'_>) -> Result<()> {
         let SnapshotContents { index, state, .. } = snapshot;
-        self.deferred.tables().into_iter().try_for_each(|table| self.deferred.discard(table))?;
+        self.deferred_writes.tables().into_iter().try_for_each(|table| self.deferred_writes.discard(table))?;
         for table in state.schema.tables.values().filter(is_operable_global) {
             if self.rows.is_ready(state, table.id)? {
                 self.rows.clear(state, table.id)?;
                 snapshot.rows(table.id).try_for_each(|rows| self.rows.load(state, table.id, rows))?;
             } else {
-                self.deferred.set_rows(table.id, *index, snapshot.rows(table.id))?;
+                self.deferred_writes.set_rows(table.id, *index, snapshot.rows(table.id))?;
             }
         }
         disk::write_catalog(*index, &state.to_bytes()?)?;
@@ -395,7 +395,7 @@ impl StateMachine {
 
     /// Whether this instance has all rows of global tables. It must not send a snapshot otherwise.
     pub fn has_all_rows(&self) -> bool {
-        self.deferred.is_empty()
+        self.deferred_writes.is_empty()
             && self.state.schema.tables.values().filter(is_operable_global).all(|table| self.rows.has_space(table.id))
     }
 

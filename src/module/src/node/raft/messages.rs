@@ -80,7 +80,7 @@ fn send_snapshot(node: &Node, address: &Address, message: &[u8], rows: &Snapshot
 }
 
 /// The handler: hands the message to the fiber that drives Raft.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_raft_message(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     let length = reader.array_len()?;
     let from = reader.uint()?;
@@ -91,7 +91,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
     if node.is_expelled(from) {
         return Ok(());
     }
-    node.record_sender(from, address)?;
+    node.record_sender_address(from, address)?;
     let bytes = reader.bin()?.to_vec();
     if length == 3 {
         node.raft.step(bytes);

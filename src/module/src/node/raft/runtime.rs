@@ -116,7 +116,7 @@ pub struct RaftRuntime {
     proposing: Cell<usize>,
     /// Writes to global tables that wait until their tables are ready.
     deferred: DeferredWrites,
-    snapshots: Cell<SnapshotCounts>,
+    snapshot_counts: Cell<SnapshotCounts>,
     arriving: RefCell<IncomingSnapshot>,
     /// The error for all requests while the node is stopped, permanently or until disk writes succeed again.
     stopped: RefCell<Option<Error>>,
@@ -135,8 +135,8 @@ impl RaftRuntime {
             leaderless_s: Cell::new(Some(clock::now_s())),
             applied: Cell::new(machine.applied()),
             proposing: Cell::default(),
-            deferred: machine.deferred(),
-            snapshots: Cell::default(),
+            deferred: machine.deferred_writes(),
+            snapshot_counts: Cell::default(),
             arriving: RefCell::default(),
             stopped: RefCell::new(None),
             last_iteration_s: Cell::new(clock::now_s()),
@@ -175,7 +175,7 @@ impl RaftRuntime {
     }
 
     /// Returns the time after which it is pointless to wait for a leader.
-    pub fn leader_deadline(&self) -> Deadline {
+    pub fn leader_wait_deadline(&self) -> Deadline {
         let leaderless_s = self.leaderless_s.get().map_or(0.0, |since_s| clock::now_s() - since_s);
         Deadline::after(Duration::from_secs_f64((ELECTION_S_MAX - leaderless_s).max(0.0)))
     }
@@ -185,8 +185,8 @@ impl RaftRuntime {
         self.applied.get()
     }
 
-    pub fn snapshots(&self) -> SnapshotCounts {
-        self.snapshots.get()
+    pub fn snapshot_counts(&self) -> SnapshotCounts {
+        self.snapshot_counts.get()
     }
 
     /// Queues a message from a peer.
@@ -297,8 +297,8 @@ impl RaftRuntime {
     }
 
     pub fn snapshot_sent(&self, to: RaftId, ok: bool) {
-        let SnapshotCounts { sent, installed } = self.snapshots.get();
-        self.snapshots.set(SnapshotCounts { sent: sent + u64::from(ok), installed });
+        let SnapshotCounts { sent, installed } = self.snapshot_counts.get();
+        self.snapshot_counts.set(SnapshotCounts { sent: sent + u64::from(ok), installed });
         self.push(Input::SnapshotSent { to, ok });
     }
 
@@ -348,7 +348,7 @@ impl RaftRuntime {
     }
 
     /// Returns the table whose deferred writes have waited longest, and for how many seconds.
-    pub fn oldest_deferred(&self) -> Option<(TableId, f64)> {
+    pub fn oldest_deferred_write(&self) -> Option<(TableId, f64)> {
         self.deferred.oldest()
     }
 
@@ -594,8 +594,8 @@ impl Driver {
             self.snapshot_index = snapshot.position.index;
             // The snapshot that was being written is obsolete.
             self.compaction = None;
-            let SnapshotCounts { sent, installed } = self.runtime.snapshots();
-            self.runtime.snapshots.set(SnapshotCounts { sent, installed: installed + 1 });
+            let SnapshotCounts { sent, installed } = self.runtime.snapshot_counts();
+            self.runtime.snapshot_counts.set(SnapshotCounts { sent, installed: installed + 1 });
         }
         self.runtime.applied.set(self.machine.applied());
         // Publish first: a fiber that gets its outcome may read the status.

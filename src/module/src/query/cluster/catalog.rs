@@ -17,7 +17,7 @@ impl ClusterAdapter {
     /// Runs a function that proposes a catalog change for the statement, on the tx thread.
     async fn propose<T: Send + 'static>(&self, change: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
         let (client, guard) = (self.client.clone(), self.once.clone().map(|once| once.guard));
-        bridge::on_tx_fiber(move || audit::with_client(client, || propose::with_guard(guard, change))).await
+        bridge::on_tx_fiber(move || audit::with_client(client, || propose::with_cas_guard(guard, change))).await
     }
 }
 
@@ -25,7 +25,7 @@ impl ClusterAdapter {
 impl CatalogWriter for ClusterAdapter {
     async fn change_schema(&self, change: SchemaChange, deadline: Instant) -> Result<()> {
         let by = self.role();
-        let change = move || schema_change::change(change, by, Deadline::at(deadline));
+        let change = move || schema_change::propose_and_wait(change, by, Deadline::at(deadline));
         self.propose(change).await?;
         // The rest of the statement may use the objects that it has just created.
         self.admission.reauthorize()
@@ -33,7 +33,7 @@ impl CatalogWriter for ClusterAdapter {
 
     async fn change_access(&self, change: AccessChange, deadline: Instant) -> Result<()> {
         let by = self.role();
-        let change = move || access::change::change(change, by, Deadline::at(deadline));
+        let change = move || access::change::propose_and_wait(change, by, Deadline::at(deadline));
         self.propose(change).await
     }
 

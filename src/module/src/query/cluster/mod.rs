@@ -12,7 +12,7 @@ use crate::host::Session;
 use crate::host::audit::Client;
 use crate::query::admission::StatementAuthorization;
 use crate::storage;
-use ::catalog::Guard;
+use ::catalog::CasGuard;
 use model::access::ADMIN;
 use model::{Result, RoleId};
 use sql::cluster::QueryKey;
@@ -31,16 +31,16 @@ pub struct ClusterAdapter {
     caller: Option<RoleId>,
     /// The key of the fragment, when running part of another instance's query.
     fragment: Option<QueryKey>,
-    once: Option<ExactlyOnce>,
+    once: Option<MigrationStatementGuard>,
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
 }
 
 /// Prevents a statement of a migration from taking effect twice.
 #[derive(Clone)]
-pub struct ExactlyOnce {
+pub struct MigrationStatementGuard {
     /// The precondition attached to the statement's Raft entries.
-    pub guard: Guard,
+    pub guard: CasGuard,
     /// The idempotency marker stored in each bucket that the statement changes; a retry skips buckets that have it.
     pub receipt: i64,
 }
@@ -70,7 +70,7 @@ impl ClusterAdapter {
         Self { fragment: Some(key), ..Self::default() }
     }
 
-    pub fn internal(once: Option<ExactlyOnce>) -> Self {
+    pub fn internal(once: Option<MigrationStatementGuard>) -> Self {
         Self { once, ..Self::default() }
     }
 

@@ -32,7 +32,7 @@ impl DataReader for ClusterAdapter {
     }
 
     fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView> {
-        let is_wanted = || self.fragment.as_ref().is_none_or(fragments::is_known);
+        let is_wanted = || self.fragment.as_ref().is_none_or(fragments::is_fragment_running);
         read_views::begin(tables, scans, query, is_wanted)
     }
 

@@ -29,7 +29,7 @@ impl RoutineRunner for ClusterAdapter {
         let (routine, definitions, role) = (Arc::clone(of.0), of.1, self.role());
         let client = self.client.clone();
         let run = move || lua::run(&routine, definitions, &arguments, role, Deadline::at(deadline));
-        lua_calls::run(move || audit::with_client(client, run)).await
+        lua_calls::run_for_worker_thread(move || audit::with_client(client, run)).await
     }
 
     async fn check_lua(&self, routine: &Arc<Routine>) -> Result<()> {

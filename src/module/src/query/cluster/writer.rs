@@ -36,9 +36,9 @@ impl DataWriter for ClusterAdapter {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
             match once {
                 Some(once) if !table.is_global() => router.write_once(&table, &changes, once.receipt, deadline),
-                once => {
-                    propose::with_guard(once.map(|once| once.guard), || router.write_changes(&table, changes, deadline))
-                }
+                once => propose::with_cas_guard(once.map(|once| once.guard), || {
+                    router.write_changes(&table, changes, deadline)
+                }),
             }
         })
         .await

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 const LOCK_TIMEOUT_MS: u64 = 60_000;
 
 /// Returns the folder and its size in bytes.
-pub fn serve(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_backup(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let target = target(call.args())?;
     check_no_moves(&node.state())?;
@@ -33,7 +33,7 @@ pub fn serve(call: &mut Call<'_>) -> Result<()> {
             return Err(error.with_hint("try again when it is in sync"));
         }
         let copied = take_snapshot(node).and_then(|files| copy_all(files, &target));
-        internal::COPIES.call_msgpack("release_copy", &[0x90])?;
+        internal::SNAPSHOT_COPY_SCRIPT.call_msgpack("release_copy", &[0x90])?;
         copied
     })?;
     let folder = target.display().to_string();
@@ -96,7 +96,7 @@ fn take_snapshot(node: &Node) -> Result<Vec<PathBuf>> {
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = node
         .schema_work
-        .run(Deadline::after_ms(LOCK_TIMEOUT_MS), || internal::COPIES.call_msgpack("backup", &[0x90]))?;
+        .run(Deadline::after_ms(LOCK_TIMEOUT_MS), || internal::SNAPSHOT_COPY_SCRIPT.call_msgpack("backup", &[0x90]))?;
     let mut reader = Reader::new(&answer);
     (0..reader.array_len()?).map(|_| reader.str().map(PathBuf::from)).collect()
 }

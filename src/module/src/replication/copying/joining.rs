@@ -1,7 +1,7 @@
 //! The joining instance's side: fetches the files of the copy, and writes its own UUID into the headers that name an
 //! instance.
 
-use super::{BEGIN_RPC, READ_RPC};
+use super::{COPY_BEGIN_RPC, READ_FILE_PART_RPC};
 use crate::host::{Deadline, clock, failpoint};
 use crate::local::folder::DataFolder;
 use crate::net::{CallError, InstancePeer, Pool, Priority};
@@ -23,7 +23,7 @@ pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Add
     let began_s = clock::now_s();
     let member =
         placed.member().ok_or_else(|| Error::internal("an instance that has not joined tried to copy data"))?;
-    let pool = identity::pool(config, member)?;
+    let pool = identity::new_connection_pool(config, member)?;
     let fetched = fetch(&pool, folder, &placed.instance_uuid, donor);
     pool.close();
     let size = fetched?;
@@ -36,7 +36,7 @@ pub fn copy(config: &Config, folder: &DataFolder, placed: &Identity, donor: &Add
 fn fetch(pool: &Pool, folder: &DataFolder, uuid: &str, donor: &Address) -> Result<u64> {
     // All parts have to come from one instance, even if the connection is made again.
     let peer = pool.peer(&donor.to_string())?;
-    let source = peer.identify(Deadline::after(CALL_TIMEOUT)).map_err(CallError::into_read_error)?;
+    let source = peer.instance_uuid(Deadline::after(CALL_TIMEOUT)).map_err(CallError::into_read_error)?;
     let peer = &peer.with_expected_uuid(&source.unwrap_or_default());
     let mut size = 0;
     for file in begin(peer, uuid, donor)? {
@@ -57,7 +57,7 @@ fn begin(peer: &InstancePeer, uuid: &str, donor: &Address) -> Result<Vec<RemoteF
     write_array_len(&mut args, 2);
     write_str(&mut args, uuid);
     write_bool(&mut args, true);
-    let answer = call_master(peer, BEGIN_RPC, &args)?;
+    let answer = call_master(peer, COPY_BEGIN_RPC, &args)?;
     let mut reader = Reader::new(&answer);
     let has_list = reader.array_len()? > 2;
     let snapshot = RemoteFile { name: reader.str()?.to_owned(), size: reader.uint()? };
@@ -86,7 +86,7 @@ fn fetch_file(peer: &InstancePeer, folder: &DataFolder, uuid: &str, donor: &Addr
         write_array_len(&mut args, 2);
         write_str(&mut args, name);
         write_uint(&mut args, offset);
-        let answer = call_master(peer, READ_RPC, &args)?;
+        let answer = call_master(peer, READ_FILE_PART_RPC, &args)?;
         let part = Reader::new(&answer).bin()?.to_vec();
         if part.is_empty() {
             return Err(Error::new(

@@ -9,13 +9,13 @@ mod joining;
 mod source;
 
 pub use joining::copy;
-pub use source::{serve_begin, serve_read};
+pub use source::{serve_begin_snapshot_copy, serve_read};
 
 /// `picodata.peer.copy_begin(uuid, takes_vinyl)`: creates a copy in which the member `uuid` is registered, or reuses
 /// the last one. Returns the name and size of its snapshot, and a list of the names and sizes of all other files. An
 /// older master returns no list, and an older joining instance omits `takes_vinyl`.
-pub const BEGIN_RPC: &str = "picodata.peer.copy_begin";
+pub const COPY_BEGIN_RPC: &str = "picodata.peer.copy_begin";
 /// `picodata.peer.copy_read(name, offset)`: returns a part of a file. All parts but the last have `PART_BYTES`.
-pub const READ_RPC: &str = "picodata.peer.copy_read";
+pub const READ_FILE_PART_RPC: &str = "picodata.peer.copy_read";
 
 const PART_BYTES: usize = 1 << 20;

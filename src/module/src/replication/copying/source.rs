@@ -1,7 +1,7 @@
 //! The master's side of copying its storage to a joining instance: assigns the instance a replica id, makes Tarantool
 //! write a snapshot, and serves its files.
 
-use super::{BEGIN_RPC, PART_BYTES};
+use super::{COPY_BEGIN_RPC, PART_BYTES};
 use crate::bridge;
 use crate::host::lua::internal;
 use crate::host::{Call, Deadline, FiberMutex, failpoint, fiber, space};
@@ -117,7 +117,7 @@ impl JoinSnapshots {
                 }
                 self.kept_until.set(None);
                 self.latest.take();
-                internal::COPIES.call_msgpack("release_copy", &[0x90]).map(drop)
+                internal::SNAPSHOT_COPY_SCRIPT.call_msgpack("release_copy", &[0x90]).map(drop)
             });
             if let Err(error) = released {
                 log::warn!("copying: cannot release the files kept for joining instances: {error}");
@@ -126,7 +126,7 @@ impl JoinSnapshots {
     }
 }
 
-pub fn serve_begin(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_begin_snapshot_copy(call: &mut Call<'_>) -> Result<()> {
     let node = node::get()?;
     let mut reader = Reader::new(call.args());
     let count = reader.array_len()?;
@@ -189,7 +189,8 @@ fn joining_member(node: &Node, uuid: &str) -> Result<Instance> {
     let record = state.topology.instance(&node.me.name)?;
     let member = state.topology.members(&record.replicaset).find(|member| member.uuid == uuid);
     member.filter(|_| !space::is_read_only()).cloned().ok_or_else(|| {
-        let message = format!("instance \"{}\" cannot serve {BEGIN_RPC}: it is not the master of {uuid}", node.me.name);
+        let message =
+            format!("instance \"{}\" cannot serve {COPY_BEGIN_RPC}: it is not the master of {uuid}", node.me.name);
         Error::new(Code::NoMaster, message)
     })
 }
@@ -198,7 +199,7 @@ fn create_copy(node: &'static Node) -> Result<Rc<[CopyFile]>> {
     let copies = join_snapshots()?;
     let members = register(node)?;
     failpoint::trigger("copy.registered");
-    let write = || internal::COPIES.call_msgpack("copy", &[0x90]);
+    let write = || internal::SNAPSHOT_COPY_SCRIPT.call_msgpack("copy", &[0x90]);
     // Exclude schema changes: the files of a vinyl table that is being altered would not match the snapshot.
     let answer = match has_vinyl(node) {
         true => node.schema_work.run(Deadline::after_ms(HANDLER_TIMEOUT_MS), write)?,

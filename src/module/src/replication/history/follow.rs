@@ -72,7 +72,7 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
         stop_following(node, 0)?;
         failpoint::trigger("follow.unfollowed");
         // This write reaches the WAL after every row that was received before.
-        notes::write_number(notes::FENCE_KEY, term)?;
+        notes::write_number(notes::FENCED_TERM_KEY, term)?;
         failpoint::trigger("follow.marked");
         let rows = check(node)?;
         record_term(node, term)?;
@@ -89,7 +89,7 @@ pub fn serve_follow(call: &mut Call<'_>) -> Result<()> {
 pub fn is_master_address_current(node: &Node) -> Option<bool> {
     let state = node.state();
     let master = state.topology.instances.get(replicaset(node, &state)?.master.as_ref()?)?;
-    let there = node.pool.peer(&master.address).ok()?.identify(Deadline::after_ms(IDENTIFY_TIMEOUT_MS)).ok()?;
+    let there = node.pool.peer(&master.address).ok()?.instance_uuid(Deadline::after_ms(IDENTIFY_TIMEOUT_MS)).ok()?;
     Some(there.is_none_or(|there| there == master.uuid))
 }
 
@@ -135,7 +135,7 @@ pub fn serve_fence(call: &mut Call<'_>) -> Result<()> {
         }
         stop_following(node, term)?;
         failpoint::trigger("fence.unfollowed");
-        notes::write_number(notes::FENCE_KEY, term)?;
+        notes::write_number(notes::FENCED_TERM_KEY, term)?;
         failpoint::trigger("fence.marked");
         let kept = check(node)?;
         *node.status.fenced.borrow_mut() = Some((term, kept));
@@ -228,7 +228,7 @@ pub fn free_replica_ids(node: &'static Node, master: &InstanceName, index: u64, 
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
     write_uint(&mut args, index);
-    node.invoke(master, FREE_REPLICA_IDS_RPC, &args, deadline)
+    node.request_discarding_result(master, FREE_REPLICA_IDS_RPC, &args, deadline)
 }
 
 /// `picodata.peer.make_room(index)`: frees the replica ids of members that have left or discarded their data. Tarantool

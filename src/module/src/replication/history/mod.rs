@@ -283,7 +283,7 @@ fn check(node: &Node) -> Result<MemberPosition> {
     let Some(replicaset) = replicaset(node, &state) else { return Ok(kept) };
     let is_master = replicaset.master.as_ref() == Some(&node.me.name);
     let (history, seen) = (&replicaset.history, get()?.last_term.get());
-    let divergence = history.divergence(seen, &kept.clock).or_else(|| history.late_writes(seen, &kept));
+    let divergence = history.divergence(seen, &kept.clock).or_else(|| history.writes_after_demotion(seen, &kept));
     match divergence.filter(|_| !is_master) {
         None => Ok(kept),
         Some(divergence) => {

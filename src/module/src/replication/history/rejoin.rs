@@ -16,7 +16,10 @@ pub fn begin_if_possible(node: &'static Node) -> Result<()> {
     let state = node.state();
     let Some(me) = state.topology.instances.get(&node.me.name) else { return Ok(()) };
     let is_voter = node.raft.status().membership.is_voter(node.me.raft_id);
-    if me.is_online_or_unrecorded(node.status.incarnation.get()) || is_voter || !state.topology.can_discard_data(me) {
+    if me.is_online_or_new_incarnation(node.status.incarnation.get())
+        || is_voter
+        || !state.topology.can_discard_data(me)
+    {
         return Ok(());
     }
     let others = state.topology.instances.values().filter(|other| other.is_online() && other.name != me.name);

@@ -61,7 +61,7 @@ pub fn serve_history(call: &mut Call<'_>) -> Result<()> {
     // Catch up first: the instance may have become a voter, and that vote would be lost with its data.
     node.raft.catch_up(Deadline::after_ms(CONFIRM_TIMEOUT_MS))?;
     failpoint::trigger("history.confirmed");
-    announcement::connect_and_forward(node, &answer(node, &request)?.address, None)?;
+    announcement::reconnect_and_notify_leader(node, &answer(node, &request)?.address, None)?;
     let deadline = Deadline::after_ms(request.wait_ms.min(WAIT_MS_MAX));
     let answer = loop {
         let answer = answer(node, &request)?;

@@ -2,7 +2,7 @@
 
 use crate::engine::distribution::keys::{self, ShardingKeyColumns};
 use crate::engine::distribution::{DistributionPlanner, PlacedPlan, PlanLocation, RowDistribution, rebuild};
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::physical::partitions::to_one_partition;
 use crate::engine::run::gather::BroadcastExec;
 use datafusion::common::{JoinSide, JoinType};
@@ -75,7 +75,7 @@ impl DistributionPlanner<'_> {
         let mut children =
             children.into_iter().map(|child| self.gather_if_limited(child)).collect::<DfResult<Vec<_>>>()?;
         let (Some(right), Some(left)) = (children.pop(), children.pop()) else {
-            return Err(wrap(Error::internal("a join node must have two inputs")));
+            return Err(to_datafusion_error(Error::internal("a join node must have two inputs")));
         };
         let left_columns = left.plan.schema().fields().len();
         match (left, right) {
@@ -150,7 +150,9 @@ impl DistributionPlanner<'_> {
             }
         };
         let PlacedPlan { plan: stays, location: PlanLocation::Storages(mut spread) } = stays else {
-            return Err(wrap(Error::internal("the sharded side of a broadcast join is not on the storages")));
+            return Err(to_datafusion_error(Error::internal(
+                "the sharded side of a broadcast join is not on the storages",
+            )));
         };
         let broadcast = to_one_partition(self.at_router(broadcast)?);
         let id = self.next_broadcast_id;

@@ -9,7 +9,7 @@
 //! | a float and any number      | float; overflow to infinity is an error, and so is division by zero |
 //! | decimals, `/`               | at least 16 digits after the point, rounded half away from zero |
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{floats, out_of_range, wrong_types};
 use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
@@ -268,7 +268,7 @@ fn normalize_zeros(computed: ColumnarValue) -> DfResult<ColumnarValue> {
 }
 
 pub fn division_by_zero() -> datafusion::error::DataFusionError {
-    wrap(Error::new(Code::DivisionByZero, "division by zero"))
+    to_datafusion_error(Error::new(Code::DivisionByZero, "division by zero"))
 }
 
 fn check_floats(
@@ -530,7 +530,7 @@ impl ExprPlanner for OperatorPlanner {
             let rest = binary_expr(expr.left, Operator::Modulo, expr.right);
             return Ok(PlannerResult::Planned(add.call(vec![rest, zero])));
         }
-        if let Some(planned) = crate::engine::functions::json::plan(&expr, &left, &right) {
+        if let Some(planned) = crate::engine::functions::json::plan_arrow_operator(&expr, &left, &right) {
             return Ok(PlannerResult::Planned(planned));
         }
         crate::engine::functions::plan_temporal(expr, &left, &right)

@@ -1,7 +1,7 @@
 //! CAST to and from arrays. Each element is converted as by its own CAST, and strings use PostgreSQL's array syntax,
 //! `{1,2}`.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::convert::{convert_array, to_text};
 use crate::engine::functions::{Function, call, nullable, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
@@ -143,7 +143,7 @@ fn list_of(values: ArrayRef, offsets: OffsetBuffer<i32>, nulls: Option<NullBuffe
 fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult<ArrayRef> {
     if depth > DEPTH_MAX {
         let message = format!("an array can have at most {DEPTH_MAX} dimensions");
-        return Err(wrap(Error::new(Code::LimitExceeded, message)));
+        return Err(to_datafusion_error(Error::new(Code::LimitExceeded, message)));
     }
     let mut parser = Parser { elements: StringViewBuilder::new(), lengths: vec![Vec::new(); depth], rest: "" };
     for text in texts {
@@ -151,7 +151,7 @@ fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult
         if parser.array(0).is_none() || !parser.rest.is_empty() {
             let text: String = text.unwrap_or_default().chars().take(60).collect();
             let error = Error::new(Code::WrongType, format!("\"{text}\" is not a valid array of this type"));
-            return Err(wrap(error.with_hint("write it as {1,2}, or {{1,2},{3,4}}")));
+            return Err(to_datafusion_error(error.with_hint("write it as {1,2}, or {{1,2},{3,4}}")));
         }
     }
     let elements: ArrayRef = Arc::new(parser.elements.finish());

@@ -1,6 +1,6 @@
 //! Functions on binary strings, which DataFusion lacks or treats as text.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{Function, nullable, text, wrong_types, wrong_value};
 use crate::engine::limits::value_size::{LimitedStringBuilder, check_allocation};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, StringViewArray};
@@ -43,7 +43,7 @@ fn with_format(types: &[DataType], is_binary: bool) -> DfResult<Vec<DataType>> {
 /// Returns a column as bytes. A string is parsed as it would be for a binary column.
 fn bytes_of(array: &ArrayRef) -> DfResult<ArrayRef> {
     let Some(texts) = array.as_string_view_opt() else { return Ok(cast(array, &DataType::BinaryView)?) };
-    let read = |text: &str| model::text::read(text, model::ColumnType::Varbinary).map_err(wrap);
+    let read = |text: &str| model::text::read(text, model::ColumnType::Varbinary).map_err(to_datafusion_error);
     let values = texts.iter().map(|text| text.map(read).transpose()).collect::<DfResult<Vec<_>>>()?;
     let bytes = values.iter().map(|value| match value {
         Some(model::Value::Bytes(bytes)) => Some(&bytes[..]),

@@ -8,7 +8,7 @@
 //! | REAL, DOUBLE PRECISION    | DECIMAL     | from their first 6 and 15 digits, as in PostgreSQL     |
 //! | DECIMAL                   | floats      | the nearest one                                        |
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{out_of_range, wrong_types};
 use crate::engine::types::arrow_type;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array, Int64Array};
@@ -121,11 +121,12 @@ fn nearest(unscaled: i128, scale: u8) -> f64 {
 }
 
 fn integers(values: impl Iterator<Item = Option<Value>>, ty: ColumnType) -> DfResult<ArrayRef> {
-    let values = values.map(|value| match value.map(|value| value.coerce(ty)).transpose().map_err(wrap)? {
-        Some(Value::Integer(integer)) => Ok(Some(integer)),
-        None => Ok(None),
-        Some(_) => wrong_types("convert_to"),
-    });
+    let values =
+        values.map(|value| match value.map(|value| value.coerce(ty)).transpose().map_err(to_datafusion_error)? {
+            Some(Value::Integer(integer)) => Ok(Some(integer)),
+            None => Ok(None),
+            Some(_) => wrong_types("convert_to"),
+        });
     Ok(cast(&values.collect::<DfResult<Int64Array>>()?, &arrow_type(ty))?)
 }
 

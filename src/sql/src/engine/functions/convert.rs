@@ -8,12 +8,14 @@
 //! a plan until our type rules are applied, because DataFusion names a CAST after its operand and omits parentheses
 //! from names: it would take `sum(CAST(a AS BIGINT))` and `sum(a)` for one column.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{
     Function, arrays, bytes, call, casts, interval_text, intervals, nullable, rows, wrong_types,
 };
 use crate::engine::limits::value_size::LimitedStringBuilder;
-use crate::engine::types::{TYPE_MARK, arrow_type, column_type_of, parse_type, type_mark_of, with_type_mark};
+use crate::engine::types::{
+    TYPE_MARK, arrow_type, column_type_from_metadata, column_type_of, parse_type, with_type_mark,
+};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Decimal128Array, Float64Array, Int64Array, PrimitiveArray,
     StringViewArray,
@@ -92,7 +94,7 @@ pub fn rewrite_cast(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
     let (_, from) = cast.expr.to_field(schema).ok()?;
     let is_text = matches!(from.data_type(), DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8);
     if is_text && matches!(cast.field.data_type(), DataType::Interval(_)) {
-        return Some(intervals::read(cast.expr.as_ref().clone()));
+        return Some(intervals::parse_interval_expr(cast.expr.as_ref().clone()));
     }
     if matches!(cast.field.data_type(), DataType::List(_)) {
         return arrays::rewrite_cast(&cast.expr, from.data_type(), cast.field.data_type());
@@ -101,7 +103,7 @@ pub fn rewrite_cast(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
     let is_cut = matches!(to, ColumnType::Char { .. } | ColumnType::Varchar { .. });
     let differs = match from.data_type() {
         from if is_forbidden_cast(from, to) => true,
-        _ if is_text && to == ColumnType::Text => type_mark_of(&from).is_some(),
+        _ if is_text && to == ColumnType::Text => column_type_from_metadata(&from).is_some(),
         _ if is_text || is_cut => true,
         from if from.is_numeric() => !casts::is_lossless(from, to),
         // DataFusion's planner would try to cast the time back to a timestamp, and fail.
@@ -162,14 +164,14 @@ fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
         && is_forbidden_cast(from.data_type(), ty)
     {
         let message = format!("{} cannot be cast to {ty}", kind_of(from.data_type()));
-        return Err(wrap(Error::new(Code::WrongType, message)));
+        return Err(to_datafusion_error(Error::new(Code::WrongType, message)));
     }
     Ok(with_type_mark(nullable(arrow_type(ty)), ty))
 }
 
 fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let datafusion::logical_expr::ColumnarValue::Scalar(name) = &call.args[1] else { return wrong_types(NAME) };
-    convert_array(&args[0], type_from_name(Some(name))?, type_mark_of(&call.arg_fields[0]))
+    convert_array(&args[0], type_from_name(Some(name))?, column_type_from_metadata(&call.arg_fields[0]))
 }
 
 /// Converts a column to a type. `mark` is the type mark of a string column.
@@ -259,7 +261,8 @@ fn from_text(texts: &StringViewArray, ty: ColumnType, mark: Option<ColumnType>) 
             Ok(out.finish())
         }
         ty => {
-            let read = |text: Option<&str>| text.map(|text| text::read(text, ty)).transpose().map_err(wrap);
+            let read =
+                |text: Option<&str>| text.map(|text| text::read(text, ty)).transpose().map_err(to_datafusion_error);
             column_of(&texts.iter().map(read).collect::<DfResult<Vec<_>>>()?, ty)
         }
     }
@@ -311,9 +314,11 @@ fn as_text(text: &str, ty: ColumnType, is_padded: bool) -> DfResult<String> {
             let missing = (length as usize).saturating_sub(cut.chars().count());
             cut + &" ".repeat(missing)
         }
-        ColumnType::Uuid => Value::Uuid(model::value::parse_uuid(text.trim()).map_err(wrap)?).to_string(),
+        ColumnType::Uuid => {
+            Value::Uuid(model::value::parse_uuid(text.trim()).map_err(to_datafusion_error)?).to_string()
+        }
         ColumnType::Json if !model::json::is_json(text) => {
-            return Err(wrap(Error::new(Code::WrongType, "the text is not JSON")));
+            return Err(to_datafusion_error(Error::new(Code::WrongType, "the text is not JSON")));
         }
         _ => text.to_owned(),
     })

@@ -1,6 +1,6 @@
 //! Parses and prints intervals as PostgreSQL does. DataFusion's parser reads a number without a unit as months.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{Function, call, is_text, nullable, wrong_types};
 use datafusion::arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalUnit};
@@ -26,12 +26,12 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 /// Builds an expression that parses a string as an interval.
-pub fn read(text: Expr) -> Expr {
+pub fn parse_interval_expr(text: Expr) -> Expr {
     call(READ.clone(), vec![text])
 }
 
 fn read_all(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
-    let read = |text: &str| parse(text, IntervalUnitName::Second).map_err(wrap);
+    let read = |text: &str| parse(text, IntervalUnitName::Second).map_err(to_datafusion_error);
     let intervals = args[0].as_string_view().iter().map(|text| text.map(read).transpose());
     Ok(Arc::new(intervals.collect::<DfResult<IntervalMonthDayNanoArray>>()?))
 }

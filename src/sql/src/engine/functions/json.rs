@@ -1,9 +1,9 @@
 //! `->`, `->>` and other functions that read JSON. They work on the JSON text, and return its parts as they were
 //! written.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{Function, call, is_text, nullable, text, wrong_types};
-use crate::engine::types::{type_mark_of, with_type_mark};
+use crate::engine::types::{column_type_from_metadata, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, StringViewArray};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::DFSchema;
@@ -48,7 +48,7 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 /// Plans `->` and `->>` with a string or an integer on the right.
-pub fn plan(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<Expr> {
+pub fn plan_arrow_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<Expr> {
     let function = match expr.op {
         BinaryOperator::Arrow => &PART,
         BinaryOperator::LongArrow => &PART_TEXT,
@@ -63,8 +63,9 @@ pub fn plan(expr: &RawBinaryExpr, left: &DataType, right: &DataType) -> Option<E
 /// Errors: `Unsupported`.
 pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, schema: &DFSchema) -> DfResult<()> {
     use BinaryOperator as O;
-    let is_json =
-        |side: &Expr| side.to_field(schema).is_ok_and(|(_, field)| type_mark_of(&field) == Some(ColumnType::Json));
+    let is_json = |side: &Expr| {
+        side.to_field(schema).is_ok_and(|(_, field)| column_type_from_metadata(&field) == Some(ColumnType::Json))
+    };
     let is_of_json = match expr.op {
         O::HashArrow | O::HashLongArrow => true,
         // Reject `@>` and `<@` only on strings, because arrays support them.
@@ -76,7 +77,7 @@ pub fn check_operator(expr: &RawBinaryExpr, left: &DataType, right: &DataType, s
         return Ok(());
     }
     let error = Error::new(Code::Unsupported, format!("the operator {} is not supported for JSON", expr.op));
-    Err(wrap(error.with_hint("use ->, ->>, json_extract_path or json_build_object")))
+    Err(to_datafusion_error(error.with_hint("use ->, ->>, json_extract_path or json_build_object")))
 }
 
 /// Coerces all arguments to strings.

@@ -5,7 +5,7 @@
 use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, each_row, nullable, wrong_types, wrong_value};
 use crate::engine::limits::value_size::LimitedStringBuilder;
-use crate::engine::types::{type_mark_of, with_type_mark};
+use crate::engine::types::{column_type_from_metadata, with_type_mark};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -18,9 +18,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The internal functions that the aggregates are rewritten to.
-pub const VALUE_FUNCTION: &str = "json_value";
-pub const MEMBER_FUNCTION: &str = "json_member";
-pub const JOINED_FUNCTION: &str = "json_joined";
+pub const JSON_VALUE_FUNCTION: &str = "json_value";
+pub const JSON_MEMBER_FUNCTION: &str = "json_member";
+pub const ARRAY_FROM_LIST_FUNCTION: &str = "json_joined";
 pub const OBJECT_FUNCTION: &str = "json_object_of";
 
 /// The type of an argument that is already JSON. No other argument has this type. A type mark would not do, since it is
@@ -29,14 +29,16 @@ const JSON: DataType = DataType::LargeUtf8;
 
 /// Whether a function converts its arguments to JSON.
 pub fn converts_arguments_to_json(function: &str) -> bool {
-    ["to_json", "json_build_array", "json_build_object", VALUE_FUNCTION, MEMBER_FUNCTION].contains(&function)
+    ["to_json", "json_build_array", "json_build_object", JSON_VALUE_FUNCTION, JSON_MEMBER_FUNCTION].contains(&function)
 }
 
 /// Casts an argument of a JSON-building function so that its type distinguishes JSON from plain strings.
 pub fn prepare_argument(value: Expr, schema: &DFSchema) -> Expr {
     let is_cast_to_json = matches!(&value, Expr::Cast(cast) if *cast.field.data_type() == JSON);
     match value.to_field(schema) {
-        Ok((_, field)) if !is_cast_to_json && type_mark_of(&field) == Some(ColumnType::Json) => cast_to(value, JSON),
+        Ok((_, field)) if !is_cast_to_json && column_type_from_metadata(&field) == Some(ColumnType::Json) => {
+            cast_to(value, JSON)
+        }
         // The result of `string_agg` has the same Arrow type as JSON, so cast it to a plain string.
         Ok((_, field)) if !is_cast_to_json && *field.data_type() == JSON => cast_to(value, DataType::Utf8View),
         _ => value,
@@ -55,9 +57,9 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
             build_object,
         )
         .udf(),
-        Function::new(VALUE_FUNCTION, |types| values(types, VALUE_FUNCTION, 1..=1), json, value).udf(),
-        Function::new(MEMBER_FUNCTION, |types| values(types, MEMBER_FUNCTION, 2..=2), json, member).udf(),
-        Function::new(JOINED_FUNCTION, list, json, |args, _| joined(args, ["[", "]"])).udf(),
+        Function::new(JSON_VALUE_FUNCTION, |types| values(types, JSON_VALUE_FUNCTION, 1..=1), json, value).udf(),
+        Function::new(JSON_MEMBER_FUNCTION, |types| values(types, JSON_MEMBER_FUNCTION, 2..=2), json, member).udf(),
+        Function::new(ARRAY_FROM_LIST_FUNCTION, list, json, |args, _| joined(args, ["[", "]"])).udf(),
         Function::new(OBJECT_FUNCTION, list, json, |args, _| joined(args, ["{ ", " }"])).udf(),
     ]
 }
@@ -78,7 +80,7 @@ fn values(types: &[DataType], name: &str, count: RangeInclusive<usize>) -> DfRes
 fn list(types: &[DataType]) -> DfResult<Vec<DataType>> {
     match types {
         [DataType::List(_)] => Ok(vec![DataType::new_list(DataType::Utf8View, true)]),
-        _ => wrong_types(JOINED_FUNCTION),
+        _ => wrong_types(ARRAY_FROM_LIST_FUNCTION),
     }
 }
 
@@ -128,7 +130,8 @@ fn writer(array: &ArrayRef, field: &Field) -> DfResult<Writer> {
         ));
     }
     let is_number = ty.is_numeric();
-    let is_plain = matches!(*ty, DataType::Boolean | JSON) || type_mark_of(field) == Some(ColumnType::Json);
+    let is_plain =
+        matches!(*ty, DataType::Boolean | JSON) || column_type_from_metadata(field) == Some(ColumnType::Json);
     let (is_timestamp, has_zone) =
         (matches!(ty, DataType::Timestamp(..)), matches!(ty, DataType::Timestamp(_, Some(_))));
     let texts = cast(&to_text(array)?, &DataType::Utf8View)?;

@@ -1,7 +1,7 @@
 //! Functions that only mark the arguments of user-defined functions in a plan. `resolve::calls` inserts them, and the
 //! rules in `plan::semantics` replace them before the plan runs.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::as_decimal;
 use crate::engine::functions::convert::convert_to;
 use crate::engine::functions::{Function, wrong_types};
@@ -15,18 +15,18 @@ use datafusion::logical_expr::{Expr, ExprSchemable, ReturnFieldArgs, ScalarFunct
 use model::{Code, ColumnType, Error};
 use std::sync::{Arc, LazyLock};
 
-pub const WITH_ARGUMENTS: &str = "with_arguments";
-pub const ARGUMENT: &str = "argument";
+pub const WITH_ARGUMENTS_FUNCTION: &str = "with_arguments";
+pub const ARGUMENT_FUNCTION: &str = "argument";
 
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
     let any = |types: &[DataType]| Ok(types.to_vec());
     let first = |args: &ReturnFieldArgs<'_>| match args.arg_fields.first() {
         Some(field) => Ok(field.as_ref().clone().with_nullable(true)),
-        None => wrong_types(ARGUMENT),
+        None => wrong_types(ARGUMENT_FUNCTION),
     };
     vec![
-        Function::new(WITH_ARGUMENTS, any, first, not_constant).udf(),
-        Function::new(ARGUMENT, any, first, not_constant).udf(),
+        Function::new(WITH_ARGUMENTS_FUNCTION, any, first, not_constant).udf(),
+        Function::new(ARGUMENT_FUNCTION, any, first, not_constant).udf(),
         Function::new(AS_NUMERIC, any, numeric_field, not_constant).udf(),
     ]
 });
@@ -43,7 +43,9 @@ fn not_constant(_: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
 
 /// The error for a value that cannot be computed once per row.
 pub fn unsupported(message: &str) -> DataFusionError {
-    wrap(Error::new(Code::Unsupported, message).with_hint("compute the value in a WITH query, and use its column"))
+    to_datafusion_error(
+        Error::new(Code::Unsupported, message).with_hint("compute the value in a WITH query, and use its column"),
+    )
 }
 
 fn type_named(name: Option<&ScalarValue>) -> DfResult<ColumnType> {

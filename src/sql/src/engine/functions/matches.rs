@@ -1,7 +1,7 @@
 //! Functions that search strings with regular expressions: `substring(text FROM pattern)`, `regexp_matches`,
 //! `regexp_split_to_array`, `regexp_count`, `regexp_instr`.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::regex::{Pattern, PatternCache};
 use crate::engine::functions::{Function, each_row, is_text, nullable, text, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
@@ -18,17 +18,17 @@ use std::sync::Arc;
 /// `substring(text FROM pattern)`.
 pub const SUBSTRING: &str = "substring_by_pattern";
 /// `regexp_match`. DataFusion's own omits groups that did not participate in the match.
-pub const MATCH: &str = "first_match";
+pub const FIRST_MATCH_FUNCTION: &str = "first_match";
 /// The function that returns the rows of `regexp_matches` as an array.
-pub const MATCHES: &str = "all_matches";
+pub const ALL_MATCHES_FUNCTION: &str = "all_matches";
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     let parts = |_: &ReturnFieldArgs<'_>| Ok(nullable(array_of_texts()));
     let lists = |_: &ReturnFieldArgs<'_>| Ok(nullable(DataType::new_list(array_of_texts(), true)));
     vec![
         Function::new(SUBSTRING, |types| texts(types, "substring", 2), text, substring).udf(),
-        Function::new(MATCHES, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
-        Function::new(MATCH, |types| texts(types, "regexp_match", 3), parts, first_match).udf(),
+        Function::new(ALL_MATCHES_FUNCTION, |types| texts(types, "regexp_matches", 3), lists, all_matches).udf(),
+        Function::new(FIRST_MATCH_FUNCTION, |types| texts(types, "regexp_match", 3), parts, first_match).udf(),
         Function::new("regexp_count", |types| coerce_prefix(types, &COUNT_TYPES, "regexp_count"), integer, count).udf(),
         Function::new("regexp_instr", instr_types, integer, regexp_instr).udf(),
         Function::new("regexp_split_to_array", |types| texts(types, "regexp_split_to_array", 3), parts, split).udf(),
@@ -135,10 +135,9 @@ fn each_number(
 /// Errors: `ValueOutOfRange`.
 fn positive(args: &[ArrayRef], at: usize, row: usize, what: &str) -> DfResult<usize> {
     let value = args.get(at).map_or(1, |arg| arg.as_primitive::<Int64Type>().value(row));
-    usize::try_from(value)
-        .ok()
-        .filter(|value| *value > 0)
-        .ok_or_else(|| wrap(Error::new(Code::ValueOutOfRange, format!("{what} must be 1 or more, not {value}"))))
+    usize::try_from(value).ok().filter(|value| *value > 0).ok_or_else(|| {
+        to_datafusion_error(Error::new(Code::ValueOutOfRange, format!("{what} must be 1 or more, not {value}")))
+    })
 }
 
 fn count(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {

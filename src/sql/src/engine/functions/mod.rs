@@ -39,9 +39,9 @@ mod temporal;
 pub mod window_lists;
 pub mod zones;
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::limits::function_memory;
-use crate::engine::limits::value_size::{LimitedStringBuilder, check as check_bounds};
+use crate::engine::limits::value_size::{LimitedStringBuilder, check_function_result as check_bounds};
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result as DfResult};
@@ -58,7 +58,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 pub use strings::{byte_length, trim_padding};
 pub use temporal::interval_length;
-use temporal::{date_part, plan as plan_temporal};
+use temporal::{date_part, plan_binary_operator as plan_temporal};
 
 /// A scalar function: how its arguments are coerced, the field of its result, and how it computes a batch.
 pub struct Function {
@@ -233,17 +233,17 @@ fn call(function: Arc<ScalarUDF>, args: Vec<Expr>) -> Expr {
 }
 
 fn out_of_range() -> DataFusionError {
-    wrap(Error::new(Code::ValueOutOfRange, "the result of a computation does not fit its type"))
+    to_datafusion_error(Error::new(Code::ValueOutOfRange, "the result of a computation does not fit its type"))
 }
 
 fn wrong_value(message: impl Into<String>) -> DataFusionError {
-    wrap(Error::new(Code::ValueOutOfRange, message))
+    to_datafusion_error(Error::new(Code::ValueOutOfRange, message))
 }
 
 /// Returns the error for a call with unsupported argument types.
 pub fn wrong_types<T>(name: &str) -> DfResult<T> {
     let message = format!("function \"{name}\" does not take values of these types");
-    Err(wrap(Error::new(Code::WrongType, message)))
+    Err(to_datafusion_error(Error::new(Code::WrongType, message)))
 }
 
 /// Whether a type is a string or an untyped NULL.

@@ -1,7 +1,7 @@
 //! `regexp_replace`, with PostgreSQL's replacements: `\1` to `\9` are groups, `\&` is the whole match, `\\` a
 //! backslash.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{Function, each_row, is_text, text, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, StringViewArray};
@@ -79,10 +79,10 @@ impl Pattern {
                 'm' | 'n' => drop(builder.multi_line(true).dot_matches_new_line(false)),
                 's' => drop(builder.multi_line(false).dot_matches_new_line(true)),
                 'x' => drop(builder.ignore_whitespace(true)),
-                _ => return Err(wrap(unreadable())),
+                _ => return Err(to_datafusion_error(unreadable())),
             }
         }
-        let regex = builder.build().map_err(|_| wrap(unreadable()))?;
+        let regex = builder.build().map_err(|_| to_datafusion_error(unreadable()))?;
         Ok(Self { regex, is_global })
     }
 

@@ -1,6 +1,6 @@
 //! The single-row check of scalar subqueries, and the text form of row values.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arrays::format_booleans;
 use crate::engine::functions::convert::to_text;
 use crate::engine::functions::{Function, call, wrong_types};
@@ -79,5 +79,5 @@ fn needs_quotes(value: &str) -> bool {
 fn check(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let rows = args[1].as_primitive::<Int64Type>();
     let several = (0..rows.len()).any(|at| rows.is_valid(at) && rows.value(at) > 1);
-    if several { Err(wrap(too_many_rows())) } else { Ok(args[0].clone()) }
+    if several { Err(to_datafusion_error(too_many_rows())) } else { Ok(args[0].clone()) }
 }

@@ -1,7 +1,7 @@
 //! `generate_series` of integers and timestamps. In FROM it is a table (`engine::run::series`); in SELECT it unnests an
 //! array that is built here.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::ages::add_interval;
 use crate::engine::functions::intervals::{IntervalUnitName, parse};
 use crate::engine::functions::{Function, nullable, wrong_types};
@@ -48,7 +48,7 @@ impl SeriesRange {
     fn new(first: i64, last: i64, step: Step) -> DfResult<Option<Self>> {
         let range = Self { first, last, step };
         if range.direction() == 0 {
-            return Err(wrap(Error::new(Code::Argument, format!("the step of {NAME} cannot be 0"))));
+            return Err(to_datafusion_error(Error::new(Code::Argument, format!("the step of {NAME} cannot be 0"))));
         }
         Ok(Some(range).filter(|range| range.is_inside(first)))
     }
@@ -111,7 +111,7 @@ pub fn series_type(types: &[&DataType]) -> Option<DataType> {
 
 pub fn invalid_series_arguments() -> datafusion::error::DataFusionError {
     let message = format!("{NAME} takes two or three constant integers");
-    wrap(Error::new(Code::WrongType, message).with_hint("or two timestamps and an INTERVAL"))
+    to_datafusion_error(Error::new(Code::WrongType, message).with_hint("or two timestamps and an INTERVAL"))
 }
 
 /// Returns the series for these arguments; None if one is NULL, or if the series is empty.
@@ -128,7 +128,7 @@ pub fn series_range(values: &[ScalarValue]) -> DfResult<Option<SeriesRange>> {
         None => Step::Number(1),
         Some(step) if ty == DataType::Int64 => Step::Number(number(step)?),
         Some(ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text))) => {
-            Step::Interval(parse(text, IntervalUnitName::Second).map_err(wrap)?)
+            Step::Interval(parse(text, IntervalUnitName::Second).map_err(to_datafusion_error)?)
         }
         Some(step) => match step.cast_to(&DataType::Interval(IntervalUnit::MonthDayNano))? {
             ScalarValue::IntervalMonthDayNano(Some(by)) => Step::Interval(by),
@@ -141,7 +141,7 @@ pub fn series_range(values: &[ScalarValue]) -> DfResult<Option<SeriesRange>> {
 /// Converts an argument to the integer representation of a series of type `ty`.
 fn number_of(value: &ScalarValue, ty: &DataType) -> DfResult<i64> {
     if let Some((text, ty)) = value.try_as_str().flatten().zip(column_type_of(ty)) {
-        return match model::text::read(text, ty).map_err(wrap)? {
+        return match model::text::read(text, ty).map_err(to_datafusion_error)? {
             Value::Integer(number) | Value::Timestamp(number) | Value::TimestampTz(number) => Ok(number),
             _ => Err(invalid_series_arguments()),
         };

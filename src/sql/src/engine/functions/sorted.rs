@@ -27,7 +27,7 @@ pub fn sorted_list(entries: Expr, order: &[SortExpr]) -> Expr {
 }
 
 /// Builds an expression that joins the sorted list into one string, skipping NULLs.
-pub fn sorted_text(entries: Expr, order: &[SortExpr], delimiter: Expr) -> Expr {
+pub fn sorted_string_agg(entries: Expr, order: &[SortExpr], delimiter: Expr) -> Expr {
     call(TEXT.clone(), vec![entries, lit(encode_order(order)), delimiter])
 }
 

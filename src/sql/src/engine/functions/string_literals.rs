@@ -1,7 +1,7 @@
 //! String literals as operands of other types: `1 + '2'`, `is_open = 't'`. As in PostgreSQL, the literal is parsed as a
 //! value of the other operand's type.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::convert::convert_to;
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::error::Result as DfResult;
@@ -45,7 +45,8 @@ fn literal_for(text: &str, other: &DataType, op: &BinaryOperator) -> DfResult<Op
         DataType::Float32 | DataType::Float64 => Some(convert_to(lit(text), ColumnType::Double)),
         DataType::Decimal128(..) => {
             let ty = ColumnType::Decimal { precision: 38, scale: 0 };
-            let Decimal { unscaled, scale } = text.trim().parse().map_err(|_| wrap(invalid_input(text, ty)))?;
+            let Decimal { unscaled, scale } =
+                text.trim().parse().map_err(|_| to_datafusion_error(invalid_input(text, ty)))?;
             let digits = unscaled.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1);
             Some(lit(ScalarValue::Decimal128(Some(unscaled), digits.max(scale).max(1), scale as i8)))
         }

@@ -4,7 +4,7 @@
 //! Floats are summed by `float_aggregates`, intervals are averaged by `interval_average`, and other types are left to
 //! DataFusion. A partial state is the sum and the count, or for DISTINCT the list of values.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::quotient;
 use crate::engine::functions::interval_average::{self, INTERVAL};
 use crate::engine::functions::{float_aggregates, out_of_range, wrong_types};
@@ -200,7 +200,10 @@ impl AggregateUDFImpl for ExactAggregate {
         }
         if self.averages_intervals(args.expr_fields) {
             return match args.is_distinct {
-                true => Err(wrap(Error::new(Code::Unsupported, "avg of DISTINCT intervals is not supported"))),
+                true => Err(to_datafusion_error(Error::new(
+                    Code::Unsupported,
+                    "avg of DISTINCT intervals is not supported",
+                ))),
                 false => Ok(Box::new(interval_average::IntervalAverage::default())),
             };
         }

@@ -71,7 +71,11 @@ pub fn date_part(args: Vec<Expr>) -> Expr {
 }
 
 /// Plans a binary operator on dates, times and intervals.
-pub fn plan(mut expr: RawBinaryExpr, left: &DataType, right: &DataType) -> DfResult<PlannerResult<RawBinaryExpr>> {
+pub fn plan_binary_operator(
+    mut expr: RawBinaryExpr,
+    left: &DataType,
+    right: &DataType,
+) -> DfResult<PlannerResult<RawBinaryExpr>> {
     use BinaryOperator as B;
     let is_timestamp = |ty: &DataType| matches!(ty, DataType::Timestamp(..));
     let is_date = |ty: &DataType| matches!(ty, DataType::Date32 | DataType::Date64);

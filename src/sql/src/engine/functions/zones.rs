@@ -8,7 +8,7 @@
 //!
 //! A local time that is repeated or skipped at a clock change uses the smaller of the two offsets, as in PostgreSQL.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{Function, nullable, out_of_range, wrong_types, wrong_value};
 use chrono::{DateTime, Offset};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array};
@@ -167,7 +167,7 @@ impl Zone {
         }
         ::zones::find(name).map(Zone::Named).ok_or_else(|| {
             let error = Error::new(Code::ValueOutOfRange, format!("time zone \"{name}\" is not known"));
-            wrap(error.with_hint("write it as 'Europe/Berlin', 'UTC', or as INTERVAL '2 hours'"))
+            to_datafusion_error(error.with_hint("write it as 'Europe/Berlin', 'UTC', or as INTERVAL '2 hours'"))
         })
     }
 

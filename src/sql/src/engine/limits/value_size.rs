@@ -4,7 +4,7 @@
 //! larger: a short statement can request terabytes. So a function call whose results would be too large fails before
 //! allocating them, and rows are copied a few megabytes at a time.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::limits::function_memory;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
 use datafusion::arrow::compute::concat;
@@ -125,7 +125,7 @@ pub fn check_allocation(bytes: usize) -> DfResult<()> {
     }
     let (max, how) = if bytes > each { (each, "at once") } else { (PLANNED_BYTES_MAX, "together") };
     let message = format!("the results of functions take more than {} MiB {how}", max >> 20);
-    Err(wrap(Error::new(Code::LimitExceeded, message).with_hint("select shorter values or fewer rows")))
+    Err(to_datafusion_error(Error::new(Code::LimitExceeded, message).with_hint("select shorter values or fewer rows")))
 }
 
 /// Whether values of a type may be long.
@@ -159,7 +159,7 @@ fn growth_of(function: &str) -> Growth {
 }
 
 /// Rejects a call of a function that returns strings or lists, if its results may be too large.
-pub fn check(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
+pub fn check_function_result(function: &str, args: &ScalarFunctionArgs) -> DfResult<()> {
     let result_type = args.return_field.data_type();
     let growth = growth_of(function);
     if matches!(growth, Growth::None) || !may_be_large(result_type) {
@@ -197,11 +197,11 @@ fn rows_per_call(args: &ScalarFunctionArgs) -> DfResult<usize> {
 }
 
 /// Rejects a query with too many columns.
-pub fn check_columns(plan: &LogicalPlan) -> DfResult<()> {
+pub fn check_column_count(plan: &LogicalPlan) -> DfResult<()> {
     plan.apply_deep(&mut |node| match node {
         LogicalPlan::Projection(projection) if projection.expr.len() > COLUMNS_MAX => {
             let message = format!("a query has more than {COLUMNS_MAX} columns");
-            Err(wrap(
+            Err(to_datafusion_error(
                 Error::new(Code::LimitExceeded, message).with_hint("select fewer columns, or combine them into arrays"),
             ))
         }
@@ -259,19 +259,21 @@ pub fn text_bytes(batch: &RecordBatch) -> usize {
 /// Returns how many leading rows of a batch fit in `COPIED_BYTES` when each gets its own copy of shared strings.
 ///
 /// Errors: `LimitExceeded` if the first row alone is too large.
-pub fn rows_to_copy(batch: &RecordBatch) -> DfResult<usize> {
-    let rows = split_lengths(batch, 0).first().copied().unwrap_or(0);
+pub fn rows_within_copy_limit(batch: &RecordBatch) -> DfResult<usize> {
+    let rows = sub_batch_row_counts(batch, 0).first().copied().unwrap_or(0);
     let row_bytes = if rows == 1 { text_bytes(&batch.slice(0, 1)) } else { 0 };
     if row_bytes > BYTES_MAX {
         let message = format!("a row has more than {} MiB", BYTES_MAX >> 20);
-        return Err(wrap(Error::new(Code::LimitExceeded, message).with_hint("select fewer columns or shorter values")));
+        return Err(to_datafusion_error(
+            Error::new(Code::LimitExceeded, message).with_hint("select fewer columns or shorter values"),
+        ));
     }
     Ok(rows)
 }
 
 /// Splits a batch into runs of rows that fit in `COPIED_BYTES`, and returns their lengths. Each row counts `more` extra
 /// bytes.
-pub fn split_lengths(batch: &RecordBatch, more: usize) -> Vec<usize> {
+pub fn sub_batch_row_counts(batch: &RecordBatch, more: usize) -> Vec<usize> {
     let rows = batch.num_rows();
     if text_bytes(batch).saturating_add(more.saturating_mul(rows)) <= COPIED_BYTES {
         return vec![rows];
@@ -375,7 +377,7 @@ impl SizeLimitedFunction {
 
     /// Calls the function, on a few rows at a time if constants are copied for each row.
     fn call_in_parts(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        check(self.name(), &args)?;
+        check_function_result(self.name(), &args)?;
         let (rows, at_once) = (args.number_rows, rows_per_call(&args)?);
         let is_by_row = args.args.iter().any(|arg| matches!(arg, ColumnarValue::Array(_)));
         if at_once >= rows || !is_by_row {
@@ -504,10 +506,10 @@ mod tests {
     fn a_literal_is_counted_once_per_row() {
         let call = |bytes, result_type| called(vec![literal(bytes)], result_type, 1 << 10);
         let max = BYTES_MAX >> 10;
-        assert!(check("upper", &call(max, DataType::Utf8View)).is_ok());
-        assert!(check("upper", &call(max + 1, DataType::Utf8View)).is_err());
-        assert!(check("length", &call(max + 1, DataType::Int64)).is_ok());
-        assert!(check("left", &call(max + 1, DataType::Utf8View)).is_ok());
+        assert!(check_function_result("upper", &call(max, DataType::Utf8View)).is_ok());
+        assert!(check_function_result("upper", &call(max + 1, DataType::Utf8View)).is_err());
+        assert!(check_function_result("length", &call(max + 1, DataType::Int64)).is_ok());
+        assert!(check_function_result("left", &call(max + 1, DataType::Utf8View)).is_ok());
     }
 
     #[test]
@@ -516,14 +518,14 @@ mod tests {
         let joined = |bytes| {
             called(vec![ColumnarValue::Array(Arc::new(numbers.clone())), literal(bytes)], DataType::Utf8View, 1)
         };
-        assert!(check("array_to_string", &joined(1 << 17)).is_ok());
-        assert!(check("array_to_string", &joined(1 << 18)).is_err());
-        assert!(check("array_append", &joined(1 << 18)).is_ok());
+        assert!(check_function_result("array_to_string", &joined(1 << 17)).is_ok());
+        assert!(check_function_result("array_to_string", &joined(1 << 18)).is_err());
+        assert!(check_function_result("array_append", &joined(1 << 18)).is_ok());
         // Splitting a string into a list multiplies its size too.
         let list = DataType::List(Arc::new(Field::new("item", DataType::Utf8View, true)));
         let apart = |bytes| called(vec![literal(bytes)], list.clone(), 1);
-        assert!(check("string_to_array", &apart(BYTES_MAX / 32)).is_ok());
-        assert!(check("string_to_array", &apart(BYTES_MAX / 8)).is_err());
+        assert!(check_function_result("string_to_array", &apart(BYTES_MAX / 32)).is_ok());
+        assert!(check_function_result("string_to_array", &apart(BYTES_MAX / 8)).is_err());
     }
 
     #[test]
@@ -547,14 +549,14 @@ mod tests {
             let texts = Arc::new(shared.finish()) as Arc<StringViewArray>;
             RecordBatch::try_from_iter([("a", numbers), ("b", texts as ArrayRef)]).unwrap()
         };
-        assert_eq!(rows_to_copy(&batch("short")).unwrap(), 100);
-        assert_eq!(rows_to_copy(&batch(&"x".repeat(COPIED_BYTES / 10))).unwrap(), 10);
-        assert_eq!(rows_to_copy(&batch(&"x".repeat(COPIED_BYTES * 2))).unwrap(), 1);
+        assert_eq!(rows_within_copy_limit(&batch("short")).unwrap(), 100);
+        assert_eq!(rows_within_copy_limit(&batch(&"x".repeat(COPIED_BYTES / 10))).unwrap(), 10);
+        assert_eq!(rows_within_copy_limit(&batch(&"x".repeat(COPIED_BYTES * 2))).unwrap(), 1);
         let long = "x".repeat(COPIED_BYTES);
         let texts = Arc::new(StringViewArray::from(vec![long.as_str(), "", &long, "a", "b"])) as ArrayRef;
         let batch = RecordBatch::try_from_iter([("b", texts)]).unwrap();
-        assert_eq!(rows_to_copy(&batch).unwrap(), 2);
-        assert_eq!(rows_to_copy(&batch.slice(2, 3)).unwrap(), 1);
-        assert_eq!(rows_to_copy(&batch.slice(3, 2)).unwrap(), 2);
+        assert_eq!(rows_within_copy_limit(&batch).unwrap(), 2);
+        assert_eq!(rows_within_copy_limit(&batch.slice(2, 3)).unwrap(), 1);
+        assert_eq!(rows_within_copy_limit(&batch.slice(3, 2)).unwrap(), 2);
     }
 }

@@ -31,7 +31,7 @@ pub fn find(plan: &LogicalPlan) -> DfResult<Vec<Subquery>> {
 }
 
 /// Replaces subqueries with their values.
-pub fn replace(plan: LogicalPlan, values: &[(Subquery, ScalarValue)]) -> DfResult<LogicalPlan> {
+pub fn replace_with_values(plan: LogicalPlan, values: &[(Subquery, ScalarValue)]) -> DfResult<LogicalPlan> {
     let replaced = plan.transform_up_deep(&mut |node| {
         let names = NamePreserver::new(&node);
         let node = node.map_exprs(&mut |expr| {

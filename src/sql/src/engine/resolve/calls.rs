@@ -15,17 +15,17 @@
 //! A long argument that the function reads several times is passed too. Copies would grow exponentially with the depth
 //! of nested calls.
 
-use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::functions::markers::{ARGUMENT_FUNCTION, WITH_ARGUMENTS_FUNCTION};
 use crate::engine::limits::depth;
-use crate::engine::plan::workarounds::outer_columns::CALL_PREFIX;
+use crate::engine::plan::workarounds::outer_columns::UDF_RESULT_COLUMN_PREFIX;
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::from::{apply_alias, planned_name};
+use crate::engine::resolve::from::{apply_alias, planner_table_name};
 use crate::engine::resolve::order::sort_columns_of;
-use crate::engine::resolve::outputs::Naming;
+use crate::engine::resolve::outputs::OutputNaming;
 use crate::engine::resolve::scope::{QueryLevel, Relation, Scope};
 use crate::engine::rewrite::text;
 use crate::syntax::call::{
-    ExprContents, FunctionCall, builtin, expression_of, parameter_position, substitute_parameters,
+    ExprRewriteHazards, FunctionCall, builtin_call, expression_of, parameter_position, substitute_parameters,
 };
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, derived, quoted, select};
@@ -48,14 +48,14 @@ impl Resolver<'_> {
         let names = ArgumentNames::of(&mut arguments)?;
         let column = column_name(&name, &arguments);
         let mut value = self.in_function(&name, &names, |resolver| resolver.value_of(body, &column))?;
-        let own = ExprContents::of(&value, self.is_aggregate);
+        let own = ExprRewriteHazards::of(&value, self.is_aggregate);
         if own.has_subquery {
             self.tables_to_rename.extend(names.qualifiers);
         }
         let aggregated = aggregated_parameters(&value, self.is_aggregate)?;
         let mut passed = Vec::new();
         for (at, argument) in arguments.iter_mut().enumerate() {
-            let contents = ExprContents::of(argument, self.is_aggregate);
+            let contents = ExprRewriteHazards::of(argument, self.is_aggregate);
             let is_aggregated_column = aggregated.contains(&at) && ArgumentNames::of(argument)?.reads_outer_column();
             // An aggregate makes the caller's query a grouped one, even if the function does not use the argument.
             let must_stay = contents.is_volatile || contents.returns_rows || contents.reads_other_rows;
@@ -65,21 +65,21 @@ impl Resolver<'_> {
             let is_too_long = can_be_passed && copies * count_parts(argument, &|_| true)? > COPIED_PARTS_MAX;
             if must_stay || is_aggregated_column || is_too_long {
                 let id = text(&format!("{}.{}", self.function_depth + 1, at + 1));
-                let reference = builtin(ARGUMENT, [null_like(argument), id.clone()]);
+                let reference = builtin_call(ARGUMENT_FUNCTION, [null_like(argument), id.clone()]);
                 passed.extend([id, std::mem::replace(argument, reference)]);
             }
         }
         self.substitute_arguments(&mut value, &arguments)?;
         Ok(match passed.is_empty() && !(own.has_subquery && own.is_volatile) {
             true => Expr::Nested(Box::new(value)),
-            false => builtin(WITH_ARGUMENTS, std::iter::once(value).chain(passed)),
+            false => builtin_call(WITH_ARGUMENTS_FUNCTION, std::iter::once(value).chain(passed)),
         })
     }
 
     /// Resolves a call in FROM, which becomes a derived table. Returns None for any other table factor.
     pub fn resolve_call_in_from(&mut self, factor: &mut TableFactor, before: &mut Vec<Scope>) -> Result<Option<Scope>> {
         let TableFactor::Function { name, args, alias: table_alias, .. } = factor else { return Ok(None) };
-        let Some(FunctionCall { name, mut body, mut arguments }) = FunctionCall::take(name, args) else {
+        let Some(FunctionCall { name, mut body, mut arguments }) = FunctionCall::extract(name, args) else {
             return Ok(None);
         };
         let table_alias: Option<TableAlias> = table_alias.take();
@@ -92,7 +92,8 @@ impl Resolver<'_> {
         let beside: Vec<&Relation> = before.iter().flat_map(|scope| &scope.relations).collect();
         let is_lateral = beside.iter().any(|relation| names.qualifiers.contains(&relation.planned));
         names.tables.extend(beside.iter().map(|relation| relation.planned.clone()));
-        let outputs = self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, Naming::Original))?;
+        let outputs =
+            self.in_function(&name, &names, |resolver| resolver.subquery(&mut body, OutputNaming::Original))?;
         self.tables_to_rename.extend(names.qualifiers);
         self.substitute_arguments(&mut body, &arguments)?;
         let shown = table_alias.as_ref().map_or(name, |alias| fold_case(&alias.name).text);
@@ -105,7 +106,7 @@ impl Resolver<'_> {
 
     /// Turns a volatile argument of a function in FROM into a scalar subquery, so that all its copies share one value.
     fn compute_once(&mut self, argument: &mut Expr, function: &str) -> Result<()> {
-        let contents = ExprContents::of(argument, self.is_aggregate);
+        let contents = ExprRewriteHazards::of(argument, self.is_aggregate);
         if !contents.is_volatile && !contents.returns_rows {
             return Ok(());
         }
@@ -143,14 +144,14 @@ impl Resolver<'_> {
     /// Resolves a function's query to an expression. It stays a subquery unless it is one expression with one value.
     fn value_of(&mut self, mut body: Box<Query>, column: &str) -> Result<Expr> {
         let has_one_value = |expr: &&Expr| {
-            let contents = ExprContents::of(expr, self.is_aggregate);
+            let contents = ExprRewriteHazards::of(expr, self.is_aggregate);
             !contents.returns_rows && !contents.reads_other_rows
         };
         if let Some(mut value) = expression_of(&body).filter(has_one_value).cloned() {
             self.resolve_exprs(&mut value)?;
             return Ok(value);
         }
-        self.subquery(&mut body, Naming::Fixed(column))?;
+        self.subquery(&mut body, OutputNaming::Fixed(column))?;
         Ok(Expr::Subquery(body))
     }
 
@@ -198,7 +199,7 @@ impl walk::RewritingVisitor for ArgumentNames {
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        self.tables.extend(planned_name(factor));
+        self.tables.extend(planner_table_name(factor));
         if let TableFactor::Table { name, .. } = factor {
             self.tables.extend(name.0.last().and_then(|part| part.as_ident()).map(|name| fold_case(name).text));
         }
@@ -270,7 +271,7 @@ fn column_name(function: &str, arguments: &[Expr]) -> String {
     let mut hasher = DefaultHasher::new();
     function.hash(&mut hasher);
     arguments.iter().for_each(|argument| argument.to_string().hash(&mut hasher));
-    format!("{CALL_PREFIX}{:x}", hasher.finish())
+    format!("{UDF_RESULT_COLUMN_PREFIX}{:x}", hasher.finish())
 }
 
 /// Returns a NULL of an argument's type. The SQL front end casts every argument except a decimal, whose digits are

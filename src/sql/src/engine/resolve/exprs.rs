@@ -1,14 +1,14 @@
 //! Resolves the names in expressions and in their subqueries.
 
 use crate::engine::resolve::Resolver;
-use crate::engine::resolve::from::row_marker_of;
+use crate::engine::resolve::from::row_present_column_of;
 use crate::engine::resolve::order::inherit_order;
-use crate::engine::resolve::outputs::{Naming, empty_values};
+use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::{QueryLevel, ambiguous_column_error, with_name_hint};
 use crate::engine::resolve::select::strip_parentheses;
 use crate::engine::rewrite::text;
 use crate::functions;
-use crate::syntax::PUBLIC;
+use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::call::FunctionCall;
 use crate::syntax::fold_case;
 use crate::syntax::parts::query;
@@ -41,7 +41,7 @@ impl Resolver<'_> {
             return Ok(expr);
         }
         if name == "current_schema" {
-            return Ok(text(PUBLIC));
+            return Ok(text(PUBLIC_SCHEMA));
         }
         let error = Error::new(Code::NoSuchColumn, format!("column \"{name}\" does not exist"));
         let columns = self.levels.iter().flat_map(|level| &level.scopes).flat_map(|scope| &scope.columns);
@@ -51,7 +51,9 @@ impl Resolver<'_> {
     fn qualified_column(&mut self, parts: &[Ident]) -> Result<Expr> {
         let (table, name) = match parts {
             [table, name] => (fold_case(table).text, fold_case(name).text),
-            [schema, table, name] if fold_case(schema).text == PUBLIC => (fold_case(table).text, fold_case(name).text),
+            [schema, table, name] if fold_case(schema).text == PUBLIC_SCHEMA => {
+                (fold_case(table).text, fold_case(name).text)
+            }
             _ => {
                 let name = parts.iter().map(ToString::to_string).collect::<Vec<_>>().join(".");
                 return Err(Error::new(Code::NoSuchColumn, format!("column {name} does not exist")));
@@ -71,11 +73,11 @@ impl Resolver<'_> {
     fn output_named(&mut self, name: &str) -> Result<Option<Expr>> {
         let Some(level) = self.levels.last().filter(|level| level.outputs_visible) else { return Ok(None) };
         let Some(at) = level.output(name)? else { return Ok(None) };
-        self.copy_of_output(at).map(Some)
+        self.clone_output_expr(at).map(Some)
     }
 
     /// Returns a copy of the expression of a result column.
-    pub fn copy_of_output(&mut self, at: usize) -> Result<Expr> {
+    pub fn clone_output_expr(&mut self, at: usize) -> Result<Expr> {
         let output = self.levels.last().and_then(|level| level.outputs.get(at));
         let output = output.ok_or_else(|| Error::internal("a result column is missing"))?;
         self.copies.take(&output.expr, 1)?;
@@ -119,7 +121,7 @@ impl Resolver<'_> {
             let mut relations = self.levels[at].scopes.iter_mut().flat_map(|scope| &mut scope.relations);
             if let Some(relation) = relations.find(|relation| relation.name.as_deref() == Some(name)) {
                 relation.is_counted = true;
-                let row = row_marker_of(&relation.planned);
+                let row = row_present_column_of(&relation.planned);
                 return self.note_outer_reference(at, row);
             }
         }
@@ -165,7 +167,7 @@ impl walk::RewritingVisitor for NameVisitor<'_, '_> {
     fn enter_query(&mut self, inner: &mut Query) -> Result<()> {
         let mut inner = std::mem::replace(inner, query(SetExpr::Values(empty_values())));
         let naming = self.scalar.take();
-        self.resolver.subquery(&mut inner, naming.as_deref().map_or(Naming::Original, Naming::Fixed))?;
+        self.resolver.subquery(&mut inner, naming.as_deref().map_or(OutputNaming::Original, OutputNaming::Fixed))?;
         self.resolved.push(inner);
         Ok(())
     }

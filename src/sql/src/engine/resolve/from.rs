@@ -4,10 +4,10 @@ use crate::cluster::HIDDEN_COLUMNS_SCHEMA;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::labels::value_column;
 use crate::engine::resolve::order::sort_columns_of;
-use crate::engine::resolve::outputs::{Naming, Output};
+use crate::engine::resolve::outputs::{Output, OutputNaming};
 use crate::engine::resolve::scope::{Column, QueryLevel, Relation, Scope, unused_name, with_name_hint};
 use crate::engine::rewrite::{binary, boolean, call};
-use crate::syntax::PUBLIC;
+use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::balance::balance;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, column, derived, quoted, select, without_joins};
@@ -19,7 +19,7 @@ use sqlparser::ast::{
 use std::sync::Arc;
 
 /// The marker column that shows whether a relation contributed a row to a join.
-pub const ROW_MARKER: &str = "__row";
+pub const ROW_PRESENT_COLUMN: &str = "__row";
 
 /// The side of a join that supplies a common column, or whose columns are output.
 #[derive(Clone, Copy, PartialEq)]
@@ -88,7 +88,7 @@ impl Resolver<'_> {
             | TableFactor::Function { name, alias: table_alias, args, .. } => {
                 let function = name.0.last().and_then(ObjectNamePart::as_ident).map(|name| fold_case(name).text);
                 if let Some(name) = function.as_deref().filter(|name| self.schema.routine(name).is_none()) {
-                    crate::functions::check(name)?;
+                    crate::functions::check_supported(name)?;
                 }
                 for argument in args {
                     if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument {
@@ -104,7 +104,7 @@ impl Resolver<'_> {
             TableFactor::Derived { lateral, subquery, alias: table_alias, .. } => {
                 let outputs = match lateral {
                     true => {
-                        self.with_lateral_scope(before, |resolver| resolver.subquery(subquery, Naming::Original))?
+                        self.with_lateral_scope(before, |resolver| resolver.subquery(subquery, OutputNaming::Original))?
                     }
                     false => self.derived(subquery, before)?,
                 };
@@ -120,8 +120,9 @@ impl Resolver<'_> {
                 let columns = level.scopes.iter().flat_map(|scope| &scope.columns).cloned().collect::<Vec<_>>();
                 let name = fold_case(&table_alias.name).text;
                 let planned = self.unique_table_name(&name, before);
-                let outputs = Naming::Original.apply(&columns, &level, |_| false);
-                let items = columns.into_iter().zip(&outputs).map(|(column, output)| level.item(column.expr, output));
+                let outputs = OutputNaming::Original.apply(&columns, &level, |_| false);
+                let items =
+                    columns.into_iter().zip(&outputs).map(|(column, output)| level.select_item(column.expr, output));
                 let query = select(items.collect(), vec![table_with_joins.as_ref().clone()], None);
                 let relation = Relation::new(Some(name), planned, apply_alias(Some(table_alias), outputs)?);
                 *factor = derived(query, alias(&relation.planned), false);
@@ -147,7 +148,7 @@ impl Resolver<'_> {
         let known = self.hidden.len();
         let beside = before.iter().flat_map(|scope| &scope.relations);
         self.hidden.extend(beside.map(|relation| relation.planned.clone()));
-        let outputs = self.subquery(query, Naming::Original);
+        let outputs = self.subquery(query, OutputNaming::Original);
         self.hidden.truncate(known);
         outputs
     }
@@ -204,10 +205,10 @@ impl Resolver<'_> {
     /// Returns the columns of a stored table or of a view.
     fn columns_of(&self, schema: Option<&str>, name: &str) -> Result<(Vec<String>, Option<Arc<Table>>)> {
         let is_whole = schema == Some(HIDDEN_COLUMNS_SCHEMA);
-        if let Some(columns) = self.schema.system_columns(schema.unwrap_or(PUBLIC), name) {
+        if let Some(columns) = self.schema.system_columns(schema.unwrap_or(PUBLIC_SCHEMA), name) {
             return Ok((columns.iter().map(|(name, _)| (*name).to_owned()).collect(), None));
         }
-        if schema.is_some_and(|schema| schema != PUBLIC) && !is_whole {
+        if schema.is_some_and(|schema| schema != PUBLIC_SCHEMA) && !is_whole {
             return Err(self.no_such_table(name, schema));
         }
         if let Some(table) = self.schema.table(name) {
@@ -388,7 +389,7 @@ fn merge_lateral_joins(from: &mut Vec<TableWithJoins>) {
 }
 
 /// Adds a marker column to each relation in `count(a.*)`. It is NULL only where an outer join found no row.
-pub fn add_row_markers(from: &mut [TableWithJoins], scope: &Scope) {
+pub fn add_outer_join_match_columns(from: &mut [TableWithJoins], scope: &Scope) {
     for relation in scope.relations.iter().filter(|relation| relation.is_counted) {
         from.iter_mut().any(|tables| add_row_marker(tables, relation));
     }
@@ -400,7 +401,7 @@ fn add_row_marker(tables: &mut TableWithJoins, relation: &Relation) -> bool {
         if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
             return add_row_marker(table_with_joins, relation);
         }
-        let is_meant = planned_name(factor).is_some_and(|name| name == relation.planned);
+        let is_meant = planner_table_name(factor).is_some_and(|name| name == relation.planned);
         if is_meant {
             let columns = relation.columns.iter().map(|column| &column.expr);
             let mut items: Vec<SelectItem> = columns.cloned().map(SelectItem::UnnamedExpr).collect();
@@ -409,7 +410,7 @@ fn add_row_marker(tables: &mut TableWithJoins, relation: &Relation) -> bool {
                     items.push(sort);
                 }
             }
-            let row = SelectItem::ExprWithAlias { expr: boolean(true), alias: quoted(ROW_MARKER) };
+            let row = SelectItem::ExprWithAlias { expr: boolean(true), alias: quoted(ROW_PRESENT_COLUMN) };
             let is_lateral = matches!(factor, TableFactor::Derived { lateral: true, .. });
             let placeholder = derived(select(Vec::new(), Vec::new(), None), alias(&relation.planned), is_lateral);
             let mut inner = std::mem::replace(factor, placeholder);
@@ -425,7 +426,7 @@ fn add_row_marker(tables: &mut TableWithJoins, relation: &Relation) -> bool {
 }
 
 /// Returns the planner's name of a table in FROM.
-pub fn planned_name(factor: &TableFactor) -> Option<String> {
+pub fn planner_table_name(factor: &TableFactor) -> Option<String> {
     let name = match factor {
         TableFactor::Table { alias: Some(alias), .. }
         | TableFactor::Derived { alias: Some(alias), .. }
@@ -438,6 +439,6 @@ pub fn planned_name(factor: &TableFactor) -> Option<String> {
 }
 
 /// Returns a reference to the internal column that shows whether a relation contributed a row to a join.
-pub fn row_marker_of(relation: &str) -> Expr {
-    column(relation, ROW_MARKER)
+pub fn row_present_column_of(relation: &str) -> Expr {
+    column(relation, ROW_PRESENT_COLUMN)
 }

@@ -4,7 +4,7 @@
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::scope::{QueryLevel, Relation};
 use crate::engine::resolve::select::{ordinal, strip_parentheses};
-use crate::engine::rewrite::{call, one, text};
+use crate::engine::rewrite::{call, literal_one, text};
 use crate::syntax::fold_case;
 use crate::syntax::parts::column;
 use generics::walk;
@@ -68,7 +68,7 @@ impl Resolver<'_> {
         };
         if let Some(at) = position {
             self.disambiguate_key(at, has_sets);
-            *key = self.copy_of_output(at)?;
+            *key = self.clone_output_expr(at)?;
             return Ok(());
         }
         self.resolve_exprs(key)?;
@@ -76,7 +76,7 @@ impl Resolver<'_> {
         let outputs = self.levels.last().map_or(&[][..], |level| &level.outputs);
         if let Some(at) = outputs.iter().position(|output| has_sets && as_written(&output.expr) == key) {
             self.disambiguate_key(at, has_sets);
-            *key = self.copy_of_output(at)?;
+            *key = self.clone_output_expr(at)?;
         }
         Ok(())
     }
@@ -90,7 +90,7 @@ impl Resolver<'_> {
             expr = call("as_written", vec![expr, text("()")]);
         }
         while has_sets && level.keys.iter().any(|key| level.outputs[*key].expr == expr) {
-            expr = call(DISTINGUISHER, vec![expr, one()]);
+            expr = call(DISTINGUISHER, vec![expr, literal_one()]);
         }
         level.outputs[at].expr = expr;
         level.keys.push(at);
@@ -138,7 +138,7 @@ pub fn ensure_single_group(select: &mut Select, level: &QueryLevel, is_aggregate
         return;
     }
     select.having = select.having.take().map(|having| {
-        let is_counted = Expr::IsNotNull(Box::new(call("count", vec![one()])));
+        let is_counted = Expr::IsNotNull(Box::new(call("count", vec![literal_one()])));
         let left = Box::new(Expr::Nested(Box::new(having)));
         Expr::BinaryOp { left, op: BinaryOperator::And, right: Box::new(is_counted) }
     });

@@ -1,6 +1,6 @@
 //! Default names of result columns without an alias, as in PostgreSQL.
 
-use crate::syntax::UNNAMED;
+use crate::syntax::UNNAMED_COLUMN;
 use crate::syntax::fold_case;
 use crate::syntax::types::column_type;
 use model::ColumnType;
@@ -8,7 +8,7 @@ use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, ObjectNamePart, SelectIte
 
 /// Returns the default column name for an expression of a select list.
 pub fn label(expr: &Expr) -> String {
-    derive_name(expr).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
+    derive_name(expr).map_or_else(|| UNNAMED_COLUMN.to_owned(), |(name, _)| name)
 }
 
 /// The strength of a name. A weak name, that of a type or of a CASE, is replaced by a strong one from inside.

@@ -36,11 +36,11 @@ mod windows;
 mod with;
 
 use crate::cluster::Schema;
-use crate::engine::rewrite::CopyBudget;
+use crate::engine::rewrite::ExprCopyBudget;
 use crate::syntax::parts::quoted;
 use model::{Code, Error, Result};
-use outputs::Naming;
 pub use outputs::Output;
+use outputs::OutputNaming;
 use scope::{Column, QueryLevel, Scope};
 use sqlparser::ast::{Expr, OrderBy, OrderByKind, Query, SetExpr};
 use std::collections::BTreeSet;
@@ -62,9 +62,9 @@ pub fn resolve(query: &mut Query, schema: &dyn Schema, is_aggregate: &dyn Fn(&st
         once_count: 0,
         function_depth: 0,
         tables_to_rename: BTreeSet::new(),
-        copies: CopyBudget::new(),
+        copies: ExprCopyBudget::new(),
     };
-    let outputs = resolver.subquery(query, Naming::Original)?;
+    let outputs = resolver.subquery(query, OutputNaming::Original)?;
     rename::rename_tables(query, &resolver.tables_to_rename)?;
     Ok(outputs)
 }
@@ -90,19 +90,19 @@ struct Resolver<'a> {
     function_depth: usize,
     /// The internal names of the tables that must be renamed, because the planner would mistake them for columns.
     tables_to_rename: BTreeSet<String>,
-    copies: CopyBudget,
+    copies: ExprCopyBudget,
 }
 
 impl Resolver<'_> {
     /// Resolves a subquery, as opposed to an operand of the enclosing set operation.
-    fn subquery(&mut self, query: &mut Query, naming: Naming<'_>) -> Result<Vec<Output>> {
+    fn subquery(&mut self, query: &mut Query, naming: OutputNaming<'_>) -> Result<Vec<Output>> {
         let operands = std::mem::take(&mut self.operands);
         let outputs = self.query(query, naming);
         self.operands = operands;
         outputs
     }
 
-    fn query(&mut self, query: &mut Query, naming: Naming<'_>) -> Result<Vec<Output>> {
+    fn query(&mut self, query: &mut Query, naming: OutputNaming<'_>) -> Result<Vec<Output>> {
         let known = self.ctes.len();
         if let Some(with) = &mut query.with {
             self.define_ctes(with)?;
@@ -126,14 +126,14 @@ impl Resolver<'_> {
         Ok(outputs)
     }
 
-    fn body(&mut self, body: &mut SetExpr, naming: Naming<'_>) -> Result<Vec<Output>> {
+    fn body(&mut self, body: &mut SetExpr, naming: OutputNaming<'_>) -> Result<Vec<Output>> {
         match body {
             SetExpr::Select(select) => self.select(select, None, naming),
             SetExpr::Query(query) => self.query(query, naming),
             SetExpr::SetOperation { left, right, .. } => {
                 let outputs = self.body(left, naming)?;
                 self.operands += 1;
-                self.body(right, Naming::Operand(self.operands))?;
+                self.body(right, OutputNaming::Operand(self.operands))?;
                 Ok(outputs)
             }
             SetExpr::Values(values) => {

@@ -8,7 +8,7 @@
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::outputs::Output;
 use crate::engine::resolve::scope::{QueryLevel, Relation};
-use crate::syntax::call::ExprContents;
+use crate::syntax::call::ExprRewriteHazards;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{self, alias, column, derived, quoted, without_joins};
 use sqlparser::ast::{
@@ -66,7 +66,7 @@ impl Resolver<'_> {
     pub fn sort_returned_rows(&self, query: &mut Query, outputs: &[Output]) {
         let (SetExpr::Select(select), Some(_)) = (&*query.body, &query.order_by) else { return };
         let returns_rows = |item: &SelectItem| match item {
-            SelectItem::ExprWithAlias { expr, .. } => ExprContents::of(expr, self.is_aggregate).returns_rows,
+            SelectItem::ExprWithAlias { expr, .. } => ExprRewriteHazards::of(expr, self.is_aggregate).returns_rows,
             _ => false,
         };
         if select.distinct.is_some() || !select.projection.iter().any(returns_rows) {

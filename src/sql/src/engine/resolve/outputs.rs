@@ -23,7 +23,7 @@ impl Output {
 
 /// The way to choose the planner's names for the columns of a query.
 #[derive(Clone, Copy, Debug)]
-pub enum Naming<'n> {
+pub enum OutputNaming<'n> {
     /// The user's names, made unique where necessary.
     Original,
     /// Names that no other operand of a set operation has, because the planner joins the operands by name.
@@ -32,18 +32,19 @@ pub enum Naming<'n> {
     Fixed(&'n str),
 }
 
-impl Naming<'_> {
+impl OutputNaming<'_> {
     /// Chooses unique planner names for the output columns of a query. A name for which `is_taken` holds is given only
     /// to the input column that already has it.
     pub fn apply(self, columns: &[Column], from: &QueryLevel, is_taken: impl Fn(&str) -> bool) -> Vec<Output> {
         let mut outputs: Vec<Output> = Vec::with_capacity(columns.len());
         let (mut planned, mut numbers) = (HashSet::new(), HashMap::new());
         for column in columns {
-            let is_plain = matches!(self, Naming::Original) && from.inner_name(&column.expr) == Some(&column.name);
+            let is_plain =
+                matches!(self, OutputNaming::Original) && from.inner_name(&column.expr) == Some(&column.name);
             let wanted = match self {
-                Naming::Original => column.name.clone(),
-                Naming::Operand(number) => format!("__{number}_{}", column.name),
-                Naming::Fixed(name) => name.to_owned(),
+                OutputNaming::Original => column.name.clone(),
+                OutputNaming::Operand(number) => format!("__{number}_{}", column.name),
+                OutputNaming::Fixed(name) => name.to_owned(),
             };
             // The suffix counter is kept per name, since there may be thousands of equal names.
             let number = numbers.entry(wanted.clone()).or_insert(1);
@@ -66,13 +67,13 @@ impl QueryLevel {
     }
 
     /// Whether a column is output under its input name.
-    pub fn keeps_name(&self, expr: &Expr, output: &Output) -> bool {
+    pub fn output_keeps_input_name(&self, expr: &Expr, output: &Output) -> bool {
         self.inner_name(expr) == Some(&output.planned)
     }
 
     /// Builds the select list item for a column.
-    pub fn item(&self, expr: Expr, output: &Output) -> SelectItem {
-        match self.keeps_name(&expr, output) {
+    pub fn select_item(&self, expr: Expr, output: &Output) -> SelectItem {
+        match self.output_keeps_input_name(&expr, output) {
             true => SelectItem::UnnamedExpr(expr),
             false => SelectItem::ExprWithAlias { expr, alias: quoted(&output.planned) },
         }

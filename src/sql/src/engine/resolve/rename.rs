@@ -1,6 +1,6 @@
 //! Renames tables that the planner would mistake for columns of the same name.
 
-use crate::engine::resolve::from::planned_name;
+use crate::engine::resolve::from::planner_table_name;
 use crate::syntax::parts::{alias, quoted};
 use generics::walk;
 use model::Result;
@@ -20,7 +20,7 @@ fn new_table_name(name: &str) -> String {
 
 impl walk::RewritingVisitor for TableRenamer<'_> {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        let Some(name) = planned_name(factor).filter(|name| self.0.contains(name)) else { return Ok(()) };
+        let Some(name) = planner_table_name(factor).filter(|name| self.0.contains(name)) else { return Ok(()) };
         match factor {
             TableFactor::Table { alias: table_alias, .. }
             | TableFactor::Derived { alias: table_alias, .. }

@@ -1,9 +1,9 @@
 //! Resolves one SELECT: its clauses in the order in which they can reference each other, then the names of its columns.
 
 use crate::engine::resolve::exprs::no_such_table_in_from;
-use crate::engine::resolve::from::add_row_markers;
+use crate::engine::resolve::from::add_outer_join_match_columns;
 use crate::engine::resolve::labels::label;
-use crate::engine::resolve::outputs::{Naming, Output};
+use crate::engine::resolve::outputs::{Output, OutputNaming};
 use crate::engine::resolve::scope::{Column, QueryLevel};
 use crate::engine::resolve::{Resolver, groups};
 use crate::engine::rewrite::call;
@@ -22,7 +22,7 @@ impl Resolver<'_> {
         &mut self,
         select: &mut Select,
         mut order_by: Option<&mut Option<OrderBy>>,
-        naming: Naming<'_>,
+        naming: OutputNaming<'_>,
     ) -> Result<Vec<Output>> {
         let scope = self.resolve_from(&mut select.from)?;
         self.levels.push(QueryLevel::of(scope));
@@ -45,7 +45,7 @@ impl Resolver<'_> {
         if let Some(Distinct::On(keys)) = &mut select.distinct {
             for key in keys {
                 if let Some(at) = self.sort_key(key)? {
-                    *key = self.copy_of_output(at)?;
+                    *key = self.clone_output_expr(at)?;
                 }
             }
         }
@@ -66,9 +66,9 @@ impl Resolver<'_> {
         groups::add_dependent_keys(select, sorts, &level, self.is_aggregate)?;
         groups::ensure_single_group(select, &level, self.is_aggregate);
         let outputs = self.named_outputs(select, &level, naming, sorts, &positions)?;
-        level.scopes.iter().for_each(|scope| add_row_markers(&mut select.from, scope));
+        level.scopes.iter().for_each(|scope| add_outer_join_match_columns(&mut select.from, scope));
         let items = level.outputs.iter().zip(&outputs);
-        select.projection = items.map(|(column, output)| level.item(column.expr.clone(), output)).collect();
+        select.projection = items.map(|(column, output)| level.select_item(column.expr.clone(), output)).collect();
         Ok(outputs)
     }
 
@@ -152,7 +152,7 @@ impl Resolver<'_> {
         &mut self,
         select: &Select,
         level: &QueryLevel,
-        naming: Naming<'_>,
+        naming: OutputNaming<'_>,
         sorts: &mut [OrderByExpr],
         positions: &[Option<usize>],
     ) -> Result<Vec<Output>> {
@@ -169,7 +169,8 @@ impl Resolver<'_> {
         let outputs = naming.apply(&level.outputs, level, |name| added.0.contains(name));
         for (sort, at) in sorts.iter_mut().zip(positions()).filter_map(|(sort, position)| Some((sort, position?))) {
             let expr = &level.outputs[at].expr;
-            let is_written = level.keeps_name(expr, &outputs[at]) || matches!(select.distinct, Some(Distinct::On(_)));
+            let is_written =
+                level.output_keeps_input_name(expr, &outputs[at]) || matches!(select.distinct, Some(Distinct::On(_)));
             sort.expr = match is_written {
                 true => {
                     self.copies.take(expr, 1)?;

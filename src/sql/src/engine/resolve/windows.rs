@@ -4,7 +4,7 @@
 //! their own windows. It also ignores the name in `OVER (w ORDER BY a)`.
 
 use crate::engine::resolve::Resolver;
-use crate::engine::rewrite::CopyBudget;
+use crate::engine::rewrite::ExprCopyBudget;
 use crate::syntax::fold_case;
 use generics::walk;
 use model::{Code, Error, Result};
@@ -37,7 +37,7 @@ impl Resolver<'_> {
 
 struct Windows<'a> {
     defined: HashMap<String, WindowSpec>,
-    copies: &'a mut CopyBudget,
+    copies: &'a mut ExprCopyBudget,
     /// The current depth in subqueries.
     depth: usize,
 }

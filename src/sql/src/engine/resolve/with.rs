@@ -4,7 +4,7 @@ use crate::engine::plan::semantics::materialize;
 use crate::engine::resolve::Resolver;
 use crate::engine::resolve::from::apply_alias;
 use crate::engine::resolve::order::{SortColumn, sort_columns_of};
-use crate::engine::resolve::outputs::{Naming, empty_values};
+use crate::engine::resolve::outputs::{OutputNaming, empty_values};
 use crate::engine::resolve::scope::unused_name;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, query};
@@ -69,7 +69,7 @@ impl Resolver<'_> {
                 // Only earlier CTEs are visible from this one.
                 false => {
                     let later = self.ctes.split_off(at);
-                    let outputs = self.subquery(&mut cte.query, Naming::Original)?;
+                    let outputs = self.subquery(&mut cte.query, OutputNaming::Original)?;
                     self.ctes.extend(later);
                     apply_alias(Some(&cte.alias), outputs)?
                 }
@@ -89,18 +89,18 @@ impl Resolver<'_> {
         let Query { with, body, order_by, limit_clause, fetch, .. } = &mut *cte.query;
         let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = &mut **body else {
             return self
-                .subquery(&mut cte.query, Naming::Original)
+                .subquery(&mut cte.query, OutputNaming::Original)
                 .and_then(|outputs| apply_alias(Some(&cte.alias), outputs));
         };
         let (known, operands) = (self.ctes.len(), std::mem::replace(&mut self.operands, 1));
         if let Some(with) = with {
             self.define_ctes(with)?;
         }
-        let outputs = self.body(left, Naming::Original)?;
+        let outputs = self.body(left, OutputNaming::Original)?;
         self.ctes[at].columns = apply_alias(Some(&cte.alias), outputs.clone())?;
         self.ctes[at].is_later = false;
         let was_in_recursive_term = std::mem::replace(&mut self.is_in_recursive_term, true);
-        self.body(right, Naming::Operand(1))?;
+        self.body(right, OutputNaming::Operand(1))?;
         self.is_in_recursive_term = was_in_recursive_term;
         let has_more = with.is_some() || order_by.is_some() || limit_clause.is_some() || fetch.is_some();
         if let Some(order_by) = order_by {

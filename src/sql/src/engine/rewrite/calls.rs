@@ -12,8 +12,8 @@
 
 use crate::engine::functions::window_lists::window_variant_name;
 use crate::engine::functions::{bytes, json_build, matches, ordered_set, series, templates};
-use crate::engine::rewrite::{QueryRewriter, boolean, call, one, text};
-use crate::syntax::PUBLIC;
+use crate::engine::rewrite::{QueryRewriter, boolean, call, literal_one, text};
+use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::fold_case;
 use crate::syntax::literal;
 use model::{Code, ColumnType, Error, Result};
@@ -30,7 +30,7 @@ const RENAMED: [(&str, &str); 8] = [
     ("gen_random_uuid", "uuid"),
     ("variance", "var_samp"),
     ("stddev_samp", "stddev"),
-    ("regexp_match", matches::MATCH),
+    ("regexp_match", matches::FIRST_MATCH_FUNCTION),
     ("array_remove", "array_remove_all"),
     ("array_replace", "array_replace_all"),
 ];
@@ -70,7 +70,7 @@ impl QueryRewriter {
             return Ok(Some(moment));
         }
         let other = match (name.as_str(), &plain[..]) {
-            ("current_schema", _) => Some(text(PUBLIC)),
+            ("current_schema", _) => Some(text(PUBLIC_SCHEMA)),
             ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
             ("age", [from]) => Some(call(
                 "age",
@@ -85,9 +85,11 @@ impl QueryRewriter {
             ("to_timestamp", [_]) => Some(call(templates::TO_TIMESTAMP, plain)),
             ("to_timestamp", [_, template]) if !is_strftime(template) => Some(call(templates::TO_TIMESTAMP, plain)),
             ("array_upper", [_, _]) => Some(call("array_length", plain)),
-            ("array_lower", [_, _]) => Some(call("least", vec![call("array_length", plain), one()])),
+            ("array_lower", [_, _]) => Some(call("least", vec![call("array_length", plain), literal_one()])),
             (series::NAME, [_, _] | [_, _, _]) => Some(call("unnest", vec![call(series::AS_ARRAY_FUNCTION, plain)])),
-            ("regexp_matches", [_, _] | [_, _, _]) => Some(call("unnest", vec![call(matches::MATCHES, plain)])),
+            ("regexp_matches", [_, _] | [_, _, _]) => {
+                Some(call("unnest", vec![call(matches::ALL_MATCHES_FUNCTION, plain)]))
+            }
             ("mode", []) => Some(call(ordered_set::MODE_FUNCTION, vec![within_group_values(function)?])),
             ("percentile_disc", [fraction]) => {
                 let fraction = fraction.clone();
@@ -99,11 +101,11 @@ impl QueryRewriter {
                 Some(call(ordered_set::PERCENTILE_CONT_FUNCTION, vec![within_group_values(function)?, fraction]))
             }
             ("json_agg", [value]) => {
-                let value = call(json_build::VALUE_FUNCTION, vec![value.clone()]);
-                Some(call(json_build::JOINED_FUNCTION, vec![array_agg(function, value)]))
+                let value = call(json_build::JSON_VALUE_FUNCTION, vec![value.clone()]);
+                Some(call(json_build::ARRAY_FROM_LIST_FUNCTION, vec![array_agg(function, value)]))
             }
             ("json_object_agg", [_, _]) => {
-                let member = call(json_build::MEMBER_FUNCTION, plain);
+                let member = call(json_build::JSON_MEMBER_FUNCTION, plain);
                 Some(call(json_build::OBJECT_FUNCTION, vec![array_agg(function, member)]))
             }
             _ => None,

@@ -34,7 +34,7 @@ use crate::syntax::{fold_case, parts};
 pub use calls::is_rewritten_aggregate;
 use generics::walk;
 use model::{Code, Error, Result};
-pub use rows::CopyBudget;
+pub use rows::ExprCopyBudget;
 use sqlparser::ast::{
     self, BinaryOperator, Expr, Fetch, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
     Ident, LimitClause, ObjectName, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, Value,
@@ -50,7 +50,7 @@ pub fn rewrite_query(query: &mut Query) -> Result<()> {
     let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
     walk::change(
         query,
-        &mut QueryRewriter { name_count: 0, now_us, copies: CopyBudget::new(), first_casts: HashMap::new() },
+        &mut QueryRewriter { name_count: 0, now_us, copies: ExprCopyBudget::new(), first_casts: HashMap::new() },
     )?;
     arrays::rewrite_as_calls(query)
 }
@@ -60,7 +60,7 @@ struct QueryRewriter {
     name_count: usize,
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
-    copies: CopyBudget,
+    copies: ExprCopyBudget,
     /// The type of the first cast of each literal. Casts of the same literal to other types are wrapped in
     /// `as_written`.
     first_casts: HashMap<String, String>,
@@ -91,7 +91,7 @@ impl walk::RewritingVisitor for QueryRewriter {
             *groups = std::mem::take(groups).into_iter().flat_map(flatten).collect();
             if is_grouped && groups.is_empty() {
                 // All rows form one group, even without an aggregate in the select list.
-                let any = binary(call("count", vec![one()]), BinaryOperator::GtEq, zero());
+                let any = binary(call("count", vec![literal_one()]), BinaryOperator::GtEq, zero());
                 select.having = Some(match select.having.take() {
                     Some(having) => binary(Expr::Nested(Box::new(having)), BinaryOperator::And, any),
                     None => any,
@@ -350,7 +350,7 @@ fn limit_of(fetch: Fetch, limit: Option<LimitClause>) -> Result<LimitClause> {
     if fetch.percent {
         return unsupported("FETCH ... PERCENT");
     }
-    let limit_count = Some(fetch.quantity.unwrap_or_else(one));
+    let limit_count = Some(fetch.quantity.unwrap_or_else(literal_one));
     match limit {
         None => Ok(LimitClause::LimitOffset { limit: limit_count, offset: None, limit_by: Vec::new() }),
         Some(LimitClause::LimitOffset { limit: None, offset, limit_by }) => {
@@ -437,7 +437,7 @@ fn zero() -> Expr {
     Expr::Value(Value::Number("0".into(), false).into())
 }
 
-pub fn one() -> Expr {
+pub fn literal_one() -> Expr {
     Expr::Value(Value::Number("1".into(), false).into())
 }
 

@@ -1,6 +1,6 @@
 //! Rewrites row values: `(a, b)` compared with another row, with the rows of a subquery, or with NULL.
 //!
-//! The rewrite copies the operands, including comparisons nested in them, so `CopyBudget` limits the growth.
+//! The rewrite copies the operands, including comparisons nested in them, so `ExprCopyBudget` limits the growth.
 
 use crate::engine::rewrite::{QueryRewriter, binary, boolean, chain_conditions, negated_if, null};
 use crate::syntax::parts;
@@ -10,7 +10,7 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, BinaryOperator, Expr, Ident, Query, SelectItem, TableAliasColumnDef, Value};
 
 /// The remaining number of expression nodes that rewrites may copy in a statement.
-pub struct CopyBudget {
+pub struct ExprCopyBudget {
     left: usize,
 }
 
@@ -19,7 +19,7 @@ const COPIES_MAX: usize = 500_000;
 /// The cost of a copied subquery, since each copy is planned.
 const QUERY_COPIES: usize = 500;
 
-impl CopyBudget {
+impl ExprCopyBudget {
     pub fn new() -> Self {
         Self { left: COPIES_MAX }
     }
@@ -64,7 +64,7 @@ impl walk::ReadingVisitor for Size {
 /// Rewrites `row IN (list of rows)`.
 ///
 /// Errors: `InvalidStatement` for rows of different lengths.
-pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut CopyBudget) -> Result<Option<Expr>> {
+pub fn in_list(row: &Expr, list: &[Expr], negated: bool, copies: &mut ExprCopyBudget) -> Result<Option<Expr>> {
     let Some(values) = row_of(row) else { return Ok(None) };
     copies.take(row, list.len())?;
     let row = values;

@@ -2,9 +2,9 @@
 //! with ANY or ALL of a list, are rewritten to several copies of their operands. So volatile calls in them first become
 //! arguments, which `plan::semantics::shared_values` computes once.
 
-use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS};
+use crate::engine::functions::markers::{ARGUMENT_FUNCTION, WITH_ARGUMENTS_FUNCTION};
 use crate::engine::rewrite::{all_of, array_items, call, null, text};
-use crate::syntax::call::ExprContents;
+use crate::syntax::call::ExprRewriteHazards;
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{CastKind, DataType, Expr, FunctionArguments, Query};
@@ -40,14 +40,14 @@ struct Operands<'a> {
 impl walk::RewritingVisitor for Operands<'_> {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         // Skip expressions with aggregates: copies of an aggregate are computed only once anyway.
-        if !copies_operand(expr) || ExprContents::of(expr, self.is_aggregate).reads_other_rows {
+        if !copies_operand(expr) || ExprRewriteHazards::of(expr, self.is_aggregate).reads_other_rows {
             return Ok(());
         }
         let mut taken = VolatileCalls { depth: 0, passed: Vec::new() };
         walk::change(expr, &mut taken)?;
         if !taken.passed.is_empty() {
             let body = std::mem::replace(expr, null());
-            *expr = call(WITH_ARGUMENTS, std::iter::once(body).chain(taken.passed).collect());
+            *expr = call(WITH_ARGUMENTS_FUNCTION, std::iter::once(body).chain(taken.passed).collect());
         }
         Ok(())
     }
@@ -74,14 +74,14 @@ impl walk::RewritingVisitor for VolatileCalls {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
         let Expr::Function(function) = &*expr else { return Ok(()) };
         let takes_nothing = matches!(&function.args, FunctionArguments::List(list) if list.args.is_empty());
-        if self.depth > 0 || !takes_nothing || !ExprContents::of(expr, &|_| false).is_volatile {
+        if self.depth > 0 || !takes_nothing || !ExprRewriteHazards::of(expr, &|_| false).is_volatile {
             return Ok(());
         }
         let is_uuid = function.name.to_string().to_lowercase().contains("uuid");
         let data_type = if is_uuid { DataType::Text } else { DataType::DoublePrecision };
         let typed = Expr::Cast { kind: CastKind::Cast, expr: Box::new(null()), data_type, array: false, format: None };
         let id = text(&self.passed.len().to_string());
-        let reference = call(ARGUMENT, vec![typed, id.clone()]);
+        let reference = call(ARGUMENT_FUNCTION, vec![typed, id.clone()]);
         self.passed.extend([id, std::mem::replace(expr, reference)]);
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! true, or it returns each row at most once (a semi join), that poll can take unbounded time and block the thread. So
 //! the join condition is wrapped in a check for cancellation and timeout. A join without a condition gets TRUE.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::gather::transform_local_nodes;
 use crate::engine::run::site::ExecutionSite;
 use crate::stop::StopFlag;
@@ -69,10 +69,13 @@ struct CancellableCondition {
 impl CancellableCondition {
     fn check_cancelled(&self) -> DfResult<()> {
         if self.stop.is_set() {
-            return Err(wrap(Error::new(Code::Cancelled, "the client is no longer waiting for the query")));
+            return Err(to_datafusion_error(Error::new(
+                Code::Cancelled,
+                "the client is no longer waiting for the query",
+            )));
         }
         if Instant::now() >= self.deadline {
-            return Err(wrap(Error::new(Code::Timeout, "the query timed out")));
+            return Err(to_datafusion_error(Error::new(Code::Timeout, "the query timed out")));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! with `SchemaChanged` instead of decoding rows with the wrong columns.
 
 use crate::cluster::{Bound, KeyRange, Schema};
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::BroadcastExec;
 use crate::engine::run::ranges::{AccessPath, index_columns};
@@ -53,7 +53,7 @@ impl PhysicalExtensionCodec for PlanCodec {
             write_uint(out, HIDING);
             return Ok(());
         }
-        Err(wrap(Error::new(Code::Unsupported, format!("{} cannot run on a storage", node.name()))))
+        Err(to_datafusion_error(Error::new(Code::Unsupported, format!("{} cannot run on a storage", node.name()))))
     }
 
     fn try_decode(
@@ -65,14 +65,14 @@ impl PhysicalExtensionCodec for PlanCodec {
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
         let site = ExecutionSite::of(context)?;
         let mut reader = Reader::new(bytes);
-        match reader.uint().map_err(wrap)? {
+        match reader.uint().map_err(to_datafusion_error)? {
             SCAN => decode_scan(&mut reader, &*site.schema),
             SHIPPED => BroadcastExec::decode(&mut reader).map(|shipped| Arc::new(shipped) as _),
             HIDING => match inputs {
                 [input] => Ok(Arc::new(HidePropertiesExec::new(input.clone()))),
-                _ => Err(wrap(malformed_node())),
+                _ => Err(to_datafusion_error(malformed_node())),
             },
-            _ => Err(wrap(Error::new(Code::Argument, "a fragment has an unknown plan node"))),
+            _ => Err(to_datafusion_error(Error::new(Code::Argument, "a fragment has an unknown plan node"))),
         }
     }
 }
@@ -87,7 +87,7 @@ impl PhysicalProtoConverterExtension for PlanCodec {
         use PhysicalPlanType::*;
         match node.physical_plan_type {
             Some(MemoryScan(_) | ArrowScan(_) | AvroScan(_) | CsvScan(_) | JsonScan(_) | ParquetScan(_))
-            | Some(CsvSink(_) | JsonSink(_) | ParquetSink(_)) => Err(wrap(malformed_node())),
+            | Some(CsvSink(_) | JsonSink(_) | ParquetSink(_)) => Err(to_datafusion_error(malformed_node())),
             _ => self.default_proto_to_execution_plan(node, context),
         }
     }
@@ -168,7 +168,7 @@ fn decode_scan(reader: &mut Reader<'_>, schema: &dyn Schema) -> DfResult<Arc<dyn
         let access = AccessPath { index, ranges, buckets: None, rows_max: None };
         Ok((table, id, projection, access, fetch, table_rows))
     };
-    let (table, id, projection, access, fetch, table_rows) = decode(reader).map_err(wrap)?;
+    let (table, id, projection, access, fetch, table_rows) = decode(reader).map_err(to_datafusion_error)?;
     let scan = ScanExec::try_new(table, id, projection, access, fetch)?;
     Ok(Arc::new(scan.with_table_rows(table_rows)))
 }

@@ -1,12 +1,12 @@
 //! Runs a fragment on its storage: turns the bytes of a request into a stream of frames.
 
 use crate::cluster::{DataReader, FRAME_BYTES_MAX, FragmentFrames};
-use crate::engine::errors::{translate, wrap};
+use crate::engine::errors::{from_datafusion_error, to_datafusion_error};
 use crate::engine::limits::function_memory;
-use crate::engine::limits::value_size::rows_to_copy;
+use crate::engine::limits::value_size::rows_within_copy_limit;
 use crate::engine::run::cancellation;
 use crate::engine::run::codec::PlanCodec;
-use crate::engine::run::frames::{Encoder, Request, decode_broadcast, error_frame};
+use crate::engine::run::frames::{Encoder, RunFragmentRequest, decode_broadcast, error_frame};
 use crate::engine::run::lookups;
 use crate::engine::run::read_views::SharedReadViews;
 use crate::engine::run::site::{ExecutionSite, context_with_site};
@@ -33,7 +33,11 @@ pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
 }
 
 /// Builds the execution context of a fragment from its request. Waits for the catalog version that it was planned on.
-pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: StopFlag) -> Result<ExecutionSite> {
+pub async fn site_of(
+    cluster: Arc<dyn DataReader>,
+    request: &RunFragmentRequest,
+    stop: StopFlag,
+) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
     if schema.version() < request.catalog_version {
@@ -64,10 +68,7 @@ pub async fn site_of(cluster: Arc<dyn DataReader>, request: &Request, stop: Stop
 
 /// Prepares a fragment for execution: adds index lookups to joins, batch splitting and cancellation checks.
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
-    cancellation::make_joins_cancellable(
-        split_batches::split_before_copying(lookups::enable_lookups(plan, site)?)?,
-        site,
-    )
+    cancellation::make_joins_cancellable(split_batches::insert_split_nodes(lookups::enable_lookups(plan, site)?)?, site)
 }
 
 /// The rows of a fragment as frames. Dropping it closes its scans. Ends with an end frame or an error frame.
@@ -95,10 +96,10 @@ impl FrameStream {
             let plan = prepare_fragment(plan, site)?;
             let context = context_with_site(&context, site.with_read_view(&plan));
             let rows = function_memory::execute_tracked(plan.clone(), context)?;
-            let encoder = Encoder::new(&plan.schema()).map_err(wrap)?;
+            let encoder = Encoder::new(&plan.schema()).map_err(to_datafusion_error)?;
             Ok(RunningFragment { plan, rows, rest: None, encoder })
         };
-        let running = Some(Box::new(start().map_err(translate)?));
+        let running = Some(Box::new(start().map_err(from_datafusion_error)?));
         Ok(Self { running, began: Instant::now(), deadline: site.deadline, analyze: site.analyze })
     }
 
@@ -114,8 +115,8 @@ impl FrameStream {
         };
         match batch {
             Some(batch) => {
-                let batch = batch.map_err(translate)?;
-                let fit = rows_to_copy(&batch).map_err(translate)?;
+                let batch = batch.map_err(from_datafusion_error)?;
+                let fit = rows_within_copy_limit(&batch).map_err(from_datafusion_error)?;
                 *rest = (fit < batch.num_rows()).then(|| batch.slice(fit, batch.num_rows() - fit));
                 let frame = encoder.batch(&batch.slice(0, fit))?;
                 check_frame(frame.len()).map(|()| Some(frame))

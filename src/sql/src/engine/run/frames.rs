@@ -45,7 +45,7 @@ pub fn has_too_many_dataless_rows(schema: &SchemaRef, rows: usize) -> bool {
 
 /// A request to run a fragment on a storage.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Request {
+pub struct RunFragmentRequest {
     pub catalog_version: u64,
     pub time_left_ms: u64,
     pub memory_bytes_max: u64,
@@ -68,7 +68,7 @@ pub struct FragmentSummary {
     pub plan: Option<String>,
 }
 
-impl Request {
+impl RunFragmentRequest {
     pub fn encode(&self) -> Vec<u8> {
         let shipped: usize = self.broadcasts.values().map(|stream| stream.len()).sum();
         let mut out = Vec::with_capacity(self.plan.len() + shipped + 1024);
@@ -99,13 +99,13 @@ impl Request {
         if reader.uint()? != PROTOCOL {
             return Err(Error::new(Code::Argument, "the fragment request has an unsupported protocol version"));
         }
-        let mut request = Request {
+        let mut request = RunFragmentRequest {
             catalog_version: reader.uint()?,
             time_left_ms: reader.uint()?,
             memory_bytes_max: reader.uint()?,
             analyze: reader.bool()?,
             query: read_query(&mut reader)?,
-            ..Request::default()
+            ..RunFragmentRequest::default()
         };
         for _ in 0..reader.map_len()? {
             let scan = id(&mut reader)?;
@@ -469,7 +469,7 @@ mod tests {
         #[test]
         fn requests_round_trip(version: u64, ms in 0u64..1 << 40, ranges in proptest::collection::vec((any::<u32>(), any::<u32>()), 0..5), plan: Vec<u8>, rows: Vec<u8>) {
             let buckets = ranges.iter().map(|(first, last)| BucketRange::new(*first, *last)).collect();
-            let request = Request {
+            let request = RunFragmentRequest {
                 catalog_version: version >> 1,
                 time_left_ms: ms,
                 memory_bytes_max: ms,
@@ -479,7 +479,7 @@ mod tests {
                 broadcasts: [(0, Arc::new(rows))].into(),
                 plan,
             };
-            prop_assert_eq!(Request::decode(&request.encode()).unwrap(), request);
+            prop_assert_eq!(RunFragmentRequest::decode(&request.encode()).unwrap(), request);
         }
 
         #[test]
@@ -488,7 +488,7 @@ mod tests {
                 *first = kind;
             }
             let _ = FrameDecoder::new(batch(0, 2).schema()).decode(bytes.clone());
-            let _ = Request::decode(&bytes);
+            let _ = RunFragmentRequest::decode(&bytes);
             let _ = decode_broadcast(&bytes);
         }
     }

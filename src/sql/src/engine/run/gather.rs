@@ -6,12 +6,13 @@
 //! Dropping the stream stops the tasks, which cancels the calls.
 
 use crate::cluster::BucketRange;
-use crate::engine::errors::{translate, wrap};
+use crate::engine::errors::{from_datafusion_error, to_datafusion_error};
 use crate::engine::limits::value_size::text_bytes;
 use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::run::fragment::{plan_bytes, prepare_fragment};
 use crate::engine::run::frames::{
-    FragmentSummary, Frame, FrameDecoder, Request, decode_broadcast, encode_broadcast, has_too_many_dataless_rows,
+    FragmentSummary, Frame, FrameDecoder, RunFragmentRequest, decode_broadcast, encode_broadcast,
+    has_too_many_dataless_rows,
 };
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::{ExecutionSite, context_with_site};
@@ -75,7 +76,7 @@ pub struct GatherTarget {
 
 /// Statistics of one run of a fragment on a replicaset, for EXPLAIN ANALYZE.
 #[derive(Clone, Debug)]
-pub struct FragmentRun {
+pub struct FragmentRunStats {
     pub replicaset: ReplicasetName,
     pub is_local: bool,
     pub summary: FragmentSummary,
@@ -93,7 +94,7 @@ pub struct GatherExec {
     broadcasts: Vec<(u32, Arc<dyn ExecutionPlan>)>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
-    runs: Arc<Mutex<Vec<FragmentRun>>>,
+    finished_fragment_runs: Arc<Mutex<Vec<FragmentRunStats>>>,
 }
 
 impl GatherExec {
@@ -122,7 +123,7 @@ impl GatherExec {
             broadcasts: shipped,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
-            runs: Arc::default(),
+            finished_fragment_runs: Arc::default(),
         }
     }
 
@@ -132,8 +133,8 @@ impl GatherExec {
     }
 
     /// Returns the statistics of the finished runs, sorted by replicaset.
-    pub fn runs(&self) -> Vec<FragmentRun> {
-        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    pub fn finished_fragment_runs(&self) -> Vec<FragmentRunStats> {
+        let mut runs = self.finished_fragment_runs.lock().unwrap_or_else(PoisonError::into_inner).clone();
         runs.sort_by(|a, b| a.replicaset.cmp(&b.replicaset));
         runs
     }
@@ -190,12 +191,12 @@ impl GatherExec {
     }
 
     /// Builds the request that all remote targets get, without their buckets.
-    fn request(&self, site: &ExecutionSite, shipped: &BTreeMap<u32, BroadcastRows>) -> DfResult<Request> {
+    fn request(&self, site: &ExecutionSite, shipped: &BTreeMap<u32, BroadcastRows>) -> DfResult<RunFragmentRequest> {
         let encoded = shipped.iter().map(|(id, rows)| {
-            let stream = encode_broadcast(&rows.schema, &rows.batches).map_err(wrap)?;
+            let stream = encode_broadcast(&rows.schema, &rows.batches).map_err(to_datafusion_error)?;
             Ok((*id, Arc::new(stream)))
         });
-        Ok(Request {
+        Ok(RunFragmentRequest {
             catalog_version: site.schema.version(),
             time_left_ms: 0,
             memory_bytes_max: site.memory_bytes_max as u64,
@@ -213,7 +214,7 @@ impl GatherExec {
         site: &Arc<ExecutionSite>,
         context: &Arc<TaskContext>,
         shipped: &BTreeMap<u32, BroadcastRows>,
-        remote: Option<Request>,
+        remote: Option<RunFragmentRequest>,
     ) -> DfResult<FragmentTask> {
         let shipped = shipped.iter().map(|(id, rows)| (*id, rows.batches.clone())).collect();
         if let Some(shared) = &site.shared_read_views {
@@ -234,7 +235,7 @@ impl GatherExec {
             site: site.clone(),
             context,
             remote,
-            runs: self.runs.clone(),
+            runs: self.finished_fragment_runs.clone(),
         })
     }
 }
@@ -255,7 +256,10 @@ async fn collect_broadcast(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskConte
         rows += batch.num_rows();
         if bytes > BROADCAST_BYTES_MAX || has_too_many_dataless_rows(&schema, rows) {
             ExecutionSite::of(context)?.broadcast_failed.store(true, std::sync::atomic::Ordering::Relaxed);
-            return Err(wrap(Error::new(Code::LimitExceeded, "too many rows to broadcast with a fragment")));
+            return Err(to_datafusion_error(Error::new(
+                Code::LimitExceeded,
+                "too many rows to broadcast with a fragment",
+            )));
         }
         batches.push(batch);
     }
@@ -271,8 +275,8 @@ struct FragmentTask {
     site: Arc<ExecutionSite>,
     context: Arc<TaskContext>,
     /// The request for another instance; None runs the fragment in this process.
-    remote: Option<Request>,
-    runs: Arc<Mutex<Vec<FragmentRun>>>,
+    remote: Option<RunFragmentRequest>,
+    runs: Arc<Mutex<Vec<FragmentRunStats>>>,
 }
 
 type BatchSender = Sender<DfResult<RecordBatch>>;
@@ -286,7 +290,7 @@ impl FragmentTask {
             None => self.run_local(&rows).await?,
         };
         if let Some(summary) = summary {
-            let run = FragmentRun { replicaset: self.target.replicaset, is_local, summary };
+            let run = FragmentRunStats { replicaset: self.target.replicaset, is_local, summary };
             self.runs.lock().unwrap_or_else(PoisonError::into_inner).push(run);
         }
         Ok(())
@@ -302,7 +306,7 @@ impl FragmentTask {
             Ok(if ruled.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         });
         match ruled {
-            Some((table, bucket)) => wrap(table.add_tier_context(bucket, translate(error))),
+            Some((table, bucket)) => to_datafusion_error(table.add_tier_context(bucket, from_datafusion_error(error))),
             None => error,
         }
     }
@@ -324,15 +328,20 @@ impl FragmentTask {
         Ok(Some(summary))
     }
 
-    async fn run_remote(&self, mut request: Request, rows: &BatchSender) -> DfResult<Option<FragmentSummary>> {
+    async fn run_remote(
+        &self,
+        mut request: RunFragmentRequest,
+        rows: &BatchSender,
+    ) -> DfResult<Option<FragmentSummary>> {
         let deadline = self.site.deadline;
         request.buckets = self.target.buckets.clone();
         request.time_left_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
         let replicaset = &self.target.replicaset;
-        let mut frames = self.site.cluster.fragment(replicaset, request.encode(), deadline).await.map_err(wrap)?;
+        let mut frames =
+            self.site.cluster.fragment(replicaset, request.encode(), deadline).await.map_err(to_datafusion_error)?;
         let mut decoder = FrameDecoder::new(self.fragment.schema());
-        while let Some(frame) = frames.next().await.map_err(wrap)? {
-            match decoder.decode(frame).map_err(wrap)? {
+        while let Some(frame) = frames.next().await.map_err(to_datafusion_error)? {
+            match decoder.decode(frame).map_err(to_datafusion_error)? {
                 Frame::Batch(batch) => {
                     if rows.send(Ok(batch)).await.is_err() {
                         return Ok(None);
@@ -342,7 +351,7 @@ impl FragmentTask {
             }
         }
         let message = format!("the response of replicaset \"{replicaset}\" ended unexpectedly");
-        Err(wrap(Error::new(Code::Unreachable, message)))
+        Err(to_datafusion_error(Error::new(Code::Unreachable, message)))
     }
 }
 
@@ -382,7 +391,8 @@ impl ExecutionPlan for GatherExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
         let mut children = children.into_iter();
-        let fragment = children.next().ok_or_else(|| wrap(Error::internal("a gather node has no fragment")))?;
+        let fragment =
+            children.next().ok_or_else(|| to_datafusion_error(Error::internal("a gather node has no fragment")))?;
         let shipped = self.broadcasts.iter().zip(children).map(|((id, _), plan)| (*id, plan)).collect();
         Ok(Arc::new(Self { fragment, broadcasts: shipped, ..Self::clone(&self) }))
     }
@@ -437,7 +447,7 @@ impl BroadcastExec {
 
     pub fn encode(&self, out: &mut Vec<u8>) -> DfResult<()> {
         write_uint(out, self.id.into());
-        write_bin(out, &encode_broadcast(&self.schema(), &[]).map_err(wrap)?);
+        write_bin(out, &encode_broadcast(&self.schema(), &[]).map_err(to_datafusion_error)?);
         // The encoding has a list of sort keys, which is now always empty.
         write_array_len(out, 0);
         Ok(())
@@ -459,7 +469,7 @@ impl BroadcastExec {
             }
             Ok((id, schema, LexOrdering::new(order)))
         };
-        let (id, schema, order) = decode(reader).map_err(wrap)?;
+        let (id, schema, order) = decode(reader).map_err(to_datafusion_error)?;
         Ok(Self::new(id, schema, None).with_order(order))
     }
 }
@@ -503,8 +513,9 @@ impl ExecutionPlan for BroadcastExec {
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let site = ExecutionSite::of(&context)?;
         let batches = site.broadcasts.get(&self.id).cloned();
-        let batches =
-            batches.ok_or_else(|| wrap(Error::new(Code::Argument, "a fragment request lacks its broadcast rows")))?;
+        let batches = batches.ok_or_else(|| {
+            to_datafusion_error(Error::new(Code::Argument, "a fragment request lacks its broadcast rows"))
+        })?;
         Ok(Box::pin(MemoryStream::try_new(batches.to_vec(), self.schema(), None)?))
     }
 }

@@ -1,15 +1,15 @@
 //! Presents the catalog to DataFusion's planner: tables with their columns, row counts and indexes, and functions.
 
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
-use crate::engine::errors::{missing_parameter, wrap};
+use crate::engine::errors::{missing_parameter, to_datafusion_error};
 use crate::engine::functions::arrays::array_of;
 use crate::engine::limits::ROW_LIMIT_MAX;
-use crate::engine::run::ranges::{choose_access_path, is_usable};
+use crate::engine::run::ranges::{can_narrow_scan, choose_access_path};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::series::{self, Series};
 use crate::engine::run::system::SystemRows;
 use crate::engine::types::{TYPE_MARK, arrow_type, scalar_of, table_schema};
-use crate::syntax::PUBLIC;
+use crate::syntax::PUBLIC_SCHEMA;
 use crate::syntax::types::column_type;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, SchemaRef};
@@ -61,7 +61,7 @@ impl TableProvider for ClusterTable {
 
     /// Predicates select the index range and the buckets, but the filter above still checks each row.
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DfResult<Vec<TableProviderFilterPushDown>> {
-        let support = |filter: &&Expr| match is_usable(&self.table, filter) {
+        let support = |filter: &&Expr| match can_narrow_scan(&self.table, filter) {
             true => TableProviderFilterPushDown::Inexact,
             false => TableProviderFilterPushDown::Unsupported,
         };
@@ -100,10 +100,10 @@ impl TypePlanner for CastTypePlanner {
             return Ok(None);
         }
         if let (depth @ 1.., element) = element_of(ty) {
-            let element = arrow_type(column_type(element).map_err(wrap)?);
+            let element = arrow_type(column_type(element).map_err(to_datafusion_error)?);
             return Ok(Some(Arc::new(Field::new("", array_of(element, depth), true))));
         }
-        let ty = column_type(ty).map_err(wrap)?;
+        let ty = column_type(ty).map_err(to_datafusion_error)?;
         let field = Field::new("", arrow_type(ty), true);
         // Add type metadata only for types that Arrow does not distinguish, because all rows of VALUES must have the
         // same metadata.
@@ -142,8 +142,10 @@ impl CatalogContext<'_> {
             let Expr::Placeholder(placeholder) = &part else { return Ok(Transformed::no(part)) };
             let at = placeholder.id.strip_prefix('$').and_then(|number| number.parse::<usize>().ok());
             match at.and_then(|at| self.params.get(at.checked_sub(1)?)) {
-                Some(value) => Ok(Transformed::yes(Expr::Literal(scalar_of(value).map_err(wrap)?, None))),
-                None => Err(wrap(missing_parameter())),
+                Some(value) => {
+                    Ok(Transformed::yes(Expr::Literal(scalar_of(value).map_err(to_datafusion_error)?, None)))
+                }
+                None => Err(to_datafusion_error(missing_parameter())),
             }
         })?;
         Ok(replaced.data)
@@ -168,13 +170,13 @@ fn streaming_table(rows: impl PartitionStream + 'static) -> DfResult<Arc<dyn Tab
 impl ContextProvider for CatalogContext<'_> {
     fn get_table_source(&self, name: TableReference) -> DfResult<Arc<dyn TableSource>> {
         let is_whole = name.schema() == Some(HIDDEN_COLUMNS_SCHEMA);
-        let in_schema = name.schema().unwrap_or(PUBLIC);
+        let in_schema = name.schema().unwrap_or(PUBLIC_SCHEMA);
         if let Some(columns) = self.schema.system_columns(in_schema, name.table()) {
             return streaming_table(SystemRows::new(Arc::clone(&self.schema), columns, (in_schema, name.table())));
         }
         let qualified = name.schema().is_some_and(|schema| schema != "public" && !is_whole);
         let table = if qualified { None } else { self.schema.table(name.table()) };
-        let table = table.ok_or_else(|| wrap(self.no_such_table(name.table())))?;
+        let table = table.ok_or_else(|| to_datafusion_error(self.no_such_table(name.table())))?;
         let columns: Vec<usize> =
             if is_whole { (0..table.columns.len()).collect() } else { table.visible_positions().collect() };
         let arrow = Arc::new(table_schema(&table).project(&columns)?);
@@ -185,7 +187,7 @@ impl ContextProvider for CatalogContext<'_> {
     fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> DfResult<Arc<dyn TableSource>> {
         if name.to_lowercase() != series::NAME {
             let message = format!("function \"{name}\" does not exist, or is not a table function");
-            return Err(wrap(Error::new(Code::NoSuchFunction, message)));
+            return Err(to_datafusion_error(Error::new(Code::NoSuchFunction, message)));
         }
         let args = args.into_iter().map(|arg| self.with_params(arg)).collect::<DfResult<Vec<_>>>()?;
         streaming_table(Series::from_args(self.state, &args)?)

@@ -47,7 +47,7 @@ struct Constraint {
 }
 
 /// Whether the predicate restricts a column in a way that a scan can use.
-pub fn is_usable(table: &Table, predicate: &Expr) -> bool {
+pub fn can_narrow_scan(table: &Table, predicate: &Expr) -> bool {
     let mut found = BTreeMap::new();
     collect(table, predicate, &mut found);
     !found.is_empty()

@@ -4,7 +4,7 @@
 //! of tuples is requested while the current one is decoded and processed.
 
 use crate::cluster::{Bound, BucketRange, CachedColumns, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::decode::Decoder;
 use crate::engine::run::lookups::{self, LOOKUP_COST_IN_ROWS, LookupKeys};
 use crate::engine::run::ranges::{AccessPath, index_columns, merge_buckets};
@@ -355,7 +355,8 @@ impl ExecutionPlan for ScanExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let site = ExecutionSite::of(&context)?;
         let buckets = site.buckets.get(&self.id).map_or(&[][..], Vec::as_slice);
-        let read_view = site.read_view.clone().ok_or_else(|| wrap(Error::internal("a scan has no read view")))?;
+        let read_view =
+            site.read_view.clone().ok_or_else(|| to_datafusion_error(Error::internal("a scan has no read view")))?;
         let (requests, choice) = match &self.keys {
             Some(keys) => (
                 VecDeque::new(),
@@ -427,7 +428,7 @@ impl ScanStream {
         if let Some(CachedColumns::Complete(columns)) = &slice.columnar {
             self.columnar_rows.add(columns.rows);
         }
-        let batch = self.decoder.decode(slice).map_err(wrap)?;
+        let batch = self.decoder.decode(slice).map_err(to_datafusion_error)?;
         timer.done();
         let batch = if batch.num_rows() > self.rows_left { batch.slice(0, self.rows_left) } else { batch };
         self.rows_left -= batch.num_rows();
@@ -458,7 +459,7 @@ impl Stream for ScanStream {
                     Poll::Ready(Ok(requests)) => (this.requests, this.choice) = (requests, None),
                     Poll::Ready(Err(error)) => {
                         this.choice = None;
-                        return Poll::Ready(Some(Err(wrap(error))));
+                        return Poll::Ready(Some(Err(to_datafusion_error(error))));
                     }
                 }
             }
@@ -472,7 +473,7 @@ impl Stream for ScanStream {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Err(error)) => {
                     (this.pending, this.requests) = (None, VecDeque::new());
-                    return Poll::Ready(Some(Err(wrap(error))));
+                    return Poll::Ready(Some(Err(to_datafusion_error(error))));
                 }
                 Poll::Ready(Ok(None)) => this.pending = None,
                 Poll::Ready(Ok(Some((scan, slice)))) => {

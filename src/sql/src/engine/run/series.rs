@@ -47,7 +47,7 @@ fn evaluate_constant(state: &SessionState, arg: &Expr) -> DfResult<ScalarValue> 
         &RecordBatchOptions::new().with_row_count(Some(1)),
     )?;
     match state
-        .create_physical_expr(expressions::apply_to_constant(arg.clone())?, &DFSchema::empty())?
+        .create_physical_expr(expressions::apply_type_rules_to_constant(arg.clone())?, &DFSchema::empty())?
         .evaluate(&row)?
     {
         ColumnarValue::Scalar(value) => Ok(value),

@@ -1,7 +1,7 @@
 //! The execution context of a plan in this process, which its leaves get from DataFusion's task context.
 
 use crate::cluster::{BucketRange, DataReader, ReadView, Schema};
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::read_views::{self, SharedReadViews};
 use crate::stop::StopFlag;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -45,7 +45,7 @@ impl std::fmt::Debug for ExecutionSite {
 impl ExecutionSite {
     pub fn of(context: &TaskContext) -> DfResult<Arc<ExecutionSite>> {
         let site = context.session_config().get_extension::<ExecutionSite>();
-        site.ok_or_else(|| wrap(Error::internal("the query's session config has no ExecutionSite")))
+        site.ok_or_else(|| to_datafusion_error(Error::internal("the query's session config has no ExecutionSite")))
     }
 
     /// Creates the execution context for one fragment in this process.

@@ -3,7 +3,7 @@
 //! These nodes account for their memory only after each batch, and a small batch may take terabytes once each row has
 //! its own copy: `SELECT array_agg(repeat('x', 100000000)) FROM t`.
 
-use crate::engine::limits::value_size::{may_be_large, size_of as size_of_array, size_of_scalar, split_lengths};
+use crate::engine::limits::value_size::{may_be_large, size_of as size_of_array, size_of_scalar, sub_batch_row_counts};
 use crate::engine::plan::physical::inputs::with_children;
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::{GatherExec, transform_local_nodes};
@@ -36,7 +36,7 @@ use std::sync::Arc;
 const SHORT_BYTES: usize = 1 << 10;
 
 /// Inserts a `SplitBatchesExec` below each local node that needs one.
-pub fn split_before_copying(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
+pub fn insert_split_nodes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPlan>> {
     transform_local_nodes(plan, &mut |node| {
         if !copies_values(&*node) {
             return Ok(node);
@@ -185,7 +185,7 @@ impl ExecutionPlan for SplitBatchesExec {
 /// Splits a batch into slices that are small enough to copy.
 fn split_batch(batch: RecordBatch, constants: usize) -> impl Iterator<Item = RecordBatch> {
     let mut first = 0;
-    split_lengths(&batch, constants).into_iter().map(move |rows| {
+    sub_batch_row_counts(&batch, constants).into_iter().map(move |rows| {
         let part = batch.slice(first, rows);
         first += rows;
         part

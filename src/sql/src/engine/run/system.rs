@@ -1,7 +1,7 @@
 //! System tables in FROM. Their rows are generated when the query runs, on the instance that received it.
 
 use crate::cluster::{Schema, SystemColumns};
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::types::{arrow_type, scalar_of};
 use datafusion::arrow::datatypes::{DataType, Field, Schema as ArrowSchema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -30,13 +30,13 @@ impl SystemRows {
     }
 
     async fn batch(self) -> DfResult<RecordBatch> {
-        let rows = self.schema.system_rows(&self.name.0, &self.name.1).await.map_err(wrap)?;
+        let rows = self.schema.system_rows(&self.name.0, &self.name.1).await.map_err(to_datafusion_error)?;
         if rows.is_empty() {
             return Ok(RecordBatch::new_empty(self.arrow.clone()));
         }
         let value = |value: Option<&Value>, ty: &DataType| match value {
             None | Some(Value::Null) => ScalarValue::try_new_null(ty),
-            Some(value) => scalar_of(value).map_err(wrap),
+            Some(value) => scalar_of(value).map_err(to_datafusion_error),
         };
         let column = |(at, field): (usize, &Arc<Field>)| {
             let values = rows.iter().map(|row| value(row.get(at), field.data_type()));

@@ -1,7 +1,7 @@
 //! Translates ALTER COLUMN TYPE into catalog changes.
 
 use crate::front::parse::ddl::check_text;
-use crate::front::program::{ExprContext, Scope, class_of, columns_of, conversion, is_assignable};
+use crate::front::program::{ExprContext, Scope, class_of, columns_of, compile_with_cast, is_assignable};
 use crate::syntax::parts::quoted;
 use model::conversion::convert;
 use model::program::Step;
@@ -13,7 +13,7 @@ use sqlparser::ast::Expr;
 /// the statement, whose values `using` reads.
 ///
 /// Errors: `WrongType` when the values, the default or a constraint do not fit the type; those of `using`.
-pub(in crate::front) fn alterations(
+pub(in crate::front) fn type_change_alterations(
     table: &Table,
     original: &Table,
     at: usize,
@@ -23,7 +23,7 @@ pub(in crate::front) fn alterations(
     let column = &table.columns[at];
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
     let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion };
-    let using = conversion(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
+    let using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
     let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
     if column.ty.widens_to(ty) && using.steps.iter().all(only_casts) {
         return Ok(vec![Alteration::SetType { column: column.name.clone(), ty }]);

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Schema};
 use crate::front::ddl::convert;
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::default_of;
-use crate::front::parse::ddl::{check_name, check_text};
+use crate::front::parse::ddl::{check_text, default_check_constraint_name};
 use crate::front::program::columns_of;
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;
@@ -170,7 +170,8 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         }
         AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
         AlterDraft::SetType { column, ty, using, .. } => {
-            let alterations = convert::alterations(table, original, names.column(table, column)?, *ty, using.as_ref())?;
+            let alterations =
+                convert::type_change_alterations(table, original, names.column(table, column)?, *ty, using.as_ref())?;
             let change = |alteration| SchemaChange::AlterTable { table: table.name.clone(), alteration };
             let changes = alterations.into_iter().map(change).collect();
             return Ok(SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] });
@@ -211,7 +212,7 @@ fn check(table: &Table, name: Option<&Name>, expr: &Expr) -> Result<Check> {
         Some(name) => name.text.clone(),
         None => {
             let read: Vec<&str> = program.columns().map(|at| table.columns[at].name.as_str()).collect();
-            check_name(&table.name, &read, |name| is_constraint(table, name))
+            default_check_constraint_name(&table.name, &read, |name| is_constraint(table, name))
         }
     };
     Ok(Check { name, program })

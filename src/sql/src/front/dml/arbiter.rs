@@ -3,8 +3,8 @@
 //! Every unique key contains the sharding key, so rows with equal keys are on one replicaset. That replicaset rejects a
 //! duplicate, whatever the lookup here found earlier.
 
-use crate::front::dml::literal_rows::{self, NUMBER};
-use crate::front::dml::select::{query_of, target};
+use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
+use crate::front::dml::select::{query_of, target_table_from_item};
 use crate::front::dml::{DmlExecution, coerce_to_column};
 use crate::front::names::NameResolver;
 use crate::syntax::Name;
@@ -36,7 +36,7 @@ impl Arbiter {
     }
 
     /// All unique keys of a table.
-    pub fn all(table: &Table) -> Vec<Self> {
+    pub fn all_unique_keys(table: &Table) -> Vec<Self> {
         let unique = table.indexes.iter().filter(|index| index.unique);
         let others = unique.map(|index| Self { columns: index.columns.clone(), is_primary: false });
         std::iter::once(Self::primary(table)).chain(others).collect()
@@ -50,7 +50,7 @@ impl Arbiter {
         let has_them = |arbiter: &Self| {
             arbiter.columns.len() == columns.len() && columns.iter().all(|at| arbiter.columns.contains(at))
         };
-        Self::all(table).into_iter().find(has_them).ok_or_else(|| {
+        Self::all_unique_keys(table).into_iter().find(has_them).ok_or_else(|| {
             let message = "ON CONFLICT names columns that are neither the primary key nor those of a unique index";
             Error::new(Code::InvalidStatement, message).with_hint("name all columns of one of them")
         })
@@ -130,8 +130,8 @@ fn lookup(table: &Table, arbiter: &Arbiter, rows: &[Vec<Value>]) -> Result<Box<s
             require(Expr::InList { expr: Box::new(column(OLD, *at)), list, negated: false });
         }
     }
-    let number = Expr::CompoundIdentifier(vec![quoted(NEW), quoted(NUMBER)]);
+    let number = Expr::CompoundIdentifier(vec![quoted(NEW), quoted(ROW_NUMBER_COLUMN)]);
     let items = std::iter::once(number).chain((0..table.columns.len()).map(|at| column(OLD, at))).collect();
     let new = literal_rows::relation(table, NEW, rows.iter().map(Vec::as_slice))?;
-    query_of(items, vec![target(table, Some(OLD))?, new], condition)
+    query_of(items, vec![target_table_from_item(table, Some(OLD))?, new], condition)
 }

@@ -6,7 +6,7 @@
 use crate::cluster::RowChange;
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
-use crate::front::dml::literal_rows::{self, NUMBER};
+use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::select::{columns_read, computed_defaults, reject_primary_key_assignment};
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::front::names::NameResolver;
@@ -35,7 +35,7 @@ struct Pair {
 
 impl DmlExecution<'_> {
     /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
-    pub(super) async fn insert_absent(
+    pub(super) async fn insert_non_conflicting_rows(
         &self,
         table: &Arc<Table>,
         arbiters: &[Arbiter],
@@ -128,7 +128,7 @@ impl DmlExecution<'_> {
     ) -> Result<Vec<(usize, Vec<Value>)>> {
         let old = literal_rows::relation(table, qualifier, pairs.iter().map(|pair| &pair.old[..]))?;
         let excluded = literal_rows::relation(table, EXCLUDED, pairs.iter().map(|pair| &pair.excluded[..]))?;
-        let number = |relation: &str| Expr::CompoundIdentifier(vec![quoted(relation), quoted(NUMBER)]);
+        let number = |relation: &str| Expr::CompoundIdentifier(vec![quoted(relation), quoted(ROW_NUMBER_COLUMN)]);
         let both = |left, op, right| Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) };
         let mut condition = both(number(qualifier), BinaryOperator::Eq, number(EXCLUDED));
         if let Some(selection) = selection {

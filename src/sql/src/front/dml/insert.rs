@@ -6,7 +6,7 @@ use crate::front::dml::returning::Returning;
 use crate::front::dml::{DmlExecution, WritePlan};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
-use crate::front::parse::template::template;
+use crate::front::parse::template::parse_query_template;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
 use model::{Code, Error, Result, Table, Value};
@@ -56,7 +56,7 @@ impl DmlExecution<'_> {
             }
             // RETURNING shows only the inserted rows, so they must be known before the write.
             OnConflict::Skip if returning.is_some() || looks_for_keys => {
-                self.insert_absent(&table, &arbiters, rows).await?
+                self.insert_non_conflicting_rows(&table, &arbiters, rows).await?
             }
             other => rows.into_iter().map(|row| (plain_change(other, row.clone()), row)).collect(),
         };
@@ -147,7 +147,7 @@ impl DmlExecution<'_> {
                 }
             }
         }
-        let mut query = template("VALUES (1)")?;
+        let mut query = parse_query_template("VALUES (1)")?;
         let SetExpr::Values(values) = &mut *query.body else {
             return Err(Error::internal("generated SQL is not VALUES"));
         };
@@ -174,7 +174,7 @@ fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<
         }
         (OnConflict::Fail | OnConflict::Replace, _) => Ok(Vec::new()),
         (_, Some(named)) => Ok(vec![named]),
-        (_, None) => Ok(Arbiter::all(table)),
+        (_, None) => Ok(Arbiter::all_unique_keys(table)),
     }
 }
 

@@ -1,13 +1,13 @@
 //! Turns rows in memory into a relation that the engine can query: a VALUES list cast to the table's column types.
 
-use crate::front::parse::template::template;
+use crate::front::parse::template::parse_query_template;
 use crate::syntax::literal;
 use crate::syntax::parts::quoted;
 use model::{ColumnType, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Ident, SetExpr, TableFactor, TableWithJoins};
 
 /// The column that numbers the rows, from 0.
-pub(super) const NUMBER: &str = "#";
+pub(super) const ROW_NUMBER_COLUMN: &str = "#";
 
 /// Builds a relation of this name from rows of a table, with an extra column for the row number. If there are no rows,
 /// it has one row of NULLs.
@@ -23,12 +23,12 @@ pub(super) fn relation<'r>(
     let casts: Vec<String> = casts.collect();
     let names: Vec<String> = (0..table.columns.len()).map(|at| format!("\"c{at}\"")).collect();
     let text = format!(
-        "SELECT 1 FROM (SELECT \"v\".\"{NUMBER}\", {} FROM (VALUES (1)) AS \"v\" (\"{NUMBER}\", {})) AS {}",
+        "SELECT 1 FROM (SELECT \"v\".\"{ROW_NUMBER_COLUMN}\", {} FROM (VALUES (1)) AS \"v\" (\"{ROW_NUMBER_COLUMN}\", {})) AS {}",
         casts.join(", "),
         names.join(", "),
         quoted(name)
     );
-    let mut query = template(&text)?;
+    let mut query = parse_query_template(&text)?;
     let outer = only_from(&mut query.body)?;
     let inner = only_from(&mut subquery(outer)?.body)?;
     let SetExpr::Values(values) = &mut *subquery(inner)?.body else { return Err(bad_template()) };

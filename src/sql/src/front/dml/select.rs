@@ -8,7 +8,7 @@ use crate::front::dml::{DmlExecution, DmlLimits, WritePlan, coerce_to_column, de
 use crate::front::expand::views;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
-use crate::front::parse::template::template;
+use crate::front::parse::template::parse_query_template;
 use crate::front::statement::{Assignment, Delete, Statement, Update};
 use crate::syntax::Name;
 use crate::syntax::fold_case;
@@ -164,7 +164,7 @@ impl DmlExecution<'_> {
         }
         let column = |at: &usize| crate::front::dml::literal_rows::column(&qualifier.text, &table.columns[*at].name);
         let items = table.primary_key.iter().chain(&read).map(column).chain(values);
-        let mut from = vec![target(&table, parts.alias.map(|alias| alias.text.as_str()))?];
+        let mut from = vec![target_table_from_item(&table, parts.alias.map(|alias| alias.text.as_str()))?];
         if parts.with.is_some() {
             views::qualify(&mut from[0].relation, &table.name);
         }
@@ -271,8 +271,8 @@ pub(super) fn columns_read<'e>(table: &Table, exprs: impl Iterator<Item = &'e Ex
 }
 
 /// Builds the FROM item for the target table.
-pub(super) fn target<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result<TableWithJoins> {
-    let query = template("SELECT 1 FROM t")?;
+pub(super) fn target_table_from_item<'a>(table: &'a Table, mut alias: Option<&'a str>) -> Result<TableWithJoins> {
+    let query = parse_query_template("SELECT 1 FROM t")?;
     let SetExpr::Select(select) = *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     let mut from = select.from.into_iter().next().ok_or_else(|| Error::internal("generated SQL has no FROM"))?;
     if let TableFactor::Table { name, alias: known_as, .. } = &mut from.relation {
@@ -300,7 +300,7 @@ pub(super) fn query_of_items(
     from: Vec<TableWithJoins>,
     selection: Option<Expr>,
 ) -> Result<Box<Query>> {
-    let mut query = template("SELECT 1")?;
+    let mut query = parse_query_template("SELECT 1")?;
     let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     select.projection = items;
     select.selection = selection;

@@ -143,7 +143,7 @@ impl Executor {
         let run = Execution { executor: self, cluster, text, params, context, deadline };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
-            match run.statement(&parsed.statement).await {
+            match run.execute_statement(&parsed.statement).await {
                 Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
                     context.set_retry_cause(Some(error.clone()));
@@ -228,12 +228,12 @@ pub(super) struct Execution<'a> {
 }
 
 impl Execution<'_> {
-    pub(super) async fn statement(&self, statement: &Statement) -> Result<StatementResult> {
-        self.checked_statement(statement, &|_| Ok(())).await
+    pub(super) async fn execute_statement(&self, statement: &Statement) -> Result<StatementResult> {
+        self.execute_with_returning_check(statement, &|_| Ok(())).await
     }
 
     /// Executes a statement, which changes nothing unless `check` accepts the rows of its RETURNING.
-    pub(super) async fn checked_statement(
+    pub(super) async fn execute_with_returning_check(
         &self,
         statement: &Statement,
         check: RowCheck<'_>,

@@ -119,7 +119,7 @@ impl Execution<'_> {
                     self.apply_schema_action(action, None, deadline).await
                 }
                 RoutineKind::Function => {
-                    let routine = self.checked_function(routine).await?;
+                    let routine = self.validate_function(routine).await?;
                     self.apply_schema_action(
                         &SchemaAction::CreateRoutine { routine, replace: *replace },
                         None,
@@ -173,7 +173,7 @@ impl Execution<'_> {
         if !dropped.is_err_and(|error| error.code == Code::InUse) {
             return Ok(());
         }
-        let mut probe = query_of(&format!("SELECT * FROM {}.{} LIMIT 0", syntax::PUBLIC, quoted(&view.name)))?;
+        let mut probe = query_of(&format!("SELECT * FROM {}.{} LIMIT 0", syntax::PUBLIC_SCHEMA, quoted(&view.name)))?;
         let planned = async {
             self.cluster.authorize(&[RequiredRights {
                 on: PrivilegeTarget::Table(view.name.clone()),
@@ -249,7 +249,7 @@ impl Execution<'_> {
     async fn has_rows(&self, table: &str) -> Result<bool> {
         self.cluster
             .authorize(&[RequiredRights { on: PrivilegeTarget::Table(table.to_owned()), rights: Rights::SELECT }])?;
-        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC, quoted(table)))?;
+        let query = query_of(&format!("SELECT 1 FROM {}.{} LIMIT 1", syntax::PUBLIC_SCHEMA, quoted(table)))?;
         let mut stream = self.executor.engine.query(self.cluster, self.query_request(query)).await?;
         while let Some(rows) = stream.next_values().await? {
             if !rows.is_empty() {

@@ -127,7 +127,7 @@ fn options(columns: &[usize], row: Vec<Option<Value>>) -> Result<Vec<u8>> {
 }
 
 /// The result of the statement that submitted the tasks with these ids.
-pub(in crate::front) fn result(insert: &Insert, ids: &[String]) -> StatementResult {
+pub(in crate::front) fn task_insert_result(insert: &Insert, ids: &[String]) -> StatementResult {
     match insert.returning {
         Some(_) => StatementResult::of_texts("id", ids),
         None => StatementResult::Count(ids.len() as u64),

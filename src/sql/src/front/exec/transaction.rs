@@ -70,7 +70,7 @@ pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[State
     reader.array_len()?;
     let result = |part| match part {
         BoundStatement::Rows(plan, bound) => read_result(&plan, &bound, &mut reader),
-        BoundStatement::Tasks(insert, range) => Ok(submit::result(insert, &ids[range])),
+        BoundStatement::Tasks(insert, range) => Ok(submit::task_insert_result(insert, &ids[range])),
     };
     parts.into_iter().map(result).collect()
 }

@@ -4,7 +4,7 @@
 //! is rejected where each row would need its own value; a column default serves that purpose.
 
 use crate::cluster::{Cluster, Schema};
-use crate::syntax::call::body_of;
+use crate::syntax::call::called_function_body;
 use crate::syntax::literal;
 use crate::syntax::nextval::nextval_of;
 use generics::walk;
@@ -121,7 +121,7 @@ impl walk::ReadingVisitor for Finder {
     }
 
     fn enter_expr(&mut self, expr: &Expr) -> Result<()> {
-        self.is_function_next |= body_of(expr).is_some();
+        self.is_function_next |= called_function_body(expr).is_some();
         let Some(sequence) = nextval_of(expr) else { return Ok(()) };
         let (in_function, is_once) = self.around.last().copied().unwrap_or((false, true));
         if in_function && !is_once {

@@ -6,7 +6,7 @@
 use crate::cluster::Schema;
 use crate::front::body::{Body, Step, Variable};
 use crate::front::statement::{Assignment, Insert, InsertSource, OnConflict, Statement};
-use crate::syntax::{PUBLIC, fold_case};
+use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::routine::Returns;
 use model::{Code, Error, Result};
@@ -193,7 +193,7 @@ impl RewritingVisitor for Columns<'_> {
                 if let Some(ObjectNamePart::Identifier(last)) = name.0.last() {
                     let schema = match &name.0[..] {
                         [ObjectNamePart::Identifier(schema), _] => fold_case(schema).text,
-                        _ => PUBLIC.to_owned(),
+                        _ => PUBLIC_SCHEMA.to_owned(),
                     };
                     self.table(&fold_case(last).text, None);
                     self.others(&schema, &fold_case(last).text);

@@ -8,10 +8,10 @@ use crate::cluster::Schema;
 use crate::front::expand::function;
 use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
-use crate::front::parse::template::template;
+use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Statement;
 use crate::syntax::parts::quoted;
-use crate::syntax::{BARRIER, Name, PUBLIC, fold_case};
+use crate::syntax::{Name, PUBLIC_SCHEMA, SECURITY_BARRIER_ALIAS, fold_case};
 use generics::walk::{self, RewritingVisitor};
 use model::schema::VIEW_DEPTH_MAX;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, View};
@@ -114,7 +114,7 @@ pub(in crate::front) fn qualify(factor: &mut TableFactor, name: &str) {
     if written.0.len() == 1 {
         // Without an alias, `t.*` would no longer match the table.
         alias.get_or_insert_with(|| TableAlias { explicit: true, name: quoted(name), columns: Vec::new(), at: None });
-        written.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
+        written.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC_SCHEMA)));
     }
 }
 
@@ -166,7 +166,7 @@ impl Expansion<'_> {
         let mut inner = parse_view_query(&view.text)?;
         function::expand(&mut inner, self.schema, &mut self.functions)?;
         walk_tables(&mut inner, |factor, name| self.replace(factor, &name, depth))?;
-        let mut query = template("SELECT 1 FROM (SELECT 1) AS v")?;
+        let mut query = parse_query_template("SELECT 1 FROM (SELECT 1) AS v")?;
         let SetExpr::Select(select) = &mut *query.body else {
             return Err(Error::internal("generated SQL is not SELECT"));
         };
@@ -178,7 +178,7 @@ impl Expansion<'_> {
         for from in &mut select.from {
             if let TableFactor::Derived { subquery, alias: Some(alias), .. } = &mut from.relation {
                 std::mem::swap(subquery, &mut inner);
-                alias.name = quoted(if self.hides_rows(view) { BARRIER } else { view.name.as_str() });
+                alias.name = quoted(if self.hides_rows(view) { SECURITY_BARRIER_ALIAS } else { view.name.as_str() });
             }
         }
         Ok(query)
@@ -196,7 +196,7 @@ impl Expansion<'_> {
 
 /// Wraps a query in a security barrier, so that outer expressions never see the rows that it filters out.
 pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<Box<Query>> {
-    let mut query = template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(BARRIER)))?;
+    let mut query = parse_query_template(&format!("SELECT * FROM (SELECT 1) AS {}", quoted(SECURITY_BARRIER_ALIAS)))?;
     let SetExpr::Select(select) = &mut *query.body else { return Err(Error::internal("generated SQL is not SELECT")) };
     if let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation) {
         std::mem::swap(subquery, &mut inner);
@@ -207,7 +207,7 @@ pub(in crate::front) fn with_security_barrier(mut inner: Box<Query>) -> Result<B
 /// Returns the query with LIMIT 0, for finding out its columns.
 pub(in crate::front) fn with_limit_zero(query: &Query) -> Result<Box<Query>> {
     let mut probe = Box::new(query.clone());
-    probe.limit_clause = template("SELECT 1 LIMIT 0")?.limit_clause;
+    probe.limit_clause = parse_query_template("SELECT 1 LIMIT 0")?.limit_clause;
     // Keep FETCH with WITH TIES or PERCENT, which the engine rejects, so that an unreadable view is not created.
     probe.fetch = probe.fetch.take().filter(|fetch| fetch.with_ties || fetch.percent);
     Ok(probe)
@@ -260,8 +260,10 @@ pub(in crate::front) fn define(
     let given = columns.iter().map(|name| Some(&name.text)).chain(std::iter::repeat(None));
     let pair = |((inner, own), given): ((String, String), Option<&String>)| (inner, given.cloned().unwrap_or(own));
     let pairs = found.into_iter().zip(given).map(pair).collect();
-    let uses =
-        referenced_relations(query)?.into_iter().filter(|name| schema.system_columns(PUBLIC, name).is_none()).collect();
+    let uses = referenced_relations(query)?
+        .into_iter()
+        .filter(|name| schema.system_columns(PUBLIC_SCHEMA, name).is_none())
+        .collect();
     let calls = calls.into_iter().map(|called| called.name).collect();
     let view = View { name: name.text.clone(), columns: pairs, text: to_sql(query)?, uses, calls, version: 0 };
     view.validate()?;

@@ -6,7 +6,7 @@ use crate::front::parse::ddl::routine::ROUTINES;
 use crate::front::parse::tokens::current_user::CURRENT_USER;
 use crate::front::statement::{AccessStatement, Password, RoutineName};
 use crate::syntax::position::Position;
-use crate::syntax::{Name, PUBLIC};
+use crate::syntax::{Name, PUBLIC_SCHEMA};
 use model::{AccessChange, AuditScope, Code, Error, PasswordVerifier, PrivilegeTarget, Result, Rights};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Token;
@@ -190,7 +190,7 @@ fn routine(source: &mut StatementParser, kind: &str, routines: &mut Vec<RoutineN
     let first = source.name()?.text;
     let name = match source.parser.consume_token(&Token::Period) {
         false => first,
-        true if first == PUBLIC => source.name()?.text,
+        true if first == PUBLIC_SCHEMA => source.name()?.text,
         true => format!("{first}.{}", source.name()?.text),
     };
     routines.push(RoutineName::parse(source, kind, name.clone())?);
@@ -200,7 +200,7 @@ fn routine(source: &mut StatementParser, kind: &str, routines: &mut Vec<RoutineN
 /// Parses a schema name, which must be `public`.
 fn schema(source: &mut StatementParser) -> Result<()> {
     let name = source.name()?;
-    if name.text == PUBLIC {
+    if name.text == PUBLIC_SCHEMA {
         return Ok(());
     }
     let error = source.unsupported(&format!("the schema \"{}\"", name.text), name.at);

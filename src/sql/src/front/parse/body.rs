@@ -3,7 +3,7 @@
 //! PL/pgSQL keywords are parsed here, and the embedded SQL by the statement parser. An unsupported PL/pgSQL construct
 //! is rejected with an error that names it.
 
-use crate::front::body::{Body, FOUND, IntoTarget, Raise, Step, Variable, has_returning};
+use crate::front::body::{Body, FOUND_VARIABLE, IntoTarget, Raise, Step, Variable, has_returning};
 use crate::front::parse::scan::{TextLimits, scan};
 use crate::front::parse::tokens::current_user::{self, CURRENT_USER};
 use crate::front::parse::{parse_tokens, word_is};
@@ -41,7 +41,7 @@ pub fn parse_body(text: &str, language: Language, parameters: &[Parameter]) -> R
         at: 0,
         current_user: parameters.len() + 1,
         variables: given
-            .chain([variable(FOUND, ColumnType::Boolean), variable(CURRENT_USER, ColumnType::Text)])
+            .chain([variable(FOUND_VARIABLE, ColumnType::Boolean), variable(CURRENT_USER, ColumnType::Text)])
             .collect(),
         steps: 0,
     };

@@ -8,7 +8,7 @@ use crate::functions;
 use crate::syntax::literal;
 use crate::syntax::parts::quoted;
 use crate::syntax::types::column_type;
-use crate::syntax::{PUBLIC, fold_case};
+use crate::syntax::{PUBLIC_SCHEMA, fold_case};
 use generics::walk;
 use model::{Code, ColumnType, Error, Result, Value, text};
 use sqlparser::ast::{
@@ -20,7 +20,7 @@ use sqlparser::ast::{
 /// are left alone, because it may contain the engine's internal functions.
 ///
 /// Errors: `Unsupported`.
-pub fn check(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
+pub fn reject_unsupported(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
     walk::change(tree, &mut Clauses { stored })
 }
 
@@ -152,8 +152,8 @@ impl walk::RewritingVisitor for Clauses {
             },
             Expr::Function(function) if !self.stored => match &function.name.0[..] {
                 // A function that is not built in may be user-defined.
-                [ObjectNamePart::Identifier(name)] if functions::check(&fold_case(name).text).is_err() => {
-                    function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC)));
+                [ObjectNamePart::Identifier(name)] if functions::check_supported(&fold_case(name).text).is_err() => {
+                    function.name.0.insert(0, ObjectNamePart::Identifier(quoted(PUBLIC_SCHEMA)));
                     Ok(())
                 }
                 _ => Ok(()),

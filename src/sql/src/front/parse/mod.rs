@@ -19,7 +19,7 @@ use crate::cluster::PlacementStatement;
 use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;
-use crate::front::parse::scan::{Scanned, TextLimits, scan};
+use crate::front::parse::scan::{TextLimits, TokenizedSql, scan};
 use crate::front::parse::tokens::current_user;
 use crate::front::parse::tokens::identity_options::order_options;
 use crate::front::parse::tokens::interval_precision;
@@ -29,7 +29,7 @@ use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
 use crate::syntax::balance::balance;
 use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
-use crate::syntax::{Name, PUBLIC, fold_case};
+use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::{Code, Error, Result, Routine};
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
@@ -72,7 +72,7 @@ fn parse_text(text: &str, limits: &TextLimits) -> Result<Parsed> {
     match block(&scanned.tokens) {
         Some(inner) => {
             end_of_block(text, &scanned.tokens)?;
-            let Scanned { text, tokens, params_count, .. } = scan(inner, limits)?;
+            let TokenizedSql { text, tokens, params_count, .. } = scan(inner, limits)?;
             let plain = begins_transaction(&tokens).map(|body_start| transaction(text, tokens, body_start, true));
             let statement = match plain {
                 Some(Ok(statement)) => statement,
@@ -115,8 +115,8 @@ pub(super) fn as_block(text: &str) -> Option<Arc<Routine>> {
 }
 
 /// Like `parse`, for text that `scan` has accepted.
-pub fn parse_scanned(scanned: Scanned<'_>) -> Result<Parsed> {
-    let Scanned { text, mut tokens, simple, params_count } = scanned;
+pub fn parse_scanned(scanned: TokenizedSql<'_>) -> Result<Parsed> {
+    let TokenizedSql { text, mut tokens, simple, params_count } = scanned;
     let uses_current_user = current_user::replace_with_parameter(&mut tokens, params_count);
     let statement = match begins_transaction(&tokens) {
         Some(body_start) => transaction(text, tokens, body_start, false)?,
@@ -169,7 +169,7 @@ fn check_periods(text: &str, tokens: &[TokenWithSpan]) -> Result<()> {
 ///
 /// Errors: those of `parse`.
 pub fn parse_stored(text: &str) -> Result<Statement> {
-    let Scanned { text, tokens, .. } = scan(text, &TextLimits::default())?;
+    let TokenizedSql { text, tokens, .. } = scan(text, &TextLimits::default())?;
     parse_tokens(text, tokens, false, true)
 }
 
@@ -401,7 +401,7 @@ impl<'a> StatementParser<'a> {
         match &name.0[..] {
             [ObjectNamePart::Identifier(ident)] => Ok(fold_case(ident)),
             [ObjectNamePart::Identifier(schema), ObjectNamePart::Identifier(ident)]
-                if fold_case(schema).text == PUBLIC =>
+                if fold_case(schema).text == PUBLIC_SCHEMA =>
             {
                 Ok(fold_case(ident))
             }
@@ -474,7 +474,7 @@ impl<'a> StatementParser<'a> {
             Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::TABLE => self.query(),
             Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
                 let mut statement = self.parse_with(Parser::parse_statement)?;
-                clauses::check(&mut statement, self.is_stored)?;
+                clauses::reject_unsupported(&mut statement, self.is_stored)?;
                 self.convert_dml(statement, None)
             }
             Keyword::EXPLAIN => self.explain(),
@@ -497,7 +497,7 @@ impl<'a> StatementParser<'a> {
 
     fn query(&mut self) -> Result<Statement> {
         let mut query = self.parse_with(Parser::parse_query)?;
-        clauses::check(&mut query, self.is_stored)?;
+        clauses::reject_unsupported(&mut query, self.is_stored)?;
         match *query.body {
             SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change) | SetExpr::Merge(change) => {
                 balance(&mut query.with);

@@ -56,7 +56,7 @@ const SIMPLE_LINKS_MAX: usize = 32;
 
 /// Tokenized SQL text that is safe to parse.
 #[derive(Debug)]
-pub struct Scanned<'a> {
+pub struct TokenizedSql<'a> {
     pub text: &'a str,
     /// The tokens without white space and comments. `?` is replaced by `$1`, `$2`, ..., adjacent strings are joined,
     /// and nested joins are parenthesized.
@@ -70,7 +70,7 @@ pub struct Scanned<'a> {
 /// Tokenizes the text and checks the tokens against the limits.
 ///
 /// Errors: `Syntax` for an invalid token and for mixed parameter styles, `LimitExceeded`.
-pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<Scanned<'a>> {
+pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<TokenizedSql<'a>> {
     if text.len() > limits.bytes_max {
         let message = format!("the statement has {} bytes; at most {} are allowed", text.len(), limits.bytes_max);
         return Err(Error::new(Code::LimitExceeded, message).with_hint("pass long values and long lists as parameters"));
@@ -87,12 +87,12 @@ pub fn scan<'a>(text: &'a str, limits: &TextLimits) -> Result<Scanned<'a>> {
     let params_count = number_params(&mut tokens, text, limits)?;
     let shape = shape_of(&tokens, text, limits)?;
     let simple = text.len() <= SIMPLE_BYTES_MAX && shape.is_simple(&tokens);
-    Ok(Scanned { text, tokens, simple, params_count })
+    Ok(TokenizedSql { text, tokens, simple, params_count })
 }
 
 /// Whether the text can be parsed on a small stack: one SELECT, INSERT, UPDATE or DELETE without subqueries and other
 /// nesting. About a microsecond for a short text; it does not recurse.
-pub fn is_simple(text: &str) -> bool {
+pub fn can_parse_on_small_stack(text: &str) -> bool {
     text.len() <= SIMPLE_BYTES_MAX && scan(text, &TextLimits::default()).is_ok_and(|scanned| scanned.simple)
 }
 
@@ -443,7 +443,7 @@ mod tests {
             "UPDATE t SET n = n + 1, s = ? WHERE id = ?",
             "DELETE FROM t WHERE id = -1",
         ] {
-            assert!(is_simple(text), "{text}");
+            assert!(can_parse_on_small_stack(text), "{text}");
         }
     }
 
@@ -466,9 +466,9 @@ mod tests {
             "SELECT 'abc",
             "SELECT - - - - - - - - - - - - - - - - - - - - - - - - 1",
         ] {
-            assert!(!is_simple(text), "{text}");
+            assert!(!can_parse_on_small_stack(text), "{text}");
         }
-        assert!(!is_simple(&format!("SELECT * FROM t WHERE a IN ({})", "1,".repeat(10_000))));
+        assert!(!can_parse_on_small_stack(&format!("SELECT * FROM t WHERE a IN ({})", "1,".repeat(10_000))));
     }
 
     #[test]

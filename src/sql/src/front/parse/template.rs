@@ -6,7 +6,7 @@ use model::{Error, Result};
 use sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 
 /// Parses a query to use as a template.
-pub(in crate::front) fn template(text: &str) -> Result<Box<Query>> {
+pub(in crate::front) fn parse_query_template(text: &str) -> Result<Box<Query>> {
     match parse(text)?.statement {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("generated SQL must be a query, not {}", other.kind()))),
@@ -15,7 +15,7 @@ pub(in crate::front) fn template(text: &str) -> Result<Box<Query>> {
 
 /// `SELECT expr`
 pub(in crate::front) fn select_expression(expr: Expr) -> Result<Box<Query>> {
-    let mut query = template("SELECT 1")?;
+    let mut query = parse_query_template("SELECT 1")?;
     if let SetExpr::Select(select) = &mut *query.body {
         select.projection = vec![SelectItem::UnnamedExpr(expr)];
     }

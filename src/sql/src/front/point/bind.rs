@@ -4,7 +4,7 @@
 //! and strings of the right type), values are copied from the parameters to the key as bytes.
 
 use crate::front::params::wrong_count_error;
-use crate::front::point::{ExactMatch, Filter, PointAction, PointPlan, ValueSource, write_exact};
+use crate::front::point::{ExactMatch, Filter, PointAction, PointPlan, ValueSource, encode_if_lossless};
 use crud::selection::Operator;
 use crud::wire::{self, OpKind};
 use crud::{RowWriter, compare, update};
@@ -139,8 +139,9 @@ impl PointPlan {
                     msgpack::write_uint(&mut user, number as u64);
                     write_given(value, ty, &mut user)?;
                 }
-                let check =
-                    is_plain.then(|| update::translate(&self.layout, &mut Reader::new(&user), &mut bound.operations));
+                let check = is_plain.then(|| {
+                    update::to_tarantool_operations(&self.layout, &mut Reader::new(&user), &mut bound.operations)
+                });
                 bound.scratch = user;
                 let Some(check) = check else { return Ok(BindOutcome::NeedsEngine) };
                 bound.check = check?;
@@ -158,7 +159,7 @@ impl PointPlan {
             PointAction::Delete { .. } => wire::write_op_head(out, OpKind::Delete, 0, table, 1),
             PointAction::Insert { verb, .. } => wire::write_op_head(out, *verb, wire::FLAG_NO_RETURN, table, 1),
             PointAction::Update { .. } => {
-                let flags = if bound.check { wire::FLAG_CHECK } else { 0 };
+                let flags = if bound.check { wire::FLAG_CHECK_TYPES } else { 0 };
                 wire::write_op_head(out, OpKind::Update, flags, table, 2);
             }
         }
@@ -191,7 +192,7 @@ impl PointPlan {
                 ValueSource::Param(at) => {
                     let value = bound.param(params, *at);
                     // A value that equals no stored value may still be less than some, so the engine decides.
-                    if write_exact(filter.ty, value, &mut bound.filters) != ExactMatch::Equal {
+                    if encode_if_lossless(filter.ty, value, &mut bound.filters) != ExactMatch::Equal {
                         return ExactMatch::NeedsEngine;
                     }
                 }
@@ -233,7 +234,7 @@ impl PointPlan {
                 ValueSource::Constant(bytes) => bound.scratch.extend_from_slice(bytes),
                 ValueSource::Param(at) => {
                     let value = bound.param(params, *at);
-                    match write_exact(table.columns[*position].ty, value, &mut bound.scratch) {
+                    match encode_if_lossless(table.columns[*position].ty, value, &mut bound.scratch) {
                         ExactMatch::Equal => {}
                         other => return Ok(other),
                     }

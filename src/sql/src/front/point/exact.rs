@@ -18,7 +18,7 @@ pub enum ExactMatch {
 }
 
 /// Appends the stored form of the MessagePack value `raw` for a column of type `ty` when it has one that is equal.
-pub fn write_exact(ty: ColumnType, raw: &[u8], out: &mut Vec<u8>) -> ExactMatch {
+pub fn encode_if_lossless(ty: ColumnType, raw: &[u8], out: &mut Vec<u8>) -> ExactMatch {
     use ColumnType as T;
     match (ty, raw.first()) {
         // Fast paths for the two most common cases: nothing is decoded into a `Value`.
@@ -80,7 +80,7 @@ mod tests {
     fn exact(ty: ColumnType, value: &Value) -> (ExactMatch, Option<Value>) {
         let (mut raw, mut out) = (Vec::new(), Vec::new());
         value.write_external(&mut raw);
-        let exact = write_exact(ty, &raw, &mut out);
+        let exact = encode_if_lossless(ty, &raw, &mut out);
         (exact, (!out.is_empty()).then(|| Value::read_stored(&mut Reader::new(&out), ty).unwrap()))
     }
 
@@ -127,7 +127,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..20)) {
             for ty in [ColumnType::Integer, ColumnType::Text, ColumnType::Uuid, ColumnType::Char { length: 3 }] {
-                write_exact(ty, &bytes, &mut Vec::new());
+                encode_if_lossless(ty, &bytes, &mut Vec::new());
             }
         }
     }

@@ -13,7 +13,7 @@ mod recognise;
 mod tests;
 
 pub use bind::{BindOutcome, BoundPlan};
-pub use exact::{ExactMatch, write_exact};
+pub use exact::{ExactMatch, encode_if_lossless};
 pub use recognise::recognise;
 
 use crate::result::ResultColumns;

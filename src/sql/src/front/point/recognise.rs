@@ -6,7 +6,7 @@
 use crate::cluster::Schema;
 use crate::front::parse::Parsed;
 use crate::front::point::{
-    Assignment, ExactMatch, Filter, KEYS_MAX, PointAction, PointPlan, ROWS_MAX, Select, ValueSource, write_exact,
+    Assignment, ExactMatch, Filter, KEYS_MAX, PointAction, PointPlan, ROWS_MAX, Select, ValueSource, encode_if_lossless,
 };
 use crate::front::statement::{Delete, Insert, InsertSource, OnConflict, Statement, Update};
 use crate::result::{ResultColumn, ResultColumns};
@@ -93,7 +93,7 @@ fn comparison_value(expr: &Expr, ty: ColumnType) -> Option<Option<ValueSource>> 
     }
     let (mut raw, mut stored) = (Vec::new(), Vec::new());
     value.write_external(&mut raw);
-    match write_exact(ty, &raw, &mut stored) {
+    match encode_if_lossless(ty, &raw, &mut stored) {
         ExactMatch::Equal => Some(Some(ValueSource::Constant(stored))),
         ExactMatch::Never => Some(None),
         ExactMatch::NeedsEngine => None,

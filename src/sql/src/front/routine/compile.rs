@@ -10,8 +10,10 @@ use crate::front::names::{NameResolver, Relation};
 use crate::front::parse::template::select_expression;
 use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
 use crate::front::rights;
-use crate::front::routine::script::{Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, Target};
-use crate::front::routine::{procedure, read, tasks, wrong_width};
+use crate::front::routine::script::{
+    Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable,
+};
+use crate::front::routine::{column_count_error, procedure, read, tasks};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::ResultColumns;
@@ -33,7 +35,7 @@ const STEPS_MAX: usize = 20_000;
 /// Compiles a procedure.
 ///
 /// Errors: `Unsupported` or `InvalidStatement`, naming the statement that a script cannot contain.
-pub(super) fn script(routine: &Routine, schema: &dyn Schema) -> Result<Script> {
+pub(super) fn compile_procedure(routine: &Routine, schema: &dyn Schema) -> Result<Script> {
     let mut compiler = Compiler { schema, script: Script::default(), statements: 0, as_role: None };
     compiler.script.parameters = routine.parameters.len();
     if let Returns::Rows(columns) = &routine.returns {
@@ -71,7 +73,7 @@ struct Frame<'a> {
 
 /// The table of one statement, with the columns that its expressions may reference.
 struct Row {
-    target: Target,
+    target: TargetTable,
     qualifier: String,
     columns: Vec<(String, usize, ColumnType)>,
 }
@@ -326,7 +328,7 @@ impl<'a> Compiler<'a> {
         NameResolver { schema: self.schema, text: "" }.table(name)
     }
 
-    fn target(&self, table: Arc<Table>) -> Result<Target> {
+    fn target(&self, table: Arc<Table>) -> Result<TargetTable> {
         if table.engine == Engine::Vinyl {
             return Err(not_on_keys(format!(
                 "table \"{}\" is on vinyl, which is not supported in transactions",
@@ -337,7 +339,7 @@ impl<'a> Compiler<'a> {
             Distribution::Sharded { tier, .. } => self.schema.bucket_count(tier).unwrap_or(0),
             Distribution::Global => 0,
         };
-        Ok(Target { layout: Arc::new(Layout::new(table)), buckets })
+        Ok(TargetTable { layout: Arc::new(Layout::new(table)), buckets })
     }
 
     fn row(&self, table: &Name, alias: Option<&Name>) -> Result<Row> {
@@ -543,7 +545,7 @@ impl<'a> Compiler<'a> {
             RowDestination::Discard => items.len(),
         };
         if wanted != items.len() {
-            return Err(wrong_width(items.len(), wanted));
+            return Err(column_count_error(items.len(), wanted));
         }
         let row = match &row {
             Some(row) => Some(self.key_lookup(row, select.selection.as_ref(), frame)?),

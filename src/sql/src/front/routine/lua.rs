@@ -1,7 +1,7 @@
 //! Converts the arguments and the results of Lua procedures. The `module` crate runs their bodies.
 
 use crate::front::expand::arguments::order_arguments;
-use crate::front::routine::{coerce_argument, wrong_width};
+use crate::front::routine::{coerce_argument, column_count_error};
 use crate::result::{ResultColumns, RowSet, StatementResult};
 use crate::syntax::Name;
 use model::msgpack::{Reader, write_array_len};
@@ -29,7 +29,7 @@ pub fn decode_result(routine: &Routine, returned: &[u8]) -> Result<StatementResu
     for _ in 0..count {
         let width = reader.array_len()?;
         if width != columns.len() {
-            return Err(wrong_width(width, columns.len()));
+            return Err(column_count_error(width, columns.len()));
         }
         write_array_len(&mut rows, width);
         for (name, ty) in columns {

@@ -50,8 +50,8 @@ impl Procedure {
         let mut counts = Counts::default();
         counts.add(&body, (schema, &routine.name), 0)?;
         let is_single = counts.steps == 1;
-        let transaction = if is_single { None } else { tasks::statements(&routine, &body, schema)? };
-        let script = match compile::script(&routine, schema) {
+        let transaction = if is_single { None } else { tasks::statements_if_submits_task(&routine, &body, schema)? };
+        let script = match compile::compile_procedure(&routine, schema) {
             _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
             // A single statement is atomic by itself: the rows that it returns are checked before it writes.
             Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
@@ -182,7 +182,7 @@ pub(super) fn coerce_argument(value: Value, parameter: &Parameter) -> Result<Val
 }
 
 /// The error for a query with the wrong number of columns.
-pub(super) fn wrong_width(found: usize, wanted: usize) -> Error {
+pub(super) fn column_count_error(found: usize, wanted: usize) -> Error {
     Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {wanted} are expected"))
 }
 

@@ -76,12 +76,12 @@ pub(super) enum Action {
     Select { row: Option<KeyLookup>, items: Vec<Program>, into: RowDestination },
     Update { row: KeyLookup, assignments: Vec<(usize, Program)> },
     Delete { row: KeyLookup },
-    Insert { target: Target, verb: OpKind, rows: Vec<Vec<Program>> },
+    Insert { target: TargetTable, verb: OpKind, rows: Vec<Vec<Program>> },
 }
 
 /// A table and its number of buckets.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(super) struct TargetTable {
     pub layout: Arc<Layout>,
     pub buckets: u32,
 }
@@ -89,7 +89,7 @@ pub(super) struct Target {
 /// A row by its primary key, and a condition on it.
 #[derive(Debug)]
 pub(super) struct KeyLookup {
-    pub target: Target,
+    pub target: TargetTable,
     pub key: Vec<Program>,
     pub condition: Option<Program>,
 }
@@ -337,7 +337,7 @@ impl ScriptRun<'_> {
     }
 
     /// Runs an operation; returns the first element of its response.
-    fn operate(&mut self, target: &Target, bucket: BucketId, operation: &[u8]) -> Result<Option<Vec<u8>>> {
+    fn operate(&mut self, target: &TargetTable, bucket: BucketId, operation: &[u8]) -> Result<Option<Vec<u8>>> {
         let mut response = Vec::new();
         self.site.operate(&target.layout, bucket, operation, &mut response)?;
         let mut reader = Reader::new(&response);
@@ -407,8 +407,8 @@ impl ScriptRun<'_> {
             coerce_to_column(&layout.table, *column, value)?.write_external(&mut wanted);
         }
         let mut operations = Vec::new();
-        let checks = update::translate(layout, &mut Reader::new(&wanted), &mut operations)?;
-        let flags = if checks { wire::FLAG_CHECK } else { 0 };
+        let checks = update::to_tarantool_operations(layout, &mut Reader::new(&wanted), &mut operations)?;
+        let flags = if checks { wire::FLAG_CHECK_TYPES } else { 0 };
         let mut operation = Vec::with_capacity(64);
         wire::write_op_head(&mut operation, OpKind::Update, flags | wire::FLAG_NO_RETURN, &layout.table, 2);
         operation.extend_from_slice(&key);
@@ -426,7 +426,7 @@ impl ScriptRun<'_> {
         Ok(true)
     }
 
-    fn insert(&mut self, target: &Target, verb: OpKind, row: &[Program]) -> Result<u64> {
+    fn insert(&mut self, target: &TargetTable, verb: OpKind, row: &[Program]) -> Result<u64> {
         let table = &target.layout.table;
         let value = |(at, program)| coerce_to_column(table, at, self.value(program, None)?);
         let values: Vec<Value> = row.iter().enumerate().map(value).collect::<Result<_>>()?;

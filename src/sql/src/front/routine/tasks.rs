@@ -26,7 +26,11 @@ pub(in crate::front) fn unsupported(what: &str) -> Error {
 /// Returns the statements of a procedure body that submits a task; None for other bodies.
 ///
 /// Errors: `Unsupported`, naming the construct that prevents running them as one transaction.
-pub(super) fn statements(routine: &Routine, body: &Body, schema: &dyn Schema) -> Result<Option<Vec<Statement>>> {
+pub(super) fn statements_if_submits_task(
+    routine: &Routine,
+    body: &Body,
+    schema: &dyn Schema,
+) -> Result<Option<Vec<Statement>>> {
     let submits =
         |step: &Step| matches!(step, Step::Statement { statement, .. } if as_task_insert(statement, schema).is_some());
     if !body.steps.iter().any(submits) {

@@ -21,7 +21,7 @@ pub static BOX_CFG: Script = Script {
     source: include_str!("box_cfg.lua"),
     uses: &[&CHECKPOINTS, &IPROTO_SQL],
 };
-pub static COPIES: Script =
+pub static SNAPSHOT_COPY_SCRIPT: Script =
     Script { name: c"=picodata.internal.copies", source: include_str!("copies.lua"), uses: &[&CHECKPOINTS] };
 pub static FUNCTIONS: Script =
     Script { name: c"=picodata.internal.functions", source: include_str!("functions.lua"), uses: &[] };

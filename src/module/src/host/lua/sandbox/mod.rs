@@ -10,7 +10,7 @@
 
 use super::memory_limit;
 use super::return_bytes;
-use super::script::{self, Arg, COMMON, INTERNAL, LuaError, Script};
+use super::script::{self, Arg, INTERNAL, LuaError, PROGRAM_HELPERS, Script};
 use super::watchdog::{self, ProgramGroup};
 use crate::host::{context, fiber, guard};
 use model::msgpack::Reader;
@@ -18,7 +18,8 @@ use model::{Code, Error, Result};
 use std::ffi::c_int;
 use tlua::ffi::{self as lua, lua_State};
 
-static MODULES: Script = Script { name: c"=picodata.modules", source: include_str!("modules.lua"), uses: &[&COMMON] };
+static MODULES: Script =
+    Script { name: c"=picodata.modules", source: include_str!("modules.lua"), uses: &[&PROGRAM_HELPERS] };
 static C_TYPES: Script = Script { name: c"=picodata.c_types", source: include_str!("c_types.lua"), uses: &[] };
 static LISTENERS: Script =
     Script { name: c"=picodata.listeners", source: include_str!("listeners.lua"), uses: &[&INTERNAL] };
@@ -26,7 +27,7 @@ static SIZES: Script = Script { name: c"=picodata.sizes", source: include_str!("
 pub static LUA: Script = Script {
     name: c"=picodata.sandbox",
     source: include_str!("sandbox.lua"),
-    uses: &[&INTERNAL, &COMMON, &MODULES, &C_TYPES, &LISTENERS, &SIZES],
+    uses: &[&INTERNAL, &PROGRAM_HELPERS, &MODULES, &C_TYPES, &LISTENERS, &SIZES],
 };
 
 /// Creates the sandbox of a group. `kind` is `role` or `procedure`.

@@ -17,7 +17,7 @@ mod tests;
 mod write_number;
 mod write_time;
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::convert::convert_array;
 use crate::engine::functions::{Function, each_row, is_text, nullable, out_of_range, text, wrong_types, wrong_value};
 use crate::engine::types::arrow_type;
@@ -122,7 +122,8 @@ impl<'a, T> TemplateCache<'a, T> {
     fn for_row(&mut self, row: usize) -> DfResult<&T> {
         let text = self.texts.value(row);
         let known = self.last.take().filter(|(last, _)| *last == text);
-        let known = known.map_or_else(|| (self.parse)(text).map(|parsed| (text, parsed)).map_err(wrap), Ok)?;
+        let known =
+            known.map_or_else(|| (self.parse)(text).map(|parsed| (text, parsed)).map_err(to_datafusion_error), Ok)?;
         Ok(&self.last.insert(known).1)
     }
 }
@@ -151,7 +152,7 @@ fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
                 }
                 _ => write_number::decimal(template, value.as_primitive::<Int64Type>().value(row).into(), 0),
             };
-            let shown = shown.map_err(wrap)?;
+            let shown = shown.map_err(to_datafusion_error)?;
             texts.reserve(shown.len())?;
             texts.builder.append_value(shown);
             Ok(())
@@ -171,7 +172,7 @@ fn to_char(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
                 TimeParts::interval(by.months.into(), by.days.into(), by.nanoseconds / NANOS_PER_MICRO)
             }
         };
-        let shown = shown.format(template).map_err(wrap)?;
+        let shown = shown.format(template).map_err(to_datafusion_error)?;
         texts.reserve(shown.len())?;
         // An empty template gives NULL, as in PostgreSQL.
         texts.builder.append_option(Some(shown).filter(|_| !template.is_empty()));
@@ -188,9 +189,9 @@ fn read_each<T>(args: &[ArrayRef], mut make: impl FnMut(usize) -> DfResult<T>) -
 fn to_date(args: &[ArrayRef], _: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     let (texts, mut templates) = (args[0].as_string_view(), TemplateCache::new(&args[1], fields_of));
     let days = read_each(args, |row| {
-        let parsed_time = read_time::read(texts.value(row), templates.for_row(row)?).map_err(wrap)?;
+        let parsed_time = read_time::read(texts.value(row), templates.for_row(row)?).map_err(to_datafusion_error)?;
         // The time must be valid, although it is not used.
-        let days = parsed_time.timestamp().and_then(|_| parsed_time.date()).map_err(wrap)?;
+        let days = parsed_time.timestamp().and_then(|_| parsed_time.date()).map_err(to_datafusion_error)?;
         i32::try_from(days).map_err(|_| out_of_range())
     })?;
     Ok(Arc::new(Date32Array::from(days)))
@@ -216,7 +217,7 @@ fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayR
         read_each(args, |row| {
             read_time::read(texts.value(row), templates.for_row(row)?)
                 .and_then(|parsed_time| parsed_time.timestamp())
-                .map_err(wrap)
+                .map_err(to_datafusion_error)
         })?
     };
     Ok(Arc::new(TimestampMicrosecondArray::from(micros).with_data_type(call.return_type().clone())))
@@ -226,7 +227,7 @@ fn to_timestamp(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayR
 fn number_type(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let scale = match args.scalar_arguments.get(1).copied().flatten() {
         Some(ScalarValue::Utf8View(Some(template)) | ScalarValue::Utf8(Some(template))) => {
-            let template = NumberTemplate::parse(template).map_err(wrap)?;
+            let template = NumberTemplate::parse(template).map_err(to_datafusion_error)?;
             u8::try_from(template.fraction + template.shift).unwrap_or(u8::MAX).min(DIGITS_MAX)
         }
         _ => SCALE_DEFAULT,
@@ -239,8 +240,8 @@ fn to_number(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef>
     let (texts, mut templates) = (args[0].as_string_view(), TemplateCache::new(&args[1], NumberTemplate::parse));
     let ty = ColumnType::Decimal { precision: *precision, scale: scale.unsigned_abs() };
     let numbers = read_each(args, |row| {
-        let number = read_number::read(texts.value(row), templates.for_row(row)?).map_err(wrap)?;
-        match Value::Decimal(number).coerce(ty).map_err(wrap)? {
+        let number = read_number::read(texts.value(row), templates.for_row(row)?).map_err(to_datafusion_error)?;
+        match Value::Decimal(number).coerce(ty).map_err(to_datafusion_error)? {
             Value::Decimal(number) => Ok(number.unscaled),
             _ => Err(out_of_range()),
         }

@@ -73,7 +73,7 @@ impl ParsedTime {
     }
 
     /// Multiplies a fraction by `10^digits`.
-    pub fn scale(&mut self, slot: TimeField, digits: u32) {
+    pub fn multiply_by_power_of_ten(&mut self, slot: TimeField, digits: u32) {
         self.slots[slot as usize] *= 10_i64.pow(digits);
     }
 

@@ -187,7 +187,7 @@ impl Reader<'_> {
                 }
                 let wanted = if slot == TimeField::Millis { 3 } else { 6 };
                 let taken = self.number(slot, digits as usize, is_open, pattern)?;
-                self.parsed.scale(slot, u32::saturating_sub(wanted, taken as u32));
+                self.parsed.multiply_by_power_of_ten(slot, u32::saturating_sub(wanted, taken as u32));
                 Ok(())
             }
             F::IsoWeekday => {

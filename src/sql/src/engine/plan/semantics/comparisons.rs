@@ -3,11 +3,11 @@
 //! CHAR(n) is compared without padding, a quoted literal takes the type of the other side (`id = '5'`), and floats and
 //! dates are converted as in PostgreSQL when compared with other numbers and timestamps.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::as_decimal;
 use crate::engine::functions::{convert, floats, interval_length, trim_padding};
 use crate::engine::plan::unnest::has_subquery;
-use crate::engine::types::{column_type_of, type_mark_of};
+use crate::engine::types::{column_type_from_metadata, column_type_of};
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
@@ -27,7 +27,7 @@ pub fn coerce_comparison(left: Expr, right: Expr, schema: &DFSchema) -> DfResult
     if is_text(l.data_type()) && is_number(r.data_type()) || is_number(l.data_type()) && is_text(r.data_type()) {
         return coerce_operands(left, right, &l, &r);
     }
-    match (type_mark_of(&l), type_mark_of(&r)) {
+    match (column_type_from_metadata(&l), column_type_from_metadata(&r)) {
         (Some(ColumnType::Char { length }), _) if text_literal(&right).is_some() => {
             Ok(pad_literal(left, right, length))
         }
@@ -61,7 +61,7 @@ fn pad_literal(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
 
 fn as_uuid(expr: Expr) -> DfResult<Expr> {
     match text_literal(&expr) {
-        Some(text) => Ok(lit(Value::Uuid(parse_uuid(text).map_err(wrap)?).to_string())),
+        Some(text) => Ok(lit(Value::Uuid(parse_uuid(text).map_err(to_datafusion_error)?).to_string())),
         None => Ok(expr),
     }
 }
@@ -79,7 +79,7 @@ fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(E
         && a != b
     {
         let message = format!("cannot compare {a} with {b}");
-        return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
+        return Err(to_datafusion_error(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
     if left_is_text == right_is_text {
         return Ok((left, right));
@@ -105,7 +105,7 @@ pub fn check_comparable(l: &Field, r: &Field) -> DfResult<()> {
     };
     let ty = column_type_of(number).map_or_else(|| number.to_string(), |ty| ty.to_string());
     let message = format!("cannot compare text with {ty}");
-    Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")))
+    Err(to_datafusion_error(Error::new(Code::WrongType, message).with_hint("CAST one of them")))
 }
 
 fn is_number(ty: &DataType) -> bool {
@@ -241,8 +241,8 @@ fn coerce_with_subquery(
         return Ok((expr, subquery, false));
     };
     let r = inner.schema().field(0);
-    let is_char = |field: &Field| matches!(type_mark_of(field), Some(ColumnType::Char { .. }));
-    let is_padded = type_mark_of(&l) != type_mark_of(r) && (is_char(&l) || is_char(r));
+    let is_char = |field: &Field| matches!(column_type_from_metadata(field), Some(ColumnType::Char { .. }));
+    let is_padded = column_type_from_metadata(&l) != column_type_from_metadata(r) && (is_char(&l) || is_char(r));
     if !is_padded && l.data_type() == r.data_type() {
         return Ok((expr, subquery, false));
     }
@@ -304,7 +304,7 @@ pub fn coerce_to_common_float(args: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
 
 /// Removes the padding of a CHAR(n) value. Other values are unchanged.
 pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
-    match field_of(&expr, schema).and_then(|field| type_mark_of(&field)) {
+    match field_of(&expr, schema).and_then(|field| column_type_from_metadata(&field)) {
         Some(ColumnType::Char { .. }) => trim_padding(expr),
         _ => expr,
     }
@@ -314,7 +314,7 @@ pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
 pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) -> Option<u32> {
     let mut common = None;
     for field in values.into_iter().filter_map(|value| field_of(value, schema)) {
-        match type_mark_of(&field) {
+        match column_type_from_metadata(&field) {
             Some(ColumnType::Char { length }) if common.is_none_or(|known| known == length) => common = Some(length),
             _ if field.data_type().is_null() => {}
             _ => return None,

@@ -27,7 +27,7 @@
 //! | `IS NOT DISTINCT FROM` of two columns       | equalities of non-NULL values                             |
 //! | WHERE or HAVING that is not a boolean       | an error                                                  |
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::concat::concatenated;
 use crate::engine::functions::{
     arithmetic, byte_length, convert, floats, interval_length, is_own_function, json_build, markers,
@@ -42,7 +42,7 @@ use crate::engine::plan::semantics::set_operations;
 use crate::engine::plan::semantics::shared_values;
 use crate::engine::plan::semantics::{evaluation_order, float_values};
 use crate::engine::plan::unnest::{null_safe_equalities, refresh_outer_types, subquery_of};
-use crate::engine::types::type_mark_of;
+use crate::engine::types::column_type_from_metadata;
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
@@ -77,7 +77,7 @@ const COPIED_LITERAL_MAX: usize = 1024;
 /// Applies our type semantics to an expression without columns.
 ///
 /// Errors: `WrongType`.
-pub fn apply_to_constant(expr: Expr) -> DfResult<Expr> {
+pub fn apply_type_rules_to_constant(expr: Expr) -> DfResult<Expr> {
     let schema = DFSchema::empty();
     expr.transform_up(&mut |part| rewrite(part, &schema)).map(|changed| changed.data)
 }
@@ -85,7 +85,7 @@ pub fn apply_to_constant(expr: Expr) -> DfResult<Expr> {
 /// Applies our type semantics to the expressions of a plan, and of the subqueries in it.
 ///
 /// Errors: `WrongType`.
-pub fn apply(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn apply_type_rules(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut plan = apply_once(plan)?;
     // Types that changed may change others, at most through all levels of subqueries.
     for _ in 0..ROUNDS_MAX {
@@ -130,7 +130,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             expr if is_sort => renamed(expr)?.transform_data(|expr| Ok(by_length(expr, &schema))),
             expr => renamed(expr),
         })?;
-        let node = node.map_data(LogicalPlan::recompute_schema)?.transform_data(range_frames::with_wider_keys)?;
+        let node = node.map_data(LogicalPlan::recompute_schema)?.transform_data(range_frames::widen_sort_key_types)?;
         match node.data {
             LogicalPlan::Union(union) => Ok(Transformed::yes(LogicalPlan::Union(set_operations::coerce_union(union)?))),
             LogicalPlan::RecursiveQuery(query) => {
@@ -141,7 +141,7 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
                 let (join, is_changed) = coerce_join_keys(typed.data)?;
                 let is_changed = is_changed || typed.transformed || node.transformed;
                 match set_operations::keeps_duplicates(&join) {
-                    true => Ok(Transformed::yes(set_operations::match_duplicates(join)?)),
+                    true => Ok(Transformed::yes(set_operations::join_duplicates_one_to_one(join)?)),
                     false => Ok(Transformed::new_transformed(LogicalPlan::Join(join), is_changed)),
                 }
             }
@@ -159,10 +159,10 @@ fn coerce_join_keys(mut join: Join) -> DfResult<(Join, bool)> {
             continue;
         };
         check_comparable(&l, &r)?;
-        if type_mark_of(&l) == type_mark_of(&r) && l.data_type() == r.data_type() {
+        if column_type_from_metadata(&l) == column_type_from_metadata(&r) && l.data_type() == r.data_type() {
             continue;
         }
-        let is_char = |field: &Field| matches!(type_mark_of(field), Some(ColumnType::Char { .. }));
+        let is_char = |field: &Field| matches!(column_type_from_metadata(field), Some(ColumnType::Char { .. }));
         if is_char(&l) || is_char(&r) {
             let sides = (unpadded(left.clone(), join.left.schema()), unpadded(right.clone(), join.right.schema()));
             is_changed |= sides.0 != *left || sides.1 != *right;
@@ -179,7 +179,7 @@ fn coerce_join_keys(mut join: Join) -> DfResult<(Join, bool)> {
 fn check_boolean(predicate: &Expr, schema: &DFSchema) -> DfResult<()> {
     match predicate.get_type(schema) {
         Ok(ty) if !matches!(ty, DataType::Boolean | DataType::Null) => {
-            Err(wrap(Error::new(Code::WrongType, "a condition must be a boolean")))
+            Err(to_datafusion_error(Error::new(Code::WrongType, "a condition must be a boolean")))
         }
         _ => Ok(()),
     }
@@ -201,7 +201,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
         Expr::AggregateFunction(call) if references_only_outer(&call.params, schema) => {
             let message = "an aggregate over only columns of an outer query is not supported";
             let error = Error::new(Code::Unsupported, message);
-            Err(wrap(
+            Err(to_datafusion_error(
                 error.with_hint("compute it in the outer query, in a derived table or a CTE, and use its column here"),
             ))
         }
@@ -338,7 +338,7 @@ fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema)
 fn coerce_aggregate_arguments(function: &str, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Vec<Expr>> {
     if function.starts_with("string_agg") && args[0].get_type(schema).is_ok_and(|ty| ty.is_binary()) {
         let error = Error::new(Code::Unsupported, "string_agg does not support binary values");
-        return Err(wrap(error.with_hint("encode them first: string_agg(encode(column, 'hex'), ',')")));
+        return Err(to_datafusion_error(error.with_hint("encode them first: string_agg(encode(column, 'hex'), ',')")));
     }
     let args = args.into_iter().map(|arg| unpadded(arg, schema));
     let as_decimal = |arg: Expr| match arg.get_type(schema) {
@@ -414,7 +414,7 @@ fn references_only_outer(params: &AggregateFunctionParams, schema: &DFSchema) ->
         |is: &dyn Fn(&Expr) -> bool| parts.iter().any(|part| part.exists(&mut |part| Ok(is(part))).unwrap_or(false));
     let looks_outside = has(&|part| match subquery_of(part) {
         Some(subquery) => subquery.outer_ref_columns.iter().any(|column| !refers_to_schema(column, schema)),
-        None => matches!(part, Expr::OuterReferenceColumn(_, column) if !shared_values::is_argument(column)),
+        None => matches!(part, Expr::OuterReferenceColumn(_, column) if !shared_values::is_function_argument(column)),
     });
     let looks_inside = has(&|part| match subquery_of(part) {
         Some(subquery) => subquery.outer_ref_columns.iter().any(|column| refers_to_schema(column, schema)),
@@ -434,8 +434,9 @@ fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> 
     let results = when_then_expr.iter().map(|(_, then)| &**then).chain(else_expr.as_deref());
     let length = padded_length(results, schema);
     let shown = |result: Box<Expr>| Box::new(unpadded(*result, schema));
-    let is_char =
-        |expr: &Expr| field_of(expr, schema).is_some_and(|f| matches!(type_mark_of(&f), Some(ColumnType::Char { .. })));
+    let is_char = |expr: &Expr| {
+        field_of(expr, schema).is_some_and(|f| matches!(column_type_from_metadata(&f), Some(ColumnType::Char { .. })))
+    };
     let whens = || when_then_expr.iter().map(|(when, _)| &**when);
     let of_operand = operand.as_deref().and_then(|operand| operand.get_type(schema).ok());
     let is_mixed = |when: &Expr| match (&of_operand, when.get_type(schema)) {
@@ -482,7 +483,7 @@ fn boolean(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
     match expr.get_type(schema) {
         Ok(ty) if !matches!(ty, DataType::Boolean | DataType::Null) => {
             let message = "the argument of IS TRUE, IS FALSE or IS UNKNOWN must be a boolean";
-            Err(wrap(Error::new(Code::WrongType, message)))
+            Err(to_datafusion_error(Error::new(Code::WrongType, message)))
         }
         _ => Ok(expr),
     }
@@ -538,7 +539,7 @@ fn check_text(like: &Like, schema: &DFSchema) -> DfResult<()> {
             _ => continue,
         };
         let error = Error::new(Code::WrongType, format!("the operands of LIKE must be text, not {what}"));
-        return Err(wrap(error.with_hint("CAST it")));
+        return Err(to_datafusion_error(error.with_hint("CAST it")));
     }
     Ok(())
 }

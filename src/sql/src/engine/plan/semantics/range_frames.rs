@@ -3,7 +3,7 @@
 //! DataFusion converts the offset to the type of the key. It rounds the offset, treats one that is too large as
 //! UNBOUNDED, and ignores it for a string key. So the key is cast to a type that holds both the offset and their sum.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
@@ -18,7 +18,7 @@ use model::{Code, Decimal, Error};
 /// Widens the sort keys of a window node if a frame needs it. All its windows are changed, since they share one order.
 ///
 /// Errors: `WrongType` for an offset that cannot be added to its key.
-pub fn with_wider_keys(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
+pub fn widen_sort_key_types(node: LogicalPlan) -> DfResult<Transformed<LogicalPlan>> {
     let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
     let mut keys: Vec<(Expr, DataType)> = Vec::new();
     node.apply_exprs(&mut |expr| {
@@ -74,7 +74,8 @@ fn offsets(call: &WindowFunctionParams) -> impl Iterator<Item = &str> {
 /// Returns the type in which a key and an offset are added; None if the key's own type is enough.
 fn wider_type(key: &DataType, offset: &str) -> DfResult<Option<DataType>> {
     let number = offset.trim().parse::<Decimal>().ok();
-    let refuse = |message: &str, hint: &str| Err(wrap(Error::new(Code::WrongType, message).with_hint(hint)));
+    let refuse =
+        |message: &str, hint: &str| Err(to_datafusion_error(Error::new(Code::WrongType, message).with_hint(hint)));
     Ok(match key {
         DataType::Int16 if offset.parse::<i16>().is_err() => Some(DataType::Int64),
         DataType::Int32 if offset.parse::<i32>().is_err() => Some(DataType::Int64),

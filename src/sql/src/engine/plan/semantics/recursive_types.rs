@@ -3,7 +3,7 @@
 //! The planner casts the recursive term to the types of the first term, which rounds `n + 0.25` after a first `1.0`.
 //! Such casts are found in the plan, and the query is planned again with a first term of the wider types.
 
-use crate::engine::errors::translate;
+use crate::engine::errors::from_datafusion_error;
 use crate::syntax::fold_case;
 use crate::syntax::parts::{alias, column, derived, query, quoted, select, without_joins};
 use datafusion::arrow::datatypes::DataType;
@@ -44,7 +44,7 @@ impl WidenedColumns {
             }
             Ok(TreeNodeRecursion::Continue)
         })
-        .map_err(translate)?;
+        .map_err(from_datafusion_error)?;
         self.rounds += 1;
         if is_changed && self.rounds >= ROUNDS_MAX {
             let error = Error::new(Code::WrongType, "the column types of WITH RECURSIVE differ between its terms");

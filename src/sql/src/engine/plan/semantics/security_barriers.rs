@@ -1,15 +1,15 @@
 //! Security barriers: conditions that could fail stay outside a view that hides rows from its reader.
 //!
 //! If `CAST(body AS INT) > 5` were pushed into the view, it would be evaluated for hidden rows, and its error message
-//! would reveal their values. The SQL front end gives such a view the alias `BARRIER`. Only leakproof conditions, which
-//! cannot fail for any row, are pushed through it. These include the conditions that select keys and indexes, so a
-//! lookup through a view remains a lookup.
+//! would reveal their values. The SQL front end gives such a view the alias `SECURITY_BARRIER_ALIAS`. Only leakproof
+//! conditions, which cannot fail for any row, are pushed through it. These include the conditions that select keys and
+//! indexes, so a lookup through a view remains a lookup.
 //!
 //! EXCEPT is a barrier too, as in PostgreSQL: `10 / n > 1` must not be computed for the row 0 that it removes.
 
 use crate::engine::plan::semantics::evaluation_order::may_fail;
 use crate::engine::plan::semantics::set_operations::is_except;
-use crate::syntax::BARRIER;
+use crate::syntax::SECURITY_BARRIER_ALIAS;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result as DfResult;
@@ -47,7 +47,7 @@ pub fn split_at_barrier(plan: LogicalPlan) -> DfResult<BarrierSplit> {
 
 fn is_barrier(plan: &LogicalPlan) -> bool {
     match plan {
-        LogicalPlan::SubqueryAlias(view) => view.alias.table().starts_with(BARRIER),
+        LogicalPlan::SubqueryAlias(view) => view.alias.table().starts_with(SECURITY_BARRIER_ALIAS),
         LogicalPlan::Join(join) => is_except(join),
         _ => false,
     }

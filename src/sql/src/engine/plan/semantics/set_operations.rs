@@ -5,11 +5,11 @@
 //! DataFusion reads inputs by these names, and can mistake a column of an underlying table for one that the input has
 //! renamed.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::ranks::row_number;
 use crate::engine::functions::{convert, floats, trim_padding};
 use crate::engine::plan::semantics::comparisons::{is_text, type_category};
-use crate::engine::types::{column_type_of, type_mark_of};
+use crate::engine::types::{column_type_from_metadata, column_type_of};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, NullEquality, TableReference};
@@ -38,7 +38,9 @@ pub fn coerce_union(union: Union) -> DfResult<Union> {
         let widest = union.inputs.iter().max_by_key(|input| input.schema().fields().len());
         let added = widest.and_then(|input| input.schema().fields().last()).map_or("", |field| field.name());
         let error = Error::new(Code::NoSuchColumn, format!("column \"{added}\" does not exist"));
-        return Err(wrap(error.with_hint("ORDER BY of a set operation can use only the columns of its result")));
+        return Err(to_datafusion_error(
+            error.with_hint("ORDER BY of a set operation can use only the columns of its result"),
+        ));
     }
     let types = common_types(&union.inputs.iter().map(Arc::as_ref).collect::<Vec<_>>())?;
     // Rebuild the union, since its schema is not updated from its inputs.
@@ -60,12 +62,12 @@ struct CommonType {
 impl CommonType {
     /// Converts a column to the common type; None if it already has it.
     fn convert(&self, column: &Expr, field: &FieldRef) -> Option<Expr> {
-        if let Some(mark) = self.mark.filter(|mark| type_mark_of(field) != Some(*mark)) {
+        if let Some(mark) = self.mark.filter(|mark| column_type_from_metadata(field) != Some(*mark)) {
             let is_null = field.data_type().is_null();
             let text = if is_null { cast(column.clone(), DataType::Utf8View) } else { column.clone() };
             return Some(convert::convert_to(text, mark));
         }
-        match (self.is_mixed, type_mark_of(field), &self.ty) {
+        match (self.is_mixed, column_type_from_metadata(field), &self.ty) {
             (true, Some(ColumnType::Char { .. }), _) => Some(trim_padding(column.clone())),
             (true, Some(_), _) => Some(convert::convert_to(column.clone(), ColumnType::Text)),
             (_, _, Some(ty)) if ty != field.data_type() => Some(match column_type_of(ty) {
@@ -96,23 +98,25 @@ fn common_type(inputs: &[&LogicalPlan], at: usize) -> DfResult<CommonType> {
     let fields = if typed.is_empty() { &all } else { &typed };
     if fields.iter().any(|f| is_text(f.data_type())) && fields.iter().any(|f| f.data_type().is_numeric()) {
         let message = format!("column {} of a set operation is a text on one side and a number on another", at + 1);
-        return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
+        return Err(to_datafusion_error(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
     let mut kinds = fields.iter().filter_map(|field| type_category(field.data_type()));
     if let Some(first) = kinds.next()
         && let Some(other) = kinds.find(|kind| *kind != first)
     {
         let message = format!("column {} of a set operation is a {first} on one side and a {other} on another", at + 1);
-        return Err(wrap(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
+        return Err(to_datafusion_error(Error::new(Code::WrongType, message).with_hint("CAST one of them")));
     }
     let ty = floats::common_type(fields.iter().map(|field| field.data_type())).or_else(|| {
         let of_fields = fields.iter().map(|field| Some(field.data_type().clone()));
         of_fields.reduce(|a, b| type_union_coercion(&a?, &b?)).flatten()
     });
-    let mark = type_mark_of(fields[0]).filter(|mark| {
-        fields.iter().all(|field| type_mark_of(field) == Some(*mark)) && constants.iter().all(|text| fits(text, *mark))
+    let mark = column_type_from_metadata(fields[0]).filter(|mark| {
+        fields.iter().all(|field| column_type_from_metadata(field) == Some(*mark))
+            && constants.iter().all(|text| fits(text, *mark))
     });
-    let is_mixed = mark.is_none() && all.iter().any(|field| type_mark_of(field) != type_mark_of(all[0]));
+    let is_mixed =
+        mark.is_none() && all.iter().any(|field| column_type_from_metadata(field) != column_type_from_metadata(all[0]));
     Ok(CommonType { is_mixed, mark, ty: ty.map(|ty| with_digits(ty, &constants)) })
 }
 
@@ -271,7 +275,7 @@ fn is_set_operation(join: &Join) -> bool {
 }
 
 /// Makes a join respect duplicate counts: the n-th copy of a row on the left matches only its n-th copy on the right.
-pub fn match_duplicates(join: Join) -> DfResult<LogicalPlan> {
+pub fn join_duplicates_one_to_one(join: Join) -> DfResult<LogicalPlan> {
     let columns = join.left.schema().columns();
     let (left, left_number) = number_duplicates(&join.left)?;
     let (right, right_number) = number_duplicates(&join.right)?;

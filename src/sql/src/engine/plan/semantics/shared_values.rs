@@ -11,7 +11,7 @@
 //! volatile subquery that is correlated, or part of a function, also reads a random key of the outer row. This makes it
 //! run for each row, and not once for all rows with equal outer values.
 
-use crate::engine::functions::markers::{ARGUMENT, WITH_ARGUMENTS, unsupported};
+use crate::engine::functions::markers::{ARGUMENT_FUNCTION, WITH_ARGUMENTS_FUNCTION, unsupported};
 use crate::engine::plan::distinct_on::SplitDistinctOn;
 use crate::engine::plan::replace::{map_keeping_names, replace_exprs, replace_in_plan, replace_in_subqueries};
 use crate::engine::plan::semantics::evaluation_order::{guard_with_case, may_fail};
@@ -42,7 +42,7 @@ const COPIED_NODES_MAX: usize = 32;
 /// Adds a column to the plan for each value that must be computed once per row.
 ///
 /// Errors: `Unsupported` if a subquery reads such a value from rows that cannot be materialized.
-pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+pub fn compute_once_per_row(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     if !any_expr(&plan, &|part| part.is_volatile_node() || is_shared(part))? {
         return Ok(plan);
     }
@@ -56,7 +56,7 @@ pub fn bind(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 /// Whether a column holds a function argument. An aggregate over only such columns belongs to the function's query.
-pub fn is_argument(column: &Column) -> bool {
+pub fn is_function_argument(column: &Column) -> bool {
     column.relation.is_none() && column.name.starts_with(COLUMN_PREFIX)
 }
 
@@ -92,7 +92,7 @@ fn arguments_of<'e>(expr: &'e Expr, function: &str) -> Option<&'e [Expr]> {
 fn is_shared(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) => match call.func.name() {
-            WITH_ARGUMENTS => true,
+            WITH_ARGUMENTS_FUNCTION => true,
             "coalesce" | "nvl" | "nvl2" | "nullif" => call.args.iter().rev().skip(1).any(Expr::is_volatile),
             // These functions turn a boolean argument into a CASE, which reads it twice.
             "concat" | "concat_ws" => call.args.iter().any(|arg| is_condition(arg) && arg.is_volatile()),
@@ -214,14 +214,14 @@ impl Binder {
     /// Replaces the values that an expression must compute only once with columns of its inputs. Outer calls go first,
     /// because the arguments of inner calls may refer to their arguments.
     fn bind_expr(&mut self, expr: Expr, inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
-        if let Some([body, passed @ ..]) = arguments_of(&expr, WITH_ARGUMENTS) {
+        if let Some([body, passed @ ..]) = arguments_of(&expr, WITH_ARGUMENTS_FUNCTION) {
             return self.bind_call(body.clone(), passed, inputs);
         }
         let is_shared = is_shared(&expr);
         let (reads, outer, mut before) = (ShortCircuit::of(&expr), self.conditions.len(), Vec::new());
         let changed = expr.map_children(&mut |mut operand| {
             if has_shared(&operand) {
-                self.conditions.extend(reads.conditions(&before));
+                self.conditions.extend(reads.conditions_to_reach_operand(&before));
                 operand = self.bind_expr(operand, inputs)?;
                 self.conditions.truncate(outer);
             }
@@ -259,7 +259,8 @@ impl Binder {
     /// Substitutes a function call's arguments into its body. `passed` alternates argument ids and values.
     fn bind_call(&mut self, mut body: Expr, passed: &[Expr], inputs: &mut [LogicalPlan]) -> DfResult<Expr> {
         for pair in passed.chunks_exact(2) {
-            let is_meant = |part: &Expr| arguments_of(part, ARGUMENT).is_some_and(|args| args.get(1) == pair.first());
+            let is_meant =
+                |part: &Expr| arguments_of(part, ARGUMENT_FUNCTION).is_some_and(|args| args.get(1) == pair.first());
             let value = self.bind_expr(pair[1].clone(), inputs)?;
             let mut value = self.without_volatile(value, inputs)?;
             if has_subquery(&body) {
@@ -272,7 +273,7 @@ impl Binder {
             // Skip nested calls that use the same argument ids: they may have been copied into the body with another
             // argument.
             let has_same_id =
-                |part: &Expr| arguments_of(part, WITH_ARGUMENTS).is_some_and(|args| args.contains(&pair[0]));
+                |part: &Expr| arguments_of(part, WITH_ARGUMENTS_FUNCTION).is_some_and(|args| args.contains(&pair[0]));
             body = replace_exprs(body, &|part| match has_same_id(part) {
                 true => Some(part.clone()),
                 false => is_meant(part).then(|| value.clone()),
@@ -461,7 +462,7 @@ fn depend_on_row_key(part: &Expr, key: &Expr) -> Option<Expr> {
 /// user-defined functions already have one.
 fn needs_row_key(subquery: &Subquery) -> bool {
     let is_without_key =
-        |outer: Vec<OuterColumn>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_argument(column));
+        |outer: Vec<OuterColumn>| !outer.is_empty() && !outer.iter().any(|(_, column)| is_function_argument(column));
     is_volatile(&subquery.subquery) && outer_columns_of(&subquery.subquery).is_ok_and(is_without_key)
 }
 

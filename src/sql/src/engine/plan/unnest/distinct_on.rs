@@ -2,7 +2,7 @@
 //! it, where they are handled like any others.
 
 use crate::engine::plan::distinct_on::SplitDistinctOn;
-use crate::engine::plan::unnest::push::{DecorrelatedPlan, Domain};
+use crate::engine::plan::unnest::push::{DecorrelatedPlan, DistinctOuterValues};
 use crate::engine::plan::unnest::{Unnester, column_exprs};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{DistinctOn, Limit, LogicalPlan, Projection, Sort};
@@ -18,7 +18,11 @@ impl Unnester {
     }
 
     /// Applies DISTINCT ON separately to each combination of outer values.
-    pub(super) fn push_distinct_on(&mut self, on: &DistinctOn, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    pub(super) fn push_distinct_on(
+        &mut self,
+        on: &DistinctOn,
+        domain: &DistinctOuterValues,
+    ) -> DfResult<DecorrelatedPlan> {
         let mut split = self.split(on)?;
         let (input, keys) = self.push_dependent_join(&split.projection, domain)?;
         split.keys.splice(0..0, column_exprs(&keys));
@@ -31,7 +35,7 @@ impl Unnester {
 
     /// Inserts a sort between a LIMIT and the DISTINCT ON below it, whose own ORDER BY is the order that the limit
     /// needs.
-    pub(super) fn limit_above_sort(&mut self, limit: &Limit, on: &DistinctOn) -> DfResult<LogicalPlan> {
+    pub(super) fn insert_sort_below_limit(&mut self, limit: &Limit, on: &DistinctOn) -> DfResult<LogicalPlan> {
         let mut split = self.split(on)?;
         let mut order = Vec::new();
         for key in split.order.iter().flatten() {

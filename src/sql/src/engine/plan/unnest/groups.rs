@@ -3,7 +3,7 @@
 //! An aggregate without GROUP BY returns a row even for empty input, and so does an empty grouping set, such as the
 //! total of a ROLLUP. These rows come from an outer join of the domain with the groups.
 
-use crate::engine::plan::unnest::push::{DecorrelatedPlan, Domain};
+use crate::engine::plan::unnest::push::{DecorrelatedPlan, DistinctOuterValues};
 use crate::engine::plan::unnest::{Unnester, column_exprs, same_keys};
 use datafusion::common::{Column, JoinType};
 use datafusion::error::Result as DfResult;
@@ -15,7 +15,11 @@ use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 
 impl Unnester {
-    pub(super) fn push_aggregate(&mut self, aggregate: &Aggregate, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    pub(super) fn push_aggregate(
+        &mut self,
+        aggregate: &Aggregate,
+        domain: &DistinctOuterValues,
+    ) -> DfResult<DecorrelatedPlan> {
         let (input, keys) = self.push_dependent_join(&aggregate.input, domain)?;
         let inside = |exprs: &[Expr]| -> DfResult<Vec<Expr>> {
             let named = |expr: &Expr| {
@@ -68,12 +72,12 @@ impl Unnester {
         &mut self,
         (input, keys): DecorrelatedPlan,
         calls: Vec<Expr>,
-        domain: &Domain,
+        domain: &DistinctOuterValues,
     ) -> DfResult<DecorrelatedPlan> {
         let is_count: Vec<bool> = calls.iter().map(is_zero_when_empty).collect();
         let grouped = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), column_exprs(&keys), calls)?);
         let columns = grouped.schema().columns().split_off(keys.len());
-        let (domain, outer_keys) = self.copy_domain(domain)?;
+        let (domain, outer_keys) = self.copy_outer_values_plan(domain)?;
         let same = same_keys(&outer_keys, &keys, domain.schema(), grouped.schema())?;
         let joined = LogicalPlanBuilder::from(domain).join_on(grouped, JoinType::Left, same)?;
         let values = columns.into_iter().zip(is_count).map(|(column, is_count)| {
@@ -93,7 +97,7 @@ impl Unnester {
         &mut self,
         parts: Vec<(LogicalPlan, Vec<Expr>)>,
         columns: &[Column],
-        domain: &Domain,
+        domain: &DistinctOuterValues,
     ) -> DfResult<DecorrelatedPlan> {
         // A union drops qualifiers, without which two columns may have the same name.
         let mut names: Vec<String> = columns.iter().map(|_| self.new_name("column")).collect();

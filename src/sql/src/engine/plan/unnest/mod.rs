@@ -27,7 +27,7 @@ mod push;
 mod short_circuit;
 mod simple;
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::plan::semantics::materialize::SharedSubplan;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -46,8 +46,8 @@ pub use outer_refs::{
     OuterColumn, columns_read_by_subqueries, lateral_of, outer_columns_of, subquery_of, with_subquery,
 };
 pub use outer_types::refresh_outer_types;
-use push::{DecorrelatedPlan, Domain};
-use short_circuit::Input;
+use push::{DecorrelatedPlan, DistinctOuterValues};
+use short_circuit::InputWithSubqueries;
 pub use short_circuit::ShortCircuit;
 pub use simple::has_subquery;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ fn unsupported(plan: &LogicalPlan) -> DataFusionError {
     let what = plan.display().to_string();
     let what = what.split([':', ' ']).next().unwrap_or_default().to_lowercase();
     let message = format!("a correlated subquery is not supported in this plan node: {what}");
-    wrap(
+    to_datafusion_error(
         Error::new(Code::Unsupported, message)
             .with_hint("write it as a join, or reference outer columns only in its WHERE clause"),
     )
@@ -206,7 +206,7 @@ impl Unnester {
             return Ok(input);
         }
         let columns = input.schema().columns();
-        let mut input = Input::new(input);
+        let mut input = InputWithSubqueries::new(input);
         let mut predicates = Vec::with_capacity(hard.len());
         for expr in hard {
             predicates.push(self.unnest_expression(expr, &mut input, &[])?);
@@ -227,7 +227,7 @@ impl Unnester {
             return Ok(Transformed::no(node));
         }
         let (columns, names) = (node.schema().columns(), NamePreserver::new(&node));
-        let mut input = Input::new(input.clone());
+        let mut input = InputWithSubqueries::new(input.clone());
         let mut exprs = Vec::new();
         for expr in node.expressions() {
             let name = names.save(&expr);
@@ -268,7 +268,7 @@ impl Unnester {
                 self.unnest_subquery(part, &right.clone(), &mut right).map(Transformed::yes)
             } else {
                 let message = "a subquery in ON of an outer join cannot reference both sides of the join";
-                Err(wrap(Error::new(Code::Unsupported, message)))
+                Err(to_datafusion_error(Error::new(Code::Unsupported, message)))
             }
         })?;
         let joined = Join::try_new(
@@ -330,8 +330,8 @@ impl Unnester {
         if columns.is_empty() {
             return Ok((self.plan(plan.clone())?, Vec::new(), columns));
         }
-        let source = short_circuit::domain_source(input, &columns);
-        let domain = Domain { outer, plan: self.distinct_values(source, column_exprs(&columns))? };
+        let source = short_circuit::smallest_subplan_for_columns(input, &columns);
+        let domain = DistinctOuterValues { outer, plan: self.distinct_values(source, column_exprs(&columns))? };
         let (pushed, keys): DecorrelatedPlan = self.push_dependent_join(plan, &domain)?;
         Ok((self.plan(pushed)?, keys, columns))
     }

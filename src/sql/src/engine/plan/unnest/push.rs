@@ -26,7 +26,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// Outer columns, and a plan of their distinct values.
-pub struct Domain {
+pub struct DistinctOuterValues {
     pub outer: Vec<OuterColumn>,
     /// A plan of the distinct values of the outer query's columns in `outer`, in that order.
     pub plan: LogicalPlan,
@@ -35,7 +35,7 @@ pub struct Domain {
 /// An uncorrelated plan, and its columns that hold the outer values.
 pub type DecorrelatedPlan = (LogicalPlan, Vec<Column>);
 
-impl Domain {
+impl DistinctOuterValues {
     fn position(&self, column: &Column) -> Option<usize> {
         self.outer.iter().position(|(_, known)| known == column)
     }
@@ -102,7 +102,7 @@ impl Domain {
 
 impl Unnester {
     /// Returns a copy of the plan of distinct outer values, with new column names.
-    pub(super) fn copy_domain(&mut self, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    pub(super) fn copy_outer_values_plan(&mut self, domain: &DistinctOuterValues) -> DfResult<DecorrelatedPlan> {
         let names: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let columns = domain.plan.schema().columns();
         let exprs = columns.into_iter().zip(&names).map(|(column, name)| Expr::Column(column).alias(name));
@@ -110,9 +110,13 @@ impl Unnester {
         Ok((plan, names.into_iter().map(Column::new_unqualified).collect()))
     }
 
-    pub(super) fn push_dependent_join(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    pub(super) fn push_dependent_join(
+        &mut self,
+        plan: &LogicalPlan,
+        domain: &DistinctOuterValues,
+    ) -> DfResult<DecorrelatedPlan> {
         if !domain.is_referenced_by(plan)? {
-            let (left, keys) = self.copy_domain(domain)?;
+            let (left, keys) = self.copy_outer_values_plan(domain)?;
             let is_one_row = matches!(plan, LogicalPlan::EmptyRelation(empty) if empty.produce_one_row);
             let plan =
                 if is_one_row { left } else { LogicalPlanBuilder::from(left).cross_join(plan.clone())?.build()? };
@@ -158,7 +162,7 @@ impl Unnester {
         }
     }
 
-    fn push_input(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_input(&mut self, plan: &LogicalPlan, domain: &DistinctOuterValues) -> DfResult<DecorrelatedPlan> {
         match plan.inputs()[..] {
             [input] => self.push_dependent_join(input, domain),
             _ => Err(unsupported(plan)),
@@ -166,7 +170,7 @@ impl Unnester {
     }
 
     /// Applies LIMIT to each combination of outer values, by numbering the rows within it.
-    fn push_limit(&mut self, limit: &Limit, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_limit(&mut self, limit: &Limit, domain: &DistinctOuterValues) -> DfResult<DecorrelatedPlan> {
         // Move the limit below a projection, toward the sort. The result is the same.
         if let LogicalPlan::Projection(projection) = &*limit.input {
             let below = LogicalPlan::Limit(Limit { input: projection.input.clone(), ..limit.clone() });
@@ -177,7 +181,7 @@ impl Unnester {
         let (input, order) = match &*limit.input {
             LogicalPlan::Sort(sort) => (&sort.input, sort.expr.clone()),
             LogicalPlan::Distinct(Distinct::On(on)) if on.sort_expr.is_some() => {
-                let sorted = self.limit_above_sort(limit, on)?;
+                let sorted = self.insert_sort_below_limit(limit, on)?;
                 return self.push_dependent_join(&sorted, domain);
             }
             _ => (&limit.input, Vec::new()),
@@ -209,7 +213,7 @@ impl Unnester {
         Ok((plan.project(column_exprs(&columns))?.build()?, keys))
     }
 
-    fn push_window(&mut self, plan: &LogicalPlan, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_window(&mut self, plan: &LogicalPlan, domain: &DistinctOuterValues) -> DfResult<DecorrelatedPlan> {
         let (input, keys) = self.push_input(plan, domain)?;
         let partitioned = domain.exprs_with_keys(plan, &keys)?.into_iter().map(|expr| {
             let name = expr.schema_name().to_string();
@@ -226,7 +230,12 @@ impl Unnester {
         Ok((plan.with_new_exprs(exprs, vec![input])?, keys))
     }
 
-    fn push_join(&mut self, plan: &LogicalPlan, join: &Join, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_join(
+        &mut self,
+        plan: &LogicalPlan,
+        join: &Join,
+        domain: &DistinctOuterValues,
+    ) -> DfResult<DecorrelatedPlan> {
         use JoinType as J;
         let (sees_left, sees_right) = (domain.is_referenced_by(&join.left)?, domain.is_referenced_by(&join.right)?);
         let sees_here = domain.is_referenced_at(plan)?;
@@ -257,7 +266,12 @@ impl Unnester {
         self.push_both(plan, join, domain)
     }
 
-    fn push_both(&mut self, plan: &LogicalPlan, join: &Join, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_both(
+        &mut self,
+        plan: &LogicalPlan,
+        join: &Join,
+        domain: &DistinctOuterValues,
+    ) -> DfResult<DecorrelatedPlan> {
         use JoinType as J;
         if join.null_aware {
             return Err(unsupported(plan));
@@ -298,7 +312,7 @@ impl Unnester {
         })
     }
 
-    fn push_union(&mut self, union: &Union, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_union(&mut self, union: &Union, domain: &DistinctOuterValues) -> DfResult<DecorrelatedPlan> {
         let names: Vec<String> = domain.outer.iter().map(|_| self.new_name("key")).collect();
         let mut inputs = Vec::with_capacity(union.inputs.len());
         for input in &union.inputs {
@@ -314,11 +328,11 @@ impl Unnester {
     }
     /// Rewrites correlated VALUES as a union with one copy of the domain for each row.
     /// Rows of VALUES are correlated one by one.
-    fn push_values(&mut self, values: &Values, domain: &Domain) -> DfResult<DecorrelatedPlan> {
+    fn push_values(&mut self, values: &Values, domain: &DistinctOuterValues) -> DfResult<DecorrelatedPlan> {
         let names = values.schema.columns();
         let mut inputs = Vec::with_capacity(values.values.len());
         for row in &values.values {
-            let (input, keys) = self.copy_domain(domain)?;
+            let (input, keys) = self.copy_outer_values_plan(domain)?;
             let cells = row.iter().zip(&names).map(|(cell, name)| {
                 Ok(domain.substitute_keys(cell.clone(), &keys, &DFSchema::empty())?.alias(&name.name))
             });

@@ -42,13 +42,15 @@ impl ShortCircuit {
     }
 
     /// Returns the conditions under which the operand after `before` is evaluated.
-    pub fn conditions(self, before: &[Expr]) -> Vec<Expr> {
+    pub fn conditions_to_reach_operand(self, before: &[Expr]) -> Vec<Expr> {
         let is_not = |expr: &Expr, value: bool| binary_expr(expr.clone(), Operator::IsDistinctFrom, lit(value));
         match self {
             Self::Never => Vec::new(),
             Self::Unless(value) => before.iter().map(|first| is_not(first, value)).collect(),
             Self::WhileNull => before.iter().cloned().map(Expr::is_null).collect(),
-            Self::ByBranchOfTrue(branches) => Self::ByBranch(branches).conditions(before.get(1..).unwrap_or_default()),
+            Self::ByBranchOfTrue(branches) => {
+                Self::ByBranch(branches).conditions_to_reach_operand(before.get(1..).unwrap_or_default())
+            }
             Self::ByBranch(branches) => {
                 let of_branch = |branch: &[Expr]| match branch {
                     [chosen] => split_conjunction(chosen).into_iter().cloned().collect(),
@@ -61,14 +63,14 @@ impl ShortCircuit {
 }
 
 /// The input of a node, which gets columns for the node's subqueries.
-pub(super) struct Input {
+pub(super) struct InputWithSubqueries {
     pub plan: LogicalPlan,
     /// The subqueries already joined unconditionally, each with the expression that replaces it, so that equal
     /// subqueries get the same replacement.
     joined: Vec<(Expr, Expr)>,
 }
 
-impl Input {
+impl InputWithSubqueries {
     pub fn new(plan: LogicalPlan) -> Self {
         Self { plan, joined: Vec::new() }
     }
@@ -76,11 +78,20 @@ impl Input {
 
 impl Unnester {
     /// Replaces the subqueries of an expression. Its value is used only for rows where all of `needed` hold.
-    pub(super) fn unnest_expression(&mut self, expr: Expr, input: &mut Input, needed: &[Expr]) -> DfResult<Expr> {
+    pub(super) fn unnest_expression(
+        &mut self,
+        expr: Expr,
+        input: &mut InputWithSubqueries,
+        needed: &[Expr],
+    ) -> DfResult<Expr> {
         let (reads, mut before) = (ShortCircuit::of(&expr), Vec::new());
         let changed = expr.map_children(&mut |operand| {
             let operand = match has_subquery(&operand) {
-                true => self.unnest_expression(operand, input, &[needed, &reads.conditions(&before)].concat())?,
+                true => self.unnest_expression(
+                    operand,
+                    input,
+                    &[needed, &reads.conditions_to_reach_operand(&before)].concat(),
+                )?,
                 false => operand,
             };
             before.push(operand.clone());
@@ -119,23 +130,26 @@ fn rows_needing_subquery(
     }
     let mut read: Vec<Column> = outer_columns_of(subquery)?.into_iter().map(|(_, column)| column).collect();
     read.extend(condition.column_refs().into_iter().cloned());
-    Ok(Some(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(domain_source(input, &read).clone()))?)))
+    Ok(Some(LogicalPlan::Filter(Filter::try_new(
+        condition,
+        Arc::new(smallest_subplan_for_columns(input, &read).clone()),
+    )?)))
 }
 
 /// Returns the smallest subplan that has the same combinations of values in these columns. In particular it skips the
 /// subqueries that were joined earlier; otherwise each further subquery would at least double the plan.
-pub(super) fn domain_source<'p>(plan: &'p LogicalPlan, columns: &[Column]) -> &'p LogicalPlan {
+pub(super) fn smallest_subplan_for_columns<'p>(plan: &'p LogicalPlan, columns: &[Column]) -> &'p LogicalPlan {
     match plan {
         LogicalPlan::Join(join)
             if join.join_type == JoinType::Left
                 && columns.iter().all(|column| join.left.schema().has_column(column)) =>
         {
-            domain_source(&join.left, columns)
+            smallest_subplan_for_columns(&join.left, columns)
         }
         LogicalPlan::Projection(list)
             if columns.iter().all(|column| list.expr.iter().any(|expr| expr.try_as_col() == Some(column))) =>
         {
-            domain_source(&list.input, columns)
+            smallest_subplan_for_columns(&list.input, columns)
         }
         _ => plan,
     }

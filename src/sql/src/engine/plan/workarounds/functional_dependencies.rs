@@ -6,7 +6,7 @@
 //! followed by a projection that wraps `a` in `apart(a)`, an identity function that is opaque to the optimiser. The
 //! wrapper is removed after optimisation.
 
-use crate::engine::errors::wrap;
+use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::Function;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -25,17 +25,19 @@ static OPAQUE: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         "apart",
         |types| Ok(types.to_vec()),
         |args: &ReturnFieldArgs<'_>| Ok(args.arg_fields[0].as_ref().clone()),
-        |_, _: &ScalarFunctionArgs| Err(wrap(Error::internal("an optimiser barrier was left in the plan"))),
+        |_, _: &ScalarFunctionArgs| {
+            Err(to_datafusion_error(Error::internal("an optimiser barrier was left in the plan")))
+        },
     )
     .udf()
 });
 
 /// Wraps an expression so that the optimiser knows nothing about it.
-pub fn opaque(expr: Expr) -> Expr {
+pub fn hide_from_optimizer(expr: Expr) -> Expr {
     OPAQUE.call(vec![expr])
 }
 
-/// Whether the expression was wrapped by `opaque`.
+/// Whether the expression was wrapped by `hide_from_optimizer`.
 pub fn is_opaque(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.func == *OPAQUE)
 }
@@ -63,8 +65,8 @@ fn count_groupings(plan: &LogicalPlan) -> DfResult<usize> {
     Ok(count)
 }
 
-/// Removes the `opaque` wrappers from an optimised plan.
-pub fn remove_opaque(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+/// Removes the `hide_from_optimizer` wrappers from an optimised plan.
+pub fn unwrap_hidden_expressions(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let together = plan.transform_up_deep(&mut |node| {
         let node = node.map_exprs(&mut |expr| {
             expr.transform_up(&mut |part| match part {
@@ -115,7 +117,7 @@ fn hide_in_grouping(plan: LogicalPlan, passed: Option<&HashSet<Column>>) -> DfRe
         return Ok(Transformed::no(plan));
     }
     let put = |column: Column| match doubtful.contains(&column) {
-        true => opaque(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
+        true => hide_from_optimizer(Expr::Column(column.clone())).alias_qualified(column.relation, column.name),
         false => Expr::Column(column),
     };
     let exprs = plan.schema().columns().into_iter().map(put).collect();

@@ -10,8 +10,8 @@
 //! DataFusion would sort the input by one order for all aggregates of a node, and refuse a second one. It panics on an
 //! order that is not needed, and on a key that is repeated.
 
-use crate::engine::errors::wrap;
-use crate::engine::functions::sorted::{sorted_list, sorted_text};
+use crate::engine::errors::to_datafusion_error;
+use crate::engine::functions::sorted::{sorted_list, sorted_string_agg};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
@@ -112,7 +112,7 @@ fn collect_entries(call: &AggregateFunction) -> DfResult<Expr> {
     let keys: Vec<Expr> = order_by.iter().map(|key| key.expr.clone()).collect();
     if *distinct && keys.iter().any(|key| strip_casts(key) != strip_casts(&value)) {
         let message = format!("{} with DISTINCT can be ordered by its argument only", call.func.name());
-        return Err(wrap(Error::new(Code::InvalidStatement, message)));
+        return Err(to_datafusion_error(Error::new(Code::InvalidStatement, message)));
     }
     let not_null = (*null_treatment == Some(NullTreatment::IgnoreNulls)).then(|| value.clone().is_not_null());
     let filter = conjunction(filter.as_deref().cloned().into_iter().chain(not_null)).map(Box::new);
@@ -137,9 +137,9 @@ fn result_from_entries(call: &AggregateFunction, entries: Expr) -> DfResult<Expr
         (_, None) => Ok(sorted_list(entries, order)),
         (name, Some(second)) if second.any_column_refs() => {
             let message = format!("the second argument of {name} has to be a constant");
-            Err(wrap(Error::new(Code::Unsupported, message)))
+            Err(to_datafusion_error(Error::new(Code::Unsupported, message)))
         }
-        ("string_agg", Some(separator)) => Ok(sorted_text(entries, order, separator)),
+        ("string_agg", Some(separator)) => Ok(sorted_string_agg(entries, order, separator)),
         (_, Some(position)) => Ok(array_element(sorted_list(entries, order), position)),
     }
 }

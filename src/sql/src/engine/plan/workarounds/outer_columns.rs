@@ -20,7 +20,7 @@ use generics::{Plan, Tree};
 use std::sync::Arc;
 
 /// The name prefix of the column that the query of a user-defined function returns.
-pub const CALL_PREFIX: &str = "__call_";
+pub const UDF_RESULT_COLUMN_PREFIX: &str = "__call_";
 
 /// Fixes the planner's output so that each subquery finds its outer columns in the input of its node.
 pub fn expose_outer_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
@@ -97,7 +97,8 @@ fn reference_group_keys(node: LogicalPlan) -> DfResult<LogicalPlan> {
     }
     let mut in_subquery = |part: Expr| {
         let Some(subquery) = subquery_of(&part) else { return Ok(Transformed::no(part)) };
-        let is_call = subquery.subquery.schema().fields().iter().any(|field| field.name().starts_with(CALL_PREFIX));
+        let is_call =
+            subquery.subquery.schema().fields().iter().any(|field| field.name().starts_with(UDF_RESULT_COLUMN_PREFIX));
         let reference = |inner: &Expr| {
             let key = keys.iter().find(|key| (is_call || !key.columns_are_keys) && key.written == *inner)?;
             Some(key.reference.clone())

@@ -2,20 +2,20 @@
 //!
 //! **Two IN lists on the same expression.** The rule turns `x IN (1, 2) AND x IN (3, 4)` into FALSE, and `x NOT IN (1,
 //! 2) OR x NOT IN (3, 4)` into TRUE, although the result is NULL if x is. Among the conjuncts of a filter this makes no
-//! difference. Elsewhere one list is wrapped in `opaque` until the plan is optimised.
+//! difference. Elsewhere one list is wrapped in `hide_from_optimizer` until the plan is optimised.
 //!
 //! **A decimal multiplied or divided by 0 or 1.** The rule replaces the operation with an operand, which has fewer
 //! digits, so a comparison that was planned with the product's type fails. So the operation is wrapped in a CAST to its
 //! type.
 //!
 //! **`x # x`.** The rule turns it into 0, and `x # y # x` into `y`, even if x is NULL. So the right side of each `#` is
-//! wrapped in `opaque`.
+//! wrapped in `hide_from_optimizer`.
 //!
 //! **A boolean CASE.** The rule turns `CASE WHEN a THEN b ELSE c END` into ANDs and ORs, whose operands are evaluated
 //! for all rows. If one may fail, the expression becomes `CASE TRUE WHEN a`, which the rule leaves alone.
 
 use crate::engine::plan::semantics::evaluation_order;
-use crate::engine::plan::workarounds::functional_dependencies::{is_opaque, opaque};
+use crate::engine::plan::workarounds::functional_dependencies::{hide_from_optimizer, is_opaque};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -104,7 +104,7 @@ fn protect(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
         let may_be_null = may_be_null || is_xor(&part);
         match part {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) if may_be_null => {
-                let right = Box::new(opaque(*right));
+                let right = Box::new(hide_from_optimizer(*right));
                 Ok(Transformed::yes(Expr::BinaryExpr(BinaryExpr { left, op, right })))
             }
             part => Ok(Transformed::no(part)),

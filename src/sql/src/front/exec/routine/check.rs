@@ -24,7 +24,7 @@ impl Execution<'_> {
             return script.creation_error.map_or(Ok(()), Err);
         }
         let types: Vec<ColumnType> = procedure.body.variables.iter().map(|variable| variable.ty).collect();
-        let params: Vec<Value> = types.iter().map(|ty| sample(*ty)).collect();
+        let params: Vec<Value> = types.iter().map(|ty| sample_value(*ty)).collect();
         let inner = Execution { text: &routine.body, params: &params, ..*self };
         let mut statements = Vec::new();
         let mut exprs: Vec<&Expr> = procedure.body.variables.iter().filter_map(|v| v.initial.as_ref()).collect();
@@ -88,7 +88,7 @@ fn is_static_error(code: Code) -> bool {
 }
 
 /// A value of a type with which most expressions can be planned.
-pub(super) fn sample(ty: ColumnType) -> Value {
+pub(super) fn sample_value(ty: ColumnType) -> Value {
     match ty {
         ColumnType::Boolean => Value::Boolean(true),
         ColumnType::SmallInt | ColumnType::Integer | ColumnType::BigInt | ColumnType::Unsigned => Value::Integer(1),

@@ -2,14 +2,14 @@
 
 use crate::cluster::Schema;
 use crate::front::exec::Execution;
-use crate::front::exec::routine::check::sample;
+use crate::front::exec::routine::check::sample_value;
 use crate::front::expand::function::{definition, expand_call, with_columns};
 use crate::front::expand::{nextval, views};
 use crate::front::rights;
-use crate::front::routine::{calls_itself, wrong_width};
+use crate::front::routine::{calls_itself, column_count_error};
 use crate::front::statement::Statement;
 use crate::functions;
-use crate::syntax::call::{ExprContents, FunctionCall, expression_of};
+use crate::syntax::call::{ExprRewriteHazards, FunctionCall, expression_of};
 use crate::syntax::literal;
 use crate::syntax::parts::{alias, column, select, without_joins};
 use model::routine::{Language, Returns, Routine};
@@ -22,20 +22,20 @@ impl Execution<'_> {
     /// needs.
     ///
     /// Errors: any error in its body.
-    pub(in crate::front) async fn checked_function(&self, routine: &Routine) -> Result<Routine> {
+    pub(in crate::front) async fn validate_function(&self, routine: &Routine) -> Result<Routine> {
         if routine.language != Language::Sql {
             return Err(Error::new(Code::Unsupported, "functions in PL/pgSQL are not supported")
                 .with_hint("write CREATE PROCEDURE, or one SELECT in LANGUAGE sql"));
         }
         let engine = &self.executor.engine;
-        if functions::check(&routine.name).is_ok() {
+        if functions::check_supported(&routine.name).is_ok() {
             let message = format!("\"{}\" is a built-in function", routine.name);
             return Err(Error::new(Code::AlreadyExists, message).with_hint("choose another name"));
         }
         let schema = self.cluster.schema();
         let query = definition(routine, &*schema)?;
         if let Some(expr) = expression_of(&query)
-            && ExprContents::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
+            && ExprRewriteHazards::of(expr, &|name| engine.is_aggregate(name)).reads_other_rows
         {
             let message = "an aggregate or a window function in a function without FROM is not supported";
             return Err(Error::new(Code::Unsupported, message));
@@ -45,7 +45,7 @@ impl Execution<'_> {
         // Planning may compute subqueries.
         self.cluster.authorize(&needs)?;
         let samples = routine.parameters.iter().map(|parameter| {
-            let value = literal::expression(&sample(parameter.ty));
+            let value = literal::expression(&sample_value(parameter.ty));
             FunctionArg::Unnamed(FunctionArgExpr::Expr(value))
         });
         let FunctionCall { name, mut body, arguments } = expand_call(routine, &samples.collect::<Vec<_>>(), &*schema)?;
@@ -58,7 +58,7 @@ impl Execution<'_> {
             Returns::Nothing => Vec::new(),
         };
         if found != columns.len() {
-            return Err(wrong_width(found, columns.len()));
+            return Err(column_count_error(found, columns.len()));
         }
         let call = FunctionCall { name, body: with_columns(*body, &columns)?, arguments };
         let items = columns.iter().map(|(name, _)| SelectItem::UnnamedExpr(column("f", name))).collect();

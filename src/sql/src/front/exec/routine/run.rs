@@ -8,7 +8,9 @@ use crate::front::params::substitute;
 use crate::front::parse::template::select_expression;
 use crate::front::program::compile_over_variables;
 use crate::front::routine::typed::with_types;
-use crate::front::routine::{Procedure, Script, coerce_argument, coerce_variable, procedure, tasks, wrong_width};
+use crate::front::routine::{
+    Procedure, Script, coerce_argument, coerce_variable, column_count_error, procedure, tasks,
+};
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::as_task_insert;
 use crate::result::{ResultColumns, RowSet, StatementResult};
@@ -238,7 +240,7 @@ impl Interpreter<'_> {
                 None => Ok(statement.clone()),
             };
             let transaction = Statement::Transaction(statements.iter().map(typed).collect::<Result<_>>()?);
-            Ok(self.inner().statement(&transaction).await?.changed_rows())
+            Ok(self.inner().execute_statement(&transaction).await?.changed_rows())
         })
     }
 
@@ -250,7 +252,7 @@ impl Interpreter<'_> {
             }
             // Run it as a statement, so that its privileges are checked.
             let query = self.typed(&Statement::Query(select_expression(expr.clone())?))?;
-            match self.inner().statement(&query).await? {
+            match self.inner().execute_statement(&query).await? {
                 StatementResult::Rows(set) if set.count == 1 => only(first_row(&set)?),
                 _ => only(Vec::new()),
             }
@@ -288,7 +290,7 @@ impl Interpreter<'_> {
                     Step::Return => return Ok(false),
                     Step::ReturnQuery(query) => {
                         let query = self.typed(&Statement::Query(query.clone()))?;
-                        let result = self.inner().statement(&query).await?;
+                        let result = self.inner().execute_statement(&query).await?;
                         let is_found = matches!(&result, StatementResult::Rows(set) if set.count > 0);
                         self.values[self.routine.parameters.len()] = Value::Boolean(is_found);
                         self.append_rows(&result)?;
@@ -326,7 +328,7 @@ impl Interpreter<'_> {
             self.check_task_ids(insert, into, is_result)?;
         }
         let typed = self.typed(statement)?;
-        let result = self.inner().checked_statement(&typed, &check).await?;
+        let result = self.inner().execute_with_returning_check(&typed, &check).await?;
         let found = match &result {
             StatementResult::Rows(_) if self.calls_script(statement) => 0,
             StatementResult::Rows(set) => set.count as u64,
@@ -367,7 +369,7 @@ impl Interpreter<'_> {
             return Err(Error::new(Code::Procedure, message));
         }
         if set.columns.len() != variables.len() {
-            return Err(wrong_width(set.columns.len(), variables.len()));
+            return Err(column_count_error(set.columns.len(), variables.len()));
         }
         let row = if set.count == 0 { vec![Value::Null; variables.len()] } else { first_row(set)? };
         variables.iter().zip(row).map(|(variable, value)| coerce_variable(value, self.types[*variable])).collect()
@@ -404,7 +406,7 @@ impl Interpreter<'_> {
     fn declared_rows(&self, set: &RowSet, out: &mut Vec<u8>) -> Result<()> {
         let Returns::Rows(columns) = &self.routine.returns else { return Ok(()) };
         if set.columns.len() != columns.len() {
-            return Err(wrong_width(set.columns.len(), columns.len()));
+            return Err(column_count_error(set.columns.len(), columns.len()));
         }
         let mut reader = Reader::new(&set.rows);
         for _ in 0..set.count {

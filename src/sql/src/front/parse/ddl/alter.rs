@@ -3,10 +3,12 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::column::column;
 use crate::front::parse::ddl::constraint::key_name;
-use crate::front::parse::ddl::{constraint, durability, finish, finish_all, foreign_keys_error, index_columns};
+use crate::front::parse::ddl::{
+    constraint, durability, finish_multi_action_statement, finish_statement, foreign_keys_error, index_columns,
+};
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
-use crate::syntax::{Name, PUBLIC, fold_case};
+use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::Result;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, ColumnDef, ObjectName, ObjectNamePart, RenameTableNameKind,
@@ -38,7 +40,7 @@ pub(in crate::front) fn alter_table(source: &mut StatementParser) -> Result<Sche
         let action = |draft| SchemaAction::AlterTable { table: table.clone(), if_exists, alteration: Box::new(draft) };
         actions.extend(drafts.into_iter().map(action));
         if !source.parser.consume_token(&Token::Comma) {
-            return finish_all(source, actions);
+            return finish_multi_action_statement(source, actions);
         }
     }
 }
@@ -53,7 +55,7 @@ pub(in crate::front) fn alter_index(source: &mut StatementParser) -> Result<Sche
     }
     source.expect_word("TO")?;
     let to = source.object_name()?;
-    finish(source, SchemaAction::RenameIndex { name, to, if_exists })
+    finish_statement(source, SchemaAction::RenameIndex { name, to, if_exists })
 }
 
 /// Parses `COMMENT ON TABLE name IS 'text'` and `COMMENT ON COLUMN table.name IS 'text'`.
@@ -70,7 +72,7 @@ pub(in crate::front) fn comment(source: &mut StatementParser) -> Result<SchemaSt
     let column = if is_column { parts.pop() } else { None };
     let table = match &parts[..] {
         [table] => table.clone(),
-        [schema, table] if schema.text == PUBLIC => table.clone(),
+        [schema, table] if schema.text == PUBLIC_SCHEMA => table.clone(),
         _ => return source.expected("the name of a table, or a column as table.column"),
     };
     source.expect_word("IS")?;
@@ -80,7 +82,7 @@ pub(in crate::front) fn comment(source: &mut StatementParser) -> Result<SchemaSt
         _ => return source.expected("a string in quotes, or NULL"),
     };
     let alteration = Box::new(AlterDraft::SetComment { column, comment });
-    finish(source, SchemaAction::AlterTable { table, if_exists: false, alteration })
+    finish_statement(source, SchemaAction::AlterTable { table, if_exists: false, alteration })
 }
 
 fn draft(source: &StatementParser, operation: AlterTableOperation, actions_before: usize) -> Result<AlterDraft> {

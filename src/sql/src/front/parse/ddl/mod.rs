@@ -28,7 +28,7 @@ use crate::front::statement::{
     TableClauses,
 };
 use crate::syntax::position::{error_at, syntax_error};
-use crate::syntax::{Name, PUBLIC, fold_case};
+use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
 use model::{Check, Code, Column, Distribution, Durability, Engine, Error, Index, Result, Table, TableState};
@@ -99,14 +99,14 @@ pub(super) fn schema_statement(source: &mut StatementParser) -> Result<SchemaSta
 fn create_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
     let if_not_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::NOT, Keyword::EXISTS]);
     let name = source.name()?;
-    if name.text != PUBLIC {
+    if name.text != PUBLIC_SCHEMA {
         let error = source.unsupported("a schema besides \"public\"", name.at);
         return Err(error.with_hint("use a prefix in table names instead, such as shop_orders"));
     }
     if !if_not_exists {
         return Err(Error::new(Code::AlreadyExists, "schema \"public\" already exists"));
     }
-    finish_all(source, Vec::new())
+    finish_multi_action_statement(source, Vec::new())
 }
 
 fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
@@ -135,7 +135,7 @@ fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
     if !source.take_word("CASCADE") {
         source.take_word("RESTRICT");
     }
-    finish_all(source, actions)
+    finish_multi_action_statement(source, actions)
 }
 
 fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
@@ -179,7 +179,7 @@ fn drop(source: &mut StatementParser) -> Result<SchemaStatement> {
         _ => SchemaAction::DropTable { table: name, if_exists, cascade },
     };
     actions.extend(names.into_iter().map(action));
-    Ok(SchemaStatement { is_one_drop: true, ..finish_all(source, actions)? })
+    Ok(SchemaStatement { is_one_drop: true, ..finish_multi_action_statement(source, actions)? })
 }
 
 fn create_index(source: &mut StatementParser, unique: bool) -> Result<SchemaStatement> {
@@ -201,15 +201,18 @@ fn create_index(source: &mut StatementParser, unique: bool) -> Result<SchemaStat
         let parts: Vec<&str> = [&table].into_iter().chain(&columns).map(|name| name.text.as_str()).collect();
         Name { text: format!("{}_idx", parts.join("_")), at: table.at }
     });
-    finish(source, SchemaAction::CreateIndex { name, table, columns, unique, if_not_exists })
+    finish_statement(source, SchemaAction::CreateIndex { name, table, columns, unique, if_not_exists })
 }
 
 /// Parses the trailing clauses that any DDL statement may have, and builds the statement.
-pub(super) fn finish(source: &mut StatementParser, action: SchemaAction) -> Result<SchemaStatement> {
-    finish_all(source, vec![action])
+pub(super) fn finish_statement(source: &mut StatementParser, action: SchemaAction) -> Result<SchemaStatement> {
+    finish_multi_action_statement(source, vec![action])
 }
 
-pub(super) fn finish_all(source: &mut StatementParser, actions: Vec<SchemaAction>) -> Result<SchemaStatement> {
+pub(super) fn finish_multi_action_statement(
+    source: &mut StatementParser,
+    actions: Vec<SchemaAction>,
+) -> Result<SchemaStatement> {
     let mut clauses = TableClauses::default();
     while common_clause(source, &mut clauses)? {}
     Ok(SchemaStatement { actions, timeout_ms: clauses.timeout_ms, is_one_drop: false })
@@ -446,7 +449,9 @@ impl CreateTableBuilder<'_, '_> {
                 Some(name) => name.text,
                 None => {
                     let read: Vec<&str> = program.columns().map(|at| columns[at].0.as_str()).collect();
-                    check_name(&self.name.text, &read, |name| checks.iter().any(|check| check.name == name))
+                    default_check_constraint_name(&self.name.text, &read, |name| {
+                        checks.iter().any(|check| check.name == name)
+                    })
                 }
             };
             checks.push(Check { name, program });
@@ -522,7 +527,11 @@ fn by_unique_columns(indexes: &[Index]) -> Option<Distribution> {
 }
 
 /// Generates the name of an unnamed CHECK constraint, as PostgreSQL does.
-pub(in crate::front) fn check_name(table: &str, read: &[&str], is_taken: impl Fn(&str) -> bool) -> String {
+pub(in crate::front) fn default_check_constraint_name(
+    table: &str,
+    read: &[&str],
+    is_taken: impl Fn(&str) -> bool,
+) -> String {
     let base = match read.split_first() {
         Some((first, others)) if others.iter().all(|other| other == first) => format!("{table}_{first}_check"),
         _ => format!("{table}_check"),

@@ -2,7 +2,7 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
-use crate::front::parse::ddl::finish;
+use crate::front::parse::ddl::finish_statement;
 use crate::front::statement::{Call, RoutineName, SchemaAction, SchemaStatement, Statement};
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
@@ -101,7 +101,7 @@ pub(in crate::front) fn create_routine(
     let routine =
         Routine { id: 0, name, kind, language, parameters, returns, body, place, as_owner, needs, version: 0 };
     routine.validate()?;
-    finish(source, SchemaAction::CreateRoutine { routine, replace })
+    finish_statement(source, SchemaAction::CreateRoutine { routine, replace })
 }
 
 fn returns(source: &mut StatementParser, kind: RoutineKind) -> Result<Returns> {
@@ -186,7 +186,7 @@ pub(in crate::front) fn alter_routine(source: &mut StatementParser, kind: &str) 
     }
     source.expect_word("TO")?;
     let to = source.object_name()?;
-    finish(source, SchemaAction::RenameRoutine { name, to })
+    finish_statement(source, SchemaAction::RenameRoutine { name, to })
 }
 
 /// Parses `CALL name(value, name => value, ...)`.
@@ -201,7 +201,7 @@ pub(in crate::front) fn call(source: &mut StatementParser) -> Result<Statement> 
             source.parser.next_token();
         }
         let mut value = source.parse_with(Parser::parse_expr)?;
-        clauses::check(&mut value, false)?;
+        clauses::reject_unsupported(&mut value, false)?;
         Ok((name, value))
     })?;
     let is_named = |argument: &(Option<_>, _)| argument.0.is_some();

@@ -1,7 +1,7 @@
 //! Parses CREATE SEQUENCE and the sequence options of identity columns.
 
 use crate::front::parse::StatementParser;
-use crate::front::parse::ddl::finish;
+use crate::front::parse::ddl::finish_statement;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::literal;
 use model::{Code, ColumnType, Error, Result, Sequence, Value};
@@ -104,7 +104,7 @@ pub(in crate::front) fn create_sequence(source: &mut StatementParser) -> Result<
         }
     }
     let sequence = Sequence { ty: Some(ty).filter(|ty| *ty != ColumnType::BigInt), ..options.sequence(ty)? };
-    finish(source, SchemaAction::CreateSequence { name, sequence, if_not_exists })
+    finish_statement(source, SchemaAction::CreateSequence { name, sequence, if_not_exists })
 }
 
 fn number(source: &mut StatementParser) -> Result<i64> {

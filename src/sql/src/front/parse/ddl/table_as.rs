@@ -2,7 +2,7 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
-use crate::front::parse::ddl::finish;
+use crate::front::parse::ddl::finish_statement;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::{Name, fold_case};
@@ -41,7 +41,7 @@ pub(in crate::front) fn create_table_as(
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
-    clauses::check(&mut query, false)?;
+    clauses::reject_unsupported(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
     source.reject_if(changes, "CREATE TABLE AS with a data-modifying statement")?;
@@ -50,5 +50,5 @@ pub(in crate::front) fn create_table_as(
     if with_data && source.parser.parse_keyword(Keyword::WITH) {
         source.expect_word("DATA")?;
     }
-    finish(source, SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data })
+    finish_statement(source, SchemaAction::CreateTableAs { name, if_not_exists, columns, clauses, query, with_data })
 }

@@ -2,7 +2,7 @@
 
 use crate::front::parse::StatementParser;
 use crate::front::parse::clauses;
-use crate::front::parse::ddl::finish;
+use crate::front::parse::ddl::finish_statement;
 use crate::front::statement::{SchemaAction, SchemaStatement};
 use crate::syntax::balance::balance;
 use crate::syntax::fold_case;
@@ -29,7 +29,7 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
     }
     source.expect_word("AS")?;
     let mut query = source.parse_with(Parser::parse_query)?;
-    clauses::check(&mut query, false)?;
+    clauses::reject_unsupported(&mut query, false)?;
     let changes =
         matches!(&*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_));
     source.reject_if(changes, "a view that changes data")?;
@@ -37,7 +37,7 @@ pub(in crate::front) fn create_view(source: &mut StatementParser, replace: bool)
         return Err(source.unsupported("WITH CHECK OPTION or WITH NO DATA", None));
     }
     balance(&mut query);
-    finish(source, SchemaAction::CreateView { name, columns, query, replace })
+    finish_statement(source, SchemaAction::CreateView { name, columns, query, replace })
 }
 
 /// Parses `(security_barrier [= value], ...)`. Nothing is stored: every view is a security barrier for a user who may

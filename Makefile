@@ -3,6 +3,8 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
+# `make -j build install` must not install before it has built. Cargo uses all processors anyway.
+.NOTPARALLEL:
 
 ROOT := $(patsubst %/,%,$(dir $(abspath $(lastword $(MAKEFILE_LIST)))))
 CARGO_TARGET_DIR ?= $(ROOT)/target
@@ -123,14 +125,18 @@ uninstall: ## remove the files that `make install` installed
 
 # Installs only the module and the command; luarocks uses this target.
 install-module:
-	@test -e $(BUILD)/picodata/core.so || { echo "There is nothing to install: run 'make build' first." >&2; exit 1; }
+	@test -e $(BUILD)/picodata/core.so || { echo "There is no optimized module, and a quick build is never installed:" \
+		"run 'make build' first." >&2; exit 1; }
 	install -D -m 755 -t "$(DESTDIR)$(BINDIR)" $(ROOT)/lua/bin/picodata
 	install -D -m 644 -t "$(DESTDIR)$(LUADIR)/picodata" $(LUA_FILES:%=$(ROOT)/lua/picodata/%)
 	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)" $(BUILD)/picodata.so
 	install -D -m 755 -t "$(DESTDIR)$(LIBDIR)/picodata" $(BUILD)/picodata/core.so $(PACKAGES:%=$(BUILD)/picodata/%.so)
 
-.PHONY: dist dist-check rockspec
-dist: build ## write a relocatable archive and a Debian package to build/dist
+.PHONY: deps-dist dist dist-check rockspec
+deps-dist:
+	@$(ROOT)/.ci/deps $(VENV) dist
+
+dist: deps-dist build ## write a relocatable archive and a Debian package to build/dist
 	$(ROOT)/packaging/dist $(DIST)
 
 dist-check: dist ## as root, try both packages in a clean Debian 12 root; MIRROR=... overrides apt's mirror
@@ -144,7 +150,8 @@ env: ## print the paths that let tarantool find the build; use as eval "$(make -
 	@echo "export LUA_CPATH='$(LUA_CPATH)'"
 	@echo "export PATH='$(ROOT)/lua/bin':\"\$$PATH\""
 
-IS_OPTIMIZED := $(wildcard $(BUILD)/picodata/core.so)
+# make evaluates this before it runs any target, so the goals that will build the optimized module count too.
+IS_OPTIMIZED := $(wildcard $(BUILD)/picodata/core.so)$(filter build build-tests dist test,$(MAKECMDGOALS))
 run: deps-python $(if $(IS_OPTIMIZED),build,quick) ## start four instances, load the demo data, run queries, open an SQL prompt
 	@test -n "$(IS_OPTIMIZED)" || echo "This is the quick build: queries are about ten times slower." \
 		"For the optimized one, run: make stop build run"
@@ -159,7 +166,9 @@ test: deps-tests build-tests ## run all tests except the long ones of `make soak
 test-unit: ## run the Rust tests
 	cd $(ROOT) && $(CARGO_TEST) --workspace --no-fail-fast
 
-test-cluster: ## run the tests on real processes; needs `make build-tests`
+test-cluster: ## run the tests on real processes; needs `make deps-tests build-tests`
+	@test -x $(PYTHON) -a -e $(BUILD)/checksum.so || \
+		{ echo "The cluster tests are not built: run 'make deps-tests build-tests' first." >&2; exit 1; }
 	cd $(ROOT)/test/cluster && $(PYTHON) -m pytest -n $(TEST_JOBS) $(TEST)
 
 .PHONY: soak soak-cluster soak-balance
@@ -248,5 +257,7 @@ fuzz-decoders: ## fuzz each decoder with malformed input for MINUTES; DECODERS='
 		cargo build --release --package picodata-fuzz --features libfuzzer --examples
 	$(PYTHON) $(ROOT)/test/fuzz/run.py --programs $(RELEASE)/examples --out $(BUILD)/fuzz --minutes $(MINUTES) $(DECODERS)
 
-clean: ## remove build/ and the demo's data, but not cargo's target folder
+# The demo is stopped first, because `make stop` finds its instances by the files in .run.
+clean: ## stop the demo, and remove its data and build/, but not cargo's target folder
+	@test ! -d $(ROOT)/.run || { cd $(ROOT) && lua/bin/picodata demo stop >/dev/null; }
 	rm -rf $(BUILD) $(ROOT)/.run

@@ -88,6 +88,34 @@ def test_make_uninstall_removes_exactly_what_make_install_installed(tmp_path):
         assert files_in(stage) == {"usr/local/bin/other"} and not list(stage.rglob("picodata*"))
 
 
+@pytest.mark.parametrize(
+    ("target", "remedy"), [("install", "make build"), ("test-cluster", "make deps-tests build-tests")]
+)
+def test_a_quick_build_is_neither_installed_nor_tested(tmp_path, target, remedy):
+    (tmp_path / "quick/picodata").mkdir(parents=True)
+    (tmp_path / "quick/picodata/core.so").touch()
+    words = ["make", "-s", "-C", ROOT, target, f"BUILD={tmp_path}", f"DESTDIR={tmp_path}/stage"]
+    done = subprocess.run(words, capture_output=True, text=True)
+    assert done.returncode != 0 and f"run '{remedy}' first" in done.stderr
+    assert not (tmp_path / "stage").exists()
+
+
+@pytest.mark.parametrize(("goals", "profile"), [("run", "quick"), ("stop build run", "release"), ("dist", "release")])
+def test_make_builds_one_profile(tmp_path, goals, profile):
+    assert re.findall(r"--profile (\w+)", make("-n", *goals.split(), f"BUILD={tmp_path}")) == [profile]
+
+
+def test_make_clean_stops_the_demo_before_it_removes_its_files(tmp_path):
+    shutil.copy(ROOT / "Makefile", tmp_path)
+    (tmp_path / ".run").mkdir()
+    command = tmp_path / "lua/bin/picodata"
+    command.parent.mkdir(parents=True)
+    command.write_text('#!/bin/sh\ntest -d .run && echo "$@" >called\n')
+    command.chmod(0o755)
+    output_of("make", "-C", tmp_path, "clean")
+    assert (tmp_path / "called").read_text() == "demo stop\n" and not (tmp_path / ".run").exists()
+
+
 def test_lua_files_that_the_core_needs_are_loaded_before_an_upgrade_can_replace_them():
     sources = "".join(path.read_text() for path in (ROOT / "src/module/src").rglob("*.lua"))
     needed = set(re.findall(r"require\('(picodata\.\w+)'\)", sources))
@@ -154,6 +182,24 @@ def test_the_debian_package_has_its_files_modes_and_dependencies(packages, facto
     with running(factory, tree / "usr/bin/picodata", tree / "usr") as instance:
         example = re.findall(r"^#?(\w+): ", (tree / "etc/picodata/example.yaml").read_text(), re.MULTILINE)
         assert example and set(example) <= {option["name"] for option in instance.call("options")}
+
+
+def test_both_packages_have_the_licenses_of_the_linked_crates(packages):
+    path = "share/doc/picodata/third-party-licenses.txt"
+    text = output_of("tar", "-xOf", packages[0], "--wildcards", f"*/{path}")
+    assert text == output_of("sh", "-c", f'dpkg-deb --fsys-tarfile "$0" | tar -xO ./usr/{path}', packages[1])
+
+    listed = set(re.findall(r"^==== (\S+) (\S+): ", text, re.MULTILINE))
+    tree = output_of(
+        "cargo", "tree", "--offline", "-p", "picodata", "--edges=normal,no-proc-macro", "--prefix=none", cwd=ROOT
+    )
+    linked = set(re.findall(r"^(\S+) v(\S+)$", tree, re.MULTILINE))
+    assert linked and linked <= listed
+    assert all("\n---- " in section for section in text.split("\n==== ")[1:]), "each crate has a text"
+    assert re.search(r"^---- datafusion-[\d.]+/NOTICE", text, re.MULTILINE)
+    assert re.search(r"^---- zstd-sys-\S+/zstd/LICENSE", text, re.MULTILINE), "bundled C code has its own license"
+    for local in [str(ROOT), "/registry/", "/toolchains/", "crates.io-"]:
+        assert local not in text
 
 
 def test_the_same_input_gives_the_same_packages(packages, tmp_path):

@@ -245,7 +245,9 @@ impl Op {
             Op::SchemaPrepare { change, .. } if change.is_batch() || change.has_convert_step() => {
                 FORMAT_WITH_DDL_BATCHES
             }
-            Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.needs_users_format() => FORMAT_WITH_USERS,
+            Op::SchemaPrepare { by, change, .. } if *by != ADMIN || change.needs_format_with_users() => {
+                FORMAT_WITH_USERS
+            }
             _ => Format::FIRST,
         }
     }

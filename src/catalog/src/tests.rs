@@ -478,7 +478,7 @@ fn an_instance_name_cannot_be_reused_with_other_data_until_it_is_expelled() {
     let mut asked = TestCluster::new(2);
     asked.join(2, "b");
     let join = |n, data| Op::Join { instance: joining_instance(n, data, "b"), tier: "default".into(), replaces: None };
-    assert_eq!(asked.error(join(2, 1)), (Code::NameTaken, "instance \"i2\" exists already, with other data".into()));
+    assert_eq!(asked.error(join(2, 1)), (Code::NameTaken, "instance \"i2\" exists with another data folder".into()));
     asked.ok(join(2, 0));
     let instance = asked.0.topology.instances[&"i2".into()].clone();
     assert_eq!((instance.incarnation, instance.raft_id), (2, 2));

@@ -247,7 +247,7 @@ impl SchemaChange {
     }
 
     /// Whether this change requires the catalog format that introduced users and roles.
-    pub fn needs_users_format(&self) -> bool {
+    pub fn needs_format_with_users(&self) -> bool {
         let alteration = if let SchemaChange::AlterTable { alteration, .. } = self { Some(alteration) } else { None };
         let is_new = |alteration: &Alteration| {
             matches!(

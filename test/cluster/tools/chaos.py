@@ -513,7 +513,7 @@ class Chaos:
         peers, victim.config["peers"] = victim.config["peers"], [victim.address]
         logged = len(victim.log())
         assert victim.start().exit_code(SETTLE_S) == 1
-        assert "exists already, with other data" in victim.log()[logged:]
+        assert "exists with another data folder" in victim.log()[logged:]
         victim.config["peers"] = peers
         self.replace_itself(victim)
 

@@ -231,7 +231,7 @@ impl Role {
 
     /// The instance whose turn is next. Instances that run the version go first, so that a bad one is found before it
     /// serves calls.
-    pub fn next_instance_to_switch<'s>(&self, state: &'s State) -> Option<&'s Instance> {
+    pub fn next_instance_in_rollout<'s>(&self, state: &'s State) -> Option<&'s Instance> {
         let rollout = self.rollout_in_switch_stage()?;
         let mut all = self.host_instances(state, &rollout.to).into_iter().chain(state.topology.instances.values());
         all.find(|instance| instance.is_online() && !rollout.switched.contains(&instance.name))
@@ -262,7 +262,7 @@ impl Role {
                 let error = "the instance went away while it tried this version".into();
                 Some(self.clone().fail_rollout(instance, RoleError { step: "start".into(), error }))
             }
-            None if !rollout.switched.is_empty() && self.next_instance_to_switch(state).is_none() => {
+            None if !rollout.switched.is_empty() && self.next_instance_in_rollout(state).is_none() => {
                 Some(self.finish_rollout(rollout))
             }
             _ => None,

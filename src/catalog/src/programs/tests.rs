@@ -73,7 +73,7 @@ impl Cluster {
     /// The next instance takes its turn.
     fn begin(&mut self) -> Option<(u64, InstanceName)> {
         let (rollout, next) =
-            (self.role().rollout_in_switch_stage()?.id, self.role().next_instance_to_switch(&self.0)?.clone());
+            (self.role().rollout_in_switch_stage()?.id, self.role().next_instance_in_rollout(&self.0)?.clone());
         let begun =
             self.change(RoleChange::Begin { rollout, instance: next.name.clone(), incarnation: next.incarnation });
         begun.ok().map(|_| (rollout, next.name))

@@ -484,7 +484,7 @@ impl State {
                     && let Some(sequence) =
                         table.column_position(column).and_then(|at| owned_sequence(&table.columns[at]))
                 {
-                    self.sequences.make_mut().widen_limits(sequence);
+                    self.sequences.make_mut().widen_min_and_max(sequence);
                 }
             }
             SchemaChange::CreateView { view, .. } => {

@@ -43,7 +43,7 @@ impl Sequences {
     }
 
     /// Widens the limits of an existing sequence.
-    pub(crate) fn widen_limits(&mut self, sequence: &Sequence) {
+    pub(crate) fn widen_min_and_max(&mut self, sequence: &Sequence) {
         let Some(running) = self.running.get_mut(&sequence.id) else { return };
         if running.next.is_none() {
             // The sequence was exhausted: continue after its last number.

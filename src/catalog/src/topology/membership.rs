@@ -129,7 +129,7 @@ impl State {
     fn rejoin(&mut self, known: &Instance, joining: JoiningInstance, tier: &TierName, version: u64) -> Changes {
         let name = &known.name;
         if known.uuid != joining.uuid {
-            return Err(Error::new(Code::NameTaken, format!("instance \"{name}\" exists already, with other data"))
+            return Err(Error::new(Code::NameTaken, format!("instance \"{name}\" exists with another data folder"))
                 .with_hint("choose another name, or expel the old instance first, or name it in `replaces`"));
         }
         check_same_tier(known, tier)?;

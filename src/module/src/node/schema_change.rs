@@ -189,7 +189,7 @@ fn call_wait_rpc(node: &Node, name: &InstanceName, rpc: &str, index: u64, deadli
 }
 
 /// `picodata.peer.catch_up(index, seconds)`: returns when this instance has applied the entry.
-pub fn serve_catch_up(call: &mut Call<'_>) -> Result<()> {
+pub fn serve_catalog_catch_up(call: &mut Call<'_>) -> Result<()> {
     serve_wait(call, wait_applied)
 }
 

@@ -324,7 +324,7 @@ impl Agent {
     fn request_turn(&self, state: &State, role: &Role) {
         let Some(rollout) = role.rollout_in_switch_stage().filter(|rollout| rollout.turn.is_none()) else { return };
         let can_load = self.retiring.borrow().as_ref().is_none_or(|(old, _)| old.release.number == rollout.to.number);
-        if let Some(me) = role.next_instance_to_switch(state).filter(|next| next.name == self.node.me.name && can_load)
+        if let Some(me) = role.next_instance_in_rollout(state).filter(|next| next.name == self.node.me.name && can_load)
         {
             let (instance, incarnation) = (me.name.clone(), me.incarnation);
             self.propose(RoleChange::Begin { rollout: rollout.id, instance, incarnation });

@@ -16,7 +16,7 @@ use crud::scan::IndexCursor;
 use crud::slice::SLICE_ROWS_MAX;
 use model::{Result, TableId};
 use sharding::BucketRange;
-use sql::cluster::{CachedColumns, TupleBatch};
+use sql::cluster::{ColumnarCopyState, TupleBatch};
 use sql::columns::{ColumnCacheBudget, ColumnCacheEntry};
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -187,8 +187,8 @@ pub fn next_slice(
         let (has_more, kept) = scan.next_by_chunks(walk, course, &mut batch.bytes, &mut batch.ends)?;
         discard(copy.chunks.take_discarded());
         batch.columnar = kept.map(|CachedChunk { content: ChunkColumns(columns), is_complete }| match is_complete {
-            true => CachedColumns::Complete(columns),
-            false => CachedColumns::ToFill(columns),
+            true => ColumnarCopyState::Complete(columns),
+            false => ColumnarCopyState::ToFill(columns),
         });
         Ok(has_more)
     })

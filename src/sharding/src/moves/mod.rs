@@ -14,7 +14,7 @@
 //! 1. The catalog applies `MoveStart`. B deletes any rows that an earlier attempt left.
 //! 2. B pulls the rows in numbered slices. A keeps serving, tracks the keys that change, and sends their rows again.
 //! 3. When few changes are left, or their number stops shrinking (`CatchUpRounds`), A pauses writes and sends the rest.
-//! With    the last slice A is `Closed`: it serves only reads.
+//!    With the last slice A is `Closed`: it serves only reads.
 //! 4. B stores the last slice on its in-sync members and proposes `MoveFinish`. Once it has applied that, it serves
 //!    reads.
 //! 5. A applies `MoveFinish`, stops serving and notifies B. Only now, or when A's lease has expired, B accepts writes.

@@ -41,7 +41,7 @@ impl Process {
                 Some(RoleChange::Report { release: rollout.to.number, instance, error })
             }
             Some(_) => Some(RoleChange::Switched { rollout: rollout.id, instance }),
-            None if role.next_instance_to_switch(&self.state)?.name != instance => None,
+            None if role.next_instance_in_rollout(&self.state)?.name != instance => None,
             None => Some(RoleChange::Begin { rollout: rollout.id, instance, incarnation: self.incarnation }),
         }
     }

@@ -13,8 +13,8 @@ mod writer;
 pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
 pub use reader::{
-    Bound, CachedColumns, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, ReadView, Scan, ScanRequest,
-    TupleBatch,
+    Bound, ColumnarCopyState, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, ReadView, Scan,
+    ScanRequest, TupleBatch,
 };
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};

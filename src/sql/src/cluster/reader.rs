@@ -100,12 +100,12 @@ pub struct TupleBatch {
     pub ends: Vec<u32>,
     /// The number of additional rows that were counted but not copied.
     pub counted: usize,
-    pub columnar: Option<CachedColumns>,
+    pub columnar: Option<ColumnarCopyState>,
 }
 
 /// The storage's column cache entry for the rows of a batch.
 #[derive(Clone, Debug)]
-pub enum CachedColumns {
+pub enum ColumnarCopyState {
     /// All needed columns are cached, so the tuples were not read.
     Complete(Arc<ColumnCacheEntry>),
     /// Columns of these tuples, to be filled by the scan that decodes them.
@@ -116,7 +116,7 @@ impl TupleBatch {
     /// The number of rows, excluding those that were only counted.
     pub fn rows(&self) -> usize {
         match &self.columnar {
-            Some(CachedColumns::Complete(columns)) => columns.rows,
+            Some(ColumnarCopyState::Complete(columns)) => columns.rows,
             _ => self.ends.len(),
         }
     }

@@ -7,7 +7,7 @@
 //!
 //! The bytes come from disk and the network. Any input gives a batch or `Corrupted`, never a panic.
 
-use crate::cluster::{CachedColumns, TupleBatch};
+use crate::cluster::{ColumnarCopyState, TupleBatch};
 use crate::engine::types::normalize_zero;
 use datafusion::arrow::array::{
     Array, ArrayRef, BinaryViewBuilder, BooleanBuilder, Decimal128Array, NullBufferBuilder, PrimitiveArray,
@@ -109,12 +109,12 @@ impl Decoder {
     /// Errors: `Corrupted` when the bytes are not tuples of this table.
     pub fn decode(&mut self, batch: &TupleBatch) -> Result<RecordBatch> {
         let mut arrays = match &batch.columnar {
-            Some(CachedColumns::Complete(columns)) => columns
+            Some(ColumnarCopyState::Complete(columns)) => columns
                 .get(&self.projection)
                 .ok_or_else(|| Error::internal("the storage's column cache lacks a column that it reported"))?,
             _ => self.decode_columns(batch)?,
         };
-        if let Some(CachedColumns::ToFill(columns)) = &batch.columnar {
+        if let Some(ColumnarCopyState::ToFill(columns)) = &batch.columnar {
             for (position, array) in self.projection.iter().zip(&mut arrays) {
                 Array::shrink_to_fit(array);
                 columns.put(*position, array);

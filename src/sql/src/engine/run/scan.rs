@@ -3,7 +3,7 @@
 //! For a sharded table it reads the buckets that its site lists; for a global table it reads all rows. The next slice
 //! of tuples is requested while the current one is decoded and processed.
 
-use crate::cluster::{Bound, BucketRange, CachedColumns, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
+use crate::cluster::{Bound, BucketRange, ColumnarCopyState, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::decode::Decoder;
 use crate::engine::run::lookups::{self, LOOKUP_COST_IN_ROWS, LookupKeys};
@@ -425,7 +425,7 @@ impl ScanStream {
 
     fn decode(&mut self, slice: &TupleBatch) -> DfResult<RecordBatch> {
         let timer = self.metrics.elapsed_compute().timer();
-        if let Some(CachedColumns::Complete(columns)) = &slice.columnar {
+        if let Some(ColumnarCopyState::Complete(columns)) = &slice.columnar {
             self.columnar_rows.add(columns.rows);
         }
         let batch = self.decoder.decode(slice).map_err(to_datafusion_error)?;

@@ -16,7 +16,7 @@ import tarantool
 
 from harness import ROOT, wait_until
 
-POINT = re.compile(r'failpoint::reach\("([a-z_.]+)"\)')
+POINT = re.compile(r'failpoint::trigger\("([a-z_.]+)"\)')
 SOURCES = pathlib.Path(ROOT) / "src" / "module" / "src"
 POINTS = sorted({point for file in SOURCES.rglob("*.rs") for point in POINT.findall(file.read_text())})
 # These need a lost majority, a lost log, or the first member of a replicaset: see test_majority_lost.py,

@@ -228,12 +228,17 @@ fn round_by(args: &[ArrayRef], rounding: Rounding) -> DfResult<ArrayRef> {
     }
 }
 
+/// Returns how many of a decimal's last digits are lost when it is rounded to `digits` fractional digits.
+fn dropped_digits(scale: i8, digits: i64) -> u32 {
+    i64::from(scale).saturating_sub(digits).clamp(0, u32::MAX.into()) as u32
+}
+
 /// Rounds decimals of `scale` to `digits` fractional digits, which may be negative. The result's scale is `digits` or
 /// 0.
 fn rounded(array: &ArrayRef, scale: i8, digits: i64, rounding: Rounding) -> DfResult<ArrayRef> {
-    let drop = u32::try_from(i64::from(scale) - digits).unwrap_or(0);
+    let drop = dropped_digits(scale, digits);
     let unit = 10_i128.checked_pow(drop).ok_or_else(out_of_range)?;
-    let back = 10_i128.checked_pow(u32::try_from(-digits).unwrap_or(0)).ok_or_else(out_of_range)?;
+    let back = 10_i128.checked_pow(dropped_digits(0, digits)).ok_or_else(out_of_range)?;
     let scale = digits.clamp(0, scale.max(0).into()) as i8;
     let array = array.as_primitive::<Decimal128Type>();
     let round = |value: i128| rounding.divide(value, unit).checked_mul(back).ok_or_else(out_of_range);
@@ -268,7 +273,7 @@ fn round_to(args: &[ArrayRef], call: &ScalarFunctionArgs, rounding: Rounding) ->
     let values = args[0].as_primitive::<Decimal128Type>();
     let round = |(value, digits): (Option<i128>, Option<i64>)| {
         let (Some(value), Some(digits)) = (value, digits) else { return Ok(None) };
-        let drop = u32::try_from(i64::from(*scale) - digits).unwrap_or(0);
+        let drop = dropped_digits(*scale, digits);
         let unit = 10_i128.checked_pow(drop.min(38)).ok_or_else(out_of_range)?;
         rounding.divide(value, unit).checked_mul(unit).map(Some).ok_or_else(out_of_range)
     };

@@ -251,7 +251,7 @@ def test_a_full_queue_refuses_tasks_and_lets_follow_ups_wait(db, key):
     cause, _, target = keys_on_both_replicasets(db, key)
     db.call("task.set_queue", "small", {"waiting_max": 2, "paused": True})
     first, _ = (submit(db, "w.add", target, 1, queue="small", idempotency_key=k) for k in "ab")
-    assert "limit of 2" in expect_error("QUEUE_FULL", submit, db, "w.add", target, 1, queue="small")
+    assert "is full: 2 tasks" in expect_error("QUEUE_FULL", submit, db, "w.add", target, 1, queue="small")
     assert submit(db, "w.add", target, 1, queue="small", idempotency_key="a") == first
     assert "resumed" in db.call("task.get", first)["waits_for"]
     late = run(db, "w.then_submit", cause, task_spec("w.add", target, 10, queue="small"))["result"]

@@ -93,7 +93,7 @@ def test_a_manually_created_space_survives_an_id_collision_with_a_new_table(shop
     other.sql("CREATE TABLE last (id INT PRIMARY KEY)")
     master.eval("box.schema.space.create('own', {id = box.space.last.id + 1}):create_index('pk') box.space.own:put{1}")
     text = "CREATE TABLE next (id INT PRIMARY KEY); DROP TABLE last"
-    with pytest.raises(tarantool.error.DatabaseError, match='is "own" already'):
+    with pytest.raises(tarantool.error.DatabaseError, match='is named "own"'):
         other.sql(text)
     other.sql(text)
     assert master.eval("return box.space.own:len()") == [1]

@@ -74,12 +74,12 @@ endef
 
 build: deps ## build the optimized module into build/
 	@test -e $(BUILD)/picodata/core.so || echo "Building the optimized module. The first build takes" \
-		"15 to 30 minutes on two cores."
+		"25 to 40 minutes on two cores."
 	$(call module,release,$(BUILD))
 
 quick: deps ## build the module with little optimization into build/quick, for trying and developing
 	@test -e $(QUICK)/picodata/core.so || echo "Building the module with little optimization. The first build takes" \
-		"6 to 12 minutes on two cores."
+		"10 to 15 minutes on two cores."
 	$(call module,quick,$(QUICK))
 
 # All packages are selected, so that their dependencies get the same features as in the other builds.
@@ -153,7 +153,7 @@ env: ## print the paths that let tarantool find the build; use as eval "$(make -
 # make evaluates this before it runs any target, so the goals that will build the optimized module count too.
 IS_OPTIMIZED := $(wildcard $(BUILD)/picodata/core.so)$(filter build build-tests dist test,$(MAKECMDGOALS))
 run: deps-python $(if $(IS_OPTIMIZED),build,quick) ## start four instances, load the demo data, run queries, open an SQL prompt
-	@test -n "$(IS_OPTIMIZED)" || echo "This is the quick build: queries are about ten times slower." \
+	@test -n "$(IS_OPTIMIZED)" || echo "This is the quick build: queries are several times slower." \
 		"For the optimized one, run: make stop build run"
 	@cd $(ROOT) && PYTHON=$(PYTHON) lua/bin/picodata demo start
 

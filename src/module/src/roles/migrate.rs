@@ -52,8 +52,8 @@ pub fn start(node: &'static Node) -> Result<()> {
     .map(drop)
 }
 
-/// What migrations must wait for, if anything: the tables of a relocation would reject their steps. The text names no
-/// table, because every user can read the status of a role.
+/// Returns the reason why no migration can run now: the tables of a relocation would reject their steps. The text names
+/// no table, because every user can read the status of a role.
 fn obstacle(state: &State) -> Option<&'static str> {
     let relocation = state.placement.relocation.as_ref()?;
     // Pausing a relocation stops its copying, but not the deletion of leftover rows after the switch.
@@ -63,7 +63,7 @@ fn obstacle(state: &State) -> Option<&'static str> {
     })
 }
 
-/// What the migrations of this role are waiting for; None if it has none to run, or they can run.
+/// Returns the reason why the migrations of this role wait; None if it has none to run, or they can run.
 pub(super) fn wait_reason(state: &State, role: &str) -> Option<&'static str> {
     state.programs.roles.get(role)?.running_migrations()?;
     obstacle(state)

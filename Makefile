@@ -18,7 +18,7 @@ QUICK := $(BUILD)/quick
 OLD_BUILDS := $(HOME)/.cache/picodata
 VENV := $(BUILD)/venv
 PYTHON := $(VENV)/bin/python
-# Links the tests with the optimized libraries of `make build`, but does not optimise the tests themselves.
+# Links the tests with the optimized libraries of `make build`, but does not optimize the unit tests themselves.
 CARGO_TEST := UNOPTIMIZED_TESTS=1 RUSTC_WRAPPER=$(ROOT)/test/rustc cargo test --release
 
 # Number of cluster tests that run in parallel. They wait much of the time, so three keep two processors busy.

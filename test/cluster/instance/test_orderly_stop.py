@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import wait_until
+from harness import PASSWORD, wait_until
 from harness.errors import expect_error
 from harness.programs import Client, deploy, keys_on, notes, submit, wait_finished, wait_for_state
 from harness.workers import Worker
@@ -35,6 +35,13 @@ PROCEDURE = """CREATE PROCEDURE slow(k INT) LANGUAGE lua ON TABLE t (k) AS $$
     while #picodata.crud.get('gate', k).rows == 0 do require('fiber').sleep(0.02) end
     picodata.crud.replace('t', {k, 1})
 $$"""
+# The requests of one connection begin in order, so the claim is waiting when the ping returns.
+BEGIN_CLAIM = """
+local connection = require('net.box').connect(...)
+rawset(_G, 'idle_connection', connection)
+rawset(_G, 'idle_claim', connection:call('picodata.task.claim', {{wait = 3600}}, {is_async = true}))
+assert(connection:ping())
+"""
 NUMBERS = itertools.count(1)
 
 
@@ -94,11 +101,11 @@ def test_running_calls_finish_on_a_stopping_master(cluster):
             pool.submit(Client(master).call, "role.call", "w.book", [own], {"timeout": 60}),
         ]
         called = pool.submit(Client(db).sql, "CALL slow(?)", procedure)
-        idle = pool.submit(Client(master).call, "task.claim", {"wait": 3600})
+        db.eval(BEGIN_CLAIM, f"admin:{PASSWORD}@{master.address}")
         wait_until(lambda: {at_key, named, own} <= set(notes(master, "w")), "the calls")
         wait_until(lambda: f"procedure {procedure} holds" in master.log(), "the procedure")
         begin_stop(master)
-        assert idle.result() == []
+        assert db.eval("return idle_claim:wait_result(60)") == [[[]]]
         assert "stopping" in expect_error("NOT_READY", master.sql, "SELECT 1")
         assert master.status()["name"] == master.name
         # A long call does not keep short ones waiting.

@@ -123,7 +123,11 @@ impl Account {
         if self.new_bytes > SWEEP_BYTES {
             self.sweep();
         }
-        self.reservation.try_grow(bytes)
+        // With a small limit, unused buffers fill it before a sweep is due.
+        self.reservation.try_grow(bytes).or_else(|_| {
+            self.sweep();
+            self.reservation.try_grow(bytes)
+        })
     }
 
     /// Releases the buffers that nothing else references.

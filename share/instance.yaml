@@ -29,6 +29,8 @@ listen: 127.0.0.1:3301
 
 # Memory for tables and the Raft log.
 #memtx_memory: 1G
+# Disk space for sorts and aggregates that do not fit in memory; with 0, they fail instead.
+#sql_spill_max: 10G
 # With fsync, each write is forced to the disk before it is acknowledged.
 #wal_mode: write
 

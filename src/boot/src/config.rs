@@ -38,6 +38,8 @@ pub struct Config {
     pub audit: Option<String>,
     /// Threads that plan and run SQL.
     pub sql_threads: u8,
+    /// The limit on the temporary files of all queries; 0 disables spilling.
+    pub sql_spill_bytes_max: u64,
     pub join_timeout_s: f64,
 }
 
@@ -109,6 +111,11 @@ pub const KEYS: &[OptionInfo] = &[
     OptionInfo { name: "log_level", takes: "0 to 7, or a name such as 'warn', 'info' or 'debug'", default: "5" },
     OptionInfo { name: "audit", takes: "a file name", default: "none" },
     OptionInfo { name: "sql_threads", takes: "threads for SQL, 1 to 128", default: "the number of processors" },
+    OptionInfo {
+        name: "sql_spill_max",
+        takes: "bytes for the temporary files of queries, or a size such as '2G'; 0 disables them",
+        default: "10737418240",
+    },
     OptionInfo {
         name: "join_timeout",
         takes: "seconds to search for the cluster before giving up",
@@ -189,6 +196,7 @@ impl Config {
             log_level: table.integer("log_level", 0, 7)?.unwrap_or(5) as u8,
             audit: table.path("audit")?,
             sql_threads: table.integer("sql_threads", 1, 128)?.unwrap_or(processors.clamp(1, 128) as i64) as u8,
+            sql_spill_bytes_max: table.integer("sql_spill_max", 0, i64::MAX)?.unwrap_or(10 << 30) as u64,
             join_timeout_s: table.seconds("join_timeout")?.unwrap_or(f64::INFINITY),
             name,
             cluster,
@@ -299,7 +307,7 @@ impl RawOptions {
         let value = self.scalar(key)?;
         let Value::Text(text) = &value else { return Some(value) };
         let spelled = match key {
-            "memtx_memory" => size_in_bytes(text),
+            "memtx_memory" | "sql_spill_max" => size_in_bytes(text),
             "log_level" => log_level(text),
             _ => None,
         };
@@ -461,6 +469,7 @@ mod tests {
             ("log_level", Value::Integer(6)),
             ("audit", text("a")),
             ("sql_threads", Value::Integer(3)),
+            ("sql_spill_max", text("2G")),
             ("join_timeout", Value::Integer(5)),
             ("labels", Value::Array(vec![])),
             ("failure_domain", Value::Array(vec![])),
@@ -469,7 +478,7 @@ mod tests {
         assert_eq!(pairs.len(), KEYS.len());
         let config = Config::read(&options(&pairs), 2).unwrap();
         assert_eq!(config.peers.len(), 2);
-        assert_eq!(config.wal_mode, WalMode::Fsync);
+        assert_eq!((config.wal_mode, config.sql_spill_bytes_max), (WalMode::Fsync, 2 << 30));
         assert_eq!((config.bucket_count, config.replaces.as_deref()), (100, Some("i0")));
     }
 

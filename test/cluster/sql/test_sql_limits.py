@@ -35,8 +35,9 @@ LONG = {
 
 @pytest.fixture(scope="module")
 def loaded(shared_factory):
-    """Three replicasets of one instance, with a sharded and a global table."""
-    cluster = shared_factory.cluster(3).start().wait_balanced()
+    """Three replicasets of one instance, with a sharded and a global table. Spilling is disabled, so that sorts and
+    aggregates reach the memory limit."""
+    cluster = shared_factory.cluster(3, sql_spill_max=0).start().wait_balanced()
     fill(cluster)
     return cluster
 

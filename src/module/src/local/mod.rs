@@ -9,5 +9,6 @@ pub mod format;
 pub mod memory;
 pub mod notes;
 pub mod restart;
+pub mod spill;
 pub mod tzdata;
 pub mod uuid;

@@ -29,6 +29,7 @@ use crate::access;
 use crate::bridge;
 use crate::crud::atomic;
 use crate::host::{Call, Deadline, Session};
+use crate::local::{restart, spill};
 use crate::node::{self, Node};
 use crate::router;
 use arguments::Arguments;
@@ -69,8 +70,12 @@ impl Sql {
     /// Errors: `NotReady` before this instance is a member.
     pub fn get() -> Result<&'static Sql> {
         let node = node::get()?;
+        if let Some(sql) = SQL.get() {
+            return Ok(sql);
+        }
+        let spill_folder = spill::folder(&restart::data_folder()?, node.config.sql_spill_bytes_max);
         Ok(SQL.get_or_init(|| {
-            let engine = Arc::new(Engine::new(POOL_BYTES));
+            let engine = Arc::new(Engine::new(POOL_BYTES).with_spill_folder(spill_folder));
             let bounds = Arc::new(QueryLimits::new(0, 0, 0));
             apply_limits(&bounds, &node.state());
             let queries = EngineWithLimits { engine: Arc::clone(&engine), limits: Arc::clone(&bounds) };

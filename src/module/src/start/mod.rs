@@ -72,6 +72,7 @@ pub fn start(options: &[u8]) -> Result<()> {
         audit::open(&folder.path().join(path), &config.name)?;
     }
     let identity = identity_of(&folder, &config)?;
+    crate::local::spill::clear(folder.path())?;
     // Deadlines count from the event loop's last turn, which was before the script started: update the clock.
     fiber::sleep_zero();
     discover::check_advertise(&config)?;

@@ -82,6 +82,8 @@ fn find_wrapped(error: &DataFusionError) -> Option<&Error> {
             Some(DataFusionError::ArrowError(inner, _)) => Some(&**inner),
             _ => match error.downcast_ref::<ArrowError>() {
                 Some(ArrowError::ExternalError(inner)) => Some(&**inner),
+                // The `source` of an I/O error would skip the error that it wraps.
+                Some(ArrowError::IoError(_, inner)) => inner.get_ref().map(|inner| inner as _),
                 _ => error.source(),
             },
         };

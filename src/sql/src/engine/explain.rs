@@ -3,6 +3,7 @@
 use crate::engine::plan::workarounds::hide_properties::HidePropertiesExec;
 use crate::engine::run::gather::{FragmentRunStats, GatherExec};
 use crate::engine::run::lookups::CollectKeysExec;
+use crate::engine::run::spill::SpillExec;
 use crate::engine::run::split_batches::SplitBatchesExec;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_plan::ExecutionPlan;
@@ -68,8 +69,8 @@ fn show_time(micros: u64) -> String {
 
 /// Splits a formatted plan into lines, leaving out the nodes that only pass rows through.
 fn lines(text: &str) -> Vec<String> {
-    const HIDDEN: [&str; 4] =
-        ["CooperativeExec", HidePropertiesExec::NAME, SplitBatchesExec::NAME, CollectKeysExec::NAME];
+    const HIDDEN: [&str; 5] =
+        ["CooperativeExec", HidePropertiesExec::NAME, SplitBatchesExec::NAME, SpillExec::NAME, CollectKeysExec::NAME];
     let mut hidden: Vec<usize> = Vec::new();
     let mut out = Vec::new();
     for line in text.lines().filter(|line| !line.trim().is_empty()) {

@@ -54,7 +54,8 @@ pub use run::fragment::FrameStream;
 use run::frames::RunFragmentRequest;
 use run::read_views::SharedReadViews;
 use run::site::ExecutionSite;
-use run::{cancellation, fragment, lookups, provider, read_views, split_batches};
+pub use run::spill::SpillFolder;
+use run::{cancellation, fragment, lookups, provider, read_views, spill, split_batches};
 use session::Session;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
@@ -81,6 +82,7 @@ const SUBQUERY_BYTES_MAX: usize = 64 << 20;
 pub struct Engine {
     session: Session,
     pool: Arc<dyn MemoryPool>,
+    spill_folder: Option<Arc<SpillFolder>>,
 }
 
 /// The resource limits of one query.
@@ -190,7 +192,12 @@ impl Engine {
     /// `memory_bytes_max` limits the memory of all queries of this instance together.
     pub fn new(memory_bytes_max: usize) -> Self {
         function_memory::propagate_to_spawned_tasks();
-        Self { session: Session::new(), pool: Arc::new(GreedyMemoryPool::new(memory_bytes_max)) }
+        Self { session: Session::new(), pool: Arc::new(GreedyMemoryPool::new(memory_bytes_max)), spill_folder: None }
+    }
+
+    /// Lets sorts and aggregates spill to a folder. Without one, they fail when they exceed their memory.
+    pub fn with_spill_folder(self, folder: Option<SpillFolder>) -> Self {
+        Self { spill_folder: folder.map(Arc::new), ..self }
     }
 
     /// Returns the memory that all queries currently reserve.
@@ -258,7 +265,7 @@ impl Engine {
         stop: StopFlag,
     ) -> Result<FrameStream> {
         let request = RunFragmentRequest::decode(&request)?;
-        let site = Arc::new(fragment::site_of(cluster, &request, stop).await?);
+        let site = Arc::new(fragment::site_of(cluster, &request, self.spill_folder.clone(), stop).await?);
         let context = self.session.task_context(site.clone(), &self.pool);
         FrameStream::start(&request.plan, context, &site)
     }
@@ -270,6 +277,7 @@ impl Engine {
             cluster,
             deadline: limits.deadline,
             memory_bytes_max: limits.memory_bytes_max,
+            spill_folder: self.spill_folder.clone(),
             buckets: Default::default(),
             broadcasts: Default::default(),
             analyze,
@@ -411,7 +419,8 @@ impl Engine {
             .check_plan(distribution::distribute(plan, &*running.site.schema, options).map_err(from_datafusion_error)?)
     }
 
-    /// Builds the plan to execute: its joins can be cancelled, and nodes that copy values get small batches.
+    /// Builds the plan to execute: joins can be cancelled, nodes that copy values get small batches, and sorts and
+    /// aggregates can spill.
     async fn executable_plan(
         &self,
         running: &RunningQuery,
@@ -420,7 +429,8 @@ impl Engine {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = split_batches::insert_split_nodes(self.physical_plan(running, logical, options).await?)
             .map_err(from_datafusion_error)?;
-        cancellation::make_joins_cancellable(plan, &running.site).map_err(from_datafusion_error)
+        let plan = cancellation::make_joins_cancellable(plan, &running.site).map_err(from_datafusion_error)?;
+        spill::enable_spilling(plan, &running.site).map_err(from_datafusion_error)
     }
 
     async fn execute(

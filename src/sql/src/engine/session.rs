@@ -144,7 +144,7 @@ fn parser_options() -> ParserOptions {
 
 impl Session {
     pub fn new() -> Self {
-        // Nothing spills to disk: a query that exceeds its memory fails.
+        // Only the operators that `run::spill` selects may spill. Each gets a disk manager of its own.
         let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
         let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).build().unwrap_or_default();
         let mut builder = SessionStateBuilder::new().with_config(config()).with_default_features();
@@ -236,9 +236,9 @@ impl Session {
     pub fn task_context(&self, site: Arc<ExecutionSite>, pool: &Arc<dyn MemoryPool>) -> Arc<TaskContext> {
         let account = FunctionMemory::new(pool.clone(), site.memory_bytes_max);
         let pool = Arc::new(QueryPool::new(pool.clone(), site.memory_bytes_max));
-        let runtime = RuntimeEnv { memory_pool: pool, ..self.runtime.clone() };
+        let runtime = RuntimeEnv { memory_pool: pool.clone(), ..self.runtime.clone() };
         let context = TaskContext::from(&self.state).with_runtime(Arc::new(runtime));
         let config = context.session_config().clone().with_extension(site).with_extension(Arc::new(account));
-        Arc::new(context.with_session_config(config))
+        Arc::new(context.with_session_config(config.with_extension(pool)))
     }
 }

@@ -41,6 +41,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         ("log", text("pipe: cat")),
         ("log_level", Value::Integer(5)),
         ("sql_threads", Value::Integer(2)),
+        ("sql_spill_max", text("2G")),
         ("join_timeout", Value::Double(1.5)),
     ];
     let mut all = Vec::new();

@@ -18,6 +18,24 @@ impl QueryPool {
     pub fn new(parent: Arc<dyn MemoryPool>, bytes_max: usize) -> Self {
         Self { parent, bytes_max, bytes: AtomicUsize::new(0) }
     }
+
+    /// Creates an empty pool with the same limit, within the same instance's pool.
+    pub fn sibling(&self) -> Arc<dyn MemoryPool> {
+        Arc::new(Self::new(self.parent.clone(), self.bytes_max))
+    }
+
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// Returns how much more the query can reserve, within its own limit and that of the instance.
+    pub fn free_bytes(&self) -> usize {
+        let own = self.bytes_max.saturating_sub(self.reserved());
+        match self.parent.memory_limit() {
+            MemoryLimit::Finite(limit) => own.min(limit.saturating_sub(self.parent.reserved())),
+            MemoryLimit::Infinite | MemoryLimit::Unknown => own,
+        }
+    }
 }
 
 impl fmt::Display for QueryPool {

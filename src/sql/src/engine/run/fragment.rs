@@ -10,6 +10,7 @@ use crate::engine::run::frames::{Encoder, RunFragmentRequest, decode_broadcast, 
 use crate::engine::run::lookups;
 use crate::engine::run::read_views::SharedReadViews;
 use crate::engine::run::site::{ExecutionSite, context_with_site};
+use crate::engine::run::spill::{self, SpillFolder};
 use crate::engine::run::split_batches;
 use crate::stop::StopFlag;
 use async_trait::async_trait;
@@ -36,6 +37,7 @@ pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
 pub async fn site_of(
     cluster: Arc<dyn DataReader>,
     request: &RunFragmentRequest,
+    spill_folder: Option<Arc<SpillFolder>>,
     stop: StopFlag,
 ) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
@@ -53,6 +55,7 @@ pub async fn site_of(
         schema,
         deadline,
         memory_bytes_max: usize::try_from(request.memory_bytes_max).unwrap_or(usize::MAX),
+        spill_folder,
         buckets: request.buckets.clone(),
         broadcasts: shipped,
         analyze: request.analyze,
@@ -66,9 +69,10 @@ pub async fn site_of(
     })
 }
 
-/// Prepares a fragment for execution: adds index lookups to joins, batch splitting and cancellation checks.
+/// Prepares a fragment for execution: adds index lookups to joins, batch splitting, cancellation checks and spilling.
 pub fn prepare_fragment(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
-    cancellation::make_joins_cancellable(split_batches::insert_split_nodes(lookups::enable_lookups(plan, site)?)?, site)
+    let plan = split_batches::insert_split_nodes(lookups::enable_lookups(plan, site)?)?;
+    spill::enable_spilling(cancellation::make_joins_cancellable(plan, site)?, site)
 }
 
 /// The rows of a fragment as frames. Dropping it closes its scans. Ends with an end frame or an error frame.

@@ -13,6 +13,7 @@ pub mod read_views;
 pub mod scan;
 pub mod series;
 pub mod site;
+pub mod spill;
 pub mod split_batches;
 pub mod system;
 pub mod yields;

@@ -3,6 +3,7 @@
 use crate::cluster::{BucketRange, DataReader, ReadView, Schema};
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::read_views::{self, SharedReadViews};
+use crate::engine::run::spill::SpillFolder;
 use crate::stop::StopFlag;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::error::Result as DfResult;
@@ -20,6 +21,8 @@ pub struct ExecutionSite {
     pub schema: Arc<dyn Schema>,
     pub deadline: Instant,
     pub memory_bytes_max: usize,
+    /// Where sorts and aggregates spill; None if this instance does not allow it.
+    pub spill_folder: Option<Arc<SpillFolder>>,
     /// The buckets that each scan of a sharded table reads here, by scan id.
     pub buckets: BTreeMap<u32, Vec<BucketRange>>,
     /// The rows that the router broadcast, by id.
@@ -59,6 +62,7 @@ impl ExecutionSite {
             schema: self.schema.clone(),
             deadline: self.deadline,
             memory_bytes_max: self.memory_bytes_max,
+            spill_folder: self.spill_folder.clone(),
             buckets,
             broadcasts: shipped,
             analyze: self.analyze,

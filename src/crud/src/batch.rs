@@ -122,13 +122,16 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         }
     }
 
-    /// Runs all operations that do not yield in one transaction, and defers the others.
-    pub fn run(mut self, operations: &[&[u8]]) -> BatchResponses {
+    /// Runs all operations that do not yield in one transaction, and defers the others. Each operation is taken from
+    /// the iterator after the previous one has run, so it can be computed from the rows as they are then.
+    pub fn run(mut self, operations: impl IntoIterator<Item = impl AsRef<[u8]>>) -> BatchResponses {
+        let operations = operations.into_iter();
         let mut answers =
-            BatchResponses { bytes: Vec::with_capacity(operations.len() * 16), ..BatchResponses::default() };
+            BatchResponses { bytes: Vec::with_capacity(operations.size_hint().0 * 16), ..BatchResponses::default() };
         // Operations that read unconfirmed data, each with whether it also wrote.
         let mut readers: Vec<(usize, bool)> = Vec::new();
-        for (at, bytes) in operations.iter().enumerate() {
+        for (at, bytes) in operations.enumerate() {
+            let bytes = bytes.as_ref();
             let op = match answers.bytes.len() {
                 0..RESPONSES_BYTES_MAX => Op::read(&mut Reader::new(bytes)),
                 _ => Err(response_full_error()),

@@ -43,6 +43,10 @@ pub struct BucketGuard {
     /// The state of each bucket, starting with the bucket `first`.
     slots: Vec<Slot>,
     first: BucketId,
+    /// The writes in flight to all buckets together.
+    writes_in_flight: usize,
+    /// Ranges of buckets that were found readable since the last change of any state.
+    known_readable: Vec<BucketRange>,
     is_master: bool,
     /// The number of times that this instance has become the master.
     tenures: u64,
@@ -69,6 +73,8 @@ impl BucketGuard {
         let instance = instance.into();
         Self {
             slots: Vec::new(),
+            writes_in_flight: 0,
+            known_readable: Vec::new(),
             is_master: false,
             tenures: 0,
             has_unconfirmed_inherited: false,
@@ -109,6 +115,7 @@ impl BucketGuard {
     pub fn set_version(&mut self, version: u64, buckets: BucketRange, is_master: bool) -> Option<u64> {
         let begins = is_master && !self.is_master;
         self.version = version;
+        self.known_readable.clear();
         self.is_master = is_master;
         (self.first, self.grid) = (buckets.first, CellGrid::new(buckets));
         self.slots.resize(buckets.count() as usize, Slot::default());
@@ -142,6 +149,7 @@ impl BucketGuard {
 
     /// Sets the state of a range of buckets; those outside the tier are ignored.
     pub fn set_state(&mut self, buckets: BucketRange, state: BucketState) {
+        self.known_readable.clear();
         let indexes = self.slot_indexes(buckets);
         for slot in &mut self.slots[indexes] {
             slot.state = state;
@@ -214,6 +222,7 @@ impl BucketGuard {
         match (state, self.slot_mut(bucket)) {
             (BucketState::Active, Some(slot)) => {
                 slot.writes_in_flight += 1;
+                self.writes_in_flight += 1;
                 let traffic = &mut self.traffic[self.grid.cell_of(bucket)];
                 traffic.writes = traffic.writes.saturating_add(1);
                 Ok(())
@@ -226,6 +235,7 @@ impl BucketGuard {
     /// Ends a write to this bucket that was committed or rolled back.
     #[inline]
     pub fn end_write(&mut self, bucket: BucketId) {
+        self.writes_in_flight = self.writes_in_flight.saturating_sub(1);
         if let Some(slot) = self.slot_mut(bucket) {
             debug_assert!(slot.writes_in_flight > 0, "a write to bucket {bucket} ended twice");
             slot.writes_in_flight = slot.writes_in_flight.saturating_sub(1);
@@ -253,7 +263,8 @@ impl BucketGuard {
 
     /// Returns the buckets in these ranges that have unconfirmed writes, each with its count of in-doubt writes.
     pub fn unconfirmed_buckets_in(&self, ranges: &[BucketRange]) -> Vec<(BucketId, u32)> {
-        let buckets = ranges.iter().flat_map(|range| range.first..=range.last);
+        let is_quiet = self.writes_in_flight == 0 && self.in_doubt_writes.is_empty() && !self.has_unconfirmed_inherited;
+        let buckets = ranges.iter().filter(|_| !is_quiet).flat_map(|range| range.first..=range.last);
         buckets.filter_map(|bucket| Some((bucket, self.unconfirmed_writes(bucket, || 0)?))).collect()
     }
 
@@ -291,6 +302,25 @@ impl BucketGuard {
     /// Counts the writes in flight to these buckets. A move makes them read-only and then waits for 0.
     pub fn writes_in_flight(&self, buckets: BucketRange) -> u64 {
         self.slots[self.slot_indexes(buckets)].iter().map(|slot| u64::from(slot.writes_in_flight)).sum()
+    }
+
+    /// Checks a read of several buckets at the master that ends without a yield. A range of one bucket is a read of
+    /// keys, and counts as load.
+    ///
+    /// Errors: `NoMaster`, `WrongBucket`.
+    pub fn begin_reads(&mut self, ranges: &[BucketRange]) -> Result<()> {
+        for range in ranges {
+            if range.first == range.last {
+                self.begin_read(range.first)?;
+                continue;
+            }
+            self.check_master()?;
+            if let Err(at) = self.known_readable.binary_search(range) {
+                (range.first..=range.last).try_for_each(|bucket| self.check_read(bucket, false))?;
+                self.known_readable.insert(at, *range);
+            }
+        }
+        Ok(())
     }
 
     /// Checks that all buckets of a scan are readable and registers the scan until `end_scan`.

@@ -5,6 +5,7 @@
 //! transaction. The crate `module` supplies box, fibers and connections; the tests supply an in-memory store.
 
 pub mod batch;
+pub mod change;
 pub mod chunks;
 pub mod column_codec;
 pub mod compare;

@@ -16,6 +16,13 @@ pub enum AttemptFailure {
     NoAnswer(Error),
 }
 
+impl AttemptFailure {
+    pub fn error(&self) -> &Error {
+        let (Self::Refused(error, _) | Self::NotSent(error) | Self::NoAnswer(error)) = self;
+        error
+    }
+}
+
 /// The action to take after a failed attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RetryDecision {

@@ -62,6 +62,9 @@ impl OpKind {
     }
 }
 
+/// The verb of the light executor's requests, which travel in the same batches but have their own format.
+pub const FRAGMENT_VERB: u8 = 12;
+
 /// The effect of one failed row on the other rows of a multi-row operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[repr(u8)]

@@ -1,20 +1,27 @@
 //! DataFusion's SQL planner, compiled once.
 
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::common::TableReference;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{ContextProvider, ExprPlanner, TypePlanner};
 use datafusion::logical_expr::{AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, ScalarUDF, TableSource, WindowUDF};
-use datafusion::sql::planner::{ParserOptions, SqlToRel};
+use datafusion::sql::planner::{ParserOptions, PlannerContext, SqlToRel};
 use sqlparser::ast::Statement;
 use std::sync::Arc;
 
-/// Builds the logical plan of a statement, resolving tables and functions through `names`.
+/// Builds the logical plan of a statement, resolving tables and functions through `names`. `parameters` are the
+/// types of the placeholders `$1`, `$2` and so on, where they are known.
 ///
 /// Errors: the planner's, and those of `names`.
-pub fn logical_plan(names: &dyn ContextProvider, options: ParserOptions, statement: Statement) -> Result<LogicalPlan> {
-    SqlToRel::new_with_options(&Names(names), options).sql_statement_to_plan(statement)
+pub fn logical_plan(
+    names: &dyn ContextProvider,
+    options: ParserOptions,
+    statement: Statement,
+    parameters: Vec<Option<FieldRef>>,
+) -> Result<LogicalPlan> {
+    let mut context = PlannerContext::new().with_prepare_param_data_types(parameters);
+    SqlToRel::new_with_options(&Names(names), options).sql_statement_to_plan_with_context(statement, &mut context)
 }
 
 /// Wraps the trait object, because the planner requires a `Sized` type.

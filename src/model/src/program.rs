@@ -261,7 +261,7 @@ fn non_null_binary(step: &Step, left: Value, right: Value) -> Result<Value> {
 }
 
 impl Comparison {
-    fn holds(self, order: Ordering) -> bool {
+    pub fn holds(self, order: Ordering) -> bool {
         match self {
             Comparison::Equal => order.is_eq(),
             Comparison::NotEqual => order.is_ne(),
@@ -422,7 +422,7 @@ const LIKE_STEPS_MAX: usize = 100_000_000;
 /// LIKE with `%`, `_` and the escape character `\`. Runs in linear time, except for segments with `_` between two `%`.
 ///
 /// Errors: `LimitExceeded` if such a segment would take too long.
-fn is_like(text: &str, pattern: &str) -> Result<bool> {
+pub fn is_like(text: &str, pattern: &str) -> Result<bool> {
     let pattern = parse_pattern(pattern);
     let mut parts: Vec<&[PatternItem]> = pattern.split(|part| *part == PatternItem::Many).collect();
     let (Some(last), first) = (parts.pop(), parts.first().copied()) else { return Ok(text.is_empty()) };

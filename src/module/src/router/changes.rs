@@ -8,10 +8,9 @@ use crate::host::{Deadline, fiber};
 use crud::Layout;
 use crud::report::WriteReport;
 use crud::retry::{self, AttemptFailure, RetryDecision};
-use crud::update::FIRST_FIELD_NUMBER;
 use crud::wire::{self, OpKind, OpResponse};
 use model::msgpack::{self, Reader};
-use model::{BucketId, Code, Engine, Error, Result, Table, Value};
+use model::{BucketId, Code, Engine, Error, Result, Table};
 use sql::cluster::RowChange;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -188,7 +187,8 @@ fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<EncodedCh
     let mut encoded = Vec::with_capacity(changes.len());
     let mut bytes = 0;
     for change in changes {
-        encoded.push(encode(route, change)?);
+        let mut out = Vec::new();
+        encoded.push((change.encode(&route.writer(), &mut out)?, out));
         bytes += encoded.last().map_or(0, |(_, change)| change.len());
         if bytes > BYTES_PER_YIELD {
             bytes = 0;
@@ -198,56 +198,3 @@ fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<EncodedCh
     Ok(encoded)
 }
 
-fn encode(route: &TableRoute, change: &RowChange) -> Result<EncodedChange> {
-    let mut out = Vec::new();
-    let bucket = match change {
-        RowChange::Insert { row } => encode_row(route, OpKind::Insert, row, &mut out)?,
-        RowChange::InsertAbsent { row } => encode_row(route, OpKind::InsertAbsent, row, &mut out)?,
-        RowChange::InsertOrSkip { row } => encode_row(route, OpKind::InsertOrSkip, row, &mut out)?,
-        RowChange::Replace { row } => encode_row(route, OpKind::Replace, row, &mut out)?,
-        RowChange::Update { key, expected, set } => {
-            let bucket = encode_expected(route, OpKind::Update, key, expected, &mut out)?;
-            msgpack::write_array_len(&mut out, set.len());
-            for (column, value) in set {
-                route.writer().check(*column, value)?;
-                msgpack::write_array_len(&mut out, 3);
-                msgpack::write_str(&mut out, "=");
-                let field = column + route.layout.table.first_column_field() + FIRST_FIELD_NUMBER as usize;
-                msgpack::write_uint(&mut out, field as u64);
-                value.write_stored(&mut out);
-            }
-            bucket
-        }
-        RowChange::Delete { key, expected } => {
-            let bucket = encode_expected(route, OpKind::Delete, key, expected, &mut out)?;
-            msgpack::write_nil(&mut out);
-            bucket
-        }
-    };
-    Ok((bucket, out))
-}
-
-fn encode_row(route: &TableRoute, verb: OpKind, row: &[Value], out: &mut Vec<u8>) -> Result<BucketId> {
-    msgpack::write_array_len(out, 2);
-    out.push(verb as u8);
-    route.writer().row_of_values(row, out)
-}
-
-/// Writes the verb, the key and the row's expected values. The caller must append Tarantool's update operations.
-fn encode_expected(
-    route: &TableRoute,
-    verb: OpKind,
-    key: &[Value],
-    expected: &[(usize, Value)],
-    out: &mut Vec<u8>,
-) -> Result<BucketId> {
-    msgpack::write_array_len(out, 4);
-    out.push(verb as u8);
-    let bucket = route.writer().key_of_values(key, out)?;
-    msgpack::write_array_len(out, expected.len() * 2);
-    for (column, value) in expected {
-        msgpack::write_uint(out, (column + route.layout.table.first_column_field()) as u64);
-        value.write_stored(out);
-    }
-    Ok(bucket)
-}

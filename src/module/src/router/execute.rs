@@ -84,8 +84,7 @@ impl Router {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
-            let (AttemptFailure::Refused(last, _) | AttemptFailure::NotSent(last) | AttemptFailure::NoAnswer(last)) =
-                failure.clone();
+            let last = failure.error().clone();
             match retry::decide(failure, is_write) {
                 RetryDecision::Fail(error) => return Err(error),
                 // Without a Raft quorum the catalog cannot change, so waiting is useless.

@@ -12,6 +12,7 @@ mod writer;
 
 pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
+pub use crud::change::RowChange;
 pub use reader::{
     Bound, ColumnarCopyState, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, ReadView, Scan,
     ScanRequest, TupleBatch,
@@ -19,7 +20,7 @@ pub use reader::{
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};
 pub use sharding::{BucketRange, OwnedRange};
-pub use writer::{DataWriter, Operation, RowChange, move_row, sequence_exhausted};
+pub use writer::{DataWriter, Operation, move_row, sequence_exhausted};
 
 /// The cluster, accessed as one user: everything that a statement may need.
 pub trait Cluster: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner {}

@@ -1,6 +1,7 @@
 //! Writing rows and tasks, and generating the values that new rows need.
 
 use async_trait::async_trait;
+use crud::change::RowChange;
 use model::{BucketId, Code, Error, Result, Sequence, Table, Value};
 use std::sync::Arc;
 use std::time::Instant;
@@ -39,38 +40,6 @@ pub trait DataWriter: Send + Sync {
 
     /// Sixteen random bytes.
     fn random(&self) -> Result<[u8; 16]>;
-}
-
-/// A change of one row, computed by a statement. Rows and keys are complete and already coerced to the column types.
-#[derive(Clone, Debug, PartialEq)]
-pub enum RowChange {
-    /// Inserts a row; `DuplicateKey` when a row with the key is there.
-    Insert {
-        row: Vec<Value>,
-    },
-    /// Inserts a row whose key the statement found absent; `Conflict` when it exists now, so that the statement
-    /// retries.
-    InsertAbsent {
-        row: Vec<Value>,
-    },
-    /// Inserts a row; counts as unchanged when a row with the key is there.
-    InsertOrSkip {
-        row: Vec<Value>,
-    },
-    Replace {
-        row: Vec<Value>,
-    },
-    /// Changes the row at `key` when it still has the values of `expected` (column position, value): otherwise the
-    /// whole request is refused with `Conflict` and the statement computes its changes again.
-    Update {
-        key: Vec<Value>,
-        expected: Vec<(usize, Value)>,
-        set: Vec<(usize, Value)>,
-    },
-    Delete {
-        key: Vec<Value>,
-        expected: Vec<(usize, Value)>,
-    },
 }
 
 /// An operation on one key, encoded by `crud::wire`.

@@ -31,9 +31,9 @@ use crate::front::statement::Statement;
 use crate::result::RowSet;
 use crate::stop::StopFlag;
 use crate::syntax::literal;
-use crud::column_codec::ColumnCodec;
+pub(in crate::front) use crud::change::{coerce_to_column, null_violation};
 use crud::report::PARTLY_APPLIED_PREFIX;
-use model::{Code, ColumnType, Error, Result, Table, Value, text};
+use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -212,27 +212,6 @@ fn partial_write_error(changed: u64, error: Error) -> Error {
     let message = format!("{PARTLY_APPLIED_PREFIX}. {changed} rows were changed, then: {}", error.message);
     let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
     Error { code, message, ..error }
-}
-
-pub(in crate::front) fn coerce_to_column(table: &Table, column: usize, value: Value) -> Result<Value> {
-    let column = &table.columns[column];
-    let checked = text::assignment_cast(value, column.ty).and_then(|value| {
-        if column.ty == ColumnType::Json && !value.is_null() {
-            let mut stored = Vec::new();
-            value.write_stored(&mut stored);
-            ColumnCodec::new(column.ty).check_stored(&stored)?;
-        }
-        Ok(value)
-    });
-    checked.map_err(|mut error| {
-        error.message = format!("column \"{}\": {}", column.name, error.message);
-        error
-    })
-}
-
-fn null_violation(table: &Table, column: usize) -> Error {
-    let name = &table.columns[column].name;
-    Error::new(Code::NullViolation, format!("column \"{name}\" of table \"{}\" cannot be null", table.name))
 }
 
 /// The constant default of a column as an expression. NULL stands in for a computed default.

@@ -1,0 +1,290 @@
+//! Physical plans: the operators that the executor runs, on the router and in fragments on the storages.
+
+use crate::expr::KernelLoader;
+use crate::relation::{Aggregate, JoinKind, RowRange, SortKey};
+use crate::{Expr, Slot};
+use crud::change::ChangeColumns;
+use model::{Result, Table, TableId};
+use serde::{Deserialize, Serialize};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+
+/// A compiled query. It is valid while the definitions of its tables stay the same, whatever buckets move.
+#[derive(Debug)]
+pub struct Plan {
+    pub(crate) slot_count: usize,
+    /// The expressions that read only arguments. They are evaluated once, before the operators run.
+    pub(crate) constants: Vec<(Slot, Expr)>,
+    pub(crate) root: Node,
+    /// The slots of the result's columns.
+    pub(crate) outputs: Vec<Slot>,
+    /// Whether an execution may visit a replicaset more than once.
+    pub(crate) has_several_rounds: bool,
+    pub tables: Vec<Arc<Table>>,
+    /// The tables that the plan reads in full, with no LIMIT to stop it.
+    pub full_scans: Vec<Arc<Table>>,
+    /// An estimate of the plan's memory.
+    pub size_bytes: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Node {
+    Single,
+    Scan(Box<Scan>),
+    Filter {
+        input: Box<Node>,
+        condition: Expr,
+    },
+    Compute {
+        input: Box<Node>,
+        values: Vec<(Slot, Expr)>,
+    },
+    Join(Box<Join>),
+    Sort(Box<Sort>),
+    Limit {
+        input: Box<Node>,
+        rows: RowRange,
+    },
+    Aggregate {
+        input: Box<Node>,
+        groups: Vec<Slot>,
+        aggregates: Vec<Aggregate>,
+    },
+    Append(Vec<Node>),
+    /// Only on the router.
+    #[serde(skip)]
+    Gather(Box<Gather>),
+}
+
+/// Reads rows through an index: equalities on its first columns, then a range of the next column.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Scan {
+    pub table: TableId,
+    /// The id of the index; 0 is the primary one.
+    pub index: u32,
+    pub prefix: Vec<KeyValues>,
+    pub range: Range,
+    /// The order in which the rows must come, if any. `nulls_first` applies to the column of `range`.
+    pub order: Option<ScanOrder>,
+    /// The source of each column of the sharding key, for the primary index of a sharded table, which begins with the
+    /// bucket. None if the scan must visit every bucket.
+    pub sharding_key: Option<Vec<KeySource>>,
+    /// The position and the slot of each column to decode.
+    pub columns: Vec<(usize, Slot)>,
+}
+
+/// The values that a column of a key may have.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum KeyValues {
+    One(Expr),
+    /// An expression that gives a list.
+    Any(Expr),
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Range {
+    pub lower: Option<Bound>,
+    pub upper: Option<Bound>,
+    /// A LIKE pattern. Its leading characters bound the range, which then has no other bounds.
+    pub pattern: Option<Expr>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Bound {
+    pub value: Expr,
+    pub is_inclusive: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct ScanOrder {
+    pub descending: bool,
+    pub nulls_first: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum KeySource {
+    /// The column at this position of the scan's prefix.
+    Prefix(usize),
+    Value(Expr),
+    /// The column of the scan's range, which is an integer. The scan tries its values one by one.
+    Range,
+}
+
+/// A nested-loop join: runs `inner` for each row of `outer`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Join {
+    pub outer: Node,
+    pub inner: Node,
+    pub kind: JoinKind,
+    /// The slots that `outer` fills and that are read afterwards.
+    pub outer_slots: Vec<Slot>,
+    /// The same for `inner`.
+    pub inner_slots: Vec<Slot>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Sort {
+    pub input: Node,
+    pub keys: Vec<SortKey>,
+    /// The number of leading keys by which the input is already sorted.
+    pub presorted: usize,
+    /// If set, only the rows up to the end of this range are returned.
+    pub limit: Option<RowRange>,
+    /// The slots that make up a row.
+    pub slots: Vec<Slot>,
+}
+
+/// Runs a fragment on the storages, and returns its rows.
+#[derive(Debug)]
+pub(crate) struct Gather {
+    pub fragment: Arc<Fragment>,
+    pub routing: Routing,
+}
+
+/// The instances that run a fragment.
+#[derive(Clone, Debug)]
+pub(crate) enum Routing {
+    /// The router itself: the fragment reads only global tables.
+    Local,
+    /// The owners of these sharding keys.
+    Keys(Arc<Table>, Vec<KeyValues>),
+    /// All replicasets that store the table.
+    All(Arc<Table>),
+}
+
+/// The part of a plan that a storage runs, without yielding.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Fragment {
+    /// The key under which storages cache the fragment. It is not a hash, so no other fragment can be made to match it.
+    pub id: u128,
+    pub(crate) root: Node,
+    pub(crate) slot_count: usize,
+    /// The slots whose values the router sends, and those of the rows that come back.
+    pub(crate) inputs: Vec<Slot>,
+    pub(crate) outputs: Vec<Slot>,
+    /// The id and the version of each table.
+    pub(crate) tables: Vec<(TableId, u64)>,
+    pub reads_global_tables: bool,
+    /// The table to change and the meaning of the rows, if they describe an UPDATE or DELETE.
+    pub changes: Option<(TableId, ChangeColumns)>,
+    #[serde(skip)]
+    pub(crate) encoded: Vec<u8>,
+    /// Whether some storage has been sent `encoded`.
+    #[serde(skip)]
+    pub(crate) was_sent: AtomicBool,
+}
+
+impl Fragment {
+    /// Creates a fragment whose other fields are filled in when the whole plan is known.
+    pub(crate) fn new(root: Node) -> Self {
+        static PROCESS: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0));
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        Self {
+            id: u128::from(*PROCESS) << 64 | u128::from(COUNT.fetch_add(1, Ordering::Relaxed)),
+            root,
+            slot_count: 0,
+            inputs: Vec::new(),
+            outputs: Vec::new(),
+            tables: Vec::new(),
+            reads_global_tables: false,
+            changes: None,
+            encoded: Vec::new(),
+            was_sent: AtomicBool::new(false),
+        }
+    }
+
+    /// Decodes a fragment that a router has sent. Needs a deep stack.
+    ///
+    /// Errors: `Argument` for malformed bytes, and those of `load`.
+    pub fn decode(bytes: &[u8], load: KernelLoader<'_>) -> Result<Self> {
+        let mut fragment: Fragment = wire::message::decode(bytes)?;
+        fragment.root.load_kernels(load)?;
+        Ok(fragment)
+    }
+
+    /// An estimate of the memory of a decoded fragment.
+    pub fn size_bytes(encoded_bytes: usize) -> usize {
+        size_of::<Fragment>() + encoded_bytes * 12
+    }
+}
+
+impl KeyValues {
+    pub fn expr(&self) -> &Expr {
+        let (KeyValues::One(expr) | KeyValues::Any(expr)) = self;
+        expr
+    }
+}
+
+impl Scan {
+    pub fn exprs_mut(&mut self) -> Vec<&mut Expr> {
+        let Range { lower, upper, pattern } = &mut self.range;
+        let prefix = self.prefix.iter_mut().map(|(KeyValues::One(expr) | KeyValues::Any(expr))| expr);
+        let bounds = lower.iter_mut().chain(upper).map(|bound| &mut bound.value);
+        let sharding_key = self.sharding_key.iter_mut().flatten().filter_map(|source| match source {
+            KeySource::Value(expr) => Some(expr),
+            KeySource::Prefix(_) | KeySource::Range => None,
+        });
+        prefix.chain(bounds).chain(pattern).chain(sharding_key).collect()
+    }
+}
+
+impl Range {
+    pub fn is_open(&self) -> bool {
+        self.lower.is_none() && self.upper.is_none() && self.pattern.is_none()
+    }
+}
+
+impl Node {
+    /// The inputs of an operator; for a gather, the root of its fragment.
+    pub fn inputs(&self) -> Vec<&Node> {
+        match self {
+            Node::Single | Node::Scan(_) => Vec::new(),
+            Node::Filter { input, .. } | Node::Compute { input, .. } => vec![input],
+            Node::Limit { input, .. } | Node::Aggregate { input, .. } => vec![input],
+            Node::Sort(sort) => vec![&sort.input],
+            Node::Join(join) => vec![&join.outer, &join.inner],
+            Node::Append(inputs) => inputs.iter().collect(),
+            Node::Gather(gather) => vec![&gather.fragment.root],
+        }
+    }
+
+    pub fn visit<'n>(&'n self, visitor: &mut dyn FnMut(&'n Node)) {
+        visitor(self);
+        self.inputs().into_iter().for_each(|input| input.visit(visitor));
+    }
+
+    /// The gather that runs first, if no other operator runs before it.
+    pub fn first_gather(&self) -> Option<&Gather> {
+        match self {
+            Node::Single | Node::Scan(_) => None,
+            Node::Gather(gather) => Some(gather),
+            Node::Filter { input, .. } | Node::Compute { input, .. } => input.first_gather(),
+            Node::Limit { input, .. } | Node::Aggregate { input, .. } => input.first_gather(),
+            Node::Sort(sort) => sort.input.first_gather(),
+            Node::Join(join) => join.outer.first_gather(),
+            Node::Append(inputs) => inputs.first()?.first_gather(),
+        }
+    }
+
+    fn load_kernels(&mut self, load: KernelLoader<'_>) -> Result<()> {
+        let (exprs, inputs): (Vec<&mut Expr>, Vec<&mut Node>) = match self {
+            Node::Single | Node::Gather(_) => (Vec::new(), Vec::new()),
+            Node::Scan(scan) => (scan.exprs_mut(), Vec::new()),
+            Node::Filter { input, condition } => (vec![condition], vec![input]),
+            Node::Compute { input, values } => (values.iter_mut().map(|(_, value)| value).collect(), vec![input]),
+            Node::Limit { input, rows } => (vec![&mut rows.offset, &mut rows.count], vec![input]),
+            Node::Aggregate { input, aggregates, .. } => {
+                (aggregates.iter_mut().map(|one| &mut one.argument).collect(), vec![input])
+            }
+            Node::Sort(sort) => {
+                let limit = sort.limit.iter_mut().flat_map(|rows| [&mut rows.offset, &mut rows.count]);
+                (limit.collect(), vec![&mut sort.input])
+            }
+            Node::Join(join) => (Vec::new(), vec![&mut join.outer, &mut join.inner]),
+            Node::Append(inputs) => (Vec::new(), inputs.iter_mut().collect()),
+        };
+        exprs.into_iter().try_for_each(|expr| expr.load_kernels(load))?;
+        inputs.into_iter().try_for_each(|input| input.load_kernels(load))
+    }
+}

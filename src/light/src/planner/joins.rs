@@ -1,0 +1,196 @@
+//! Plans joins and subqueries as nested loops: orders inner joins, and keeps a join on the storages if its inner rows
+//! are where its outer rows are.
+
+use super::{Location, Needs, Planner, Stream};
+use crate::expr::Slots;
+use crate::plan::Node;
+use crate::relation::{JoinKind, RowRange, SubqueryKind};
+use crate::{Expr, Relation};
+use model::Result;
+
+/// The largest number of inner joins whose order is chosen. More are joined as written.
+const REORDERED_MAX: usize = 6;
+/// The cost of another message to the storages, in index entries.
+const ROUND_COST: f64 = 50.0;
+
+/// A relation among those that inner joins combine.
+struct Member<'r> {
+    relation: &'r Relation,
+    slots: Slots,
+}
+
+/// Some members joined, and the conditions that wait for the others.
+struct PartialJoin {
+    stream: Stream,
+    known: Slots,
+    conditions: Vec<Expr>,
+}
+
+/// Collects the members and the conditions of a tree of inner joins.
+fn flatten<'r>(relation: &'r Relation, members: &mut Vec<Member<'r>>, conditions: &mut Vec<Expr>) {
+    match relation {
+        Relation::Join { left, right, kind: JoinKind::Inner } => {
+            flatten(left, members, conditions);
+            flatten(right, members, conditions);
+        }
+        Relation::Filter { input, condition } if !condition.may_fail() => {
+            conditions.extend(condition.conjuncts().iter().cloned());
+            flatten(input, members, conditions);
+        }
+        relation => members.push(Member { relation, slots: relation.defined_slots() }),
+    }
+}
+
+impl Planner {
+    pub(super) fn inner_joins(&mut self, relation: &Relation, mut needs: Needs) -> Result<Stream> {
+        let mut members = Vec::new();
+        flatten(relation, &mut members, &mut needs.conditions);
+        needs.limit = None;
+        // A member that reads earlier ones must follow them, and all their conditions.
+        let is_lateral = members.iter().any(|member| !member.relation.free_slots().is_subset(&needs.known));
+        let in_written_order: Vec<usize> = (0..members.len()).collect();
+        let mut best = self.join_in_order(&members, &in_written_order, &needs)?;
+        if is_lateral || members.len() > REORDERED_MAX {
+            return Ok(best);
+        }
+        for first in 0..members.len() {
+            let order = self.greedy_order(&members, first, &needs)?;
+            if order != in_written_order {
+                let other = self.join_in_order(&members, &order, &needs)?;
+                best = if other.cost < best.cost { other } else { best };
+            }
+        }
+        Ok(best)
+    }
+
+    /// Orders the members: after `first`, always the one that is cheapest to look up.
+    fn greedy_order(&mut self, members: &[Member<'_>], first: usize, needs: &Needs) -> Result<Vec<usize>> {
+        let mut remaining: Vec<usize> = (0..members.len()).filter(|at| *at != first).collect();
+        let (mut order, mut known) = (vec![first], &needs.known | &members[first].slots);
+        while remaining.len() > 1 {
+            let mut cheapest = (0, f64::INFINITY);
+            for (place, member) in remaining.iter().map(|at| &members[*at]).enumerate() {
+                let mut lookup = Needs { conditions: needs.conditions.clone(), ..Needs::knowing(&known) };
+                lookup.narrow(&|slot| known.contains(&slot) || member.slots.contains(&slot));
+                lookup.conditions.retain(|condition| !condition.reads_only(&|slot| known.contains(&slot)));
+                let cost = self.plan(member.relation, lookup)?.cost;
+                cheapest = if cost < cheapest.1 { (place, cost) } else { cheapest };
+            }
+            let next = remaining.remove(cheapest.0);
+            known.extend(&members[next].slots);
+            order.push(next);
+        }
+        order.extend(remaining);
+        Ok(order)
+    }
+
+    fn join_in_order(&mut self, members: &[Member<'_>], order: &[usize], needs: &Needs) -> Result<Stream> {
+        let mut joined: Option<PartialJoin> = None;
+        for member in order.iter().map(|at| &members[*at]) {
+            let (outer, known, conditions) = match joined {
+                Some(PartialJoin { stream, known, conditions }) => (Some(stream), known, conditions),
+                None => (None, needs.known.clone(), needs.conditions.clone()),
+            };
+            // The order of the rows comes from the first member that has several.
+            let gives_order = outer.as_ref().is_none_or(|outer| outer.has_at_most_one_row);
+            let mut own = Needs { conditions, outer: needs.outer.clone(), ..Needs::knowing(&known) };
+            if gives_order {
+                (own.order, own.stops_early) = (needs.order.clone(), needs.stops_early);
+            }
+            let known = &known | &member.slots;
+            let conditions = own.narrow(&|slot| known.contains(&slot));
+            let stream = match outer {
+                Some(outer) => self.join(outer, member.relation, JoinKind::Inner, own, None)?,
+                None => self.plan(member.relation, own)?,
+            };
+            joined = Some(PartialJoin { stream, known, conditions });
+        }
+        let joined = joined.ok_or_else(|| model::Error::internal("a join has no inputs"))?;
+        let stream = joined.stream.filter(joined.conditions);
+        // With the wanted order, a LIMIT stops the join after its first rows.
+        let stops_early = needs.stops_early && stream.sorted > 0;
+        Ok(Stream { cost: if stops_early { stream.cost / 2.0 } else { stream.cost }, ..stream })
+    }
+
+    /// Plans a left join or a subquery. Each left row gives at least one row, so a limit applies to the left side too.
+    pub(super) fn outer_join(
+        &mut self,
+        left: &Relation,
+        right: &Relation,
+        kind: JoinKind,
+        mut needs: Needs,
+    ) -> Result<Stream> {
+        let right_slots = right.defined_slots();
+        let rejects_nulls = |condition: &Expr| {
+            let is_right = |operand: &Expr| matches!(operand, Expr::Slot(slot) if right_slots.contains(slot));
+            matches!(condition, Expr::Compare(_, a, b) if is_right(a) || is_right(b))
+        };
+        if kind == JoinKind::Left && needs.conditions.iter().any(rejects_nulls) {
+            return self.inner_joins(&left.clone().join(right.clone(), JoinKind::Inner), needs);
+        }
+        let known = &needs.known | &left.defined_slots();
+        let kept = needs.narrow(&|slot| known.contains(&slot));
+        let inner = Needs { outer: needs.outer.clone(), ..Needs::knowing(&known) };
+        let outer = self.plan(left, needs.clone())?;
+        Ok(self.join(outer, right, kind, inner, Some(&needs))?.filter(kept))
+    }
+
+    /// Plans the inner side of a join. A subquery needs at most one or two of its rows.
+    pub(super) fn subquery(&mut self, relation: &Relation, kind: JoinKind, mut needs: Needs) -> Result<Stream> {
+        let limit = match kind {
+            JoinKind::Subquery { kind: SubqueryKind::Exists, .. } => RowRange::first(1),
+            JoinKind::Subquery { kind: SubqueryKind::Scalar(_), .. } => RowRange::first(2),
+            _ => return self.plan(relation, needs),
+        };
+        needs.stops_early = matches!(kind, JoinKind::Subquery { kind: SubqueryKind::Exists, .. });
+        let stream = self.plan(relation, needs)?;
+        let is_remote = matches!(stream.location, Location::Storages { .. });
+        Ok(if is_remote { stream.sort_in_place(&[], Some(&limit)) } else { stream })
+    }
+
+    /// Joins a relation to a stream. `outer_needs` is set if a limit there also limits the outer rows.
+    fn join(
+        &mut self,
+        mut outer: Stream,
+        relation: &Relation,
+        kind: JoinKind,
+        mut needs: Needs,
+        outer_needs: Option<&Needs>,
+    ) -> Result<Stream> {
+        needs.outer = match outer.location {
+            Location::Router => None,
+            _ => outer.sharding_key.clone().or(needs.outer),
+        };
+        let mut inner = self.subquery(relation, kind, needs.clone())?;
+        let is_inner_local = matches!(inner.location, Location::Anywhere { .. });
+        if !is_inner_local && needs.outer.is_some() {
+            // Parts of that plan may rely on running beside the outer row.
+            inner = self.subquery(relation, kind, Needs { outer: None, ..needs.clone() })?;
+        }
+        let mut cost = 0.0;
+        match (&mut outer.location, &inner.location) {
+            (_, Location::Anywhere { reads_tables: false }) | (Location::Storages { .. }, Location::Anywhere { .. }) => {}
+            (Location::Anywhere { reads_tables }, Location::Anywhere { .. }) => *reads_tables = true,
+            _ => {
+                if let Some(Needs { order, limit: Some(limit), .. }) = outer_needs {
+                    outer = outer.sort(order, Some(limit));
+                }
+                (outer, inner, cost) = (outer.on_router(), inner.on_router(), ROUND_COST);
+            }
+        }
+        if let (Some(key), Some(inner_key)) = (&mut outer.sharding_key, &inner.sharding_key) {
+            // The inner key's own slot equals the outer key, or is NULL. Its other expressions may not.
+            key.columns.iter_mut().zip(&inner_key.columns).for_each(|(all, inner)| all.extend(inner.first().cloned()));
+        }
+        let is_subquery = matches!(kind, JoinKind::Subquery { .. });
+        outer.full_scans.extend(inner.full_scans);
+        Ok(Stream {
+            node: Node::join(outer.node, inner.node, kind),
+            sorted: if needs.order.is_empty() { outer.sorted } else { inner.sorted },
+            has_at_most_one_row: outer.has_at_most_one_row && (is_subquery || inner.has_at_most_one_row),
+            rows: if is_subquery { outer.rows } else { outer.rows * inner.rows },
+            cost: cost + outer.cost + outer.rows.min(outer.cost.max(1.0)) * inner.cost,
+            ..outer
+        })
+    }
+}

@@ -1,0 +1,222 @@
+//! The logical plan of a query: the input of the planner.
+//!
+//! Operators do not pass rows to each other. Each column has a slot in the frame, which the operator that defines it
+//! fills for each row. The right side of a join may read the slots of its left side, so a join condition is a filter of
+//! the right side, and a correlated subquery is a join.
+
+use crate::expr::Slots;
+use crate::{Expr, Slot};
+use model::Table;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+#[derive(Clone, Debug)]
+pub enum Relation {
+    /// One row without columns.
+    Single,
+    /// `columns` has the position and the slot of each column.
+    Table {
+        table: Arc<Table>,
+        columns: Vec<(usize, Slot)>,
+    },
+    Filter {
+        input: Box<Relation>,
+        condition: Expr,
+    },
+    Compute {
+        input: Box<Relation>,
+        values: Vec<(Slot, Expr)>,
+    },
+    Join {
+        left: Box<Relation>,
+        right: Box<Relation>,
+        kind: JoinKind,
+    },
+    Sort {
+        input: Box<Relation>,
+        keys: Vec<SortKey>,
+    },
+    Limit {
+        input: Box<Relation>,
+        rows: RowRange,
+    },
+    /// The slots of `groups` keep their numbers above the aggregation.
+    Aggregate {
+        input: Box<Relation>,
+        groups: Vec<Slot>,
+        aggregates: Vec<Aggregate>,
+    },
+    /// The rows of all inputs, which fill the same slots.
+    Append(Vec<Relation>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JoinKind {
+    Inner,
+    Left,
+    /// Each left row once, with `result` computed from its right rows.
+    Subquery {
+        kind: SubqueryKind,
+        result: Slot,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SubqueryKind {
+    Exists,
+    /// The value of a slot in the only row; NULL without rows.
+    Scalar(Slot),
+    /// The values of a slot, as a list for `Expr::In`.
+    List(Slot),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SortKey {
+    pub slot: Slot,
+    pub descending: bool,
+    pub nulls_first: bool,
+}
+
+/// OFFSET and LIMIT. NULL means no offset or no limit.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RowRange {
+    pub offset: Expr,
+    pub count: Expr,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Aggregate {
+    pub function: AggregateFunction,
+    /// NULL values are skipped, which also implements FILTER.
+    pub argument: Expr,
+    pub is_distinct: bool,
+    pub result: Slot,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AggregateFunction {
+    Count,
+    /// Adds the counts of the storages. Unlike a sum, it is 0 without rows.
+    SumOfCounts,
+    /// The sum of integers is a decimal.
+    Sum,
+    Min,
+    Max,
+}
+
+impl Relation {
+    pub fn filter(self, condition: Expr) -> Relation {
+        if condition.conjuncts().is_empty() { self } else { Relation::Filter { input: Box::new(self), condition } }
+    }
+
+    pub fn compute(self, values: Vec<(Slot, Expr)>) -> Relation {
+        if values.is_empty() { self } else { Relation::Compute { input: Box::new(self), values } }
+    }
+
+    pub fn join(self, right: Relation, kind: JoinKind) -> Relation {
+        Relation::Join { left: Box::new(self), right: Box::new(right), kind }
+    }
+
+    fn inputs(&self) -> Vec<&Relation> {
+        use Relation::*;
+        match self {
+            Single | Table { .. } => Vec::new(),
+            Filter { input, .. } | Compute { input, .. } | Sort { input, .. } | Limit { input, .. } => vec![input],
+            Aggregate { input, .. } => vec![input],
+            Join { left, right, .. } => vec![left, right],
+            Append(inputs) => inputs.iter().collect(),
+        }
+    }
+
+    fn own_exprs(&self) -> Vec<&Expr> {
+        match self {
+            Relation::Filter { condition, .. } => vec![condition],
+            Relation::Compute { values, .. } => values.iter().map(|(_, value)| value).collect(),
+            Relation::Limit { rows, .. } => vec![&rows.offset, &rows.count],
+            Relation::Aggregate { aggregates, .. } => aggregates.iter().map(|one| &one.argument).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Calls `change` for the root of every expression in the tree.
+    pub(crate) fn change_exprs(&mut self, change: &mut dyn FnMut(&mut Expr)) {
+        use Relation::*;
+        match self {
+            Single | Table { .. } => {}
+            Filter { input, condition } => {
+                input.change_exprs(change);
+                change(condition);
+            }
+            Compute { input, values } => {
+                input.change_exprs(change);
+                values.iter_mut().for_each(|(_, value)| change(value));
+            }
+            Limit { input, rows } => {
+                input.change_exprs(change);
+                change(&mut rows.offset);
+                change(&mut rows.count);
+            }
+            Aggregate { input, aggregates, .. } => {
+                input.change_exprs(change);
+                aggregates.iter_mut().for_each(|one| change(&mut one.argument));
+            }
+            Sort { input, .. } => input.change_exprs(change),
+            Join { left, right, .. } => {
+                left.change_exprs(change);
+                right.change_exprs(change);
+            }
+            Append(inputs) => inputs.iter_mut().for_each(|input| input.change_exprs(change)),
+        }
+    }
+
+    fn visit(&self, visitor: &mut dyn FnMut(&Relation)) {
+        visitor(self);
+        self.inputs().into_iter().for_each(|input| input.visit(visitor));
+    }
+
+    /// The slots that the operators of this tree fill.
+    pub(crate) fn defined_slots(&self) -> Slots {
+        let mut slots = Slots::new();
+        self.visit(&mut |relation| match relation {
+            Relation::Table { columns, .. } => slots.extend(columns.iter().map(|(_, slot)| slot)),
+            Relation::Compute { values, .. } => slots.extend(values.iter().map(|(slot, _)| slot)),
+            Relation::Aggregate { aggregates, .. } => slots.extend(aggregates.iter().map(|one| one.result)),
+            Relation::Join { kind: JoinKind::Subquery { result, .. }, .. } => slots.extend([result]),
+            _ => {}
+        });
+        slots
+    }
+
+    /// The slots that this tree reads but does not fill: arguments, and columns of outer queries.
+    pub fn free_slots(&self) -> Slots {
+        let mut read = Slots::new();
+        self.visit(&mut |relation| relation.own_exprs().into_iter().for_each(|expr| expr.add_slots_to(&mut read)));
+        &read - &self.defined_slots()
+    }
+
+    /// Whether some rows could make this tree raise an error.
+    pub fn may_fail(&self) -> bool {
+        let mut may_fail = false;
+        self.visit(&mut |relation| {
+            may_fail |= relation.own_exprs().into_iter().any(Expr::may_fail);
+            if let Relation::Join { right, kind: JoinKind::Subquery { kind: SubqueryKind::Scalar(_), .. }, .. } = relation
+            {
+                may_fail |= !right.has_at_most_one_row();
+            }
+        });
+        may_fail
+    }
+
+    /// Whether the tree has at most one row, judging by its operators alone.
+    pub fn has_at_most_one_row(&self) -> bool {
+        match self {
+            Relation::Single => true,
+            Relation::Aggregate { groups, .. } => groups.is_empty(),
+            Relation::Limit { rows, .. } if rows.count == Expr::Constant(model::Value::Integer(1)) => true,
+            Relation::Filter { input, .. } | Relation::Compute { input, .. } | Relation::Limit { input, .. } => {
+                input.has_at_most_one_row()
+            }
+            _ => false,
+        }
+    }
+}

@@ -117,6 +117,13 @@ class Cluster:
 
         return wait_until(one_schema, "one schema", timeout_s)
 
+    def wait_global_writes(self, writer):
+        """Waits until all running instances have the writes to global tables that were made through `writer`."""
+        applied = writer.status()["raft_applied"]
+        for instance in self.running():
+            if instance is not writer:
+                self.wait_on(instance, lambda i: i.status()["raft_applied"] >= applied, "the Raft log to arrive")
+
     def wait_on(self, instance, condition, what, timeout_s=WAIT_S):
         """Waits for a condition on one instance; fails at once if its process exits."""
 

@@ -193,9 +193,9 @@ class Instance:
             raise
         return result[0] if len(result) else None
 
-    def sql(self, text, *params):
+    def sql(self, text, *params, **options):
         """Runs a statement and returns its rows as lists, or the number of rows changed."""
-        result = self.call("sql", text, list(params))
+        result = self.call("sql", text, list(params), *([options] if options else []))
         return result["rows"] if "rows" in result else result["row_count"]
 
     def eval(self, code, *args):
@@ -215,6 +215,11 @@ class Instance:
     def in_sync(self, name):
         """Returns the names of a replicaset's in-sync members."""
         return set(self.replicaset(name)["in_sync"])
+
+    def resident_bytes(self):
+        """The size of the process in physical memory."""
+        pages = pathlib.Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]
+        return int(pages) * os.sysconf("SC_PAGE_SIZE")
 
     def cpu_s(self):
         """CPU seconds that the process has used, all threads."""

@@ -38,8 +38,8 @@ class Client:
     def call(self, function, *args):
         return self.connection.call(f"picodata.{function}", args)[0]
 
-    def sql(self, text, *params):
-        result = self.call("sql", text, list(params))
+    def sql(self, text, *params, **options):
+        result = self.call("sql", text, list(params), *([options] if options else []))
         return result.get("rows", result.get("row_count"))
 
 

@@ -190,13 +190,15 @@ SEEDS ?= 10000
 sim: ## simulate clusters with SEEDS=10000 seeds; SIM_SEED=4711 SEEDS=1 repeats one run
 	cd $(ROOT) && SIM_SEEDS=$(SEEDS) cargo test --release --package picodata-sim --test seeds --test cluster -- --nocapture
 
-# Number of queries for `make differential`, and a seed to repeat a run.
-QUERIES ?= 100000
+# Number of statements for `make differential`, a seed to repeat a run, and extra arguments, such as
+# DIFFERENTIAL='--generator short'.
+QUERIES ?= 200000
 SEED ?=
-differential: deps-tests ## compare random queries on in-memory clusters with PostgreSQL; QUERIES=100000 SEED=...
+DIFFERENTIAL ?=
+differential: deps-tests ## compare both executors and PostgreSQL on random statements; QUERIES=200000 SEED=...
 	cd $(ROOT) && cargo build --release --package picodata-sql --example memory_cluster
 	cd $(ROOT)/test/differential && $(PYTHON) run.py --memory $(RELEASE)/examples/memory_cluster \
-		--queries $(QUERIES) $(if $(SEED),--seed $(SEED))
+		--queries $(QUERIES) $(if $(SEED),--seed $(SEED)) $(DIFFERENTIAL)
 
 # Number of requests for `make random-crud`.
 REQUESTS ?= 100000

@@ -1,5 +1,10 @@
-"""What statements are asked of: clusters in memory, real clusters, PostgreSQL. All have `rows(sql)`."""
+"""The sides of a comparison: clusters in memory, real clusters, PostgreSQL.
 
+Each side has its own data, and a method `run` that takes a `Statement` and returns an `Answer`. A cluster uses the
+executor that it was created with, unless `run` names another.
+"""
+
+import datetime
 import decimal
 import pathlib
 import select
@@ -9,24 +14,41 @@ import sys
 import uuid
 
 import msgpack
+import tarantool
+from tarantool.msgpack_ext import packer
+
+from answers import Answer
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "test" / "cluster"))
+import harness  # noqa: E402
+from harness import light, postgres  # noqa: E402
+from harness.errors import CODES  # noqa: E402
 
 # Seconds after which a statement on a few rows counts as hung.
 HUNG_S = 30
+CODE_NAMES = {number: name for name, number in CODES.items()}
+DATETIME_EXTENSION = 4
 
 
 class Refused(Exception):
-    """The statement was refused; the text says why."""
+    """The statement failed. The text of a cluster's error is its code, a colon and the message."""
+
+    @property
+    def code(self):
+        return str(self).partition(":")[0]
+
+
+class NotLight(Exception):
+    """The light executor does not run the statement, and has changed nothing."""
 
 
 class Crashed(Exception):
     """The process died or hung in a statement, and its tables are gone."""
 
-    def __init__(self, side, sql, what):
+    def __init__(self, side, statement, what):
         super().__init__(what)
-        self.side, self.sql = side, sql
+        self.side, self.statement = side, statement
 
 
 def _decimal(payload):
@@ -43,31 +65,51 @@ def _extension(code, payload):
     return _decimal(payload) if code == 1 else uuid.UUID(bytes=payload)
 
 
-class Memory:
-    """A cluster in a process of its own, without Tarantool."""
+def _parameter(value):
+    """A value that the connector can encode."""
+    if isinstance(value, datetime.datetime):
+        fields = int(value.replace(microsecond=0).timestamp()), value.microsecond * 1000, 0, 0
+        return msgpack.ExtType(DATETIME_EXTENSION, struct.pack("<qihh", *fields))
+    return [_parameter(item) for item in value] if isinstance(value, (list, tuple)) else value
 
-    def __init__(self, program, replicasets, *words):
-        self.name = f"memory-{replicasets}" + "".join(f"-{word}" for word in words)
-        self.command = [program, str(replicasets), *words]
+
+def _answer(result):
+    columns = [(column["name"], column["type"]) for column in result.get("metadata", [])]
+    return Answer(result["rows"], None, columns) if "rows" in result else Answer([], result["row_count"], columns)
+
+
+def _error(code, message, executor):
+    if executor == "light" and light.is_refusal(CODES.get(code), message):
+        return NotLight(message)
+    return Refused(f"{code}: {message}")
+
+
+class Memory:
+    """A cluster in a process of its own, without Tarantool: see `src/sql/examples/memory_cluster.rs`."""
+
+    def __init__(self, program, replicasets, executor):
+        self.name, self.replicasets, self.executor = f"memory-{replicasets}-{executor}", replicasets, executor
+        self.command = [program, str(replicasets), executor]
         self.process = None
 
-    def rows(self, sql):
+    def run(self, statement, executor=None):
         if self.process is None or self.process.poll() is not None:
             self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        text = sql.encode()
-        self.process.stdin.write(struct.pack(">I", len(text)) + text)
+        request = [statement.text, _parameter(statement.params), *([executor] if executor else [])]
+        request = msgpack.packb(request, default=packer.default)
+        self.process.stdin.write(struct.pack(">I", len(request)) + request)
         self.process.stdin.flush()
         is_hung = not select.select([self.process.stdout], [], [], HUNG_S)[0]
         head = b"" if is_hung else self.process.stdout.read(4)
         if len(head) < 4:
             self.process.kill()
             self.process.wait()
-            raise Crashed(self.name, sql, f"no answer in {HUNG_S} s" if is_hung else "the process died")
-        answer = self.process.stdout.read(struct.unpack(">I", head)[0])
-        answer = msgpack.unpackb(answer, ext_hook=_extension, strict_map_key=False)
-        if not answer[0]:
-            raise Refused(f"{answer[1]}: {answer[2]}")
-        return answer[1].get("rows", [])
+            raise Crashed(self.name, statement, f"no answer in {HUNG_S} s" if is_hung else "the process died")
+        response = self.process.stdout.read(struct.unpack(">I", head)[0])
+        response = msgpack.unpackb(response, ext_hook=_extension, strict_map_key=False)
+        if not response[0]:
+            raise _error(response[1], response[2], executor or self.executor)
+        return _answer(response[1])
 
     def stop(self):
         if self.process:
@@ -76,25 +118,24 @@ class Memory:
 
 
 class Cluster:
-    """Real instances; each statement is asked of another one."""
+    """Real instances, which receive the statements in turn."""
 
-    def __init__(self, folder, replicasets):
-        import harness
-
-        self.name = f"cluster-{replicasets}"
+    def __init__(self, folder, replicasets, executor="auto"):
+        self.name, self.replicasets, self.executor = f"cluster-{replicasets}-{executor}", replicasets, executor
         self.cluster = harness.Cluster(folder, replicasets, replication_factor=1).start()
         self.cluster.wait_balanced()
         self.number = 0
 
-    def rows(self, sql):
-        import tarantool
-
+    def run(self, statement, executor=None):
         self.number += 1
+        instance, executor = self.cluster[self.number % len(self.cluster)], executor or self.executor
         try:
-            answer = self.cluster[self.number % len(self.cluster)].sql(sql)
+            result = instance.call("sql", statement.text, _parameter(statement.params), {"executor": executor})
         except tarantool.error.DatabaseError as error:
-            raise Refused(f"{error.args[0]}: {error.args[1]}") from None
-        return answer if isinstance(answer, list) else []
+            raise _error(CODE_NAMES.get(error.args[0], error.args[0]), error.args[-1], executor) from None
+        if statement.target:
+            self.cluster.wait_global_writes(instance)
+        return _answer(result)
 
     def stop(self):
         self.cluster.kill()
@@ -102,29 +143,27 @@ class Cluster:
 
 class Postgres:
     def __init__(self):
-        from psycopg.adapt import Loader
-
-        from harness import postgres
-
-        class Real(Loader):
+        class Real(postgres.adapt.Loader):
             """Four bytes as they are, which others print with the fewest digits that tell them apart."""
 
             def load(self, data):
                 return struct.unpack("f", struct.pack("f", float(bytes(data))))[0]
 
         self.name = "postgresql"
-        self.module = postgres
         self.server = postgres.Server().start()
         self.connection = self.server.connect("differential")
         self.connection.adapters.register_loader("float4", Real)
+        # Few texts are sent twice, so preparing them would only cost time.
+        self.connection.prepare_threshold = None
         self.connection.execute("SET statement_timeout = '20s'")
+        self.connection.execute("CREATE DOMAIN unsigned AS BIGINT CHECK (VALUE >= 0)")
 
-    def rows(self, sql):
+    def run(self, statement):
         try:
-            answer = self.module.run(self.connection, sql)
-        except self.module.psycopg.Error as error:
+            result = postgres.run(self.connection, statement.reference_text or statement.text)
+        except postgres.psycopg.Error as error:
             raise Refused(str(error).split("\n")[0]) from None
-        return answer if isinstance(answer, list) else []
+        return Answer(result) if isinstance(result, list) else Answer([], result)
 
     def stop(self):
         self.server.stop()

@@ -1,8 +1,9 @@
-"""Random queries from a fixed seed return the same results as PostgreSQL, on one and on three replicasets.
+"""Random statements from a fixed seed give the same results on both executors and on PostgreSQL.
 
 `make differential` runs many more, with other seeds.
 """
 
+import contextlib
 import sys
 
 import pytest
@@ -12,29 +13,39 @@ from harness.soak import short_and_long
 
 sys.path.insert(0, str(ROOT / "test" / "differential"))
 import engines  # noqa: E402
-import run  # noqa: E402
+from tester import Tester as Comparison  # noqa: E402
 
 SEED = 20160
-QUERIES_PER_SCHEMA = 120
+ANALYTICAL_PER_SCHEMA = 120
+SHORT_PER_SCHEMA = 400
 
 
-@pytest.fixture
-def sides(tmp_path):
-    started = []
-    try:
-        started += [engines.Cluster(tmp_path / str(size), size) for size in (3, 1)]
-        started.append(engines.Postgres())
-        yield started
-    finally:
-        for side in started:
-            side.stop()
+@pytest.fixture(scope="module")
+def sides(tmp_path_factory):
+    with contextlib.ExitStack() as stack:
+        started = []
+        for replicasets, executor in (3, "light"), (3, "datafusion"), (1, "datafusion"):
+            started.append(engines.Cluster(tmp_path_factory.mktemp(executor), replicasets, executor))
+            stack.callback(started[-1].stop)
+        reference = engines.Postgres()
+        stack.callback(reference.stop)
+        yield started, reference
 
 
 @short_and_long("schemas", 1, 3)
-def test_random_queries_return_the_same_results_as_postgresql(sides, capsys, schemas):
-    *clusters, reference = sides
-    tester = run.Tester(SEED, clusters, reference)
+def test_random_analytical_queries_return_the_same_results_everywhere(sides, capsys, schemas):
+    comparison = Comparison(*sides)
     for number in range(schemas):
-        tester.schema(f"{SEED}/{number}", QUERIES_PER_SCHEMA)
-    assert not tester.differences, capsys.readouterr().out
-    assert tester.refused * 20 < tester.asked, "most of the queries were refused, so little was compared"
+        comparison.analytical_schema(f"{SEED}/{number}", ANALYTICAL_PER_SCHEMA)
+    assert not comparison.differences, capsys.readouterr().out
+    assert comparison.failed.total() * 6 < comparison.statements.total(), comparison.failures
+
+
+@short_and_long("schemas", 1, 10)
+def test_random_short_statements_return_the_same_results_everywhere(sides, capsys, schemas):
+    comparison = Comparison(*sides)
+    for number in range(schemas):
+        comparison.short_schema(f"{SEED}/{number}", SHORT_PER_SCHEMA)
+    assert not comparison.differences, capsys.readouterr().out
+    assert comparison.failed.total() * 6 < comparison.statements.total(), comparison.failures
+    assert comparison.light.total() * 2 > comparison.statements.total(), comparison.light_refusals

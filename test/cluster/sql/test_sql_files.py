@@ -1,11 +1,14 @@
-"""Runs test/sql/*.slt on a cluster of two replicasets, rotating statements over its instances, and on PostgreSQL."""
+"""Runs test/sql/*.slt on PostgreSQL, and on clusters of two replicasets with the executors `auto` and `datafusion`.
+
+The statements of a file rotate over the instances of the cluster.
+"""
 
 import re
 
 import pytest
 import tarantool
 
-from harness import ROOT, postgres, slt, wait_until
+from harness import ROOT, postgres, slt
 
 # Error names by code, from the documentation.
 CODES = {
@@ -15,10 +18,10 @@ CODES = {
 FILES = sorted((ROOT / "test" / "sql").rglob("*.slt"))
 
 
-def run(record, instance):
+def run(record, instance, executor):
     """Runs a record on an instance. Returns a description of the mismatch, or None."""
     try:
-        result = instance.call("sql", record.sql, [])
+        result = instance.call("sql", record.sql, [], {"executor": executor})
     except tarantool.error.DatabaseError as error:
         if record.kind != "error":
             return f"refused with {error.args[0]}: {error.args[1]}"
@@ -33,14 +36,23 @@ def run(record, instance):
     return slt.compare(record, result["rows"]) if record.kind == "query" else None
 
 
-def catch_up(instance, previous):
-    """Waits until `instance` has the global table writes that were made through `previous`."""
-    applied = previous.status()["raft_applied"]
-    wait_until(lambda: instance.status()["raft_applied"] >= applied, "the Raft log to arrive")
+@pytest.fixture(scope="module", params=["auto", "datafusion"])
+def executor(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def cluster(shared_factory, executor):
+    """Each executor gets a new cluster, because the files leave functions and sequences behind. Replicas take no part
+    in executing a statement, so one run with them is enough."""
+    copies = 2 if executor == "auto" else 1
+    cluster = shared_factory.cluster(2 * copies, replication_factor=copies).start().wait_balanced()
+    yield cluster
+    cluster.kill()
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda p: p.stem)
-def test_file(cluster, path):
+def test_file(cluster, executor, path):
     records = slt.parse(path)
     assert records, "the file holds no record"
     has_global_tables = any("global" in record.sql.lower() for record in records)
@@ -48,9 +60,9 @@ def test_file(cluster, path):
     try:
         for number, record in enumerate(records):
             instance = cluster[number % len(cluster)]
-            if has_global_tables:
-                catch_up(instance, cluster[(number - 1) % len(cluster)])
-            reason = run(record, instance)
+            reason = run(record, instance, executor)
+            if has_global_tables and not record.sql.lstrip().upper().startswith("SELECT"):
+                cluster.wait_global_writes(instance)
             if reason:
                 wrong.append(f"{record} on {instance.name}\n{record.sql}\n{reason}")
     finally:

@@ -1,0 +1,280 @@
+"""Which executor runs a statement, and what the light one does with large statements, bad values and options."""
+
+from decimal import Decimal
+
+import pytest
+
+from harness.errors import expect_error
+from harness.light import REFUSAL, expect_outcome, expect_refusal, outcomes
+
+# The rows of tenant 0, which lie on one replicaset. This is far more than the light executor reads there.
+LARGE = 36_000
+TENANTS = 50
+LIST_LENGTH = 60_000
+
+
+@pytest.fixture(scope="module")
+def loaded(shared_factory):
+    """Two replicasets. In `events`, the tag 0 has very many rows on one and few on the other; other tags have one."""
+    cluster = shared_factory.cluster(2).start().wait_balanced()
+    db = cluster[0]
+    db.sql(
+        "CREATE TABLE events (tenant INT, id INT, tag INT, n INT, PRIMARY KEY (tenant, id)) DISTRIBUTED BY (tenant);"
+        "CREATE INDEX events_tag ON events (tag);"
+        "CREATE TABLE small (id INT PRIMARY KEY, n INT, day DATE); CREATE INDEX small_n ON small (n);"
+        "CREATE TABLE everywhere (id INT PRIMARY KEY, n INT) DISTRIBUTED GLOBALLY"
+    )
+    db.call("crud.insert_many", "events", [[0, i, 0, 0] for i in range(LARGE)], {"noreturn": True, "timeout": 60})
+    tenants = range(1, TENANTS + 1)
+    db.call("crud.insert_many", "events", [row for t in tenants for row in ([t, -t, 0, 0], [t, LARGE + t, t, 0])])
+    db.call("crud.insert_many", "small", [[i, i, f"2024-01-{i % 28 + 1:02}"] for i in range(100)])
+    return cluster
+
+
+@pytest.fixture
+def db(loaded):
+    return loaded[0]
+
+
+# The choice of the executor
+
+
+@pytest.mark.parametrize("value", ["fast", "", 1, True, ["light"]])
+def test_an_unknown_executor_is_refused(db, value):
+    message = expect_error("ARGUMENT", db.sql, "DELETE FROM small WHERE id = 1", executor=value)
+    assert "executor" in message
+    assert db.sql("SELECT n FROM small WHERE id = 1") == [[1]]
+
+
+def first_line(db, text, *params, **options):
+    return db.sql(f"EXPLAIN {text}", *params, **options)[0][0]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT n FROM small WHERE id = $1",
+        "SELECT id FROM small WHERE n > $1 ORDER BY n LIMIT 5",
+        "SELECT e.id FROM small s JOIN events e ON e.tenant = s.n WHERE s.id = $1",
+        "INSERT INTO small (id) VALUES ($1) ON CONFLICT (id) DO UPDATE SET n = -1",
+        "UPDATE small SET n = n + 1 WHERE n = $1",
+        "DELETE FROM small WHERE n = $1",
+    ],
+)
+def test_explain_names_the_executor_of_a_short_statement(db, text):
+    assert first_line(db, text, 7) == first_line(db, text, 7, executor="light") == "executor: light"
+    assert first_line(db, text, 7, executor="datafusion").startswith("executor: DataFusion")
+    assert db.sql("SELECT n FROM small WHERE id = 7") == [[7]]
+
+
+@pytest.mark.parametrize(
+    "text, result",
+    [
+        ("SELECT rank() OVER (ORDER BY n) FROM small WHERE id = 1", [[1]]),
+        ("SELECT id FROM small WHERE id = 1 INTERSECT SELECT n FROM small", [[1]]),
+        ("INSERT INTO everywhere VALUES (1, 1)", 1),
+    ],
+)
+def test_a_statement_that_the_light_executor_refuses_runs_on_datafusion(db, text, result):
+    assert first_line(db, text).startswith("executor: DataFusion")
+    expect_refusal("UNSUPPORTED", db, text)
+    assert db.sql(text) == result
+
+
+def test_the_option_does_not_affect_other_statements(db):
+    for text in [
+        "CREATE TABLE other (id INT PRIMARY KEY)",
+        "CREATE PROCEDURE add_one() LANGUAGE sql AS 'INSERT INTO other VALUES (1)'",
+        "CALL add_one()",
+        "BEGIN; DELETE FROM other WHERE id = 1; COMMIT",
+        "DROP PROCEDURE add_one",
+        "DROP TABLE other",
+    ]:
+        assert db.sql(text, executor="light") == int(text.startswith(("CALL", "BEGIN")))
+
+
+# Large statements
+
+
+def test_a_skewed_value_gives_the_right_answer(loaded):
+    text = "SELECT count(*), max(id) FROM events WHERE tag = $1"
+    for db in loaded:
+        assert db.sql(text, 7, executor="light") == [[1, LARGE + 7]]
+        expect_refusal("LIMIT_EXCEEDED", db, text, 0)
+        for _ in range(2):
+            assert db.sql(text, 0) == [[LARGE + TENANTS, LARGE - 1]]
+            assert db.sql(text, 8) == [[1, LARGE + 8]]
+
+
+@pytest.mark.parametrize(
+    "text, rows",
+    [
+        ("SELECT tenant FROM events WHERE id % 100000 = $1", [[0]]),
+        ("SELECT id FROM events WHERE tag = $1 ORDER BY abs(id - 5), id LIMIT 2", [[5], [4]]),
+        ("SELECT id FROM events WHERE tenant = $1 ORDER BY id LIMIT 1 OFFSET 35000", [[35_000]]),
+        ("SELECT sum(e.id) FROM small s JOIN events e ON e.tenant = s.n WHERE s.id = $1", [[sum(range(LARGE))]]),
+        (
+            "SELECT (SELECT sum(e.n + 1) FROM events e WHERE e.tag = s.n) FROM small s WHERE id = $1",
+            [[LARGE + TENANTS]],
+        ),
+    ],
+    ids=["filter", "sort", "offset", "join", "subquery"],
+)
+def test_a_query_that_turns_out_large_gives_the_right_answer(loaded, text, rows):
+    # Each instance has its own plans, so `auto` too finds out only while it runs.
+    expect_refusal("LIMIT_EXCEEDED", loaded[0], text, 0)
+    for db in loaded:
+        assert db.sql(text, 0) == rows
+
+
+def test_a_write_that_turns_out_large_on_one_replicaset_changes_each_row_once(loaded):
+    # Most rows are only read, which keeps the test quick.
+    text, counts = "UPDATE events SET n = n + 1 WHERE tag = $1 AND id % 1000 <= 0", "SELECT sum(n), max(n) FROM events"
+    changed = LARGE // 1000 + TENANTS
+    expect_refusal("LIMIT_EXCEEDED", loaded[0], text, 0)
+    expect_refusal("LIMIT_EXCEEDED", loaded[0], "DELETE FROM events WHERE tag = $1", 0)
+    assert loaded[0].sql("SELECT count(*), max(n) FROM events") == [[LARGE + 2 * TENANTS, 0]]
+    try:
+        for number, db in enumerate(loaded, 1):
+            assert db.sql(text, 0) == changed
+            assert db.sql(counts) == [[number * changed, number]]
+    finally:
+        loaded[0].sql("UPDATE events SET n = 0 WHERE n <> 0")
+
+
+def test_a_new_index_lets_the_light_executor_read_a_page_of_a_large_table(db):
+    statements = {
+        "SELECT tenant FROM events WHERE id = 30000": [[0]],
+        "SELECT id FROM events WHERE id > 100 ORDER BY id LIMIT 2": [[101], [102]],
+        "SELECT id FROM events WHERE id < 30000 ORDER BY id DESC LIMIT 2": [[29_999], [29_998]],
+        "SELECT max(id) FROM events": [[LARGE + TENANTS]],
+    }
+    for text, rows in statements.items():
+        expect_refusal("LIMIT_EXCEEDED", db, text)
+        assert db.sql(text) == rows
+    db.sql("CREATE INDEX events_id ON events (id)")
+    try:
+        for text, rows in statements.items():
+            assert db.sql(text, executor="light") == rows
+    finally:
+        db.sql("DROP INDEX events_id")
+
+
+# Values
+
+
+@pytest.mark.parametrize("column", ["id", "n"])
+def test_a_parameter_of_another_type_is_converted_or_refused(db, column):
+    text = f"SELECT id FROM small WHERE {column} = $1"
+    for values, expected in [
+        (["4", 4.0, Decimal("4.0")], [[4]]),
+        ([4.5, Decimal("3.5"), None, 2**32 + 4, 2**64 - 1, float("nan")], []),
+        (["four", True, b"4", [4]], "WRONG_TYPE"),
+        ([{"a": 4}], "ARGUMENT"),
+    ]:
+        for value in values:
+            assert db.sql(text, 4, executor="light") == [[4]]
+            expect_outcome(expected, db, text, value)
+    expect_outcome("ARGUMENT", db, text)
+    expect_outcome("ARGUMENT", db, text, 4, 5)
+
+
+@pytest.mark.parametrize(
+    "text, cases",
+    [
+        (
+            "SELECT min(id) FROM small WHERE n > $1",
+            [
+                (4, [[5]]),
+                (4.5, [[5]]),
+                (Decimal("-0.5"), [[0]]),
+                (-(2**40), [[0]]),
+                (2**40, [[None]]),
+                (None, [[None]]),
+            ],
+        ),
+        (
+            "SELECT min(id) FROM small WHERE day = $1",
+            [("2024-01-05", [[4]]), ("2024-02-30", "WRONG_TYPE"), (4, "WRONG_TYPE")],
+        ),
+        (
+            "SELECT id FROM small WHERE id = ANY($1) ORDER BY id",
+            [
+                ([2, 1, 2], [[1], [2]]),
+                (["1", "2"], [[1], [2]]),
+                ([1, None, Decimal("2.5")], [[1]]),
+                ([], []),
+                (None, []),
+                ([1, "x"], "WRONG_TYPE"),
+                (4, "WRONG_TYPE"),
+            ],
+        ),
+        (
+            "SELECT id FROM small WHERE n > 97 ORDER BY n LIMIT $1",
+            [(1, [[98]]), (None, [[98], [99]]), (-1, "INVALID_STATEMENT"), ("x", "INVALID_STATEMENT")],
+        ),
+        (
+            "UPDATE small SET n = $1 WHERE id = 7 RETURNING n",
+            [(7, [[7]]), ("7", [[7]]), (Decimal("6.5"), [[7]]), ("x", "WRONG_TYPE"), (2**40, "VALUE_OUT_OF_RANGE")],
+        ),
+    ],
+    ids=["bound", "date", "array", "limit", "assignment"],
+)
+def test_a_cached_plan_takes_other_types_of_parameters(db, text, cases):
+    value, rows = cases[0]
+    assert db.sql(text, value, executor="light") == rows
+    for value, expected in [*cases[1:], cases[0]]:
+        expect_outcome(expected, db, text, value)
+
+
+# Options
+
+
+@pytest.mark.parametrize("executor", ["light", "auto"])
+def test_rows_max_limits_the_result(db, executor):
+    text = "SELECT id FROM small WHERE n < $1"
+    assert len(db.sql(text, 10, executor=executor, rows_max=10)) == 10
+    message = expect_error("LIMIT_EXCEEDED", db.sql, text, 10, executor=executor, rows_max=9)
+    assert "more than 9 rows" in message and REFUSAL not in message
+    # The limit is not on the rows that are read, and does not stay with the plan.
+    assert db.sql("SELECT count(*) FROM small WHERE n < 10", executor=executor, rows_max=1) == [[10]]
+    assert len(db.sql(text, 20, executor=executor)) == 20
+    db.call("set_setting", "sql_rows_max", 15)
+    try:
+        expect_error("LIMIT_EXCEEDED", db.sql, text, 20, executor=executor, rows_max=100)
+    finally:
+        db.call("set_setting", "sql_rows_max", None)
+
+
+@pytest.mark.parametrize("executor", ["light", "auto"])
+def test_a_query_ends_at_its_timeout_if_a_storage_does_not_respond(loaded, executor):
+    db = loaded.leader()
+    storage = next(instance for instance in loaded if instance is not db)
+    text = "SELECT count(*) FROM small WHERE n < 50"
+    assert db.sql(text, executor=executor) == [[50]]
+    # The connection gives up long before the default timeout of a statement.
+    connection = db.connect(timeout_s=20)
+    storage.pause()
+    try:
+        expect_error("TIMEOUT", connection.call, "picodata.sql", (text, [], {"executor": executor, "timeout": 0.1}))
+    finally:
+        storage.resume()
+        loaded.wait_ready()
+    assert db.sql(text, executor=executor) == [[50]]
+
+
+# Long lists. They come last, because a statement that times out while it is planned keeps a thread busy.
+
+
+@pytest.mark.parametrize("form", ["literals", "parameters", "array"])
+def test_a_list_of_60000_values_gives_the_right_answer_or_exceeds_a_limit(db, form):
+    # Half of the table's keys, each twice.
+    values = [*range(50, LIST_LENGTH), *range(50, 100)]
+    condition, params = {
+        "literals": (f"IN ({', '.join(map(str, values))})", []),
+        "parameters": (f"IN ({', '.join('?' * len(values))})", values),
+        "array": ("= ANY($1)", [values]),
+    }[form]
+    text = f"SELECT count(*), min(id) FROM small WHERE id {condition}"
+    for executor, outcome in outcomes(db, text, *params, executors=("light", "auto"), timeout=20).items():
+        assert outcome in ([[50, 50]], "LIMIT_EXCEEDED"), executor

@@ -684,7 +684,7 @@ enum FinishError {
 }
 
 /// Returns the error for an operation whose reads could not be confirmed. Its own writes are committed.
-fn unconfirmed_read_error(cause: &Error, has_written: bool) -> Error {
+pub fn unconfirmed_read_error(cause: &Error, has_written: bool) -> Error {
     if !has_written {
         return cause.clone();
     }

@@ -184,7 +184,8 @@ fn arithmetic(operator: Operator, ty: NumberType, left: &Value, right: &Value) -
 /// Adds at the larger of the two scales. Returns None on overflow.
 pub(crate) fn add_decimals(a: Decimal, b: Decimal) -> Option<Decimal> {
     let scale = a.scale.max(b.scale);
-    let unscaled = |number: Decimal| Some(if number.scale == scale { number } else { number.rescaled(scale)? }.unscaled);
+    let unscaled =
+        |number: Decimal| Some(if number.scale == scale { number } else { number.rescaled(scale)? }.unscaled);
     Some(Decimal { unscaled: unscaled(a)?.checked_add(unscaled(b)?)?, scale })
 }
 
@@ -194,7 +195,8 @@ fn fits(integer: i64, bits: u8) -> bool {
 
 fn convert(conversion: Conversion, value: &Value, budget: &Budget) -> Outcome<Value> {
     budget.charge_bytes(heap_bytes(value))?;
-    let timestamp = |micros: i64, has_zone| if has_zone { Value::TimestampTz(micros) } else { Value::Timestamp(micros) };
+    let timestamp =
+        |micros: i64, has_zone| if has_zone { Value::TimestampTz(micros) } else { Value::Timestamp(micros) };
     let converted = match (conversion, value) {
         (_, Value::Null) => Some(Value::Null),
         (Conversion::ToInteger { bits }, &Value::Integer(integer)) => {

@@ -207,7 +207,9 @@ impl Expr {
     /// that the statement would not give it: the error could be wrong, or reveal a row that a view hides.
     pub fn may_fail(&self) -> bool {
         self.contains(&|part| match part {
-            Expr::Arithmetic(_, NumberType::Integer { .. }, ..) | Expr::Convert(Conversion::ToInteger { .. }, _) => true,
+            Expr::Arithmetic(_, NumberType::Integer { .. }, ..) | Expr::Convert(Conversion::ToInteger { .. }, _) => {
+                true
+            }
             Expr::Call(function, _) => function.may_fail,
             _ => false,
         })

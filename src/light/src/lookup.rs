@@ -26,7 +26,8 @@ impl KeyLookup {
         let equality = |(argument, position): (usize, &usize)| {
             Expr::Compare(Comparison::Equal, Box::new(Expr::Slot(slot_of(*position))), Box::new(Expr::Slot(argument)))
         };
-        let rows = Relation::Table { table: Arc::clone(table), columns: all.clone().map(|at| (at, slot_of(at))).collect() };
+        let rows =
+            Relation::Table { table: Arc::clone(table), columns: all.clone().map(|at| (at, slot_of(at))).collect() };
         let plan = planner::plan(Query {
             argument_count: columns.len(),
             slot_count: slot_of(table.columns.len()),

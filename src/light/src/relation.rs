@@ -199,7 +199,8 @@ impl Relation {
         let mut may_fail = false;
         self.visit(&mut |relation| {
             may_fail |= relation.own_exprs().into_iter().any(Expr::may_fail);
-            if let Relation::Join { right, kind: JoinKind::Subquery { kind: SubqueryKind::Scalar(_), .. }, .. } = relation
+            if let Relation::Join { right, kind: JoinKind::Subquery { kind: SubqueryKind::Scalar(_), .. }, .. } =
+                relation
             {
                 may_fail |= !right.has_at_most_one_row();
             }

@@ -46,7 +46,7 @@ fn compare_others(a: &Value, b: &Value) -> Ordering {
 
 /// The size of the memory that a value owns.
 #[inline]
-pub(crate) fn heap_bytes(value: &Value) -> usize {
+pub fn heap_bytes(value: &Value) -> usize {
     match value {
         Value::Text(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
@@ -113,7 +113,9 @@ pub(crate) fn search_key(value: &Value, ty: ColumnType) -> Outcome<Option<Compar
     let exact = |value: Value| Ok(Some(Comparand { value, side: Ordering::Equal }));
     match value {
         Value::Null => Ok(None),
-        Value::Integer(integer) if ty.is_integer() && ty.integer_value_range().contains(integer) => exact(value.clone()),
+        Value::Integer(integer) if ty.is_integer() && ty.integer_value_range().contains(integer) => {
+            exact(value.clone())
+        }
         Value::Text(text) if ty == ColumnType::Uuid => match parse_uuid(text) {
             Ok(uuid) if uuid_text(&uuid) == *text => exact(Value::Uuid(uuid)),
             _ => Err(Abort::unsupported("searching a UUID column for other text")),

@@ -1,27 +1,36 @@
 //! An in-memory cluster that executes statements over pipes, for the differential tester (`test/differential`).
 //!
-//! Arguments: the number of replicasets, and optionally `engine` to disable the point path. Each request is a
-//! big-endian four-byte length and that many bytes of SQL. Each response is a length and the MessagePack `[true,
+//! Arguments: the number of replicasets, and optionally the executor. Each request is a big-endian four-byte length
+//! and the MessagePack `[text, parameters]`, which may name another executor as a third element. Each response is a length and the MessagePack `[true,
 //! {metadata, rows} | {row_count}]` or `[false, code, message]`. Statements run on each node in turn.
 
+use model::ExecutorChoice;
 use model::Result;
-use model::msgpack::{write_array_len, write_bool, write_str};
+use model::msgpack::{Reader, write_array_len, write_bool, write_str};
 use sql::engine::runtime;
 use sql::result::StatementResult;
 use sql::testing::Session;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-/// The next statement; None at the end of the input.
-fn next(input: &mut impl Read) -> io::Result<Option<String>> {
+/// The next request; None at the end of the input.
+fn next(input: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let mut length = [0; 4];
     match input.read_exact(&mut length) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         other => other?,
     }
-    let mut text = vec![0; u32::from_be_bytes(length) as usize];
-    input.read_exact(&mut text)?;
-    String::from_utf8(text).map(Some).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    let mut request = vec![0; u32::from_be_bytes(length) as usize];
+    input.read_exact(&mut request)?;
+    Ok(Some(request))
+}
+
+async fn run(session: &Session, number: usize, request: &[u8], default: ExecutorChoice) -> Result<StatementResult> {
+    let mut reader = Reader::new(request);
+    let (count, text) = (reader.array_len()?, reader.str()?);
+    let params = (0..reader.array_len()?).map(|_| reader.value()).collect::<Result<Vec<_>>>()?;
+    let executor = if count > 2 { ExecutorChoice::from_name(reader.str()?)? } else { default };
+    session.run_with(number, text, &params, executor).await
 }
 
 fn encoded(answer: &Result<StatementResult>) -> Vec<u8> {
@@ -45,15 +54,18 @@ fn encoded(answer: &Result<StatementResult>) -> Vec<u8> {
 fn main() -> io::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let replicasets = arguments.next().and_then(|n| n.parse().ok()).unwrap_or(3);
-    let session = Arc::new(Session::new(replicasets, arguments.next().as_deref() != Some("engine")));
+    let executor =
+        ExecutorChoice::from_name(arguments.next().as_deref().unwrap_or("auto")).map_err(io::Error::other)?;
+    let session = Arc::new(Session::new(replicasets, executor));
     let runtime = runtime(1).map_err(io::Error::other)?;
     let (mut input, mut output) = (io::stdin().lock(), io::stdout().lock());
     let mut number = 0;
-    while let Some(text) = next(&mut input)? {
+    while let Some(request) = next(&mut input)? {
         let session = session.clone();
         number += 1;
         // On a thread of the runtime: planning needs a deep stack.
-        let answer = runtime.block_on(runtime.spawn(async move { encoded(&session.run(number, &text).await) }));
+        let answer =
+            runtime.block_on(runtime.spawn(async move { encoded(&run(&session, number, &request, executor).await) }));
         let answer = answer.map_err(io::Error::other)?;
         output.write_all(&(answer.len() as u32).to_be_bytes())?;
         output.write_all(&answer)?;

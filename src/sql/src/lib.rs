@@ -19,6 +19,7 @@
 //! | `bridge` | implements `QueryEngine` with the engine |
 //! | `exec` | executes a statement of any kind on a worker thread, and retries it |
 //! | `routine` | compiles procedures, and runs their scripts |
+//! | `prepared` | compiles short statements for the light executor, caches and runs them |
 //! | `rights` | the privileges that a statement needs |
 //! | `dml`, `ddl` | compute and write row changes; compute schema changes |
 //! | `point` | plans for statements on one or a few keys |
@@ -33,6 +34,7 @@
 //! | in `engine` | |
 //! |---|---|
 //! | `session` | DataFusion's rules and settings |
+//! | `lowering` | converts logical plans for the light executor |
 //! | `explain`, `encode` | format plans and rows |
 //! | `distribution` | decides where each part of a plan runs |
 //! | `run` | scans, fragments and the exchange of rows |

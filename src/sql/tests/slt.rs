@@ -1,6 +1,7 @@
 //! The files of test/sql, statement by statement, on clusters in memory of one, two and three replicasets, with the
-//! point path and without it. The cluster tests run the same files on real instances.
+//! executor that each statement gets, and with DataFusion alone. The cluster tests run the same files on real instances.
 
+use model::ExecutorChoice;
 use sql::engine::runtime;
 use sql::testing::{Session, slt};
 use std::path::PathBuf;
@@ -16,14 +17,14 @@ fn files() -> Vec<PathBuf> {
 }
 
 /// Runs all files on one kind of cluster and reports every difference.
-fn check(replicasets: usize, point_path: bool) {
+fn check(replicasets: usize, executor: ExecutorChoice) {
     let runtime = runtime(2).expect("threads");
     let mut wrong = Vec::new();
     for path in files() {
         let text = std::fs::read_to_string(&path).expect("a readable file");
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let run = async move {
-            let session = Session::new(replicasets, point_path);
+            let session = Session::new(replicasets, executor);
             let mut wrong = Vec::new();
             for (number, record) in slt::records(&text).iter().enumerate() {
                 let answer = session.run(number, &record.sql).await;
@@ -42,25 +43,25 @@ fn check(replicasets: usize, point_path: bool) {
 
 #[test]
 fn sql_logic_tests_pass_on_one_replicaset() {
-    check(1, true);
+    check(1, ExecutorChoice::Auto);
 }
 
 #[test]
 fn sql_logic_tests_pass_on_two_replicasets() {
-    check(2, true);
+    check(2, ExecutorChoice::Auto);
 }
 
 #[test]
 fn sql_logic_tests_pass_on_three_replicasets() {
-    check(3, true);
+    check(3, ExecutorChoice::Auto);
 }
 
 #[test]
-fn sql_logic_tests_pass_on_one_replicaset_without_the_point_query_fast_path() {
-    check(1, false);
+fn sql_logic_tests_pass_on_one_replicaset_with_datafusion_alone() {
+    check(1, ExecutorChoice::DataFusion);
 }
 
 #[test]
-fn sql_logic_tests_pass_on_three_replicasets_without_the_point_query_fast_path() {
-    check(3, false);
+fn sql_logic_tests_pass_on_three_replicasets_with_datafusion_alone() {
+    check(3, ExecutorChoice::DataFusion);
 }

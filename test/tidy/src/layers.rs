@@ -56,6 +56,7 @@ const LAYERS: [Layers; 4] = [
             "bridge",
             "exec",
             "routine",
+            "prepared",
             "rights",
             "dml",
             "ddl",
@@ -77,6 +78,7 @@ const LAYERS: [Layers; 4] = [
         parent: &["engine"],
         order: &[
             "session",
+            "lowering",
             "explain",
             "encode",
             "distribution",

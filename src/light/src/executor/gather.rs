@@ -204,7 +204,8 @@ impl<'a> Execution<'a> {
             }
             Routing::Keys(table, key) => {
                 let types = table.sharding_key().unwrap_or_default().iter().map(|at| table.columns[*at].ty);
-                let (keys, bucket_count) = (KeyList::evaluate(key, types, frame, budget)?, transport.bucket_count(table)?);
+                let (keys, bucket_count) =
+                    (KeyList::evaluate(key, types, frame, budget)?, transport.bucket_count(table)?);
                 keys.for_each(false, &mut |key| {
                     budget.charge(Budget::ROW / 2)?;
                     let bucket = sharding::bucket_of_key(table, bucket_count, key)?;
@@ -306,7 +307,12 @@ impl KeyList {
         }
     }
 
-    fn extend<'k>(&'k self, key: &mut Vec<&'k Value>, descending: bool, visit: &mut dyn FnMut(&[&Value]) -> Step) -> Step {
+    fn extend<'k>(
+        &'k self,
+        key: &mut Vec<&'k Value>,
+        descending: bool,
+        visit: &mut dyn FnMut(&[&Value]) -> Step,
+    ) -> Step {
         let Some(end) = self.ends.get(key.len()) else { return visit(key) };
         // A column without values leaves no combination, and must end the search before the others multiply.
         if self.ends[0] == 0 || self.ends.windows(2).any(|pair| pair[0] == pair[1]) {

@@ -78,7 +78,12 @@ impl Plan {
 
     /// Like `execute`, for the plan of an UPDATE or DELETE. If the whole plan is one fragment for one replicaset, that
     /// replicaset changes the rows in the same step in which it finds them, so nothing can conflict.
-    pub fn execute_changes(&self, arguments: &[Value], transport: &dyn Transport, sink: RowSink<'_>) -> Outcome<Changes> {
+    pub fn execute_changes(
+        &self,
+        arguments: &[Value],
+        transport: &dyn Transport,
+        sink: RowSink<'_>,
+    ) -> Outcome<Changes> {
         let budget = Budget::default();
         let mut execution = self.start(arguments, transport, &budget)?;
         match &self.root {

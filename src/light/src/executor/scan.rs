@@ -133,7 +133,8 @@ impl<'a> Execution<'a> {
         let is_nullable = search.columns.get(prefix.len()).is_some_and(|at| search.layout.table.columns[*at].nullable);
         let is_open = search.scan.range.is_open();
         let moves_nulls = is_open && search.scan.order.is_some_and(|order| order.nulls_first == order.descending);
-        let values = Run { bucket: None, prefix, is_bounded: true, skips_nulls: is_nullable && (moves_nulls || !is_open) };
+        let values =
+            Run { bucket: None, prefix, is_bounded: true, skips_nulls: is_nullable && (moves_nulls || !is_open) };
         if !is_nullable || !moves_nulls {
             return self.scan_run(search, values, tuple, consumer);
         }

@@ -130,8 +130,9 @@ impl Restricted<'_> {
     /// Finds the bound that all branches of an OR imply. `(a, b) > (x, y)` arrives as `a > x OR a = x AND b > y`, which
     /// implies `a >= x`.
     fn common_bound(&self, branches: &[Expr]) -> Option<Restriction> {
-        let restrictions =
-            |branch: &'_ Expr| -> Vec<_> { branch.conjuncts().iter().filter_map(|one| self.restriction(one, 0)).collect() };
+        let restrictions = |branch: &'_ Expr| -> Vec<_> {
+            branch.conjuncts().iter().filter_map(|one| self.restriction(one, 0)).collect()
+        };
         restrictions(branches.first()?).into_iter().find_map(|Restriction { column, mut kind, .. }| {
             let is_lower = matches!(kind, Kind::Lower(_));
             let (Kind::Lower(bound) | Kind::Upper(bound)) = &mut kind else { return None };
@@ -214,7 +215,8 @@ impl Restricted<'_> {
         let mut cost = rows;
         if scan.order.is_some() {
             // The filter above may reject many rows before a page is full.
-            let page = if enforced.len() == self.needs.conditions.len() { ROWS_OF_A_PAGE } else { 10.0 * ROWS_OF_A_PAGE };
+            let page =
+                if enforced.len() == self.needs.conditions.len() { ROWS_OF_A_PAGE } else { 10.0 * ROWS_OF_A_PAGE };
             cost = 0.9 * if self.needs.stops_early { rows.min(page) } else { rows };
         }
         cost += match &scan.sharding_key {
@@ -255,10 +257,12 @@ impl Restricted<'_> {
     /// Sets the direction of a scan, and returns the number of leading sort keys that its rows are ordered by.
     /// `is_one_run`: the rows with one prefix are next to each other in the index.
     fn choose_order(&self, scan: &mut Scan, key: &[usize], is_one_run: bool) -> usize {
-        let mut varying = key.iter().enumerate().filter(|(at, _)| !matches!(scan.prefix.get(*at), Some(KeyValues::One(_))));
+        let mut varying =
+            key.iter().enumerate().filter(|(at, _)| !matches!(scan.prefix.get(*at), Some(KeyValues::One(_))));
         for (sorted, wanted) in self.needs.order.iter().enumerate() {
             let column = self.column_of(&Expr::Slot(wanted.slot));
-            if self.needs.known.contains(&wanted.slot) || column.is_some_and(|at| self.equalities(at).next().is_some()) {
+            if self.needs.known.contains(&wanted.slot) || column.is_some_and(|at| self.equalities(at).next().is_some())
+            {
                 continue;
             }
             let Some((at, position)) = varying.next().filter(|(_, position)| column == Some(**position)) else {
@@ -288,7 +292,8 @@ impl Restricted<'_> {
     /// Decides where the rows are, and which expressions equal their sharding key.
     fn location(&self) -> Result<(Location, Option<ShardingKey>)> {
         let Some(key) = self.table.sharding_key() else { return Ok((Location::Anywhere { reads_tables: true }, None)) };
-        let slot_of = |column: &usize| self.columns.iter().find(|(position, _)| position == column).map(|(_, slot)| *slot);
+        let slot_of =
+            |column: &usize| self.columns.iter().find(|(position, _)| position == column).map(|(_, slot)| *slot);
         let with_own_slots = |others: Vec<Vec<Expr>>| {
             let column = |(at, others)| Some([vec![Expr::Slot(slot_of(at)?)], others].concat());
             let columns = key.iter().zip(others).map(column).collect::<Option<_>>()?;

@@ -26,7 +26,8 @@ impl Planner {
             Some(ends) => ends,
             None => self.plan(input, of_input)?,
         };
-        let aggregate = |aggregates: Vec<Aggregate>| |input| Node::Aggregate { input, groups: groups.to_vec(), aggregates };
+        let aggregate =
+            |aggregates: Vec<Aggregate>| |input| Node::Aggregate { input, groups: groups.to_vec(), aggregates };
         let mut last_step = aggregates.to_vec();
         if !stream.has_whole_groups(groups) {
             if aggregates.iter().all(|one| !one.is_distinct) {

@@ -177,7 +177,9 @@ impl Pruner<'_> {
             (fragment.outputs, fragment.changes) = (outputs.to_vec(), changes);
         }
         let mut scanned = Vec::new();
-        fragment.root.visit(&mut |node| scanned.extend(if let Node::Scan(scan) = node { Some(scan.table) } else { None }));
+        fragment
+            .root
+            .visit(&mut |node| scanned.extend(if let Node::Scan(scan) = node { Some(scan.table) } else { None }));
         let tables = || self.tables.iter().filter(|table| scanned.contains(&table.id));
         fragment.tables = tables().map(|table| (table.id, table.version)).collect();
         fragment.reads_global_tables = tables().any(|table| table.is_global());

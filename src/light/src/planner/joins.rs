@@ -169,7 +169,8 @@ impl Planner {
         }
         let mut cost = 0.0;
         match (&mut outer.location, &inner.location) {
-            (_, Location::Anywhere { reads_tables: false }) | (Location::Storages { .. }, Location::Anywhere { .. }) => {}
+            (_, Location::Anywhere { reads_tables: false })
+            | (Location::Storages { .. }, Location::Anywhere { .. }) => {}
             (Location::Anywhere { reads_tables }, Location::Anywhere { .. }) => *reads_tables = true,
             _ => {
                 if let Some(Needs { order, limit: Some(limit), .. }) = outer_needs {

@@ -65,7 +65,8 @@ pub fn plan(mut query: Query) -> Result<Plan> {
     };
     let Query { slot_count, outputs, changes, .. } = query;
     let tables = planner.tables;
-    let plan = Plan { slot_count, constants, root, outputs, has_several_rounds: false, tables, full_scans, size_bytes: 0 };
+    let plan =
+        Plan { slot_count, constants, root, outputs, has_several_rounds: false, tables, full_scans, size_bytes: 0 };
     finish::finish(plan, changes)
 }
 
@@ -114,9 +115,14 @@ struct Stream {
 
 enum Location {
     /// All rows are available wherever the outer row is: the stream reads only global or co-located tables, if any.
-    Anywhere { reads_tables: bool },
+    Anywhere {
+        reads_tables: bool,
+    },
     /// The rows are the union of what these storages return. `is_one_storage`: the routing never names several.
-    Storages { routing: Routing, is_one_storage: bool },
+    Storages {
+        routing: Routing,
+        is_one_storage: bool,
+    },
     Router,
 }
 
@@ -188,7 +194,8 @@ impl Stream {
     /// Brings the rows to the router.
     fn on_router(self) -> Self {
         let sorted = if self.is_on_several_storages() { 0 } else { self.sorted };
-        let gather = |root, routing| Node::Gather(Box::new(Gather { fragment: Arc::new(Fragment::new(root)), routing }));
+        let gather =
+            |root, routing| Node::Gather(Box::new(Gather { fragment: Arc::new(Fragment::new(root)), routing }));
         let node = match self.location {
             Location::Router | Location::Anywhere { reads_tables: false } => self.node,
             Location::Anywhere { reads_tables: true } => gather(self.node, Routing::Local),

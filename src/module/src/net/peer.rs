@@ -82,6 +82,11 @@ impl InstancePeer {
         self.link(deadline)?.call_batched(operation, durability, deadline)
     }
 
+    /// As `Peer::supports`.
+    pub fn supports(&self, protocol: u64, deadline: Deadline) -> Result<bool, CallError> {
+        self.link(deadline)?.supports(protocol, deadline)
+    }
+
     /// Checks that the instance accepts an operation of this size.
     ///
     /// Errors: `LimitExceeded` when it does not; any error from querying its protocol version.

@@ -12,6 +12,8 @@ pub const RAFT_LOG_END_RPC: &str = "picodata.peer.log_end";
 pub const VERSION_WITH_MULTIPART: u64 = 1;
 /// The first protocol in which the rows of global tables come before the message of Raft's snapshot.
 pub const VERSION_WITH_SNAPSHOT_CHUNKS: u64 = 2;
+/// The first protocol with requests of the light executor. A change of its plans or messages needs a new version.
+pub const VERSION_WITH_LIGHT_EXECUTOR: u64 = 3;
 /// An environment variable with which tests simulate an older build, by setting a lower protocol version.
 const VARIABLE: &str = "PICODATA_PROTOCOL";
 
@@ -19,7 +21,7 @@ const VARIABLE: &str = "PICODATA_PROTOCOL";
 pub fn own_version() -> u64 {
     static OWN: OnceLock<u64> = OnceLock::new();
     let chosen =
-        || std::env::var(VARIABLE).ok().and_then(|number| number.parse().ok()).unwrap_or(VERSION_WITH_SNAPSHOT_CHUNKS);
+        || std::env::var(VARIABLE).ok().and_then(|number| number.parse().ok()).unwrap_or(VERSION_WITH_LIGHT_EXECUTOR);
     *OWN.get_or_init(chosen)
 }
 

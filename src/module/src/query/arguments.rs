@@ -2,10 +2,10 @@
 
 use crate::host::session::Settings;
 use model::msgpack::Reader;
-use model::{Code, Error, Result};
+use model::{Code, Error, ExecutorChoice, Result};
 use std::time::Duration;
 
-const OPTIONS: &str = "the options are: timeout, rows_max, memory_max_mb";
+const OPTIONS: &str = "the options are: timeout, rows_max, memory_max_mb, executor";
 
 pub struct Arguments<'a> {
     pub text: &'a str,
@@ -48,6 +48,7 @@ fn apply_options(reader: &mut Reader<'_>, settings: &mut Settings) -> Result<()>
                 let bytes = number(reader, "memory_max_mb", "MiB", 1e6)? * f64::from(1 << 20);
                 settings.memory_bytes_max = bytes as usize;
             }
+            "executor" => settings.executor = ExecutorChoice::from_name(reader.str().unwrap_or_default())?,
             other => {
                 let message = format!("picodata.sql has no option \"{other}\"");
                 return Err(Error::new(Code::Argument, message).with_hint(OPTIONS));

@@ -15,7 +15,7 @@ use model::access::ADMIN;
 use model::msgpack::Reader;
 use model::options::items;
 use model::routine::Language;
-use model::{BucketId, Code, Error, Result, Rights, RoleId, Routine, Value};
+use model::{BucketId, Code, Error, ExecutorChoice, Result, Rights, RoleId, Routine, Value};
 use sql::cluster::ScriptInput;
 use sql::front::exec::transaction::read_result;
 use sql::front::point::{BindOutcome, BoundPlan};
@@ -27,7 +27,10 @@ use std::sync::Arc;
 ///
 /// Errors: `Unsupported` unless it addresses rows by primary key; `AccessDenied`; the statement's own.
 pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
-    let Arguments { text, params, .. } = Arguments::read(args, Settings::default())?;
+    let Arguments { text, params, settings } = Arguments::read(args, Settings::default())?;
+    if settings.executor == ExecutorChoice::DataFusion {
+        return Err(Error::new(Code::Unsupported, "DataFusion cannot run a statement in the transaction of a task"));
+    }
     let snapshot = router::get()?.snapshot();
     let not_by_key = || {
         let message = "the transaction of a task takes only valid statements that address rows by primary key";

@@ -2,8 +2,9 @@
 //!
 //! Every protocol calls `execute` with a session, and encodes the result that it returns.
 //!
-//! A statement on one or a few keys is compiled once and runs on the fiber that received it (`point`). Every other
-//! statement runs on worker threads, which access the cluster through `cluster`, `scans` and `fragments`.
+//! A short statement is compiled once and runs on the fiber that received it (`prepared`). So does a write that is just
+//! operations on keys (`point`). Every other statement runs on worker threads, which access the cluster through
+//! `cluster`, `scans` and `fragments`.
 
 mod admission;
 mod arguments;
@@ -17,6 +18,7 @@ pub mod lua;
 mod lua_calls;
 mod placement;
 mod point;
+mod prepared;
 mod queries_table;
 pub mod read_views;
 pub mod running;
@@ -37,12 +39,14 @@ use catalog::{Setting, State};
 use cluster::ClusterAdapter;
 pub use cluster::MigrationStatementGuard;
 use model::msgpack::Reader;
-use model::{Code, Error, Result, Value};
+use model::{Code, Error, ExecutorChoice, Result, Value};
+use prepared::Attempt;
 use running::{RunningQuery, interrupted_statement_error};
 use sql::cluster::Cluster;
 use sql::engine::Engine;
 use sql::front::bridge::{EngineWithLimits, QueryLimits};
 use sql::front::parse::secrets;
+use sql::front::prepared::{NormalizedText, is_dml_or_query, refusal};
 use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, can_parse_on_small_stack, parse};
 use sql::result::StatementResult;
 use sql::stop::StopFlag;
@@ -130,9 +134,53 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
 /// Errors: any statement error; see docs/sql.md.
 pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<StatementResult> {
     let (sql, deadline) = (Sql::get()?, deadline_of(session));
-    match run_as_point(session, text, params, deadline)? {
+    match run_on_fiber(sql, session, text, params, deadline)? {
         Some(result) => Ok(result),
         None => run_on_threads(sql, session, text, params, ClusterAdapter::for_session(session)?, deadline),
+    }
+}
+
+/// Runs a statement without worker threads. Returns None, with nothing changed, if it needs them.
+fn run_on_fiber(
+    sql: &'static Sql,
+    session: &Session,
+    text: &str,
+    params: &[u8],
+    deadline: Deadline,
+) -> Result<Option<StatementResult>> {
+    let executor = session.settings().executor;
+    let Some(is_dml) = is_dml_or_query(text).filter(|_| executor != ExecutorChoice::DataFusion) else {
+        return Ok(None);
+    };
+    let normalized = NormalizedText::new(text);
+    // A write that reads nothing needs no plan, however many different texts a client sends.
+    if is_dml
+        && executor == ExecutorChoice::Auto
+        && !normalized.as_ref().map_or(Ok(false), prepared::is_known)?
+        && let Some(result) = run_as_point(session, text, params, deadline)?
+    {
+        return Ok(Some(result));
+    }
+    let attempt = match normalized {
+        Ok(normalized) => prepared::execute(sql, session, &normalized, params, deadline)?,
+        Err(reason) => Attempt::Declined(reason),
+    };
+    match attempt {
+        Attempt::Done(result) => Ok(Some(result)),
+        Attempt::Declined(reason) if executor == ExecutorChoice::Light => Err(refusal(reason)),
+        // Operations on keys also work on vinyl, on rows of any size, and on instances that are not upgraded yet.
+        Attempt::Declined(_) => run_as_point(session, text, params, deadline),
+    }
+}
+
+/// Decodes the parameters of a statement.
+fn read_params(params: &[u8]) -> Result<Vec<Value>> {
+    match params {
+        [] => Ok(Vec::new()),
+        bytes => match Reader::new(bytes).value()? {
+            Value::Array(values) => Ok(values),
+            _ => Err(Error::new(Code::Argument, "the parameters of picodata.sql must be an array")),
+        },
     }
 }
 
@@ -203,14 +251,7 @@ fn run_on_threads(
     deadline: Deadline,
 ) -> Result<StatementResult> {
     estimates::refresh(deadline)?;
-    let params = match params {
-        [] => Vec::new(),
-        bytes => match Reader::new(bytes).value()? {
-            Value::Array(values) => values,
-            _ => return Err(Error::new(Code::Argument, "the parameters of picodata.sql must be an array")),
-        },
-    };
-    let (shared_text, params): (Arc<str>, Arc<[Value]>) = (text.into(), params.into());
+    let (shared_text, params): (Arc<str>, Arc<[Value]>) = (text.into(), read_params(params)?.into());
     let context = StatementContext {
         deadline: deadline.instant(),
         rows_max: session.settings().rows_max,
@@ -218,6 +259,7 @@ fn run_on_threads(
         began_writing: Arc::default(),
         retry_cause: Arc::default(),
         stop: StopFlag::default(),
+        executor: session.settings().executor,
     };
     let stop = context.stop.clone();
     let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));

@@ -1,7 +1,7 @@
 //! The registry of statements that run on this instance's worker threads, for `picodata.queries` and `picodata.cancel`.
 //!
-//! A statement's id is its instance and a number, such as `i1-17`. Point statements are not registered: that would take
-//! longer than running them.
+//! A statement's id is its instance and a number, such as `i1-17`. Statements that run on a fiber are not registered:
+//! that would be a large part of their cost.
 
 use super::{Sql, fragments, read_views, scans};
 use crate::access;

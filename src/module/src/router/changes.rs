@@ -197,4 +197,3 @@ fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<EncodedCh
     }
     Ok(encoded)
 }
-

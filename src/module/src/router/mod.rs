@@ -6,6 +6,7 @@
 
 pub mod changes;
 pub mod execute;
+pub mod fragments;
 pub mod global;
 pub mod outage;
 pub mod peer;

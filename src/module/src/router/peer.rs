@@ -27,6 +27,14 @@ pub fn call(peer: &InstancePeer, endpoint: &str, args: &[u8], deadline: Deadline
     peer.call(endpoint, args, Priority::Normal, deadline).map_err(to_failure)
 }
 
+/// Whether another instance supports a protocol version.
+///
+/// Errors: network errors, as not sent.
+pub fn supports(peer: &InstancePeer, protocol: u64, deadline: Deadline) -> Result<bool, AttemptFailure> {
+    stopping::check_peer_accepts_requests(peer).map_err(AttemptFailure::NotSent)?;
+    peer.supports(protocol, deadline).map_err(to_failure)
+}
+
 fn to_failure(CallError { error, status: fate }: CallError) -> AttemptFailure {
     match fate {
         RequestStatus::NotSent => AttemptFailure::NotSent(error),

@@ -18,7 +18,21 @@ const CONCURRENCY_MAX: usize = 16;
 
 /// Takes one argument, an array of operations, and returns an array of their results in the same order.
 pub fn serve_batch(call: &mut Call<'_>) -> Result<()> {
-    let mut reader = Reader::new(call.args());
+    let storage = super::get()?;
+    let operations = read_operations(call.args())?;
+    let mut reply = Vec::with_capacity(operations.len() * 16 + 5);
+    msgpack::write_array_len(&mut reply, operations.len());
+    if operations.iter().any(|operation| light::protocol::is_request(operation)) {
+        // Such a batch may yield between its operations, which invalidates the arguments of the call.
+        storage.run_with_fragments(&read_operations(&call.copy_args())?, &mut reply)?;
+    } else {
+        write_results(storage, storage.run(&operations), &mut reply)?;
+    }
+    call.reply(&reply)
+}
+
+fn read_operations(args: &[u8]) -> Result<Vec<&[u8]>> {
+    let mut reader = Reader::new(args);
     if reader.array_len()? != 1 {
         return Err(Error::new(Code::Argument, "a batch request takes exactly one argument"));
     }
@@ -33,16 +47,11 @@ pub fn serve_batch(call: &mut Call<'_>) -> Result<()> {
     for _ in 0..len {
         operations.push(reader.raw()?);
     }
-    let storage = super::get()?;
-    let answers = storage.run(&operations);
-    let mut reply = Vec::with_capacity(answers.bytes.len() + 5);
-    msgpack::write_array_len(&mut reply, answers.ends.len());
-    write_results(storage, answers, &mut reply)?;
-    call.reply(&reply)
+    Ok(operations)
 }
 
 /// Runs the deferred operations and appends all results in order.
-fn write_results(storage: &'static Storage, mut answers: BatchResponses, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn write_results(storage: &'static Storage, mut answers: BatchResponses, out: &mut Vec<u8>) -> Result<()> {
     if answers.deferred.is_empty() {
         out.append(&mut answers.bytes);
         return Ok(());
@@ -62,7 +71,7 @@ fn write_results(storage: &'static Storage, mut answers: BatchResponses, out: &m
 
 impl Storage {
     /// Runs operations as one transaction. Those that may yield are returned as deferred.
-    pub fn run(&'static self, operations: &[&[u8]]) -> BatchResponses {
+    pub fn run(&'static self, operations: impl IntoIterator<Item = impl AsRef<[u8]>>) -> BatchResponses {
         self.check_lease();
         let tables = self.served_tables();
         let _begun = self.in_flight.begin_transaction();

@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod bucket_audit;
 pub mod columns;
+mod fragments;
 pub mod global;
 mod in_flight;
 mod index_build;
@@ -31,7 +32,7 @@ use catalog::{Move, MoveId, SchemaChangeId, State};
 use crud::batch::{Tables, no_such_table};
 use crud::{BucketGuard, BucketState, Layout};
 use foldhash::HashMap;
-use model::{Code, Error, InstanceName, Result, TableId, TableState};
+use model::{BucketId, Code, Distribution, Error, InstanceName, Result, TableId, TableState};
 use sharding::{BucketRange, MovePhase};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, HashSet};
@@ -46,6 +47,8 @@ use truncation::Truncations;
 #[derive(Debug, Default)]
 pub struct TableSet {
     by_id: HashMap<TableId, Arc<Layout>>,
+    /// The number of buckets in each sharded table's own tier.
+    bucket_counts: HashMap<TableId, u32>,
     /// The names of the tables that are not served because this replicaset has lost their spaces and rows.
     lost: HashMap<TableId, String>,
 }
@@ -57,6 +60,11 @@ impl TableSet {
 
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Layout>> {
         self.by_id.values()
+    }
+
+    /// The number of buckets in a table's own tier; 0 for a global table.
+    fn bucket_count(&self, id: TableId) -> u32 {
+        self.bucket_counts.get(&id).copied().unwrap_or(0)
     }
 
     /// Builds the set of operable tables, reusing the layouts of unchanged definitions from `before`.
@@ -72,7 +80,12 @@ impl TableSet {
             Some(layout) => Arc::new(Layout::from_previous(layout, table.arc())),
             None => Arc::new(Layout::new(table.arc())),
         });
-        TableSet { by_id: layouts.map(|layout| (layout.table.id, layout)).collect(), ..TableSet::default() }
+        let by_id: HashMap<_, _> = layouts.map(|layout| (layout.table.id, layout)).collect();
+        let bucket_count = |layout: &Arc<Layout>| match &layout.table.distribution {
+            Distribution::Sharded { tier, .. } => Some((layout.table.id, state.placement.map(tier)?.bucket_count())),
+            Distribution::Global => None,
+        };
+        TableSet { bucket_counts: by_id.values().filter_map(bucket_count).collect(), by_id, ..TableSet::default() }
     }
 
     /// Returns the set without sharded tables that await truncation, global tables whose rows are incomplete, and lost
@@ -90,6 +103,7 @@ impl TableSet {
         };
         TableSet {
             by_id: self.iter().filter(stays).map(|layout| (layout.table.id, Arc::clone(layout))).collect(),
+            bucket_counts: self.bucket_counts.clone(),
             lost: lost.iter().filter_map(|id| Some((*id, self.get(*id)?.table.name.clone()))).collect(),
         }
     }
@@ -117,6 +131,13 @@ impl Tables for TableSet {
 pub fn lost_table_error(table: &str) -> Error {
     Error::new(Code::Corrupted, format!("table \"{table}\" has lost its space and its rows on a replicaset"))
         .with_hint("picodata.status() says where; restore a backup, or accept the loss of all rows with TRUNCATE")
+}
+
+/// The buckets that were read while they had unconfirmed writes, each with its count of in-doubt writes.
+#[derive(Default)]
+struct UnconfirmedReads {
+    buckets: Vec<(BucketId, u32)>,
+    tenure: u64,
 }
 
 /// The tables and buckets that this instance serves. There is one per process, on the tx thread.
@@ -285,21 +306,31 @@ impl Storage {
     ///
     /// Errors: `Timeout`.
     pub fn await_replicated(&self, buckets: &[BucketRange]) -> Result<()> {
-        let (unsettled, tenure) = {
-            let guard = self.guard.borrow();
-            (guard.unconfirmed_buckets_in(buckets), guard.tenure())
-        };
-        if unsettled.is_empty() {
+        let mut reads = UnconfirmedReads::default();
+        self.note_reads(buckets, &mut reads);
+        self.await_confirmed(&reads)
+    }
+
+    /// Notes which of these buckets have rows that may not be replicated yet. Must follow the read without a yield.
+    fn note_reads(&self, buckets: &[BucketRange], reads: &mut UnconfirmedReads) {
+        let guard = self.guard.borrow();
+        reads.buckets.extend(guard.unconfirmed_buckets_in(buckets));
+        reads.tenure = guard.tenure();
+    }
+
+    /// Errors: `Timeout`.
+    fn await_confirmed(&self, reads: &UnconfirmedReads) -> Result<()> {
+        if reads.buckets.is_empty() {
             return Ok(());
         }
         acks::await_visible_rows_replicated()?;
         let mut guard = self.guard.borrow_mut();
-        guard.confirm_in_doubt_writes(&unsettled);
-        guard.confirm_inherited_writes(tenure);
+        guard.confirm_in_doubt_writes(&reads.buckets);
+        guard.confirm_inherited_writes(reads.tenure);
         Ok(())
     }
 
-    /// Like `settle`, for all buckets served here.
+    /// Like `await_replicated`, for all buckets served here.
     ///
     /// Errors: `Timeout`.
     pub fn await_all_replicated(&self) -> Result<()> {

@@ -201,19 +201,25 @@ impl BoxCursor {
     }
 }
 
+pub(super) fn iterator_kind(direction: Direction) -> IteratorKind {
+    match direction {
+        Direction::Less => IteratorKind::Lt,
+        Direction::LessOrEqual => IteratorKind::Le,
+        Direction::GreaterOrEqual => IteratorKind::Ge,
+        Direction::Greater => IteratorKind::Gt,
+    }
+}
+
 impl IndexCursor for BoxCursor {
     fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
-        let kind = match direction {
-            Direction::Less => IteratorKind::Lt,
-            Direction::LessOrEqual => IteratorKind::Le,
-            Direction::GreaterOrEqual => IteratorKind::Ge,
-            Direction::Greater => IteratorKind::Gt,
-        };
         let mut bytes = Vec::with_capacity(key.len() + 5);
         msgpack::write_array_len(&mut bytes, parts);
         bytes.extend_from_slice(key);
-        self.iterator =
-            Some(self.space.iterate(self.index, kind, &bytes).map_err(super::spaces::missing_as_schema_changed)?);
+        self.iterator = Some(
+            self.space
+                .iterate(self.index, iterator_kind(direction), &bytes)
+                .map_err(super::spaces::missing_as_schema_changed)?,
+        );
         Ok(())
     }
 

@@ -14,6 +14,7 @@ pub mod errors;
 pub mod explain;
 pub mod functions;
 pub mod limits;
+mod lowering;
 mod plan;
 mod resolve;
 mod rewrite;
@@ -33,9 +34,11 @@ pub fn function_names() -> [Vec<String>; 3] {
 use crate::cluster::{DataReader, Schema};
 use crate::result::ResultColumn;
 use crate::stop::StopFlag;
+use crate::syntax::parameter::Parameters;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
+use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
@@ -61,7 +64,7 @@ use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
 /// The decoders of stored tuples and of frames, exported for tests that feed them arbitrary bytes.
@@ -222,6 +225,47 @@ impl Engine {
         self.session.resolve(schema, query)
     }
 
+    /// Plans a query for the light executor, and returns it with its columns.
+    ///
+    /// Errors: name and type errors; `Unsupported` for what the light executor lacks.
+    pub fn lower_query(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)> {
+        let (plan, columns) = self.typed_plan(schema, query, parameters)?;
+        Ok((lowering::query(&plan, parameters)?, columns))
+    }
+
+    /// Like `lower_query`, for the select list and the WHERE clause alone.
+    pub fn lower_projection(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)> {
+        let (plan, columns) = self.typed_plan(schema, query, parameters)?;
+        Ok((lowering::projection(&plan, parameters)?, columns))
+    }
+
+    /// Builds a logical plan with typed placeholders and all its casts.
+    fn typed_plan(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(LogicalPlan, Vec<ResultColumn>)> {
+        depth::check(query)?;
+        let (plan, outputs) = self.session.logical_plan(schema, query, &[], Some(parameters))?;
+        if materialize::next_subplan(&plan).map_err(from_datafusion_error)?.is_some() {
+            return Err(light::planner::unsupported("a part of it must be computed once and read several times"));
+        }
+        let plan = self.session.coerce_types(plan)?;
+        let columns = result_columns(outputs, plan.schema().as_arrow());
+        Ok((plan, columns))
+    }
+
     /// Whether the function with this lower-case name is an aggregate.
     pub fn is_aggregate(&self, name: &str) -> bool {
         self.session.is_aggregate(name)
@@ -305,9 +349,7 @@ impl Engine {
         let (logical, outputs) = self.logical_plan(running, input).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
         let schema = plan.schema();
-        let columns = outputs.into_iter().zip(schema.fields());
-        let columns =
-            columns.map(|(output, field)| ResultColumn { name: output.name, ty: types::result_type(field) }).collect();
+        let columns = result_columns(outputs, &schema);
         Ok((
             QueryOutput { columns, schema, batches: rows.batches, _reservation: Some(Arc::new(rows.reservation)) },
             plan,
@@ -317,7 +359,7 @@ impl Engine {
     /// Builds the logical plan, with parameters and uncorrelated scalar subqueries replaced by literals.
     async fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check(&input.query)?;
-        let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params)?;
+        let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
         running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.tables)?;
         let plan = self.materialize_shared_subplans(running, plan).await?;
@@ -474,14 +516,33 @@ impl Engine {
             let batch = batch.map_err(from_datafusion_error)?;
             rows += batch.num_rows();
             if rows > rows_max {
-                let message = format!("the result has more than {rows_max} rows");
-                return Err(Error::new(Code::LimitExceeded, message).with_hint("add LIMIT, or raise the limit on rows"));
+                return Err(too_many_result_rows(rows_max));
             }
             held.try_grow(bytes.count_batch(&batch)).map_err(from_datafusion_error)?;
             batches.push(batch);
         }
         Ok(CollectedRows { batches, reservation: held })
     }
+}
+
+/// Decodes a fragment of the light executor. May be called on a fiber, because it runs on a stack of its own.
+///
+/// Errors: `Argument` or `Internal` for malformed bytes.
+pub fn decode_light_fragment(bytes: &[u8]) -> Result<light::Fragment> {
+    static FUNCTIONS: LazyLock<TaskContext> = LazyLock::new(|| Session::new().function_registry());
+    let load = |definition: &[u8]| lowering::load_kernel(definition, &FUNCTIONS);
+    stacker::grow(STACK_BYTES, || light::Fragment::decode(bytes, &load))
+}
+
+/// The error for a result above the limit on rows.
+pub fn too_many_result_rows(rows_max: usize) -> Error {
+    Error::new(Code::LimitExceeded, format!("the result has more than {rows_max} rows"))
+        .with_hint("add LIMIT, or raise the limit on rows")
+}
+
+fn result_columns(outputs: Vec<Output>, schema: &datafusion::arrow::datatypes::Schema) -> Vec<ResultColumn> {
+    let columns = outputs.into_iter().zip(schema.fields());
+    columns.map(|(output, field)| ResultColumn { name: output.name, ty: types::result_type(field) }).collect()
 }
 
 /// Stops `work` at the deadline, and turns a panic into an error.

@@ -35,14 +35,16 @@ use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, volatile};
 use crate::engine::run::provider::CatalogContext;
 use crate::engine::run::site::ExecutionSite;
 use crate::engine::run::yields::LimitYieldNesting;
-use crate::engine::types::scalar_of;
+use crate::engine::types::{parameter_field, scalar_of};
+use crate::syntax::parameter::Parameters;
 use datafusion::common::ParamValues;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::optimizer::{Optimizer, OptimizerRule};
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFinalAggregate;
 use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
@@ -181,13 +183,19 @@ impl Session {
         self.state.aggregate_functions().contains_key(name) || is_rewritten_aggregate(name)
     }
 
-    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result.
+    /// Builds the unoptimised logical plan of a query, and returns it with the columns of its result. The
+    /// placeholders get the values of `params`, unless `placeholders` gives them types.
     pub fn logical_plan(
         &self,
         schema: &Arc<dyn Schema>,
         query: &Query,
         params: &[Value],
+        placeholders: Option<&Parameters>,
     ) -> Result<(LogicalPlan, Vec<Output>)> {
+        let fields = placeholders.map_or_else(Vec::new, |parameters| {
+            let typed = parameters.types.iter().map(|(ty, _)| Some(Arc::new(parameter_field(*ty))));
+            std::iter::repeat_n(None, parameters.skipped).chain(typed).collect()
+        });
         let mut widened = WidenedColumns::default();
         let (plan, outputs) = loop {
             let scans = Arc::new(AtomicU32::new(0));
@@ -195,22 +203,35 @@ impl Session {
             let mut query = Box::new(query.clone());
             let outputs = self.resolve(&**schema, &mut query)?;
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
-            rewrite_query(&mut query)?;
+            rewrite_query(&mut query, placeholders.and_then(Parameters::statement_time))?;
             widened.apply(&mut query)?;
-            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query))
+            let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
                 .map_err(from_datafusion_error)?;
             if !widened.add_from(&plan)? {
                 break (plan, outputs);
             }
         };
         let params = params.iter().map(|value| scalar_of(value).map(Into::into)).collect::<Result<Vec<_>>>()?;
-        let plan = plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?;
+        let plan = match placeholders {
+            Some(_) => plan,
+            None => plan.with_param_values(ParamValues::List(params)).map_err(from_datafusion_error)?,
+        };
         let plan = outer_columns::expose_outer_columns(plan)
             .and_then(grouping_arguments::arguments_to_columns)
             .and_then(shared_values::compute_once_per_row)
             .map_err(from_datafusion_error)?;
         check_column_count(&plan).map_err(from_datafusion_error)?;
         Ok((expressions::apply_type_rules(plan).map_err(from_datafusion_error)?, outputs))
+    }
+
+    /// Adds the casts that make the operands of each function and operator fit. `physical_plan` does this by itself.
+    pub fn coerce_types(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        TypeCoercion::new().analyze(plan, self.state.config_options()).map_err(from_datafusion_error)
+    }
+
+    /// Returns a context in which DataFusion finds functions by their names.
+    pub fn function_registry(&self) -> TaskContext {
+        TaskContext::from(&self.state)
     }
 
     /// Optimises a logical plan and builds its physical plan, not yet distributed.

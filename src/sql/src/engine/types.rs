@@ -16,15 +16,17 @@
 //! cases. A type mark in the field's metadata lets results show them as UUIDs again.
 
 use crate::result::ResultType;
+use crate::syntax::parameter::ParameterType;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Table, Value};
 use std::sync::Arc;
 
 /// The field metadata key that holds the column type of a string field: UUID, JSON or CHAR(n).
 pub const TYPE_MARK: &str = "picodata.type";
-const UTC: &str = "+00:00";
+pub const UTC: &str = "+00:00";
 
 pub fn arrow_type(ty: ColumnType) -> DataType {
     use ColumnType as T;
@@ -119,6 +121,39 @@ pub fn result_type(field: &Field) -> ResultType {
         DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => ResultType::Array,
         _ => ResultType::Text,
     }
+}
+
+/// The names of the fields of placeholders whose Arrow type does not say everything about them.
+const INTEGER_PARAMETER: &str = "integer";
+const TEXT_PARAMETER_PREFIX: &str = "text with fraction ";
+
+/// Returns the field of a placeholder. Its Arrow type is that of a literal with the same value.
+pub fn parameter_field(ty: ParameterType) -> Field {
+    let (name, ty) = match ty {
+        ParameterType::Integer => (INTEGER_PARAMETER.to_owned(), DataType::Int64),
+        ParameterType::Text { fraction_digits } => {
+            (format!("{TEXT_PARAMETER_PREFIX}{fraction_digits}"), DataType::Utf8)
+        }
+        ParameterType::Unknown => (String::new(), DataType::Null),
+        ParameterType::Boolean => (String::new(), DataType::Boolean),
+        ParameterType::BigInt => (String::new(), DataType::Int64),
+        ParameterType::Double => (String::new(), DataType::Float64),
+        ParameterType::Decimal { precision, scale } => (String::new(), DataType::Decimal128(precision, scale as i8)),
+        ParameterType::Bytes => (String::new(), DataType::BinaryView),
+        ParameterType::StatementTime => (String::new(), arrow_type(ColumnType::TimestampTz)),
+    };
+    Field::new(name, ty, true)
+}
+
+/// Whether a placeholder's field is that of `ParameterType::Integer`.
+pub fn is_integer_parameter(field: &Field) -> bool {
+    field.name() == INTEGER_PARAMETER
+}
+
+/// Returns the fraction digits of a placeholder of `ParameterType::Text`; None for any other expression.
+pub fn text_parameter(expr: &Expr) -> Option<usize> {
+    let Expr::Placeholder(placeholder) = expr else { return None };
+    placeholder.field.as_ref()?.name().strip_prefix(TEXT_PARAMETER_PREFIX)?.parse().ok()
 }
 
 /// Turns -0.0 into 0.0. DataFusion distinguishes them in sorts, ranks and distinct counts, and SQL does not. So this is

@@ -8,6 +8,7 @@ use crate::engine::{Engine, Limits, QueryInput, QueryOutput, encode};
 use crate::front::exec::slots::QuerySlots;
 use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
 use crate::result::ResultColumn;
+use crate::syntax::parameter::Parameters;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::FieldRef;
 use model::msgpack::Reader;
@@ -65,6 +66,24 @@ impl QueryEngine for EngineWithLimits {
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>> {
         let outputs = self.engine.resolve(schema, query)?;
         Ok(outputs.into_iter().map(|output| (output.planned, output.name)).collect())
+    }
+
+    fn lower_query(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)> {
+        self.engine.lower_query(schema, query, parameters)
+    }
+
+    fn lower_projection(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)> {
+        self.engine.lower_projection(schema, query, parameters)
     }
 
     fn is_aggregate(&self, name: &str) -> bool {

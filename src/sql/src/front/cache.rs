@@ -1,20 +1,23 @@
 //! A cache of statements keyed by SQL text, so that each is parsed and compiled once.
 //!
 //! An entry is valid for one catalog version and is removed when it is looked up at another. The cache is limited by
-//! the number of entries and the total size of their SQL text. Eviction uses the clock algorithm: a hand sweeps over
+//! the number of entries and their total size. Eviction uses the clock algorithm: a hand sweeps over
 //! the entries and evicts the first that was not used since the last sweep, so a hit costs one lookup and setting a
 //! flag.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
+use std::hash::Hash;
 use std::sync::Arc;
 
 /// Longer statements are not cached: they are rarely sent twice.
 pub const TEXT_BYTES_MAX: usize = 16 * 1024;
 
+pub type StatementCache<T> = ClockCache<str, T>;
+
 #[derive(Debug)]
-pub struct StatementCache<T> {
-    indexes: HashMap<Arc<str>, usize>,
-    entries: Vec<Entry<T>>,
+pub struct ClockCache<K: ?Sized, T> {
+    indexes: HashMap<Arc<K>, usize>,
+    entries: Vec<Entry<K, T>>,
     hand: usize,
     bytes: usize,
     entries_max: usize,
@@ -22,17 +25,30 @@ pub struct StatementCache<T> {
 }
 
 #[derive(Debug)]
-struct Entry<T> {
-    text: Arc<str>,
+struct Entry<K: ?Sized, T> {
+    key: Arc<K>,
     version: u64,
     was_used: bool,
+    bytes: usize,
     value: Arc<T>,
 }
 
 impl<T> StatementCache<T> {
-    /// A cache of at most `entries_max` statements whose texts have at most `bytes_max` bytes together.
+    /// Adds an entry that counts with the size of its text.
+    pub fn insert(&mut self, text: &str, version: u64, value: Arc<T>) {
+        if text.len() <= TEXT_BYTES_MAX {
+            self.insert_sized(text, version, value, 0);
+        }
+    }
+}
+
+impl<K: ?Sized + Eq + Hash + ToOwned, T> ClockCache<K, T>
+where
+    Arc<K>: From<K::Owned>,
+{
+    /// A cache of at most `entries_max` statements that have at most `bytes_max` bytes together.
     pub fn new(entries_max: usize, bytes_max: usize) -> Self {
-        Self { indexes: HashMap::new(), entries: Vec::new(), hand: 0, bytes: 0, entries_max, bytes_max }
+        Self { indexes: HashMap::default(), entries: Vec::new(), hand: 0, bytes: 0, entries_max, bytes_max }
     }
 
     pub fn len(&self) -> usize {
@@ -43,9 +59,9 @@ impl<T> StatementCache<T> {
         self.entries.is_empty()
     }
 
-    /// Returns the cached value for the SQL text at this catalog version.
-    pub fn get(&mut self, text: &str, version: u64) -> Option<&Arc<T>> {
-        let index = *self.indexes.get(text)?;
+    /// Returns the cached value for a key at this catalog version.
+    pub fn get(&mut self, key: &K, version: u64) -> Option<&Arc<T>> {
+        let index = *self.indexes.get(key)?;
         if self.entries[index].version != version {
             self.remove(index);
             return None;
@@ -55,20 +71,22 @@ impl<T> StatementCache<T> {
         Some(&entry.value)
     }
 
-    pub fn insert(&mut self, text: &str, version: u64, value: Arc<T>) {
-        if text.len() > TEXT_BYTES_MAX.min(self.bytes_max) || self.entries_max == 0 {
+    /// Adds an entry that counts with the size of its key and `value_bytes`.
+    pub fn insert_sized(&mut self, key: &K, version: u64, value: Arc<T>, value_bytes: usize) {
+        let bytes = size_of_val(key) + value_bytes;
+        if bytes > self.bytes_max || self.entries_max == 0 {
             return;
         }
-        if let Some(index) = self.indexes.get(text) {
+        if let Some(index) = self.indexes.get(key) {
             self.remove(*index);
         }
-        while self.entries.len() >= self.entries_max || self.bytes + text.len() > self.bytes_max {
+        while self.entries.len() >= self.entries_max || self.bytes + bytes > self.bytes_max {
             self.evict();
         }
-        let text: Arc<str> = text.into();
-        self.bytes += text.len();
-        self.indexes.insert(text.clone(), self.entries.len());
-        self.entries.push(Entry { text, version, was_used: false, value });
+        let key: Arc<K> = key.to_owned().into();
+        self.bytes += bytes;
+        self.indexes.insert(key.clone(), self.entries.len());
+        self.entries.push(Entry { key, version, was_used: false, bytes, value });
     }
 
     fn evict(&mut self) {
@@ -82,10 +100,10 @@ impl<T> StatementCache<T> {
 
     fn remove(&mut self, index: usize) {
         let entry = self.entries.swap_remove(index);
-        self.indexes.remove(&entry.text);
-        self.bytes -= entry.text.len();
+        self.indexes.remove(&entry.key);
+        self.bytes -= entry.bytes;
         if let Some(moved) = self.entries.get(index) {
-            self.indexes.insert(moved.text.clone(), index);
+            self.indexes.insert(moved.key.clone(), index);
         }
     }
 }
@@ -129,7 +147,7 @@ mod tests {
                 }
                 prop_assert!(cache.len() <= 10 && cache.bytes <= 60);
                 prop_assert_eq!(cache.indexes.len(), cache.entries.len());
-                prop_assert_eq!(cache.bytes, cache.entries.iter().map(|e| e.text.len()).sum::<usize>());
+                prop_assert_eq!(cache.bytes, cache.entries.iter().map(|e| e.key.len()).sum::<usize>());
             }
         }
     }

@@ -1,9 +1,9 @@
 //! The SQL front end: parses statements, checks privileges and drives their execution.
 //!
-//! Its inputs are SQL text, parameters and one version of the schema. A statement on one or a few keys becomes a
-//! `PointPlan`, which the router executes on the tx thread. DDL becomes a `SchemaChange`. Everything else becomes a
-//! query without placeholders for the engine, plus the row changes computed from its result. Only `bridge` imports the
-//! engine.
+//! Its inputs are SQL text, parameters and one version of the schema. A short statement becomes a `Prepared` one, which
+//! the light executor runs on the tx thread, or a `PointPlan` if it is just operations on keys. DDL becomes a
+//! `SchemaChange`. Everything else becomes a query without placeholders for the engine, plus the row changes computed
+//! from its result. Only `bridge` imports the engine.
 
 mod body;
 pub mod bridge;
@@ -16,6 +16,7 @@ pub mod names;
 pub mod params;
 pub mod parse;
 pub mod point;
+pub mod prepared;
 mod program;
 pub mod queries;
 mod rights;

@@ -5,6 +5,7 @@
 use crate::cluster::{Cluster, Schema};
 use crate::result::ResultColumn;
 use crate::stop::StopFlag;
+use crate::syntax::parameter::Parameters;
 use async_trait::async_trait;
 use model::{ColumnType, Result, Value};
 use sqlparser::ast::Query;
@@ -55,6 +56,24 @@ pub trait QueryEngine: Send + Sync {
     ///
     /// Errors: name resolution errors.
     fn resolve(&self, schema: &dyn Schema, query: &mut Query) -> Result<Vec<(String, String)>>;
+
+    /// Plans a query for the light executor, whatever the values of its placeholders. Also returns its columns.
+    ///
+    /// Errors: name and type errors; `Unsupported` for what the light executor lacks.
+    fn lower_query(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::planner::Query, Vec<ResultColumn>)>;
+
+    /// Like `lower_query`, for the select list and the WHERE clause alone. The columns in FROM stand for an input row.
+    fn lower_projection(
+        &self,
+        schema: &Arc<dyn Schema>,
+        query: &Query,
+        parameters: &Parameters,
+    ) -> Result<(light::Projection, Vec<ResultColumn>)>;
 
     /// Whether a function computes a value over many rows.
     fn is_aggregate(&self, name: &str) -> bool;

@@ -4,6 +4,7 @@ use super::{GROUPS, is_callable_by_users, names, names_of};
 use crate::engine::{function_names, runtime};
 use crate::testing::Session;
 use model::Code;
+use model::ExecutorChoice;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -109,7 +110,7 @@ fn every_function_is_listed_or_internal() {
 #[test]
 fn every_listed_function_exists() {
     let run = async {
-        let (session, mut missing) = (Session::new(1, false), Vec::new());
+        let (session, mut missing) = (Session::new(1, ExecutorChoice::DataFusion), Vec::new());
         for name in names() {
             let mut is_missing = true;
             for call in

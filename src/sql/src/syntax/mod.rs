@@ -6,6 +6,7 @@ pub mod dialect;
 pub mod literal;
 pub mod nextval;
 mod operators;
+pub mod parameter;
 pub mod parts;
 pub mod position;
 pub mod types;

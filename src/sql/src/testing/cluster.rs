@@ -1,6 +1,7 @@
 //! An in-memory cluster with one node per replicaset, all in this process.
 
 use super::catalog::Catalog;
+use super::light::MemoryHost;
 use super::schema::MemorySchema;
 use super::store::Store;
 use crate::cluster::{
@@ -20,18 +21,18 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 /// The number of buckets. It is small, so that small tables fill all buckets and pruning is visible.
-const BUCKET_COUNT: u32 = 60;
+pub(super) const BUCKET_COUNT: u32 = 60;
 
 /// Runs a fragment at a node: `Engine::run_fragment`.
 pub type FragmentRunner =
     Arc<dyn Fn(Arc<dyn DataReader>, Vec<u8>) -> BoxFuture<'static, Result<Box<dyn FragmentFrames>>> + Send + Sync>;
 
 /// The state that the nodes share.
-struct Shared {
+pub(super) struct Shared {
     replicasets: Vec<ReplicasetName>,
-    placement: Vec<OwnedRange>,
-    catalog: Mutex<Catalog>,
-    stores: Vec<Mutex<Store>>,
+    pub placement: Vec<OwnedRange>,
+    pub catalog: Mutex<Catalog>,
+    pub stores: Vec<Mutex<Store>>,
     runner: OnceLock<FragmentRunner>,
     counts: Counts,
 }
@@ -84,6 +85,11 @@ impl MemoryCluster {
         Arc::new(MemoryNode { shared: self.shared.clone(), at })
     }
 
+    /// The same node, as the light executor uses it.
+    pub(super) fn host(&self, at: usize) -> MemoryHost<'_> {
+        MemoryHost { shared: &self.shared, at }
+    }
+
     /// Creates a table and fills it. Values are coerced to the column types.
     pub fn create(&self, table: Table, rows: Vec<Vec<Value>>) {
         let name = table.name.clone();
@@ -119,7 +125,7 @@ pub struct MemoryNode {
 }
 
 impl Shared {
-    fn owner(&self, bucket: BucketId) -> usize {
+    pub fn owner(&self, bucket: BucketId) -> usize {
         let range = self.placement.iter().find(|r| r.buckets.contains(bucket)).expect("ranges without gaps");
         self.replicasets.iter().position(|name| *name == range.replicaset).expect("an owner that exists")
     }
@@ -169,7 +175,7 @@ impl Shared {
     }
 
     /// Applies changes atomically on each replicaset.
-    fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64> {
+    pub fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64> {
         if lock(&self.catalog).state.schema.table_by_id(table.id).is_none_or(|now| now.version != table.version) {
             return Err(Error::new(Code::SchemaChanged, "the table was changed while the statement ran"));
         }
@@ -244,7 +250,7 @@ fn take(
     expected: &[(usize, Value)],
 ) -> Result<Option<Vec<Value>>> {
     let Some(row) = store.get(table, bucket, key) else { return Ok(None) };
-    if expected.iter().any(|(at, value)| row[*at] != *value) {
+    if expected.iter().any(|(at, value)| super::store::compare(&row[*at], value).is_ne()) {
         return Err(Error::new(Code::Conflict, "a row changed while the statement ran"));
     }
     Ok(store.remove(table, bucket, key))
@@ -346,11 +352,15 @@ impl DataWriter for MemoryNode {
     }
 
     fn random(&self) -> Result<[u8; 16]> {
-        static LAST: AtomicUsize = AtomicUsize::new(0);
-        // Tests only need a different value each time.
-        let number = LAST.fetch_add(1, Ordering::Relaxed) as u128;
-        Ok(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes())
+        Ok(distinct_bytes())
     }
+}
+
+/// Stands in for random bytes: tests only need a different value each time.
+pub(super) fn distinct_bytes() -> [u8; 16] {
+    static LAST: AtomicUsize = AtomicUsize::new(0);
+    let number = LAST.fetch_add(1, Ordering::Relaxed) as u128;
+    number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes()
 }
 
 #[async_trait]
@@ -406,6 +416,6 @@ impl Drop for MemoryScan {
 }
 
 /// A test that panicked while it held the lock has failed already.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

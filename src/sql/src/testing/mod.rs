@@ -6,6 +6,7 @@
 mod catalog;
 mod cluster;
 mod doubles;
+mod light;
 pub mod point;
 mod schema;
 mod session;

@@ -1,17 +1,21 @@
 //! A client of an in-memory cluster. It runs statements as the module would, on each node in turn.
 
+use super::cluster::lock;
 use super::{FragmentRunner, MemoryCluster, point};
 use crate::cluster::{Cluster, FragmentFrames};
 use crate::engine::Engine;
 use crate::front::bridge::{EngineWithLimits, QueryLimits};
+use crate::front::prepared::{Lookup, NormalizedText, PlanCache, is_dml_or_query, refusal, too_large};
 use crate::front::{Executor, Limits, StatementContext};
 use crate::result::StatementResult;
 use crate::stop::StopFlag;
-use model::{Result, Value};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use light::{Abort, Outcome};
+use model::{ExecutorChoice, Result, Value};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const MEMORY_BYTES_MAX: usize = 512 << 20;
+const PLAN_CACHE_BYTES: usize = 8 << 20;
 const QUERIES_MAX: usize = 16;
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -19,12 +23,13 @@ pub struct Session {
     pub cluster: MemoryCluster,
     nodes: Vec<Arc<dyn Cluster>>,
     executor: Executor,
-    point_path: bool,
+    choice: ExecutorChoice,
+    plans: Mutex<PlanCache>,
 }
 
 impl Session {
-    /// A new cluster without tables. Without `point_path` the engine runs everything.
-    pub fn new(replicasets: usize, point_path: bool) -> Session {
+    /// A new cluster without tables.
+    pub fn new(replicasets: usize, choice: ExecutorChoice) -> Session {
         let engine = Arc::new(Engine::new(MEMORY_BYTES_MAX));
         let runner: FragmentRunner = {
             let engine = engine.clone();
@@ -41,21 +46,68 @@ impl Session {
         let bounds = QueryLimits::new(usize::MAX, MEMORY_BYTES_MAX, QUERIES_MAX);
         let queries = EngineWithLimits { engine, limits: Arc::new(bounds) };
         let nodes = (0..replicasets).map(|at| cluster.node(at)).collect();
-        Session { nodes, cluster, executor: Executor::new(Arc::new(queries), Limits::default()), point_path }
+        let executor = Executor::new(Arc::new(queries), Limits::default());
+        Session { nodes, cluster, executor, choice, plans: Mutex::new(PlanCache::new(PLAN_CACHE_BYTES)) }
     }
 
     /// Runs a statement on the node selected by `number`. Call it on a worker thread: planning needs a deep stack.
     ///
     /// Errors: the statement's.
     pub async fn run(&self, number: usize, text: &str) -> Result<StatementResult> {
-        let deadline = Instant::now() + STATEMENT_TIMEOUT;
-        let params: [Value; 0] = [];
-        if self.point_path
-            && let Some(answer) = point::run(&self.cluster, text, &params, deadline).await?
+        self.run_with(number, text, &[], self.choice).await
+    }
+
+    /// Like `run`, with parameters and another choice of executor.
+    pub async fn run_with(
+        &self,
+        number: usize,
+        text: &str,
+        params: &[Value],
+        choice: ExecutorChoice,
+    ) -> Result<StatementResult> {
+        let (at, deadline) = (number % self.nodes.len(), Instant::now() + STATEMENT_TIMEOUT);
+        let context = StatementContext { executor: choice, ..StatementContext::with_deadline(deadline) };
+        let is_dml = is_dml_or_query(text).filter(|_| choice != ExecutorChoice::DataFusion);
+        if (is_dml, choice) == (Some(true), ExecutorChoice::Auto)
+            && let Some(answer) = point::run(&self.cluster, text, params, deadline).await?
         {
             return Ok(answer);
         }
-        let context = StatementContext::with_deadline(deadline);
-        self.executor.execute(&self.nodes[number % self.nodes.len()], text, &params, &context).await
+        if is_dml.is_some() {
+            match self.run_prepared(at, text, params, &context) {
+                Ok(answer) => return Ok(answer),
+                Err(Abort::Failed(failure)) => return Err(failure.error().clone()),
+                Err(Abort::Evaluation(reason)) if choice == ExecutorChoice::Light => return Err(refusal(*reason)),
+                Err(_) if choice == ExecutorChoice::Light => return Err(refusal(too_large())),
+                Err(_) => {}
+            }
+        }
+        self.executor.execute(&self.nodes[at], text, params, &context).await
+    }
+
+    fn run_prepared(
+        &self,
+        at: usize,
+        text: &str,
+        params: &[Value],
+        context: &StatementContext,
+    ) -> Outcome<StatementResult> {
+        let normalized = NormalizedText::new(text).map_err(Abort::evaluation)?;
+        let now_us = UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_micros() as i64);
+        let (arguments, version) =
+            (normalized.arguments(params.to_vec(), now_us), self.nodes[at].schema().definitions_version());
+        let mut plans = lock(&self.plans);
+        let prepared = match plans.get(&normalized, &arguments, version, false) {
+            Lookup::Hit(prepared) => Ok(prepared),
+            Lookup::Refused(reason) => Err(reason),
+            Lookup::Miss | Lookup::Skipped => {
+                self.executor.prepare(&self.nodes[at], text, &arguments, context).and_then(|compiled| {
+                    let statement = compiled.statement.clone();
+                    plans.insert(&normalized, &arguments, compiled);
+                    statement
+                })
+            }
+        };
+        prepared.map_err(Abort::evaluation)?.execute(&arguments, &self.cluster.host(at))
     }
 }

@@ -4,7 +4,7 @@ use crate::cluster::{Bound, ScanRequest, TupleBatch};
 use ::catalog::{ExistingRowsAction, PendingTableWork};
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::program::EvalContext;
-use model::{BucketId, Code, Error, Result, Table, TableId, Value};
+use model::{BucketId, Code, ColumnType, Error, Result, Table, TableId, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ fn order(a: &Value, b: &Value) -> Option<Ordering> {
         (_, Null) => Ordering::Greater,
         (Boolean(a), Boolean(b)) => a.cmp(b),
         (Integer(a), Integer(b)) => a.cmp(b),
-        (Double(a), Double(b)) => a.total_cmp(b),
+        (Double(_), Double(_)) => light::value::compare(a, b),
         (Decimal(a), Decimal(b)) => a.cmp(b),
         (Integer(a), Decimal(b)) => model::Decimal::from(*a).cmp(b),
         (Decimal(a), Integer(b)) => a.cmp(&model::Decimal::from(*b)),
@@ -40,7 +40,7 @@ fn order(a: &Value, b: &Value) -> Option<Ordering> {
     })
 }
 
-fn compare_keys(a: &[Value], b: &[Value]) -> Ordering {
+pub(super) fn compare_keys(a: &[Value], b: &[Value]) -> Ordering {
     a.iter().zip(b).map(|(a, b)| compare(a, b)).find(|o| o.is_ne()).unwrap_or(Ordering::Equal)
 }
 
@@ -146,6 +146,18 @@ impl Store {
         rows.binary_search_by(|s| s.bucket.cmp(&bucket).then_with(|| compare_keys(&key_of(table, &s.row), key)))
     }
 
+    /// The key and the tuple of each row, in the order of an index.
+    pub(super) fn index_entries(&self, table: &Table, index: u32) -> Vec<(Vec<Value>, &[u8])> {
+        let key = |stored: &Stored| {
+            let bucket = (index == 0 && !table.is_global()).then_some(Value::Integer(stored.bucket.into()));
+            bucket.into_iter().chain(index_columns(table, index).iter().map(|at| stored.row[*at].clone())).collect()
+        };
+        let rows = self.tables.get(&table.id).into_iter().flatten();
+        let mut entries: Vec<(Vec<Value>, &[u8])> = rows.map(|stored| (key(stored), &stored.tuple[..])).collect();
+        entries.sort_by(|(a, _), (b, _)| compare_keys(a, b));
+        entries
+    }
+
     /// The batches that a scan reads. Bounds apply to a prefix of the index's columns, regardless of buckets.
     pub fn scan(&self, request: &ScanRequest) -> Vec<TupleBatch> {
         let table = &request.table;
@@ -184,6 +196,12 @@ fn within(key: &[Value], lower: Option<&Bound>, upper: Option<&Bound>) -> bool {
         orders.find(|order| *order != Some(Ordering::Equal)).map_or(bound.inclusive, |order| order == Some(wanted))
     };
     lower.is_none_or(|bound| holds(bound, Ordering::Greater)) && upper.is_none_or(|bound| holds(bound, Ordering::Less))
+}
+
+/// The types of the parts of an index's key.
+pub(super) fn key_types(table: &Table, index: u32) -> Vec<ColumnType> {
+    let bucket = (index == 0 && !table.is_global()).then_some(ColumnType::Unsigned);
+    bucket.into_iter().chain(index_columns(table, index).iter().map(|at| table.columns[*at].ty)).collect()
 }
 
 fn index_columns(table: &Table, index: u32) -> &[usize] {

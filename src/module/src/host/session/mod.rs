@@ -10,6 +10,7 @@ pub use fiber_session::{acting_as, id, is_cluster_user, is_connected, socket, us
 
 use crate::host::audit::{self, Client};
 use crate::host::context;
+use model::ExecutorChoice;
 use model::RoleId;
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub struct Session {
     origin: OnceCell<SessionOrigin>,
 }
 
-/// The limits of a session's statements. The cluster's own limits apply as well.
+/// The limits and the executor of a session's statements. The cluster's own limits apply as well.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// None for the cluster's `sql_timeout_s`.
@@ -33,11 +34,12 @@ pub struct Settings {
     pub rows_max: usize,
     /// The memory limit of each query on each instance.
     pub memory_bytes_max: usize,
+    pub executor: ExecutorChoice,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { timeout: None, rows_max: usize::MAX, memory_bytes_max: usize::MAX }
+        Self { timeout: None, rows_max: usize::MAX, memory_bytes_max: usize::MAX, executor: ExecutorChoice::Auto }
     }
 }
 

@@ -11,7 +11,7 @@
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::{floats, out_of_range, wrong_types};
-use crate::engine::types::normalize_zero;
+use crate::engine::types::{is_integer_parameter, normalize_zero};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, PrimitiveArray};
 use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
 use datafusion::arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float32Type, Float64Type, i256};
@@ -20,6 +20,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::functions_nested::expr_fn::array_element;
 use datafusion::logical_expr::GetFieldAccess;
+use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
 use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_expression;
 use datafusion::logical_expr::{
@@ -423,13 +424,17 @@ fn is_comparison(op: &BinaryOperator) -> bool {
     matches!(op, B::Eq | B::NotEq | B::Lt | B::LtEq | B::Gt | B::GtEq)
 }
 
-/// Narrows a literal to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.
+/// Narrows a literal or a parameter to INTEGER if it fits, so that arithmetic with an INTEGER gives an INTEGER.
 fn narrow_literal(expr: Expr) -> Expr {
     match expr {
         Expr::Literal(ScalarValue::Int64(Some(value)), metadata) => match i32::try_from(value) {
             Ok(value) => Expr::Literal(ScalarValue::Int32(Some(value)), metadata),
             Err(_) => Expr::Literal(ScalarValue::Int64(Some(value)), metadata),
         },
+        Expr::Placeholder(Placeholder { id, field: Some(field) }) if is_integer_parameter(&field) => {
+            let field = Some(Arc::new(field.as_ref().clone().with_data_type(DataType::Int32)));
+            Expr::Placeholder(Placeholder { id, field })
+        }
         other => other,
     }
 }

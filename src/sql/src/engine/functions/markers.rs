@@ -1,5 +1,6 @@
 //! Functions that only mark the arguments of user-defined functions in a plan. `resolve::calls` inserts them, and the
-//! rules in `plan::semantics` replace them before the plan runs.
+//! rules in `plan::semantics` replace them before the plan runs. One more marks a parameter that must be padded, which
+//! the light executor does.
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::as_decimal;
@@ -17,6 +18,7 @@ use std::sync::{Arc, LazyLock};
 
 pub const WITH_ARGUMENTS_FUNCTION: &str = "with_arguments";
 pub const ARGUMENT_FUNCTION: &str = "argument";
+pub const PAD_FUNCTION: &str = "pad_parameter";
 
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
     let any = |types: &[DataType]| Ok(types.to_vec());
@@ -33,6 +35,12 @@ static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     FUNCTIONS.clone()
+}
+
+/// Builds an expression that pads a string parameter for comparison with a CHAR(n).
+pub fn padded_parameter(parameter: Expr, length: u32) -> Expr {
+    let pad = Function::new(PAD_FUNCTION, |types| Ok(types.to_vec()), super::text, not_constant);
+    pad.udf().call(vec![parameter, datafusion::logical_expr::lit(i64::from(length))])
 }
 
 /// The implementation of the marker functions. They never remain in an executed plan, so this is reached only when the

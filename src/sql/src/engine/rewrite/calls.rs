@@ -4,7 +4,7 @@
 //! |----------------------------------------------|-----------------------------------------------------|
 //! | `every(a)`, `variance(a)`                    | `bool_and(a)`, `var_samp(a)`                        |
 //! | `string_agg(a, ',') OVER (w)`                | `string_agg_over`, which tracks its memory           |
-//! | CURRENT_TIMESTAMP and similar                 | the time at which the statement is planned          |
+//! | CURRENT_TIMESTAMP and similar                 | the time at which the statement began               |
 //! | `to_date(a, 'DD.MM.YYYY')`                   | `date_by_template`; DataFusion's has strftime's `%` |
 //! | `generate_series(1, 3)`, `regexp_matches(a, p)` in SELECT | `unnest` of an array                   |
 //! | `mode() WITHIN GROUP (ORDER BY a)`, `percentile_disc` | a function of `array_agg(a ORDER BY a)`    |
@@ -66,19 +66,13 @@ impl QueryRewriter {
             None => crate::functions::resolve_list_alias(&name).unwrap_or(name),
         };
         let plain = arguments(function);
-        if let Some(moment) = current_time_literal(&name, rounded(self.now_us, &plain)) {
-            return Ok(Some(moment));
+        if let Some(ty) = current_time_type(&name) {
+            return self.current_time(ty, &plain).map(Some);
         }
         let other = match (name.as_str(), &plain[..]) {
             ("current_schema", _) => Some(text(PUBLIC_SCHEMA)),
             ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
-            ("age", [from]) => Some(call(
-                "age",
-                vec![
-                    current_time_literal("current_date", self.now_us).unwrap_or_else(crate::engine::rewrite::null),
-                    from.clone(),
-                ],
-            )),
+            ("age", [from]) => Some(call("age", vec![self.current_time(ColumnType::Date, &[])?, from.clone()])),
             ("to_date", [value, template]) if !is_strftime(template) => {
                 Some(call(templates::TO_DATE, vec![value.clone(), template.clone()]))
             }
@@ -120,22 +114,36 @@ impl QueryRewriter {
         }
         Ok(other)
     }
+
+    /// Returns the statement's time as a literal or a placeholder, so that it is the same throughout the statement.
+    fn current_time(&self, ty: ColumnType, args: &[Expr]) -> Result<Expr> {
+        let now_us = rounded(self.now_us, args);
+        let literal = literal::expression(&match ty {
+            ColumnType::Time => model::Value::Time(now_us.rem_euclid(model::temporal::MICROS_PER_DAY)),
+            _ => model::Value::Timestamp(now_us).coerce(ty).unwrap_or(model::Value::Null),
+        });
+        match (&self.time_placeholder, literal) {
+            (None, literal) => Ok(literal),
+            // The literal is a CAST of a string to the type.
+            (Some(placeholder), Expr::Cast { kind, data_type, array, format, .. }) if args.is_empty() => {
+                let expr = Box::new(Expr::value(sqlparser::ast::Value::Placeholder(placeholder.clone())));
+                let name = text(&data_type.to_string());
+                Ok(call("as_written", vec![Expr::Cast { kind, expr, data_type, array, format }, name]))
+            }
+            _ => Err(Error::new(Code::Unsupported, "it rounds the current time")),
+        }
+    }
 }
 
-/// Returns the value of a current-time function as a literal, so that it is the same throughout the statement.
-fn current_time_literal(name: &str, now_us: i64) -> Option<Expr> {
-    let ty = match name {
-        "localtime" | "current_time" => {
-            let time = model::Value::Time(now_us.rem_euclid(model::temporal::MICROS_PER_DAY));
-            return Some(literal::expression(&time));
-        }
+/// Returns the type of a current-time function; None for any other function.
+fn current_time_type(name: &str) -> Option<ColumnType> {
+    Some(match name {
+        "localtime" | "current_time" => ColumnType::Time,
         "localtimestamp" => ColumnType::Timestamp,
         "current_date" | "today" => ColumnType::Date,
         "current_timestamp" | "now" | "transaction_timestamp" | "statement_timestamp" => ColumnType::TimestampTz,
         _ => return None,
-    };
-    let value = model::Value::Timestamp(now_us).coerce(ty).unwrap_or(model::Value::Null);
-    Some(literal::expression(&value))
+    })
 }
 
 /// Rounds the statement's time for `CURRENT_TIMESTAMP(digits)` or `now(digits)`. Other arguments have no effect:

@@ -42,15 +42,21 @@ use sqlparser::ast::{
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Rewrites a query in place.
+/// Rewrites a query in place. `time_placeholder` stands for the statement's time in a plan that will be cached.
 ///
 /// Errors: `Unsupported` for SQL that cannot be rewritten, `InvalidStatement` for rows of different lengths.
-pub fn rewrite_query(query: &mut Query) -> Result<()> {
+pub fn rewrite_query(query: &mut Query, time_placeholder: Option<String>) -> Result<()> {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_us = i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX);
     walk::change(
         query,
-        &mut QueryRewriter { name_count: 0, now_us, copies: ExprCopyBudget::new(), first_casts: HashMap::new() },
+        &mut QueryRewriter {
+            name_count: 0,
+            now_us,
+            time_placeholder,
+            copies: ExprCopyBudget::new(),
+            first_casts: HashMap::new(),
+        },
     )?;
     arrays::rewrite_as_calls(query)
 }
@@ -60,6 +66,7 @@ struct QueryRewriter {
     name_count: usize,
     /// The statement's time, in microseconds since 1970-01-01 UTC.
     now_us: i64,
+    time_placeholder: Option<String>,
     copies: ExprCopyBudget,
     /// The type of the first cast of each literal. Casts of the same literal to other types are wrapped in
     /// `as_written`.
@@ -151,6 +158,12 @@ impl QueryRewriter {
             }
             Expr::Substring { substring_from: Some(from), substring_for: Some(_), .. } if is_text_literal(from) => {
                 return Err(Error::new(Code::Unsupported, "SUBSTRING(text FROM pattern FOR escape) is not supported"));
+            }
+            Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } if is_long_plain_list(right) => {
+                array_items(right).map(|list| Expr::InList { expr: left.clone(), list: list.to_vec(), negated: false })
+            }
+            Expr::AllOp { left, compare_op: BinaryOperator::NotEq, right } if is_long_plain_list(right) => {
+                array_items(right).map(|list| Expr::InList { expr: left.clone(), list: list.to_vec(), negated: true })
             }
             Expr::AnyOp { left, compare_op, right, .. } => match array_items(right) {
                 Some(list) => {
@@ -322,9 +335,14 @@ fn negated_if(negated: bool, expr: Expr) -> Expr {
 
 /// Chains the conditions with `op`; returns `empty` if there are none.
 fn chain_conditions(conditions: impl Iterator<Item = Expr>, op: BinaryOperator, empty: bool) -> Expr {
-    let chain = conditions.map(|condition| Expr::Nested(Box::new(condition)));
-    let joined = chain.reduce(|left, right| binary(left, op.clone(), right));
-    Expr::Nested(Box::new(joined.unwrap_or_else(|| boolean(empty))))
+    let mut level: Vec<Expr> = conditions.map(|condition| Expr::Nested(Box::new(condition))).collect();
+    // The tree is balanced, because the time to plan a chain is quadratic in its depth.
+    while level.len() > 1 {
+        let mut rest = level.into_iter();
+        let pair = || rest.next().map(|left| rest.next().into_iter().fold(left, |a, b| binary(a, op.clone(), b)));
+        level = std::iter::from_fn(pair).collect();
+    }
+    Expr::Nested(Box::new(level.pop().unwrap_or_else(|| boolean(empty))))
 }
 
 pub fn call(name: &str, args: Vec<Expr>) -> Expr {
@@ -431,6 +449,17 @@ fn array_items(expr: &Expr) -> Option<&[Expr]> {
         Expr::Array(array) => Some(&array.elem),
         _ => None,
     }
+}
+
+/// Whether an expression is an array of many integers or strings, which is planned much faster as an IN list. With
+/// other numbers, IN would compare a REAL differently.
+fn is_long_plain_list(expr: &Expr) -> bool {
+    const ITEMS_MIN: usize = 16;
+    let is_plain = |item: &Expr| {
+        use model::Value::{Integer, Null, Text};
+        matches!(crate::syntax::literal::constant(item), Some(Ok(Integer(_) | Text(_) | Null)))
+    };
+    array_items(expr).is_some_and(|items| items.len() >= ITEMS_MIN && items.iter().all(is_plain))
 }
 
 fn zero() -> Expr {

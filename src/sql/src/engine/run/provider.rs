@@ -39,9 +39,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 /// DataFusion's `TableProvider` for a table of the cluster.
 #[derive(Debug)]
 pub struct ClusterTable {
-    table: Arc<Table>,
+    pub table: Arc<Table>,
     /// Positions of the table's columns that the statement may name.
-    columns: Vec<usize>,
+    pub columns: Vec<usize>,
     /// The Arrow schema of the columns in `columns`.
     arrow: SchemaRef,
     schema: Arc<dyn Schema>,

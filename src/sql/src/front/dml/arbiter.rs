@@ -25,7 +25,7 @@ const NEW: &str = "new";
 
 /// A unique key of a table. Keys that contain NULL never conflict.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Arbiter {
+pub(in crate::front) struct Arbiter {
     pub columns: Vec<usize>,
     pub is_primary: bool,
 }

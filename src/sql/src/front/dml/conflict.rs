@@ -7,7 +7,7 @@ use crate::cluster::RowChange;
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
-use crate::front::dml::select::{columns_read, computed_defaults, reject_primary_key_assignment};
+use crate::front::dml::select::{columns_read, computed_defaults, query_of, reject_primary_key_assignment};
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -15,7 +15,7 @@ use crate::front::statement::Assignment;
 use crate::syntax::Name;
 use crate::syntax::parts::quoted;
 use model::{Error, Result, Table, Value};
-use sqlparser::ast::{BinaryOperator, Expr};
+use sqlparser::ast::{BinaryOperator, Expr, Query};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const CHUNK_ROWS: usize = 1_000;
 const EXCLUDED: &str = "excluded";
 
 /// A change, and the row as it is afterwards.
-type ChangedRow = (RowChange, Vec<Value>);
+pub(in crate::front) type ChangedRow = (RowChange, Vec<Value>);
 
 /// An existing row and the conflicting row proposed for insertion.
 struct Pair {
@@ -33,60 +33,35 @@ struct Pair {
     excluded: Vec<Value>,
 }
 
-impl DmlExecution<'_> {
-    /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
-    pub(super) async fn insert_non_conflicting_rows(
-        &self,
-        table: &Arc<Table>,
-        arbiters: &[Arbiter],
-        rows: Vec<Vec<Value>>,
-    ) -> Result<Vec<ChangedRow>> {
-        let mut exists_already = vec![false; rows.len()];
-        for arbiter in arbiters {
-            let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
-            exists_already.iter_mut().zip(found).for_each(|(exists, found)| *exists |= found.is_some());
-        }
-        let mut seen = HashSet::new();
-        let mut is_first = |row: &[Value]| {
-            let keys = arbiters.iter().enumerate().filter_map(|(at, arbiter)| Some((at, arbiter.encode_key(row)?)));
-            let keys: Vec<(usize, Vec<u8>)> = keys.collect();
-            let is_first = keys.iter().all(|key| !seen.contains(key));
-            if is_first {
-                seen.extend(keys);
-            }
-            is_first
-        };
-        let absent = rows.into_iter().zip(exists_already).filter(|(row, exists)| !exists && is_first(row));
-        Ok(absent.map(|(row, _)| (insertion(arbiters, row.clone()), row)).collect())
-    }
+/// The resolved clauses of DO UPDATE.
+pub(in crate::front) struct ConflictUpdate {
+    /// The assigned columns, and the expressions for them.
+    pub set: Vec<usize>,
+    values: Vec<Expr>,
+    /// The positions in `set` of columns that are assigned a computed default.
+    pub defaults: Vec<usize>,
+    /// The columns that must be unchanged when the update is written.
+    pub read: Vec<usize>,
+    selection: Option<Expr>,
+}
 
-    /// Executes `INSERT ... ON CONFLICT DO UPDATE`.
-    pub(super) async fn update_or_insert(
-        &self,
-        table: &Arc<Table>,
+impl ConflictUpdate {
+    /// Errors: name errors, and assignments to columns that cannot be changed.
+    pub fn new(
+        table: &Table,
         names: &NameResolver<'_>,
-        qualifier: &str,
         arbiter: &Arbiter,
         (assignments, selection): (&[Assignment], Option<&Expr>),
-        rows: Vec<Vec<Value>>,
-    ) -> Result<Vec<ChangedRow>> {
+        params: &[Value],
+    ) -> Result<Self> {
         let targets: Vec<Name> = assignments.iter().map(|(name, _)| name.clone()).collect();
         let set = names.columns(table, &targets)?;
-        reject_primary_key_assignment(table, &set, &targets, self.text)?;
+        reject_primary_key_assignment(table, &set, &targets, names.text)?;
         let written = assignments.iter().zip(&set);
         check_assigned(table, written.filter(|((_, value), _)| value.is_some()).map(|(_, column)| *column))?;
-        arbiter.check_no_duplicate_keys(&rows)?;
-        let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
-        let (mut changed, mut pairs) = (Vec::new(), Vec::new());
-        for (row, found) in rows.into_iter().zip(found) {
-            match found {
-                None => changed.push((insertion(std::slice::from_ref(arbiter), row.clone()), row)),
-                Some(old) => pairs.push(Pair { old, excluded: row }),
-            }
-        }
         let bound = |expr: &Expr| {
             let mut expr = expr.clone();
-            substitute(&mut expr, self.params);
+            substitute(&mut expr, params);
             expr
         };
         let selection = selection.map(bound);
@@ -103,15 +78,61 @@ impl DmlExecution<'_> {
             read.sort_unstable();
             read.dedup();
         }
+        Ok(Self { defaults: computed_defaults(table, assignments, &set), set, values, read, selection })
+    }
+
+    /// Builds a query for the new values. Its FROM clause has the columns of the existing and of the proposed row.
+    pub fn projection_query(&self, table: &Table, qualifier: &str) -> Result<Box<Query>> {
+        let relations = [qualifier, EXCLUDED].map(|name| literal_rows::relation(table, name, std::iter::empty()));
+        query_of(self.values.clone(), relations.into_iter().collect::<Result<_>>()?, self.selection.clone())
+    }
+}
+
+impl DmlExecution<'_> {
+    /// DO NOTHING: returns inserts for the rows that conflict on none of the keys.
+    pub(super) async fn insert_non_conflicting_rows(
+        &self,
+        table: &Arc<Table>,
+        arbiters: &[Arbiter],
+        rows: Vec<Vec<Value>>,
+    ) -> Result<Vec<ChangedRow>> {
+        let mut exists_already = vec![false; rows.len()];
+        for arbiter in arbiters {
+            let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
+            exists_already.iter_mut().zip(found).for_each(|(exists, found)| *exists |= found.is_some());
+        }
+        Ok(absent_rows(arbiters, rows, exists_already))
+    }
+
+    /// Executes `INSERT ... ON CONFLICT DO UPDATE`.
+    pub(super) async fn update_or_insert(
+        &self,
+        table: &Arc<Table>,
+        names: &NameResolver<'_>,
+        qualifier: &str,
+        arbiter: &Arbiter,
+        clauses: (&[Assignment], Option<&Expr>),
+        rows: Vec<Vec<Value>>,
+    ) -> Result<Vec<ChangedRow>> {
+        let update = ConflictUpdate::new(table, names, arbiter, clauses, self.params)?;
+        arbiter.check_no_duplicate_keys(&rows)?;
+        let found = self.find_conflicting_rows(table, arbiter, &rows).await?;
+        let (mut changed, mut pairs) = (Vec::new(), Vec::new());
+        for (row, found) in rows.into_iter().zip(found) {
+            match found {
+                None => changed.push((insertion(std::slice::from_ref(arbiter), row.clone()), row)),
+                Some(old) => pairs.push(Pair { old, excluded: row }),
+            }
+        }
         for chunk in pairs.chunks(CHUNK_ROWS) {
-            let mut new = self.new_values(table, qualifier, &values, selection.as_ref(), chunk).await?;
-            for place in computed_defaults(table, assignments, &set) {
-                let defaults = self.defaults(table, set[place], new.len()).await?;
+            let mut new = self.new_values(table, qualifier, &update.values, update.selection.as_ref(), chunk).await?;
+            for &place in &update.defaults {
+                let defaults = self.defaults(table, update.set[place], new.len()).await?;
                 new.iter_mut().zip(defaults).for_each(|((_, row), value)| row[place] = value);
             }
             for (at, new) in new {
                 let pair = chunk.get(at).ok_or_else(|| Error::internal("the query returned an unknown row number"))?;
-                changed.push(updated(table, &pair.old, &set, &read, new)?);
+                changed.push(updated(table, &pair.old, &update.set, &update.read, new)?);
             }
         }
         Ok(changed)
@@ -137,7 +158,7 @@ impl DmlExecution<'_> {
         }
         let items: Vec<Expr> = std::iter::once(number(qualifier)).chain(values.iter().cloned()).collect();
         let width = items.len();
-        let query = crate::front::dml::select::query_of(items, vec![old, excluded], Some(condition))?;
+        let query = query_of(items, vec![old, excluded], Some(condition))?;
         let split = |mut row: Vec<Value>| match row.remove(0) {
             Value::Integer(number) => Ok((number as usize, row)),
             other => Err(Error::internal(format!("the row number {other} is not an integer"))),
@@ -146,16 +167,43 @@ impl DmlExecution<'_> {
     }
 }
 
+/// Returns inserts for the rows whose keys neither exist already nor occur in an earlier row.
+pub(in crate::front) fn absent_rows(
+    arbiters: &[Arbiter],
+    rows: Vec<Vec<Value>>,
+    exists_already: Vec<bool>,
+) -> Vec<ChangedRow> {
+    let mut seen = HashSet::new();
+    let mut is_first = |row: &[Value]| {
+        let keys = arbiters.iter().enumerate().filter_map(|(at, arbiter)| Some((at, arbiter.encode_key(row)?)));
+        let keys: Vec<(usize, Vec<u8>)> = keys.collect();
+        let is_first = keys.iter().all(|key| !seen.contains(key));
+        if is_first {
+            seen.extend(keys);
+        }
+        is_first
+    };
+    let absent = rows.into_iter().zip(exists_already).filter(|(row, exists)| !exists && is_first(row));
+    absent.map(|(row, _)| (insertion(arbiters, row.clone()), row)).collect()
+}
+
 /// Builds the insert for a row that was not found. If the primary key was looked up, the row must still be absent.
 /// Otherwise a duplicate primary key is an ordinary error, which ON CONFLICT does not cover.
-fn insertion(arbiters: &[Arbiter], row: Vec<Value>) -> RowChange {
+pub(in crate::front) fn insertion(arbiters: &[Arbiter], row: Vec<Value>) -> RowChange {
     match arbiters.iter().any(|arbiter| arbiter.is_primary) {
         true => RowChange::InsertAbsent { row },
         false => RowChange::Insert { row },
     }
 }
 
-fn updated(table: &Table, old: &[Value], set: &[usize], read: &[usize], new: Vec<Value>) -> Result<ChangedRow> {
+/// Builds the update of an existing row, on the condition that the columns in `read` are unchanged.
+pub(in crate::front) fn updated(
+    table: &Table,
+    old: &[Value],
+    set: &[usize],
+    read: &[usize],
+    new: Vec<Value>,
+) -> Result<ChangedRow> {
     let mut row = old.to_vec();
     let mut assigned = Vec::with_capacity(set.len());
     for (column, value) in set.iter().zip(new) {

@@ -2,11 +2,33 @@
 
 use crate::front::dml::{DmlExecution, coerce_to_column, null_violation};
 use model::program::EvalContext;
-use model::{Code, Error, Generated, Result, Table, Value};
+use model::{Code, Error, Generated, Result, Sequence, Table, Value};
 
-/// The inputs of a computed default: the statement's start time and random bytes.
-struct DefaultInputs<'a> {
-    changer: &'a DmlExecution<'a>,
+/// The inputs of a column's generated values.
+pub(in crate::front) struct DefaultInputs<'a> {
+    /// When the statement began, in microseconds since 1970-01-01 UTC.
+    pub now_us: i64,
+    pub random: &'a dyn Fn() -> Result<[u8; 16]>,
+    /// The next values of the column's sequence, if it has one.
+    pub numbers: Vec<i64>,
+}
+
+impl DefaultInputs<'_> {
+    /// The default of a column, for `count` rows.
+    ///
+    /// Errors: those of the expression.
+    pub fn values(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
+        let column = &table.columns[position];
+        match &column.generated {
+            None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),
+            Some(Generated::Computed(program)) => {
+                (0..count).map(|_| coerce_to_column(table, position, program.evaluate(self)?)).collect()
+            }
+            Some(Generated::Identity { .. } | Generated::NextOf { .. }) => {
+                self.numbers.iter().map(|number| coerce_to_column(table, position, Value::Integer(*number))).collect()
+            }
+        }
+    }
 }
 
 impl EvalContext for DefaultInputs<'_> {
@@ -15,11 +37,11 @@ impl EvalContext for DefaultInputs<'_> {
     }
 
     fn now(&self) -> Result<i64> {
-        Ok(self.changer.now_us)
+        Ok(self.now_us)
     }
 
     fn new_uuid(&self) -> Result<[u8; 16]> {
-        let mut uuid = self.changer.cluster.random()?;
+        let mut uuid = (self.random)()?;
         // Version 4, the variant of RFC 9562.
         uuid[6] = (uuid[6] & 0x0f) | 0x40;
         uuid[8] = (uuid[8] & 0x3f) | 0x80;
@@ -41,63 +63,94 @@ impl DmlExecution<'_> {
     ///
     /// Errors: those of the expression; those of `DataWriter::next_sequence_values`.
     pub(super) async fn defaults(&self, table: &Table, position: usize, count: usize) -> Result<Vec<Value>> {
-        let column = &table.columns[position];
-        match &column.generated {
-            None => Ok(vec![column.default.clone().unwrap_or(Value::Null); count]),
-            Some(Generated::Computed(program)) => {
-                let inputs = DefaultInputs { changer: self };
-                (0..count).map(|_| coerce_to_column(table, position, program.evaluate(&inputs)?)).collect()
-            }
-            Some(Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. }) => {
-                let numbers = self.cluster.next_sequence_values(sequence, count, self.deadline).await?;
-                numbers.into_iter().map(|number| coerce_to_column(table, position, Value::Integer(number))).collect()
-            }
-        }
+        let numbers = match sequence_of(table, position) {
+            Some(sequence) => self.cluster.next_sequence_values(sequence, count, self.deadline).await?,
+            None => Vec::new(),
+        };
+        DefaultInputs { now_us: self.now_us, random: &|| self.cluster.random(), numbers }.values(table, position, count)
     }
 
     /// Builds complete rows from the values of some columns; None stands for DEFAULT.
     ///
-    /// Errors: `NullViolation`, `CheckViolation`, `WrongType`, `ValueOutOfRange`, and those of defaults.
+    /// Errors: those of `missing_defaults`, of the defaults, and of `complete_rows`.
     pub(super) async fn fill_defaults(
         &self,
         table: &Table,
         columns: &[usize],
         given: Vec<Vec<Option<Value>>>,
     ) -> Result<Vec<Vec<Value>>> {
-        let pattern: Vec<Value> = table.columns.iter().map(|c| c.default.clone().unwrap_or(Value::Null)).collect();
-        let mut rows = vec![pattern; given.len()];
-        let mut place_of = vec![None; table.columns.len()];
-        columns.iter().enumerate().for_each(|(place, column)| place_of[*column] = Some(place));
-        for (position, column) in table.columns.iter().enumerate().filter(|(_, column)| column.generated.is_some()) {
-            let is_missing = |given: &[Option<Value>]| {
-                place_of[position].is_none_or(|place: usize| given.get(place).is_none_or(Option::is_none))
-            };
-            let with_given = rows.iter_mut().zip(&given);
-            let mut missing: Vec<&mut Vec<Value>> =
-                with_given.filter(|(_, given)| is_missing(given)).map(|(row, _)| row).collect();
-            if missing.len() < given.len() && column.is_always_generated() && !self.overrides {
-                return Err(generated_always_error(table, position));
-            }
-            let values = self.defaults(table, position, missing.len()).await?;
-            missing.iter_mut().zip(values).for_each(|(row, value)| row[position] = value);
+        let mut generated = Vec::new();
+        for (position, count) in missing_defaults(table, columns, &given, self.overrides)? {
+            generated.push((position, self.defaults(table, position, count).await?));
         }
-        for (row, given) in rows.iter_mut().zip(given) {
-            for (column, value) in columns.iter().zip(given) {
-                if let Some(value) = value {
-                    row[*column] = coerce_to_column(table, *column, value)?;
-                }
-            }
-            let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.nullable);
-            if let Some(column) = broken {
-                return Err(null_violation(table, column));
-            }
-            // Check here, because each storage checks only its own rows and the others would still write theirs.
-            if table.needs_row_checks() {
-                table.check_row(&CompleteRow(row))?;
-            }
-        }
-        Ok(rows)
+        complete_rows(table, columns, given, generated)
     }
+}
+
+/// The sequence that gives a column its default.
+pub(in crate::front) fn sequence_of(table: &Table, position: usize) -> Option<&Sequence> {
+    match table.columns[position].generated.as_ref()? {
+        Generated::Identity { sequence, .. } | Generated::NextOf { sequence, .. } => Some(sequence),
+        Generated::Computed(_) => None,
+    }
+}
+
+/// Whether a row has no value for the column at this position of the table.
+fn is_missing(row: &[Option<Value>], columns: &[usize], position: usize) -> bool {
+    columns.iter().zip(row).all(|(column, value)| *column != position || value.is_none())
+}
+
+/// Returns each column with a generated default that some rows have no value for, and the number of these rows.
+///
+/// Errors: `InvalidStatement` for a value of a GENERATED ALWAYS column, unless the statement `overrides` that.
+pub(in crate::front) fn missing_defaults(
+    table: &Table,
+    columns: &[usize],
+    given: &[Vec<Option<Value>>],
+    overrides: bool,
+) -> Result<Vec<(usize, usize)>> {
+    let mut missing = Vec::new();
+    for (position, column) in table.columns.iter().enumerate().filter(|(_, column)| column.generated.is_some()) {
+        let count = given.iter().filter(|row| is_missing(row, columns, position)).count();
+        if count < given.len() && column.is_always_generated() && !overrides {
+            return Err(generated_always_error(table, position));
+        }
+        missing.extend((count > 0).then_some((position, count)));
+    }
+    Ok(missing)
+}
+
+/// Builds complete rows from the given values, the values generated for `missing_defaults`, and constant defaults.
+///
+/// Errors: `NullViolation`, `CheckViolation`, `WrongType`, `ValueOutOfRange`.
+pub(in crate::front) fn complete_rows(
+    table: &Table,
+    columns: &[usize],
+    given: Vec<Vec<Option<Value>>>,
+    generated: Vec<(usize, Vec<Value>)>,
+) -> Result<Vec<Vec<Value>>> {
+    let pattern: Vec<Value> = table.columns.iter().map(|c| c.default.clone().unwrap_or(Value::Null)).collect();
+    let mut rows = vec![pattern; given.len()];
+    for (position, values) in generated {
+        let missing = rows.iter_mut().zip(&given).filter(|(_, given)| is_missing(given, columns, position));
+        missing.zip(values).for_each(|((row, _), value)| row[position] = value);
+    }
+    for (row, given) in rows.iter_mut().zip(given) {
+        for (column, value) in columns.iter().zip(given) {
+            if let Some(value) = value {
+                row[*column] = coerce_to_column(table, *column, value)?;
+            }
+        }
+        let broken = row.iter().zip(&table.columns).position(|(value, column)| value.is_null() && !column.nullable);
+        if let Some(column) = broken {
+            return Err(null_violation(table, column));
+        }
+        // Check here, because each storage checks only its own rows and the others would still write theirs.
+        if table.needs_row_checks() {
+            table.check_row(&CompleteRow(row))?;
+        }
+    }
+    Ok(rows)
 }
 
 fn generated_always_error(table: &Table, position: usize) -> Error {

@@ -164,7 +164,7 @@ impl DmlExecution<'_> {
 /// The unique keys that ON CONFLICT applies to.
 ///
 /// Errors: `NoSuchColumn`, `InvalidStatement`; `Unsupported` for DO REPLACE of a key that is not the primary one.
-fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<Vec<Arbiter>> {
+pub(in crate::front) fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<Vec<Arbiter>> {
     let named =
         insert.conflict_target.as_deref().map(|target| Arbiter::for_columns(table, names, target)).transpose()?;
     match (&insert.on_conflict, named) {
@@ -178,7 +178,7 @@ fn arbiters(insert: &Insert, table: &Table, names: &NameResolver<'_>) -> Result<
     }
 }
 
-fn plain_change(on_conflict: &OnConflict, row: Vec<Value>) -> RowChange {
+pub(in crate::front) fn plain_change(on_conflict: &OnConflict, row: Vec<Value>) -> RowChange {
     match on_conflict {
         OnConflict::Skip => RowChange::InsertOrSkip { row },
         OnConflict::Replace => RowChange::Replace { row },

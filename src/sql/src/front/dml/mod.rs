@@ -1,4 +1,4 @@
-//! Executes INSERT, UPDATE and DELETE that are not point statements: a query computes the changes, which are then
+//! Executes INSERT, UPDATE and DELETE on DataFusion: a query computes the changes, which are then
 //! written.
 //!
 //! UPDATE and DELETE become a SELECT of the primary key, the old values of every column that the statement reads, and
@@ -21,7 +21,12 @@ mod moved;
 mod returning;
 mod select;
 
-pub(super) use insert::InsertRows;
+pub(super) use arbiter::Arbiter;
+pub(super) use conflict::{ChangedRow, ConflictUpdate, absent_rows, insertion, updated};
+pub(super) use defaults::{DefaultInputs, complete_rows, missing_defaults, sequence_of};
+pub(super) use insert::{InsertRows, arbiters, plain_change};
+pub(super) use returning::Returning;
+pub(super) use select::{keep_first_of_each, query_of};
 
 use crate::cluster::{Cluster, RowChange};
 use crate::front::dml::moved::KeyChanges;
@@ -173,8 +178,7 @@ impl DmlExecution<'_> {
         let mut stream = self.engine.query(self.cluster, self.request(query)).await?;
         let found = stream.columns().len();
         if !widths.contains(&found) {
-            let message = format!("the query has {found} columns, but {} are needed", widths.end());
-            return Err(Error::new(Code::InvalidStatement, message));
+            return Err(wrong_width_error(found, *widths.end()));
         }
         let mut rows = Vec::new();
         while let Some(batch) = stream.next_values().await? {
@@ -205,6 +209,10 @@ impl DmlExecution<'_> {
             is_first = false;
         }
     }
+}
+
+pub(super) fn wrong_width_error(found: usize, needed: usize) -> Error {
+    Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {needed} are needed"))
 }
 
 /// Wraps an error that occurred after some rows were changed. The result is never retryable.

@@ -11,14 +11,14 @@ use crate::front::params::substitute;
 use crate::result::{ResultColumn, ResultColumns, RowSet};
 use crate::syntax::fold_case;
 use model::{Code, Error, Result, Table, Value};
-use sqlparser::ast::{Expr, ObjectNamePart, SelectItem, SelectItemQualifiedWildcardKind};
+use sqlparser::ast::{Expr, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The number of rows that one query processes.
 const CHUNK_ROWS: usize = 1_000;
 
-pub(super) struct Returning {
+pub(in crate::front) struct Returning {
     table: Arc<Table>,
     qualifier: String,
     outputs: Vec<Output>,
@@ -106,15 +106,30 @@ impl Returning {
         read
     }
 
-    /// The SELECT list for the engine.
-    fn items(&self) -> Vec<SelectItem> {
+    /// For each output, the column of the table that it repeats; None for a computed one.
+    pub fn positions(&self) -> Vec<Option<usize>> {
+        self.outputs
+            .iter()
+            .map(|output| if let Output::Column { at, .. } = output { Some(*at) } else { None })
+            .collect()
+    }
+
+    /// Builds the query that computes the list for these rows.
+    pub fn query(&self, rows: &[Vec<Value>]) -> Result<Box<Query>> {
         let item = |output: &Output| match output {
             Output::Column { at, .. } => {
                 SelectItem::UnnamedExpr(column(&self.qualifier, &self.table.columns[*at].name))
             }
             Output::Computed(item) => (**item).clone(),
         };
-        self.outputs.iter().map(item).collect()
+        let relation = literal_rows::relation(&self.table, &self.qualifier, rows.iter().map(Vec::as_slice))?;
+        query_of_items(self.outputs.iter().map(item).collect(), vec![relation], None)
+    }
+
+    /// The columns of the result, given those of `query`.
+    pub fn result_columns(&self, computed: &[ResultColumn]) -> ResultColumns {
+        let columns = computed.iter().zip(&self.outputs);
+        columns.map(|(column, output)| self.plain_column(output).unwrap_or(column.clone())).collect()
     }
 
     /// The metadata of a plain output column; None for a computed one.
@@ -127,7 +142,8 @@ impl Returning {
         }
     }
 
-    fn plain_columns(&self) -> Option<ResultColumns> {
+    /// The columns of the result; None if any is computed.
+    pub fn plain_columns(&self) -> Option<ResultColumns> {
         self.outputs.iter().map(|output| self.plain_column(output)).collect()
     }
 
@@ -162,16 +178,12 @@ impl DmlExecution<'_> {
     }
 
     async fn compute_returned(&self, returning: &Returning, rows: &[Vec<Value>], set: &mut RowSet) -> Result<()> {
-        let relation =
-            literal_rows::relation(&returning.table, &returning.qualifier, rows.iter().map(|row| row.as_slice()))?;
-        let mut query = query_of_items(returning.items(), vec![relation], None)?;
+        let mut query = returning.query(rows)?;
         views::expand(&mut query, &*self.cluster.schema())?;
         let request = self.request(query);
         let mut stream = self.engine.query(self.cluster, request).await?;
         if set.columns.is_empty() {
-            let columns = stream.columns().iter().zip(&returning.outputs);
-            set.columns =
-                columns.map(|(column, output)| returning.plain_column(output).unwrap_or(column.clone())).collect();
+            set.columns = returning.result_columns(stream.columns());
         }
         while let Some(batch) = stream.next_values().await? {
             for row in batch.into_iter().take(rows.len()) {

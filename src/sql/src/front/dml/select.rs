@@ -1,10 +1,10 @@
 //! Rewrites UPDATE and DELETE as queries that return the rows to change and their new values.
 
-use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, RowChange, Schema};
+use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::dml::defaults::check_assigned;
 use crate::front::dml::moved::KeyChanges;
 use crate::front::dml::returning::Returning;
-use crate::front::dml::{DmlExecution, DmlLimits, WritePlan, coerce_to_column, default_expression, null_violation};
+use crate::front::dml::{DmlExecution, DmlLimits, WritePlan, default_expression};
 use crate::front::expand::views;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -14,6 +14,7 @@ use crate::syntax::Name;
 use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use crate::syntax::position::error_at;
+use crud::change::ChangeColumns;
 use generics::walk;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{
@@ -29,18 +30,14 @@ pub(in crate::front) struct TargetRowsQuery {
     /// The table's name in the statement, and WHERE, with values in place of parameters.
     pub qualifier: String,
     pub selection: Option<Expr>,
-    /// Columns whose old values follow the primary key in each row.
-    read: Vec<usize>,
-    /// The columns that an UPDATE assigns; None for a DELETE. In each row of the query, their new values follow the old
-    /// values.
-    set: Option<Vec<usize>>,
-    /// The positions in `set` of columns that are assigned a computed default.
-    defaults: Vec<usize>,
+    pub columns: ChangeColumns,
+    /// The positions in `columns.set` of columns that are assigned a computed default.
+    pub defaults: Vec<usize>,
     /// Whether a join with other tables may return the same row more than once.
-    is_joined: bool,
+    pub is_joined: bool,
     /// Whether the primary key changes.
     pub moves: bool,
-    returning: Option<Returning>,
+    pub returning: Option<Returning>,
 }
 
 /// The clauses that UPDATE and DELETE have in common.
@@ -96,20 +93,20 @@ impl DmlExecution<'_> {
             false => self.rows(selected.query.clone(), selected.width()).await?,
         };
         if selected.is_joined {
-            selected.keep_first_of_each(&mut rows);
+            keep_first_of_each(&selected.table, &mut rows);
         }
         for &place in &selected.defaults {
-            let Some(column) = selected.set.as_ref().and_then(|set| set.get(place)) else { continue };
+            let Some(column) = selected.columns.set.as_ref().and_then(|set| set.get(place)) else { continue };
             let values = self.defaults(&selected.table, *column, rows.len()).await?;
-            let at = selected.table.primary_key.len() + selected.read.len() + place;
+            let at = selected.table.primary_key.len() + selected.columns.read.len() + place;
             rows.iter_mut().zip(values).for_each(|(row, value)| row[at] = value);
         }
         let (mut changes, mut after) = (Vec::with_capacity(rows.len()), Vec::new());
         let mut moved = selected.moves.then(KeyChanges::default);
         for row in rows {
-            let change = selected.change(row)?;
+            let change = selected.columns.change(&selected.table, row)?;
             if selected.returning.is_some() {
-                after.push(selected.returned_row(&change)?);
+                after.push(change.known_values(&selected.table));
             }
             match &mut moved {
                 Some(moved) => moved.push(&selected.table, change)?,
@@ -178,58 +175,25 @@ impl DmlExecution<'_> {
         substitute(&mut query.with, self.params);
         let set = matches!(statement, Statement::Update(_)).then_some(set);
         let (qualifier, is_joined) = (qualifier.text.clone(), !parts.others.is_empty());
-        Ok(TargetRowsQuery { table, query, qualifier, selection, read, set, defaults, is_joined, moves, returning })
+        let columns = ChangeColumns { read, set };
+        Ok(TargetRowsQuery { table, query, qualifier, selection, columns, defaults, is_joined, moves, returning })
     }
 }
 
 impl TargetRowsQuery {
     fn width(&self) -> usize {
-        self.table.primary_key.len() + self.read.len() + self.set.as_ref().map_or(0, Vec::len)
+        self.columns.width(&self.table)
     }
+}
 
-    /// As in PostgreSQL, a row that joins several rows of other tables is changed once, using any one of them.
-    fn keep_first_of_each(&self, rows: &mut Vec<Vec<Value>>) {
-        let mut seen = HashSet::new();
-        rows.retain(|row| {
-            let mut key = Vec::new();
-            row.iter().take(self.table.primary_key.len()).for_each(|value| value.write_stored(&mut key));
-            seen.insert(key)
-        });
-    }
-
-    /// The change that a row of the query stands for.
-    fn change(&self, row: Vec<Value>) -> Result<RowChange> {
-        let mut values = row.into_iter();
-        let mut take = |column: usize| -> Result<Value> {
-            let value = values.next().ok_or_else(|| Error::internal("a row of the query is too short"))?;
-            coerce_to_column(&self.table, column, value)
-        };
-        let key = self.table.primary_key.iter().map(|column| take(*column)).collect::<Result<Vec<_>>>()?;
-        let expected = self.read.iter().map(|at| Ok((*at, take(*at)?))).collect::<Result<Vec<_>>>()?;
-        let Some(set) = &self.set else { return Ok(RowChange::Delete { key, expected }) };
-        let set = set.iter().map(|column| {
-            let value = take(*column)?;
-            if value.is_null() && !self.table.columns[*column].nullable {
-                return Err(null_violation(&self.table, *column));
-            }
-            Ok((*column, value))
-        });
-        let set = set.collect::<Result<Vec<_>>>()?;
-        Ok(RowChange::Update { key, expected, set })
-    }
-
-    /// The known values of a changed row: after the change for UPDATE, before it for DELETE.
-    fn returned_row(&self, change: &RowChange) -> Result<Vec<Value>> {
-        let (key, expected, set) = match change {
-            RowChange::Update { key, expected, set } => (key, expected, &set[..]),
-            RowChange::Delete { key, expected } => (key, expected, &[][..]),
-            _ => return Err(Error::internal("the change of a selected row must be an update or a delete")),
-        };
-        let mut row = vec![Value::Null; self.table.columns.len()];
-        self.table.primary_key.iter().zip(key).for_each(|(at, value)| row[*at] = value.clone());
-        expected.iter().chain(set).for_each(|(at, value)| row[*at] = value.clone());
-        Ok(row)
-    }
+/// As in PostgreSQL, a row that joins several rows of other tables is changed once, using any one of them.
+pub(in crate::front) fn keep_first_of_each(table: &Table, rows: &mut Vec<Vec<Value>>) {
+    let mut seen = HashSet::new();
+    rows.retain(|row| {
+        let mut key = Vec::new();
+        row.iter().take(table.primary_key.len()).for_each(|value| value.write_stored(&mut key));
+        seen.insert(key)
+    });
 }
 
 /// Positions of assignments of DEFAULT to columns whose default is computed for each row.
@@ -289,7 +253,11 @@ pub(super) fn target_table_from_item<'a>(table: &'a Table, mut alias: Option<&'a
 }
 
 /// Builds a SELECT whose columns are named by position, so that their names cannot collide.
-pub(super) fn query_of(items: Vec<Expr>, from: Vec<TableWithJoins>, selection: Option<Expr>) -> Result<Box<Query>> {
+pub(in crate::front) fn query_of(
+    items: Vec<Expr>,
+    from: Vec<TableWithJoins>,
+    selection: Option<Expr>,
+) -> Result<Box<Query>> {
     let number = |(at, expr): (usize, Expr)| SelectItem::ExprWithAlias { expr, alias: quoted(&format!("c{at}")) };
     query_of_items(items.into_iter().enumerate().map(number).collect(), from, selection)
 }

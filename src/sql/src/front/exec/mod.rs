@@ -1,11 +1,12 @@
 //! Executes one statement on a worker thread: from SQL text, parameters and a deadline to rows or a row count.
 //!
-//! The fast path for point statements runs on the tx thread and does not come through here. A point statement that does
-//! arrive here, because it was too long to parse there or its parameters need the engine, is executed like any other.
+//! Prepared statements and point statements run on the tx thread; only their compilation comes through here (`prepare`).
+//! One that cannot be finished there arrives like any other statement, and runs on DataFusion.
 
 pub(crate) mod access;
 pub(crate) mod explain;
 mod placement;
+mod prepare;
 mod routine;
 pub(crate) mod schema;
 pub(crate) mod slots;
@@ -22,7 +23,6 @@ use crate::front::params::{substitute, wrong_count_error};
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
 use crate::front::parse::{Parsed, as_block, parse_with};
-use crate::front::point::recognise;
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::rights;
 use crate::front::routine::Procedure;
@@ -30,7 +30,7 @@ use crate::front::statement::{Insert, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::{RowSet, StatementResult};
 use crate::stop::StopFlag;
-use model::{Code, Error, Result, Routine, Value};
+use model::{Code, Error, ExecutorChoice, Result, Routine, Value};
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -78,6 +78,8 @@ pub struct StatementContext {
     pub retry_cause: Arc<Mutex<Option<Error>>>,
     /// Cancels the statement's queries.
     pub stop: StopFlag,
+    /// The executor that the caller asked for, which EXPLAIN describes.
+    pub executor: ExecutorChoice,
 }
 
 impl StatementContext {
@@ -90,6 +92,7 @@ impl StatementContext {
             began_writing: Arc::default(),
             retry_cause: Arc::default(),
             stop: StopFlag::default(),
+            executor: ExecutorChoice::Auto,
         }
     }
 
@@ -344,14 +347,7 @@ impl Execution<'_> {
     /// rows.
     pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<StatementResult> {
         let schema = self.cluster.schema();
-        let mut lines = Vec::new();
-        let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
-        if !analyze && recognise(&parsed, &*schema).is_some() {
-            lines.push(format!(
-                "{} by key: straight to the masters of its buckets, without the plan below",
-                statement.kind()
-            ));
-        }
+        let mut lines = self.explain_executor(statement, analyze)?;
         let query = match statement {
             Statement::Query(query) => Some(self.bind_for_explain(query, &*schema)?),
             _ if analyze => {

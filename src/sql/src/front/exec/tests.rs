@@ -4,9 +4,12 @@ use crate::cluster::{Cluster, Schema};
 use crate::front::exec::{Executor, Limits, StatementContext};
 use crate::front::queries::{QueryEngine, QueryRequest, RowStream};
 use crate::result::{ResultColumn, ResultType, StatementResult};
+use crate::syntax::parameter::Parameters;
 use crate::testing::MemoryCluster;
 use async_trait::async_trait;
 use futures::executor::block_on;
+use light::Projection;
+use light::planner::{Query as LightQuery, unsupported};
 use model::{Code, Error, Result, SchemaChange, Value, View};
 use sqlparser::ast::Query;
 use std::collections::VecDeque;
@@ -57,6 +60,19 @@ impl QueryEngine for MockEngine {
 
     fn resolve(&self, _: &dyn Schema, _: &mut Query) -> Result<Vec<(String, String)>> {
         Ok(Vec::new())
+    }
+
+    fn lower_query(&self, _: &Arc<dyn Schema>, _: &Query, _: &Parameters) -> Result<(LightQuery, Vec<ResultColumn>)> {
+        Err(unsupported("the engine is a mock"))
+    }
+
+    fn lower_projection(
+        &self,
+        _: &Arc<dyn Schema>,
+        _: &Query,
+        _: &Parameters,
+    ) -> Result<(Projection, Vec<ResultColumn>)> {
+        Err(unsupported("the engine is a mock"))
     }
 
     fn is_aggregate(&self, _: &str) -> bool {

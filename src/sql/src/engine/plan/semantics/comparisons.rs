@@ -1,13 +1,16 @@
 //! PostgreSQL's rules for comparing values of different types.
 //!
 //! CHAR(n) is compared without padding, a quoted literal takes the type of the other side (`id = '5'`), and floats and
-//! dates are converted as in PostgreSQL when compared with other numbers and timestamps.
+//! dates are converted as in PostgreSQL when compared with other numbers and timestamps. A string parameter of a cached
+//! plan is treated like a literal.
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::as_decimal;
+use crate::engine::functions::markers::padded_parameter;
 use crate::engine::functions::{convert, floats, interval_length, trim_padding};
 use crate::engine::plan::unnest::has_subquery;
-use crate::engine::types::{column_type_from_metadata, column_type_of};
+use crate::engine::types::{column_type_from_metadata, column_type_of, text_parameter};
+use crate::syntax::parameter::fraction_digits;
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
@@ -28,6 +31,12 @@ pub fn coerce_comparison(left: Expr, right: Expr, schema: &DFSchema) -> DfResult
         return coerce_operands(left, right, &l, &r);
     }
     match (column_type_from_metadata(&l), column_type_from_metadata(&r)) {
+        (Some(ColumnType::Char { length }), _) if text_parameter(&right).is_some() => {
+            Ok((left, padded_parameter(right, length)))
+        }
+        (_, Some(ColumnType::Char { length })) if text_parameter(&left).is_some() => {
+            Ok((padded_parameter(left, length), right))
+        }
         (Some(ColumnType::Char { length }), _) if text_literal(&right).is_some() => {
             Ok(pad_literal(left, right, length))
         }
@@ -62,6 +71,7 @@ fn pad_literal(column: Expr, literal: Expr, length: u32) -> (Expr, Expr) {
 fn as_uuid(expr: Expr) -> DfResult<Expr> {
     match text_literal(&expr) {
         Some(text) => Ok(lit(Value::Uuid(parse_uuid(text).map_err(to_datafusion_error)?).to_string())),
+        None if text_parameter(&expr).is_some() => Ok(convert::convert_to(expr, ColumnType::Uuid)),
         None => Ok(expr),
     }
 }
@@ -86,9 +96,9 @@ fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(E
     }
     let (text, other) = if left_is_text { (&left, r) } else { (&right, l) };
     let Some(ty) = column_type_of(other.data_type()) else { return Ok((left, right)) };
-    if text_literal(text).is_some() {
+    if let Some(digits) = text_literal(text).map(fraction_digits).or_else(|| text_parameter(text)) {
         // Decimals get as many digits as the literal has: a comparison does not round.
-        let ty = if matches!(ty, ColumnType::Decimal { .. }) || ty.is_integer() { number_like(text, ty) } else { ty };
+        let ty = with_fraction(ty, digits);
         let converted = convert::convert_to(text.clone(), ty);
         return Ok(if left_is_text { (converted, right) } else { (left, converted) });
     }
@@ -124,8 +134,8 @@ pub fn type_category(ty: &DataType) -> Option<&'static str> {
     }
 }
 
-fn number_like(text: &Expr, ty: ColumnType) -> ColumnType {
-    let digits = text_literal(text).and_then(|text| text.trim().split_once('.')).map_or(0, |(_, digits)| digits.len());
+/// Widens a decimal type for this many digits after the point.
+fn with_fraction(ty: ColumnType, digits: usize) -> ColumnType {
     match (ty, u8::try_from(digits)) {
         (ColumnType::Decimal { scale, .. }, Ok(digits)) if digits <= 30 => {
             ColumnType::Decimal { precision: 38, scale: scale.max(digits) }

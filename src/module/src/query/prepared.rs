@@ -1,0 +1,198 @@
+//! Runs short statements on the fiber that received them: finds or compiles their plan, checks the user's privileges,
+//! and retries them while buckets move or masters change.
+//!
+//! Whatever cannot be finished here without an effect is *declined*, and the caller runs it another way. That includes
+//! a statement that waits for more than `WAIT_MS_MAX`: on a worker thread it can be listed and cancelled.
+
+use super::admission::StatementAuthorization;
+use super::{ClusterAdapter, Sql, read_params};
+use crate::access::{self, latest};
+use crate::host::{Deadline, Session, clock, session};
+use crate::router::fragments::{SendOptions, StatementHost};
+use crate::router::{self, RoutingSnapshot};
+use crate::{bridge, node};
+use crud::retry::AttemptFailure;
+use light::Abort;
+use light::planner::unsupported;
+use model::access::ADMIN;
+use model::{Code, Durability, Error, ExecutorChoice, Result, Rights, Value};
+use sql::cluster::Cluster;
+use sql::front::StatementContext;
+use sql::front::prepared::{Authorization, Lookup, NormalizedText, PlanCache, Prepared, too_large};
+use sql::result::StatementResult;
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// The memory of the plan cache.
+const CACHE_BYTES_MAX: usize = 32 << 20;
+/// How long a statement may wait for storages before it is declined.
+const WAIT_MS_MAX: u64 = 1_000;
+/// The number of executions after which a statement whose rows keep changing is declined.
+const EXECUTIONS_MAX: usize = 100;
+
+thread_local! {
+    static PLANS: RefCell<PlanCache> = RefCell::new(PlanCache::new(CACHE_BYTES_MAX));
+}
+
+pub enum Attempt {
+    Done(StatementResult),
+    /// The statement had no effect, for this reason.
+    Declined(Error),
+}
+
+/// Whether the text has been compiled for the current schema.
+pub fn is_known(text: &NormalizedText<'_>) -> Result<bool> {
+    let version = router::get()?.snapshot().schema_version;
+    Ok(PLANS.with_borrow_mut(|plans| plans.knows(text, version)))
+}
+
+/// One call of a statement.
+struct Invocation<'i> {
+    sql: &'static Sql,
+    session: &'i Session,
+    text: &'i NormalizedText<'i>,
+    arguments: Vec<Value>,
+    is_forced: bool,
+    catalog_version: u64,
+    /// The end of the wait for storages, and the statement's own deadline.
+    wait_deadline: Deadline,
+    deadline: Deadline,
+}
+
+/// Runs a statement with the light executor.
+///
+/// Errors: the statement's, if they are final.
+pub fn execute(
+    sql: &'static Sql,
+    session: &Session,
+    text: &NormalizedText<'_>,
+    params: &[u8],
+    deadline: Deadline,
+) -> Result<Attempt> {
+    let settings = session.settings();
+    if settings.memory_bytes_max.min(sql.bounds.memory_bytes_max.load(Ordering::Relaxed)) < light::BYTES_MAX {
+        return Ok(Attempt::Declined(unsupported("its memory limit is below the light executor's own")));
+    }
+    let arguments = match read_params(params) {
+        Ok(params) => text.arguments(params, clock::wall_us()),
+        Err(error) => return Ok(Attempt::Declined(error)),
+    };
+    let is_forced = settings.executor == ExecutorChoice::Light;
+    let wait_deadline = if is_forced { deadline } else { deadline.min(Deadline::after_ms(WAIT_MS_MAX)) };
+    let catalog_version = node::get()?.state().version;
+    let invocation = Invocation { sql, session, text, arguments, is_forced, catalog_version, wait_deadline, deadline };
+    let router = router::get()?;
+    match router.with_retries(wait_deadline, false, || invocation.attempt(&router.snapshot())) {
+        Err(error) if error.code.is_retryable() && error.code != Code::Storage && !deadline.has_passed() => {
+            Ok(Attempt::Declined(error))
+        }
+        result => result,
+    }
+}
+
+impl Invocation<'_> {
+    fn attempt(&self, snapshot: &RoutingSnapshot) -> Result<Attempt, AttemptFailure> {
+        let refused = |error| AttemptFailure::Refused(error, 0);
+        let version = snapshot.schema_version;
+        let lookup = PLANS.with_borrow_mut(|plans| plans.get(self.text, &self.arguments, version, !self.is_forced));
+        let prepared = match lookup {
+            Lookup::Hit(prepared) => Ok(prepared),
+            Lookup::Refused(reason) => Err(reason),
+            Lookup::Skipped => Err(unsupported("it was refused for other values")),
+            Lookup::Miss => self.compile(version),
+        };
+        // Privileges come first: the reason for a refusal may name columns.
+        let prepared = prepared.and_then(|prepared| self.authorize(&prepared).map(|()| prepared));
+        let prepared = match prepared {
+            Ok(prepared) if self.is_forced || !prepared.backoff.skips() => prepared,
+            Ok(_) => return Ok(Attempt::Declined(too_large())),
+            Err(error) if error.code == Code::SchemaChanged => return Err(refused(error)),
+            Err(reason) => return Ok(Attempt::Declined(reason)),
+        };
+        let is_replicated = prepared.target().is_none_or(|table| table.durability == Durability::Replicated);
+        let options = SendOptions {
+            catalog_version: self.catalog_version,
+            durability: if is_replicated { Durability::Replicated } else { Durability::Local },
+            read_deadline: self.wait_deadline,
+            write_deadline: self.deadline,
+        };
+        let host =
+            StatementHost { router: router::get().map_err(refused)?, snapshot, options, targets: RefCell::default() };
+        self.run(&prepared, &host)
+    }
+
+    fn run(&self, prepared: &Prepared, host: &StatementHost<'_>) -> Result<Attempt, AttemptFailure> {
+        for _ in 0..EXECUTIONS_MAX {
+            return match prepared.execute(&self.arguments, host) {
+                Ok(result) => {
+                    prepared.backoff.on_success();
+                    Ok(self.check_rows_max(prepared, result))
+                }
+                Err(Abort::RowsChanged) if self.wait_deadline.has_passed() => break,
+                Err(Abort::RowsChanged) => continue,
+                Err(Abort::TooLarge) => {
+                    prepared.backoff.on_failure();
+                    Ok(Attempt::Declined(too_large()))
+                }
+                Err(Abort::Evaluation(error)) => {
+                    if error.code == Code::Internal {
+                        log::warn!("sql: the light executor failed, so DataFusion runs the statement: {error}");
+                    }
+                    Ok(Attempt::Declined(*error))
+                }
+                Err(Abort::Failed(failure)) => Err(*failure),
+            };
+        }
+        Ok(Attempt::Declined(Error::new(Code::Conflict, "the rows of the statement kept changing while it ran")))
+    }
+
+    fn check_rows_max(&self, prepared: &Prepared, result: StatementResult) -> Attempt {
+        let rows_max = self.session.settings().rows_max.min(self.sql.bounds.rows_max.load(Ordering::Relaxed));
+        match &result {
+            StatementResult::Rows(set) if set.count > rows_max && prepared.target().is_none() => {
+                Attempt::Declined(sql::engine::too_many_result_rows(rows_max))
+            }
+            _ => Attempt::Done(result),
+        }
+    }
+
+    /// Compiles the statement on a worker thread, and caches the outcome.
+    fn compile(&self, version: u64) -> Result<Arc<Prepared>> {
+        let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session)?);
+        let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
+        let context = StatementContext::with_deadline(self.deadline.instant());
+        let compiled =
+            bridge::run(self.deadline, async move { sql.executor.prepare(&cluster, &text, &arguments, &context) })?;
+        if compiled.version != version {
+            return Err(Error::new(Code::SchemaChanged, "the schema was changed while the statement was planned"));
+        }
+        let statement = compiled.statement.clone();
+        PLANS.with_borrow_mut(|plans| plans.insert(self.text, &self.arguments, compiled));
+        statement
+    }
+
+    /// Checks the user's privileges. A plan is shared by all users, and remembers those who passed for as long as no
+    /// privilege changes.
+    fn authorize(&self, prepared: &Prepared) -> Result<()> {
+        let (user, is_impersonating) = (self.session.user(), self.session.is_impersonating());
+        // A user that was created in Tarantool can be dropped without a change of the catalog.
+        let current = || {
+            let privileges_version = latest::local_privileges_version()?;
+            (user == ADMIN || session::is_cluster_user(user)).then_some(Authorization {
+                user,
+                is_impersonating,
+                privileges_version,
+            })
+        };
+        let before = current();
+        if before.is_some_and(|authorization| prepared.is_authorized(authorization)) {
+            return Ok(());
+        }
+        let authorization = StatementAuthorization::of(access::caller(self.session)?);
+        authorization.authorize(&|_| Ok(prepared.needs.clone()))?;
+        prepared.tables().chain(prepared.target()).try_for_each(|table| authorization.check(table.id, Rights::ALL))?;
+        before.filter(|_| before == current()).into_iter().for_each(|authorization| prepared.remember(authorization));
+        Ok(())
+    }
+}

@@ -1,0 +1,279 @@
+//! Runs the light executor's requests on box, and caches the fragments that routers have sent.
+//!
+//! A request reads without yielding, so it sees one snapshot. A write request finds its rows and changes them in the
+//! same step, in the transaction of the batch that brought it. As for any read, the response waits until the rows that
+//! it saw are replicated.
+
+use super::store::iterator_kind;
+use super::{Storage, TableSet, UnconfirmedReads, spaces};
+use crate::host::{Space, TupleIterator, fiber};
+use crate::node;
+use crud::batch::Tables;
+use crud::retry::AttemptFailure;
+use crud::scan::Direction;
+use crud::wire::{self, OpKind, OpResponse};
+use crud::{Layout, RowWriter};
+use light::executor::{FoundChanges, changes_of, serve};
+use light::protocol::{self, Request};
+use light::{Budget, Fragment, Outcome};
+use model::msgpack::{Reader, write_array_len};
+use model::{Code, Error, Result, TableId};
+use sharding::BucketRange;
+use sql::front::cache::ClockCache;
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The memory of the fragments that other instances have sent.
+const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The work, in index entries, after which a batch lets other fibers run.
+const SLICE_ENTRIES: usize = 4_096;
+
+thread_local! {
+    static FRAGMENTS: RefCell<ClockCache<u128, Fragment>> = RefCell::new(ClockCache::new(usize::MAX, CACHE_BYTES_MAX));
+}
+
+fn cached_fragment(id: u128, encoded: Option<&[u8]>) -> Result<Option<Arc<Fragment>>> {
+    // A fragment names the versions of its tables, so the cache needs no version of its own.
+    let cached = FRAGMENTS.with_borrow_mut(|cache| cache.get(&id, 0).cloned());
+    let (None, Some(encoded)) = (&cached, encoded) else { return Ok(cached) };
+    let fragment = Arc::new(sql::engine::decode_light_fragment(encoded)?);
+    let bytes = Fragment::size_bytes(encoded.len());
+    FRAGMENTS.with_borrow_mut(|cache| cache.insert_sized(&id, 0, Arc::clone(&fragment), bytes));
+    Ok(Some(fragment))
+}
+
+/// Box, as one request reads it.
+struct BoxRows {
+    storage: &'static Storage,
+    tables: Rc<TableSet>,
+    unconfirmed: RefCell<UnconfirmedReads>,
+}
+
+impl light::Storage for BoxRows {
+    fn table(&self, id: TableId, version: u64) -> Result<(Arc<Layout>, u32)> {
+        let layout = self.tables.get(id).filter(|_| self.tables.layout(id).is_some());
+        let layout = layout.ok_or_else(|| self.tables.missing_table_error(id))?;
+        if layout.table.version != version {
+            let message = format!("table \"{}\" was changed while the statement ran", layout.table.name);
+            return Err(Error::new(Code::SchemaChanged, message));
+        }
+        Ok((Arc::clone(layout), self.tables.bucket_count(id)))
+    }
+
+    fn begin_read(&self, buckets: &[BucketRange], is_replicated: bool) -> Result<()> {
+        self.storage.guard.borrow_mut().begin_reads(buckets)?;
+        if is_replicated {
+            self.storage.note_reads(buckets, &mut self.unconfirmed.borrow_mut());
+        }
+        Ok(())
+    }
+
+    fn get(&self, table: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        let tuple = Space(table).get(0, key).map_err(spaces::missing_as_schema_changed)?;
+        Ok(tuple.inspect(|tuple| tuple.copy_to(out)).is_some())
+    }
+
+    fn seek(
+        &self,
+        table: TableId,
+        index: u32,
+        direction: Direction,
+        key: &[u8],
+    ) -> Result<Box<dyn light::Cursor + '_>> {
+        let iterator = Space(table).iterate(index, iterator_kind(direction), key);
+        Ok(Box::new(iterator.map_err(spaces::missing_as_schema_changed)?))
+    }
+}
+
+impl light::Cursor for TupleIterator {
+    fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool> {
+        self.copy_next(out)
+    }
+}
+
+/// The rows that a request has found, before its response may be sent.
+struct Found {
+    rows: Vec<u8>,
+    unconfirmed: UnconfirmedReads,
+    /// Whether the rows were changed.
+    has_changes: bool,
+    /// Whether the commit of the changes also waits for all earlier writes to be replicated.
+    is_confirmed_by_commit: bool,
+}
+
+impl Storage {
+    /// Runs the reads of a request. For a write, also returns the operation that makes the changes.
+    fn find(&'static self, request: &Request, budget: &Budget) -> Outcome<(Found, Option<Vec<u8>>)> {
+        let source = BoxRows { storage: self, tables: self.served_tables(), unconfirmed: RefCell::default() };
+        let rows = serve(request, &source, budget)?;
+        let changes = request.is_write.then(|| changes_of(&request.part.fragment, &rows, &source)).transpose()?;
+        let has_changes = changes.as_ref().is_some_and(|found| !found.changes.is_empty());
+        let is_confirmed_by_commit = has_changes && changes.as_ref().is_some_and(|found| found.layout.is_replicated());
+        let found = Found { rows, unconfirmed: source.unconfirmed.take(), has_changes, is_confirmed_by_commit };
+        Ok((found, changes.as_ref().map(operation_of).transpose()?))
+    }
+
+    /// Waits until the response to a request may be sent.
+    fn confirm(&self, found: Found) -> Outcome<Vec<u8>> {
+        match if found.is_confirmed_by_commit { Ok(()) } else { self.await_confirmed(&found.unconfirmed) } {
+            Ok(()) => Ok(found.rows),
+            Err(error) => Err(crud::batch::unconfirmed_read_error(&error, found.has_changes).into()),
+        }
+    }
+
+    /// Runs a request of this instance's own router.
+    pub fn run_fragment(&'static self, request: &Request) -> Outcome<Vec<u8>> {
+        self.check_lease();
+        let (found, operation) = self.find(request, &Budget::default())?;
+        operation.iter().try_for_each(|operation| check_response(&self.run_one(operation)))?;
+        self.confirm(found)
+    }
+
+    /// Runs a batch in which some operations are requests of the light executor, and appends all responses.
+    ///
+    /// Errors: `Cancelled`.
+    pub(super) fn run_with_fragments(&'static self, operations: &[&[u8]], out: &mut Vec<u8>) -> Result<()> {
+        let mut batch = MixedBatch { storage: self, responses: Vec::with_capacity(operations.len()), entries: 0 };
+        let mut transactional = Vec::new();
+        self.check_lease();
+        for (at, operation) in operations.iter().enumerate() {
+            let (response, later) = batch.start(operation);
+            batch.responses.push(response);
+            transactional.extend(later.map(|later| (at, later)));
+            if batch.is_slice_over() {
+                fiber::sleep_zero();
+                self.check_lease();
+            }
+        }
+        let mut transactional = transactional.into_iter();
+        while transactional.len() > 0 {
+            batch.commit_some(&mut transactional)?;
+        }
+        for response in batch.responses {
+            match response {
+                Response::Encoded(bytes) => out.extend(bytes),
+                Response::UnknownFragment => protocol::write_unknown_fragment(out),
+                Response::Light(found) => {
+                    let outcome = found.and_then(|found| self.confirm(found));
+                    protocol::write_response(&outcome, self.guard.borrow().version(), out);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An operation that runs in a transaction.
+enum Transactional<'b> {
+    Crud(&'b [u8]),
+    Write(Request),
+}
+
+enum Response {
+    Encoded(Vec<u8>),
+    UnknownFragment,
+    Light(Outcome<Found>),
+}
+
+struct MixedBatch {
+    storage: &'static Storage,
+    responses: Vec<Response>,
+    /// The work since the last yield.
+    entries: usize,
+}
+
+impl MixedBatch {
+    fn is_slice_over(&mut self) -> bool {
+        let is_over = self.entries >= SLICE_ENTRIES;
+        self.entries *= usize::from(!is_over);
+        is_over
+    }
+
+    fn find(&mut self, request: &Request) -> Outcome<(Found, Option<Vec<u8>>)> {
+        let budget = Budget::default();
+        let found = self.storage.find(request, &budget);
+        self.entries += budget.entries_used();
+        found
+    }
+
+    /// Runs an operation if it only reads. Otherwise returns it for later, with a placeholder for its response.
+    fn start<'b>(&mut self, operation: &'b [u8]) -> (Response, Option<Transactional<'b>>) {
+        let later = |operation| (Response::Encoded(Vec::new()), Some(operation));
+        if !protocol::is_request(operation) {
+            return later(Transactional::Crud(operation));
+        }
+        let decoded = Request::decode(operation, &cached_fragment);
+        let decoded = decoded
+            .and_then(|found| found.map(|(request, version)| check_version(version).map(|()| request)).transpose());
+        match decoded {
+            Ok(Some(request)) if request.is_write => later(Transactional::Write(request)),
+            Ok(Some(request)) => (Response::Light(self.find(&request).map(|(found, _)| found)), None),
+            Ok(None) => (Response::UnknownFragment, None),
+            Err(error) => (Response::Light(Err(error.into())), None),
+        }
+    }
+
+    /// Runs the next operations as one transaction, up to the work of a slice.
+    fn commit_some<'b>(&mut self, operations: &mut impl Iterator<Item = (usize, Transactional<'b>)>) -> Result<()> {
+        let (storage, mut positions) = (self.storage, Vec::new());
+        let mut next = || -> Option<Cow<'b, [u8]>> {
+            while !self.is_slice_over() {
+                let (at, operation) = operations.next()?;
+                let bytes = match operation {
+                    Transactional::Crud(bytes) => Some(Cow::Borrowed(bytes)),
+                    Transactional::Write(request) => {
+                        let mut found = self.find(&request);
+                        let bytes = found.as_mut().ok().and_then(|(_, operation)| operation.take());
+                        self.responses[at] = Response::Light(found.map(|(found, _)| found));
+                        bytes.map(Cow::Owned)
+                    }
+                };
+                if bytes.is_some() {
+                    positions.push(at);
+                    return bytes;
+                }
+            }
+            None
+        };
+        let answers = storage.run(std::iter::from_fn(&mut next));
+        let mut encoded = Vec::new();
+        super::batch::write_results(storage, answers, &mut encoded)?;
+        let mut encoded = Reader::new(&encoded);
+        for at in positions {
+            let answer = encoded.raw()?;
+            if !matches!(self.responses[at], Response::Light(_)) || check_response(answer).is_err() {
+                self.responses[at] = Response::Encoded(answer.to_vec());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks that this instance has the router's version of the global tables.
+fn check_version(catalog_version: u64) -> Result<()> {
+    match catalog_version == 0 || node::get()?.state().version >= catalog_version {
+        true => Ok(()),
+        false => {
+            Err(Error::new(Code::NotReady, "this instance has not yet applied the latest changes of global tables"))
+        }
+    }
+}
+
+fn operation_of(found: &FoundChanges) -> Result<Vec<u8>> {
+    let mut operation = Vec::with_capacity(128);
+    wire::write_op_head(&mut operation, OpKind::Changes, 0, &found.layout.table, 1);
+    write_array_len(&mut operation, found.changes.len());
+    let writer = RowWriter::new(&found.layout, found.bucket_count);
+    found.changes.iter().try_for_each(|change| change.encode(&writer, &mut operation).map(drop))?;
+    Ok(operation)
+}
+
+/// Returns the refusal in the response to an operation, if it has one.
+fn check_response(response: &[u8]) -> Outcome<()> {
+    match wire::read_response(&mut Reader::new(response))? {
+        OpResponse::Done(_) => Ok(()),
+        OpResponse::Refused(error, version) => Err(AttemptFailure::Refused(error, version).into()),
+    }
+}

@@ -1,0 +1,30 @@
+//! The functions that the light executor may call.
+//!
+//! They run on the tx thread, so their time and the size of their result must be bounded by the size of their
+//! arguments, which the budget counts. That excludes regular expressions, and functions that take a length or a count.
+
+/// Names as they appear in plans, separated by white space.
+const BOUNDED: &str = "
+    abs acos acosh asin asinh atan atan2 atanh cbrt ceil ceiling cos cosh cot degrees div exp floor gcd greatest isnan
+    iszero lcm least ln log log10 log2 mod nanvl pi pow power radians random round sign signum sin sinh sqrt tan tanh trunc
+    integer_add integer_subtract integer_multiply float_add float_subtract float_multiply float_divide decimal_divide
+
+    ascii bit_length btrim character_length chr concat concat_ws concatenate contains ends_with initcap left like_pattern
+    lower ltrim octet_length quote_ident quote_literal quote_nullable replace reverse right rtrim split_part starts_with
+    strpos substr to_hex translate trim_padding upper
+
+    bytes_of_text convert_from decode digest encode md5 sha224 sha256 sha384 sha512 uuid
+
+    age date_bin date_by_template date_part date_trunc justify_days justify_hours justify_interval make_date make_interval
+    make_time make_timestamp moment_by_template read_interval to_char to_number to_unixtime date_add_days date_at_time
+    date_days_between interval_divide interval_length interval_multiply time_add_interval time_between timestamp_between
+
+    json_array_length json_build_array json_build_object json_extract_path json_extract_path_text json_part
+    json_part_text json_typeof to_json
+
+    as_written coalesce convert_to nullif nvl nvl2
+";
+
+pub(super) fn is_bounded(name: &str) -> bool {
+    BOUNDED.split_ascii_whitespace().any(|known| known == name)
+}

@@ -1,0 +1,313 @@
+//! Lets the light executor call DataFusion's functions and operators, on batches of one row.
+//!
+//! A kernel is one call, with its constant arguments. If an argument has a type that `Value` lacks, such as an interval,
+//! the expression that computes it is part of the kernel too. The definition of a kernel is that expression in
+//! DataFusion's protobuf format, with the types of its inputs.
+
+use super::functions::is_bounded;
+use super::{Lowering, Scope, checked};
+use crate::engine::functions::markers::unsupported as unsupported_call;
+use crate::engine::limits::value_size::{size_of_scalar, with_folding_budget};
+use crate::engine::plan::semantics::evaluation_order::may_fail;
+use crate::engine::types::UTC;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::error::Result as DfResult;
+use datafusion::execution::TaskContext;
+use datafusion::logical_expr::execution_props::ExecutionProps;
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
+use datafusion::logical_expr::{self as logical, ColumnarValue, ExprSchemable, Operator, Volatility};
+use datafusion::physical_expr::{PhysicalExprRef, create_physical_expr};
+use datafusion_proto::bytes::Serializeable;
+use generics::Tree;
+use light::Expr;
+use light::expr::{Function, Kernel};
+use light::planner::unsupported;
+use model::{Decimal, Error, Result, Value};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// The maximum size of a constant in a plan.
+const CONSTANT_BYTES_MAX: usize = 64 << 10;
+/// The maximum depth of a kernel's expression, which DataFusion evaluates recursively on a fiber.
+const DEPTH_MAX: usize = 8;
+
+#[derive(Serialize, Deserialize)]
+struct Definition {
+    /// The Arrow type and the metadata of each input.
+    inputs: Vec<(String, BTreeMap<String, String>)>,
+    expr: Vec<u8>,
+}
+
+struct ExprKernel {
+    schema: SchemaRef,
+    expr: PhysicalExprRef,
+}
+
+/// Whether `Value` represents all values of a type.
+pub(super) fn has_value_type(ty: &DataType) -> bool {
+    use DataType::*;
+    match ty {
+        Null | Boolean | Int16 | Int32 | Int64 | Float32 | Float64 | Decimal128(_, 0..) | Date32 => true,
+        Utf8 | Utf8View | LargeUtf8 | Binary | BinaryView | Time64(TimeUnit::Microsecond) => true,
+        Timestamp(TimeUnit::Microsecond, zone) => zone.as_deref().is_none_or(|zone| zone == UTC),
+        _ => false,
+    }
+}
+
+fn unsupported_type() -> Error {
+    unsupported("it has an array, an interval or a row as a column or a result")
+}
+
+/// Converts a literal.
+///
+/// Errors: `Unsupported`.
+pub(super) fn constant(scalar: &ScalarValue) -> Result<Value> {
+    value_of(scalar.clone()).filter(|_| has_value_type(&scalar.data_type())).ok_or_else(unsupported_type)
+}
+
+fn value_of(scalar: ScalarValue) -> Option<Value> {
+    use ScalarValue as S;
+    Some(match scalar {
+        null if null.is_null() => Value::Null,
+        S::Boolean(value) => Value::Boolean(value?),
+        S::Int16(value) => Value::Integer(value?.into()),
+        S::Int32(value) => Value::Integer(value?.into()),
+        S::Int64(value) => Value::Integer(value?),
+        S::Float32(value) => Value::Double(value?.into()),
+        S::Float64(value) => Value::Double(value?),
+        S::Decimal128(value, _, scale) => Value::Decimal(Decimal { unscaled: value?, scale: scale.try_into().ok()? }),
+        S::Utf8(value) | S::Utf8View(value) | S::LargeUtf8(value) => Value::Text(value?),
+        S::Binary(value) | S::BinaryView(value) => Value::Bytes(value?),
+        S::Date32(value) => Value::Date(value?.into()),
+        S::Time64Microsecond(value) => Value::Time(value?),
+        S::TimestampMicrosecond(value, None) => Value::Timestamp(value?),
+        S::TimestampMicrosecond(value, Some(_)) => Value::TimestampTz(value?),
+        _ => return None,
+    })
+}
+
+fn scalar_of(value: &Value, ty: &DataType) -> Option<ScalarValue> {
+    use {DataType as T, ScalarValue as S};
+    let decimal = |decimal: Decimal, precision: u8, scale: i8| {
+        Some(S::Decimal128(Some(decimal.rescaled(scale.try_into().ok()?)?.unscaled), precision, scale))
+    };
+    Some(match (value, ty) {
+        (Value::Null, _) => S::try_new_null(ty).ok()?,
+        (Value::Boolean(value), T::Boolean) => S::Boolean(Some(*value)),
+        (Value::Integer(value), T::Int16) => S::Int16(Some((*value).try_into().ok()?)),
+        (Value::Integer(value), T::Int32) => S::Int32(Some((*value).try_into().ok()?)),
+        (Value::Integer(value), T::Int64) => S::Int64(Some(*value)),
+        (Value::Integer(value), T::Float64) => S::Float64(Some(*value as f64)),
+        (Value::Integer(value), T::Decimal128(precision, scale)) => decimal((*value).into(), *precision, *scale)?,
+        (Value::Decimal(value), T::Decimal128(precision, scale)) => decimal(*value, *precision, *scale)?,
+        (Value::Double(value), T::Float32) => S::Float32(Some(*value as f32)),
+        (Value::Double(value), T::Float64) => S::Float64(Some(*value)),
+        (Value::Text(value), T::Utf8) => S::Utf8(Some(value.clone())),
+        (Value::Text(value), T::Utf8View) => S::Utf8View(Some(value.clone())),
+        (Value::Text(value), T::LargeUtf8) => S::LargeUtf8(Some(value.clone())),
+        (Value::Bytes(value), T::Binary) => S::Binary(Some(value.clone())),
+        (Value::Bytes(value), T::BinaryView) => S::BinaryView(Some(value.clone())),
+        (Value::Date(value), T::Date32) => S::Date32(Some((*value).try_into().ok()?)),
+        (Value::Time(value), T::Time64(_)) => S::Time64Microsecond(Some(*value)),
+        (Value::Timestamp(value) | Value::TimestampTz(value), T::Timestamp(_, zone)) => {
+            S::TimestampMicrosecond(Some(*value), zone.clone())
+        }
+        _ => return None,
+    })
+}
+
+impl ExprKernel {
+    fn new(expr: &logical::Expr, inputs: Vec<Field>) -> DfResult<Self> {
+        let schema = DFSchema::try_from(Schema::new(inputs))?;
+        let expr = create_physical_expr(expr, &schema, &ExecutionProps::new(), &Default::default())?;
+        Ok(Self { schema: Arc::clone(schema.inner()), expr })
+    }
+
+    fn evaluate(&self, inputs: Vec<ScalarValue>) -> DfResult<ScalarValue> {
+        let columns = inputs.iter().map(ScalarValue::to_array).collect::<DfResult<_>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some(1));
+        match self.expr.evaluate(&RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)? {
+            ColumnarValue::Array(array) => ScalarValue::try_from_array(&array, 0),
+            ColumnarValue::Scalar(scalar) => Ok(scalar),
+        }
+    }
+}
+
+impl Kernel for ExprKernel {
+    fn call(&self, arguments: &[&Value]) -> Result<Value> {
+        let mismatch = || Error::internal("a value of a function has another type than the plan expects");
+        let inputs =
+            arguments.iter().zip(self.schema.fields()).map(|(value, field)| scalar_of(value, field.data_type()));
+        let inputs = inputs.collect::<Option<_>>().ok_or_else(mismatch)?;
+        // A storage may be in the middle of a transaction, which a panic would not end properly.
+        let result = catch_unwind(AssertUnwindSafe(|| self.evaluate(inputs)));
+        value_of(checked(result.map_err(|_| Error::internal("the query engine panicked"))?)?).ok_or_else(mismatch)
+    }
+}
+
+/// Builds a kernel from the definition that another instance has sent. Needs a deep stack.
+///
+/// Errors: `Argument` or `Internal` for a malformed definition.
+pub fn load(definition: &[u8], functions: &TaskContext) -> Result<Arc<dyn Kernel>> {
+    let Definition { inputs, expr } = wire::message::decode(definition)?;
+    let field = |(at, (ty, metadata)): (usize, (String, BTreeMap<String, String>))| {
+        Ok(Field::new(input_name(at), ty.parse::<DataType>()?, true).with_metadata(metadata.into_iter().collect()))
+    };
+    let inputs = checked(inputs.into_iter().enumerate().map(field).collect())?;
+    let expr = checked(logical::Expr::from_bytes_with_ctx(&expr, functions))?;
+    Ok(Arc::new(checked(ExprKernel::new(&expr, inputs))?))
+}
+
+fn input_name(position: usize) -> String {
+    format!("c{position}")
+}
+
+fn has_only_literal_operands(expr: &logical::Expr) -> bool {
+    use logical::Expr as E;
+    let is_literal = |operand: &E| matches!(operand, E::Literal(..));
+    match expr {
+        E::Cast(logical::Cast { expr: operand, .. }) | E::Negative(operand) | E::Not(operand) => is_literal(operand),
+        E::IsNull(operand) | E::IsNotNull(operand) => is_literal(operand),
+        E::BinaryExpr(binary) => is_literal(&binary.left) && is_literal(&binary.right),
+        E::ScalarFunction(call) => {
+            call.func.signature().volatility == Volatility::Immutable && call.args.iter().all(is_literal)
+        }
+        _ => false,
+    }
+}
+
+/// Replaces the parts of an expression that have only literals with their values, as DataFusion's optimizer does.
+/// Functions such as `date_trunc` need a literal as their argument. A part that fails stays, and fails when it runs.
+pub(super) fn fold_constants(expr: &logical::Expr) -> Result<logical::Expr> {
+    let mut fold = |part: logical::Expr| {
+        if !has_only_literal_operands(&part) {
+            return Ok(Transformed::no(part));
+        }
+        let Ok(value) = ExprKernel::new(&part, Vec::new()).and_then(|kernel| kernel.evaluate(Vec::new())) else {
+            return Ok(Transformed::no(part));
+        };
+        if size_of_scalar(&value)?.total() > CONSTANT_BYTES_MAX {
+            return Err(unsupported_call("it has a large constant"));
+        }
+        let metadata = FieldMetadata::new_from_field(&part.to_field(&DFSchema::empty())?.1);
+        Ok(Transformed::yes(logical::Expr::Literal(value, (!metadata.is_empty()).then_some(metadata))))
+    };
+    Ok(checked(with_folding_budget(|| expr.clone().transform_up(&mut fold)))?.data)
+}
+
+/// The inputs of a kernel that is being built.
+#[derive(Default)]
+struct Inputs {
+    fields: Vec<Field>,
+    exprs: Vec<Expr>,
+}
+
+impl Lowering<'_> {
+    /// Lowers an expression to a call of a kernel.
+    pub(super) fn call(&mut self, expr: &logical::Expr, scope: &Scope) -> Result<Expr> {
+        if !has_value_type(&checked(expr.get_type(&*scope.schema))?) {
+            return Err(unsupported_type());
+        }
+        let mut inputs = Inputs::default();
+        let body = self.kernel_body(expr.clone(), scope, &mut inputs, (0, false))?;
+        let is_volatile = body.is_volatile();
+        // A storage may run a fragment twice, to check that its rows have not changed.
+        if is_volatile && !self.is_output {
+            return Err(unsupported("it uses a random value outside its select list"));
+        }
+        let schema = checked(DFSchema::try_from(Schema::new(inputs.fields.clone())))?;
+        let described = |field: &Field| (field.data_type().to_string(), field.metadata().clone().into_iter().collect());
+        let definition = Definition {
+            inputs: inputs.fields.iter().map(described).collect(),
+            expr: checked(body.to_bytes())?.into(),
+        };
+        let function = Function {
+            definition: wire::message::encode(&definition)?,
+            may_fail: may_fail(&body, &schema),
+            is_volatile,
+            kernel: Some(Arc::new(checked(ExprKernel::new(&body, inputs.fields))?)),
+        };
+        Ok(Expr::Call(function, inputs.exprs))
+    }
+
+    /// Replaces the operands of an expression with inputs, where their types allow it. `is_lazy`: the expression may be
+    /// skipped for some rows, so that only columns may be evaluated in advance.
+    fn kernel_body(
+        &mut self,
+        expr: logical::Expr,
+        scope: &Scope,
+        inputs: &mut Inputs,
+        (depth, is_lazy): (usize, bool),
+    ) -> Result<logical::Expr> {
+        use logical::Expr as E;
+        let expr = without_placeholder_functions(expr, scope)?;
+        let is_lazy = is_lazy || matches!(expr, E::Case(_));
+        check_bounded(&expr, depth)?;
+        let mut failure = None;
+        let mut replace = |operand: E| -> Result<E> {
+            let field = checked(operand.to_field(&*scope.schema))?.1;
+            let is_column = matches!(operand, E::Column(_) | E::OuterReferenceColumn(..) | E::Placeholder(_));
+            if matches!(operand, E::Literal(..)) {
+                return Ok(operand);
+            }
+            if !is_column && (is_lazy || !has_value_type(field.data_type())) {
+                return self.kernel_body(operand, scope, inputs, (depth + 1, is_lazy));
+            }
+            let name = input_name(inputs.fields.len());
+            inputs.exprs.push(self.part(&operand, scope)?);
+            inputs.fields.push(field.as_ref().clone().with_name(&name).with_nullable(true));
+            Ok(E::Column(Column::new_unqualified(name)))
+        };
+        let body = checked(expr.map_children(&mut |operand| {
+            Ok(Transformed::yes(replace(operand).map_err(|error| failure = Some(error)).unwrap_or_default()))
+        }))?;
+        failure.map_or(Ok(body.data), Err)
+    }
+}
+
+/// Rewrites the functions that DataFusion does not evaluate, but leaves to its optimizer to turn into CASE.
+fn without_placeholder_functions(expr: logical::Expr, scope: &Scope) -> Result<logical::Expr> {
+    match expr {
+        logical::Expr::ScalarFunction(call) if ["coalesce", "nvl", "nvl2"].contains(&call.func.name()) => {
+            let context = SimplifyContext::builder().with_schema(scope.schema.clone()).build();
+            Ok(match checked(call.func.simplify(call.args, &context))? {
+                ExprSimplifyResult::Simplified(case) => case,
+                ExprSimplifyResult::Original(args) => call.func.call(args),
+            })
+        }
+        other => Ok(other),
+    }
+}
+
+/// Checks that the tx thread may evaluate this node of an expression.
+fn check_bounded(expr: &logical::Expr, depth: usize) -> Result<()> {
+    use logical::Expr as E;
+    let is_allowed = match expr {
+        E::ScalarFunction(call) if !is_bounded(call.func.name()) => {
+            return Err(unsupported(format!("only DataFusion implements the function {}", call.func.name())));
+        }
+        E::BinaryExpr(binary) => {
+            use Operator::{BitwiseAnd, BitwiseOr, BitwiseShiftLeft, BitwiseShiftRight, BitwiseXor, Modulo};
+            binary.op.supports_propagation()
+                || binary.op.is_logic_operator()
+                || binary.op.is_numerical_operators()
+                || matches!(
+                    binary.op,
+                    Modulo | BitwiseAnd | BitwiseOr | BitwiseXor | BitwiseShiftLeft | BitwiseShiftRight
+                )
+        }
+        E::ScalarFunction(_) | E::Cast(_) | E::Case(_) | E::Between(_) | E::InList(_) | E::Negative(_) => true,
+        E::Not(_) | E::IsNull(_) | E::IsNotNull(_) | E::Alias(_) | E::Literal(..) => true,
+        _ => false,
+    };
+    match is_allowed && depth < DEPTH_MAX {
+        true => Ok(()),
+        false => Err(unsupported("it has an expression that only DataFusion implements")),
+    }
+}

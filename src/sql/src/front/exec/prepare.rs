@@ -1,0 +1,81 @@
+//! Compiles statements for the light executor, and says in EXPLAIN which executor runs a statement.
+
+use super::{Execution, Executor, StatementContext};
+use crate::cluster::Cluster;
+use crate::front::params::wrong_count_error;
+use crate::front::parse::{Parsed, parse_with};
+use crate::front::point::recognise;
+use crate::front::prepared::{Compiled, NormalizedText, refusal};
+use crate::front::rights;
+use crate::front::statement::Statement;
+use light::planner::unsupported;
+use model::{Code, ExecutorChoice, Result, Value};
+use std::sync::Arc;
+
+impl Executor {
+    /// Compiles a statement for the light executor. `arguments` are those of `NormalizedText::arguments`. Needs a deep
+    /// stack.
+    ///
+    /// Errors: those that do not depend on the schema alone, and so must not be cached: syntax errors, a wrong number
+    /// of parameters, and missing privileges.
+    pub fn prepare(
+        &self,
+        cluster: &Arc<dyn Cluster>,
+        text: &str,
+        arguments: &[Value],
+        context: &StatementContext,
+    ) -> Result<Compiled> {
+        let (normalized, parsed) = (NormalizedText::new(text)?, parse_with(text, &self.limits.text)?);
+        let params = normalized.params_of(arguments);
+        if parsed.params_count != params.len() {
+            return Err(wrong_count_error(parsed.params_count, params.len()));
+        }
+        cluster.admit(&|schema| rights::required_rights(&parsed.statement, schema))?;
+        let execution = Execution { executor: self, cluster, text, params, context, deadline: context.deadline };
+        let dml = execution.dml_execution(&parsed.statement);
+        Compiled::new(parsed, &normalized, arguments, &dml, &cluster.schema())
+    }
+}
+
+impl Execution<'_> {
+    /// Returns the first lines of EXPLAIN: the executor, and the light plan if there is one.
+    ///
+    /// Errors: `Unsupported` if the caller asks for the light executor, and it cannot run the statement.
+    pub(super) fn explain_executor(&self, statement: &Statement, analyze: bool) -> Result<Vec<String>> {
+        let on_datafusion = |reason: &str| Ok(vec![format!("executor: DataFusion, because {reason}")]);
+        if self.context.executor == ExecutorChoice::DataFusion {
+            return on_datafusion("the option executor says so");
+        }
+        let schema = self.cluster.schema();
+        let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
+        let by_key = recognise(&parsed, &*schema).filter(|_| !analyze).map(|_| {
+            format!("{} by key: straight to the masters of its buckets, without the plan below", statement.kind())
+        });
+        let prepared = NormalizedText::new(self.text).and_then(|text| {
+            let Parsed { params_count, uses_current_user, .. } = *self.executor.parse_cached(self.text)?;
+            if analyze {
+                return Err(unsupported("EXPLAIN ANALYZE measures only that executor"));
+            }
+            let arguments = text.arguments(self.params[..params_count].to_vec(), 0);
+            let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user };
+            Compiled::new(parsed, &text, &arguments, &self.dml_execution(statement), &schema)?.statement
+        });
+        let is_forced = self.context.executor == ExecutorChoice::Light;
+        match prepared {
+            Ok(prepared) => match prepared.large_table(&*schema).filter(|_| !is_forced) {
+                Some(table) => on_datafusion(&format!("it reads all rows of the large table \"{}\"", table.name)),
+                None => {
+                    let plan = prepared.explain().into_iter().map(|line| format!("  {line}"));
+                    let mut lines: Vec<String> = std::iter::once("executor: light".to_owned()).chain(plan).collect();
+                    lines.push("if it turns out large, DataFusion runs this plan:".to_owned());
+                    Ok(lines)
+                }
+            },
+            Err(reason) if is_forced && reason.code == Code::Unsupported => Err(refusal(reason)),
+            Err(_) if by_key.is_some() => Ok(["executor: light".to_owned()].into_iter().chain(by_key).collect()),
+            Err(reason) if reason.code == Code::Unsupported => on_datafusion(&reason.message),
+            // If the statement is invalid, planning it for DataFusion reports that next.
+            Err(_) => on_datafusion("it cannot be planned without the values of its parameters and literals"),
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Compiles a statement for the light executor, on a worker thread.
+//!
+//! INSERT, UPDATE and DELETE are resolved by `dml`, into the same queries that DataFusion would run.
+
+use super::cache::write_key;
+use super::insert::{self, Cell, Conflicts, Source, Update};
+use super::parameterize::parameterize;
+use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
+use crate::cluster::Schema;
+use crate::front::dml::{self, ConflictUpdate, DmlExecution, query_of};
+use crate::front::expand::views;
+use crate::front::names::NameResolver;
+use crate::front::params::substitute;
+use crate::front::parse::Parsed;
+use crate::front::rights::required_rights;
+use crate::front::statement::{Insert, InsertSource, OnConflict, Statement};
+use crate::front::submission::is_task_insert;
+use crate::result::ResultColumn;
+use crate::syntax::literal;
+use crate::syntax::nextval::nextval_of;
+use crate::syntax::parameter::Parameters;
+use crud::change::ChangeColumns;
+use light::planner::unsupported;
+use light::{KeyLookup, Plan, Projection};
+use model::{Engine, Result, Table, TableId, Value};
+use sqlparser::ast::{self, Expr, Query};
+use std::sync::Arc;
+
+struct Compiler<'c> {
+    dml: &'c DmlExecution<'c>,
+    schema: &'c Arc<dyn Schema>,
+    parameters: Parameters,
+}
+
+impl Compiled {
+    /// Compiles a statement. `dml.params` are the parameters among the arguments.
+    ///
+    /// Errors: `Internal`. The statement's own errors are part of the result.
+    pub(in crate::front) fn new(
+        parsed: Parsed,
+        text: &NormalizedText<'_>,
+        arguments: &[Value],
+        dml: &DmlExecution<'_>,
+        schema: &Arc<dyn Schema>,
+    ) -> Result<Self> {
+        let Parsed { mut statement, uses_current_user, .. } = parsed;
+        if uses_current_user {
+            let statement = Err(unsupported("it uses CURRENT_USER"));
+            return Ok(Self {
+                version: schema.definitions_version(),
+                usages: vec![Default::default(); arguments.len() - 1],
+                statement,
+            });
+        }
+        let needs = required_rights(&statement, &**schema);
+        let (parameters, usages) = parameterize(&mut statement, text, arguments)?;
+        let compile = || {
+            write_key("", &usages, arguments, &mut String::new())?;
+            let action = Compiler { dml, schema, parameters }.action(&statement)?;
+            Ok(Arc::new(Prepared {
+                action,
+                needs: needs?,
+                backoff: Default::default(),
+                authorized: Default::default(),
+            }))
+        };
+        Ok(Self { version: schema.definitions_version(), statement: compile(), usages })
+    }
+}
+
+/// Checks that the light executor can write to a table.
+fn check_target(table: &Table) -> Result<()> {
+    match table.engine {
+        _ if table.is_global() => Err(unsupported("it changes a global table")),
+        Engine::Vinyl => Err(unsupported("it changes a table on vinyl")),
+        Engine::Memtx => Ok(()),
+    }
+}
+
+impl Compiler<'_> {
+    fn action(&self, statement: &Statement) -> Result<Action> {
+        match statement {
+            Statement::Query(query) => {
+                let mut query = query.clone();
+                substitute(&mut query, self.dml.params);
+                let (plan, columns) = self.plan(query, None)?;
+                Ok(Action::Query { plan, columns: columns.into_iter().collect() })
+            }
+            Statement::Insert(insert) if is_task_insert(insert, &**self.schema) => Err(unsupported("it submits tasks")),
+            Statement::Insert(insert) => self.insert(insert).map(|insert| Action::Insert(Box::new(insert))),
+            Statement::Update(_) | Statement::Delete(_) => self.change(statement).map(Action::Change),
+            other => Err(unsupported(format!("it is {}", other.kind()))),
+        }
+    }
+
+    fn plan(
+        &self,
+        mut query: Box<Query>,
+        changes: Option<(TableId, ChangeColumns)>,
+    ) -> Result<(Plan, Vec<ResultColumn>)> {
+        views::expand(&mut query, &**self.schema)?;
+        let (query, columns) = self.dml.engine.lower_query(self.schema, &query, &self.parameters)?;
+        Ok((light::planner::plan(light::planner::Query { changes, ..query })?, columns))
+    }
+
+    fn projection(&self, mut query: Box<Query>) -> Result<(Projection, Vec<ResultColumn>)> {
+        views::expand(&mut query, &**self.schema)?;
+        self.dml.engine.lower_projection(self.schema, &query, &self.parameters)
+    }
+
+    fn change(&self, statement: &Statement) -> Result<Change> {
+        let target = self.dml.target_rows_query(statement, &**self.schema)?;
+        check_target(&target.table)?;
+        if target.moves || !target.defaults.is_empty() {
+            return Err(unsupported("it assigns the primary key or a computed default"));
+        }
+        let returning = target.returning.as_ref().map(|returning| self.returning(returning)).transpose()?;
+        // An error in RETURNING must leave the rows unchanged, so the router computes it before they are written.
+        let is_one_step = !target.is_joined && returning.as_ref().is_none_or(|returning| returning.computed.is_none());
+        let (plan, _) = self.plan(target.query, is_one_step.then(|| (target.table.id, target.columns.clone())))?;
+        Ok(Change { table: target.table, plan, columns: target.columns, is_joined: target.is_joined, returning })
+    }
+
+    fn returning(&self, returning: &dml::Returning) -> Result<Returning> {
+        let positions = returning.positions();
+        if let Some(columns) = returning.plain_columns() {
+            return Ok(Returning { columns, positions, computed: None });
+        }
+        let (computed, columns) = self.projection(returning.query(&[])?)?;
+        Ok(Returning { columns: returning.result_columns(&columns), positions, computed: Some(computed) })
+    }
+
+    fn insert(&self, insert: &Insert) -> Result<insert::Insert> {
+        let resolved = self.dml.resolve_insert(insert, &**self.schema)?;
+        let (table, columns) = (resolved.table, resolved.columns);
+        check_target(&table)?;
+        let source = match (&insert.source, resolved.rows) {
+            (InsertSource::Values(rows), _) => self.values(rows)?,
+            (InsertSource::Query(_), dml::InsertRows::Query { query, .. }) => {
+                let (plan, found) = self.plan(query, None)?;
+                if found.len() > columns.len() || found.len() < columns.len() && insert.columns.is_some() {
+                    return Err(dml::wrong_width_error(found.len(), columns.len()));
+                }
+                Source::Query(plan)
+            }
+            _ => self.values(&[Vec::new()])?,
+        };
+        let qualifier = &insert.alias.as_ref().unwrap_or(&insert.table).text;
+        let returning =
+            insert.returning.as_deref().map(|items| dml::Returning::new(items, &table, qualifier, self.dml.params));
+        let returning = returning.map(|returning| self.returning(&returning?)).transpose()?;
+        let conflicts = self.conflicts(insert, &table, qualifier)?;
+        Ok(insert::Insert { table, columns, source, conflicts, overrides: insert.overriding, returning })
+    }
+
+    fn values(&self, rows: &[Vec<Option<Expr>>]) -> Result<Source> {
+        let mut computed = Vec::new();
+        let mut cell = |expr: &Option<Expr>| -> Result<Cell> {
+            let Some(mut expr) = expr.clone() else { return Ok(Cell::Default) };
+            // Privileges on a sequence are known only if the text names it.
+            if let Some(sequence) = nextval_of(&expr).and_then(|name| self.schema.sequence(&name)) {
+                return Ok(Cell::NextValue(sequence));
+            }
+            substitute(&mut expr, self.dml.params);
+            if let Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) = &expr
+                && let Some(argument) = self.parameters.argument(name)
+            {
+                return Ok(Cell::Argument(argument));
+            }
+            literal::constant(&expr).map(|value| value.map(Cell::Constant)).unwrap_or_else(|| {
+                computed.push(expr);
+                Ok(Cell::Computed(computed.len() - 1))
+            })
+        };
+        let rows = rows.iter().map(|row| row.iter().map(&mut cell).collect()).collect::<Result<_>>()?;
+        let computed =
+            (!computed.is_empty()).then(|| self.plan(query_of(computed, Vec::new(), None)?, None)).transpose()?;
+        Ok(Source::Values { rows, computed: computed.map(|(plan, _)| plan) })
+    }
+
+    fn conflicts(&self, insert: &Insert, table: &Arc<Table>, qualifier: &str) -> Result<Conflicts> {
+        let names = NameResolver { schema: &**self.schema, text: self.dml.text };
+        let arbiters = dml::arbiters(insert, table, &names)?;
+        let lookups = || arbiters.iter().map(|arbiter| KeyLookup::new(table, &arbiter.columns)).collect::<Result<_>>();
+        Ok(match (&insert.on_conflict, &arbiters[..]) {
+            (OnConflict::Update { assignments, selection }, [arbiter]) => {
+                let update =
+                    ConflictUpdate::new(table, &names, arbiter, (assignments, selection.as_deref()), self.dml.params)?;
+                if !update.defaults.is_empty() {
+                    return Err(unsupported("it assigns a computed default"));
+                }
+                let (values, _) = self.projection(update.projection_query(table, qualifier)?)?;
+                let lookup = KeyLookup::new(table, &arbiter.columns)?;
+                Conflicts::Update(Box::new(Update {
+                    arbiter: arbiter.clone(),
+                    lookup,
+                    set: update.set,
+                    read: update.read,
+                    values,
+                }))
+            }
+            (OnConflict::Update { .. }, _) => return Err(unsupported("ON CONFLICT DO UPDATE in it names no key")),
+            (OnConflict::Skip, _)
+                if insert.returning.is_some() || arbiters.iter().any(|arbiter| !arbiter.is_primary) =>
+            {
+                Conflicts::LookUpAndSkip { lookups: lookups()?, arbiters }
+            }
+            (other, _) => Conflicts::LeaveToStorage(other.clone()),
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! Prepared statements: short queries and DML that are compiled once, and run by the light executor.
+//!
+//! 1. `text` takes the literals out of a statement's text, so that texts which differ only in them share a cache entry.
+//!    The parameters, these literals and the current time are the statement's *arguments*.
+//! 2. On a miss, a worker thread parses the text. `parameterize` finds the arguments whose values the plan does not
+//!    depend on, and `compile` plans the statement with only their types.
+//! 3. `cache` keeps the plan under the text, those types, and the values of all other arguments.
+//! 4. `run` and `insert` execute it on the calling fiber.
+
+mod cache;
+mod compile;
+mod insert;
+mod parameterize;
+mod run;
+mod text;
+
+pub use cache::{Backoff, Compiled, Lookup, PlanCache};
+pub use run::Host;
+pub use text::{NormalizedText, is_dml_or_query};
+
+use crate::result::ResultColumns;
+use crud::change::ChangeColumns;
+use light::{Plan, Projection};
+use model::{Code, Error, RequiredRights, Table};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The number of users whose authorization a statement remembers.
+const AUTHORIZED_MAX: usize = 8;
+
+/// A compiled statement. It is valid while the definitions of tables, views and routines stay the same.
+#[derive(Debug)]
+pub struct Prepared {
+    action: Action,
+    /// The privileges that a user needs.
+    pub needs: Vec<RequiredRights>,
+    /// Counts the executions that go straight to DataFusion, because recent ones turned out large.
+    pub backoff: Backoff,
+    authorized: Mutex<Vec<Authorization>>,
+}
+
+/// A user who had the privileges for a statement, at a version of all privileges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Authorization {
+    pub user: u32,
+    pub is_impersonating: bool,
+    pub privileges_version: u64,
+}
+
+#[derive(Debug)]
+enum Action {
+    Query { plan: Plan, columns: ResultColumns },
+    Change(Change),
+    Insert(Box<insert::Insert>),
+}
+
+/// An UPDATE or a DELETE.
+#[derive(Debug)]
+struct Change {
+    table: Arc<Table>,
+    /// The query that finds the rows.
+    plan: Plan,
+    columns: ChangeColumns,
+    /// Whether a join with other tables may return the same row more than once.
+    is_joined: bool,
+    returning: Option<Returning>,
+}
+
+#[derive(Debug)]
+struct Returning {
+    columns: ResultColumns,
+    /// For each column of the result, the column of the table that it repeats.
+    positions: Vec<Option<usize>>,
+    /// The whole list, if it has more than columns.
+    computed: Option<Projection>,
+}
+
+impl Prepared {
+    fn plans(&self) -> Vec<&Plan> {
+        match &self.action {
+            Action::Query { plan, .. } | Action::Change(Change { plan, .. }) => vec![plan],
+            Action::Insert(insert) => insert.plans(),
+        }
+    }
+
+    /// The table that the statement changes.
+    pub fn target(&self) -> Option<&Arc<Table>> {
+        match &self.action {
+            Action::Query { .. } => None,
+            Action::Change(change) => Some(&change.table),
+            Action::Insert(insert) => Some(&insert.table),
+        }
+    }
+
+    /// The tables that the statement reads.
+    pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.plans().into_iter().flat_map(|plan| &plan.tables)
+    }
+
+    /// A table that the statement reads in full, and that is estimated to have too many rows for that.
+    pub fn large_table(&self, schema: &dyn crate::cluster::Schema) -> Option<&Arc<Table>> {
+        let is_large = |table: &&Arc<Table>| {
+            let owners = schema.owners(table);
+            let replicasets: std::collections::BTreeSet<_> = owners.iter().map(|range| &range.replicaset).collect();
+            schema.row_count(table.id).unwrap_or(0) > (light::ENTRIES_MAX * replicasets.len().max(1)) as u64
+        };
+        self.plans().into_iter().flat_map(|plan| &plan.full_scans).find(is_large)
+    }
+
+    /// The lines of EXPLAIN.
+    pub fn explain(&self) -> Vec<String> {
+        let write = match &self.action {
+            Action::Query { .. } => None,
+            Action::Change(change) if change.columns.set.is_some() => Some(("update", &change.table)),
+            Action::Change(change) => Some(("delete from", &change.table)),
+            Action::Insert(insert) => Some(("insert into", &insert.table)),
+        };
+        let indent = if write.is_some() { "  " } else { "" };
+        let reads = self.plans().into_iter().flat_map(Plan::explain).map(|line| format!("{indent}{line}"));
+        write.map(|(verb, table)| format!("{verb} \"{}\"", table.name)).into_iter().chain(reads).collect()
+    }
+
+    pub fn is_authorized(&self, authorization: Authorization) -> bool {
+        self.authorized.lock().unwrap_or_else(PoisonError::into_inner).contains(&authorization)
+    }
+
+    pub fn remember(&self, authorization: Authorization) {
+        let mut authorized = self.authorized.lock().unwrap_or_else(PoisonError::into_inner);
+        authorized.truncate(AUTHORIZED_MAX - 1);
+        authorized.insert(0, authorization);
+    }
+}
+
+/// Returns the error of a statement that asks for the light executor and was declined. A reason that is `Unsupported`
+/// has a clause as its message, such as "it has a window function". Any other is the statement's own error.
+pub fn refusal(reason: Error) -> Error {
+    if reason.code != Code::Unsupported && reason != too_large() {
+        return reason;
+    }
+    Error::new(reason.code, format!("the light executor cannot run this statement: {}", reason.message))
+        .with_hint("leave out the option executor")
+}
+
+/// The reason for `refusal` after `Abort::TooLarge`.
+pub fn too_large() -> Error {
+    let message = format!("it takes more work than reading {} index entries", light::ENTRIES_MAX);
+    Error::new(Code::LimitExceeded, message)
+}

@@ -1,0 +1,117 @@
+//! Executes a prepared query, UPDATE or DELETE, on a fiber.
+
+use super::{Action, Change, Prepared, Returning};
+use crate::cluster::RowChange;
+use crate::front::dml::keep_first_of_each;
+use crate::result::{ResultColumns, ResultType, RowSet, StatementResult};
+use light::executor::Changes;
+use light::value::for_expressions;
+use light::{Abort, Budget, Outcome, Plan, Transport};
+use model::msgpack::write_array_len;
+use model::value::parse_uuid;
+use model::{Code, Result, Sequence, Table, Value};
+
+/// The cluster, as a prepared statement uses it. Its methods wait on the calling fiber.
+pub trait Host: Transport {
+    /// Applies changes to a table, as `DataWriter::write` does.
+    fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64>;
+
+    fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>>;
+
+    /// Sixteen random bytes.
+    fn random(&self) -> Result<[u8; 16]>;
+}
+
+impl Prepared {
+    /// Executes the statement once. After `Abort::RowsChanged` it may be executed again.
+    pub fn execute(&self, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
+        match &self.action {
+            Action::Query { plan, columns } => query(plan, columns, arguments, host).map(StatementResult::Rows),
+            Action::Change(change) => change.execute(arguments, host),
+            Action::Insert(insert) => insert.execute(arguments, host),
+        }
+    }
+}
+
+fn query(plan: &Plan, columns: &ResultColumns, arguments: &[Value], host: &dyn Host) -> Outcome<RowSet> {
+    let mut set = RowSet { columns: columns.clone(), rows: Vec::with_capacity(256), count: 0 };
+    plan.execute(arguments, host, &mut |row| {
+        append_row(&mut set, row.values());
+        Ok(())
+    })?;
+    Ok(set)
+}
+
+fn append_row<'v>(set: &mut RowSet, values: impl Iterator<Item = &'v Value>) {
+    write_array_len(&mut set.rows, set.columns.len());
+    for (value, column) in values.zip(set.columns.iter()) {
+        match value {
+            Value::Text(text) if column.ty == ResultType::Uuid => {
+                parse_uuid(text).map_or_else(|_| value.clone(), Value::Uuid).write_result(&mut set.rows);
+            }
+            _ => value.write_result(&mut set.rows),
+        }
+    }
+    set.count += 1;
+}
+
+/// Applies changes that were computed from rows read earlier.
+pub(super) fn write(table: &Table, changes: Vec<RowChange>, host: &dyn Host) -> Outcome<u64> {
+    match changes.is_empty() {
+        true => Ok(0),
+        false => host.write(table, changes).map_err(|error| match error.code {
+            Code::Conflict => Abort::RowsChanged,
+            _ => error.into(),
+        }),
+    }
+}
+
+impl Change {
+    fn execute(&self, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
+        let mut rows: Vec<Vec<Value>> = Vec::new();
+        let handled = self.plan.execute_changes(arguments, host, &mut |row| {
+            rows.push(row.values().cloned().collect());
+            Ok(())
+        })?;
+        if handled == Changes::Applied && self.returning.is_none() {
+            return Ok(StatementResult::Count(rows.len() as u64));
+        }
+        if self.is_joined {
+            keep_first_of_each(&self.table, &mut rows);
+        }
+        let changes = rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::of_assignment));
+        let changes = changes.collect::<Outcome<Vec<_>>>()?;
+        let changed_rows = changes.iter().map(|change| change.known_values(&self.table));
+        let returned =
+            self.returning.as_ref().map(|returning| returning.evaluate(changed_rows, arguments)).transpose()?;
+        let count = if handled == Changes::Applied { changes.len() as u64 } else { write(&self.table, changes, host)? };
+        Ok(returned.map_or(StatementResult::Count(count), StatementResult::Rows))
+    }
+}
+
+/// Builds the frame of a `Projection`. Each of its relations has a row number before the table's columns.
+pub(super) fn frame_of(arguments: &[Value], rows: &[&[Value]]) -> Vec<Value> {
+    let mut frame = arguments.to_vec();
+    for row in rows {
+        frame.push(Value::Null);
+        frame.extend(row.iter().cloned().map(for_expressions));
+    }
+    frame
+}
+
+impl Returning {
+    /// Computes the result for these complete rows of the table.
+    pub(super) fn evaluate(&self, rows: impl Iterator<Item = Vec<Value>>, arguments: &[Value]) -> Outcome<RowSet> {
+        let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };
+        let budget = Budget::default();
+        for row in rows {
+            let computed = match &self.computed {
+                Some(computed) => computed.evaluate(&frame_of(arguments, &[&row]), &budget)?.unwrap_or_default(),
+                None => Vec::new(),
+            };
+            let value = |(at, position): (usize, &Option<usize>)| position.map_or_else(|| &computed[at], |at| &row[at]);
+            append_row(&mut set, self.positions.iter().enumerate().map(value));
+        }
+        Ok(set)
+    }
+}

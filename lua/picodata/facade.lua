@@ -17,7 +17,7 @@ local FUNCTIONS = {
     {'start', '{name=, ...}', 'starts this process as an instance: restarts its data, joins the cluster of its peers,'
         .. ' or bootstraps one with them'},
     {'sql', 'text[, params[, opts]]', 'runs one SQL statement, or BEGIN; ...; COMMIT; parameters are written ? or $1.'
-        .. ' Returns {metadata, rows} or {row_count}'},
+        .. ' Options: timeout, rows_max, memory_max_mb, executor. Returns {metadata, rows} or {row_count}'},
     {'queries', '', 'lists the running statements with their ids, and the resources open on each instance'},
     {'cancel', 'id', 'cancels a statement listed by picodata.queries(); returns false if it has finished'},
     {'status', '', 'the cluster as this instance sees it: leader, catalog version, instances, replicasets,'

@@ -19,7 +19,7 @@ This page lists the supported features of SQL:2016 by the standard's feature ids
 extensions from PostgreSQL's dialect.
 
 `make conformance` generates the page from the statements in `test/sql`. Each statement runs on clusters of one, two and
-three replicasets, with and without the point path, and on real processes. Most also run on PostgreSQL; files and
+three replicasets, with and without the light executor, and on real processes. Most also run on PostgreSQL; files and
 statements that are specific to picodata do not.
 
 - **State** is `partly` if picodata refuses some of the feature's statements, and `yes` otherwise.

@@ -94,7 +94,7 @@ impl Budget {
     }
 
     #[inline]
-    pub(crate) fn charge_bytes(&self, bytes: usize) -> Outcome<()> {
+    pub fn charge_bytes(&self, bytes: usize) -> Outcome<()> {
         self.charge(bytes / BYTES_PER_UNIT)
     }
 

@@ -35,7 +35,7 @@ impl Expr {
             Expr::And(operands) => connective(operands, false, frame, budget)?,
             Expr::Or(operands) => connective(operands, true, frame, budget)?,
             Expr::In(value, list) => is_in(&*value.evaluate(frame, budget)?, &*list.evaluate(frame, budget)?),
-            Expr::Like { text, pattern, ignores_case } => {
+            Expr::Like { text, pattern, ignores_case, .. } => {
                 like(&*text.evaluate(frame, budget)?, &*pattern.evaluate(frame, budget)?, *ignores_case, budget)?
             }
             other => match *other.evaluate(frame, budget)? {
@@ -240,11 +240,13 @@ fn padded(text: &str, length: usize) -> Outcome<String> {
 fn call(function: &Function, arguments: &[Expr], frame: &[Value], budget: &Budget) -> Outcome<Value> {
     let values = arguments.iter().map(|argument| argument.evaluate(frame, budget)).collect::<Outcome<Vec<_>>>()?;
     let values: Vec<&Value> = values.iter().map(AsRef::as_ref).collect();
-    // A function such as `replace` takes time in proportion to the product of two arguments' lengths.
-    let total: usize = values.iter().map(|value| heap_bytes(value)).sum();
-    let longest = values.iter().map(|value| heap_bytes(value)).max().unwrap_or(0);
+    let lengths = || values.iter().map(|value| heap_bytes(value)).chain([function.constant_bytes]);
+    let (total, longest) = (lengths().sum::<usize>(), lengths().max().unwrap_or(0));
     budget.charge(Budget::CALL)?;
-    budget.charge_bytes(total.saturating_add(longest.saturating_mul(total - longest) / 16))?;
+    budget.charge_bytes(total)?;
+    if function.multiplies_lengths {
+        budget.charge_bytes(longest.saturating_mul(total - longest) / 4)?;
+    }
     let kernel = function.kernel.as_ref().ok_or_else(|| Error::internal("a function of a plan is not loaded"))?;
     let result = kernel.call(&values).map_err(Abort::evaluation)?;
     budget.charge_bytes(heap_bytes(&result))?;

@@ -3,12 +3,16 @@
 //! Columns, comparisons, logic and common arithmetic have their own variants, for speed. Everything else is a `Call` of
 //! DataFusion's implementation, so each function exists once.
 
+use crate::value::heap_bytes;
 use model::program::Comparison;
 use model::{Result, Value};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+
+/// An estimate of a kernel's memory, apart from its constants.
+const KERNEL_BYTES: usize = 1_024;
 
 /// A position in the *frame*: the array that holds a statement's arguments and the current row of each operator.
 pub type Slot = usize;
@@ -38,6 +42,8 @@ pub enum Expr {
         text: Box<Expr>,
         pattern: Box<Expr>,
         ignores_case: bool,
+        /// Whether the pattern depends on the row.
+        has_row_pattern: bool,
     },
     Call(Function, Vec<Expr>),
 }
@@ -92,6 +98,10 @@ pub struct Function {
     /// The bytes from which another instance builds the kernel.
     #[serde(with = "serde_bytes")]
     pub definition: Vec<u8>,
+    /// The size of the constant arguments, which are part of the definition.
+    pub constant_bytes: usize,
+    /// Whether its time may be the product of two arguments' lengths, as that of `replace` is.
+    pub multiplies_lengths: bool,
     pub may_fail: bool,
     /// Whether two calls with equal arguments may have different results.
     pub is_volatile: bool,
@@ -207,12 +217,22 @@ impl Expr {
     /// that the statement would not give it: the error could be wrong, or reveal a row that a view hides.
     pub fn may_fail(&self) -> bool {
         self.contains(&|part| match part {
-            Expr::Arithmetic(_, NumberType::Integer { .. }, ..) | Expr::Convert(Conversion::ToInteger { .. }, _) => {
-                true
-            }
+            Expr::Arithmetic(_, NumberType::Integer { .. }, ..) => true,
+            Expr::Convert(Conversion::ToInteger { .. } | Conversion::Pad { .. }, _) => true,
+            Expr::Like { ignores_case, has_row_pattern, .. } => *ignores_case || *has_row_pattern,
             Expr::Call(function, _) => function.may_fail,
             _ => false,
         })
+    }
+
+    /// An estimate of the expression's memory.
+    pub fn size_bytes(&self) -> usize {
+        let own = match self {
+            Expr::Constant(value) => heap_bytes(value),
+            Expr::Call(function, _) => KERNEL_BYTES + 3 * function.definition.len(),
+            _ => 0,
+        };
+        size_of::<Expr>() + own + self.operands().into_iter().map(Expr::size_bytes).sum::<usize>()
     }
 
     pub fn is_volatile(&self) -> bool {

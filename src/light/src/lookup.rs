@@ -29,6 +29,7 @@ impl KeyLookup {
         let rows =
             Relation::Table { table: Arc::clone(table), columns: all.clone().map(|at| (at, slot_of(at))).collect() };
         let plan = planner::plan(Query {
+            expr_bytes: 0,
             argument_count: columns.len(),
             slot_count: slot_of(table.columns.len()),
             uncorrelated: Vec::new(),

@@ -10,6 +10,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
+/// The maximum number of slots. Every execution allocates them all.
+pub(crate) const SLOTS_MAX: usize = 8_192;
+
 /// A compiled query. It is valid while the definitions of its tables stay the same, whatever buckets move.
 #[derive(Debug)]
 pub struct Plan {
@@ -199,6 +202,9 @@ impl Fragment {
     /// Errors: `Argument` for malformed bytes, and those of `load`.
     pub fn decode(bytes: &[u8], load: KernelLoader<'_>) -> Result<Self> {
         let mut fragment: Fragment = wire::message::decode(bytes)?;
+        if fragment.slot_count > SLOTS_MAX {
+            return Err(crate::value::malformed());
+        }
         fragment.root.load_kernels(load)?;
         Ok(fragment)
     }

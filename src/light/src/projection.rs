@@ -11,6 +11,11 @@ pub struct Projection {
 }
 
 impl Projection {
+    /// An estimate of the projection's memory.
+    pub fn size_bytes(&self) -> usize {
+        self.values.iter().chain([&self.condition]).map(Expr::size_bytes).sum()
+    }
+
     /// Returns the values of the expressions; None unless the condition is true.
     pub fn evaluate(&self, frame: &[Value], budget: &Budget) -> Outcome<Option<Vec<Value>>> {
         budget.charge(frame.len())?;

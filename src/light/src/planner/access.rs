@@ -118,7 +118,7 @@ impl Restricted<'_> {
             }
             Expr::Slot(_) => exact(self.column_of(condition)?, Kind::Values(KeyValues::One(Expr::boolean(true)))),
             Expr::Not(operand) => exact(self.column_of(operand)?, Kind::Values(KeyValues::One(Expr::boolean(false)))),
-            Expr::Like { text, pattern, ignores_case: false } if self.is_known(pattern) => {
+            Expr::Like { text, pattern, ignores_case: false, .. } if self.is_known(pattern) => {
                 let column = self.column_of(text).filter(|at| model::text::is_text(self.table.columns[*at].ty))?;
                 Some(Restriction { column, kind: Kind::Pattern((**pattern).clone()), replaces: None })
             }
@@ -133,7 +133,9 @@ impl Restricted<'_> {
         let restrictions = |branch: &'_ Expr| -> Vec<_> {
             branch.conjuncts().iter().filter_map(|one| self.restriction(one, 0)).collect()
         };
-        restrictions(branches.first()?).into_iter().find_map(|Restriction { column, mut kind, .. }| {
+        let mut branches = branches.iter().map(restrictions);
+        let (first, others) = (branches.next()?, branches.collect::<Vec<_>>());
+        first.into_iter().find_map(|Restriction { column, mut kind, .. }| {
             let is_lower = matches!(kind, Kind::Lower(_));
             let (Kind::Lower(bound) | Kind::Upper(bound)) = &mut kind else { return None };
             bound.is_inclusive = true;
@@ -144,7 +146,7 @@ impl Restricted<'_> {
                 Kind::Upper(other) => !is_lower && other.value == bound.value,
                 Kind::Values(KeyValues::Any(_)) | Kind::Pattern(_) => false,
             };
-            let is_common = branches.iter().all(|branch| restrictions(branch).iter().any(implies));
+            let is_common = others.iter().all(|branch| branch.iter().any(implies));
             is_common.then_some(Restriction { column, kind, replaces: None })
         })
     }

@@ -7,16 +7,24 @@ use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing};
 use crate::relation::{JoinKind, RowRange, SubqueryKind};
 use crate::{Budget, Expr, Slot};
 use crud::change::ChangeColumns;
+use foldhash::HashMap;
 use model::{Error, Result, Table, TableId};
 use std::sync::Arc;
 
 /// The maximum number of operators that can be active at once. Each takes stack space on a fiber.
 const OPERATORS_MAX: usize = 48;
+/// An estimate of an operator's memory, apart from its expressions.
+const OPERATOR_BYTES: usize = 256;
 
 /// Replaces each expression that reads only arguments with a new slot, and returns these slots with their expressions.
 /// One that reads no slot at all is replaced with its value.
 pub(super) fn hoist_constants(query: &mut Query) -> Result<Vec<(Slot, Expr)>> {
-    let mut hoister = Hoister { argument_count: query.argument_count, first: query.slot_count, constants: Vec::new() };
+    let mut hoister = Hoister {
+        argument_count: query.argument_count,
+        first: query.slot_count,
+        constants: Vec::new(),
+        slots: HashMap::default(),
+    };
     let mut result = Ok(());
     for relation in query.uncorrelated.iter_mut().map(|(relation, _)| relation).chain([&mut query.relation]) {
         relation.change_exprs(&mut |expr| result = hoister.hoist(expr).and(result.clone()));
@@ -30,6 +38,8 @@ struct Hoister {
     /// The slot of the first constant.
     first: Slot,
     constants: Vec<(Slot, Expr)>,
+    /// The slots by encoded expression. Unlike `==`, the encoding tells 1.0 from 1.00.
+    slots: HashMap<Vec<u8>, Slot>,
 }
 
 impl Hoister {
@@ -46,10 +56,10 @@ impl Hoister {
             return Ok(());
         }
         // Equal expressions share a slot, so that the planner can see that two tables have the same key.
-        let known = self.constants.iter().position(|(_, constant)| constant == expr);
-        let slot = self.first + known.unwrap_or(self.constants.len());
+        let next = self.first + self.constants.len();
+        let slot = *self.slots.entry(wire::message::encode(expr)?).or_insert(next);
         let hoisted = std::mem::replace(expr, Expr::Slot(slot));
-        self.constants.extend(known.is_none().then_some((slot, hoisted)));
+        self.constants.extend((slot == next).then_some((slot, hoisted)));
         Ok(())
     }
 }
@@ -62,7 +72,8 @@ pub(super) fn finish(mut plan: Plan, changes: Option<(TableId, ChangeColumns)>) 
         Node::Gather(gather) => pruner.gather(gather, &mut live, Some((&plan.outputs, changes)))?,
         root => pruner.prune(root, &mut live)?,
     }
-    plan.size_bytes = size_of::<Plan>() + pruner.fragment_bytes;
+    plan.size_bytes += size_of::<Plan>() + pruner.fragment_bytes;
+    plan.root.visit(&mut |_| plan.size_bytes += OPERATOR_BYTES);
     if active_operators(&plan.root) > OPERATORS_MAX {
         return Err(unsupported(format!("its plan has more than {OPERATORS_MAX} operators")));
     }

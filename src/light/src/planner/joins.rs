@@ -34,7 +34,7 @@ fn flatten<'r>(relation: &'r Relation, members: &mut Vec<Member<'r>>, conditions
             flatten(right, members, conditions);
         }
         Relation::Filter { input, condition } if !condition.may_fail() => {
-            conditions.extend(condition.conjuncts().iter().cloned());
+            conditions.splice(..0, condition.conjuncts().iter().cloned());
             flatten(input, members, conditions);
         }
         relation => members.push(Member { relation, slots: relation.defined_slots() }),

@@ -12,7 +12,7 @@ mod finish;
 mod joins;
 
 use crate::expr::Slots;
-use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, Sort};
+use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, SLOTS_MAX, Sort};
 use crate::relation::{JoinKind, RowRange, SortKey};
 use crate::{Expr, Relation, Slot};
 use crud::change::ChangeColumns;
@@ -28,6 +28,8 @@ pub struct Query {
     /// The number of leading slots that hold the statement's arguments.
     pub argument_count: usize,
     pub slot_count: usize,
+    /// An estimate of the memory of its expressions.
+    pub expr_bytes: usize,
     /// The subqueries that read no outer column. They run first, in this order.
     pub uncorrelated: Vec<(Relation, JoinKind)>,
     pub relation: Relation,
@@ -46,6 +48,9 @@ pub fn unsupported(reason: impl Into<String>) -> Error {
 /// Errors: `Unsupported`, with the reason why the query is not for this executor.
 pub fn plan(mut query: Query) -> Result<Plan> {
     let constants = finish::hoist_constants(&mut query)?;
+    if query.slot_count > SLOTS_MAX {
+        return Err(unsupported("it has too many columns and values"));
+    }
     let mut known: Slots = (0..query.argument_count).chain(constants.iter().map(|(slot, _)| *slot)).collect();
     let mut planner = Planner { steps: 0, tables: Vec::new() };
     let (mut subqueries, mut full_scans) = (None, Vec::new());
@@ -63,10 +68,9 @@ pub fn plan(mut query: Query) -> Result<Plan> {
         Some(subqueries) => Node::join(subqueries, stream.node, JoinKind::Inner),
         None => stream.node,
     };
-    let Query { slot_count, outputs, changes, .. } = query;
+    let Query { slot_count, outputs, changes, expr_bytes: size_bytes, .. } = query;
     let tables = planner.tables;
-    let plan =
-        Plan { slot_count, constants, root, outputs, has_several_rounds: false, tables, full_scans, size_bytes: 0 };
+    let plan = Plan { slot_count, constants, root, outputs, has_several_rounds: false, tables, full_scans, size_bytes };
     finish::finish(plan, changes)
 }
 
@@ -242,7 +246,8 @@ impl Planner {
             }
             Relation::Filter { input, condition } => {
                 let (last, pushed): (Vec<_>, Vec<_>) = condition.conjuncts().iter().cloned().partition(Expr::may_fail);
-                needs.conditions.extend(pushed);
+                // A view's own conditions come before those of its reader.
+                needs.conditions.splice(..0, pushed);
                 needs.limit.take_if(|_| !last.is_empty());
                 self.plan(input, needs)?.filter(last)
             }

@@ -17,8 +17,8 @@ use light::planner::unsupported;
 use model::access::ADMIN;
 use model::{Code, Durability, Error, ExecutorChoice, Result, Rights, Value};
 use sql::cluster::Cluster;
-use sql::front::StatementContext;
 use sql::front::prepared::{Authorization, Lookup, NormalizedText, PlanCache, Prepared, too_large};
+use sql::front::{StatementContext, may_be_stale_catalog};
 use sql::result::StatementResult;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -98,11 +98,11 @@ impl Invocation<'_> {
         let lookup = PLANS.with_borrow_mut(|plans| plans.get(self.text, &self.arguments, version, !self.is_forced));
         let prepared = match lookup {
             Lookup::Hit(prepared) => Ok(prepared),
-            Lookup::Refused(reason) => Err(reason),
+            // The reason may quote the text of another user. It is reported only if the executor is forced.
+            Lookup::Refused(reason) if !self.is_forced => Err(reason),
             Lookup::Skipped => Err(unsupported("it was refused for other values")),
-            Lookup::Miss => self.compile(version),
+            Lookup::Refused(_) | Lookup::Miss => self.compile(version),
         };
-        // Privileges come first: the reason for a refusal may name columns.
         let prepared = prepared.and_then(|prepared| self.authorize(&prepared).map(|()| prepared));
         let prepared = match prepared {
             Ok(prepared) if self.is_forced || !prepared.backoff.skips() => prepared,
@@ -162,8 +162,15 @@ impl Invocation<'_> {
         let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session)?);
         let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
         let context = StatementContext::with_deadline(self.deadline.instant());
-        let compiled =
-            bridge::run(self.deadline, async move { sql.executor.prepare(&cluster, &text, &arguments, &context) })?;
+        let (is_forced, deadline) = (self.is_forced, self.deadline.instant());
+        let compiled = bridge::run(self.deadline, async move {
+            let prepare = || sql.executor.prepare(&cluster, &text, &arguments, &context);
+            let first = prepare();
+            let error = first.as_ref().map_or_else(Some, |compiled| compiled.statement.as_ref().err());
+            // Unless this executor is forced, the other one catches up and reports the error.
+            let is_stale = is_forced && error.is_some_and(|error| may_be_stale_catalog(error.code));
+            if is_stale && cluster.catch_up(deadline).await.is_ok() { prepare() } else { first }
+        })?;
         if compiled.version != version {
             return Err(Error::new(Code::SchemaChanged, "the schema was changed while the statement was planned"));
         }

@@ -5,23 +5,24 @@
 //! it saw are replicated.
 
 use super::store::iterator_kind;
-use super::{Storage, TableSet, UnconfirmedReads, spaces};
-use crate::host::{Space, TupleIterator, fiber};
+use super::{Storage, TableSet, UnconfirmedReads, acks, spaces};
+
+use crate::host::{Space, TupleIterator, fiber, guard};
 use crate::node;
-use crud::batch::Tables;
+use crud::batch::{RESPONSES_BYTES_MAX, Tables, response_full_error};
 use crud::retry::AttemptFailure;
 use crud::scan::Direction;
 use crud::wire::{self, OpKind, OpResponse};
 use crud::{Layout, RowWriter};
 use light::executor::{FoundChanges, changes_of, serve};
 use light::protocol::{self, Request};
-use light::{Budget, Fragment, Outcome};
+use light::{Abort, Budget, Fragment, Outcome};
 use model::msgpack::{Reader, write_array_len};
 use model::{Code, Error, Result, TableId};
 use sharding::BucketRange;
 use sql::front::cache::ClockCache;
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -107,7 +108,8 @@ impl Storage {
     /// Runs the reads of a request. For a write, also returns the operation that makes the changes.
     fn find(&'static self, request: &Request, budget: &Budget) -> Outcome<(Found, Option<Vec<u8>>)> {
         let source = BoxRows { storage: self, tables: self.served_tables(), unconfirmed: RefCell::default() };
-        let rows = serve(request, &source, budget)?;
+        // The batch may have writes in flight, which a panic would never release.
+        let rows = guard::catch_panic(|| Ok(serve(request, &source, budget))).map_err(Abort::evaluation)??;
         let changes = request.is_write.then(|| changes_of(&request.part.fragment, &rows, &source)).transpose()?;
         let has_changes = changes.as_ref().is_some_and(|found| !found.changes.is_empty());
         let is_confirmed_by_commit = has_changes && changes.as_ref().is_some_and(|found| found.layout.is_replicated());
@@ -115,12 +117,15 @@ impl Storage {
         Ok((found, changes.as_ref().map(operation_of).transpose()?))
     }
 
-    /// Waits until the response to a request may be sent.
-    fn confirm(&self, found: Found) -> Outcome<Vec<u8>> {
-        match if found.is_confirmed_by_commit { Ok(()) } else { self.await_confirmed(&found.unconfirmed) } {
-            Ok(()) => Ok(found.rows),
-            Err(error) => Err(crud::batch::unconfirmed_read_error(&error, found.has_changes).into()),
+    /// Waits until the response to a request may be sent. The requests of a batch share one wait, which begins after
+    /// all of them have run.
+    fn confirm(&self, found: Found, wait: &OnceCell<Result<()>>) -> Outcome<Vec<u8>> {
+        if !found.is_confirmed_by_commit && !found.unconfirmed.buckets.is_empty() {
+            let replicated = wait.get_or_init(acks::await_visible_rows_replicated).as_ref();
+            replicated.map_err(|error| crud::batch::unconfirmed_read_error(error, found.has_changes))?;
+            self.note_confirmed(&found.unconfirmed);
         }
+        Ok(found.rows)
     }
 
     /// Runs a request of this instance's own router.
@@ -128,14 +133,15 @@ impl Storage {
         self.check_lease();
         let (found, operation) = self.find(request, &Budget::default())?;
         operation.iter().try_for_each(|operation| check_response(&self.run_one(operation)))?;
-        self.confirm(found)
+        self.confirm(found, &OnceCell::new())
     }
 
     /// Runs a batch in which some operations are requests of the light executor, and appends all responses.
     ///
     /// Errors: `Cancelled`.
     pub(super) fn run_with_fragments(&'static self, operations: &[&[u8]], out: &mut Vec<u8>) -> Result<()> {
-        let mut batch = MixedBatch { storage: self, responses: Vec::with_capacity(operations.len()), entries: 0 };
+        let mut batch =
+            MixedBatch { storage: self, responses: Vec::with_capacity(operations.len()), entries: 0, row_bytes: 0 };
         let mut transactional = Vec::new();
         self.check_lease();
         for (at, operation) in operations.iter().enumerate() {
@@ -150,13 +156,18 @@ impl Storage {
         let mut transactional = transactional.into_iter();
         while transactional.len() > 0 {
             batch.commit_some(&mut transactional)?;
+            // A transaction without changes does not yield.
+            if transactional.len() > 0 {
+                fiber::sleep_zero();
+            }
         }
+        let wait = OnceCell::new();
         for response in batch.responses {
             match response {
                 Response::Encoded(bytes) => out.extend(bytes),
                 Response::UnknownFragment => protocol::write_unknown_fragment(out),
                 Response::Light(found) => {
-                    let outcome = found.and_then(|found| self.confirm(found));
+                    let outcome = found.and_then(|found| self.confirm(found, &wait));
                     protocol::write_response(&outcome, self.guard.borrow().version(), out);
                 }
             }
@@ -182,6 +193,8 @@ struct MixedBatch {
     responses: Vec<Response>,
     /// The work since the last yield.
     entries: usize,
+    /// The size of the rows in `responses`.
+    row_bytes: usize,
 }
 
 impl MixedBatch {
@@ -192,9 +205,13 @@ impl MixedBatch {
     }
 
     fn find(&mut self, request: &Request) -> Outcome<(Found, Option<Vec<u8>>)> {
+        if self.row_bytes >= RESPONSES_BYTES_MAX {
+            return Err(response_full_error().into());
+        }
         let budget = Budget::default();
         let found = self.storage.find(request, &budget);
         self.entries += budget.entries_used();
+        self.row_bytes += found.as_ref().map_or(0, |(found, _)| found.rows.len());
         found
     }
 
@@ -204,14 +221,15 @@ impl MixedBatch {
         if !protocol::is_request(operation) {
             return later(Transactional::Crud(operation));
         }
-        let decoded = Request::decode(operation, &cached_fragment);
-        let decoded = decoded
-            .and_then(|found| found.map(|(request, version)| check_version(version).map(|()| request)).transpose());
+        // A router of another version may use a function that this one lacks. DataFusion then runs the statement.
+        let decoded = Request::decode(operation, &cached_fragment).map_err(Abort::evaluation).and_then(|found| {
+            Ok(found.map(|(request, version)| check_version(version).map(|()| request)).transpose()?)
+        });
         match decoded {
             Ok(Some(request)) if request.is_write => later(Transactional::Write(request)),
             Ok(Some(request)) => (Response::Light(self.find(&request).map(|(found, _)| found)), None),
             Ok(None) => (Response::UnknownFragment, None),
-            Err(error) => (Response::Light(Err(error.into())), None),
+            Err(abort) => (Response::Light(Err(abort)), None),
         }
     }
 

@@ -323,11 +323,14 @@ impl Storage {
         if reads.buckets.is_empty() {
             return Ok(());
         }
-        acks::await_visible_rows_replicated()?;
+        acks::await_visible_rows_replicated().map(|()| self.note_confirmed(reads))
+    }
+
+    /// Records that all writes which these reads saw are replicated.
+    fn note_confirmed(&self, reads: &UnconfirmedReads) {
         let mut guard = self.guard.borrow_mut();
         guard.confirm_in_doubt_writes(&reads.buckets);
         guard.confirm_inherited_writes(reads.tenure);
-        Ok(())
     }
 
     /// Like `await_replicated`, for all buckets served here.

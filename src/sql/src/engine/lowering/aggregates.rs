@@ -6,6 +6,7 @@ use crate::engine::functions::arithmetic::replan_arithmetic;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr::AggregateFunction as Call;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{self as logical, ExprSchemable, col};
 use light::expr::Conversion;
 use light::planner::unsupported;
@@ -19,8 +20,10 @@ impl Lowering<'_> {
         if plan.group_expr.iter().any(|key| matches!(key, logical::Expr::GroupingSet(_))) {
             return Err(unsupported("it has grouping sets"));
         }
+        // A key that is repeated has one column.
+        let keys = checked(grouping_set_to_exprlist(&plan.group_expr))?;
         let (relation, input) = self.relation(&plan.input, false)?;
-        let (relation, groups) = self.in_slots(relation, plan.group_expr.iter(), &input)?;
+        let (relation, groups) = self.in_slots(relation, keys.into_iter(), &input)?;
         let (mut slots, mut aggregates, mut computed) = (groups.clone(), Vec::new(), Vec::new());
         for mut expr in &plan.aggr_expr {
             while let logical::Expr::Alias(alias) = expr {

@@ -16,11 +16,23 @@ use model::{Result, Value};
 
 /// The maximum depth of an expression. It is evaluated recursively, on the small stack of a fiber.
 const DEPTH_MAX: usize = 32;
+/// The maximum memory of all expressions of a query.
+const EXPR_BYTES_MAX: usize = 2 << 20;
 
 impl Lowering<'_> {
     /// Lowers an expression of an operator.
     pub(super) fn expr(&mut self, expr: &logical::Expr, scope: &Scope) -> Result<Expr> {
-        self.part(&kernel::fold_constants(expr)?, scope)
+        let lowered = self.part(&kernel::fold_constants(expr)?, scope)?;
+        self.charge(lowered.size_bytes()).map(|()| lowered)
+    }
+
+    /// Counts memory of the plan. Copies are counted before they are made, because nested ones multiply.
+    fn charge(&mut self, bytes: usize) -> Result<()> {
+        self.expr_bytes = self.expr_bytes.saturating_add(bytes);
+        match self.expr_bytes {
+            ..=EXPR_BYTES_MAX => Ok(()),
+            _ => Err(unsupported(format!("its expressions take more than {} MiB", EXPR_BYTES_MAX >> 20))),
+        }
     }
 
     /// Like `expr`, for a value that is only compared.
@@ -86,6 +98,7 @@ impl Lowering<'_> {
             }
             E::Between(Between { expr: value, negated, low, high }) if is_value(value) && !value.is_volatile() => {
                 let value = self.compared(value, scope)?;
+                self.charge(value.size_bytes())?;
                 let low = Expr::Compare(Comparison::GreaterOrEqual, value.clone(), self.compared(low, scope)?);
                 let high = Expr::Compare(Comparison::LessOrEqual, value, self.compared(high, scope)?);
                 negated_if(*negated, Expr::all(vec![low, high]))
@@ -97,7 +110,8 @@ impl Lowering<'_> {
             }
             E::Like(Like { negated, expr: text, pattern, escape_char: None, case_insensitive }) => {
                 let (text, pattern) = (self.boxed(text, scope)?, self.boxed(pattern, scope)?);
-                negated_if(*negated, Expr::Like { text, pattern, ignores_case: *case_insensitive })
+                let has_row_pattern = !pattern.reads_only(&|slot| self.is_argument(slot));
+                negated_if(*negated, Expr::Like { text, pattern, ignores_case: *case_insensitive, has_row_pattern })
             }
             E::Case(case) if case.expr.as_deref().is_none_or(|value| is_value(value) && !value.is_volatile()) => {
                 self.case(case, scope)?
@@ -168,14 +182,23 @@ impl Lowering<'_> {
         scope: &Scope,
     ) -> Result<Expr> {
         let (left, right) = (self.compared(left, scope)?, self.compared(right, scope)?);
-        let is_array = |slot: Slot| self.parameters.types.get(slot).is_some_and(|(_, is_array)| *is_array);
-        let array =
-            (0..self.parameters.types.len()).find(|slot| is_array(*slot) && !right.reads_only(&|read| read != *slot));
-        Ok(match array {
+        Ok(match self.array_in(&right) {
             // `a = ANY($1)` was planned as `a = $1`, with the type of the array's elements.
-            Some(slot) => Expr::In(left, Box::new(Expr::ListOfArray(slot, right))),
+            Some(slot) if comparison == Comparison::Equal && right.reads_only(&|read| read == slot) => {
+                Expr::In(left, Box::new(Expr::ListOfArray(slot, right)))
+            }
+            Some(_) => return Err(unsupported("it compares with an expression over an array")),
             None => Expr::Compare(comparison, left, right),
         })
+    }
+
+    /// Finds an array argument in an expression, apart from those that inner comparisons have turned into lists.
+    fn array_in(&self, expr: &Expr) -> Option<Slot> {
+        match expr {
+            Expr::Slot(slot) => self.parameters.types.get(*slot).filter(|(_, is_array)| *is_array).map(|_| *slot),
+            Expr::ListOfArray(..) => None,
+            other => other.operands().into_iter().find_map(|operand| self.array_in(operand)),
+        }
     }
 
     /// Turns `a = $1 OR a = $2` into a list, which an index can look up.
@@ -253,6 +276,7 @@ impl Lowering<'_> {
         let branches = case.when_then_expr.iter().flat_map(|(when, then)| [&**when, &**then]);
         let mut parts = self.in_sequence(branches.chain(case.else_expr.as_deref()), scope)?;
         parts.extend(case.else_expr.is_none().then_some(Expr::NULL));
+        self.charge(tested.as_ref().map_or(0, |tested| tested.size_bytes() * case.when_then_expr.len()))?;
         for (branch, tested) in parts.chunks_exact_mut(2).zip(tested.iter().cycle()) {
             let when = for_comparison(std::mem::replace(&mut branch[0], Expr::NULL));
             branch[0] = Expr::Compare(Comparison::Equal, tested.clone(), Box::new(when));

@@ -28,3 +28,11 @@ const BOUNDED: &str = "
 pub(super) fn is_bounded(name: &str) -> bool {
     BOUNDED.split_ascii_whitespace().any(|known| known == name)
 }
+
+/// Whether a function's time, or the size of its result, may be the product of two arguments' lengths.
+pub(super) fn is_quadratic(name: &str) -> bool {
+    matches!(
+        name,
+        "btrim" | "concat_ws" | "contains" | "ltrim" | "replace" | "rtrim" | "split_part" | "strpos" | "translate"
+    )
+}

@@ -4,11 +4,11 @@
 //! the expression that computes it is part of the kernel too. The definition of a kernel is that expression in
 //! DataFusion's protobuf format, with the types of its inputs.
 
-use super::functions::is_bounded;
+use super::functions::{is_bounded, is_quadratic};
 use super::{Lowering, Scope, checked};
 use crate::engine::functions::markers::unsupported as unsupported_call;
 use crate::engine::limits::value_size::{size_of_scalar, with_folding_budget};
-use crate::engine::plan::semantics::evaluation_order::may_fail;
+use crate::engine::plan::semantics::security_barriers::is_leakproof;
 use crate::engine::types::UTC;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
@@ -227,9 +227,20 @@ impl Lowering<'_> {
             inputs: inputs.fields.iter().map(described).collect(),
             expr: checked(body.to_bytes())?.into(),
         };
+        let (mut constant_bytes, mut multiplies_lengths) = (0, false);
+        checked(body.exists(&mut |part| {
+            match part {
+                logical::Expr::Literal(value, _) => constant_bytes += size_of_scalar(value)?.total(),
+                logical::Expr::ScalarFunction(call) => multiplies_lengths |= is_quadratic(call.func.name()),
+                _ => {}
+            }
+            Ok(false)
+        }))?;
         let function = Function {
             definition: wire::message::encode(&definition)?,
-            may_fail: may_fail(&body, &schema),
+            constant_bytes,
+            multiplies_lengths,
+            may_fail: !is_leakproof(&body, &schema),
             is_volatile,
             kernel: Some(Arc::new(checked(ExprKernel::new(&body, inputs.fields))?)),
         };

@@ -45,6 +45,8 @@ struct Lowering<'p> {
     is_output: bool,
     /// The nesting of expressions and operators at this point.
     depth: usize,
+    /// An estimate of the memory of the expressions so far.
+    expr_bytes: usize,
 }
 
 /// Lowers a query.
@@ -53,9 +55,9 @@ struct Lowering<'p> {
 pub fn query(plan: &LogicalPlan, parameters: &Parameters) -> Result<Query> {
     let mut lowering = Lowering::new(parameters);
     let (relation, scope) = lowering.relation(plan, true)?;
-    let Lowering { slot_count, uncorrelated, .. } = lowering;
+    let Lowering { slot_count, uncorrelated, expr_bytes, .. } = lowering;
     let argument_count = parameters.types.len();
-    Ok(Query { argument_count, slot_count, uncorrelated, relation, outputs: scope.slots, changes: None })
+    Ok(Query { argument_count, slot_count, expr_bytes, uncorrelated, relation, outputs: scope.slots, changes: None })
 }
 
 /// Lowers the select list and the WHERE clause of a query. The columns of its FROM clause stand for the input row.
@@ -97,6 +99,7 @@ impl<'p> Lowering<'p> {
             is_conditional: false,
             is_output: false,
             depth: 0,
+            expr_bytes: 0,
         }
     }
 

@@ -13,15 +13,9 @@ use model::program::Comparison;
 use model::{Engine, Result};
 use std::sync::Arc;
 
-/// The maximum number of slots. Every execution allocates them all.
-const SLOTS_MAX: usize = 8_192;
-
 impl Lowering<'_> {
     /// Returns the relation, and the scope of the operator above it. `is_result`: its rows are those of the statement.
     pub(super) fn relation(&mut self, plan: &LogicalPlan, is_result: bool) -> Result<(Relation, Scope)> {
-        if self.slot_count > SLOTS_MAX {
-            return Err(unsupported("it reads too many columns"));
-        }
         let scope = |slots| Scope { schema: plan.schema().clone(), slots };
         Ok(match plan {
             LogicalPlan::TableScan(scan) => self.table(scan)?,

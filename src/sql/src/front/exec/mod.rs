@@ -213,7 +213,7 @@ fn is_transient(code: Code) -> bool {
 }
 
 /// Whether the cause may be that this instance has not yet applied a new table, column, procedure or privilege.
-pub(super) fn may_be_stale_catalog(code: Code) -> bool {
+pub fn may_be_stale_catalog(code: Code) -> bool {
     matches!(
         code,
         Code::NoSuchTable | Code::NoSuchColumn | Code::NoSuchIndex | Code::NoSuchFunction | Code::AccessDenied

@@ -63,7 +63,9 @@ impl Execution<'_> {
         let is_forced = self.context.executor == ExecutorChoice::Light;
         match prepared {
             Ok(prepared) => match prepared.large_table(&*schema).filter(|_| !is_forced) {
-                Some(table) => on_datafusion(&format!("it reads all rows of the large table \"{}\"", table.name)),
+                Some(table) => {
+                    on_datafusion(&format!("it is expected to read all rows of the large table \"{}\"", table.name))
+                }
                 None => {
                     let plan = prepared.explain().into_iter().map(|line| format!("  {line}"));
                     let mut lines: Vec<String> = std::iter::once("executor: light".to_owned()).chain(plan).collect();

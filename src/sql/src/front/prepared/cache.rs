@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 const VALUE_BYTES_MAX: usize = 4_096;
 /// An estimate of an entry's memory apart from its key, its plans and its arguments.
 const ENTRY_BYTES: usize = 1_024;
-/// An estimate of the memory that the router's part of a plan takes for each byte of SQL.
-const PLAN_BYTES_PER_TEXT_BYTE: usize = 24;
+/// An estimate of the memory that names, result columns and VALUES take for each byte of SQL.
+const PLAN_BYTES_PER_TEXT_BYTE: usize = 16;
 /// The most executions that are skipped between two attempts.
 const SKIPS_MAX: u32 = 1_024;
 
@@ -115,7 +115,11 @@ impl PlanCache {
     pub fn insert(&mut self, text: &NormalizedText<'_>, arguments: &[Value], compiled: Compiled) {
         let Compiled { version, usages, statement } = compiled;
         let has_key = write_key(&text.key, &usages, arguments, &mut self.key).is_ok();
-        let of_text = self.entries.get(&text.key, version).cloned().unwrap_or_else(|| {
+        // Unusual values, such as an empty array, change the usages. Lookups must use those that made this key.
+        let has_these_usages =
+            |entry: &&Arc<Entry>| matches!(&***entry, Entry::Text { usages: known, .. } if *known == usages);
+        let of_text = self.entries.get(&text.key, version).filter(has_these_usages).cloned();
+        let of_text = of_text.unwrap_or_else(|| {
             let bytes = ENTRY_BYTES / 4 + usages.len();
             let entry = Arc::new(Entry::Text { usages, backoff: Backoff::default() });
             self.entries.insert_sized(&text.key, version, Arc::clone(&entry), bytes);
@@ -124,7 +128,7 @@ impl PlanCache {
         if let Entry::Text { backoff, .. } = &*of_text {
             if statement.is_ok() { backoff.on_success() } else { backoff.on_failure() }
         }
-        let plans = statement.iter().flat_map(|prepared| prepared.plans()).map(|plan| plan.size_bytes).sum::<usize>();
+        let plans = statement.as_ref().map_or(0, |prepared| prepared.size_bytes());
         if has_key {
             let bytes = ENTRY_BYTES + plans + self.key.len() * PLAN_BYTES_PER_TEXT_BYTE;
             self.entries.insert_sized(&self.key, version, Arc::new(Entry::Plan(statement)), bytes);

@@ -1,12 +1,13 @@
 //! Executes a prepared INSERT, on a fiber. The steps are those of `dml::insert`: get the given values, fill in the
 //! defaults, look up conflicting rows, compute RETURNING, and write.
 
-use super::run::{frame_of, write};
+use super::run::{RowFrame, write};
 use super::{Host, Returning};
 use crate::front::dml::{self, Arbiter, ChangedRow, DefaultInputs};
 use crate::front::statement::OnConflict;
 use crate::result::StatementResult;
 use crud::report::PARTLY_APPLIED_PREFIX;
+use light::value::heap_bytes;
 use light::{Abort, Budget, KeyLookup, Outcome, Plan, Projection};
 use model::{Code, Sequence, Table, Value};
 use std::sync::Arc;
@@ -82,6 +83,11 @@ impl Insert {
         source.into_iter().chain(lookups.iter().map(|lookup| &lookup.plan)).collect()
     }
 
+    /// The expressions of ON CONFLICT DO UPDATE.
+    pub fn update_values(&self) -> Option<&Projection> {
+        if let Conflicts::Update(update) = &self.conflicts { Some(&update.values) } else { None }
+    }
+
     pub fn execute(&self, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
         let rows = self.complete_rows(self.given_rows(arguments, host)?, arguments, host)?;
         let changes = match &self.conflicts {
@@ -153,10 +159,14 @@ impl Insert {
                 (rows, computed.as_ref().map(rows_of).transpose()?.unwrap_or_default().concat())
             }
         };
+        let budget = Budget::default();
         let mut value = |cell: &Cell| {
             Ok(match cell {
                 Cell::Default => None,
-                Cell::Argument(at) => Some(arguments[*at].clone()),
+                Cell::Argument(at) => {
+                    budget.charge_bytes(heap_bytes(&arguments[*at]))?;
+                    Some(arguments[*at].clone())
+                }
                 Cell::Constant(value) => Some(value.clone()),
                 Cell::NextValue(sequence) => host.next_sequence_values(sequence, 1)?.pop().map(Value::Integer),
                 Cell::Computed(at) => computed[*at].take(),
@@ -198,12 +208,13 @@ impl Update {
     ) -> Outcome<Vec<ChangedRow>> {
         self.arbiter.check_no_duplicate_keys(&rows)?;
         let (found, budget) = (self.lookup.find(&rows, host)?, Budget::default());
+        let mut frame = RowFrame::new(arguments);
         let mut changed = Vec::with_capacity(rows.len());
         for (row, old) in rows.into_iter().zip(found) {
             match old {
                 None => changed.push((dml::insertion(std::slice::from_ref(&self.arbiter), row.clone()), row)),
                 Some(old) => {
-                    let Some(new) = self.values.evaluate(&frame_of(arguments, &[&old, &row]), &budget)? else {
+                    let Some(new) = self.values.evaluate(frame.with(&[&old, &row]), &budget)? else {
                         continue;
                     };
                     changed.push(dml::updated(table, &old, &self.set, &self.read, new).map_err(Abort::of_assignment)?);

@@ -82,6 +82,17 @@ impl Prepared {
         }
     }
 
+    /// An estimate of the memory of the plans and the expressions.
+    fn size_bytes(&self) -> usize {
+        let (returning, update) = match &self.action {
+            Action::Query { .. } => (None, None),
+            Action::Change(change) => (change.returning.as_ref(), None),
+            Action::Insert(insert) => (insert.returning.as_ref(), insert.update_values()),
+        };
+        let projections = returning.and_then(|returning| returning.computed.as_ref()).into_iter().chain(update);
+        projections.map(Projection::size_bytes).chain(self.plans().into_iter().map(|plan| plan.size_bytes)).sum()
+    }
+
     /// The table that the statement changes.
     pub fn target(&self) -> Option<&Arc<Table>> {
         match &self.action {

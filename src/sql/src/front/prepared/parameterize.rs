@@ -67,7 +67,7 @@ impl Place {
 }
 
 /// The set of places at which an argument occurs.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Usage(u8);
 
 /// The part of an argument that a plan depends on.

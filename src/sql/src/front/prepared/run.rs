@@ -89,14 +89,26 @@ impl Change {
     }
 }
 
-/// Builds the frame of a `Projection`. Each of its relations has a row number before the table's columns.
-pub(super) fn frame_of(arguments: &[Value], rows: &[&[Value]]) -> Vec<Value> {
-    let mut frame = arguments.to_vec();
-    for row in rows {
-        frame.push(Value::Null);
-        frame.extend(row.iter().cloned().map(for_expressions));
+/// The frame of a `Projection`. The arguments are copied once, for all rows.
+pub(super) struct RowFrame {
+    values: Vec<Value>,
+    argument_count: usize,
+}
+
+impl RowFrame {
+    pub fn new(arguments: &[Value]) -> Self {
+        Self { values: arguments.to_vec(), argument_count: arguments.len() }
     }
-    frame
+
+    /// Returns the frame for these rows. Each has a row number before the table's columns.
+    pub fn with(&mut self, rows: &[&[Value]]) -> &[Value] {
+        self.values.truncate(self.argument_count);
+        for row in rows {
+            self.values.push(Value::Null);
+            self.values.extend(row.iter().cloned().map(for_expressions));
+        }
+        &self.values
+    }
 }
 
 impl Returning {
@@ -104,9 +116,10 @@ impl Returning {
     pub(super) fn evaluate(&self, rows: impl Iterator<Item = Vec<Value>>, arguments: &[Value]) -> Outcome<RowSet> {
         let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };
         let budget = Budget::default();
+        let mut projection = self.computed.as_ref().map(|computed| (computed, RowFrame::new(arguments)));
         for row in rows {
-            let computed = match &self.computed {
-                Some(computed) => computed.evaluate(&frame_of(arguments, &[&row]), &budget)?.unwrap_or_default(),
+            let computed = match &mut projection {
+                Some((computed, frame)) => computed.evaluate(frame.with(&[&row]), &budget)?.unwrap_or_default(),
                 None => Vec::new(),
             };
             let value = |(at, position): (usize, &Option<usize>)| position.map_or_else(|| &computed[at], |at| &row[at]);

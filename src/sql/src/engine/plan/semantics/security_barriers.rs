@@ -76,7 +76,7 @@ fn is_safe_column(column: &Column, plan: &LogicalPlan) -> bool {
     }
 }
 
-fn is_leakproof(expr: &Expr, schema: &DFSchema) -> bool {
+pub fn is_leakproof(expr: &Expr, schema: &DFSchema) -> bool {
     use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
     let is_safe = |part: &Expr| match part {
         Expr::BinaryExpr(both) => {

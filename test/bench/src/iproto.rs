@@ -1,18 +1,18 @@
 //! A minimal IPROTO client: writes request frames and reads the header of each response.
 
-use crate::network_error;
+use crate::socket::{Pipeline, Socket};
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 pub const SELECT: u64 = 1;
 pub const REPLACE: u64 = 3;
-pub const CALL: u64 = 10;
+const CALL: u64 = 10;
 pub const PING: u64 = 64;
 
 const KEY_TYPE: u64 = 0x00;
 const KEY_SYNC: u64 = 0x01;
+pub const KEY_TUPLE: u64 = 0x21;
+const KEY_FUNCTION: u64 = 0x22;
 const KEY_ERROR: u64 = 0x31;
 /// The greeting that the server sends first.
 const GREETING_BYTES: usize = 128;
@@ -21,76 +21,64 @@ const LENGTH_BYTES: usize = 5;
 
 /// A connection as the user guest, until it logs in.
 pub struct Connection {
-    stream: TcpStream,
+    socket: Socket,
     greeting: [u8; GREETING_BYTES],
-    outgoing: Vec<u8>,
-    incoming: Vec<u8>,
-    /// The number of bytes of `incoming` that have been consumed.
-    taken: usize,
 }
 
 impl Connection {
     pub fn open(address: &str) -> Result<Self> {
-        let mut stream = TcpStream::connect(address).map_err(network_error)?;
-        stream.set_nodelay(true).map_err(network_error)?;
-        let mut greeting = [0; GREETING_BYTES];
-        stream.read_exact(&mut greeting).map_err(network_error)?;
-        Ok(Self { stream, greeting, outgoing: Vec::new(), incoming: Vec::new(), taken: 0 })
+        let mut socket = Socket::open(address)?;
+        loop {
+            if let Some(&greeting) = socket.take(GREETING_BYTES).and_then(<[u8]>::first_chunk) {
+                return Ok(Self { socket, greeting });
+            }
+            socket.fill()?;
+        }
     }
 
     pub fn log_in(&mut self, user: &str, password: &str) -> Result<()> {
         let proof = wire::scramble::scramble(password, &wire::greeting::read(&self.greeting)?);
-        wire::frame::write_auth(&mut self.outgoing, 0, user, &proof);
-        self.flush()?;
-        while self.next_response()?.is_none() {
-            self.fill()?;
-        }
-        Ok(())
+        wire::frame::write_auth(&mut self.socket.outgoing, 0, user, &proof);
+        self.round_trip()
     }
 
-    /// Buffers a request for the next `flush`; `body` writes the body's map.
+    /// Buffers a request; `body` writes the body's map.
     pub fn request(&mut self, kind: u64, sync: u64, body: impl FnOnce(&mut Vec<u8>)) {
-        let start = self.outgoing.len();
-        self.outgoing.extend([0xce, 0, 0, 0, 0]);
-        msgpack::write_map_len(&mut self.outgoing, 2);
+        let out = &mut self.socket.outgoing;
+        let start = out.len();
+        out.extend([0xce, 0, 0, 0, 0]);
+        msgpack::write_map_len(out, 2);
         for (key, value) in [(KEY_TYPE, kind), (KEY_SYNC, sync)] {
-            msgpack::write_uint(&mut self.outgoing, key);
-            msgpack::write_uint(&mut self.outgoing, value);
+            msgpack::write_uint(out, key);
+            msgpack::write_uint(out, value);
         }
-        body(&mut self.outgoing);
-        let length = (self.outgoing.len() - start - LENGTH_BYTES) as u32;
-        self.outgoing[start + 1..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+        body(out);
+        let length = (out.len() - start - LENGTH_BYTES) as u32;
+        out[start + 1..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
     }
 
-    pub fn flush(&mut self) -> Result<()> {
-        self.stream.write_all(&self.outgoing).map_err(network_error)?;
-        self.outgoing.clear();
-        Ok(())
+    /// Buffers a call with the array that `args` writes.
+    pub fn call(&mut self, sync: u64, function: &str, args: impl FnOnce(&mut Vec<u8>)) {
+        self.request(CALL, sync, |out| {
+            msgpack::write_map_len(out, 2);
+            msgpack::write_uint(out, KEY_FUNCTION);
+            msgpack::write_str(out, function);
+            msgpack::write_uint(out, KEY_TUPLE);
+            args(out);
+        });
+    }
+}
+
+impl Pipeline for Connection {
+    fn socket(&mut self) -> &mut Socket {
+        &mut self.socket
     }
 
-    /// Waits for more bytes.
-    pub fn fill(&mut self) -> Result<()> {
-        const READ_BYTES: usize = 256 * 1024;
-        self.incoming.drain(..self.taken);
-        self.taken = 0;
-        let before = self.incoming.len();
-        self.incoming.resize(before + READ_BYTES, 0);
-        let read = self.stream.read(&mut self.incoming[before..]).map_err(network_error)?;
-        self.incoming.truncate(before + read);
-        if read == 0 {
-            return Err(Error::new(Code::Unreachable, "the instance closed the connection"));
-        }
-        Ok(())
-    }
-
-    /// Returns the sync id of the next complete response, if there is one. An error response is returned as an error.
-    pub fn next_response(&mut self) -> Result<Option<u64>> {
-        let rest = &self.incoming[self.taken..];
-        let Some(head) = rest.get(..LENGTH_BYTES) else { return Ok(None) };
+    fn next_response(&mut self) -> Result<Option<u64>> {
+        let Some(head) = self.socket.peek(LENGTH_BYTES) else { return Ok(None) };
         let length = Reader::new(head).uint()? as usize;
-        let Some(frame) = rest.get(LENGTH_BYTES..LENGTH_BYTES + length) else { return Ok(None) };
-        self.taken += LENGTH_BYTES + length;
-        let mut reader = Reader::new(frame);
+        let Some(frame) = self.socket.take(LENGTH_BYTES + length) else { return Ok(None) };
+        let mut reader = Reader::new(&frame[LENGTH_BYTES..]);
         let (mut kind, mut sync) = (0, 0);
         for _ in 0..reader.map_len()? {
             match reader.uint()? {

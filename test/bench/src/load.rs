@@ -3,18 +3,49 @@
 use crate::Settings;
 use crate::iproto::Connection;
 use crate::operation::Operation;
+use crate::socket::Pipeline;
 use model::Result;
 use std::time::{Duration, Instant};
 
-/// Runs the operation and returns a line of JSON: operations, rows, seconds, percentiles in microseconds.
+/// The load on one connection. Sending stops at `duration` or at `requests`, whichever comes first.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub in_flight: u64,
+    pub duration: Duration,
+    pub requests: u64,
+}
+
+impl Limits {
+    pub fn new(settings: &Settings) -> Result<Self> {
+        Ok(Self {
+            in_flight: settings.number("in_flight", 1)?.max(1),
+            duration: Duration::from_millis(settings.number("milliseconds", 5000)?),
+            requests: settings.number("requests", u64::MAX)?,
+        })
+    }
+}
+
+/// Runs the operation and returns its `summary`.
 pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<String> {
-    let in_flight = settings.number("in_flight", 1)?.max(1);
-    let duration = Duration::from_millis(settings.number("milliseconds", 5000)?);
-    let requests_max = settings.number("requests", u64::MAX)?;
+    let limits = Limits::new(settings)?;
+    let mut connection = connect(address, settings)?;
+    let started = Instant::now();
+    let mut latencies_ns = drive(&mut connection, limits, |connection, n| operation.send(connection, n))?;
+    Ok(summary(&mut latencies_ns, operation.rows(), started.elapsed()))
+}
+
+/// Connects to an instance, and logs in if the settings have `login`.
+pub fn connect(address: &str, settings: &Settings) -> Result<Connection> {
     let mut connection = Connection::open(address)?;
     if let Some((user, password)) = settings.text("login", "").split_once(':') {
         connection.log_in(user, password)?;
     }
+    Ok(connection)
+}
+
+/// Calls `send` to buffer the requests with the ids 0, 1, ..., and returns their latencies in nanoseconds.
+pub fn drive<C: Pipeline>(connection: &mut C, limits: Limits, send: impl Fn(&mut C, u64)) -> Result<Vec<u64>> {
+    let Limits { in_flight, duration, requests } = limits;
     let mut latencies_ns: Vec<u64> = Vec::new();
     // The send times of the requests in flight, by slot. Responses arrive in any order.
     let mut sent_at: Vec<Instant> = Vec::new();
@@ -26,18 +57,18 @@ pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<S
     loop {
         let now = Instant::now();
         let sending = now - started < duration;
-        while sending && next < requests_max {
+        while sending && next < requests {
             let Some(slot) = free.pop() else { break };
             sent_at[slot] = now;
             slot_of.insert(next, slot);
-            operation.send(&mut connection, next);
+            send(connection, next);
             next += 1;
         }
-        connection.flush()?;
+        connection.socket().flush()?;
         if slot_of.is_empty() {
             break;
         }
-        connection.fill()?;
+        connection.socket().fill()?;
         let now = Instant::now();
         while let Some(sync) = connection.next_response()? {
             if let Some(slot) = slot_of.remove(&sync) {
@@ -46,10 +77,11 @@ pub fn run(address: &str, operation: Operation, settings: &Settings) -> Result<S
             }
         }
     }
-    Ok(summary(&mut latencies_ns, operation.rows(), started.elapsed()))
+    Ok(latencies_ns)
 }
 
-fn summary(latencies_ns: &mut [u64], rows: u64, elapsed: Duration) -> String {
+/// Returns a line of JSON: operations, rows, seconds, percentiles in microseconds.
+pub fn summary(latencies_ns: &mut [u64], rows: u64, elapsed: Duration) -> String {
     latencies_ns.sort_unstable();
     let percentile_us = |percent: usize| {
         let at = (latencies_ns.len() * percent / 100).min(latencies_ns.len().saturating_sub(1));

@@ -1,41 +1,48 @@
-//! A load generator: one pipelined IPROTO connection that keeps a number of requests in flight.
+//! A load generator: it keeps a number of requests in flight on each of its connections.
 //!
 //! It takes an address, an operation and a duration, and prints one line of JSON with the rate and the latencies. It
-//! measures only from the outside; test/cluster/bench/operations.py starts the instances and reads their CPU time.
+//! measures only from the outside; the benchmarks in test/cluster/bench start the servers and read their CPU time.
 //!
-//!     picodata-bench load ADDRESS OPERATION in_flight=32 seconds=5 keys=100000 [table=kv] [space=512] [first=1]
+//!     picodata-bench load ADDRESS OPERATION in_flight=32 milliseconds=5000 keys=100000 [table=kv] [space=512] [first=1]
 //!     picodata-bench load ADDRESS call function=NAME arguments=HEX[,HEX...] [login=USER:PASSWORD]
+//!     picodata-bench sql picodata|postgresql ADDRESS[,ADDRESS...] text=SQL values=1000,+99 connections=8 [literals=1]
 //!     picodata-bench ping ADDRESS          until standard input ends: the longest wait of a ping sent each millisecond
 
 mod iproto;
 mod load;
 mod operation;
 mod ping;
+mod postgres;
+mod socket;
+mod sql;
+mod statement;
 
 use model::{Code, Error, Result};
 use std::collections::BTreeMap;
 
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    match run(&words) {
-        Ok(json) => println!("{json}"),
-        Err(error) => {
-            eprintln!("picodata-bench: {error}");
-            std::process::exit(1);
-        }
+    if let Err(error) = run(&words) {
+        eprintln!("picodata-bench: {error}");
+        std::process::exit(1);
     }
 }
 
-fn run(words: &[String]) -> Result<String> {
+fn run(words: &[String]) -> Result<()> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.as_slice() {
         ["load", address, operation, settings @ ..] => {
             let settings = Settings::read(settings)?;
-            load::run(address, operation::Operation::new(operation, &settings)?, &settings)
+            println!("{}", load::run(address, operation::Operation::new(operation, &settings)?, &settings)?);
         }
-        ["ping", address] => ping::run(address),
-        _ => Err(usage_error("load ADDRESS OPERATION name=value..., or ping ADDRESS")),
+        ["sql", server, addresses, settings @ ..] => sql::run(server, addresses, &Settings::read(settings)?)?,
+        ["ping", address] => println!("{}", ping::run(address)?),
+        _ => {
+            let usage = "load ADDRESS OPERATION name=value..., sql SERVER ADDRESSES name=value..., or ping ADDRESS";
+            return Err(usage_error(usage));
+        }
     }
+    Ok(())
 }
 
 /// The `name=value` arguments of the command line.

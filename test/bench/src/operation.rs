@@ -1,6 +1,6 @@
 //! The operations to measure, and the encoding of the n-th request of a run.
 
-use crate::iproto::{self, Connection};
+use crate::iproto::{self, Connection, KEY_TUPLE};
 use crate::{Settings, usage_error};
 use model::Result;
 use model::msgpack::{write_array_len, write_int, write_map_len, write_str, write_uint};
@@ -11,8 +11,6 @@ const KEY_LIMIT: u64 = 0x12;
 const KEY_OFFSET: u64 = 0x13;
 const KEY_ITERATOR: u64 = 0x14;
 const KEY_KEY: u64 = 0x20;
-const KEY_TUPLE: u64 = 0x21;
-const KEY_FUNCTION: u64 = 0x22;
 
 const VALUE_BYTES: usize = 100;
 const ROWS_IN_MANY: u64 = 100;
@@ -110,7 +108,7 @@ impl Operation {
                 write_str(out, &self.statement);
                 self.write_row(out, self.first + n);
             }),
-            Kind::Call => call(connection, n, &self.function, |out| {
+            Kind::Call => connection.call(n, &self.function, |out| {
                 for (at, piece) in self.arguments.iter().enumerate() {
                     if at > 0 {
                         write_uint(out, self.first + n % self.keys);
@@ -131,7 +129,7 @@ impl Operation {
 
     /// A call with two arguments, which `args` writes.
     fn call(&self, connection: &mut Connection, n: u64, function: &str, args: impl FnOnce(&mut Vec<u8>)) {
-        call(connection, n, function, |out| {
+        connection.call(n, function, |out| {
             write_array_len(out, 2);
             args(out);
         });
@@ -166,17 +164,6 @@ impl Operation {
         write_uint(out, raw_bucket(id));
         write_int(out, id as i64);
     }
-}
-
-/// A call with the array that `args` writes.
-fn call(connection: &mut Connection, n: u64, function: &str, args: impl FnOnce(&mut Vec<u8>)) {
-    connection.request(iproto::CALL, n, |out| {
-        write_map_len(out, 2);
-        write_uint(out, KEY_FUNCTION);
-        write_str(out, function);
-        write_uint(out, KEY_TUPLE);
-        args(out);
-    });
 }
 
 fn from_hex(digits: &str) -> Result<Vec<u8>> {

@@ -1,6 +1,7 @@
 //! Pings an instance every millisecond. The tx thread serves pings, so the longest wait is its longest stall.
 
 use crate::iproto::{self, Connection};
+use crate::socket::Pipeline;
 use model::Result;
 use model::msgpack::write_map_len;
 use std::io::Read;
@@ -24,10 +25,7 @@ pub fn run(address: &str) -> Result<String> {
     while !finished.load(Ordering::Relaxed) {
         let sent = Instant::now();
         connection.request(iproto::PING, waits_us.len() as u64, |out| write_map_len(out, 0));
-        connection.flush()?;
-        while connection.next_response()?.is_none() {
-            connection.fill()?;
-        }
+        connection.round_trip()?;
         let wait = sent.elapsed();
         waits_us.push(wait.as_micros() as u64);
         std::thread::sleep(INTERVAL.saturating_sub(wait));

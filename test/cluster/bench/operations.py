@@ -72,8 +72,9 @@ LONG_QUERIES = {
 
 
 def generator():
+    """Returns the path of the load generator. PICODATA_BENCH overrides it."""
     target = os.environ.get("CARGO_TARGET_DIR", str(ROOT / "target"))
-    return os.path.join(target, "release", "picodata-bench")
+    return os.environ.get("PICODATA_BENCH", os.path.join(target, "release", "picodata-bench"))
 
 
 class Cpu:

@@ -42,7 +42,10 @@ def _die_with_parent():
 
 
 class Server:
-    def __init__(self):
+    """`settings` are PostgreSQL's configuration parameters, and override those of `start`."""
+
+    def __init__(self, port=5432, **settings):
+        self.port, self.settings = port, settings
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="picodata-pg-"))
         self.process = None
 
@@ -55,7 +58,7 @@ class Server:
         subprocess.run(initdb, check=True, stdout=subprocess.DEVNULL, **options)
         settings = {"listen_addresses": "", "unix_socket_directories": self.folder, "timezone": "UTC"}
         # The tables are small, and durability does not matter.
-        settings |= {"fsync": "off", "jit": "off"}
+        settings |= {"fsync": "off", "jit": "off", "port": self.port, **self.settings}
         words = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
         self.process = subprocess.Popen(
             [programs / "postgres", "-D", data, *words],
@@ -64,7 +67,7 @@ class Server:
             preexec_fn=_die_with_parent,
             **options,
         )
-        ready = [programs / "pg_isready", "-h", self.folder, "-U", USER, "-t", "1"]
+        ready = [programs / "pg_isready", "-h", self.folder, "-p", str(self.port), "-U", USER, "-t", "1"]
         for _ in range(START_TIMEOUT_S * 20):
             if self.process.poll() is not None:
                 raise RuntimeError((self.folder / "log").read_text())
@@ -84,7 +87,9 @@ class Server:
 
     def connect(self, schema=None):
         """Opens a session. With `schema`, that schema is recreated and becomes the search path."""
-        connection = psycopg.connect(host=str(self.folder), user=USER, dbname="postgres", autocommit=True)
+        connection = psycopg.connect(
+            host=str(self.folder), port=self.port, user=USER, dbname="postgres", autocommit=True
+        )
         _as_text(connection.adapters)
         connection.execute("SET client_min_messages = error")
         if schema:

@@ -3,7 +3,7 @@
 //! It takes an address, an operation and a duration, and prints one line of JSON with the rate and the latencies. It
 //! measures only from the outside; the benchmarks in test/cluster/bench start the servers and read their CPU time.
 //!
-//!     picodata-bench load ADDRESS OPERATION in_flight=32 milliseconds=5000 keys=100000 [table=kv] [space=512] [first=1]
+//!     picodata-bench load ADDRESS OPERATION in_flight=32 milliseconds=500 keys=1000 [table=kv] [space=512] [first=1]
 //!     picodata-bench load ADDRESS call function=NAME arguments=HEX[,HEX...] [login=USER:PASSWORD]
 //!     picodata-bench sql picodata|postgresql ADDRESS[,ADDRESS...] text=SQL values=1000,+99 connections=8 [literals=1]
 //!     picodata-bench ping ADDRESS          until standard input ends: the longest wait of a ping sent each millisecond

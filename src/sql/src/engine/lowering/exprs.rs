@@ -27,7 +27,7 @@ impl Lowering<'_> {
     }
 
     /// Counts memory of the plan. Copies are counted before they are made, because nested ones multiply.
-    fn charge(&mut self, bytes: usize) -> Result<()> {
+    pub(super) fn charge(&mut self, bytes: usize) -> Result<()> {
         self.expr_bytes = self.expr_bytes.saturating_add(bytes);
         match self.expr_bytes {
             ..=EXPR_BYTES_MAX => Ok(()),
@@ -108,7 +108,9 @@ impl Lowering<'_> {
                     list.iter().map(|item| self.compared(item, scope).map(|item| *item)).collect::<Result<_>>()?;
                 negated_if(*negated, Expr::In(self.compared(value, scope)?, Box::new(Expr::List(items))))
             }
-            E::Like(Like { negated, expr: text, pattern, escape_char: None, case_insensitive }) => {
+            E::Like(Like { negated, expr: text, pattern, escape_char: None, case_insensitive })
+                // Native ILIKE leaves strings outside ASCII to DataFusion.
+                if !(*case_insensitive && self.is_standalone) => {
                 let (text, pattern) = (self.boxed(text, scope)?, self.boxed(pattern, scope)?);
                 let has_row_pattern = !pattern.reads_only(&|slot| self.is_argument(slot));
                 negated_if(*negated, Expr::Like { text, pattern, ignores_case: *case_insensitive, has_row_pattern })

@@ -5,7 +5,7 @@
 //! DataFusion's protobuf format, with the types of its inputs.
 
 use super::functions::{is_bounded, is_quadratic};
-use super::{Lowering, Scope, checked};
+use super::{Lowering, Scope, checked, standalone};
 use crate::engine::functions::markers::unsupported as unsupported_call;
 use crate::engine::limits::value_size::{size_of_scalar, with_folding_budget};
 use crate::engine::plan::semantics::security_barriers::is_leakproof;
@@ -185,8 +185,16 @@ fn has_only_literal_operands(expr: &logical::Expr) -> bool {
 /// Replaces the parts of an expression that have only literals with their values, as DataFusion's optimizer does.
 /// Functions such as `date_trunc` need a literal as their argument. A part that fails stays, and fails when it runs.
 pub(super) fn fold_constants(expr: &logical::Expr) -> Result<logical::Expr> {
+    fold_constants_where(expr, &|_| true)
+}
+
+/// Like `fold_constants`, for the parts that pass the test.
+pub(super) fn fold_constants_where(
+    expr: &logical::Expr,
+    test: &dyn Fn(&logical::Expr) -> bool,
+) -> Result<logical::Expr> {
     let mut fold = |part: logical::Expr| {
-        if !has_only_literal_operands(&part) {
+        if !has_only_literal_operands(&part) || !test(&part) {
             return Ok(Transformed::no(part));
         }
         let Ok(value) = ExprKernel::new(&part, Vec::new()).and_then(|kernel| kernel.evaluate(Vec::new())) else {
@@ -236,7 +244,7 @@ impl Lowering<'_> {
             }
             Ok(false)
         }))?;
-        let function = Function {
+        let mut function = Function {
             definition: wire::message::encode(&definition)?,
             constant_bytes,
             multiplies_lengths,
@@ -244,6 +252,9 @@ impl Lowering<'_> {
             is_volatile,
             kernel: Some(Arc::new(checked(ExprKernel::new(&body, inputs.fields))?)),
         };
+        if self.is_standalone {
+            function.kernel = function.kernel.map(|kernel| standalone::with_work_limit(kernel, &body)).transpose()?;
+        }
         Ok(Expr::Call(function, inputs.exprs))
     }
 
@@ -259,7 +270,10 @@ impl Lowering<'_> {
         use logical::Expr as E;
         let expr = without_placeholder_functions(expr, scope)?;
         let is_lazy = is_lazy || matches!(expr, E::Case(_));
-        check_bounded(&expr, depth)?;
+        // The limit on work looks at the kernel's inputs, and a lazy operand is not one of them.
+        if !(self.is_standalone && !is_lazy && depth < DEPTH_MAX && standalone::is_allowed(&expr)) {
+            check_bounded(&expr, depth)?;
+        }
         let mut failure = None;
         let mut replace = |operand: E| -> Result<E> {
             let field = checked(operand.to_field(&*scope.schema))?.1;

@@ -9,6 +9,7 @@ mod exprs;
 mod functions;
 mod kernel;
 mod relations;
+pub mod standalone;
 
 pub use kernel::load as load_kernel;
 
@@ -43,6 +44,8 @@ struct Lowering<'p> {
     is_conditional: bool,
     /// Whether the current expression is evaluated only for the rows of the result.
     is_output: bool,
+    /// Whether the expression is not part of a query: see `standalone`.
+    is_standalone: bool,
     /// The nesting of expressions and operators at this point.
     depth: usize,
     /// An estimate of the memory of the expressions so far.
@@ -98,6 +101,7 @@ impl<'p> Lowering<'p> {
             uncorrelated: Vec::new(),
             is_conditional: false,
             is_output: false,
+            is_standalone: false,
             depth: 0,
             expr_bytes: 0,
         }

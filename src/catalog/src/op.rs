@@ -26,6 +26,8 @@ pub const FORMAT_WITH_PROGRAMS: Format = Format(5);
 pub const FORMAT_WITH_TIERS: Format = Format(6);
 /// Cluster format version 7. `docs/architecture/catalog.md` lists the log entries and fields that it adds.
 pub const FORMAT_7: Format = Format(7);
+/// The first format in which constraints, defaults and conversions are stored as SQL text for the query engine.
+pub const FORMAT_WITH_SQL_EXPRESSIONS: Format = Format(8);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -232,6 +234,7 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::SchemaPrepare { change, .. } if change.needs_format_8() => FORMAT_WITH_SQL_EXPRESSIONS,
             Op::ChangePlacement { .. } | Op::Placement(_) => FORMAT_WITH_TIERS,
             Op::Join { instance, .. } if instance.predecessor.is_some() => FORMAT_WITH_TIERS,
             Op::Programs(ProgramChange::PauseSchedule { .. }) => FORMAT_7,

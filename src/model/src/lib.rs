@@ -9,6 +9,7 @@ pub mod conversion;
 pub mod decimal;
 pub mod error;
 pub mod executor;
+pub mod expression;
 pub mod format;
 pub mod ids;
 pub mod json;

@@ -1,13 +1,14 @@
-//! Expressions that are part of a table's definition: CHECK constraints and defaults that are computed for each row.
+//! The compiled expressions of CHECK constraints, computed defaults, column conversions and procedures.
 //!
-//! An expression is stored as the steps of a stack machine. It can then be replicated in the catalog and evaluated
-//! anywhere, even on the tx thread, without DataFusion, recursion or unbounded work. The `sql` crate compiles it and
-//! checks its types. This module implements SQL's semantics: NULL is unknown, integers do not wrap around, decimals are
-//! exact.
+//! A program is the steps of a stack machine, so it can be replicated in the catalog and evaluated on the tx thread.
+//! The `sql` crate compiles it. Since format 8, its steps push the inputs, and one `Step::Sql` computes the value as a
+//! query would. Earlier formats have a *basic step* for each operator instead. Those are implemented here, and must
+//! keep their results, because stored rows were checked with them.
 
 use crate::conversion::convert;
 use crate::decimal::Decimal;
 use crate::error::{Code, Error, Result};
+use crate::expression::SqlExpression;
 use crate::temporal::MICROS_PER_DAY;
 use crate::types::ColumnType;
 use crate::value::Value;
@@ -17,7 +18,7 @@ use std::cmp::Ordering;
 /// The maximum number of steps in a program.
 pub const STEPS_MAX: usize = 2_000;
 /// The maximum total size of the strings that a program produces for one row.
-const TEXT_BYTES_MAX: usize = 64 << 20;
+pub const TEXT_BYTES_MAX: usize = 64 << 20;
 /// The minimum scale of a quotient of decimals, as in queries.
 const QUOTIENT_SCALE_MIN: u8 = 16;
 /// DECIMAL without a precision, for messages.
@@ -69,13 +70,17 @@ pub enum Step {
     Or,
     Like,
     Coalesce,
-    // The remaining steps are for procedures, whose programs are never stored, so they are not part of any format.
+    // The next three steps are for procedures, whose programs are never stored, so they are not part of any format.
     /// Truncates a string to this many characters.
     Cut(u32),
     /// Converts a number or a numeric string to a decimal, without rounding.
     ToDecimal,
     /// The quotient of decimals or integers, as a decimal.
     DivideDecimals,
+    /// A random double, at least 0 and less than 1. Since format 8.
+    Random,
+    /// An expression of the query engine. Since format 8.
+    Sql(Box<SqlExpression>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,15 +123,20 @@ impl Program {
         self.steps.iter().any(|step| matches!(step, Step::Convert { .. }))
     }
 
+    /// Whether this expression has a step that formats before 8 cannot store.
+    pub fn needs_format_8(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::Random | Step::Sql(_)))
+    }
+
     /// Whether the value is the same for every row and at every time.
     pub fn is_constant(&self) -> bool {
-        !self.steps.iter().any(|step| matches!(step, Step::Column(_) | Step::Now | Step::NewUuid))
+        !self.steps.iter().any(|step| matches!(step, Step::Column(_) | Step::Now | Step::NewUuid | Step::Random))
     }
 
     /// Evaluates the expression.
     ///
-    /// Errors: `ValueOutOfRange`, `DivisionByZero` and `WrongType`; `LimitExceeded` for strings that grow too long;
-    /// `Internal` for a malformed program.
+    /// Errors: those of its operators and functions; `LimitExceeded` for strings that grow too long or take too much
+    /// work; `Internal` for a malformed program.
     pub fn evaluate(&self, context: &dyn EvalContext) -> Result<Value> {
         // Errors stay on the stack until an operator needs the value: `a <> 0 AND 1 / a > 2` is false for 0.
         let mut stack: Vec<Result<Value>> = Vec::with_capacity(8);
@@ -137,6 +147,11 @@ impl Program {
                 Step::Constant(value) => Ok(value.clone()),
                 Step::Now => context.now().map(Value::TimestampTz),
                 Step::NewUuid => context.new_uuid().map(Value::Uuid),
+                Step::Random => context.new_uuid().map(random_fraction),
+                Step::Sql(expression) => {
+                    let first = stack.len().checked_sub(expression.operand_count()).ok_or_else(malformed_program)?;
+                    stack.drain(first..).collect::<Result<_>>().and_then(|operands| expression.evaluate(operands))
+                }
                 step if step.is_binary() => {
                     let (right, left) = (pop(&mut stack)?, pop(&mut stack)?);
                     binary(step, left, right)
@@ -172,6 +187,12 @@ impl Step {
                 | Coalesce
         )
     }
+}
+
+/// Makes a number from 0 to 1 of the last 53 bits of a random UUID, which contain neither its version nor its variant.
+fn random_fraction(uuid: [u8; 16]) -> Value {
+    let count = 1_u128 << f64::MANTISSA_DIGITS;
+    Value::Double((u128::from_be_bytes(uuid) % count) as f64 / count as f64)
 }
 
 fn pop(stack: &mut Vec<Result<Value>>) -> Result<Result<Value>> {

@@ -208,17 +208,27 @@ impl SchemaChange {
     /// Whether a CHECK or a default in this change uses the type conversion instruction `Convert`, which needs the
     /// catalog format that introduced schema change batches.
     pub fn has_convert_step(&self) -> bool {
-        let converts =
-            |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if p.has_convert_step());
+        self.has_program(Program::has_convert_step)
+    }
+
+    /// Whether an expression in this change, or in a part of this batch, needs format 8.
+    pub fn needs_format_8(&self) -> bool {
+        self.parts().iter().any(|part| part.has_program(Program::needs_format_8))
+    }
+
+    /// Whether a CHECK, a default or a conversion in this change passes the test.
+    fn has_program(&self, test: fn(&Program) -> bool) -> bool {
+        let is_such = |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if test(p));
         match self {
             SchemaChange::CreateTable { table } => {
-                table.checks.iter().any(|check| check.program.has_convert_step())
-                    || table.columns.iter().any(|column| converts(&column.generated))
+                table.checks.iter().any(|check| test(&check.program))
+                    || table.columns.iter().any(|column| is_such(&column.generated))
             }
             SchemaChange::AlterTable { alteration, .. } => match alteration {
-                Alteration::AddCheck { check } => check.program.has_convert_step(),
-                Alteration::AddColumn { column } => converts(&column.generated),
-                Alteration::SetDefault { generated, .. } => converts(generated),
+                Alteration::AddCheck { check } => test(&check.program),
+                Alteration::AddColumn { column } => is_such(&column.generated),
+                Alteration::SetDefault { generated, .. } => is_such(generated),
+                Alteration::Convert { using, .. } => test(using),
                 _ => false,
             },
             _ => false,

@@ -126,6 +126,11 @@ impl Column {
 }
 
 impl Generated {
+    /// See `Program::needs_format_8`.
+    pub fn needs_format_8(&self) -> bool {
+        matches!(self, Generated::Computed(program) if program.needs_format_8())
+    }
+
     /// The sequence that numbers come from.
     pub fn sequence(&self) -> Option<&Sequence> {
         match self {

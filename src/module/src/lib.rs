@@ -63,6 +63,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_int {
     functions::register_all();
+    sql::expression::register_planner();
     // SAFETY: `l` comes from Lua.
     unsafe {
         host::lua::open_lua_module(

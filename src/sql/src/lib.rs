@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `testing` | a cluster in memory |
 //! | `front` | parses statements and drives their execution; reaches the engine only through `front::bridge` |
+//! | `expression` | plans and evaluates the expressions of constraints, defaults and procedures |
 //! | `engine` | plans queries and runs them across the cluster |
 //! | `cluster` | the traits through which both reach the catalog and stored rows |
 //! | `result` | the result of a statement, and its encodings |
@@ -27,12 +28,13 @@
 //! | `submission` | recognises the INSERT of a task |
 //! | `parse` | from text to a statement or a routine's body |
 //! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
-//! | `program` | compiles expressions that run without the engine |
+//! | `program` | compiles the expressions of constraints, defaults and procedures |
 //! | `names`, `params` | look up tables and columns; substitute parameters |
 //! | `queries`, `cache` | the trait `QueryEngine`; the cache of statements |
 //!
 //! | in `engine` | |
 //! |---|---|
+//! | `expression` | plans a scalar expression outside any query |
 //! | `session` | DataFusion's rules and settings |
 //! | `lowering` | converts logical plans for the light executor |
 //! | `explain`, `encode` | format plans and rows |
@@ -47,6 +49,7 @@
 pub mod cluster;
 pub mod columns;
 pub mod engine;
+pub mod expression;
 pub mod front;
 mod functions;
 pub mod result;

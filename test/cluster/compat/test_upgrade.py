@@ -195,6 +195,36 @@ def test_column_type_changes_need_all_instances_upgraded(factory):
     assert instance.sql("SELECT name, v FROM _pico_table, c") == [["c", "2"]]
 
 
+def test_expressions_of_format_7_keep_working_and_others_need_all_instances_upgraded(factory):
+    cluster = factory.cluster(1, env={"PICODATA_FORMAT": "7"}).start()
+    db = cluster[0]
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY, n INT CHECK (n * n > 0), at TIMESTAMPTZ DEFAULT now())")
+    db.sql("CREATE TABLE g (id INT PRIMARY KEY, code TEXT) DISTRIBUTED GLOBALLY")
+    db.sql("""CREATE PROCEDURE put(k INT) LANGUAGE plpgsql AS $$ BEGIN
+        INSERT INTO t (id, n) VALUES (k, 100000); UPDATE t SET n = n + 1 WHERE id = k; END $$""")
+    db.sql("CALL put(1)")
+    newer = "ALTER TABLE g ADD CHECK (code ~ '^[a-z]+$')"
+    expect_error("UNSUPPORTED", db.sql, newer)
+    expect_error("UNSUPPORTED", db.sql, "CREATE TABLE u (id INT PRIMARY KEY CHECK (sqrt(id) > 1))")
+    db.stop()
+    db.env = {}
+    cluster.start()
+    wait_until(lambda: db.status()["format"] == FORMAT, "the new format")
+    # The stored constraint still multiplies with 64 bits.
+    db.sql("CALL put(2)")
+    expect_error("CHECK_VIOLATION", db.sql, "INSERT INTO t (id, n) VALUES (3, 0)")
+    assert db.sql("SELECT n FROM t WHERE at IS NOT NULL") == [[100001], [100001]]
+    db.sql(newer)
+    db.sql("INSERT INTO g VALUES (1, 'a')")
+    db.sql("ALTER TABLE t ADD CHECK (CAST(id AS TEXT) ~ '^[0-9]$')")
+    # After a restart, a write that does not go through SQL is the first to need a plan.
+    db.stop()
+    cluster.start()
+    expect_error("CHECK_VIOLATION", db.call, "crud.insert", "t", [10, 1, None])
+    expect_error("CHECK_VIOLATION", db.sql, "INSERT INTO g VALUES (2, '2')")
+    assert db.sql("SELECT code FROM g") == [["a"]]
+
+
 def test_roles_and_tasks_need_all_instances_upgraded(factory):
     cluster = factory.cluster(2, replication_factor=2, env={"PICODATA_FORMAT": "4"}).start()
     cluster.wait_in_sync()

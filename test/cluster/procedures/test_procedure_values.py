@@ -86,7 +86,7 @@ def test_check_constraints_support_casts_and_refuse_unsupported_expressions(db):
     assert "pin_n_check" in error_of(db.sql, "INSERT INTO pin VALUES (123, '5')").message
     refused = "CREATE TABLE refused (n INT PRIMARY KEY, d DATE, x DECIMAL(5,2), CHECK ({}))"
     assert error_of(db.sql, refused.format("d::INT > 0")).code == WRONG_TYPE
-    assert error_of(db.sql, refused.format("coalesce(n, x) / 2 > 0")).code == UNSUPPORTED
+    assert error_of(db.sql, refused.format("x > (SELECT 1)")).code == UNSUPPORTED
     body = "DELETE FROM result WHERE id = 0; DELETE FROM result WHERE id = d::INT"
     assert error_of(db.sql, f"CREATE PROCEDURE refused(d DATE) LANGUAGE sql AS '{body}'").code == WRONG_TYPE
 

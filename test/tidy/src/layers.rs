@@ -47,7 +47,18 @@ const LAYERS: [Layers; 4] = [
     Layers {
         root: SQL,
         parent: &[],
-        order: &["testing", "front", "engine", "cluster", "result", "columns", "functions", "syntax", "stop"],
+        order: &[
+            "testing",
+            "front",
+            "expression",
+            "engine",
+            "cluster",
+            "result",
+            "columns",
+            "functions",
+            "syntax",
+            "stop",
+        ],
     },
     Layers {
         root: SQL,
@@ -77,6 +88,7 @@ const LAYERS: [Layers; 4] = [
         root: SQL,
         parent: &["engine"],
         order: &[
+            "expression",
             "session",
             "lowering",
             "explain",

@@ -3,7 +3,7 @@
 use super::{queries_table, schedules_table};
 use crate::bridge;
 use catalog::access::Identity;
-use catalog::op::FORMAT_WITH_DDL_BATCHES;
+use catalog::op::{FORMAT_WITH_DDL_BATCHES, FORMAT_WITH_SQL_EXPRESSIONS};
 use catalog::{Setting, Shared, State, system};
 use model::access::{MONITOR, OPERATOR};
 use model::table::{TASK_TABLE_NAME, TASK_VIEW_NAME};
@@ -131,6 +131,10 @@ impl Schema for CatalogSchema {
 
     fn supports_ddl_batches(&self) -> bool {
         self.state.format >= FORMAT_WITH_DDL_BATCHES
+    }
+
+    fn supports_sql_expressions(&self) -> bool {
+        self.state.format >= FORMAT_WITH_SQL_EXPRESSIONS
     }
 
     fn with_change(&self, change: &SchemaChange) -> Result<Arc<dyn Schema>> {

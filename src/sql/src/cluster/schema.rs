@@ -36,6 +36,8 @@ pub trait Schema: Send + Sync + std::fmt::Debug {
     fn system_rows(&self, schema: &str, name: &str) -> SystemRows;
     /// Whether all instances support batches of schema changes.
     fn supports_ddl_batches(&self) -> bool;
+    /// Whether all instances can evaluate a `model::expression::SqlExpression`.
+    fn supports_sql_expressions(&self) -> bool;
     /// Returns the schema as it would be if the caller made this change.
     ///
     /// Errors: those that would reject the change.

@@ -12,6 +12,7 @@ mod distribution;
 pub mod encode;
 pub mod errors;
 pub mod explain;
+pub mod expression;
 pub mod functions;
 pub mod limits;
 mod lowering;

@@ -9,6 +9,7 @@ use crate::cluster::{
     PlacementStatement, ReadView, RoutineRunner, RowChange, Scan, ScanRequest, Schema, ScriptInput, TupleBatch,
     move_row,
 };
+use crate::front::routine::{Procedure, ScriptStorage};
 use crate::result::StatementResult;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -380,8 +381,14 @@ impl CatalogWriter for MemoryNode {
 
 #[async_trait]
 impl RoutineRunner for MemoryNode {
-    async fn run_script(&self, _: (&Arc<Routine>, u64), _: ScriptInput, _: Instant) -> Result<StatementResult> {
-        Err(unsupported("scripts"))
+    async fn run_script(
+        &self,
+        (routine, _): (&Arc<Routine>, u64),
+        input: ScriptInput,
+        _: Instant,
+    ) -> Result<StatementResult> {
+        let script = Procedure::compile(Arc::clone(routine), &*self.schema())?.script;
+        script.ok_or_else(|| Error::internal("the procedure has no script"))?.run(&input, &mut NoRows)
     }
 
     async fn run_lua(&self, _: (&Arc<Routine>, u64), _: Vec<Value>, _: Instant) -> Result<Vec<u8>> {
@@ -390,6 +397,15 @@ impl RoutineRunner for MemoryNode {
 
     async fn check_lua(&self, _: &Arc<Routine>) -> Result<()> {
         Err(unsupported("Lua procedures"))
+    }
+}
+
+/// The storage of a script, which may compute here but not read or write.
+struct NoRows;
+
+impl ScriptStorage for NoRows {
+    fn operate(&mut self, _: &crud::Layout, _: BucketId, _: &[u8], _: &mut Vec<u8>) -> Result<()> {
+        Err(unsupported("scripts that read or write rows"))
     }
 }
 

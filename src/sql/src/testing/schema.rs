@@ -37,6 +37,10 @@ impl Schema for MemorySchema {
         true
     }
 
+    fn supports_sql_expressions(&self) -> bool {
+        self.state.format >= ::catalog::op::FORMAT_WITH_SQL_EXPRESSIONS
+    }
+
     fn table(&self, name: &str) -> Option<Arc<Table>> {
         self.state.schema.operable_table(name)
     }

@@ -23,6 +23,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::scalar::ScalarValue;
 use generics::{Plan, Tree};
+use model::program::TEXT_BYTES_MAX;
 use model::{Code, Error};
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -101,6 +102,11 @@ fn with_budget<T>(budget: Budget, step: impl FnOnce() -> T) -> (T, Budget) {
 /// them, and they are evaluated at run time.
 pub fn with_folding_budget<T>(plan: impl FnOnce() -> T) -> T {
     with_budget(Budget { each: FOLDED_BYTES_MAX, left: PLANNED_BYTES_MAX }, plan).0
+}
+
+/// Evaluates an expression of a table's definition or of a procedure for one row, with the budget for that.
+pub fn with_row_budget<T>(evaluate: impl FnOnce() -> T) -> T {
+    with_budget(Budget { each: TEXT_BYTES_MAX, left: TEXT_BYTES_MAX }, evaluate).0
 }
 
 /// Runs physical planning, which computes the rows of VALUES, with the planning budget.

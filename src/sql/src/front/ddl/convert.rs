@@ -1,16 +1,16 @@
 //! Translates ALTER COLUMN TYPE into catalog changes.
 
 use crate::front::parse::ddl::check_text;
-use crate::front::program::{ExprContext, Scope, class_of, columns_of, compile_with_cast, is_assignable};
+use crate::front::program::{ExprContext, Form, Scope, class_of, columns_of, compile_with_cast, is_assignable};
 use crate::syntax::parts::quoted;
 use model::conversion::convert;
 use model::program::Step;
 use model::{Alteration, Check, Code, Column, ColumnType, Error, Program, Result, Table};
 use sqlparser::ast::Expr;
 
-/// Returns the alterations that change the type of the column at `at`: a single `SetType` if all values stay as they
-/// are, otherwise a conversion that also recreates the column's default and constraints. `original` is the table before
-/// the statement, whose values `using` reads.
+/// Returns the alterations that change the type of the column at `at`: `SetType` if all values stay as they are,
+/// otherwise a conversion that also recreates the column's default. Constraints that depend on the type are recreated
+/// too. `original` is the table before the statement, whose values `using` reads.
 ///
 /// Errors: `WrongType` when the values, the default or a constraint do not fit the type; those of `using`.
 pub(in crate::front) fn type_change_alterations(
@@ -19,32 +19,49 @@ pub(in crate::front) fn type_change_alterations(
     at: usize,
     ty: ColumnType,
     using: Option<&Expr>,
+    form: Form,
 ) -> Result<Vec<Alteration>> {
     let column = &table.columns[at];
     let columns = if using.is_some() { original_columns(table, original) } else { columns_of(table) };
-    let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion };
+    let scope = Scope { table: &table.name, columns: &columns, variables: &[], context: ExprContext::Conversion, form };
     let using = compile_with_cast(using.unwrap_or(&Expr::Identifier(quoted(&column.name))), ty, scope)?;
     let only_casts = |step: &Step| *step == Step::Column(at) || matches!(step, Step::Convert { to, .. } if *to == ty);
-    if column.ty.widens_to(ty) && using.steps.iter().all(only_casts) {
-        return Ok(vec![Alteration::SetType { column: column.name.clone(), ty }]);
-    }
-    let converts = Alteration::Convert { column: column.name.clone(), ty, using };
+    let is_widened = column.ty.widens_to(ty) && using.steps.iter().all(only_casts);
+    let change = match is_widened {
+        true => Alteration::SetType { column: column.name.clone(), ty },
+        false => Alteration::Convert { column: column.name.clone(), ty, using },
+    };
+    // Basic steps do not depend on the width of a column, but an expression of the engine is planned for its types.
+    let is_affected = |check: &&Check| {
+        check.program.columns().any(|read| read == at) && (!is_widened || check.program.needs_format_8())
+    };
     let mut after = table.clone();
-    converts.apply(&mut after)?;
-    let mut alterations = vec![converts];
-    alterations.extend(default(column, ty)?);
-    for check in table.checks.iter().filter(|check| check.program.columns().any(|read| read == at)) {
-        // If the text compiles to different steps than the stored ones, keep the constraint: the catalog then rejects
-        // the change.
-        let is_same =
-            |expr: &Expr| compile_check(check, expr, table).is_ok_and(|again| again.steps == check.program.steps);
-        if let Some(expr) = check_text::parse_condition(check, table).filter(is_same) {
-            let program = compile_check(check, &expr, &after)?;
+    change.apply(&mut after)?;
+    let mut alterations = vec![change];
+    if !is_widened {
+        alterations.extend(default(column, ty)?);
+    }
+    for check in table.checks.iter().filter(is_affected) {
+        let Some(expr) = condition_of(check, table)? else { continue };
+        let program = compile_check(check, &expr, &after, form)?;
+        if program.steps != check.program.steps {
             alterations.insert(0, Alteration::DropCheck { name: check.name.clone() });
             alterations.push(Alteration::AddCheck { check: Check { name: check.name.clone(), program } });
         }
     }
     Ok(alterations)
+}
+
+/// Returns the condition of a constraint. Returns None if its text compiles to other basic steps than the stored ones:
+/// the constraint then stays, and the catalog rejects the change.
+fn condition_of(check: &Check, table: &Table) -> Result<Option<Expr>> {
+    let expr = check_text::parse_condition(check, table);
+    if check.program.needs_format_8() {
+        let unreadable = || Error::internal(format!("the text of constraint \"{}\" cannot be parsed", check.name));
+        return expr.map(Some).ok_or_else(unreadable);
+    }
+    let is_same = |again: Program| again.steps == check.program.steps;
+    Ok(expr.filter(|expr| compile_check(check, expr, table, Form::Basic).is_ok_and(is_same)))
 }
 
 /// Returns the table's columns with the positions and types that they had in `original`, before this statement's type
@@ -75,8 +92,8 @@ fn default(column: &Column, ty: ColumnType) -> Result<Option<Alteration>> {
 }
 
 /// Compiles the condition of a constraint against a table definition.
-fn compile_check(check: &Check, expr: &Expr, table: &Table) -> Result<Program> {
-    check_text::compile(expr, &table.name, &columns_of(table)).map_err(|error| {
+fn compile_check(check: &Check, expr: &Expr, table: &Table, form: Form) -> Result<Program> {
+    check_text::compile(expr, &table.name, &columns_of(table), form).map_err(|error| {
         let message = format!("constraint \"{}\": {}", check.name, error.message);
         Error::new(error.code, message).with_hint("drop the constraint first")
     })

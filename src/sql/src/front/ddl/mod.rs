@@ -2,5 +2,6 @@
 
 mod convert;
 pub(super) mod draft;
+mod older_formats;
 pub(super) mod schema_change;
 mod signature;

@@ -1,11 +1,11 @@
 //! Turns a DDL action into a `SchemaChange` and proposes it: resolves names and applies IF EXISTS and IF NOT EXISTS.
 
 use crate::cluster::{Cluster, Schema};
-use crate::front::ddl::convert;
+use crate::front::ddl::{convert, older_formats};
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::default_of;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
-use crate::front::program::columns_of;
+use crate::front::program::{Form, columns_of};
 use crate::front::statement::{AlterDraft, DefaultDraft, SchemaAction};
 use crate::syntax::Name;
 use crate::syntax::position::error_at;
@@ -78,7 +78,11 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             if names.schema.table(&table.name).is_some() {
                 return Err(already_exists(format!("table \"{}\" already exists", table.name)));
             }
-            SchemaChange::CreateTable { table: table.clone() }
+            let table = match Form::of(names.schema) {
+                Form::Basic => older_formats::with_basic_steps(table)?,
+                Form::Sql => table.clone(),
+            };
+            SchemaChange::CreateTable { table }
         }
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::DropTable { table, cascade, .. } => {
@@ -149,20 +153,27 @@ fn create_index(
 fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolver<'_>) -> Result<SchemaChange> {
     let column = |name: &Name| names.column(table, name).map(|at| &table.columns[at]);
     let name_of = |name: &Name| column(name).map(|column| column.name.clone());
+    let form = Form::of(names.schema);
     let alteration = match draft {
-        AlterDraft::AddColumn { column, .. } => Alteration::AddColumn { column: column.clone() },
+        AlterDraft::AddColumn { column, .. } => {
+            let mut column = column.clone();
+            if form == Form::Basic {
+                older_formats::adapt_default(&mut column)?;
+            }
+            Alteration::AddColumn { column }
+        }
         AlterDraft::DropColumn { column, .. } => Alteration::DropColumn { column: name_of(column)? },
         AlterDraft::RenameColumn { from, to } => {
             let check_texts = check_text::texts_after_column_rename(table, names.column(table, from)?, &to.text);
             Alteration::RenameColumn { from: name_of(from)?, to: to.text.clone(), check_texts }
         }
         AlterDraft::RenameTable { to } => Alteration::RenameTable { to: to.text.clone() },
-        AlterDraft::SetDefault { column: name, value } => set_default(column(name)?, Some(value))?,
-        AlterDraft::DropDefault { column: name } => set_default(column(name)?, None)?,
+        AlterDraft::SetDefault { column: name, value } => set_default(column(name)?, Some(value), form)?,
+        AlterDraft::DropDefault { column: name } => set_default(column(name)?, None, form)?,
         AlterDraft::SetNotNull { column } => Alteration::SetNotNull { column: name_of(column)? },
         AlterDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         AlterDraft::AddCheck { name, condition } => {
-            Alteration::AddCheck { check: check(table, name.as_ref(), condition)? }
+            Alteration::AddCheck { check: check(table, name.as_ref(), condition, form)? }
         }
         AlterDraft::AddPrimaryKey { name, columns } => {
             let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
@@ -170,8 +181,14 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         }
         AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
         AlterDraft::SetType { column, ty, using, .. } => {
-            let alterations =
-                convert::type_change_alterations(table, original, names.column(table, column)?, *ty, using.as_ref())?;
+            let alterations = convert::type_change_alterations(
+                table,
+                original,
+                names.column(table, column)?,
+                *ty,
+                using.as_ref(),
+                form,
+            )?;
             let change = |alteration| SchemaChange::AlterTable { table: table.name.clone(), alteration };
             let changes = alterations.into_iter().map(change).collect();
             return Ok(SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] });
@@ -185,12 +202,12 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
 }
 
-fn set_default(column: &Column, value: Option<&Expr>) -> Result<Alteration> {
+fn set_default(column: &Column, value: Option<&Expr>, form: Form) -> Result<Alteration> {
     if matches!(column.generated, Some(Generated::Identity { .. })) {
         let message = format!("column \"{}\" is an identity column: its default cannot be changed", column.name);
         return Err(Error::new(Code::InvalidStatement, message));
     }
-    let draft = value.map(|value| default_of(value, column.ty)).transpose().map_err(|mut error| {
+    let draft = value.map(|value| default_of(value, column.ty, form)).transpose().map_err(|mut error| {
         error.message = format!("column \"{}\": {}", column.name, error.message);
         error
     })?;
@@ -206,8 +223,8 @@ fn is_constraint(table: &Table, name: &str) -> bool {
     table.checks.iter().any(|check| check.name == name) || table.indexes.iter().any(|index| index.name == name)
 }
 
-fn check(table: &Table, name: Option<&Name>, expr: &Expr) -> Result<Check> {
-    let program = check_text::compile(expr, &table.name, &columns_of(table))?;
+fn check(table: &Table, name: Option<&Name>, expr: &Expr, form: Form) -> Result<Check> {
+    let program = check_text::compile(expr, &table.name, &columns_of(table), form)?;
     let name = match name {
         Some(name) => name.text.clone(),
         None => {

@@ -30,6 +30,9 @@ impl Schema for Tables {
     fn supports_ddl_batches(&self) -> bool {
         true
     }
+    fn supports_sql_expressions(&self) -> bool {
+        true
+    }
     fn with_change(&self, _change: &SchemaChange) -> model::Result<Arc<dyn Schema>> {
         unreachable!("the schema is not changed")
     }

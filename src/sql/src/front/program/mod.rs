@@ -1,18 +1,22 @@
-//! Compiles the expressions of table definitions and procedures to a `model::program`. Names become positions, types
-//! are checked, and a literal takes the type of the value that it is compared with.
+//! Compiles the expressions of table definitions and procedures to a `model::program`.
 //!
-//! The language is a subset of query expressions, with the same semantics. Anything outside it is rejected with an
-//! error that names it.
+//! `sql` leaves the expression to the query engine, so that it means the same as in a query. `basic` is the compiler of
+//! formats 1 to 7. It is used while the cluster has such a format, and for expressions that only it accepts, such as
+//! those that are nested too deeply for the light executor: procedures are stored as text, and must keep compiling.
 
-use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
-use crate::syntax::fold_case;
+mod basic;
+mod sql;
+
+pub(super) use sql::to_sql;
+
+use crate::cluster::Schema;
+use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::literal;
 use crate::syntax::types::column_type;
-use model::program::{Comparison, STEPS_MAX, Step};
-use model::{Code, ColumnType, Error, Program, Result, Table, Value, text};
-use sqlparser::ast::{
-    self, BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
-};
+use model::program::{STEPS_MAX, Step};
+use model::{Code, ColumnType, Error, Program, Result, Table};
+use sqlparser::ast::{self, CastKind, Expr};
+use sqlparser::parser::Parser;
 
 /// The columns and variables that an expression may refer to.
 #[derive(Clone, Copy)]
@@ -24,6 +28,58 @@ pub(super) struct Scope<'a> {
     /// The types of the procedure variables that `$1`, `$2`, ... stand for; `$1` is at index 0.
     pub variables: &'a [ColumnType],
     pub context: ExprContext,
+    pub form: Form,
+}
+
+/// The steps that a program may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// Only those that the builds before format 8 know.
+    Basic,
+    Sql,
+}
+
+impl Form {
+    /// The newest form that all instances of the cluster evaluate.
+    pub fn of(schema: &dyn Schema) -> Self {
+        if schema.supports_sql_expressions() { Self::Sql } else { Self::Basic }
+    }
+}
+
+impl Scope<'_> {
+    /// The position and the type of a column.
+    fn column(&self, name: &str) -> Result<(usize, ColumnType)> {
+        let Some((_, position, ty)) = self.columns.iter().find(|(column, ..)| column == name) else {
+            return Err(match self.context {
+                ExprContext::Default => {
+                    Error::new(Code::Unsupported, format!("a default cannot read column \"{name}\""))
+                }
+                ExprContext::Procedure if self.columns.is_empty() => {
+                    Error::new(Code::NoSuchColumn, format!("there is no variable \"{name}\""))
+                }
+                _ => Error::new(Code::NoSuchColumn, format!("table \"{}\" has no column \"{name}\"", self.table)),
+            });
+        };
+        Ok((*position, *ty))
+    }
+
+    /// Errors: `InvalidStatement` unless the expression may read the time and random values.
+    fn check_volatile(&self) -> Result<()> {
+        if matches!(self.context, ExprContext::Default | ExprContext::Procedure) {
+            return Ok(());
+        }
+        let message = "a condition or conversion of rows must not depend on the time or on random values: it is \
+                       evaluated more than once";
+        Err(Error::new(Code::InvalidStatement, message))
+    }
+
+    /// Where the expression is, for messages.
+    fn place(&self) -> &'static str {
+        match self.context {
+            ExprContext::Condition | ExprContext::Default | ExprContext::Conversion => "in a table's definition",
+            ExprContext::Procedure => "in a procedure that writes",
+        }
+    }
 }
 
 /// The visible columns of a table, in the form that `Scope` needs.
@@ -59,7 +115,8 @@ pub(super) enum TypeClass {
 
 /// Compiles a condition.
 ///
-/// Errors: `Unsupported`, `NoSuchColumn`, `WrongType`, `LimitExceeded`.
+/// Errors: `Unsupported`, `NoSuchColumn`, `WrongType`, `LimitExceeded`; `InvalidStatement` if it must be deterministic
+/// and is not.
 pub(super) fn condition(expr: &Expr, scope: Scope<'_>) -> Result<Program> {
     let (program, class) = compile(expr, scope)?;
     match class {
@@ -72,23 +129,62 @@ pub(super) fn condition(expr: &Expr, scope: Scope<'_>) -> Result<Program> {
 ///
 /// Errors: as `condition`.
 pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Program, TypeClass)> {
-    let mut compiler = Compiler { scope, steps: Vec::new() };
-    let class = compiler.expr(expr, None)?;
-    Ok((Program { text: expr.to_string(), steps: compiler.steps }, class))
+    let (steps, class) = steps_of(expr, None, scope)?;
+    Ok((Program { text: to_sql(expr.clone())?, steps }, class))
 }
 
-/// Compiles an expression and its cast to a type.
+/// Compiles the expression of USING, and its conversion to the column's new type.
 ///
 /// Errors: as `condition`.
 pub(super) fn compile_with_cast(expr: &Expr, ty: ColumnType, scope: Scope<'_>) -> Result<Program> {
-    let mut compiler = Compiler { scope, steps: Vec::new() };
-    compiler.cast(expr, ty)?;
-    Ok(Program { text: format!("{expr} as {ty}"), steps: compiler.steps })
+    // A cast to the new type only spells out the conversion, which rejects long strings instead of truncating them.
+    let converted = operand_of_cast(expr, ty).and_then(|operand| steps_of(operand, Some(ty), scope).ok());
+    let (steps, _) = converted.map_or_else(|| steps_of(expr, Some(ty), scope), Ok)?;
+    Ok(Program { text: format!("{expr} as {ty}"), steps })
 }
 
-struct Compiler<'a> {
-    scope: Scope<'a>,
-    steps: Vec<Step>,
+/// Returns the operand, if the expression is a cast to this type.
+fn operand_of_cast(expr: &Expr, ty: ColumnType) -> Option<&Expr> {
+    match expr {
+        Expr::Nested(inner) => operand_of_cast(inner, ty),
+        Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, format: None, array: false } => {
+            column_type(data_type).is_ok_and(|target| target == ty).then_some(&**expr)
+        }
+        _ => None,
+    }
+}
+
+/// Compiles an expression, and its conversion to the type `to` if that is given.
+fn steps_of(expr: &Expr, to: Option<ColumnType>, scope: Scope<'_>) -> Result<(Vec<Step>, TypeClass)> {
+    if scope.form == Form::Basic || literal::constant(expr).is_some() {
+        return basic::compile(expr, to, scope);
+    }
+    let planned = sql::compile(expr, scope).and_then(|(mut steps, from)| {
+        let class = from.map_or(TypeClass::Null, class_of);
+        let Some(to) = to else { return Ok((steps, class)) };
+        check_conversion(expr, class, to)?;
+        steps.push(Step::Convert { from, to });
+        Ok((steps, class_of(to)))
+    });
+    planned.or_else(|error| {
+        // If both compilers find the same mistake, prefer the message that has the user's names in it.
+        let is_same = |basic: &Error| basic.code == error.code && basic.code != Code::Unsupported;
+        basic::compile(expr, to, scope).map_err(|basic| if is_same(&basic) { basic } else { error.clone() })
+    })
+}
+
+/// Parses the text of a constraint or a default. Returns None if it is not an expression.
+pub(super) fn parse_text(program: &Program) -> Option<Expr> {
+    Parser::new(&PicodataDialect).try_with_sql(&program.text).ok()?.parse_expr().ok()
+}
+
+/// Errors: `LimitExceeded` for an expression with too many parts.
+fn check_size(part_count: usize) -> Result<()> {
+    if part_count <= STEPS_MAX {
+        return Ok(());
+    }
+    let message = format!("an expression of a table's definition has at most {STEPS_MAX} parts");
+    Err(Error::new(Code::LimitExceeded, message))
 }
 
 /// The type class of a column type.
@@ -141,10 +237,10 @@ pub(super) fn check_casts(program: &Program) -> Result<()> {
     })
 }
 
-/// Compiles an expression over a procedure's variables; None when it needs the query engine.
-pub(super) fn compile_over_variables(expr: &Expr, variables: &[ColumnType]) -> Option<Program> {
+/// Compiles an expression over a procedure's variables; None when it must run as a query.
+pub(super) fn compile_over_variables(expr: &Expr, variables: &[ColumnType], form: Form) -> Option<Program> {
     let (program, _) =
-        compile(expr, Scope { table: "", columns: &[], variables, context: ExprContext::Procedure }).ok()?;
+        compile(expr, Scope { table: "", columns: &[], variables, context: ExprContext::Procedure, form }).ok()?;
     check_casts(&program).is_ok().then_some(program)
 }
 
@@ -155,440 +251,13 @@ fn check_cast(from: ColumnType, to: ColumnType) -> Result<()> {
     Err(Error::new(Code::WrongType, format!("a value of type {from} cannot be cast to {to} here")))
 }
 
-/// A representative type of this class.
-fn example_of(class: TypeClass) -> Option<ColumnType> {
-    Some(match class {
-        TypeClass::Null => return None,
-        TypeClass::Boolean => ColumnType::Boolean,
-        TypeClass::Number => ColumnType::Double,
-        TypeClass::Text => ColumnType::Text,
-        TypeClass::Bytes => ColumnType::Varbinary,
-        TypeClass::Uuid => ColumnType::Uuid,
-        TypeClass::Date => ColumnType::Date,
-        TypeClass::Time => ColumnType::Time,
-        TypeClass::Timestamp => ColumnType::Timestamp,
-    })
-}
-
-/// The kinds of numbers, from narrowest to widest. An operation on two kinds yields the wider one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Numeric {
-    Integer,
-    Decimal,
-    Float,
-}
-
-fn class_of_value(value: &Value) -> TypeClass {
-    match value {
-        Value::Null | Value::Array(_) => TypeClass::Null,
-        Value::Boolean(_) => TypeClass::Boolean,
-        Value::Integer(_) | Value::Double(_) | Value::Decimal(_) => TypeClass::Number,
-        Value::Text(_) => TypeClass::Text,
-        Value::Bytes(_) => TypeClass::Bytes,
-        Value::Uuid(_) => TypeClass::Uuid,
-        Value::Date(_) => TypeClass::Date,
-        Value::Time(_) => TypeClass::Time,
-        Value::Timestamp(_) | Value::TimestampTz(_) => TypeClass::Timestamp,
+/// Errors: `WrongType` if the values of this expression cannot become those of a column of type `to`.
+fn check_conversion(expr: &Expr, class: TypeClass, to: ColumnType) -> Result<()> {
+    if converts_to(class, to) {
+        return Ok(());
     }
-}
-
-impl Compiler<'_> {
-    fn push(&mut self, step: Step, class: TypeClass) -> Result<TypeClass> {
-        if self.steps.len() >= STEPS_MAX {
-            let message = format!("an expression of a table's definition has at most {STEPS_MAX} parts");
-            return Err(Error::new(Code::LimitExceeded, message));
-        }
-        self.steps.push(step);
-        Ok(class)
-    }
-
-    /// Appends the steps of an expression. A literal is converted to the type `like`, if given. The recursion depth is
-    /// bounded by the parser's limit.
-    fn expr(&mut self, expr: &Expr, like: Option<ColumnType>) -> Result<TypeClass> {
-        if let Some(value) = literal::constant(expr) {
-            return self.literal(value?, like);
-        }
-        match expr {
-            Expr::Nested(inner) => self.expr(inner, like),
-            // pg_dump writes `'N'::bpchar` beside a column of CHAR: the literal has to be padded like the column.
-            Expr::Cast { expr: inner, data_type, .. }
-                if matches!(
-                    (like, literal::constant(inner)),
-                    (Some(ColumnType::Char { .. }), Some(Ok(Value::Text(_))))
-                ) && column_type(data_type).is_ok_and(|ty| ty == ColumnType::Text) =>
-            {
-                self.expr(inner, like)
-            }
-            Expr::Value(_) => match variable(expr).and_then(|at| Some((at, *self.scope.variables.get(at)?))) {
-                Some((at, ty)) => self.push(Step::Column(at), class_of(ty)),
-                None => Err(self.unsupported(expr)),
-            },
-            Expr::Identifier(ident) => self.column(&fold_case(ident).text),
-            Expr::CompoundIdentifier(parts) => match &parts[..] {
-                [table, column] if fold_case(table).text == self.scope.table => self.column(&fold_case(column).text),
-                _ => Err(self.unsupported(expr)),
-            },
-            Expr::UnaryOp { op, expr: operand } => self.unary(op, operand),
-            Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
-            Expr::IsNull(inner) => self.test(inner, None, Step::IsNull, false),
-            Expr::IsNotNull(inner) => self.test(inner, None, Step::IsNull, true),
-            Expr::IsTrue(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(true), false),
-            Expr::IsNotTrue(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(true), true),
-            Expr::IsFalse(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(false), false),
-            Expr::IsNotFalse(inner) => self.test(inner, Some(TypeClass::Boolean), Step::IsTruth(false), true),
-            Expr::IsDistinctFrom(left, right) => self.compare(left, right, Step::IsDistinct),
-            Expr::IsNotDistinctFrom(left, right) => {
-                self.compare(left, right, Step::IsDistinct)?;
-                self.push(Step::Not, TypeClass::Boolean)
-            }
-            Expr::Between { expr, negated, low, high } => {
-                self.compare(expr, low, Step::Compare(Comparison::GreaterOrEqual))?;
-                self.compare(expr, high, Step::Compare(Comparison::LessOrEqual))?;
-                self.push(Step::And, TypeClass::Boolean)?;
-                self.negated(*negated)
-            }
-            Expr::InList { expr, list, negated } => {
-                for (at, item) in list.iter().enumerate() {
-                    self.compare(expr, item, Step::Compare(Comparison::Equal))?;
-                    if at > 0 {
-                        self.push(Step::Or, TypeClass::Boolean)?;
-                    }
-                }
-                self.negated(*negated)
-            }
-            Expr::Like { negated, any: false, expr, pattern, escape_char: None } => {
-                self.expect_class(expr, TypeClass::Text)?;
-                self.expect_class(pattern, TypeClass::Text)?;
-                self.push(Step::Like, TypeClass::Boolean)?;
-                self.negated(*negated)
-            }
-            Expr::Cast {
-                kind: CastKind::Cast | CastKind::DoubleColon,
-                expr: inner,
-                data_type,
-                format: None,
-                array: false,
-            } => self.cast(inner, column_type(data_type)?),
-            Expr::Trim { expr, trim_where: None, trim_what: None, trim_characters: None } => {
-                self.expect_class(expr, TypeClass::Text)?;
-                self.push(Step::Trim, TypeClass::Text)
-            }
-            Expr::Function(function) => self.function(expr, function),
-            other => Err(self.unsupported(other)),
-        }
-    }
-
-    fn cast(&mut self, expr: &Expr, to: ColumnType) -> Result<TypeClass> {
-        let class = self.expr(expr, Some(to))?;
-        let from = self.type_of(expr);
-        if self.scope.context == ExprContext::Conversion {
-            if !converts_to(class, to) {
-                let message = format!("{expr} is {}, which cannot be converted to {to}", name_of(class));
-                return Err(Error::new(Code::WrongType, message).with_hint("specify the conversion with USING"));
-            }
-            return self.push(Step::Convert { from, to }, class_of(to));
-        }
-        let Some(from) = from.or(example_of(class)) else { return self.push(Step::Cast(to), class_of(to)) };
-        if self.scope.context != ExprContext::Procedure {
-            check_cast(from, to)?;
-            // Prefer `Step::Cast` where it is enough, because older builds do not support `Step::Convert`.
-            let is_plain = is_assignable(class, to) && !matches!(from, ColumnType::Char { .. } | ColumnType::Real);
-            return self
-                .push(if is_plain { Step::Cast(to) } else { Step::Convert { from: Some(from), to } }, class_of(to));
-        }
-        match to {
-            ColumnType::Char { length } | ColumnType::Varchar { length } => {
-                self.push(Step::Convert { from: Some(from), to: ColumnType::Text }, TypeClass::Text)?;
-                self.push(Step::Cut(length), TypeClass::Text)?;
-                // A procedure stores CHAR values without padding.
-                self.push(Step::Convert { from: Some(to), to: ColumnType::Text }, TypeClass::Text)
-            }
-            _ => self.push(Step::Convert { from: Some(from), to }, class_of(to)),
-        }
-    }
-
-    fn literal(&mut self, value: Value, like: Option<ColumnType>) -> Result<TypeClass> {
-        let value = match (value, like) {
-            // A procedure reads CHAR values without their padding.
-            (Value::Text(text), Some(ColumnType::Char { .. })) if self.scope.context == ExprContext::Procedure => {
-                Value::Text(text.trim_end_matches(' ').to_owned())
-            }
-            (value @ Value::Text(_), Some(ty)) if class_of(ty) != TypeClass::Number => {
-                text::assignment_cast(value.clone(), ty).or_else(|error| {
-                    // A string that is too long for its column is not an error: it just equals no value.
-                    if class_of(ty) == TypeClass::Text { Ok(value) } else { Err(error) }
-                })?
-            }
-            (value, _) => value,
-        };
-        let class = class_of_value(&value);
-        self.push(Step::Constant(value), class)
-    }
-
-    fn column(&mut self, name: &str) -> Result<TypeClass> {
-        let Some((_, position, ty)) = self.scope.columns.iter().find(|(column, ..)| column == name) else {
-            return Err(match self.scope.context {
-                ExprContext::Default => {
-                    Error::new(Code::Unsupported, format!("a default cannot read column \"{name}\""))
-                }
-                ExprContext::Procedure if self.scope.columns.is_empty() => {
-                    Error::new(Code::NoSuchColumn, format!("there is no variable \"{name}\""))
-                }
-                _ => Error::new(Code::NoSuchColumn, format!("table \"{}\" has no column \"{name}\"", self.scope.table)),
-            });
-        };
-        self.push(Step::Column(*position), class_of(*ty))
-    }
-
-    /// The type of a column, variable or cast, which adjacent literals are converted to.
-    fn type_of(&self, expr: &Expr) -> Option<ColumnType> {
-        let name = match expr {
-            Expr::Nested(inner) => return self.type_of(inner),
-            Expr::Identifier(ident) => fold_case(ident).text,
-            Expr::CompoundIdentifier(parts) => fold_case(parts.last()?).text,
-            Expr::Cast { data_type, .. } => return column_type(data_type).ok(),
-            Expr::Value(_) => return self.scope.variables.get(variable(expr)?).copied(),
-            _ => return None,
-        };
-        self.scope.columns.iter().find(|(column, ..)| *column == name).map(|(_, _, ty)| *ty)
-    }
-
-    fn expect_class(&mut self, expr: &Expr, wanted: TypeClass) -> Result<()> {
-        let found = self.expr(expr, None)?;
-        if found == wanted || found == TypeClass::Null {
-            return Ok(());
-        }
-        let message = format!("{expr} is {}, not {}", name_of(found), name_of(wanted));
-        Err(Error::new(Code::WrongType, message))
-    }
-
-    fn test(&mut self, inner: &Expr, class: Option<TypeClass>, step: Step, negated: bool) -> Result<TypeClass> {
-        match class {
-            Some(class) => self.expect_class(inner, class)?,
-            None => {
-                self.expr(inner, None)?;
-            }
-        }
-        self.push(step, TypeClass::Boolean)?;
-        self.negated(negated)
-    }
-
-    fn negated(&mut self, negated: bool) -> Result<TypeClass> {
-        if negated { self.push(Step::Not, TypeClass::Boolean) } else { Ok(TypeClass::Boolean) }
-    }
-
-    fn unary(&mut self, op: &UnaryOperator, operand: &Expr) -> Result<TypeClass> {
-        match op {
-            UnaryOperator::Not => {
-                self.expect_class(operand, TypeClass::Boolean)?;
-                self.push(Step::Not, TypeClass::Boolean)
-            }
-            UnaryOperator::Minus => {
-                self.expect_class(operand, TypeClass::Number)?;
-                self.push(Step::Negate, TypeClass::Number)
-            }
-            UnaryOperator::Plus => {
-                self.expect_class(operand, TypeClass::Number)?;
-                Ok(TypeClass::Number)
-            }
-            other => Err(Error::new(Code::Unsupported, format!("the operator {other} is not supported here"))),
-        }
-    }
-
-    fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<TypeClass> {
-        use BinaryOperator as B;
-        let comparison = match op {
-            B::Eq => Comparison::Equal,
-            B::NotEq => Comparison::NotEqual,
-            B::Lt => Comparison::Less,
-            B::LtEq => Comparison::LessOrEqual,
-            B::Gt => Comparison::Greater,
-            B::GtEq => Comparison::GreaterOrEqual,
-            B::And | B::Or => {
-                self.expect_class(left, TypeClass::Boolean)?;
-                self.expect_class(right, TypeClass::Boolean)?;
-                return self.push(if *op == B::And { Step::And } else { Step::Or }, TypeClass::Boolean);
-            }
-            B::StringConcat => return self.concatenate(left, right),
-            other => return self.arithmetic(left, other, right),
-        };
-        self.compare(left, right, Step::Compare(comparison))
-    }
-
-    /// `||` concatenates a string with the string form of any value except bytes.
-    fn concatenate(&mut self, left: &Expr, right: &Expr) -> Result<TypeClass> {
-        let mut classes = [TypeClass::Null; 2];
-        for (side, class) in [left, right].into_iter().zip(&mut classes) {
-            *class = self.expr(side, None)?;
-            if !matches!(*class, TypeClass::Text | TypeClass::Null) {
-                self.push(Step::Convert { from: self.type_of(side), to: ColumnType::Text }, TypeClass::Text)?;
-            }
-        }
-        if classes.contains(&TypeClass::Bytes)
-            || !classes.iter().any(|class| matches!(class, TypeClass::Text | TypeClass::Null))
-        {
-            let [a, b] = classes.map(name_of);
-            return Err(Error::new(Code::WrongType, format!("{left} || {right}: {a} and {b} are incompatible")));
-        }
-        self.push(Step::Concatenate, TypeClass::Text)
-    }
-
-    fn arithmetic(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Result<TypeClass> {
-        let step = match op {
-            BinaryOperator::Plus => Step::Add,
-            BinaryOperator::Minus => Step::Subtract,
-            BinaryOperator::Multiply => Step::Multiply,
-            BinaryOperator::Divide => Step::Divide,
-            BinaryOperator::Modulo => Step::Remainder,
-            other => return Err(Error::new(Code::Unsupported, format!("the operator {other} is not supported here"))),
-        };
-        let of_decimals = step == Step::Divide && self.numeric(left).max(self.numeric(right)) == Numeric::Decimal;
-        if of_decimals && self.scope.context != ExprContext::Procedure {
-            let error = Error::new(
-                Code::Unsupported,
-                format!("{left} / {right}: division of decimals is not supported in a definition"),
-            );
-            return Err(error.with_hint("multiply instead, or CAST to DOUBLE PRECISION"));
-        }
-        let step = if of_decimals { Step::DivideDecimals } else { step };
-        let classes = (self.expr(left, None)?, self.expr(right, None)?);
-        match classes {
-            (TypeClass::Date, TypeClass::Number) if matches!(step, Step::Add | Step::Subtract) => {
-                self.push(step, TypeClass::Date)
-            }
-            (TypeClass::Date, TypeClass::Date) if step == Step::Subtract => self.push(step, TypeClass::Number),
-            (TypeClass::Number | TypeClass::Null, TypeClass::Number | TypeClass::Null) => {
-                self.push(step, TypeClass::Number)
-            }
-            (left_class, right_class) => {
-                let (a, b) = (name_of(left_class), name_of(right_class));
-                let message = format!("{left} {op} {right}: {a} and {b} are incompatible");
-                Err(Error::new(Code::WrongType, message))
-            }
-        }
-    }
-
-    /// The kind of number that an expression yields, determined from types alone. `Integer` for non-numeric
-    /// expressions.
-    fn numeric(&self, expr: &Expr) -> Numeric {
-        match (self.type_of(expr), literal::constant(expr), expr) {
-            (Some(ColumnType::Decimal { .. }), ..) | (_, Some(Ok(Value::Decimal(_))), _) => Numeric::Decimal,
-            (Some(ColumnType::Real | ColumnType::Double), ..) | (_, Some(Ok(Value::Double(_))), _) => Numeric::Float,
-            (.., Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. }) => self.numeric(inner),
-            (.., Expr::BinaryOp { left, right, .. }) => self.numeric(left).max(self.numeric(right)),
-            (.., Expr::Function(function)) => match function.name.to_string().to_lowercase().as_str() {
-                AS_NUMERIC => Numeric::Decimal,
-                "abs" | "coalesce" => self.widest(&plain_arguments(function).unwrap_or_default()),
-                _ => Numeric::Integer,
-            },
-            _ => Numeric::Integer,
-        }
-    }
-
-    fn widest(&self, exprs: &[&Expr]) -> Numeric {
-        exprs.iter().map(|expr| self.numeric(expr)).max().unwrap_or(Numeric::Integer)
-    }
-
-    fn compare(&mut self, left: &Expr, right: &Expr, step: Step) -> Result<TypeClass> {
-        let (of_left, of_right) = (self.type_of(left), self.type_of(right));
-        let classes = (self.expr(left, of_right)?, self.expr(right, of_left)?);
-        let fits = match classes {
-            (TypeClass::Null, _) | (_, TypeClass::Null) => true,
-            (TypeClass::Date, TypeClass::Timestamp) | (TypeClass::Timestamp, TypeClass::Date) => true,
-            (left, right) => left == right,
-        };
-        if !fits {
-            let (a, b) = (name_of(classes.0), name_of(classes.1));
-            let message = format!("{left} and {right} cannot be compared: {a} and {b} are incompatible");
-            return Err(Error::new(Code::WrongType, message));
-        }
-        self.push(step, TypeClass::Boolean)
-    }
-
-    fn function(&mut self, expr: &Expr, function: &sqlparser::ast::Function) -> Result<TypeClass> {
-        let is_plain = function.filter.is_none() && function.over.is_none() && function.within_group.is_empty();
-        let (true, Some(args)) = (is_plain, plain_arguments(function)) else { return Err(self.unsupported(expr)) };
-        let name = function.name.to_string().to_lowercase();
-        let one = |compiler: &mut Self, class: TypeClass, step: Step, answer: TypeClass| {
-            compiler.expect_class(args[0], class)?;
-            compiler.push(step, answer)
-        };
-        match (name.as_str(), args.len()) {
-            ("length" | "char_length" | "character_length", 1) => {
-                one(self, TypeClass::Text, Step::Characters, TypeClass::Number)
-            }
-            ("octet_length", 1) => {
-                self.expr(args[0], None)?;
-                self.push(Step::Octets, TypeClass::Number)
-            }
-            ("lower", 1) => one(self, TypeClass::Text, Step::Lower, TypeClass::Text),
-            ("upper", 1) => one(self, TypeClass::Text, Step::Upper, TypeClass::Text),
-            ("trim" | "btrim", 1) => one(self, TypeClass::Text, Step::Trim, TypeClass::Text),
-            ("abs", 1) => one(self, TypeClass::Number, Step::Absolute, TypeClass::Number),
-            ("coalesce", 1..) => self.coalesce(&args),
-            (AS_NUMERIC, 2) if self.scope.context == ExprContext::Procedure => {
-                self.expr(args[0], None)?;
-                self.push(Step::ToDecimal, TypeClass::Number)
-            }
-            (TRIM_PADDING, 1) if self.scope.context == ExprContext::Procedure => {
-                let step = Step::Convert { from: Some(ColumnType::Char { length: 1 }), to: ColumnType::Text };
-                one(self, TypeClass::Text, step, TypeClass::Text)
-            }
-            ("now" | "current_timestamp" | "transaction_timestamp" | "statement_timestamp", 0) => {
-                self.push_volatile(Step::Now, TypeClass::Timestamp)
-            }
-            ("localtimestamp", 0) => self.now_as(ColumnType::Timestamp, TypeClass::Timestamp),
-            ("current_date", 0) => self.now_as(ColumnType::Date, TypeClass::Date),
-            ("gen_random_uuid" | "uuid", 0) => self.push_volatile(Step::NewUuid, TypeClass::Uuid),
-            _ => Err(self.unsupported(expr)),
-        }
-    }
-
-    fn coalesce(&mut self, args: &[&Expr]) -> Result<TypeClass> {
-        let mut class = TypeClass::Null;
-        for (at, arg) in args.iter().enumerate() {
-            let found = self.expr(arg, args.iter().find_map(|arg| self.type_of(arg)))?;
-            if class != TypeClass::Null && found != TypeClass::Null && found != class {
-                let (a, b) = (name_of(class), name_of(found));
-                return Err(Error::new(Code::WrongType, format!("coalesce: {a} and {b} are incompatible")));
-            }
-            class = if class == TypeClass::Null { found } else { class };
-            if at > 0 {
-                self.push(Step::Coalesce, class)?;
-            }
-        }
-        // Convert to a float, so that an integer argument does not lead to integer division.
-        if self.widest(args) == Numeric::Float && args.iter().any(|arg| self.numeric(arg) != Numeric::Float) {
-            return self.push(Step::Cast(ColumnType::Double), class);
-        }
-        Ok(class)
-    }
-
-    fn unsupported(&self, expr: &Expr) -> Error {
-        let place = match self.scope.context {
-            ExprContext::Condition | ExprContext::Default | ExprContext::Conversion => "in a table's definition",
-            ExprContext::Procedure => "in a procedure that writes",
-        };
-        Error::new(Code::Unsupported, format!("\"{expr}\" is not supported {place}")).with_hint(
-            "use only columns, literals, comparisons, AND, OR, NOT, IS NULL, IN, BETWEEN, LIKE, arithmetic, ||, CAST, \
-             length, lower, upper, trim, abs and coalesce; in defaults also current_timestamp, current_date and \
-             gen_random_uuid()",
-        )
-    }
-
-    fn now_as(&mut self, ty: ColumnType, class: TypeClass) -> Result<TypeClass> {
-        self.push_volatile(Step::Now, class)?;
-        self.push(Step::Cast(ty), class)
-    }
-
-    /// Appends a non-deterministic step.
-    fn push_volatile(&mut self, step: Step, class: TypeClass) -> Result<TypeClass> {
-        if matches!(self.scope.context, ExprContext::Default | ExprContext::Procedure) {
-            return self.push(step, class);
-        }
-        let message = "a condition or conversion of rows must not depend on the time or on random values: it is evaluated more than once";
-        Err(Error::new(Code::InvalidStatement, message))
-    }
+    let message = format!("{expr} is {}, which cannot be converted to {to}", name_of(class));
+    Err(Error::new(Code::WrongType, message).with_hint("specify the conversion with USING"))
 }
 
 /// The variable that a placeholder stands for, from 0.
@@ -596,24 +265,6 @@ pub(super) fn variable(expr: &Expr) -> Option<usize> {
     let Expr::Value(value) = expr else { return None };
     let ast::Value::Placeholder(name) = &value.value else { return None };
     name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)
-}
-
-/// The arguments of a call that has nothing but values in its parentheses.
-fn plain_arguments(function: &ast::Function) -> Option<Vec<&Expr>> {
-    match &function.args {
-        FunctionArguments::None => Some(Vec::new()),
-        FunctionArguments::List(list) if list.clauses.is_empty() && list.duplicate_treatment.is_none() => {
-            list.args.iter().map(plain_argument).collect()
-        }
-        _ => None,
-    }
-}
-
-fn plain_argument(arg: &FunctionArg) -> Option<&Expr> {
-    match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
-        _ => None,
-    }
 }
 
 fn name_of(class: TypeClass) -> &'static str {

@@ -8,7 +8,7 @@ use crate::front::expand::arguments::order_arguments;
 use crate::front::expand::function;
 use crate::front::names::{NameResolver, Relation};
 use crate::front::parse::template::select_expression;
-use crate::front::program::{ExprContext, Scope, check_casts, compile, condition};
+use crate::front::program::{ExprContext, Form, Scope, TypeClass, check_casts, compile, condition, is_assignable};
 use crate::front::rights;
 use crate::front::routine::script::{
     Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable,
@@ -192,10 +192,14 @@ impl<'a> Compiler<'a> {
     }
 
     fn program(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<Program> {
+        self.typed_program(expr, row, frame).map(|(program, _)| program)
+    }
+
+    fn typed_program(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<(Program, TypeClass)> {
         let expr = self.expand_calls(expr, frame)?;
         let types = self.types(frame);
-        let (program, _) = compile(&expr, scope(row, &types))?;
-        Ok(self.relocate(program, frame))
+        let (program, class) = compile(&expr, scope(row, &types, self.schema))?;
+        Ok((self.relocate(program, frame), class))
     }
 
     fn condition(&mut self, expr: &Expr, row: Option<&Row>, frame: &Frame<'_>) -> Result<Program> {
@@ -203,7 +207,7 @@ impl<'a> Compiler<'a> {
         let mut expr = expr.clone();
         function::expand(&mut expr, self.schema, &mut function::ExpansionBudget::default())?;
         function::inline(&mut expr)?;
-        let program = condition(&expr, scope(row, &types))?;
+        let program = condition(&expr, scope(row, &types, self.schema))?;
         Ok(self.relocate(program, frame))
     }
 
@@ -222,7 +226,7 @@ impl<'a> Compiler<'a> {
                 }
                 // Positions past the body's variables are sequence values, which need no frame offset.
                 Instruction::Column(position) if *position < FIRST_COLUMN_POSITION => *position -= frame.types.len(),
-                Instruction::NewUuid => self.script.uuid_count += 1,
+                Instruction::NewUuid | Instruction::Random => self.script.uuid_count += 1,
                 _ => {}
             }
         }
@@ -376,7 +380,8 @@ impl<'a> Compiler<'a> {
                         (None, part) => (part, a),
                     };
                     if let Some(part) = part.filter(|part| key[*part].is_none())
-                        && let Ok(value) = self.program(value, None, frame)
+                        && let Ok((value, class)) = self.typed_program(value, None, frame)
+                        && (class == TypeClass::Null || is_assignable(class, table.columns[table.primary_key[part]].ty))
                     {
                         // The lookup converts the value to the column's type, so the row must still be checked against
                         // the original comparison.
@@ -385,13 +390,13 @@ impl<'a> Compiler<'a> {
                 }
                 _ => {}
             }
+            // The conditions are found from right to left, and are evaluated from left to right.
+            let expr = Expr::Nested(Box::new(expr.clone()));
             others = Some(match others {
-                None => expr.clone(),
-                Some(others) => Expr::BinaryOp {
-                    left: Box::new(others),
-                    op: BinaryOperator::And,
-                    right: Box::new(Expr::Nested(Box::new(expr.clone()))),
-                },
+                None => expr,
+                Some(others) => {
+                    Expr::BinaryOp { left: Box::new(expr), op: BinaryOperator::And, right: Box::new(others) }
+                }
             });
         }
         let Some(key) = key.into_iter().collect::<Option<Vec<Program>>>() else {
@@ -565,12 +570,13 @@ fn require_sharded(table: &Table) -> Result<()> {
     }
 }
 
-fn scope<'s>(row: Option<&'s Row>, types: &'s [ColumnType]) -> Scope<'s> {
+fn scope<'s>(row: Option<&'s Row>, types: &'s [ColumnType], schema: &dyn Schema) -> Scope<'s> {
     Scope {
         table: row.map_or("", |row| &row.qualifier),
         columns: row.map_or(&[], |row| &row.columns),
         variables: types,
         context: ExprContext::Procedure,
+        form: Form::of(schema),
     }
 }
 

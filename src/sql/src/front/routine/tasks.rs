@@ -6,7 +6,7 @@ use crate::cluster::Schema;
 use crate::front::body::{Body, Step};
 use crate::front::parse::Parsed;
 use crate::front::point::recognise;
-use crate::front::program::{compile_over_variables, variable};
+use crate::front::program::{Form, compile_over_variables, variable};
 use crate::front::routine::typed::walk_statement;
 use crate::front::statement::Statement;
 use crate::front::submission::as_task_insert;
@@ -41,7 +41,8 @@ pub(super) fn statements_if_submits_task(
     }
     let types: Vec<ColumnType> = body.variables.iter().map(|variable| variable.ty).collect();
     let mut initials = body.variables.iter().filter_map(|variable| variable.initial.as_ref());
-    if let Some(initial) = initials.find(|initial| compile_over_variables(initial, &types).is_none()) {
+    if let Some(initial) = initials.find(|initial| compile_over_variables(initial, &types, Form::of(schema)).is_none())
+    {
         return Err(unsupported(&format!("\"{initial}\" as the initial value of a variable")));
     }
     let statement = |step: &Step| match step {

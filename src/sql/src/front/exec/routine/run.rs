@@ -6,7 +6,7 @@ use crate::front::exec::Execution;
 use crate::front::expand::arguments::order_arguments;
 use crate::front::params::substitute;
 use crate::front::parse::template::select_expression;
-use crate::front::program::compile_over_variables;
+use crate::front::program::{Form, compile_over_variables};
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{
     Procedure, Script, coerce_argument, coerce_variable, column_count_error, procedure, tasks,
@@ -247,8 +247,12 @@ impl Interpreter<'_> {
     /// Evaluates an expression: locally if it compiles to a program, otherwise in the engine.
     fn value<'s>(&'s self, expr: &'s Expr) -> BoxFuture<'s, Result<Value>> {
         Box::pin(async move {
-            if let Some(program) = compile_over_variables(expr, &self.types) {
-                return program.evaluate(self);
+            // Only this instance runs the program, so the cluster's format does not matter.
+            match compile_over_variables(expr, &self.types, Form::Sql).map(|program| program.evaluate(self)) {
+                // A query has higher limits.
+                Some(Err(error)) if error.code == Code::LimitExceeded => {}
+                Some(result) => return result,
+                None => {}
             }
             // Run it as a statement, so that its privileges are checked.
             let query = self.typed(&Statement::Query(select_expression(expr.clone())?))?;

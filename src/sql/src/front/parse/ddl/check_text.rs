@@ -3,28 +3,31 @@
 //! The compiled steps refer to columns by position, so renames do not affect them. The text refers to columns by name.
 //! It is shown to users and recompiled when a column changes its type, so it must follow renames.
 
-use crate::front::program::{ExprContext, Scope, condition};
-use crate::syntax::dialect::PicodataDialect;
+use crate::front::program::{self, ExprContext, Form, Scope, condition};
 use crate::syntax::fold_case;
 use crate::syntax::parts::quoted;
 use generics::walk;
 use model::{Check, ColumnType, Error, Program, Result, Table};
-use sqlparser::ast::{Expr, Ident, Value, ValueWithSpan};
+use sqlparser::ast::{Expr, Ident};
 use sqlparser::keywords::ALL_KEYWORDS;
-use sqlparser::parser::Parser;
 
 /// Compiles the condition of a constraint. Its text names columns without their table, which may be renamed.
 ///
 /// Errors: those of `condition`.
-pub(in crate::front) fn compile(expr: &Expr, table: &str, columns: &[(String, usize, ColumnType)]) -> Result<Program> {
-    let program = condition(expr, Scope { table, columns, variables: &[], context: ExprContext::Condition })?;
+pub(in crate::front) fn compile(
+    expr: &Expr,
+    table: &str,
+    columns: &[(String, usize, ColumnType)],
+    form: Form,
+) -> Result<Program> {
+    let program = condition(expr, Scope { table, columns, variables: &[], context: ExprContext::Condition, form })?;
     Ok(Program { text: to_sql(expr.clone())?, ..program })
 }
 
 /// Parses the stored condition of a constraint and gives its columns their current names in `table`. Returns None if
 /// the text cannot be parsed.
 pub(in crate::front) fn parse_condition(check: &Check, table: &Table) -> Option<Expr> {
-    let mut expr = Parser::new(&PicodataDialect).try_with_sql(&check.program.text).ok()?.parse_expr().ok()?;
+    let mut expr = program::parse_text(&check.program)?;
     // The compiler reads from left to right, so columns first occur in the steps in the same order as in the text.
     let mut names: Vec<&str> = Vec::new();
     for position in check.program.columns() {
@@ -82,25 +85,17 @@ fn identifier(name: &str) -> Ident {
     if is_plain { Ident::new(name) } else { quoted(name) }
 }
 
-/// Prints a condition as SQL that parses back to the same condition.
+/// Prints a condition, with its columns unqualified.
 fn to_sql(mut expr: Expr) -> Result<String> {
-    struct Printing;
-    impl walk::RewritingVisitor for Printing {
+    struct Unqualifying;
+    impl walk::RewritingVisitor for Unqualifying {
         fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
             if let Some(column) = column_of(expr) {
                 *expr = Expr::Identifier(column.clone());
             }
             Ok(())
         }
-
-        /// The parser does not escape a quote that follows another one or a backslash, so all are doubled beforehand.
-        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
-            if let Value::SingleQuotedString(text) = &mut value.value {
-                *text = text.replace('\'', "''");
-            }
-            Ok(())
-        }
     }
-    walk::change(&mut expr, &mut Printing)?;
-    Ok(expr.to_string())
+    walk::change(&mut expr, &mut Unqualifying)?;
+    program::to_sql(expr)
 }

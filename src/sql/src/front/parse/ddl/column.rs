@@ -3,7 +3,7 @@
 use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::sequence::identity_sequence;
 use crate::front::parse::ddl::{constraint, foreign_keys_error};
-use crate::front::program::{ExprContext, Scope, TypeClass, compile, is_assignable};
+use crate::front::program::{ExprContext, Form, Scope, TypeClass, compile, is_assignable};
 use crate::front::statement::{ColumnDraft, DefaultDraft};
 use crate::syntax::literal::default_value;
 use crate::syntax::nextval::nextval_of;
@@ -63,7 +63,7 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
             ColumnOption::ForeignKey(_) => return Err(foreign_keys_error()),
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
-                draft.default = Some(default_of(expr, ty).map_err(in_column)?);
+                draft.default = Some(default_of(expr, ty, Form::Sql).map_err(in_column)?);
             }
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                 check_no_default(source, &draft)?;
@@ -128,7 +128,7 @@ pub(in crate::front) fn hidden_key() -> ColumnDraft {
 /// Compiles the DEFAULT expression of a column of this type.
 ///
 /// Errors: those of the expression; `WrongType` and `ValueOutOfRange` when its value does not fit the column.
-pub(in crate::front) fn default_of(expr: &Expr, ty: ColumnType) -> Result<DefaultDraft> {
+pub(in crate::front) fn default_of(expr: &Expr, ty: ColumnType, form: Form) -> Result<DefaultDraft> {
     if let Some(value) = default_value(expr, ty) {
         return value.map(DefaultDraft::Constant);
     }
@@ -139,7 +139,7 @@ pub(in crate::front) fn default_of(expr: &Expr, ty: ColumnType) -> Result<Defaul
         return Ok(DefaultDraft::Generated(Generated::NextOf { name, sequence: Sequence::default() }));
     }
     let (program, class) =
-        compile(expr, Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default })?;
+        compile(expr, Scope { table: "", columns: &[], variables: &[], context: ExprContext::Default, form })?;
     if program.is_constant() {
         return text::assignment_cast(program.evaluate(&NoRow)?, ty).map(DefaultDraft::Constant);
     }

@@ -1,0 +1,77 @@
+//! A scalar expression that is stored as SQL text, and means the same as in a query.
+//!
+//! The crate `sql` plans and evaluates it. Constraints are checked in crates below that one, so it registers its
+//! planner here when the process starts.
+
+use crate::error::{Error, Result};
+use crate::types::ColumnType;
+use crate::value::Value;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+/// A planned expression.
+pub trait Evaluator: Send + Sync {
+    /// `operands` are the statement's time, which is NULL if the expression does not read it, and then the inputs.
+    ///
+    /// Errors: those of the expression.
+    fn evaluate(&self, operands: Vec<Value>) -> Result<Value>;
+}
+
+/// Plans the text of an expression for inputs of these types.
+pub type Planner = fn(&str, &[ColumnType]) -> Result<Arc<dyn Evaluator>>;
+
+static PLANNER: OnceLock<Planner> = OnceLock::new();
+
+/// Sets the planner of this process. Later calls have no effect.
+pub fn register_planner(planner: Planner) {
+    PLANNER.get_or_init(|| planner);
+}
+
+/// An expression whose value depends only on its operands.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SqlExpression {
+    /// The inputs are called `c1`, `c2` and so on, so renaming a column does not affect the text.
+    text: String,
+    inputs: Vec<ColumnType>,
+    /// Set by the first evaluation.
+    #[serde(skip)]
+    evaluator: OnceLock<Arc<dyn Evaluator>>,
+}
+
+impl SqlExpression {
+    pub fn new(text: String, inputs: Vec<ColumnType>) -> Self {
+        Self { text, inputs, evaluator: OnceLock::new() }
+    }
+
+    /// The name of the input at this position, from 0.
+    pub fn input_name(position: usize) -> String {
+        format!("c{}", position + 1)
+    }
+
+    /// The number of operands of `Evaluator::evaluate`.
+    pub(crate) fn operand_count(&self) -> usize {
+        self.inputs.len() + 1
+    }
+
+    pub(crate) fn evaluate(&self, operands: Vec<Value>) -> Result<Value> {
+        if let Some(evaluator) = self.evaluator.get() {
+            return evaluator.evaluate(operands);
+        }
+        let plan = PLANNER.get().ok_or_else(|| Error::internal("this process has no planner of expressions"))?;
+        let evaluator = plan(&self.text, &self.inputs)?;
+        self.evaluator.get_or_init(|| evaluator).evaluate(operands)
+    }
+}
+
+impl PartialEq for SqlExpression {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text && self.inputs == other.inputs
+    }
+}
+
+impl fmt::Debug for SqlExpression {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SqlExpression").field(&self.text).field(&self.inputs).finish()
+    }
+}

@@ -1,0 +1,156 @@
+//! Plans a scalar expression outside any query, as `SELECT expression FROM input` over a table of its inputs.
+
+use super::limits::depth;
+use super::lowering::standalone;
+use super::session::Session;
+use super::types::{column_type_from_metadata, column_type_of};
+use crate::cluster::{OwnedRange, Schema, SystemColumns, SystemRows};
+use crate::syntax::balance::balance;
+use crate::syntax::dialect::PicodataDialect;
+use crate::syntax::parameter::{ParameterType, Parameters};
+use light::planner::unsupported;
+use model::expression::SqlExpression;
+use model::{
+    AccessChange, Column, ColumnType, Distribution, Error, InstanceName, PrivilegeTarget, ReplicasetName,
+    RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId, TableState, TierName, View,
+};
+use sqlparser::parser::Parser;
+use std::sync::{Arc, LazyLock};
+
+/// The slot of the statement's time. The inputs follow it.
+pub const TIME_SLOT: light::Slot = 0;
+const TABLE_NAME: &str = "input";
+
+/// Returns the expression for the light executor's evaluator, and the type of its result, unless that is an untyped
+/// NULL. Needs a deep stack.
+///
+/// Errors: type errors; `Unsupported`.
+pub fn plan(text: &str, inputs: &[ColumnType]) -> Result<(light::Expr, Option<ColumnType>)> {
+    static SESSION: LazyLock<Session> = LazyLock::new(Session::new);
+    let parser = Parser::new(&PicodataDialect).try_with_sql(&format!("SELECT {text} AS v FROM {TABLE_NAME} AS i"));
+    let mut query =
+        parser.and_then(|mut parser| parser.parse_query()).map_err(|_| unsupported("it cannot be stored as text"))?;
+    balance(&mut *query);
+    let schema: Arc<dyn Schema> = Arc::new(InputSchema::new(inputs));
+    let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
+    depth::check(&*query)?;
+    let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, &query, &[], Some(&parameters))?.0)?;
+    let expr = standalone::expression(&plan, &parameters)?;
+    let field = plan.schema().field(0);
+    Ok((expr, column_type_from_metadata(field).or_else(|| column_type_of(field.data_type()))))
+}
+
+/// A schema that has nothing but the table of inputs, and grants nothing.
+#[derive(Debug)]
+struct InputSchema(Arc<Table>);
+
+impl InputSchema {
+    fn new(inputs: &[ColumnType]) -> Self {
+        // A table needs a column, even for an expression without inputs.
+        let types = inputs.iter().copied().chain(inputs.is_empty().then_some(ColumnType::Boolean));
+        Self(Arc::new(Table {
+            id: 0,
+            name: TABLE_NAME.to_owned(),
+            version: 0,
+            engine: model::Engine::Memtx,
+            distribution: Distribution::Global,
+            columns: types.enumerate().map(|(at, ty)| Column::new(SqlExpression::input_name(at), ty, true)).collect(),
+            primary_key: Vec::new(),
+            primary_key_name: None,
+            indexes: Vec::new(),
+            state: TableState::Operable,
+            checks: Vec::new(),
+            durability: Default::default(),
+            rewrites: Default::default(),
+            location: Default::default(),
+        }))
+    }
+}
+
+fn no_catalog<T>() -> Result<T> {
+    Err(Error::internal("a scalar expression has no access to the catalog"))
+}
+
+impl Schema for InputSchema {
+    fn table(&self, name: &str) -> Option<Arc<Table>> {
+        (name == TABLE_NAME).then(|| Arc::clone(&self.0))
+    }
+    fn version(&self) -> u64 {
+        0
+    }
+    fn definitions_version(&self) -> u64 {
+        0
+    }
+    fn view(&self, _: &str) -> Option<Arc<View>> {
+        None
+    }
+    fn system_columns(&self, _: &str, _: &str) -> Option<SystemColumns> {
+        None
+    }
+    fn system_rows(&self, _: &str, _: &str) -> SystemRows {
+        Box::pin(async { no_catalog() })
+    }
+    fn supports_ddl_batches(&self) -> bool {
+        false
+    }
+    fn supports_sql_expressions(&self) -> bool {
+        false
+    }
+    fn with_change(&self, _: &SchemaChange) -> Result<Arc<dyn Schema>> {
+        no_catalog()
+    }
+    fn authorize(&self, _: &[RequiredRights]) -> Result<()> {
+        no_catalog()
+    }
+    fn require_ownership(&self, _: &PrivilegeTarget) -> Result<()> {
+        no_catalog()
+    }
+    fn check_access_change(&self, _: &AccessChange) -> Result<()> {
+        no_catalog()
+    }
+    fn has_views(&self) -> bool {
+        false
+    }
+    fn sequence(&self, _: &str) -> Option<Sequence> {
+        None
+    }
+    fn sequence_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+    fn table_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+    fn bucket_count(&self, _: &TierName) -> Option<u32> {
+        None
+    }
+    fn placement(&self, _: &TierName) -> Vec<OwnedRange> {
+        Vec::new()
+    }
+    fn local_replicaset(&self) -> Option<ReplicasetName> {
+        None
+    }
+    fn local_instance(&self) -> InstanceName {
+        InstanceName::from("")
+    }
+    fn routine(&self, _: &str) -> Option<Arc<Routine>> {
+        None
+    }
+    fn has_routines(&self) -> bool {
+        false
+    }
+    fn routine_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+    fn owner_of_routine(&self, _: &str) -> String {
+        String::new()
+    }
+    fn owned_by(&self, _: &str) -> Vec<PrivilegeTarget> {
+        Vec::new()
+    }
+    fn password_length_min(&self) -> usize {
+        usize::MAX
+    }
+    fn row_count(&self, _: TableId) -> Option<u64> {
+        None
+    }
+}

@@ -1,0 +1,181 @@
+//! Compiles an expression to a `Step::Sql`, after the steps that push its operands.
+//!
+//! Columns and variables become inputs. So do random values, because a procedure's script may run twice and must
+//! compute the same both times.
+
+use super::{ExprContext, Scope, check_size, variable};
+use crate::expression;
+use crate::functions::is_callable_by_users;
+use crate::syntax::call::{AS_NUMERIC, TRIM_PADDING};
+use crate::syntax::fold_case;
+use generics::walk::{self, RewritingVisitor};
+use model::expression::SqlExpression;
+use model::program::Step;
+use model::{Code, ColumnType, Error, Result, Value, text};
+use sqlparser::ast::{
+    self, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArguments, Ident, ObjectNamePart, Query,
+    ValueWithSpan,
+};
+
+/// Returns the steps of an expression and its type, unless that is an untyped NULL.
+///
+/// Errors: as `super::condition`.
+pub(super) fn compile(expr: &Expr, scope: Scope<'_>) -> Result<(Vec<Step>, Option<ColumnType>)> {
+    let explained = |error: Error| match error.code {
+        Code::Unsupported => {
+            let message = format!("\"{expr}\" is not supported {}: {}", scope.place(), error.message);
+            Error { message, ..error }
+        }
+        _ => error,
+    };
+    let (mut bound, mut binder) = (expr.clone(), Binder { scope, inputs: Vec::new(), node_count: 0 });
+    walk::change(&mut bound, &mut binder).map_err(explained)?;
+    let (mut steps, types): (Vec<Step>, Vec<ColumnType>) = binder.inputs.into_iter().unzip();
+    if let (Expr::Identifier(_), [ty]) = (&bound, &types[..]) {
+        return Ok((steps, Some(*ty)));
+    }
+    // The length of a VARCHAR does not affect any expression, so widening the column leaves the steps as they are.
+    let unlimited = |ty| if matches!(ty, ColumnType::Varchar { .. }) { ColumnType::Text } else { ty };
+    let (text, types) = (to_sql(bound)?, types.into_iter().map(unlimited).collect::<Vec<_>>());
+    let planned = expression::plan(&text, &types).map_err(explained)?;
+    let time =
+        if planned.reads_time() { scope.check_volatile().map(|()| Step::Now)? } else { Step::Constant(Value::Null) };
+    steps.insert(0, time);
+    steps.push(Step::Sql(Box::new(SqlExpression::new(text, types))));
+    Ok((steps, planned.ty))
+}
+
+/// Replaces the inputs of an expression with their names, and rejects what a query needs a catalog for.
+struct Binder<'a> {
+    scope: Scope<'a>,
+    /// The step that pushes each input, and its type, in the order of their first occurrence.
+    inputs: Vec<(Step, ColumnType)>,
+    node_count: usize,
+}
+
+fn unsupported(reason: impl Into<String>) -> Error {
+    Error::new(Code::Unsupported, reason)
+}
+
+impl Binder<'_> {
+    /// Returns the input that a call stands for, if any.
+    fn call(&self, function: &Function) -> Result<Option<(Step, ColumnType)>> {
+        let not_built_in = || unsupported(format!("{} is not a built-in function", function.name));
+        let [ObjectNamePart::Identifier(name)] = &function.name.0[..] else { return Err(not_built_in()) };
+        let is_plain = function.filter.is_none()
+            && function.over.is_none()
+            && matches!(&function.args, FunctionArguments::List(list) if list.args.is_empty());
+        let input = match fold_case(name).text.as_str() {
+            "gen_random_uuid" | "uuid" if is_plain => (Step::NewUuid, ColumnType::Uuid),
+            "random" | "rand" if is_plain => (Step::Random, ColumnType::Double),
+            "nextval" => return Err(unsupported("nextval cannot be used in this place")),
+            // Every instance checks the rows of a global table, and all must agree during an upgrade too.
+            "version" if matches!(self.scope.context, ExprContext::Condition | ExprContext::Conversion) => {
+                return Err(unsupported("the version may differ between instances"));
+            }
+            // Inlined functions have these.
+            AS_NUMERIC | TRIM_PADDING if self.scope.context == ExprContext::Procedure => return Ok(None),
+            name if is_callable_by_users(name) => return Ok(None),
+            _ => return Err(not_built_in()),
+        };
+        self.scope.check_volatile().map(|()| Some(input))
+    }
+
+    fn column(&self, name: &Ident) -> Result<(Step, ColumnType)> {
+        self.scope.column(&fold_case(name).text).map(|(position, ty)| (Step::Column(position), ty))
+    }
+
+    /// The type of a plain column or variable.
+    fn type_of(&self, expr: &Expr) -> Option<ColumnType> {
+        match expr {
+            Expr::Nested(inner) => self.type_of(inner),
+            Expr::Identifier(name) => Some(self.column(name).ok()?.1),
+            Expr::CompoundIdentifier(parts) => Some(self.column(parts.last()?).ok()?.1),
+            _ => self.scope.variables.get(variable(expr)?).copied(),
+        }
+    }
+
+    /// In the queries of a procedure, a string variable is a literal, and so is read as a UUID if it is compared with
+    /// one. As an input it would be compared as it is spelled.
+    fn cast_strings_compared_with_uuid(&self, expr: &mut Expr) {
+        use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+        let operands: Vec<&mut Expr> = match expr {
+            Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }
+            | Expr::IsDistinctFrom(left, right)
+            | Expr::IsNotDistinctFrom(left, right) => vec![left, right],
+            Expr::Between { expr, low, high, .. } => vec![expr, low, high],
+            Expr::InList { expr, list, .. } => list.iter_mut().chain([&mut **expr]).collect(),
+            _ => return,
+        };
+        if !operands.iter().any(|operand| self.type_of(operand) == Some(ColumnType::Uuid)) {
+            return;
+        }
+        for operand in operands {
+            if variable(operand).is_some() && self.type_of(operand).is_some_and(text::is_text) {
+                let (kind, expr) = (CastKind::Cast, Box::new(operand.clone()));
+                *operand = Expr::Cast { kind, expr, data_type: DataType::Uuid, array: false, format: None };
+            }
+        }
+    }
+}
+
+impl RewritingVisitor for Binder<'_> {
+    fn enter_query(&mut self, _: &mut Query) -> Result<()> {
+        Err(unsupported("it has a subquery"))
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        self.cast_strings_compared_with_uuid(expr);
+        self.node_count += 1;
+        check_size(self.node_count)
+    }
+
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let input = match &*expr {
+            Expr::Identifier(name) => self.column(name)?,
+            Expr::CompoundIdentifier(parts) => match &parts[..] {
+                [table, name] if fold_case(table).text == self.scope.table => self.column(name)?,
+                _ => return Err(unsupported(format!("it reads {expr}"))),
+            },
+            Expr::Value(ValueWithSpan { value: ast::Value::Placeholder(_), .. }) => variable(expr)
+                .and_then(|at| Some((Step::Column(at), *self.scope.variables.get(at)?)))
+                .ok_or_else(|| unsupported("it has a parameter"))?,
+            Expr::Function(function) => match self.call(function)? {
+                Some(input) => input,
+                None => return Ok(()),
+            },
+            _ => return Ok(()),
+        };
+        let known = self.inputs.iter().position(|known| *known == input && matches!(input.0, Step::Column(_)));
+        *expr = Expr::Identifier(Ident::new(SqlExpression::input_name(known.unwrap_or(self.inputs.len()))));
+        self.inputs.extend(known.is_none().then_some(input));
+        Ok(())
+    }
+}
+
+/// Prints an expression as SQL that parses back to the same expression.
+pub(in crate::front) fn to_sql(mut expr: Expr) -> Result<String> {
+    struct Printing;
+    impl RewritingVisitor for Printing {
+        /// `- -1` would be printed as `--1`, which is a comment.
+        fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+            if let Expr::UnaryOp { op, expr: operand } = expr
+                && *op != ast::UnaryOperator::Not
+                && matches!(**operand, Expr::UnaryOp { .. })
+            {
+                **operand = Expr::Nested(operand.clone());
+            }
+            Ok(())
+        }
+
+        /// The parser does not escape a quote that follows another one or a backslash, so all are doubled beforehand.
+        fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
+            if let ast::Value::SingleQuotedString(text) = &mut value.value {
+                *text = text.replace('\'', "''");
+            }
+            Ok(())
+        }
+    }
+    walk::change(&mut expr, &mut Printing)?;
+    Ok(expr.to_string())
+}

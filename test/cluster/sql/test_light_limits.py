@@ -68,6 +68,29 @@ def test_explain_names_the_executor_of_a_short_statement(db, text):
 
 
 @pytest.mark.parametrize(
+    "text, steps",
+    [
+        ("SELECT id FROM small WHERE n < $1 ORDER BY n DESC LIMIT 5", ['by index "small_n" (n), descending']),
+        ("SELECT id FROM small WHERE id > $1 ORDER BY id LIMIT 5", ["by the primary key (id), ascending, key by key"]),
+        ("SELECT max(n) FROM small WHERE n < $1", ["first rows", 'by index "small_n" (n), descending']),
+        (
+            "SELECT e.id FROM events e JOIN small s ON e.tenant = s.n WHERE s.id = $1",
+            ["lookups batched", 'lookup in "small" by the primary key (id)', 'lookup in "events" by the primary key'],
+        ),
+        (
+            "SELECT count(*) FROM events WHERE tenant = $1 GROUP BY tag",
+            ["gather from the owners of the sharding keys", "aggregate by groups", 'lookup in "events"'],
+        ),
+    ],
+    ids=["index order", "order of the primary key", "max", "join order", "aggregate on the storage"],
+)
+def test_the_planner_chooses_indexes_and_locations(db, text, steps):
+    lines = (row[0] for row in db.sql(f"EXPLAIN {text}", 7, executor="light"))
+    for step in steps:
+        assert any(step in line for line in lines), step
+
+
+@pytest.mark.parametrize(
     "text, result",
     [
         ("SELECT rank() OVER (ORDER BY n) FROM small WHERE id = 1", [[1]]),
@@ -160,7 +183,51 @@ def test_a_new_index_lets_the_light_executor_read_a_page_of_a_large_table(db):
         db.sql("DROP INDEX events_id")
 
 
+def nested(template, innermost, levels):
+    for _ in range(levels):
+        innermost = template.format(innermost)
+    return innermost
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        nested("CASE ({}) " + " ".join(f"WHEN {n} THEN {n}" for n in range(20)) + " END", "n", 8),
+        ", ".join(f"repeat('{n}', 20000)" for n in range(100, 150)),
+    ],
+    ids=["copied operands", "constants"],
+)
+def test_a_short_text_with_a_large_plan_is_refused(db, expression):
+    expect_refusal("UNSUPPORTED", db, f"SELECT {expression} FROM small WHERE id = 7")
+
+
+def test_nested_disjunctions_are_planned(db):
+    bounds = " AND ".join(f"n > {bound}" for bound in range(88, 98))
+    condition = nested(f"(({bounds} AND {{}}) OR id = 1)", "n > 0", 12)
+    assert db.sql(f"SELECT id FROM small WHERE {condition} ORDER BY id", executor="light") == [[1], [98], [99]]
+
+
+def test_constant_arguments_of_a_function_count_as_work(db):
+    text = "SELECT length(replace($1, 'a', repeat('x', 60000)))"
+    assert db.sql(text, "ab", executor="light") == [[60_001]]
+    expect_refusal("LIMIT_EXCEEDED", db, text, "a" * 4000)
+    assert db.sql("SELECT length(concat($1, $2))", "a" * 100_000, "b" * 100_000, executor="light") == [[200_000]]
+
+
 # Values
+
+
+def test_a_comparison_with_an_array_is_an_operand_of_another_comparison(db):
+    for text, rows in [
+        ("SELECT true = (id = ANY($1)) FROM small WHERE id IN (1, 3) ORDER BY id", [[True], [False]]),
+        ("SELECT id FROM small WHERE n < CASE WHEN id = ANY($1) THEN 2 ELSE 0 END", [[1]]),
+    ]:
+        assert db.sql(text, [1, 2], executor="light") == db.sql(text, [1, 2], executor="datafusion") == rows
+
+
+def test_constants_that_differ_only_in_scale_keep_it(db):
+    rows = db.sql("SELECT $1 * 1.0, $1 * 1.00", Decimal("2.5"), executor="light")
+    assert [str(value) for value in rows[0]] == ["2.50", "2.500"]
 
 
 @pytest.mark.parametrize("column", ["id", "n"])

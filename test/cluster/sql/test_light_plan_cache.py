@@ -262,6 +262,14 @@ def test_a_plan_of_admin_does_not_evaluate_expressions_of_a_user_on_rows_that_a_
         expect_outcome([[3]], client, text, 13)
 
 
+@pytest.mark.parametrize("visible", ["id <> 7", "EXISTS (SELECT FROM t WHERE t.id = u.id AND t.n <> 7)"])
+def test_an_error_of_the_light_executor_does_not_reveal_a_row_that_a_view_hides(db, login, visible):
+    db.sql(f"CREATE VIEW visible AS SELECT id, name FROM u WHERE {visible}")
+    clients = login("reader", "SELECT ON visible")
+    for condition in ["name ILIKE 'é'", "'x' LIKE name || '\\'"]:
+        expect([], clients, f"SELECT 1 FROM visible WHERE id = 7 AND name > $1 AND {condition}", "a")
+
+
 def test_statements_follow_rows_that_a_rule_moves_to_another_tier(tiers, db):
     upsert = "INSERT INTO t VALUES ($1, 0, 0) ON CONFLICT (id) DO UPDATE SET m = excluded.m"
     for number, (change, in_eu) in enumerate(

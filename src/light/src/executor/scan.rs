@@ -66,7 +66,6 @@ pub(super) struct Run<'r> {
 }
 
 /// A tuple, split into fields.
-#[derive(Default)]
 pub(super) struct Tuple {
     pub bytes: Vec<u8>,
     /// The start of each field, and the end of the last.
@@ -87,7 +86,7 @@ impl<'a> Execution<'a> {
         let Some(search) = self.search(scan, local)? else { return Ok(Flow::Continue) };
         let types = search.columns.iter().map(|at| search.layout.table.columns[*at].ty);
         let prefixes = KeyList::evaluate(&scan.prefix, types, &self.frame, self.budget)?;
-        let mut tuple = Tuple::default();
+        let mut tuple = Tuple { bytes: Vec::with_capacity(128), offsets: Vec::with_capacity(search.field_count + 1) };
         prefixes.for_each(search.descending, &mut |prefix| match search.layout.is_sharded() && scan.index == 0 {
             true => self.scan_buckets(&search, prefix, &mut tuple, consumer),
             false => self.scan_with_nulls(&search, prefix, &mut tuple, consumer),

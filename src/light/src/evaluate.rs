@@ -139,14 +139,27 @@ fn like(text: &Value, pattern: &Value, ignores_case: bool, budget: &Budget) -> O
     let passes = if pattern.contains('_') { pattern.len() } else { 1 };
     budget.charge(Budget::ROW + pattern.len() / 2)?;
     budget.charge_bytes(text.len().saturating_mul(passes))?;
+    if ignores_case && !text.is_ascii() {
+        budget.charge(text.len())?;
+    }
     let matches = match ignores_case {
         false => model::program::is_like(text, pattern),
-        true if text.is_ascii() && pattern.is_ascii() => {
-            model::program::is_like(&text.to_ascii_lowercase(), &pattern.to_ascii_lowercase())
-        }
-        true => return Err(Abort::unsupported("ILIKE on characters outside ASCII")),
+        true => model::program::is_like(&case_folded(text), &case_folded(pattern)),
     };
     matches.map(Some).map_err(Abort::evaluation)
+}
+
+/// Applies Unicode's simple case folding, by which DataFusion compares characters in ILIKE.
+fn case_folded(text: &str) -> String {
+    fn single(mut chars: impl ExactSizeIterator<Item = char>) -> Option<char> {
+        if chars.len() == 1 { chars.next() } else { None }
+    }
+    let fold = |c: char| {
+        // Only Turkish treats the dotless i as a form of I.
+        let upper = single(c.to_uppercase()).filter(|_| c != 'ı').unwrap_or(c);
+        single(upper.to_lowercase()).unwrap_or(upper)
+    };
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(fold).collect() }
 }
 
 fn arithmetic(operator: Operator, ty: NumberType, left: &Value, right: &Value) -> Outcome<Value> {

@@ -219,7 +219,7 @@ impl Expr {
         self.contains(&|part| match part {
             Expr::Arithmetic(_, NumberType::Integer { .. }, ..) => true,
             Expr::Convert(Conversion::ToInteger { .. } | Conversion::Pad { .. }, _) => true,
-            Expr::Like { ignores_case, has_row_pattern, .. } => *ignores_case || *has_row_pattern,
+            Expr::Like { has_row_pattern, .. } => *has_row_pattern,
             Expr::Call(function, _) => function.may_fail,
             _ => false,
         })

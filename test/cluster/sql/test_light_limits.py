@@ -225,6 +225,17 @@ def test_a_comparison_with_an_array_is_an_operand_of_another_comparison(db):
         assert db.sql(text, [1, 2], executor="light") == db.sql(text, [1, 2], executor="datafusion") == rows
 
 
+def test_ilike_folds_case_as_datafusion_does(db):
+    groups = ["éÉ", "kK\u212a", "sSſ", "σςΣ", "iI", "ı", "İ", "ßẞ", "ǆǅǄ", "ᾀᾈ", "жЖ"]
+    letters = "".join(groups)
+    rows = ", ".join(f"('{letter}')" for letter in letters)
+    text = f"SELECT c FROM (VALUES {rows}) AS letters (c) WHERE c ILIKE $1"
+    for group in groups:
+        for letter in group:
+            expected = [[each] for each in group]
+            assert db.sql(text, letter, executor="light") == db.sql(text, letter, executor="datafusion") == expected
+
+
 def test_constants_that_differ_only_in_scale_keep_it(db):
     rows = db.sql("SELECT $1 * 1.0, $1 * 1.00", Decimal("2.5"), executor="light")
     assert [str(value) for value in rows[0]] == ["2.50", "2.500"]

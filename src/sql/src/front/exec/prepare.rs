@@ -54,7 +54,7 @@ impl Execution<'_> {
         let prepared = NormalizedText::new(self.text).and_then(|text| {
             let Parsed { params_count, uses_current_user, .. } = *self.executor.parse_cached(self.text)?;
             if analyze {
-                return Err(unsupported("EXPLAIN ANALYZE measures only that executor"));
+                return Err(unsupported("EXPLAIN ANALYZE measures only DataFusion"));
             }
             let arguments = text.arguments(self.params[..params_count].to_vec(), 0);
             let parsed = Parsed { statement: statement.clone(), params_count, uses_current_user };

@@ -43,6 +43,8 @@ impl Plan {
             Node::Aggregate { groups, .. } if groups.is_empty() => "aggregate".into(),
             Node::Aggregate { .. } => "aggregate by groups".into(),
             Node::Append(_) => "append".into(),
+            Node::Page(_) => "first rows of the join, repeated with more outer rows if they are too few".into(),
+            Node::PageInput { .. } => "outer rows".into(),
             Node::Gather(gather) => match &gather.routing {
                 Routing::Local => "read on this instance".into(),
                 Routing::Keys(..) => "gather from the owners of the sharding keys".into(),

@@ -58,6 +58,16 @@ pub(crate) enum Node {
     /// Only on the router.
     #[serde(skip)]
     Gather(Box<Gather>),
+    /// Only on the router.
+    #[serde(skip)]
+    Page(Box<Page>),
+    /// The outer rows of the enclosing `Page`: as many as its slot `count` says. Sets that slot to NULL if there are
+    /// fewer.
+    #[serde(skip)]
+    PageInput {
+        input: Box<Node>,
+        count: Slot,
+    },
 }
 
 /// Reads rows through an index: equalities on its first columns, then a range of the next column.
@@ -134,6 +144,19 @@ pub(crate) struct Sort {
     pub presorted: usize,
     /// If set, only the rows up to the end of this range are returned.
     pub limit: Option<RowRange>,
+    /// The slots that make up a row.
+    pub slots: Vec<Slot>,
+}
+
+/// Returns the first rows of inner joins on the router, which may drop outer rows. Joins as many outer rows as it needs
+/// rows, and starts again with more until there are enough.
+#[derive(Debug)]
+pub(crate) struct Page {
+    pub input: Node,
+    /// The rows up to the end of this range are returned.
+    pub rows: RowRange,
+    /// The slot with the number of outer rows to read.
+    pub count: Slot,
     /// The slots that make up a row.
     pub slots: Vec<Slot>,
 }
@@ -252,6 +275,8 @@ impl Node {
             Node::Join(join) => vec![&join.outer, &join.inner],
             Node::Append(inputs) => inputs.iter().collect(),
             Node::Gather(gather) => vec![&gather.fragment.root],
+            Node::Page(page) => vec![&page.input],
+            Node::PageInput { input, .. } => vec![input],
         }
     }
 
@@ -263,7 +288,7 @@ impl Node {
     /// The gather that runs first, if no other operator runs before it.
     pub fn first_gather(&self) -> Option<&Gather> {
         match self {
-            Node::Single | Node::Scan(_) => None,
+            Node::Single | Node::Scan(_) | Node::Page(_) | Node::PageInput { .. } => None,
             Node::Gather(gather) => Some(gather),
             Node::Filter { input, .. } | Node::Compute { input, .. } => input.first_gather(),
             Node::Limit { input, .. } | Node::Aggregate { input, .. } => input.first_gather(),
@@ -275,7 +300,7 @@ impl Node {
 
     fn load_kernels(&mut self, load: KernelLoader<'_>) -> Result<()> {
         let (exprs, inputs): (Vec<&mut Expr>, Vec<&mut Node>) = match self {
-            Node::Single | Node::Gather(_) => (Vec::new(), Vec::new()),
+            Node::Single | Node::Gather(_) | Node::Page(_) | Node::PageInput { .. } => (Vec::new(), Vec::new()),
             Node::Scan(scan) => (scan.exprs_mut(), Vec::new()),
             Node::Filter { input, condition } => (vec![condition], vec![input]),
             Node::Compute { input, values } => (values.iter_mut().map(|(_, value)| value).collect(), vec![input]),

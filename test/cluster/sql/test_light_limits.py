@@ -183,6 +183,30 @@ def test_a_new_index_lets_the_light_executor_read_a_page_of_a_large_table(db):
         db.sql("DROP INDEX events_id")
 
 
+@pytest.mark.parametrize("first, limit", [(0, 5), (-40, 5), (-40, 1), (95, 3), (0, 0)])
+def test_a_page_of_an_inner_join_reads_only_the_first_outer_rows(db, first, limit):
+    # Rows with a negative id have no match.
+    db.call("crud.insert_many", "events", [[0, id, 0, 0] for id in range(-40, 0)])
+    join = "SELECT e.id, s.n FROM events e JOIN small s ON s.id = e.id"
+    try:
+        text = f"{join} WHERE e.tenant = 0 AND e.id >= $1 ORDER BY e.id LIMIT $2 OFFSET 2"
+        start = max(first, 0) + 2
+        assert db.sql(text, first, limit, executor="light") == [[id, id] for id in range(start, start + limit)]
+    finally:
+        db.sql("DELETE FROM events WHERE tenant = 0 AND id < 0")
+
+
+def test_a_page_of_an_inner_join_ends_with_its_outer_rows(db):
+    text = "SELECT s.id FROM small s JOIN events e ON e.tenant = s.n AND e.id = -49 ORDER BY s.n LIMIT 3"
+    assert db.sql(text, executor="light") == [[49]]
+
+
+def test_a_list_of_composite_keys_is_looked_up(db):
+    for condition in ["(tenant, id) IN ((0, 5), (3, -3), (3, 5))", "tenant = 0 AND id = 5 OR tenant = 3 AND id = -3"]:
+        text = f"SELECT tenant, id FROM events WHERE {condition} ORDER BY tenant"
+        assert db.sql(text, executor="light") == [[0, 5], [3, -3]]
+
+
 def nested(template, innermost, levels):
     for _ in range(levels):
         innermost = template.format(innermost)
@@ -223,6 +247,19 @@ def test_a_comparison_with_an_array_is_an_operand_of_another_comparison(db):
         ("SELECT id FROM small WHERE n < CASE WHEN id = ANY($1) THEN 2 ELSE 0 END", [[1]]),
     ]:
         assert db.sql(text, [1, 2], executor="light") == db.sql(text, [1, 2], executor="datafusion") == rows
+
+
+def test_case_guards_an_expression_of_parameters(db):
+    text = "SELECT CASE WHEN $1 = 0 THEN n ELSE 10 / $1 END, coalesce(n, 10 / $1) FROM small WHERE id = 7"
+    assert [db.sql(text, divisor, executor="light") for divisor in (0, 5)] == [[[7, 7]], [[2, 7]]]
+
+
+def test_literals_stay_in_a_statement_that_is_invalid_with_placeholders(db):
+    for step in (1, 2, 1):
+        text = f"SELECT n + {step} AS x FROM small GROUP BY x HAVING n + {step} > 99 ORDER BY x"
+        assert db.sql(text, executor="light") == [[x] for x in range(100, 100 + step)]
+    expect_refusal("UNSUPPORTED", db, "SELECT * FROM generate_series(1, 1 + 2)")
+    expect_refusal("UNSUPPORTED", db, "SELECT nextval('numbers')")
 
 
 def test_ilike_folds_case_as_datafusion_does(db):

@@ -166,8 +166,10 @@ def test_a_query_stops_when_its_callers_fiber_is_cancelled(loaded, text):
 CANCEL_EARLY = """
     local text, times = ...
     local fiber, picodata, ended = require('fiber'), require('picodata'), 0
+    -- A statement is not listed while the light executor tries it.
+    local options = {timeout = 100, executor = 'datafusion'}
     for turns = 1, times do
-        local asked = fiber.new(function() return picodata.sql(text, {}, {timeout = 100}) end)
+        local asked = fiber.new(function() return picodata.sql(text, {}, options) end)
         asked:set_joinable(true)
         for _ = 1, 20 * turns do fiber.yield() end
         for _, query in ipairs(picodata.queries().queries) do picodata.cancel(query.id) end

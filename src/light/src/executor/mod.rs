@@ -8,6 +8,7 @@ mod aggregate;
 mod buckets;
 mod gather;
 mod join;
+mod page;
 mod scan;
 mod sort;
 mod storage;
@@ -152,6 +153,8 @@ impl<'a> Execution<'a> {
                 Ok(Flow::Continue)
             }
             Node::Gather(gather) => self.gather(gather, consumer),
+            Node::Page(page) => self.page(page, consumer),
+            Node::PageInput { input, count } => self.page_input(input, *count, consumer),
         }
     }
 

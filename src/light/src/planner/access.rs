@@ -58,7 +58,7 @@ struct AccessPath {
 pub(super) fn scan(table: &Arc<Table>, columns: &[(usize, Slot)], needs: Needs) -> Result<Stream> {
     let mut restricted = Restricted { table, columns, needs: &needs, restrictions: Vec::new() };
     for (number, condition) in needs.conditions.iter().enumerate() {
-        let found = restricted.restriction(condition, number);
+        let found = restricted.restrictions_of(condition, number);
         restricted.restrictions.extend(found);
     }
     let secondary = table.indexes.iter().map(|index| restricted.access_path(index.id, &index.columns, index.unique));
@@ -94,6 +94,22 @@ impl Restricted<'_> {
         expr.reads_only(&|slot| self.needs.known.contains(&slot))
     }
 
+    fn restrictions_of(&self, condition: &Expr, number: usize) -> Vec<Restriction> {
+        let Expr::Or(branches) = condition else { return self.restriction(condition, number).into_iter().collect() };
+        let of_branch = |branch: &Expr| -> Vec<_> {
+            branch.conjuncts().iter().flat_map(|one| self.restrictions_of(one, number)).collect()
+        };
+        let branches: Vec<_> = branches.iter().map(of_branch).collect();
+        let mut columns: Vec<usize> = branches.first().into_iter().flatten().map(|first| first.column).collect();
+        columns.sort_unstable();
+        columns.dedup();
+        let implied = |column| {
+            let kind = common_values(&branches, column).or_else(|| common_bound(&branches, column))?;
+            Some(Restriction { column, kind, replaces: None })
+        };
+        columns.into_iter().filter_map(implied).collect()
+    }
+
     fn restriction(&self, condition: &Expr, number: usize) -> Option<Restriction> {
         let exact = |column, kind| Some(Restriction { column, kind, replaces: Some(number) });
         match condition {
@@ -122,33 +138,8 @@ impl Restricted<'_> {
                 let column = self.column_of(text).filter(|at| model::text::is_text(self.table.columns[*at].ty))?;
                 Some(Restriction { column, kind: Kind::Pattern((**pattern).clone()), replaces: None })
             }
-            Expr::Or(branches) => self.common_bound(branches),
             _ => None,
         }
-    }
-
-    /// Finds the bound that all branches of an OR imply. `(a, b) > (x, y)` arrives as `a > x OR a = x AND b > y`, which
-    /// implies `a >= x`.
-    fn common_bound(&self, branches: &[Expr]) -> Option<Restriction> {
-        let restrictions = |branch: &'_ Expr| -> Vec<_> {
-            branch.conjuncts().iter().filter_map(|one| self.restriction(one, 0)).collect()
-        };
-        let mut branches = branches.iter().map(restrictions);
-        let (first, others) = (branches.next()?, branches.collect::<Vec<_>>());
-        first.into_iter().find_map(|Restriction { column, mut kind, .. }| {
-            let is_lower = matches!(kind, Kind::Lower(_));
-            let (Kind::Lower(bound) | Kind::Upper(bound)) = &mut kind else { return None };
-            bound.is_inclusive = true;
-            let implies = |other: &Restriction| match &other.kind {
-                _ if other.column != column => false,
-                Kind::Values(KeyValues::One(value)) => *value == bound.value,
-                Kind::Lower(other) => is_lower && other.value == bound.value,
-                Kind::Upper(other) => !is_lower && other.value == bound.value,
-                Kind::Values(KeyValues::Any(_)) | Kind::Pattern(_) => false,
-            };
-            let is_common = others.iter().all(|branch| branch.iter().any(implies));
-            is_common.then_some(Restriction { column, kind, replaces: None })
-        })
     }
 
     fn on(&self, column: usize) -> impl Iterator<Item = &Restriction> {
@@ -327,6 +318,39 @@ impl Restricted<'_> {
         let tiering = self.table.location.present.as_ref().filter(|tiering| !tiering.rules.is_empty());
         tiering.and_then(|tiering| key.get(tiering.part)).is_some_and(|column| self.on(*column).next().is_some())
     }
+}
+
+/// Finds the values that the branches of an OR allow for a column. `(a, b) IN ((1, 2), (3, 4))` implies `a IN (1, 3)`.
+fn common_values(branches: &[Vec<Restriction>], column: usize) -> Option<Kind> {
+    let mut all = Vec::new();
+    for branch in branches {
+        let mut of_column = branch.iter().filter(|restriction| restriction.column == column);
+        all.extend_from_slice(of_column.find_map(|restriction| match &restriction.kind {
+            Kind::Values(KeyValues::One(value)) => Some(std::slice::from_ref(value)),
+            Kind::Values(KeyValues::Any(Expr::List(values))) => Some(&values[..]),
+            _ => None,
+        })?);
+    }
+    Some(Kind::Values(KeyValues::Any(Expr::List(all))))
+}
+
+/// Finds the bound on a column that all branches of an OR imply. `(a, b) > (x, y)` arrives as `a > x OR a = x AND
+/// b > y`, which implies `a >= x`.
+fn common_bound(branches: &[Vec<Restriction>], column: usize) -> Option<Kind> {
+    branches.first()?.iter().filter(|first| first.column == column).find_map(|first| {
+        let mut kind = first.kind.clone();
+        let is_lower = matches!(kind, Kind::Lower(_));
+        let (Kind::Lower(bound) | Kind::Upper(bound)) = &mut kind else { return None };
+        bound.is_inclusive = true;
+        let implies = |other: &Restriction| match &other.kind {
+            _ if other.column != column => false,
+            Kind::Values(KeyValues::One(value)) => *value == bound.value,
+            Kind::Lower(other) => is_lower && other.value == bound.value,
+            Kind::Upper(other) => !is_lower && other.value == bound.value,
+            Kind::Values(KeyValues::Any(_)) | Kind::Pattern(_) => false,
+        };
+        branches.iter().all(|branch| branch.iter().any(implies)).then_some(kind)
+    })
 }
 
 /// The comparison that holds when the operands are swapped.

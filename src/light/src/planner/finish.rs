@@ -3,7 +3,7 @@
 
 use super::{Query, unsupported};
 use crate::expr::Slots;
-use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing};
+use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, SLOTS_MAX};
 use crate::relation::{JoinKind, RowRange, SubqueryKind};
 use crate::{Budget, Expr, Slot};
 use crud::change::ChangeColumns;
@@ -27,7 +27,7 @@ pub(super) fn hoist_constants(query: &mut Query) -> Result<Vec<(Slot, Expr)>> {
     };
     let mut result = Ok(());
     for relation in query.uncorrelated.iter_mut().map(|(relation, _)| relation).chain([&mut query.relation]) {
-        relation.change_exprs(&mut |expr| result = hoister.hoist(expr).and(result.clone()));
+        relation.change_exprs(&mut |expr| result = hoister.hoist(expr, false).and(result.clone()));
     }
     query.slot_count += hoister.constants.len();
     result.map(|()| hoister.constants)
@@ -43,12 +43,15 @@ struct Hoister {
 }
 
 impl Hoister {
-    fn hoist(&mut self, expr: &mut Expr) -> Result<()> {
+    /// `is_guarded`: the expression is evaluated only under a condition, so it must not fail before that is tested.
+    fn hoist(&mut self, expr: &mut Expr, is_guarded: bool) -> Result<()> {
         if matches!(expr, Expr::Slot(_) | Expr::Constant(_)) {
             return Ok(());
         }
-        if expr.is_volatile() || !expr.reads_only(&|slot| slot < self.argument_count) {
-            return expr.operands_mut().into_iter().try_for_each(|operand| self.hoist(operand));
+        if expr.is_volatile() || is_guarded && expr.may_fail() || !expr.reads_only(&|slot| slot < self.argument_count) {
+            let guards = matches!(expr, Expr::Case(_) | Expr::Coalesce(_));
+            let mut operands = expr.operands_mut().into_iter().enumerate();
+            return operands.try_for_each(|(at, operand)| self.hoist(operand, is_guarded || guards && at > 0));
         }
         if expr.reads_only(&|_| false) {
             let value = expr.evaluate(&[], &Budget::default()).map(|value| value.into_owned());
@@ -65,6 +68,9 @@ impl Hoister {
 }
 
 pub(super) fn finish(mut plan: Plan, changes: Option<(TableId, ChangeColumns)>) -> Result<Plan> {
+    if plan.slot_count > SLOTS_MAX {
+        return Err(unsupported("it has too many columns and values"));
+    }
     let mut live: Slots = plan.outputs.iter().copied().collect();
     let mut pruner = Pruner { slot_count: plan.slot_count, tables: &plan.tables, fragment_bytes: 0 };
     match &mut plan.root {
@@ -154,6 +160,12 @@ impl Pruner<'_> {
                 }
             }
             Node::Gather(gather) => self.gather(gather, live, None)?,
+            Node::Page(page) => {
+                page.slots = self.filled_by(&mut page.input, live)?;
+                live.remove(&page.count);
+                add_bounds(&page.rows, live);
+            }
+            Node::PageInput { input, .. } => self.prune(input, live)?,
         }
         Ok(())
     }

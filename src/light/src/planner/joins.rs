@@ -3,9 +3,9 @@
 
 use super::{Location, Needs, Planner, Stream};
 use crate::expr::Slots;
-use crate::plan::Node;
-use crate::relation::{JoinKind, RowRange, SubqueryKind};
-use crate::{Expr, Relation};
+use crate::plan::{Node, Page};
+use crate::relation::{JoinKind, RowRange, SortKey, SubqueryKind};
+use crate::{Expr, Relation, Slot};
 use model::Result;
 
 /// The largest number of inner joins whose order is chosen. More are joined as written.
@@ -45,7 +45,8 @@ impl Planner {
     pub(super) fn inner_joins(&mut self, relation: &Relation, mut needs: Needs) -> Result<Stream> {
         let mut members = Vec::new();
         flatten(relation, &mut members, &mut needs.conditions);
-        needs.limit = None;
+        // The lookups of a repeated join are batched, which leaves no room for further attempts.
+        needs.limit.take_if(|_| self.is_repeated);
         // A member that reads earlier ones must follow them, and all their conditions.
         let is_lateral = members.iter().any(|member| !member.relation.free_slots().is_subset(&needs.known));
         let in_written_order: Vec<usize> = (0..members.len()).collect();
@@ -85,7 +86,7 @@ impl Planner {
     }
 
     fn join_in_order(&mut self, members: &[Member<'_>], order: &[usize], needs: &Needs) -> Result<Stream> {
-        let mut joined: Option<PartialJoin> = None;
+        let (mut joined, mut page_count): (Option<PartialJoin>, _) = (None, None);
         for member in order.iter().map(|at| &members[*at]) {
             let (outer, known, conditions) = match joined {
                 Some(PartialJoin { stream, known, conditions }) => (Some(stream), known, conditions),
@@ -97,16 +98,25 @@ impl Planner {
             if gives_order {
                 (own.order, own.stops_early) = (needs.order.clone(), needs.stops_early);
             }
+            let has_order = needs.order.iter().all(|key| known.contains(&key.slot));
+            let may_page = needs.limit.is_some() && has_order && !gives_order && page_count.is_none();
             let known = &known | &member.slots;
             let conditions = own.narrow(&|slot| known.contains(&slot));
+            let mut first_rows = |planner: &mut Self, outer: Stream| match may_page {
+                true => outer.page_input(&needs.order, *page_count.insert(planner.new_slot())),
+                false => outer,
+            };
             let stream = match outer {
-                Some(outer) => self.join(outer, member.relation, JoinKind::Inner, own, None)?,
+                Some(outer) => self.join(outer, member.relation, JoinKind::Inner, own, &mut first_rows)?,
                 None => self.plan(member.relation, own)?,
             };
             joined = Some(PartialJoin { stream, known, conditions });
         }
         let joined = joined.ok_or_else(|| model::Error::internal("a join has no inputs"))?;
-        let stream = joined.stream.filter(joined.conditions);
+        let mut stream = joined.stream.filter(joined.conditions);
+        if let Some((count, rows)) = page_count.zip(needs.limit.clone()) {
+            stream = stream.then(|input| Node::Page(Box::new(Page { input: *input, rows, count, slots: Vec::new() })));
+        }
         // With the wanted order, a LIMIT stops the join after its first rows.
         let stops_early = needs.stops_early && stream.sorted > 0;
         Ok(Stream { cost: if stops_early { stream.cost / 2.0 } else { stream.cost }, ..stream })
@@ -132,7 +142,16 @@ impl Planner {
         let kept = needs.narrow(&|slot| known.contains(&slot));
         let inner = Needs { outer: needs.outer.clone(), ..Needs::knowing(&known) };
         let outer = self.plan(left, needs.clone())?;
-        Ok(self.join(outer, right, kind, inner, Some(&needs))?.filter(kept))
+        let mut first_rows = |_: &mut Self, outer: Stream| match &needs.limit {
+            Some(limit) => outer.sort(&needs.order, Some(limit)),
+            None => outer,
+        };
+        Ok(self.join(outer, right, kind, inner, &mut first_rows)?.filter(kept))
+    }
+
+    fn new_slot(&mut self) -> Slot {
+        self.slot_count += 1;
+        self.slot_count - 1
     }
 
     /// Plans the inner side of a join. A subquery needs at most one or two of its rows.
@@ -148,35 +167,34 @@ impl Planner {
         Ok(if is_remote { stream.sort_in_place(&[], Some(&limit)) } else { stream })
     }
 
-    /// Joins a relation to a stream. `outer_needs` is set if a limit there also limits the outer rows.
+    /// Joins a relation to a stream. If the join runs on the router, `first_rows` limits its outer rows.
     fn join(
         &mut self,
         mut outer: Stream,
         relation: &Relation,
         kind: JoinKind,
         mut needs: Needs,
-        outer_needs: Option<&Needs>,
+        first_rows: &mut dyn FnMut(&mut Self, Stream) -> Stream,
     ) -> Result<Stream> {
         needs.outer = match outer.location {
             Location::Router => None,
             _ => outer.sharding_key.clone().or(needs.outer),
         };
+        let was_repeated = std::mem::replace(&mut self.is_repeated, true);
         let mut inner = self.subquery(relation, kind, needs.clone())?;
         let is_inner_local = matches!(inner.location, Location::Anywhere { .. });
         if !is_inner_local && needs.outer.is_some() {
             // Parts of that plan may rely on running beside the outer row.
             inner = self.subquery(relation, kind, Needs { outer: None, ..needs.clone() })?;
         }
+        self.is_repeated = was_repeated;
         let mut cost = 0.0;
         match (&mut outer.location, &inner.location) {
             (_, Location::Anywhere { reads_tables: false })
             | (Location::Storages { .. }, Location::Anywhere { .. }) => {}
             (Location::Anywhere { reads_tables }, Location::Anywhere { .. }) => *reads_tables = true,
             _ => {
-                if let Some(Needs { order, limit: Some(limit), .. }) = outer_needs {
-                    outer = outer.sort(order, Some(limit));
-                }
-                (outer, inner, cost) = (outer.on_router(), inner.on_router(), ROUND_COST);
+                (outer, inner, cost) = (first_rows(self, outer).on_router(), inner.on_router(), ROUND_COST);
             }
         }
         if let (Some(key), Some(inner_key)) = (&mut outer.sharding_key, &inner.sharding_key) {
@@ -193,5 +211,13 @@ impl Planner {
             cost: cost + outer.cost + outer.rows.min(outer.cost.max(1.0)) * inner.cost,
             ..outer
         })
+    }
+}
+
+impl Stream {
+    /// Brings the first rows in this order to the router, as many as the slot `count` says.
+    fn page_input(self, order: &[SortKey], count: Slot) -> Self {
+        let rows = RowRange { offset: Expr::NULL, count: Expr::Slot(count) };
+        self.sort(order, Some(&rows)).on_router().then(|input| Node::PageInput { input, count })
     }
 }

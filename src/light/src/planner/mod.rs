@@ -12,7 +12,7 @@ mod finish;
 mod joins;
 
 use crate::expr::Slots;
-use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, SLOTS_MAX, Sort};
+use crate::plan::{Fragment, Gather, Join, Node, Plan, Routing, Sort};
 use crate::relation::{JoinKind, RowRange, SortKey};
 use crate::{Expr, Relation, Slot};
 use crud::change::ChangeColumns;
@@ -48,11 +48,8 @@ pub fn unsupported(reason: impl Into<String>) -> Error {
 /// Errors: `Unsupported`, with the reason why the query is not for this executor.
 pub fn plan(mut query: Query) -> Result<Plan> {
     let constants = finish::hoist_constants(&mut query)?;
-    if query.slot_count > SLOTS_MAX {
-        return Err(unsupported("it has too many columns and values"));
-    }
     let mut known: Slots = (0..query.argument_count).chain(constants.iter().map(|(slot, _)| *slot)).collect();
-    let mut planner = Planner { steps: 0, tables: Vec::new() };
+    let mut planner = Planner { steps: 0, tables: Vec::new(), slot_count: query.slot_count, is_repeated: false };
     let (mut subqueries, mut full_scans) = (None, Vec::new());
     for (relation, kind) in &query.uncorrelated {
         let stream = planner.subquery(relation, *kind, Needs::knowing(&known))?.on_router();
@@ -68,8 +65,8 @@ pub fn plan(mut query: Query) -> Result<Plan> {
         Some(subqueries) => Node::join(subqueries, stream.node, JoinKind::Inner),
         None => stream.node,
     };
-    let Query { slot_count, outputs, changes, expr_bytes: size_bytes, .. } = query;
-    let tables = planner.tables;
+    let Query { outputs, changes, expr_bytes: size_bytes, .. } = query;
+    let Planner { tables, slot_count, .. } = planner;
     let plan = Plan { slot_count, constants, root, outputs, has_several_rounds: false, tables, full_scans, size_bytes };
     finish::finish(plan, changes)
 }
@@ -77,6 +74,9 @@ pub fn plan(mut query: Query) -> Result<Plan> {
 struct Planner {
     steps: usize,
     tables: Vec<Arc<Table>>,
+    slot_count: usize,
+    /// Whether the current relation is the inner side of a join, and so runs once for each outer row.
+    is_repeated: bool,
 }
 
 /// The requirements of the operators above a relation.

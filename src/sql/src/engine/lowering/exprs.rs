@@ -108,9 +108,7 @@ impl Lowering<'_> {
                     list.iter().map(|item| self.compared(item, scope).map(|item| *item)).collect::<Result<_>>()?;
                 negated_if(*negated, Expr::In(self.compared(value, scope)?, Box::new(Expr::List(items))))
             }
-            E::Like(Like { negated, expr: text, pattern, escape_char: None, case_insensitive })
-                // Native ILIKE leaves strings outside ASCII to DataFusion.
-                if !(*case_insensitive && self.is_standalone) => {
+            E::Like(Like { negated, expr: text, pattern, escape_char: None, case_insensitive }) => {
                 let (text, pattern) = (self.boxed(text, scope)?, self.boxed(pattern, scope)?);
                 let has_row_pattern = !pattern.reads_only(&|slot| self.is_argument(slot));
                 negated_if(*negated, Expr::Like { text, pattern, ignores_case: *case_insensitive, has_row_pattern })

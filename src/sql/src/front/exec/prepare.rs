@@ -48,9 +48,7 @@ impl Execution<'_> {
         }
         let schema = self.cluster.schema();
         let parsed = Parsed { statement: statement.clone(), params_count: self.params.len(), uses_current_user: false };
-        let by_key = recognise(&parsed, &*schema).filter(|_| !analyze).map(|_| {
-            format!("{} by key: straight to the masters of its buckets, without the plan below", statement.kind())
-        });
+        let is_by_key = !analyze && recognise(&parsed, &*schema).is_some();
         let prepared = NormalizedText::new(self.text).and_then(|text| {
             let Parsed { params_count, uses_current_user, .. } = *self.executor.parse_cached(self.text)?;
             if analyze {
@@ -74,7 +72,10 @@ impl Execution<'_> {
                 }
             },
             Err(reason) if is_forced && reason.code == Code::Unsupported => Err(refusal(reason)),
-            Err(_) if by_key.is_some() => Ok(["executor: light".to_owned()].into_iter().chain(by_key).collect()),
+            Err(_) if is_by_key => Ok(vec![
+                "executor: none, because a statement on keys goes straight to the masters, without the plan below"
+                    .into(),
+            ]),
             Err(reason) if reason.code == Code::Unsupported => on_datafusion(&reason.message),
             // If the statement is invalid, planning it for DataFusion reports that next.
             Err(_) => on_datafusion("it cannot be planned without the values of its parameters and literals"),

@@ -290,8 +290,8 @@ fn explain_shows_the_execution_path() {
         let StatementResult::Rows(set) = session.ok(text) else { panic!() };
         String::from_utf8_lossy(&set.rows).into_owned()
     };
-    assert!(lines("EXPLAIN SELECT * FROM t WHERE id = 1").contains("by key"));
-    assert!(!lines("EXPLAIN SELECT * FROM t").contains("by key"));
+    assert!(lines("EXPLAIN SELECT * FROM t WHERE id = 1").contains("statement on keys"));
+    assert!(!lines("EXPLAIN SELECT * FROM t").contains("statement on keys"));
     assert!(lines("EXPLAIN INSERT INTO t VALUES (1, 'a', 2)").contains("1 constant rows"));
     assert!(lines("EXPLAIN UPDATE t SET n = 1 WHERE n = 2").contains("plan of SELECT"));
     assert_eq!(session.fails("EXPLAIN ANALYZE DELETE FROM t").code, Code::Unsupported);

@@ -57,6 +57,10 @@ pub(in crate::front) fn stub_nextval(query: &mut Query, schema: &dyn Schema) -> 
     walk::change(query, &mut Filler(numbers))
 }
 
+pub(in crate::front) fn has_nextval(query: &Query) -> Result<bool> {
+    Ok(!Finder::of(query, true)?.is_empty())
+}
+
 fn for_each_row() -> Error {
     Error::new(Code::Unsupported, "nextval for each row of a query is not supported")
         .with_hint("make it the DEFAULT of a column, or call it in VALUES or a SELECT without FROM")

@@ -8,7 +8,7 @@ use super::parameterize::parameterize;
 use super::{Action, Change, Compiled, NormalizedText, Prepared, Returning};
 use crate::cluster::Schema;
 use crate::front::dml::{self, ConflictUpdate, DmlExecution, query_of};
-use crate::front::expand::views;
+use crate::front::expand::{nextval, views};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
 use crate::front::parse::Parsed;
@@ -22,7 +22,7 @@ use crate::syntax::parameter::Parameters;
 use crud::change::ChangeColumns;
 use light::planner::unsupported;
 use light::{KeyLookup, Plan, Projection};
-use model::{Engine, Result, Table, TableId, Value};
+use model::{Code, Engine, Result, Table, TableId, Value};
 use sqlparser::ast::{self, Expr, Query};
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Compiled {
         dml: &DmlExecution<'_>,
         schema: &Arc<dyn Schema>,
     ) -> Result<Self> {
-        let Parsed { mut statement, uses_current_user, .. } = parsed;
+        let Parsed { statement, uses_current_user, .. } = parsed;
         if uses_current_user {
             let statement = Err(unsupported("it uses CURRENT_USER"));
             return Ok(Self {
@@ -53,18 +53,26 @@ impl Compiled {
             });
         }
         let needs = required_rights(&statement, &**schema);
-        let (parameters, usages) = parameterize(&mut statement, text, arguments)?;
-        let compile = || {
-            write_key("", &usages, arguments, &mut String::new())?;
-            let action = Compiler { dml, schema, parameters }.action(&statement)?;
-            Ok(Arc::new(Prepared {
-                action,
-                needs: needs?,
-                backoff: Default::default(),
-                authorized: Default::default(),
-            }))
+        let attempt = |keeps_literals| -> Result<Self> {
+            let mut statement = statement.clone();
+            let (parameters, usages) = parameterize(&mut statement, text, arguments, keeps_literals)?;
+            let compile = || {
+                write_key("", &usages, arguments, &mut String::new())?;
+                let action = Compiler { dml, schema, parameters }.action(&statement)?;
+                let needs = needs.clone()?;
+                Ok(Arc::new(Prepared { action, needs, backoff: Default::default(), authorized: Default::default() }))
+            };
+            Ok(Self { version: schema.definitions_version(), statement: compile(), usages })
         };
-        Ok(Self { version: schema.definitions_version(), statement: compile(), usages })
+        let is_invalid =
+            |compiled: &Self| compiled.statement.as_ref().is_err_and(|error| error.code != Code::Unsupported);
+        let general = attempt(false)?;
+        if !is_invalid(&general) || text.literals.is_empty() {
+            return Ok(general);
+        }
+        // Placeholders can make a valid statement invalid: `HAVING a + $2 > 0` does not match `GROUP BY a + $1`.
+        let specific = attempt(true)?;
+        Ok(if is_invalid(&specific) { general } else { specific })
     }
 }
 
@@ -99,6 +107,9 @@ impl Compiler<'_> {
         changes: Option<(TableId, ChangeColumns)>,
     ) -> Result<(Plan, Vec<ResultColumn>)> {
         views::expand(&mut query, &**self.schema)?;
+        if nextval::has_nextval(&query)? {
+            return Err(unsupported("it calls nextval elsewhere than as a value of INSERT"));
+        }
         let (query, columns) = self.dml.engine.lower_query(self.schema, &query, &self.parameters)?;
         Ok((light::planner::plan(light::planner::Query { changes, ..query })?, columns))
     }

@@ -100,11 +100,13 @@ impl Usage {
 }
 
 /// Replaces arguments with new placeholders where that is safe. The parameters that remain must still be substituted.
-/// Returns the new placeholders' types, and the usage of each argument but the statement's time.
+/// Returns the new placeholders' types, and the usage of each argument but the statement's time. With `keeps_literals`,
+/// only parameters are replaced.
 pub(super) fn parameterize(
     statement: &mut Statement,
     text: &NormalizedText<'_>,
     arguments: &[Value],
+    keeps_literals: bool,
 ) -> Result<(Parameters, Vec<Usage>)> {
     let arguments = &arguments[..arguments.len().saturating_sub(1)];
     let params_count = arguments.len() - text.literals.len();
@@ -114,7 +116,7 @@ pub(super) fn parameterize(
         literals: locations(text).zip(params_count..).collect(),
         usages: vec![Usage::default(); arguments.len()],
         classified: HashSet::new(),
-        pinned: HashSet::new(),
+        pinned: locations(text).filter(|_| keeps_literals).collect(),
         has_set_operation: false,
     };
     visitor.statement(statement)?;

@@ -1,0 +1,52 @@
+//! The first rows of an inner join whose lookups go to other replicasets.
+//!
+//! A join on the router reads all its outer rows before it sends their lookups. For `posts JOIN users ... ORDER BY
+//! posts.at LIMIT 20` it must not read all posts, but the first 20 are too few if one of them has no user. So the join
+//! runs with 20 posts, and again with more only if that gives fewer than 20 rows.
+
+use super::{Consumer, Execution, Flow, Step};
+use crate::Slot;
+use crate::plan::{Node, Page};
+use model::Value;
+
+/// The factor by which each further attempt reads more outer rows.
+const GROWTH: i64 = 8;
+
+impl<'a> Execution<'a> {
+    pub(super) fn page(&mut self, page: &Page, consumer: Consumer<'_, 'a>) -> Step {
+        let wanted = self.bounds_of(&page.rows)?.1;
+        let mut outer_rows = i64::try_from(wanted).unwrap_or(i64::MAX);
+        let (mut values, count) = loop {
+            let (mut values, mut count) = (Vec::new(), 0);
+            self.frame[page.count] = Value::Integer(outer_rows);
+            self.limit(&page.input, 0, wanted, &mut |this| {
+                count += 1;
+                this.save(&page.slots, &mut values).map(|()| Flow::Continue)
+            })?;
+            if count == wanted || self.frame[page.count].is_null() || outer_rows == i64::MAX {
+                break (values, count);
+            }
+            outer_rows = outer_rows.saturating_mul(GROWTH);
+        };
+        let width = page.slots.len();
+        for row in 0..count {
+            self.restore(&page.slots, &mut values[row * width..][..width]);
+            if consumer(self)? == Flow::Stop {
+                return Ok(Flow::Stop);
+            }
+        }
+        Ok(Flow::Continue)
+    }
+
+    pub(super) fn page_input(&mut self, input: &Node, count: Slot, consumer: Consumer<'_, 'a>) -> Step {
+        let mut seen = 0;
+        let flow = self.run(input, &mut |this| {
+            seen += 1;
+            consumer(this)
+        })?;
+        if matches!(self.frame[count], Value::Integer(asked) if seen < asked) {
+            self.frame[count] = Value::Null;
+        }
+        Ok(flow)
+    }
+}

@@ -250,7 +250,7 @@ fn a_read_of_unconfirmed_data_is_deferred_and_waits() {
     let bucket = crud::row::bucket_of_stored(&user_key(1)).unwrap();
     world.guard.borrow_mut().begin_write(bucket).unwrap();
     let store = || MemoryStore::new(&world.spaces, &world.tables);
-    let answers = Batch::new(store(), &world.tables, &world.guard).run(&[&get[..]]);
+    let answers = Batch::new(store(), &world.tables, &world.guard).run([&get[..]]);
     assert_eq!(answers.deferred, [(0, get.clone())]);
     let alone = |store| {
         let mut answer = Vec::new();
@@ -261,7 +261,7 @@ fn a_read_of_unconfirmed_data_is_deferred_and_waits() {
     assert_eq!(alone(MemoryStore { fail_confirm: true, ..store() }), "TIMEOUT@7");
     assert_eq!(alone(store()), "1 'ann' 30");
     // From then on no read has to wait.
-    let answers = Batch::new(store(), &world.tables, &world.guard).run(&[&get[..]]);
+    let answers = Batch::new(store(), &world.tables, &world.guard).run([&get[..]]);
     assert_eq!((answers.deferred.len(), describe(answers.get(0))), (0, "1 'ann' 30".into()));
 }
 

@@ -37,7 +37,7 @@ impl World {
     fn run(&self, operation: &[u8]) -> Result<Vec<u8>, Code> {
         let guard = guard();
         let batch = Batch::new(MemoryStore::new(&self.spaces, &self.tables), &self.tables, &guard);
-        let answers = batch.run(&[operation]);
+        let answers = batch.run([operation]);
         match read_response(&mut Reader::new(answers.get(0))).unwrap() {
             OpResponse::Done(done) => Ok(done.first.unwrap_or_default().to_vec()),
             OpResponse::Refused(error, _) => Err(error.code),

@@ -86,11 +86,14 @@ impl Host for MemoryHost<'_> {
 /// The entries of an index in their order: the key, which begins with the bucket where box has it, and the tuple.
 type Entries<'s> = Rc<Vec<(Vec<Value>, &'s [u8])>>;
 
+/// The indexes that have been read, by the ids of the table and the index.
+type Indexes<'s> = BTreeMap<(TableId, u32), (Arc<Table>, Entries<'s>)>;
+
 struct MemoryStorage<'s> {
     shared: &'s Shared,
     at: usize,
     store: &'s Store,
-    indexes: RefCell<BTreeMap<(TableId, u32), (Arc<Table>, Entries<'s>)>>,
+    indexes: RefCell<Indexes<'s>>,
 }
 
 impl MemoryStorage<'_> {
@@ -125,7 +128,9 @@ impl Storage for MemoryStorage<'_> {
         };
         let found = first(Direction::GreaterOrEqual)?;
         let is_found = !found.is_empty() && found == first(Direction::LessOrEqual)?;
-        out.extend(is_found.then_some(found).unwrap_or_default());
+        if is_found {
+            out.extend(found);
+        }
         Ok(is_found)
     }
 

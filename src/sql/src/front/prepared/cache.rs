@@ -179,6 +179,6 @@ mod tests {
         assert_eq!([(); 4].map(|()| skipped_after_failure()), [1, 2, 4, 8]);
         backoff.on_success();
         assert_eq!(skipped_after_failure(), 1);
-        assert_eq!((0..20).map(|_| skipped_after_failure()).last(), Some(SKIPS_MAX as usize));
+        assert_eq!((0..20).map(|_| skipped_after_failure()).max(), Some(SKIPS_MAX as usize));
     }
 }

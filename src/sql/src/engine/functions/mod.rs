@@ -13,6 +13,7 @@ pub mod concat;
 pub mod convert;
 mod date_trunc;
 mod float_aggregates;
+mod float_extremes;
 pub mod floats;
 mod growing_strings;
 mod interval_average;
@@ -224,7 +225,14 @@ pub fn is_own_function(name: &str) -> bool {
 
 /// Returns all our aggregates, for registration in the session.
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
-    [sums::functions(), float_aggregates::functions(), sliding::functions(), window_lists::functions()].concat()
+    [
+        sums::functions(),
+        float_aggregates::functions(),
+        float_extremes::functions(),
+        sliding::functions(),
+        window_lists::functions(),
+    ]
+    .concat()
 }
 
 /// Builds a call of a function.

@@ -31,7 +31,7 @@ use crate::engine::plan::workarounds::sort_keys::KeepSortKeys;
 use crate::engine::plan::workarounds::volatile_joins::GuardedJoinElimination;
 use crate::engine::plan::workarounds::window_keys;
 use crate::engine::resolve::{Output, resolve};
-use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, volatile};
+use crate::engine::rewrite::{is_rewritten_aggregate, rewrite_query, untyped, volatile};
 use crate::engine::run::provider::CatalogContext;
 use crate::engine::run::site::ExecutionSite;
 use crate::engine::run::yields::LimitYieldNesting;
@@ -204,6 +204,7 @@ impl Session {
             let outputs = self.resolve(&**schema, &mut query)?;
             volatile::extract_volatile_calls(&mut query, &|name| self.is_aggregate(name))?;
             rewrite_query(&mut query, placeholders.and_then(Parameters::statement_time))?;
+            untyped::mark_literals(&mut query, placeholders)?;
             widened.apply(&mut query)?;
             let plan = generics::logical_plan(&names, parser_options(), Statement::Query(query), fields.clone())
                 .map_err(from_datafusion_error)?;

@@ -17,6 +17,7 @@ interval_multiply json_joined json_member json_object_of json_part json_part_tex
 moment_by_template most_frequent one_way only_row read_interval series_as_array similar_pattern sorted_list
 sorted_text string_agg_over substring_by_pattern time_add_interval time_between timestamp_between trim_padding
 union_extract union_tag value_at_fraction with_metadata argument as_numeric with_arguments interpolated_at_fraction
+untyped
 ";
 
 const HEAD: &str = "# SQL functions

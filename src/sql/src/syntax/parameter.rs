@@ -21,7 +21,7 @@ pub enum ParameterType {
         precision: u8,
         scale: u8,
     },
-    /// A string, with the number of characters after its point if it begins like a number.
+    /// A string, with the number of digits after its point if it begins like a number.
     Text {
         fraction_digits: u8,
     },
@@ -80,10 +80,13 @@ impl ParameterType {
     }
 }
 
-/// The number of characters after the point of a string that may be a number.
+/// The number of digits after the point of a string that may be a number, once its exponent is applied.
 pub fn fraction_digits(text: &str) -> usize {
-    let digits = text.trim().trim_start_matches(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '_'));
-    digits.strip_prefix('.').map_or(0, str::len)
+    let rest = text.trim().trim_start_matches(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '_'));
+    let fraction = rest.strip_prefix('.').unwrap_or(rest);
+    let rest = fraction.trim_start_matches(|c: char| c.is_ascii_digit());
+    let exponent = rest.strip_prefix(['e', 'E']).and_then(|exponent| exponent.parse::<i32>().ok()).unwrap_or(0);
+    (fraction.len() - rest.len()).saturating_add_signed(-(exponent as isize))
 }
 
 impl Parameters {

@@ -79,6 +79,18 @@ pub fn column_type(ty: &DataType) -> Result<ColumnType> {
     })
 }
 
+/// Returns the number of array dimensions of a type, and its element type.
+pub fn element_of(ty: &DataType) -> (usize, &DataType) {
+    use sqlparser::ast::ArrayElemTypeDef as Of;
+    match ty {
+        DataType::Array(Of::AngleBracket(inner) | Of::SquareBracket(inner, _) | Of::Parenthesis(inner)) => {
+            let (depth, element) = element_of(inner);
+            (depth + 1, element)
+        }
+        element => (0, element),
+    }
+}
+
 fn unsupported(ty: &DataType, instead: &str) -> Error {
     Error::new(Code::Unsupported, format!("columns cannot have the type {ty}")).with_hint(format!("use {instead}"))
 }

@@ -2,7 +2,7 @@
 //! `{1,2}`.
 
 use crate::engine::errors::to_datafusion_error;
-use crate::engine::functions::convert::{convert_array, to_text};
+use crate::engine::functions::convert::{cast_array, convert_array, to_text};
 use crate::engine::functions::{Function, call, nullable, wrong_types};
 use crate::engine::limits::value_size::LimitedStringBuilder;
 use crate::engine::types::{arrow_type, column_type_of, parse_type};
@@ -21,7 +21,7 @@ use model::{Code, ColumnType, Error};
 use std::iter::repeat_n;
 use std::sync::{Arc, LazyLock};
 
-const NAME: &str = "convert_to_array";
+pub const NAME: &str = "convert_to_array";
 /// The maximum number of array dimensions.
 const DEPTH_MAX: usize = 6;
 
@@ -129,9 +129,15 @@ fn run(args: &[ArrayRef], call: &ScalarFunctionArgs) -> DfResult<ArrayRef> {
     }
 }
 
-/// Converts the elements of arrays to another type.
+/// Converts the elements of arrays to another type. CHAR(n) values have no padding in arrays, as in `ARRAY[column]`.
 fn convert_elements(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
-    let Some(list) = array.as_list_opt::<i32>() else { return convert_array(array, ty, None) };
+    let Some(list) = array.as_list_opt::<i32>() else {
+        let values = cast_array(array, ty)?;
+        return match ty {
+            ColumnType::Char { .. } => convert_array(&values, ColumnType::Text, Some(ty)),
+            _ => Ok(values),
+        };
+    };
     Ok(Arc::new(list_of(convert_elements(list.values(), ty)?, list.offsets().clone(), list.nulls().cloned())?))
 }
 
@@ -155,7 +161,7 @@ fn from_texts(texts: &StringViewArray, ty: ColumnType, depth: usize) -> DfResult
         }
     }
     let elements: ArrayRef = Arc::new(parser.elements.finish());
-    let mut values = convert_array(&elements, ty, None)?;
+    let mut values = convert_elements(&elements, ty)?;
     for (level, lengths) in parser.lengths.into_iter().enumerate().rev() {
         let nulls = if level == 0 { texts.nulls().cloned() } else { None };
         values = Arc::new(list_of(values, OffsetBuffer::from_lengths(lengths), nulls)?);

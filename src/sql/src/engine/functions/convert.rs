@@ -100,19 +100,41 @@ pub fn rewrite_cast(cast: &Cast, schema: &DFSchema) -> Option<Expr> {
         return arrays::rewrite_cast(&cast.expr, from.data_type(), cast.field.data_type());
     }
     let to = target(&cast.field)?;
+    let differs = needs_own_cast(from.data_type(), column_type_from_metadata(&from), to);
+    differs.then(|| convert_to(cast.expr.as_ref().clone(), to))
+}
+
+/// Whether DataFusion's CAST differs from PostgreSQL's. `mark` is the type mark of a string.
+fn needs_own_cast(from: &DataType, mark: Option<ColumnType>, to: ColumnType) -> bool {
     let is_cut = matches!(to, ColumnType::Char { .. } | ColumnType::Varchar { .. });
-    let differs = match from.data_type() {
+    match from {
         from if is_forbidden_cast(from, to) => true,
-        _ if is_text && to == ColumnType::Text => column_type_from_metadata(&from).is_some(),
-        _ if is_text || is_cut => true,
+        from if from.is_string() && to == ColumnType::Text => mark.is_some(),
+        from if from.is_string() || is_cut => true,
         from if from.is_numeric() => !casts::is_lossless(from, to),
         // DataFusion's planner would try to cast the time back to a timestamp, and fail.
         DataType::Timestamp(..) => matches!(to, ColumnType::Text | ColumnType::Time),
         DataType::Date32 | DataType::Time64(_) | DataType::Time32(_) | DataType::Interval(_) => to == ColumnType::Text,
         from if from.is_binary() || from.is_nested() => to == ColumnType::Text,
         _ => false,
-    };
-    differs.then(|| convert_to(cast.expr.as_ref().clone(), to))
+    }
+}
+
+/// Converts a column as CAST converts each of its values.
+pub fn cast_array(array: &ArrayRef, ty: ColumnType) -> DfResult<ArrayRef> {
+    check_cast(array.data_type(), ty)?;
+    if needs_own_cast(array.data_type(), None, ty) {
+        return convert_array(array, ty, None);
+    }
+    Ok(cast_with_options(array, &arrow_type(ty), &CastOptions { safe: false, ..CastOptions::default() })?)
+}
+
+fn check_cast(from: &DataType, to: ColumnType) -> DfResult<()> {
+    if is_forbidden_cast(from, to) {
+        let message = format!("{} cannot be cast to {to}", kind_of(from));
+        return Err(to_datafusion_error(Error::new(Code::WrongType, message)));
+    }
+    Ok(())
 }
 
 /// Whether PostgreSQL has no cast between these types, although DataFusion does.
@@ -160,11 +182,8 @@ fn type_from_name(scalar: Option<&ScalarValue>) -> DfResult<ColumnType> {
 
 fn returns(args: &ReturnFieldArgs<'_>) -> DfResult<Field> {
     let ty = type_from_name(args.scalar_arguments.get(1).copied().flatten())?;
-    if let Some(from) = args.arg_fields.first()
-        && is_forbidden_cast(from.data_type(), ty)
-    {
-        let message = format!("{} cannot be cast to {ty}", kind_of(from.data_type()));
-        return Err(to_datafusion_error(Error::new(Code::WrongType, message)));
+    if let Some(from) = args.arg_fields.first() {
+        check_cast(from.data_type(), ty)?;
     }
     Ok(with_type_mark(nullable(arrow_type(ty)), ty))
 }

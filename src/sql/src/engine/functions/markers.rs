@@ -1,11 +1,11 @@
 //! Functions that only mark the arguments of user-defined functions in a plan. `resolve::calls` inserts them, and the
-//! rules in `plan::semantics` replace them before the plan runs. One more marks a parameter that must be padded, which
-//! the light executor does.
+//! rules in `plan::semantics` replace them before the plan runs. Another hides the type of a string literal from the
+//! planner (`rewrite::untyped`). One more marks a parameter that must be padded, which the light executor does.
 
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::as_decimal;
 use crate::engine::functions::convert::convert_to;
-use crate::engine::functions::{Function, wrong_types};
+use crate::engine::functions::{Function, nullable, wrong_types};
 use crate::engine::types::{arrow_type, parse_type};
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::array::ArrayRef;
@@ -18,6 +18,7 @@ use std::sync::{Arc, LazyLock};
 
 pub const WITH_ARGUMENTS_FUNCTION: &str = "with_arguments";
 pub const ARGUMENT_FUNCTION: &str = "argument";
+pub const UNTYPED_FUNCTION: &str = "untyped";
 pub const PAD_FUNCTION: &str = "pad_parameter";
 
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
@@ -30,6 +31,7 @@ static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
         Function::new(WITH_ARGUMENTS_FUNCTION, any, first, not_constant).udf(),
         Function::new(ARGUMENT_FUNCTION, any, first, not_constant).udf(),
         Function::new(AS_NUMERIC, any, numeric_field, not_constant).udf(),
+        Function::new(UNTYPED_FUNCTION, any, |_| Ok(nullable(DataType::Null)), not_constant).udf(),
     ]
 });
 

@@ -28,6 +28,7 @@ mod lateral;
 mod newlines;
 mod rows;
 mod typed;
+pub mod untyped;
 pub mod volatile;
 
 use crate::syntax::{fold_case, parts};
@@ -127,6 +128,11 @@ impl walk::RewritingVisitor for QueryRewriter {
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        typed::cast_literal_compared_with_uuids(expr);
         Ok(())
     }
 

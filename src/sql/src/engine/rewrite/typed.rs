@@ -9,16 +9,18 @@
 //! | `ROW(a, b)`                       | `(a, b)`                                               |
 //! | `substring(a FROM 'x+')`          | `substring_by_pattern(a, 'x+')`                        |
 //! | `a[-1:]`                          | `a[greatest(-1, 1):2147483647]`: DataFusion counts from the end |
+//! | `a::uuid[]`, also JSON, CHAR(n), VARCHAR(n) | `convert_to_array(a::text[], 'uuid', 1)` |
+//! | `'...' = ANY (a::uuid[])`         | the literal cast to UUID                               |
 //! | VALUES with CASTs to UUID or JSON, or to CHAR(n) | the whole column cast to that type, or to text |
 
-use crate::engine::functions::{matches, zones};
+use crate::engine::functions::{arrays, matches, zones};
 use crate::engine::rewrite::{binary, call, is_text_literal, text};
 use crate::syntax::literal;
-use crate::syntax::types::column_type;
+use crate::syntax::types::{column_type, element_of};
 use model::ColumnType;
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
+    AccessExpr, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr,
+    FunctionArguments, ObjectNamePart, SetExpr, Subscript, TimezoneInfo, TypedString, UnaryOperator, Value, Values,
 };
 
 /// Rewrites an expression for the planner; None if it needs no change.
@@ -32,6 +34,14 @@ pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
             call(zones::NAME, vec![time_zone.as_ref().clone(), instant])
         }
         Expr::Value(value) if matches!(value.value, Value::HexStringLiteral(_)) => cast(expr.clone(), DataType::Bytea),
+        Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: value, data_type, format: None, .. } => {
+            let (depth @ 1.., element) = element_of(data_type) else { return None };
+            let ty = column_type(element).ok().filter(is_marked)?;
+            let array_of = |inner, _| DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(inner), None));
+            let texts = cast(value.as_ref().clone(), (0..depth).fold(DataType::Text, array_of));
+            let depth = literal::expression(&model::Value::Integer(depth as i64));
+            call(arrays::NAME, vec![texts, text(&ty.to_string()), depth])
+        }
         Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } if matches!(**inner, Expr::Interval(_)) => {
             Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(Expr::Nested(inner.clone())) }
         }
@@ -74,6 +84,17 @@ pub fn rewrite_expr(expr: &Expr) -> Option<Expr> {
         }
         _ => return None,
     })
+}
+
+/// Casts a string literal to UUID if ANY or ALL compares it with an array that is cast to `uuid[]`.
+pub fn cast_literal_compared_with_uuids(expr: &mut Expr) {
+    if let Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } = expr
+        && let Expr::Cast { data_type, .. } = &**right
+        && *element_of(data_type).1 == DataType::Uuid
+        && is_text_literal(left)
+    {
+        **left = cast(left.as_ref().clone(), DataType::Uuid);
+    }
 }
 
 /// Clamps the bounds of an array slice, and fills in missing ones.
@@ -168,10 +189,11 @@ fn marked_type(expr: &Expr) -> Option<ColumnType> {
         Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => data_type,
         _ => return None,
     };
-    let is_marked = |ty: &ColumnType| {
-        matches!(ty, ColumnType::Uuid | ColumnType::Json | ColumnType::Char { .. } | ColumnType::Varchar { .. })
-    };
     column_type(ty).ok().filter(is_marked)
+}
+
+fn is_marked(ty: &ColumnType) -> bool {
+    matches!(ty, ColumnType::Uuid | ColumnType::Json | ColumnType::Char { .. } | ColumnType::Varchar { .. })
 }
 
 fn cast(expr: Expr, data_type: DataType) -> Expr {

@@ -10,7 +10,7 @@ use crate::engine::run::series::{self, Series};
 use crate::engine::run::system::SystemRows;
 use crate::engine::types::{TYPE_MARK, arrow_type, scalar_of, table_schema};
 use crate::syntax::PUBLIC_SCHEMA;
-use crate::syntax::types::column_type;
+use crate::syntax::types::{column_type, element_of};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, SchemaRef};
 use datafusion::catalog::streaming::StreamingTable;
@@ -110,18 +110,6 @@ impl TypePlanner for CastTypePlanner {
         let is_plain = !matches!(ty, T::Char { .. } | T::Varchar { .. } | T::Uuid | T::Json);
         let mark = || [(TYPE_MARK.to_owned(), ty.to_string())].into();
         Ok(Some(Arc::new(if is_plain { field } else { field.with_metadata(mark()) })))
-    }
-}
-
-/// Returns the number of array dimensions of a type, and its element type.
-fn element_of(ty: &sqlparser::ast::DataType) -> (usize, &sqlparser::ast::DataType) {
-    use sqlparser::ast::{ArrayElemTypeDef as Of, DataType};
-    match ty {
-        DataType::Array(Of::AngleBracket(inner) | Of::SquareBracket(inner, _) | Of::Parenthesis(inner)) => {
-            let (depth, element) = element_of(inner);
-            (depth + 1, element)
-        }
-        element => (0, element),
     }
 }
 

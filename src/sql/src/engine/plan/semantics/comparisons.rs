@@ -16,8 +16,9 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as DfResult;
 use datafusion::functions::core::expr_fn::nullif;
-use datafusion::logical_expr::expr::{Case, InList, InSubquery, SetComparison};
+use datafusion::logical_expr::expr::{Case, Cast, InList, InSubquery, SetComparison};
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
+use datafusion::logical_expr::type_coercion::other::get_coerce_type_for_case_expression;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlanBuilder, Subquery, cast, lit};
 use datafusion::scalar::ScalarValue;
 use model::value::parse_uuid;
@@ -96,7 +97,7 @@ fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(E
     }
     let (text, other) = if left_is_text { (&left, r) } else { (&right, l) };
     let Some(ty) = column_type_of(other.data_type()) else { return Ok((left, right)) };
-    if let Some(digits) = text_literal(text).map(fraction_digits).or_else(|| text_parameter(text)) {
+    if let Some(digits) = literal_fraction_digits(text) {
         // Decimals get as many digits as the literal has: a comparison does not round.
         let ty = with_fraction(ty, digits);
         let converted = convert::convert_to(text.clone(), ty);
@@ -104,6 +105,41 @@ fn coerce_operands(left: Expr, right: Expr, l: &Field, r: &Field) -> DfResult<(E
     }
     check_comparable(l, r)?;
     Ok((left, right))
+}
+
+/// Returns the digits after the point of a string literal or parameter; None for any other expression.
+fn literal_fraction_digits(expr: &Expr) -> Option<usize> {
+    text_literal(expr).map(fraction_digits).or_else(|| text_parameter(expr))
+}
+
+/// Converts the string literals among the results of a CASE, or the arguments of `coalesce` and the like, to the common
+/// type of the other values, unless that is text. Returns the column type to which it converted any.
+pub fn coerce_literals<'e>(values: impl IntoIterator<Item = &'e mut Expr>, schema: &DFSchema) -> Option<ColumnType> {
+    let (literals, others): (Vec<_>, Vec<_>) =
+        values.into_iter().partition(|value| literal_fraction_digits(value).is_some());
+    let digits = literals.iter().filter_map(|literal| literal_fraction_digits(literal)).max()?;
+    let mut fields = others.iter().map(|other| field_of(other, schema)).collect::<Option<Vec<_>>>()?;
+    fields.retain(|field| !field.data_type().is_null());
+    let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
+    let common = floats::common_type(&types).or_else(|| get_coerce_type_for_case_expression(&types, None))?;
+    let ty = match column_type_of(&common) {
+        _ if fields.iter().all(|field| column_type_from_metadata(field) == Some(ColumnType::Uuid)) => {
+            Some(ColumnType::Uuid)
+        }
+        Some(ColumnType::Text) => return None,
+        ty => ty.map(|ty| with_fraction(ty, digits)),
+    };
+    for literal in literals {
+        *literal = match ty {
+            Some(ty) => convert::convert_to(literal.clone(), ty),
+            // An interval or an array.
+            None => {
+                let cast = Cast::new(Box::new(literal.clone()), common.clone());
+                convert::rewrite_cast(&cast, schema).unwrap_or(Expr::Cast(cast))
+            }
+        };
+    }
+    ty
 }
 
 /// Rejects a comparison of a string with a number or a boolean.
@@ -320,12 +356,12 @@ pub fn unpadded(expr: Expr, schema: &DFSchema) -> Expr {
     }
 }
 
-/// Returns n if all values other than NULL are CHAR(n) of the same length.
-pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) -> Option<u32> {
+/// Returns CHAR(n) if all values other than NULL are CHAR(n) of the same length.
+pub fn padded_type<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) -> Option<ColumnType> {
     let mut common = None;
     for field in values.into_iter().filter_map(|value| field_of(value, schema)) {
         match column_type_from_metadata(&field) {
-            Some(ColumnType::Char { length }) if common.is_none_or(|known| known == length) => common = Some(length),
+            Some(ty @ ColumnType::Char { .. }) if common.is_none_or(|known| known == ty) => common = Some(ty),
             _ if field.data_type().is_null() => {}
             _ => return None,
         }
@@ -333,10 +369,10 @@ pub fn padded_length<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DF
     common
 }
 
-/// Restores the CHAR(n) padding of a result, such as that of CASE or `coalesce`, whose operands were trimmed.
-pub fn restore_padding(chosen: Expr, length: Option<u32>) -> Expr {
-    match length {
-        Some(length) => convert::convert_to(chosen, ColumnType::Char { length }),
+/// Makes the result of CASE, `coalesce` and the like a UUID or a padded CHAR(n) again. DataFusion gives a plain string.
+pub fn restore_type_mark(chosen: Expr, mark: Option<ColumnType>) -> Expr {
+    match mark {
+        Some(ty) => convert::convert_to(chosen, ty),
         None => chosen,
     }
 }

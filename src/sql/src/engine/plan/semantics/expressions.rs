@@ -16,6 +16,7 @@
 //! | a long string literal                       | a constant that all rows share                            |
 //! | a UUID compared with a string               | the string in canonical UUID form                         |
 //! | a number, date etc. with a string literal   | the literal converted to the other side's type            |
+//! | a string literal in CASE, `coalesce` etc.   | the literal converted to the type of the other values     |
 //! | a number with any other string              | an error, as in PostgreSQL                                |
 //! | a number with a date or a boolean etc.      | an error, as in PostgreSQL                                |
 //! | `IS TRUE`, `IS NOT FALSE` etc.              | `IS [NOT] DISTINCT FROM` TRUE or FALSE                    |
@@ -30,18 +31,19 @@
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::concat::concatenated;
 use crate::engine::functions::{
-    arithmetic, byte_length, convert, floats, interval_length, is_own_function, json_build, markers,
+    arithmetic, byte_length, convert, floats, interval_length, is_own_function, json_build, markers, wrong_types,
 };
 use crate::engine::limits::value_size::with_size_limit;
 use crate::engine::plan::semantics::comparisons::{
-    check_comparable, coerce_comparison, coerce_to_common_float, field_of, in_list, in_subquery, null_if,
-    padded_length, quantified_comparison, restore_padding, unpadded,
+    check_comparable, coerce_comparison, coerce_literals, coerce_to_common_float, field_of, in_list, in_subquery,
+    null_if, padded_type, quantified_comparison, restore_type_mark, unpadded,
 };
 use crate::engine::plan::semantics::range_frames;
 use crate::engine::plan::semantics::set_operations;
 use crate::engine::plan::semantics::shared_values;
-use crate::engine::plan::semantics::{evaluation_order, float_values};
+use crate::engine::plan::semantics::{decimal_values, evaluation_order, float_values};
 use crate::engine::plan::unnest::{null_safe_equalities, refresh_outer_types, subquery_of};
+use crate::engine::rewrite::untyped::CHOOSING_FUNCTIONS;
 use crate::engine::types::column_type_from_metadata;
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -70,6 +72,19 @@ const KEEP_PADDING: [&str; 4] = ["octet_length", "convert_to", "only_row", "trim
 
 /// Functions whose arguments are all of one type.
 const SAME_TYPE_FUNCTIONS: [&str; 5] = ["coalesce", "nullif", "greatest", "least", "make_array"];
+
+/// Functions of flat arrays of numbers. DataFusion accepts nested arrays for them, and then fails an assertion.
+const VECTOR_FUNCTIONS: [&str; 9] = [
+    "array_add",
+    "array_avg",
+    "array_normalize",
+    "array_product",
+    "array_scale",
+    "array_subtract",
+    "array_sum",
+    "cosine_distance",
+    "inner_product",
+];
 
 /// A string literal with more bytes than this is shared by all rows instead of being copied.
 const COPIED_LITERAL_MAX: usize = 1024;
@@ -106,6 +121,10 @@ fn apply_once(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         }
         let node = match &node {
             LogicalPlan::Values(values) => float_values::restore_in_values(values)?.unwrap_or(node),
+            _ => node,
+        };
+        let node = match &node {
+            LogicalPlan::Values(values) => decimal_values::widen_for_literals(values)?.unwrap_or(node),
             _ => node,
         };
         let schema = merge_schema(&node.inputs());
@@ -193,10 +212,10 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
             None => Expr::Cast(Cast::new(cast.expr, cast.field.data_type().clone())),
         })),
         Expr::Case(case) => {
-            let (case, length) = rewrite_case(case, schema)?;
+            let (case, mark) = rewrite_case(case, schema)?;
             let settled = arithmetic::unify_case_branches(case, schema)?;
-            let is_changed = settled.transformed || length.is_some();
-            Ok(Transformed::new_transformed(restore_padding(settled.data, length), is_changed))
+            let is_changed = settled.transformed || mark.is_some();
+            Ok(Transformed::new_transformed(restore_type_mark(settled.data, mark), is_changed))
         }
         Expr::AggregateFunction(call) if references_only_outer(&call.params, schema) => {
             let message = "an aggregate over only columns of an outer query is not supported";
@@ -284,7 +303,9 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
 }
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
-fn rewrite_function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
+fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
+    let is_uuid =
+        CHOOSING_FUNCTIONS.contains(&func.name()) && coerce_literals(&mut args, schema) == Some(ColumnType::Uuid);
     if let Some(other) = replacement_for_call(&func, &args, schema)? {
         return Ok(other);
     }
@@ -293,7 +314,7 @@ fn rewrite_function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) ->
         "coalesce" | "greatest" | "least" => &args[..],
         _ => &[],
     };
-    let length = padded_length(given, schema);
+    let mark = if is_uuid { Some(ColumnType::Uuid) } else { padded_type(given, schema) };
     let args = args.into_iter().map(|arg| unpadded(arg, schema));
     let args = match func.name() {
         name if SAME_TYPE_FUNCTIONS.contains(&name) => coerce_to_common_float(args.collect(), schema),
@@ -306,13 +327,17 @@ fn rewrite_function(func: Arc<ScalarUDF>, args: Vec<Expr>, schema: &DFSchema) ->
     // DataFusion's planner inserts its own function instances, which have no size limit yet.
     let func = if is_own_function(func.name()) { func } else { with_size_limit(&func) };
     let function = Expr::ScalarFunction(ScalarFunction { func, args });
-    Ok(restore_padding(arithmetic::replan_arithmetic(function, schema)?.data, length))
+    Ok(restore_type_mark(arithmetic::replan_arithmetic(function, schema)?.data, mark))
 }
 
 /// Returns the expression to use instead of a call with these argument types; None to keep the call.
 fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema) -> DfResult<Option<Expr>> {
     match (func.name(), args) {
         ("nullif", args) => null_if(args, schema),
+        (markers::UNTYPED_FUNCTION, [literal]) => Ok(Some(literal.clone())),
+        (name, args) if VECTOR_FUNCTIONS.contains(&name) && args.iter().any(|arg| is_nested_array(arg, schema)) => {
+            wrong_types(name)
+        }
         (AS_NUMERIC, [value, otherwise]) => markers::to_numeric(value, otherwise, schema).map(Some),
         ("character_length", [value]) if value.get_type(schema).is_ok_and(|ty| ty.is_binary()) => {
             Ok(Some(byte_length(value.clone())))
@@ -329,6 +354,10 @@ fn replacement_for_call(func: &Arc<ScalarUDF>, args: &[Expr], schema: &DFSchema)
         }
         _ => Ok(None),
     }
+}
+
+fn is_nested_array(expr: &Expr, schema: &DFSchema) -> bool {
+    matches!(expr.get_type(schema), Ok(DataType::List(item)) if item.data_type().is_nested())
 }
 
 /// Converts the arguments of an aggregate. CHAR(n) loses its padding, and numbers get the result's type: integers
@@ -428,11 +457,13 @@ fn refers_to_schema(outer: &Expr, schema: &DFSchema) -> bool {
     matches!(outer, Expr::OuterReferenceColumn(_, column) if schema.has_column(column))
 }
 
-/// Rewrites a CASE so that it compares as `=` does. Also returns n if its results are CHAR(n).
-fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> {
-    let Case { expr: operand, when_then_expr, else_expr } = case;
+/// Rewrites a CASE so that it compares as `=` does. Also returns the type mark that its result must get.
+fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<ColumnType>)> {
+    let Case { expr: operand, mut when_then_expr, mut else_expr } = case;
+    let results = when_then_expr.iter_mut().map(|(_, then)| &mut **then).chain(else_expr.as_deref_mut());
+    let uuid = coerce_literals(results, schema).filter(|ty| *ty == ColumnType::Uuid);
     let results = when_then_expr.iter().map(|(_, then)| &**then).chain(else_expr.as_deref());
-    let length = padded_length(results, schema);
+    let mark = uuid.or_else(|| padded_type(results, schema));
     let shown = |result: Box<Expr>| Box::new(unpadded(*result, schema));
     let is_char = |expr: &Expr| {
         field_of(expr, schema).is_some_and(|f| matches!(column_type_from_metadata(&f), Some(ColumnType::Char { .. })))
@@ -457,7 +488,7 @@ fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<u32>)> 
         branches.push((when, shown(then)));
     }
     let operand = operand.filter(|_| !is_spelled);
-    Ok((Expr::Case(Case::new(operand, branches, else_expr.map(shown))), length))
+    Ok((Expr::Case(Case::new(operand, branches, else_expr.map(shown))), mark))
 }
 
 /// Rewrites `IS NOT DISTINCT FROM` of two columns as plain equalities. Otherwise DataFusion would make a join that

@@ -24,7 +24,7 @@ pub fn restore_in_values(values: &Values) -> DfResult<Option<LogicalPlan>> {
 }
 
 /// Returns a cell and its type as they were before the planner cast it to the column's type.
-fn before_cast<'e>(cell: &'e Expr, schema: &DFSchema) -> (&'e Expr, DataType) {
+pub fn before_cast<'e>(cell: &'e Expr, schema: &DFSchema) -> (&'e Expr, DataType) {
     let type_of = |expr: &Expr| expr.get_type(schema).unwrap_or(DataType::Null);
     match cell {
         Expr::Cast(Cast { expr, .. }) if type_of(expr).is_numeric() => (expr, type_of(expr)),

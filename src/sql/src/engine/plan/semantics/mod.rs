@@ -2,6 +2,7 @@
 //! evaluation of volatile values.
 
 pub mod comparisons;
+mod decimal_values;
 pub mod evaluation_order;
 pub mod expressions;
 pub mod float_values;

@@ -1,0 +1,74 @@
+//! Hides the type of string literals that take the type of other values, as in `coalesce(day, '2024-01-01')`.
+//!
+//! DataFusion's planner takes such a literal for text, and rejects the expression or gives it the wrong type. It takes
+//! `untyped('2024-01-01')` for a NULL. `plan::semantics` removes the call and converts the literal.
+
+use crate::engine::functions::markers::UNTYPED_FUNCTION;
+use crate::engine::rewrite::{call, is_text_literal, null};
+use crate::syntax::parameter::{ParameterType, Parameters};
+use generics::walk;
+use model::Result;
+use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Value};
+
+/// Functions that return one of their arguments.
+pub const CHOOSING_FUNCTIONS: [&str; 4] = ["coalesce", "nullif", "greatest", "least"];
+
+/// Marks the string literals and string parameters among the results of CASE and the arguments of
+/// `CHOOSING_FUNCTIONS`. They stay text if no other value has a type.
+pub fn mark_literals(query: &mut Query, parameters: Option<&Parameters>) -> Result<()> {
+    walk::change(query, &mut Marker { parameters })
+}
+
+struct Marker<'a> {
+    parameters: Option<&'a Parameters>,
+}
+
+impl Marker<'_> {
+    fn is_string(&self, expr: &Expr) -> bool {
+        match expr {
+            Expr::Nested(inner) => self.is_string(inner),
+            Expr::Value(value) => match (&value.value, self.parameters) {
+                (Value::Placeholder(name), Some(parameters)) => {
+                    let ty = parameters.argument(name).and_then(|at| parameters.types.get(at));
+                    matches!(ty, Some((ParameterType::Text { .. }, false)))
+                }
+                _ => is_text_literal(expr),
+            },
+            _ => false,
+        }
+    }
+}
+
+impl walk::RewritingVisitor for Marker<'_> {
+    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let values: Vec<&mut Expr> = match expr {
+            Expr::Case { conditions, else_result, .. } => {
+                conditions.iter_mut().map(|branch| &mut branch.result).chain(else_result.as_deref_mut()).collect()
+            }
+            Expr::Function(Function { name, args: FunctionArguments::List(list), .. })
+                if CHOOSING_FUNCTIONS.contains(&name.to_string().as_str()) =>
+            {
+                let values = list.args.iter_mut().filter_map(|arg| match arg {
+                    FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
+                    _ => None,
+                });
+                values.collect()
+            }
+            _ => return Ok(()),
+        };
+        let (strings, others): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| self.is_string(value));
+        if !others.iter().all(|other| is_null(other)) {
+            for string in strings {
+                *string = call(UNTYPED_FUNCTION, vec![std::mem::replace(string, null())]);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_null(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_null(inner),
+        expr => matches!(expr, Expr::Value(value) if value.value == Value::Null),
+    }
+}

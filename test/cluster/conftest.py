@@ -1,11 +1,13 @@
 """Fixtures: clusters that are destroyed after their test, and whose logs are added to the report of a failure."""
 
+import functools
 import shutil
 
 import pytest
 
 from harness import postgres
 from harness.factory import ClusterFactory
+from harness.instance import Instance
 
 LOG_TAIL_CHARS = 6000
 
@@ -38,6 +40,12 @@ def cluster(shared_factory):
     cluster = shared_factory.cluster(4, replication_factor=2).start()
     cluster.wait_balanced()
     return cluster
+
+
+@pytest.fixture
+def on_datafusion(monkeypatch):
+    """Makes `Instance.sql` use DataFusion, for tests of it whose tables are small enough for the light executor."""
+    monkeypatch.setattr(Instance, "sql", functools.partialmethod(Instance.sql, executor="datafusion"))
 
 
 @pytest.fixture(scope="module")

@@ -9,6 +9,8 @@ import tarantool
 from harness import wait_until
 from harness.placement import is_balanced
 
+pytestmark = pytest.mark.usefixtures("on_datafusion")
+
 ROWS = 12_000
 TOTALS = "SELECT count(*), sum(v), max(s), count(DISTINCT v) FROM t"
 
@@ -58,7 +60,7 @@ def test_a_table_scanned_twice_gets_a_columnar_copy(cluster):
     # Other columns are added on demand, and a write invalidates only the chunk that contains its row.
     before = columnar_bytes(cluster)
     for _ in range(2):
-        assert cluster[0].sql("SELECT count(*) FROM t WHERE id % 2 = 0", executor="datafusion") == [[ROWS // 2]]
+        assert cluster[0].sql("SELECT count(*) FROM t WHERE id % 2 = 0") == [[ROWS // 2]]
     assert all(after > bytes_ for after, bytes_ in zip(columnar_bytes(cluster), before, strict=True))
     cluster[0].call("crud.update", "t", 7, [["=", "v", 1_000_000]])
     assert ROWS // 4 < read_from_copies(cluster) < ROWS

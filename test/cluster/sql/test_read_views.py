@@ -6,6 +6,8 @@ import pytest
 
 from harness import wait_until
 
+# Only DataFusion uses read views.
+OPTIONS = {"executor": "datafusion"}
 ACCOUNTS = 20_000
 BALANCE = 100
 
@@ -83,7 +85,7 @@ def test_a_query_sees_a_constant_total_during_transfers(bank, query):
     def run_queries(instance):
         connection = instance.connect(timeout_s=60)
         for _ in range(5):
-            results.append(connection.call("picodata.sql", (query,))[0]["rows"])
+            results.append(connection.call("picodata.sql", (query, [], OPTIONS))[0]["rows"])
 
     threads = [threading.Thread(target=run_queries, args=(instance,)) for instance in bank]
     for thread in threads:
@@ -94,6 +96,7 @@ def test_a_query_sees_a_constant_total_during_transfers(bank, query):
     assert all(after > count for after, count in zip(transfers(bank), before, strict=True)), "nobody wrote meanwhile"
 
 
+@pytest.mark.usefixtures("on_datafusion")
 def test_read_view_triggers_are_removed_when_no_query_runs(bank):
     for query in QUERIES:
         bank[0].sql(query)
@@ -147,7 +150,7 @@ def test_count_and_scan_in_one_query_see_the_same_rows(factory):
             "SELECT count(*), (SELECT sum(balance) FROM savings) FROM savings",
             "SELECT (SELECT sum(balance) FROM savings), count(*) FROM savings",
         ):
-            [[one, other]] = connection.call("picodata.sql", (query,))[0]["rows"]
+            [[one, other]] = connection.call("picodata.sql", (query, [], OPTIONS))[0]["rows"]
             assert one == other
             seen.add(one)
     assert all(after > count for after, count in zip(transfers(cluster), before, strict=True)), "nobody wrote"
@@ -180,6 +183,7 @@ HALVES = """
 """
 
 
+@pytest.mark.usefixtures("on_datafusion")
 def test_successive_range_scans_share_one_read_view(factory):
     """The primary key does not begin with the sharding key, so each range may have rows in any bucket."""
     cluster = factory.cluster(1).start()

@@ -196,7 +196,7 @@ REFUSED_WRITES = """
     local by_hand, expected = ...
     local fiber, picodata = require('fiber'), require('picodata')
     local row = box.space.t:select({}, {limit = 1})[1]
-    local function sum() return picodata.sql('SELECT sum(v) FROM t').rows[1][1] end
+    local function sum() return picodata.sql('SELECT sum(v) FROM t', {}, {executor = 'datafusion'}).rows[1][1] end
     local taken, wrong, running, readers = 0, 0, true, {}
     for at = 1, 8 do
         readers[at] = fiber.new(function() while running do pcall(sum) end end)
@@ -227,11 +227,11 @@ def test_writes_rolled_back_by_a_full_disk_are_not_in_the_columnar_copy(factory,
     disk.fill(instance)
 
     def is_copied():
-        assert instance.sql("SELECT sum(v) FROM t") == [[12_000]]
+        assert instance.sql("SELECT sum(v) FROM t", executor="datafusion") == [[12_000]]
         return instance.call("queries")["instances"][0]["columnar_bytes"] > 0
 
     wait_until(is_copied, "the copy")
     assert instance.eval(REFUSED_WRITES, by_hand, 12_000) == [0, 0]
     disk.free()
     wait_until(lambda: instance.call("crud.update", "t", 7, [["=", "v", 2]]), "writes to be taken again")
-    assert instance.sql("SELECT sum(v) FROM t") == [[12_001]]
+    assert instance.sql("SELECT sum(v) FROM t", executor="datafusion") == [[12_001]]

@@ -13,8 +13,8 @@ use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgum
 /// Functions that return one of their arguments.
 pub const CHOOSING_FUNCTIONS: [&str; 4] = ["coalesce", "nullif", "greatest", "least"];
 
-/// Marks the string literals and string parameters among the results of CASE and the arguments of
-/// `CHOOSING_FUNCTIONS`. They stay text if no other value has a type.
+/// Marks the string literals and string parameters among the arguments of `CHOOSING_FUNCTIONS`. They stay text if no
+/// other value has a type.
 pub fn mark_literals(query: &mut Query, parameters: Option<&Parameters>) -> Result<()> {
     walk::change(query, &mut Marker { parameters })
 }
@@ -41,22 +41,15 @@ impl Marker<'_> {
 
 impl walk::RewritingVisitor for Marker<'_> {
     fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        let values: Vec<&mut Expr> = match expr {
-            Expr::Case { conditions, else_result, .. } => {
-                conditions.iter_mut().map(|branch| &mut branch.result).chain(else_result.as_deref_mut()).collect()
-            }
-            Expr::Function(Function { name, args: FunctionArguments::List(list), .. })
-                if CHOOSING_FUNCTIONS.contains(&name.to_string().as_str()) =>
-            {
-                let values = list.args.iter_mut().filter_map(|arg| match arg {
-                    FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
-                    _ => None,
-                });
-                values.collect()
-            }
-            _ => return Ok(()),
-        };
-        let (strings, others): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| self.is_string(value));
+        let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expr else { return Ok(()) };
+        if !CHOOSING_FUNCTIONS.contains(&name.to_string().as_str()) {
+            return Ok(());
+        }
+        let values = list.args.iter_mut().filter_map(|arg| match arg {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => Some(value),
+            _ => None,
+        });
+        let (strings, others): (Vec<_>, Vec<_>) = values.partition(|value| self.is_string(value));
         if !others.iter().all(|other| is_null(other)) {
             for string in strings {
                 *string = call(UNTYPED_FUNCTION, vec![std::mem::replace(string, null())]);

@@ -112,20 +112,17 @@ fn literal_fraction_digits(expr: &Expr) -> Option<usize> {
     text_literal(expr).map(fraction_digits).or_else(|| text_parameter(expr))
 }
 
-/// Converts the string literals among the results of a CASE, or the arguments of `coalesce` and the like, to the common
-/// type of the other values, unless that is text. Returns the column type to which it converted any.
-pub fn coerce_literals<'e>(values: impl IntoIterator<Item = &'e mut Expr>, schema: &DFSchema) -> Option<ColumnType> {
+/// Converts the string literals among the arguments of `coalesce` and the like to the common type of the other values.
+/// Returns None if there are none, or if that type is text.
+pub fn coerce_literals(values: &mut [Expr], schema: &DFSchema) -> Option<()> {
     let (literals, others): (Vec<_>, Vec<_>) =
-        values.into_iter().partition(|value| literal_fraction_digits(value).is_some());
+        values.iter_mut().partition(|value| literal_fraction_digits(value).is_some());
     let digits = literals.iter().filter_map(|literal| literal_fraction_digits(literal)).max()?;
     let mut fields = others.iter().map(|other| field_of(other, schema)).collect::<Option<Vec<_>>>()?;
     fields.retain(|field| !field.data_type().is_null());
     let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
     let common = floats::common_type(&types).or_else(|| get_coerce_type_for_case_expression(&types, None))?;
     let ty = match column_type_of(&common) {
-        _ if fields.iter().all(|field| column_type_from_metadata(field) == Some(ColumnType::Uuid)) => {
-            Some(ColumnType::Uuid)
-        }
         Some(ColumnType::Text) => return None,
         ty => ty.map(|ty| with_fraction(ty, digits)),
     };
@@ -139,7 +136,7 @@ pub fn coerce_literals<'e>(values: impl IntoIterator<Item = &'e mut Expr>, schem
             }
         };
     }
-    ty
+    Some(())
 }
 
 /// Rejects a comparison of a string with a number or a boolean.
@@ -369,7 +366,7 @@ pub fn padded_type<'e>(values: impl IntoIterator<Item = &'e Expr>, schema: &DFSc
     common
 }
 
-/// Makes the result of CASE, `coalesce` and the like a UUID or a padded CHAR(n) again. DataFusion gives a plain string.
+/// Makes the result of CASE, `coalesce` and the like a padded CHAR(n) again. DataFusion gives a plain string.
 pub fn restore_type_mark(chosen: Expr, mark: Option<ColumnType>) -> Expr {
     match mark {
         Some(ty) => convert::convert_to(chosen, ty),

@@ -16,7 +16,7 @@
 //! | a long string literal                       | a constant that all rows share                            |
 //! | a UUID compared with a string               | the string in canonical UUID form                         |
 //! | a number, date etc. with a string literal   | the literal converted to the other side's type            |
-//! | a string literal in CASE, `coalesce` etc.   | the literal converted to the type of the other values     |
+//! | a string literal in `coalesce` and the like | the literal converted to the type of the other values     |
 //! | a number with any other string              | an error, as in PostgreSQL                                |
 //! | a number with a date or a boolean etc.      | an error, as in PostgreSQL                                |
 //! | `IS TRUE`, `IS NOT FALSE` etc.              | `IS [NOT] DISTINCT FROM` TRUE or FALSE                    |
@@ -304,8 +304,9 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
 fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
-    let is_uuid =
-        CHOOSING_FUNCTIONS.contains(&func.name()) && coerce_literals(&mut args, schema) == Some(ColumnType::Uuid);
+    if CHOOSING_FUNCTIONS.contains(&func.name()) {
+        coerce_literals(&mut args, schema);
+    }
     if let Some(other) = replacement_for_call(&func, &args, schema)? {
         return Ok(other);
     }
@@ -314,7 +315,7 @@ fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema
         "coalesce" | "greatest" | "least" => &args[..],
         _ => &[],
     };
-    let mark = if is_uuid { Some(ColumnType::Uuid) } else { padded_type(given, schema) };
+    let mark = padded_type(given, schema);
     let args = args.into_iter().map(|arg| unpadded(arg, schema));
     let args = match func.name() {
         name if SAME_TYPE_FUNCTIONS.contains(&name) => coerce_to_common_float(args.collect(), schema),
@@ -459,11 +460,9 @@ fn refers_to_schema(outer: &Expr, schema: &DFSchema) -> bool {
 
 /// Rewrites a CASE so that it compares as `=` does. Also returns the type mark that its result must get.
 fn rewrite_case(case: Case, schema: &DFSchema) -> DfResult<(Expr, Option<ColumnType>)> {
-    let Case { expr: operand, mut when_then_expr, mut else_expr } = case;
-    let results = when_then_expr.iter_mut().map(|(_, then)| &mut **then).chain(else_expr.as_deref_mut());
-    let uuid = coerce_literals(results, schema).filter(|ty| *ty == ColumnType::Uuid);
+    let Case { expr: operand, when_then_expr, else_expr } = case;
     let results = when_then_expr.iter().map(|(_, then)| &**then).chain(else_expr.as_deref());
-    let mark = uuid.or_else(|| padded_type(results, schema));
+    let mark = padded_type(results, schema);
     let shown = |result: Box<Expr>| Box::new(unpadded(*result, schema));
     let is_char = |expr: &Expr| {
         field_of(expr, schema).is_some_and(|f| matches!(column_type_from_metadata(&f), Some(ColumnType::Char { .. })))

@@ -9,6 +9,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// Planning recurses: the deepest plans that the limits allow need about 1 MB in release builds.
 const STACK_BYTES: usize = 8 << 20;
 const WORKERS_MAX: usize = 256;
+const WORKER_NAME: &str = "pico-worker";
 
 /// The number of worker threads; 0 means one for each processor.
 static WORKERS: AtomicUsize = AtomicUsize::new(0);
@@ -58,14 +59,20 @@ fn start() -> Result<Runtime> {
         0 => std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX),
         workers => workers,
     };
+    // The runtime starts its workers first. Later threads run `spawn_blocking`.
+    let started = AtomicUsize::new(0);
+    let name = move || if started.fetch_add(1, Ordering::Relaxed) < workers { WORKER_NAME } else { "pico-blocking" };
     Builder::new_multi_thread()
         .worker_threads(workers)
         .thread_stack_size(STACK_BYTES)
-        .thread_name("pico-worker")
+        .thread_name_fn(move || name().to_owned())
         .on_thread_start(|| {
             block_signals();
             lower_priority();
-            cpu_yield::mark_thread_busy();
+            // Only workers report when they park. Any other thread would get the timer's signals while it is idle.
+            if std::thread::current().name() == Some(WORKER_NAME) {
+                cpu_yield::mark_thread_busy();
+            }
         })
         .on_thread_unpark(cpu_yield::mark_thread_busy)
         .on_thread_park(cpu_yield::mark_thread_idle)

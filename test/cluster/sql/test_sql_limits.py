@@ -80,6 +80,14 @@ def test_worker_threads_are_preempted_by_a_timer_signal(loaded):
         wait_until(lambda thread=thread: not has_sigurg(a, thread, "SigBlk"), "a thread that takes the signal")
 
 
+def test_a_thread_that_only_writes_a_file_has_no_timer(factory):
+    instance = factory.cluster(1, bucket_count=30).start()[0]
+    instance.sql("CREATE TABLE wide (id INT PRIMARY KEY, body TEXT)")
+    instance.sql("INSERT INTO wide SELECT n, repeat('x', 1000) FROM generate_series(1, 3000) AS series(n)")
+    wait_until(lambda: list(instance.folder.rglob("picodata.sizes")), "the bucket sizes to be saved")
+    assert set(timers(instance)) <= set(workers(instance))
+
+
 def test_external_sigurg_signals_do_not_affect_a_query(loaded):
     a = loaded[0]
     query = BackgroundQuery(a, "SELECT count(*) FROM t JOIN g a ON TRUE WHERE t.v + a.v > 0")

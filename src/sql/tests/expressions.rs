@@ -113,6 +113,10 @@ impl Comparison {
         self.run(&format!("SELECT CAST({expr} AS TEXT) FROM arguments WHERE id < 0"), &[]).await.is_ok()
     }
 
+    async fn fails_in_query(&self, expr: &str, code: Code) -> bool {
+        self.run(&format!("SELECT {expr} FROM arguments"), &[]).await.is_err_and(|error| error.code == code)
+    }
+
     /// Errors: those of creating the constraint or the procedure.
     async fn compare(&mut self, expr: &str) -> Result<()> {
         let (value, declared) = (format!("CAST({expr} AS TEXT)"), &self.declared);
@@ -154,6 +158,8 @@ impl Comparison {
             match self.compare(&call).await {
                 Ok(()) => compared += 1,
                 Err(error) if error.message.ends_with("its regular expression is not a constant") => {}
+                // A constraint reports an invalid literal when it is created, and a query when it has a row.
+                Err(error) if error.code == Code::WrongType && self.fails_in_query(&call, error.code).await => {}
                 Err(error) => self.differences.push(format!("{call}: {error}")),
             }
         }

@@ -19,6 +19,8 @@ use std::sync::{Arc, LazyLock};
 pub const WITH_ARGUMENTS_FUNCTION: &str = "with_arguments";
 pub const ARGUMENT_FUNCTION: &str = "argument";
 pub const UNTYPED_FUNCTION: &str = "untyped";
+/// Functions that return one of their arguments, so that a string literal among them is untyped.
+pub const CHOOSING_FUNCTIONS: [&str; 4] = ["coalesce", "nullif", "greatest", "least"];
 pub const PAD_FUNCTION: &str = "pad_parameter";
 
 static FUNCTIONS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {

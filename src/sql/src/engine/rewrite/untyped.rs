@@ -3,15 +3,12 @@
 //! DataFusion's planner takes such a literal for text, and rejects the expression or gives it the wrong type. It takes
 //! `untyped('2024-01-01')` for a NULL. `plan::semantics` removes the call and converts the literal.
 
-use crate::engine::functions::markers::UNTYPED_FUNCTION;
+use crate::engine::functions::markers::{CHOOSING_FUNCTIONS, UNTYPED_FUNCTION};
 use crate::engine::rewrite::{call, is_text_literal, null};
 use crate::syntax::parameter::{ParameterType, Parameters};
 use generics::walk;
 use model::Result;
 use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Value};
-
-/// Functions that return one of their arguments.
-pub const CHOOSING_FUNCTIONS: [&str; 4] = ["coalesce", "nullif", "greatest", "least"];
 
 /// Marks the string literals and string parameters among the arguments of `CHOOSING_FUNCTIONS`. They stay text if no
 /// other value has a type.

@@ -43,7 +43,6 @@ use crate::engine::plan::semantics::set_operations;
 use crate::engine::plan::semantics::shared_values;
 use crate::engine::plan::semantics::{decimal_values, evaluation_order, float_values};
 use crate::engine::plan::unnest::{null_safe_equalities, refresh_outer_types, subquery_of};
-use crate::engine::rewrite::untyped::CHOOSING_FUNCTIONS;
 use crate::engine::types::column_type_from_metadata;
 use crate::syntax::call::AS_NUMERIC;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -304,7 +303,7 @@ fn rewrite(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<Expr>> {
 
 /// Rewrites a function call, converting its arguments by the rules for comparison and for output as text.
 fn rewrite_function(func: Arc<ScalarUDF>, mut args: Vec<Expr>, schema: &DFSchema) -> DfResult<Expr> {
-    if CHOOSING_FUNCTIONS.contains(&func.name()) {
+    if markers::CHOOSING_FUNCTIONS.contains(&func.name()) {
         coerce_literals(&mut args, schema);
     }
     if let Some(other) = replacement_for_call(&func, &args, schema)? {

@@ -70,7 +70,7 @@ class Tester:
         self.statements, self.light, self.failed = collections.Counter(), collections.Counter(), collections.Counter()
         # How often each reason kept a statement from giving a result, or from the light executor.
         self.failures, self.light_refusals = collections.Counter(), collections.Counter()
-        # What a report says about the current schema.
+        # A report's description of the current schema.
         self.context = []
 
     # Single statements

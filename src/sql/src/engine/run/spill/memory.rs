@@ -42,7 +42,7 @@ struct State {
     is_input_over: bool,
 }
 
-/// What the operator's next request for memory is for.
+/// The purpose of the operator's next request for memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Step {
     /// Keeping a batch of the input. If refused, the operator spills.

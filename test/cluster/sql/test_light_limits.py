@@ -254,10 +254,14 @@ def test_case_guards_an_expression_of_parameters(db):
     assert [db.sql(text, divisor, executor="light") for divisor in (0, 5)] == [[[7, 7]], [[2, 7]]]
 
 
-def test_literals_stay_in_a_statement_that_is_invalid_with_placeholders(db):
+def test_values_stay_in_a_statement_that_is_invalid_with_placeholders(db):
     for step in (1, 2, 1):
         text = f"SELECT n + {step} AS x FROM small GROUP BY x HAVING n + {step} > 99 ORDER BY x"
         assert db.sql(text, executor="light") == [[x] for x in range(100, 100 + step)]
+    assert db.sql("SELECT n % ?, count(*) FROM small GROUP BY n % ? ORDER BY 1", 2, 2, executor="light") == [
+        [0, 50],
+        [1, 50],
+    ]
     expect_refusal("UNSUPPORTED", db, "SELECT * FROM generate_series(1, 1 + 2)")
     expect_refusal("UNSUPPORTED", db, "SELECT nextval('numbers')")
 

@@ -262,7 +262,7 @@ def test_a_plan_of_admin_does_not_evaluate_expressions_of_a_user_on_rows_that_a_
         expect_outcome([[3]], client, text, 13)
 
 
-@pytest.mark.parametrize("visible", ["id <> 7", "EXISTS (SELECT FROM t WHERE t.id = u.id AND t.n <> 7)"])
+@pytest.mark.parametrize("visible", ["id <> 7", "EXISTS (SELECT 1 FROM t WHERE t.id = u.id AND t.n <> 7)"])
 def test_an_error_of_the_light_executor_does_not_reveal_a_row_that_a_view_hides(db, login, visible):
     db.sql(f"CREATE VIEW visible AS SELECT id, name FROM u WHERE {visible}")
     clients = login("reader", "SELECT ON visible")

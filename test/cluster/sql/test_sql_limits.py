@@ -267,14 +267,14 @@ def test_queries_above_sql_concurrent_max_wait_for_a_slot(loaded):
 
         def is_full():
             try:
-                loaded[0].call("sql", "SELECT count(*) + 0 FROM t", [], {"timeout": 0.2})
+                loaded[0].call("sql", "SELECT count(*) + 0 FROM t", [], {"timeout": 0.2, "executor": "datafusion"})
             except tarantool.error.DatabaseError as error:
                 return error.args[0] == LIMIT_EXCEEDED
             return False
 
         wait_until(is_full, "the first query to take the only place")
         waits = "SELECT count(*) + 1 FROM t"
-        second = BackgroundQuery(loaded[0], waits)
+        second = BackgroundQuery(loaded[0], waits, {"timeout": 100, "executor": "datafusion"})
         wait_until(lambda: listed(loaded[0], waits), "the second query to be listed")
         assert loaded[0].sql("SELECT v FROM t WHERE id = 7") == [[7]], "a statement on a key needs no place"
         assert loaded[0].call("cancel", listed(loaded[0], MANY_ROWS)[0])

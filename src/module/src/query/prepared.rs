@@ -79,12 +79,15 @@ pub fn execute(
         Err(error) => return Ok(Attempt::Declined(error)),
     };
     let is_forced = settings.executor == ExecutorChoice::Light;
-    let wait_deadline = if is_forced { deadline } else { deadline.min(Deadline::after_ms(WAIT_MS_MAX)) };
+    // A statement with little time left is not handed over: it would only time out again, without naming the cause.
+    let has_time = |ms| Deadline::after_ms(ms) < deadline;
+    let wait_deadline =
+        if !is_forced && has_time(2 * WAIT_MS_MAX) { Deadline::after_ms(WAIT_MS_MAX) } else { deadline };
     let catalog_version = node::get()?.state().version;
     let invocation = Invocation { sql, session, text, arguments, is_forced, catalog_version, wait_deadline, deadline };
     let router = router::get()?;
     match router.with_retries(wait_deadline, false, || invocation.attempt(&router.snapshot())) {
-        Err(error) if error.code.is_retryable() && error.code != Code::Storage && !deadline.has_passed() => {
+        Err(error) if error.code.is_retryable() && error.code != Code::Storage && has_time(WAIT_MS_MAX / 2) => {
             Ok(Attempt::Declined(error))
         }
         result => result,

@@ -53,9 +53,9 @@ impl Compiled {
             });
         }
         let needs = required_rights(&statement, &**schema);
-        let attempt = |keeps_literals| -> Result<Self> {
+        let attempt = |keeps_values| -> Result<Self> {
             let mut statement = statement.clone();
-            let (parameters, usages) = parameterize(&mut statement, text, arguments, keeps_literals)?;
+            let (parameters, usages) = parameterize(&mut statement, text, arguments, keeps_values)?;
             let compile = || {
                 write_key("", &usages, arguments, &mut String::new())?;
                 let action = Compiler { dml, schema, parameters }.action(&statement)?;
@@ -67,7 +67,7 @@ impl Compiled {
         let is_invalid =
             |compiled: &Self| compiled.statement.as_ref().is_err_and(|error| error.code != Code::Unsupported);
         let general = attempt(false)?;
-        if !is_invalid(&general) || text.literals.is_empty() {
+        if !is_invalid(&general) {
             return Ok(general);
         }
         // Placeholders can make a valid statement invalid: `HAVING a + $2 > 0` does not match `GROUP BY a + $1`.

@@ -100,13 +100,13 @@ impl Usage {
 }
 
 /// Replaces arguments with new placeholders where that is safe. The parameters that remain must still be substituted.
-/// Returns the new placeholders' types, and the usage of each argument but the statement's time. With `keeps_literals`,
-/// only parameters are replaced.
+/// Returns the new placeholders' types, and the usage of each argument but the statement's time. With `keeps_values`,
+/// nothing is replaced.
 pub(super) fn parameterize(
     statement: &mut Statement,
     text: &NormalizedText<'_>,
     arguments: &[Value],
-    keeps_literals: bool,
+    keeps_values: bool,
 ) -> Result<(Parameters, Vec<Usage>)> {
     let arguments = &arguments[..arguments.len().saturating_sub(1)];
     let params_count = arguments.len() - text.literals.len();
@@ -116,7 +116,8 @@ pub(super) fn parameterize(
         literals: locations(text).zip(params_count..).collect(),
         usages: vec![Usage::default(); arguments.len()],
         classified: HashSet::new(),
-        pinned: locations(text).filter(|_| keeps_literals).collect(),
+        pinned: HashSet::new(),
+        keeps_values,
         has_set_operation: false,
     };
     visitor.statement(statement)?;
@@ -156,6 +157,7 @@ struct Parameterizer<'a> {
     classified: HashSet<*const ValueWithSpan>,
     /// The literals that must stay, because the planner matches their expressions with others in the same query.
     pinned: HashSet<Location>,
+    keeps_values: bool,
     has_set_operation: bool,
 }
 
@@ -228,7 +230,7 @@ impl Parameterizer<'_> {
             },
             _ => return false,
         };
-        let Some(argument) = self.argument(value) else { return false };
+        let Some(argument) = self.argument(value).filter(|_| !self.keeps_values) else { return false };
         let given = &self.arguments[argument];
         if argument >= self.parameters.skipped {
             let written = literal::constant(&Expr::Value(value.clone())).and_then(Result::ok);

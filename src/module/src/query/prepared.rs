@@ -1,8 +1,8 @@
 //! Runs short statements on the fiber that received them: finds or compiles their plan, checks the user's privileges,
 //! and retries them while buckets move or masters change.
 //!
-//! Whatever cannot be finished here without an effect is *declined*, and the caller runs it another way. That includes
-//! a statement that waits for more than `WAIT_MS_MAX`: on a worker thread it can be listed and cancelled.
+//! A statement that cannot finish here and has changed nothing is *declined*, and the caller runs it another way. So is
+//! one that waits for more than `WAIT_MS_MAX`: on a worker thread it can be listed and cancelled.
 
 use super::admission::StatementAuthorization;
 use super::{ClusterAdapter, Sql, read_params};

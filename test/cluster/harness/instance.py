@@ -12,7 +12,7 @@ import subprocess
 import tarantool
 
 from harness import ports
-from harness.waiting import WAIT_S
+from harness.waiting import WAIT_S, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 PASSWORD = "secret"
@@ -215,6 +215,18 @@ class Instance:
     def in_sync(self, name):
         """Returns the names of a replicaset's in-sync members."""
         return set(self.replicaset(name)["in_sync"])
+
+    def wait_for_failover(self, name, old):
+        """Waits until this instance knows that replicaset `name` has another master and `old` is not in sync.
+
+        These are two changes of the catalog. Between them, a wait for `old` to be in sync again would end at once.
+        """
+
+        def has_failed_over():
+            replicaset = self.replicaset(name)
+            return replicaset["master"] not in (None, old.name) and old.name not in replicaset["in_sync"]
+
+        wait_until(has_failed_over, f"a failover from {old.name}")
 
     def resident_bytes(self):
         """The size of the process in physical memory."""

@@ -211,7 +211,7 @@ def test_vinyl_tables_are_copied(factory):
     master.eval(unreplicated_write)
     wait_until(lambda: master.eval("return box.info.lsn")[0] > before, "a row that nobody else has")
     master.kill()
-    wait_until(lambda: second.replicaset(name)["master"] in (second.name, third.name), "another master")
+    second.wait_for_failover(name, master)
     master.start()
     cluster.wait_ready()
     cluster.wait_in_sync()

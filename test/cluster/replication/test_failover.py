@@ -57,13 +57,13 @@ def test_an_unacknowledged_write_never_overwrites_a_later_acknowledged_one(clust
     key, old_uuid = key_of(a, name), uuid(a)
     write_unreplicated_row(a, [b], key, 1)
     a.kill()
-    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
+    gateway.wait_for_failover(name, a)
     gateway.call("crud.replace", "t", [key, 2])
     a.start()
     wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
     assert uuid(a) != old_uuid, "its data was thrown away"
     b.kill()
-    wait_until(lambda: gateway.replicaset(name)["master"] == a.name, "the old master to be master again")
+    gateway.wait_for_failover(name, b)
     assert gateway.call("crud.get", "t", key)["rows"] == [[key, 2]]
     b.start()
     wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "both to be in sync again")
@@ -124,7 +124,7 @@ def test_an_old_master_that_has_not_diverged_keeps_its_data(cluster):
     name, a, b, gateway = cluster.pick()
     before = uuid(a)
     a.kill()
-    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
+    gateway.wait_for_failover(name, a)
     a.start()
     wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
     assert uuid(a) == before
@@ -137,7 +137,7 @@ def test_a_paused_master_that_diverged_rejoins_without_data(cluster):
     key, pid = key_of(a, name), a.process.pid
     write_unreplicated_row(a, [b], key, 1)
     a.pause()
-    wait_until(lambda: gateway.replicaset(name)["master"] == b.name, "the replica to be master")
+    gateway.wait_for_failover(name, a)
     gateway.call("crud.replace", "t", [key, 2])
     a.resume()
     wait_until(lambda: gateway.in_sync(name) == {a.name, b.name}, "the old master to be in sync again")
@@ -161,7 +161,7 @@ def test_a_diverged_instance_copies_all_rows_again(factory):
     others = [i for i in cluster if i is not old]
     write_unreplicated_row(old, others, 1, 1)
     old.kill()
-    wait_until(lambda: others[0].replicaset(name)["master"] in {i.name for i in others}, "another master")
+    others[0].wait_for_failover(name, old)
     began = time.monotonic()
     old.start()
     wait_until(lambda: old.name in others[0].in_sync(name), "the old master to be in sync again")

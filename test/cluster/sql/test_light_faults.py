@@ -151,7 +151,7 @@ def test_no_update_is_lost_or_doubled_and_no_row_is_missed_when_masters_change(f
     load = Load([replica, outsider])
     with load.running():
         master.kill()
-        wait_until(lambda: outsider.replicaset(name)["master"] == replica.name, "the replica to be master")
+        outsider.wait_for_failover(name, master)
         load.wait_progress()
         master.start()
         wait_until(lambda: outsider.in_sync(name) == {master.name, replica.name}, "the old master to be in sync", 60)

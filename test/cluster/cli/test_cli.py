@@ -424,6 +424,12 @@ def test_the_command_runs_through_a_symbolic_link(tmp_path):
 
 
 def test_status_shows_instances_and_replicasets(shop):
+    def is_balanced():
+        status = shop[0].status()
+        return not status["moves"] and [r["buckets"] for r in status["replicasets"]] == [1500, 1500]
+
+    # Buckets may still be moving after the start, or after another test has changed a weight.
+    wait_until(is_balanced, "equal shares of the buckets")
     status, out, _ = run("status", address(shop[0]))
     assert status == 0
     for word in ["cluster test", "i1", "i2", "Online", "master", "1500"]:

@@ -312,6 +312,7 @@ def test_a_single_statement_body_has_no_write_restrictions(bank):
     admin = bank[0]
     admin.sql("CREATE PROCEDURE set_rate(r INT) LANGUAGE sql AS 'UPDATE rates SET rate = r WHERE code = ''a'''")
     assert bank[1].sql("CALL set_rate(7)") == 1
+    bank.wait_global_writes(bank[1])
     assert [instance.sql("SELECT rate FROM rates") for instance in bank] == [[[7]]] * len(bank)
     admin.sql("CREATE PROCEDURE rename(a TEXT, b TEXT) LANGUAGE sql AS 'UPDATE rates SET code = b WHERE code = a'")
     assert admin.sql("CALL rename('a', 'b')") == 1

@@ -27,6 +27,7 @@ def shop(cluster):
         " DISTRIBUTED BY (order_id)"
     )
     a.sql("INSERT INTO customers VALUES (1, 'Ann'), (2, 'Bob'), (3, 'Cid')")
+    cluster.wait_global_writes(a)
     a.call("crud.insert_many", "orders", [[i, i % 3 + 1, i] for i in range(300)])
     a.call("crud.insert_many", "items", [[i, line, line * 1.5] for i in range(300) for line in range(3)])
     return cluster
@@ -257,7 +258,8 @@ def lookups(instance, text):
 
 
 def test_an_instance_without_buckets_has_table_size_estimates(factory):
-    *storages, router = factory.cluster(3).start().wait_balanced()
+    cluster = factory.cluster(3).start().wait_balanced()
+    *storages, router = cluster
     mine = next(i["replicaset"] for i in router.status()["instances"] if i["name"] == router.name)
     router.call("set_weight", mine, 0)
 
@@ -268,6 +270,8 @@ def test_an_instance_without_buckets_has_table_size_estimates(factory):
     router.sql("CREATE TABLE shop (id INT PRIMARY KEY, name TEXT) DISTRIBUTED GLOBALLY")
     router.sql("CREATE TABLE sale (id INT PRIMARY KEY, shop INT)")
     router.call("crud.insert_many", "shop", [[i, f"s{i}"] for i in range(20)])
+    # The storages join with their own copies.
+    cluster.wait_global_writes(router)
     router.call("crud.insert_many", "sale", [[i, i % 20] for i in range(5000)])
     text = "SELECT count(*) FROM sale JOIN shop ON shop.id = sale.shop"
     assert router.sql(text) == [[5000]]

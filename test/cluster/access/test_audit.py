@@ -16,8 +16,9 @@ from harness.users import PASSWORD, expect_denied, login, sql
 
 
 def lines(instance):
-    text = (instance.folder / "data" / "audit.log").read_text()
-    return [json.loads(line) for line in text.splitlines()]
+    # A read can overlap a write, and then ends in a part of a line.
+    *whole, _ = (instance.folder / "data" / "audit.log").read_bytes().split(b"\n")
+    return [json.loads(line) for line in whole]
 
 
 def wait_for(instance, event, **about):
@@ -198,6 +199,8 @@ def test_work_on_another_instance_is_logged_under_the_calling_user(audited):
         looker.sql("CALL look(1)")
         expect_error("ACCESS_DENIED", looker.sql, "DROP TABLE looked")
         wait_for(instance, "denied", user="looker")
+    # The master logs the read of the forwarded call, and may write its file later than the caller's instance.
+    wait_until(lambda: sum(line.get("table") == "looked" for i in audited for line in lines(i)) >= 2, "both reads")
     found = [line for instance in audited for line in lines(instance)]
     assert [line["user"] for line in found if line.get("table") == "looked"] == ["looker", "looker"]
     assert [line["user"] for line in found if "looked" in line.get("message", "")] == ["looker", "looker"]

@@ -96,6 +96,8 @@ def test_a_cluster_is_upgraded_under_load_without_an_error(factory, old):
         assert instance.status()["format"] == old.format or instance is cluster[3]
     for worker in workers:
         worker.finish()
+    # The last restart turned the clients to the first instance.
+    cluster.wait_global_writes(cluster[0])
     for instance in cluster:
         wait_until(lambda i=instance: i.status()["format"] == FORMAT, "the new format")
         assert instance.sql("SELECT count(*) FROM t") == [[writer.rounds]]

@@ -234,10 +234,12 @@ def test_a_whole_cluster_can_restart_at_other_addresses(factory, size, replicati
     for instance in cluster:
         if instance is not first:
             instance.start()
+    # The addresses come first: right after the election, the stored catalog still shows everyone online and in sync.
+    for instance in cluster:
+        cluster.wait_on(instance, lambda i: all(knows_address(i, other) for other in cluster), "all new addresses")
     cluster.wait_ready().wait_in_sync()
     for instance in cluster:
         assert instance.sql("SELECT count(*) FROM t") == [[4]]
-        assert all(knows_address(instance, other) for other in cluster)
 
 
 def test_status_shows_which_instances_are_leaving(factory):

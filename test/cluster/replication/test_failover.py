@@ -363,6 +363,8 @@ def test_a_master_behind_a_rejecting_firewall_keeps_its_lease(factory):
         master = next(i for i in cluster if i is not leader)
         name = leader.status()["replicasets"][0]["name"]
         leader.call("switchover", name, master.name)
+        # The loop ends at its first slow read, and a new master may not serve yet when the leader knows of it.
+        assert master.call("crud.get", "t", 1)["rows"] == [[1, 0]]
         master.eval(READ_LOOP)
         wait_until(lambda: master.eval("return #_G.reads > 20")[0], "reads")
         net.reject(cluster.instances.index(master))

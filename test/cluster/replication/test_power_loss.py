@@ -70,7 +70,10 @@ def test_an_instance_that_lost_the_end_of_its_wal_recovers_it_from_others(cluste
     gateway = next(i for i in cluster if i is not victim)
     power = Power(victim)
     fill(gateway, ROWS)
+    logged = len(victim.log())
     lose_power(power)
+    # Until the cluster has registered the restart, a former leader can count as online and in sync from before.
+    cluster.wait_on(victim, lambda i: f"instance {i.name} is online" in i.log()[logged:], "the end of the start")
     assert_all_rows(cluster, 2 * ROWS)
     # The replicaset can switch masters and accept writes again.
     home = next(i["replicaset"] for i in gateway.status()["instances"] if i["name"] == victim.name)

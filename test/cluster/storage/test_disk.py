@@ -132,6 +132,7 @@ def test_a_cluster_elects_a_new_leader_when_the_leaders_disk_is_full(factory, di
     wait_until(lambda: full.sql("SELECT count(*) FROM g WHERE id > 0") == [[19]], "the rows to arrive")
     cluster.wait_ready()
     assert full.sql("INSERT INTO g VALUES (20, 'z')") == 1
+    cluster.wait_global_writes(full)
     rows = [i.sql("SELECT id, v FROM g ORDER BY id") for i in cluster]
     assert rows[0] == rows[1] == rows[2]
 

@@ -265,3 +265,17 @@ def test_the_size_of_a_procedures_result_is_limited(factory):
     procedure(cluster, "return large")
     cluster[0].eval("large = ('x'):rep(1e8)")
     assert "more than 64 MiB" in error_of(cluster[0].sql, "CALL t()").message
+
+
+def test_atomic_waits_for_the_lease_of_a_master_that_was_stalled(factory):
+    db = factory.cluster(1).start()[0]
+    db.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    db.eval(
+        """
+        local picodata, clock = require('picodata'), require('clock')
+        local after_the_lease = clock.monotonic() + 1.5
+        while clock.monotonic() < after_the_lease do end
+        picodata.atomic(function() picodata.crud.insert('t', {1}) end)
+        """
+    )
+    assert db.sql("SELECT id FROM t") == [[1]]

@@ -2,7 +2,9 @@
 //! handler of a task runs in the same way, restricted to one bucket.
 
 use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
-use crate::host::{endpoint, fiber, txn};
+use crate::host::{Deadline, endpoint, fiber, txn};
+use crate::replication::lease;
+use crate::router::{self, execute::has_no_leader};
 use crate::storage;
 use crud::batch::StepRunner;
 use model::{BucketId, Code, Engine, Error, Result, Rights, Table};
@@ -30,6 +32,7 @@ const FUNCTIONS: [&str; 10] = [
 /// The additional functions that may be called inside a task's transaction.
 const FUNCTIONS_OF_TASKS: [&str; 3] = ["picodata.crud.select", "picodata.sql", "picodata.task.submit"];
 const FOLLOW_UPS_MAX: usize = 1_000;
+const LEASE_WAIT_MS: u64 = 2_000;
 const HINT: &str = "use only the single-row functions of picodata.crud, and nothing that yields";
 
 /// The transaction of a running `picodata.atomic` function or task handler.
@@ -97,12 +100,23 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
         None => endpoint::check_no_transaction("picodata.atomic")?,
     }
+    await_lease()?;
     let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {
         true => Error::new(Code::InvalidStatement, "the function of picodata.atomic yielded and was rolled back")
             .with_hint(HINT),
         false => error,
     })
+}
+
+/// Gives a master whose lease has expired, as after a stall, time to renew it. A function that has begun cannot be
+/// retried, because it may have effects outside the transaction.
+fn await_lease() -> Result<()> {
+    let storage = storage::get()?;
+    let is_settled = || (lease::is_valid() || !storage.guard.borrow().is_master() || has_no_leader()).then_some(());
+    // Without a lease, the function's first operation reports the error.
+    _ = router::get()?.changed.wait_until(Deadline::after_ms(LEASE_WAIT_MS), "the lease", is_settled);
+    Ok(())
 }
 
 fn run_registered<T>(
@@ -221,6 +235,9 @@ pub fn run_in_current_transaction(table: &Table, operation: &[u8]) -> Option<Res
     };
     Some(result.map(|()| answer).map_err(|error| match error.code {
         Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.abort(error),
+        Code::NoMaster if storage::get().is_ok_and(|storage| storage.guard.borrow().is_master()) => {
+            running.abort(error)
+        }
         Code::WrongBucket | Code::NoMaster => {
             let message = format!("a row of table \"{}\" is not on this replicaset; rolled back", table.name);
             let hint = "have the procedure run where its rows are: ON TABLE name (parameters with the sharding key)";

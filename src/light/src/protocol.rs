@@ -1,6 +1,6 @@
 //! The messages between a router and a storage. They travel in the batches of `crud::wire`, beside its operations.
 //!
-//! A request is `[FRAGMENT_VERB, is write, catalog version, [part, ...]]`, and a part is `[fragment id, fragment or
+//! A request is `[FRAGMENT_VERB, is write, Raft index, [part, ...]]`, and a part is `[fragment id, fragment or
 //! nil, [first bucket, last bucket, ...], count of argument rows, argument rows, digest or nil]`. A response is
 //! `[status, bytes]`, or a refusal in the format of `crud::wire`.
 
@@ -56,13 +56,13 @@ impl Request {
     }
 
     /// Encodes the request. A fragment is named by its id alone, unless it has never been sent or `with_fragments` is
-    /// set. The storage must have applied `catalog_version`.
-    pub fn encode(&self, catalog_version: u64, with_fragments: bool) -> Vec<u8> {
+    /// set. The storage must have applied the Raft entry `applied_index`.
+    pub fn encode(&self, applied_index: u64, with_fragments: bool) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + self.part.arguments.len());
         write_array_len(&mut out, 4);
         out.push(FRAGMENT_VERB);
         write_bool(&mut out, self.is_write);
-        write_uint(&mut out, catalog_version);
+        write_uint(&mut out, applied_index);
         write_array_len(&mut out, self.earlier.len() + 1);
         for (part, digest) in &self.earlier {
             part.encode(with_fragments, &mut out);
@@ -73,19 +73,19 @@ impl Request {
         out
     }
 
-    /// Decodes a request and its catalog version. Returns None if it names a fragment that the cache lacks.
+    /// Decodes a request and its Raft index. Returns None if it names a fragment that the cache lacks.
     ///
     /// Errors: `Argument` for malformed bytes, and those of the cache.
     pub fn decode(bytes: &[u8], cache: FragmentCache<'_>) -> Result<Option<(Request, u64)>> {
         let mut reader = Reader::new(bytes);
         reader.array_len()?;
         reader.skip()?;
-        let (is_write, catalog_version) = (reader.bool()?, reader.uint()?);
+        let (is_write, applied_index) = (reader.bool()?, reader.uint()?);
         let mut earlier = Vec::new();
         for _ in 0..reader.array_len()? {
             let Some(part) = Part::decode(&mut reader, cache)? else { return Ok(None) };
             if reader.take_nil() {
-                return Ok(Some((Request { earlier, part, is_write }, catalog_version)));
+                return Ok(Some((Request { earlier, part, is_write }, applied_index)));
             }
             earlier.push((part, reader.uint()?));
         }

@@ -111,8 +111,6 @@ def start(factory, size, **config):
     cluster[0].sql("CREATE TABLE g (id INT PRIMARY KEY, name TEXT) DISTRIBUTED GLOBALLY")
     cluster[0].sql("INSERT INTO t SELECT i, md5((i % 1000)::TEXT), i * 0.01 FROM generate_series(0, 1999) i")
     cluster[0].sql("INSERT INTO g SELECT i, 'name ' || i FROM generate_series(0, 199) i")
-    # The storages join with their own copies.
-    cluster.wait_global_writes(cluster[0])
     return cluster
 
 

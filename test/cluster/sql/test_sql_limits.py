@@ -48,8 +48,6 @@ def fill(cluster):
     rows = [[i, i] for i in range(ROWS)]
     for table in ("t", "g"):
         cluster[0].call("crud.insert_many", table, rows)
-    # The storages join with their own copies of g.
-    cluster.wait_global_writes(cluster[0])
 
 
 def timers(instance):

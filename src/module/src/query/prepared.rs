@@ -54,7 +54,7 @@ struct Invocation<'i> {
     text: &'i NormalizedText<'i>,
     arguments: Vec<Value>,
     is_forced: bool,
-    catalog_version: u64,
+    applied_index: u64,
     /// The end of the wait for storages, and the statement's own deadline.
     wait_deadline: Deadline,
     deadline: Deadline,
@@ -83,8 +83,8 @@ pub fn execute(
     let has_time = |ms| Deadline::after_ms(ms) < deadline;
     let wait_deadline =
         if !is_forced && has_time(2 * WAIT_MS_MAX) { Deadline::after_ms(WAIT_MS_MAX) } else { deadline };
-    let catalog_version = node::get()?.state().version;
-    let invocation = Invocation { sql, session, text, arguments, is_forced, catalog_version, wait_deadline, deadline };
+    let applied_index = node::get()?.raft.applied();
+    let invocation = Invocation { sql, session, text, arguments, is_forced, applied_index, wait_deadline, deadline };
     let router = router::get()?;
     match router.with_retries(wait_deadline, false, || invocation.attempt(&router.snapshot())) {
         Err(error) if error.code.is_retryable() && error.code != Code::Storage && has_time(WAIT_MS_MAX / 2) => {
@@ -115,7 +115,7 @@ impl Invocation<'_> {
         };
         let is_replicated = prepared.target().is_none_or(|table| table.durability == Durability::Replicated);
         let options = SendOptions {
-            catalog_version: self.catalog_version,
+            applied_index: self.applied_index,
             durability: if is_replicated { Durability::Replicated } else { Durability::Local },
             read_deadline: self.wait_deadline,
             write_deadline: self.deadline,

@@ -32,8 +32,8 @@ pub struct StatementHost<'s> {
 
 #[derive(Clone, Copy)]
 pub struct SendOptions {
-    /// The version of the global tables that the storages must have.
-    pub catalog_version: u64,
+    /// The Raft entry that a storage must have applied to read global tables.
+    pub applied_index: u64,
     /// Selects the batch that the requests travel in.
     pub durability: Durability,
     pub read_deadline: Deadline,
@@ -116,10 +116,10 @@ fn send(target: Option<&ReplicasetRoute>, request: &Request, options: SendOption
         return Err(Abort::evaluation(unsupported("an instance that has its rows is not upgraded yet")));
     }
     let reads_global_tables = request.parts().any(|part| part.fragment.reads_global_tables);
-    let catalog_version = if reads_global_tables { options.catalog_version } else { 0 };
+    let applied_index = if reads_global_tables { options.applied_index } else { 0 };
     let deadline = if request.is_write { options.write_deadline } else { options.read_deadline };
     for with_fragments in [false, true] {
-        let operation = request.encode(catalog_version, with_fragments);
+        let operation = request.encode(applied_index, with_fragments);
         let response = peer::send_operation(master, &operation, options.durability, deadline).map_err(Abort::from);
         match response.and_then(read_response) {
             Ok(Some(rows)) => return Ok(rows),

@@ -222,9 +222,9 @@ impl MixedBatch {
             return later(Transactional::Crud(operation));
         }
         // A router of another version may use a function that this one lacks. DataFusion then runs the statement.
-        let decoded = Request::decode(operation, &cached_fragment).map_err(Abort::evaluation).and_then(|found| {
-            Ok(found.map(|(request, version)| check_version(version).map(|()| request)).transpose()?)
-        });
+        let decoded = Request::decode(operation, &cached_fragment)
+            .map_err(Abort::evaluation)
+            .and_then(|found| Ok(found.map(|(request, index)| check_applied(index).map(|()| request)).transpose()?));
         match decoded {
             Ok(Some(request)) if request.is_write => later(Transactional::Write(request)),
             Ok(Some(request)) => (Response::Light(self.find(&request).map(|(found, _)| found)), None),
@@ -269,9 +269,9 @@ impl MixedBatch {
     }
 }
 
-/// Checks that this instance has the router's version of the global tables.
-fn check_version(catalog_version: u64) -> Result<()> {
-    match catalog_version == 0 || node::get()?.state().version >= catalog_version {
+/// Checks that this instance has applied the Raft entries, and so the global rows, that the router has.
+fn check_applied(index: u64) -> Result<()> {
+    match node::raft::runtime::applied_index() >= index {
         true => Ok(()),
         false => {
             Err(Error::new(Code::NotReady, "this instance has not yet applied the latest changes of global tables"))

@@ -46,6 +46,10 @@ pub trait DataReader: Authorizer + 'static {
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<Value>>>>;
 
+    /// The index of the last Raft entry that this instance has applied. Writes to global tables raise it, unlike the
+    /// schema's version.
+    fn applied_index(&self) -> u64;
+
     /// Waits until this instance has applied everything that was committed before the call. Called before a statement
     /// fails because of a name that is unknown here.
     async fn catch_up(&self, deadline: Instant) -> Result<()>;

@@ -317,6 +317,10 @@ impl DataReader for MemoryNode {
         keys.into_iter().map(row).collect()
     }
 
+    fn applied_index(&self) -> u64 {
+        0
+    }
+
     async fn catch_up(&self, _deadline: Instant) -> Result<()> {
         Ok(())
     }

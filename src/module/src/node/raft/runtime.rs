@@ -26,7 +26,15 @@ use model::{Code, Error, Format, InstanceName, RaftId, Result, TableId};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+static APPLIED_INDEX: AtomicU64 = AtomicU64::new(0);
+
+/// Like `RaftRuntime::applied`, for any thread.
+pub fn applied_index() -> u64 {
+    APPLIED_INDEX.load(Ordering::Relaxed)
+}
 
 /// The length of a tick: with `consensus::Config::new`, elections start after 0.5 to 1 s of silence.
 const TICK_S: f64 = 0.05;
@@ -111,7 +119,6 @@ pub struct RaftRuntime {
     pub changed: Event,
     /// The time since which no leader has been known.
     leaderless_s: Cell<Option<f64>>,
-    applied: Cell<u64>,
     /// How many fibers wait for the outcome of a proposal.
     proposing: Cell<usize>,
     /// Writes to global tables that wait until their tables are ready.
@@ -127,13 +134,13 @@ pub struct RaftRuntime {
 impl RaftRuntime {
     /// Starts the fiber that drives the Raft node, and returns the handle to it.
     pub fn start(node: Node, machine: StateMachine, transport: Rc<dyn Transport>) -> Result<Rc<Self>> {
+        APPLIED_INDEX.store(machine.applied(), Ordering::Relaxed);
         let runtime = Rc::new(Self {
             inbox: RefCell::new(VecDeque::new()),
             wakeup: Event::new()?,
             status: RefCell::new(node.status()),
             changed: Event::new()?,
             leaderless_s: Cell::new(Some(clock::now_s())),
-            applied: Cell::new(machine.applied()),
             proposing: Cell::default(),
             deferred: machine.deferred_writes(),
             snapshot_counts: Cell::default(),
@@ -182,7 +189,7 @@ impl RaftRuntime {
 
     /// The index of the last entry that is applied on this instance.
     pub fn applied(&self) -> u64 {
-        self.applied.get()
+        applied_index()
     }
 
     pub fn snapshot_counts(&self) -> SnapshotCounts {
@@ -267,9 +274,9 @@ impl RaftRuntime {
 
     /// Waits until the entry is applied here. Returns whether it was in time.
     pub fn wait_applied(&self, index: u64, deadline: Deadline) -> bool {
-        while self.applied.get() < index {
+        while self.applied() < index {
             if self.changed.wait(deadline) != WaitOutcome::Woken {
-                return self.applied.get() >= index;
+                return self.applied() >= index;
             }
         }
         true
@@ -277,9 +284,9 @@ impl RaftRuntime {
 
     /// Waits until the global write at `index` is applied and its rows are written here. Returns false on timeout.
     pub fn wait_written(&self, index: u64, deadline: Deadline) -> bool {
-        while self.applied.get() < index || self.deferred.has_entry(index) {
+        while self.applied() < index || self.deferred.has_entry(index) {
             if self.changed.wait(deadline) != WaitOutcome::Woken {
-                return self.applied.get() >= index && !self.deferred.has_entry(index);
+                return self.applied() >= index && !self.deferred.has_entry(index);
             }
         }
         true
@@ -597,7 +604,7 @@ impl Driver {
             let SnapshotCounts { sent, installed } = self.runtime.snapshot_counts();
             self.runtime.snapshot_counts.set(SnapshotCounts { sent, installed: installed + 1 });
         }
-        self.runtime.applied.set(self.machine.applied());
+        APPLIED_INDEX.store(self.machine.applied(), Ordering::Relaxed);
         // Publish first: a fiber that gets its outcome may read the status.
         self.publish();
         self.proposals.on_applied(applied);

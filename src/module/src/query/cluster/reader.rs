@@ -73,6 +73,10 @@ impl DataReader for ClusterAdapter {
         bridge::on_tx_fiber(move || router::get()?.get_rows(&table, keys, Deadline::at(deadline))).await
     }
 
+    fn applied_index(&self) -> u64 {
+        node::raft::runtime::applied_index()
+    }
+
     async fn catch_up(&self, deadline: Instant) -> Result<()> {
         bridge::on_tx_fiber(move || node::get()?.catch_up(Deadline::at(deadline))).await
     }

@@ -33,7 +33,8 @@ pub fn plan_bytes(plan: Arc<dyn ExecutionPlan>) -> DfResult<Vec<u8>> {
     Ok(physical_plan_to_bytes_with_extension_codec(plan, &PlanCodec)?.to_vec())
 }
 
-/// Builds the execution context of a fragment from its request. Waits for the catalog version that it was planned on.
+/// Builds the execution context of a fragment from its request. Waits for the catalog version that it was planned on,
+/// and for the global rows that its router has.
 pub async fn site_of(
     cluster: Arc<dyn DataReader>,
     request: &RunFragmentRequest,
@@ -42,7 +43,7 @@ pub async fn site_of(
 ) -> Result<ExecutionSite> {
     let deadline = Instant::now() + Duration::from_millis(request.time_left_ms);
     let mut schema = cluster.schema();
-    if schema.version() < request.catalog_version {
+    if schema.version() < request.catalog_version || cluster.applied_index() < request.applied_index {
         cluster.catch_up(deadline).await?;
         schema = cluster.schema();
     }

@@ -56,6 +56,9 @@ pub struct RunFragmentRequest {
     /// Broadcast rows as Arrow IPC streams, by the id of the leaf that reads them.
     pub broadcasts: BTreeMap<u32, Arc<Vec<u8>>>,
     pub plan: Vec<u8>,
+    /// The Raft entry that the storage must have applied, so that its global tables are not older than the router's. It
+    /// is last in the message, where older versions neither send nor read it.
+    pub applied_index: u64,
 }
 
 /// Statistics of a fragment's run on a storage.
@@ -90,6 +93,7 @@ impl RunFragmentRequest {
             write_bin(&mut out, stream);
         }
         write_bin(&mut out, &self.plan);
+        write_uint(&mut out, self.applied_index);
         out
     }
 
@@ -118,6 +122,7 @@ impl RunFragmentRequest {
             request.broadcasts.insert(leaf, Arc::new(reader.bin()?.to_vec()));
         }
         request.plan = reader.bin()?.to_vec();
+        request.applied_index = if reader.rest().is_empty() { 0 } else { reader.uint()? };
         Ok(request)
     }
 }
@@ -478,6 +483,7 @@ mod tests {
                 buckets: [(3, buckets)].into(),
                 broadcasts: [(0, Arc::new(rows))].into(),
                 plan,
+                applied_index: ms,
             };
             prop_assert_eq!(RunFragmentRequest::decode(&request.encode()).unwrap(), request);
         }

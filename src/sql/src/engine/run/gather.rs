@@ -196,6 +196,8 @@ impl GatherExec {
             let stream = encode_broadcast(&rows.schema, &rows.batches).map_err(to_datafusion_error)?;
             Ok((*id, Arc::new(stream)))
         });
+        let is_global = |scan: &ScanExec| scan.table.is_global();
+        let reads_global_tables = self.fragment.exists(&mut |node| Ok(node.downcast_ref().is_some_and(is_global)))?;
         Ok(RunFragmentRequest {
             catalog_version: site.schema.version(),
             time_left_ms: 0,
@@ -205,6 +207,7 @@ impl GatherExec {
             buckets: BTreeMap::new(),
             broadcasts: encoded.collect::<DfResult<_>>()?,
             plan: plan_bytes(self.fragment.clone())?,
+            applied_index: if reads_global_tables { site.cluster.applied_index() } else { 0 },
         })
     }
 

@@ -99,6 +99,10 @@ impl DataReader for Faulty {
         unreachable!("queries look up no rows by key")
     }
 
+    fn applied_index(&self) -> u64 {
+        self.inner.applied_index()
+    }
+
     async fn catch_up(&self, deadline: Instant) -> Result<()> {
         self.inner.catch_up(deadline).await
     }
@@ -224,6 +228,10 @@ fn a_fragment_planned_on_another_schema_is_rejected() {
         }
         async fn rows(&self, _: &Arc<Table>, _: Vec<Vec<Value>>, _: Instant) -> Result<Vec<Option<Vec<Value>>>> {
             unreachable!("queries look up no rows by key")
+        }
+
+        fn applied_index(&self) -> u64 {
+            0
         }
 
         async fn catch_up(&self, _: Instant) -> Result<()> {

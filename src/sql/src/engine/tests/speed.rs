@@ -62,6 +62,10 @@ impl DataReader for Prepared {
         unreachable!("queries look up no rows by key")
     }
 
+    fn applied_index(&self) -> u64 {
+        0
+    }
+
     async fn catch_up(&self, _: Instant) -> Result<()> {
         Ok(())
     }

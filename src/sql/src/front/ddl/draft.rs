@@ -108,6 +108,10 @@ impl DataReader for DdlRecorder {
         Err(unsupported("read rows"))
     }
 
+    fn applied_index(&self) -> u64 {
+        0
+    }
+
     async fn catch_up(&self, _: Instant) -> Result<()> {
         Ok(())
     }

@@ -4,9 +4,8 @@
 //! Plans depend only on the text and the types of the inputs, so one cache serves all tables and procedures of the
 //! process.
 
-use crate::engine::STACK_BYTES;
-use crate::engine::expression::{self, TIME_SLOT};
-use crate::engine::limits::value_size::with_row_budget;
+use crate::engine::expression::{self, LoweredExpression, TIME_SLOT};
+use crate::engine::{STACK_BYTES, with_row_limits};
 use light::{Abort, Budget};
 use model::expression::Evaluator;
 use model::{ColumnType, Error, Result, Value};
@@ -52,11 +51,12 @@ pub(crate) fn plan(text: &str, inputs: &[ColumnType]) -> Result<Arc<PlannedExpre
     if let Some(known) = lock().plans.get(&key) {
         return known.clone();
     }
-    let planned = stacker::grow(STACK_BYTES, || catch_unwind(|| expression::plan(text, inputs)))
-        .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")))
-        .map(|(expr, ty)| Arc::new(PlannedExpression { expr, inputs: inputs.to_vec(), ty }));
+    let lowered = stacker::grow(STACK_BYTES, || catch_unwind(|| expression::plan(text, inputs)))
+        .unwrap_or_else(|_| Err(Error::internal("the query engine panicked")));
     let mut cache = lock();
-    cache.bytes += key.len() + planned.as_ref().map_or(0, |planned| planned.expr.size_bytes());
+    cache.bytes += key.len() + lowered.as_ref().map_or(0, |lowered| lowered.bytes);
+    let planned = lowered
+        .map(|LoweredExpression { expr, ty, .. }| Arc::new(PlannedExpression { expr, inputs: inputs.to_vec(), ty }));
     cache.plans.insert(key, planned.clone());
     if cache.plans.len() > CACHED_PLANS_MAX || cache.bytes > CACHE_BYTES_MAX {
         let _evicted = std::mem::replace(&mut *cache, Cache::EMPTY);
@@ -85,7 +85,7 @@ impl Evaluator for PlannedExpression {
             }
         }
         // No other executor can take over, so each function has its own limits instead: see `lowering::standalone`.
-        let result = with_row_budget(|| self.expr.evaluate(&operands, &Budget::unlimited()));
+        let result = with_row_limits(|| self.expr.evaluate(&operands, &Budget::unlimited()));
         match (result.map(|value| value.into_owned()), self.ty) {
             (Ok(value), Some(ColumnType::Uuid)) => value.coerce(ColumnType::Uuid),
             (Ok(Value::Text(padded)), Some(ColumnType::Char { .. })) => {

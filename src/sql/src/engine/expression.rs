@@ -21,11 +21,18 @@ use std::sync::{Arc, LazyLock};
 pub const TIME_SLOT: light::Slot = 0;
 const TABLE_NAME: &str = "input";
 
-/// Returns the expression for the light executor's evaluator, and the type of its result, unless that is an untyped
-/// NULL. Needs a deep stack.
+pub struct LoweredExpression {
+    pub expr: light::Expr,
+    /// The type of the result; None for an untyped NULL.
+    pub ty: Option<ColumnType>,
+    /// An estimate of its memory.
+    pub bytes: usize,
+}
+
+/// Plans an expression for the light executor's evaluator. Needs a deep stack.
 ///
 /// Errors: type errors; `Unsupported`.
-pub fn plan(text: &str, inputs: &[ColumnType]) -> Result<(light::Expr, Option<ColumnType>)> {
+pub fn plan(text: &str, inputs: &[ColumnType]) -> Result<LoweredExpression> {
     static SESSION: LazyLock<Session> = LazyLock::new(Session::new);
     let parser = Parser::new(&PicodataDialect).try_with_sql(&format!("SELECT {text} AS v FROM {TABLE_NAME} AS i"));
     let mut query =
@@ -35,9 +42,10 @@ pub fn plan(text: &str, inputs: &[ColumnType]) -> Result<(light::Expr, Option<Co
     let parameters = Parameters { skipped: 0, types: vec![(ParameterType::StatementTime, false)] };
     depth::check(&*query)?;
     let plan = SESSION.coerce_types(SESSION.logical_plan(&schema, &query, &[], Some(&parameters))?.0)?;
-    let expr = standalone::expression(&plan, &parameters)?;
+    let (expr, bytes) = standalone::expression(&plan, &parameters)?;
     let field = plan.schema().field(0);
-    Ok((expr, column_type_from_metadata(field).or_else(|| column_type_of(field.data_type()))))
+    let ty = column_type_from_metadata(field).or_else(|| column_type_of(field.data_type()));
+    Ok(LoweredExpression { expr, ty, bytes })
 }
 
 /// A schema that has nothing but the table of inputs, and grants nothing.

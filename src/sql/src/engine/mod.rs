@@ -50,6 +50,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use limits::value_size::size_of_scalar;
 use limits::{depth, function_memory};
+pub(crate) use lowering::standalone::with_row_limits;
 use model::{Code, Error, PrivilegeTarget, RequiredRights, Result, Rights, TableId, Value};
 use plan::semantics::materialize;
 use plan::{scalar_subqueries, unnest};

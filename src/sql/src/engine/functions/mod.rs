@@ -27,7 +27,7 @@ mod numeric;
 pub mod ordered_set;
 mod quoting;
 pub mod ranks;
-mod regex;
+pub mod regex;
 mod rows;
 pub mod series;
 mod sliding;

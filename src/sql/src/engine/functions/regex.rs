@@ -10,9 +10,9 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{ScalarFunctionArgs, ScalarUDF};
 use model::{Code, Error};
 use regex::{Captures, Regex, RegexBuilder};
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![Function::new("regexp_replace", coerce, text, regexp_replace).udf()]
@@ -65,7 +65,29 @@ pub struct Pattern {
     pub is_global: bool,
 }
 
+/// The patterns that cached plans keep compiled, by their text and flags.
+fn precompiled() -> MutexGuard<'static, BTreeMap<(String, String), Weak<Pattern>>> {
+    static PRECOMPILED: Mutex<BTreeMap<(String, String), Weak<Pattern>>> = Mutex::new(BTreeMap::new());
+    PRECOMPILED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Pattern {
+    /// Compiles a pattern for a plan that runs row by row. Functions do not compile it again while the result is kept.
+    ///
+    /// Errors: `InvalidStatement`.
+    pub fn precompile(pattern: &str, flags: &str) -> DfResult<Arc<Self>> {
+        let compiled = Self::find_or_compile(pattern, flags)?;
+        let mut all = precompiled();
+        all.retain(|_, known| known.strong_count() > 0);
+        let known = all.entry((pattern.to_owned(), flags.to_owned())).or_insert_with(|| Arc::downgrade(&compiled));
+        Ok(known.upgrade().unwrap_or(compiled))
+    }
+
+    fn find_or_compile(pattern: &str, flags: &str) -> DfResult<Arc<Self>> {
+        let known = precompiled().get(&(pattern.to_owned(), flags.to_owned())).and_then(Weak::upgrade);
+        known.map_or_else(|| Self::new(pattern, flags).map(Arc::new), Ok)
+    }
+
     /// Errors: `InvalidStatement`.
     fn new(pattern: &str, flags: &str) -> DfResult<Self> {
         let unreadable = || Error::new(Code::InvalidStatement, "invalid regular expression or flags");
@@ -125,7 +147,7 @@ const CACHED_MAX: usize = 64;
 pub struct PatternCache<'a> {
     patterns: &'a StringViewArray,
     flags: Option<&'a StringViewArray>,
-    compiled: HashMap<(&'a str, &'a str), Pattern>,
+    compiled: HashMap<(&'a str, &'a str), Arc<Pattern>>,
 }
 
 impl<'a> PatternCache<'a> {
@@ -147,7 +169,7 @@ impl<'a> PatternCache<'a> {
         }
         Ok(match self.compiled.entry((pattern, flags)) {
             Entry::Occupied(kept) => kept.into_mut(),
-            Entry::Vacant(new) => new.insert(Pattern::new(pattern, flags)?),
+            Entry::Vacant(new) => new.insert(Pattern::find_or_compile(pattern, flags)?),
         })
     }
 }

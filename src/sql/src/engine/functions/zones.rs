@@ -79,6 +79,11 @@ pub fn functions() -> Vec<Arc<ScalarUDF>> {
     vec![Function::new(NAME, coerce, returns, run).udf()]
 }
 
+/// Whether a name means a fixed offset, which does not depend on the system's time zone data.
+pub fn is_fixed(name: &str) -> bool {
+    matches!(Zone::named(name), Ok(Zone::Fixed(_)))
+}
+
 fn moment(zone: Option<&str>) -> DataType {
     DataType::Timestamp(TimeUnit::Microsecond, zone.map(Into::into))
 }

@@ -253,7 +253,7 @@ impl Lowering<'_> {
             kernel: Some(Arc::new(checked(ExprKernel::new(&body, inputs.fields))?)),
         };
         if self.is_standalone {
-            function.kernel = function.kernel.map(|kernel| standalone::with_work_limit(kernel, &body)).transpose()?;
+            function.kernel = function.kernel.map(|kernel| self.with_limits(kernel, &body)).transpose()?;
         }
         Ok(Expr::Call(function, inputs.exprs))
     }
@@ -270,8 +270,7 @@ impl Lowering<'_> {
         use logical::Expr as E;
         let expr = without_placeholder_functions(expr, scope)?;
         let is_lazy = is_lazy || matches!(expr, E::Case(_));
-        // The limit on work looks at the kernel's inputs, and a lazy operand is not one of them.
-        if !(self.is_standalone && !is_lazy && depth < DEPTH_MAX && standalone::is_allowed(&expr)) {
+        if !(self.is_standalone && depth < DEPTH_MAX && standalone::is_allowed(&expr, is_lazy)) {
             check_bounded(&expr, depth)?;
         }
         let mut failure = None;
@@ -319,7 +318,8 @@ fn check_bounded(expr: &logical::Expr, depth: usize) -> Result<()> {
         }
         E::BinaryExpr(binary) => {
             use Operator::{BitwiseAnd, BitwiseOr, BitwiseShiftLeft, BitwiseShiftRight, BitwiseXor, Modulo};
-            binary.op.supports_propagation()
+            use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+            matches!(binary.op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom)
                 || binary.op.is_logic_operator()
                 || binary.op.is_numerical_operators()
                 || matches!(

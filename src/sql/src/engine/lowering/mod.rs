@@ -8,6 +8,7 @@ mod aggregates;
 mod exprs;
 mod functions;
 mod kernel;
+mod patterns;
 mod relations;
 pub mod standalone;
 
@@ -50,6 +51,8 @@ struct Lowering<'p> {
     depth: usize,
     /// An estimate of the memory of the expressions so far.
     expr_bytes: usize,
+    /// The same for the compiled regular expressions of a standalone expression.
+    pattern_bytes: usize,
 }
 
 /// Lowers a query.
@@ -104,6 +107,7 @@ impl<'p> Lowering<'p> {
             is_standalone: false,
             depth: 0,
             expr_bytes: 0,
+            pattern_bytes: 0,
         }
     }
 

@@ -2,11 +2,12 @@
 //!
 //! DataFusion cannot take over from such an expression, so it may also call functions whose time is not linear in the
 //! size of their arguments. It still runs on the tx thread. So the work of each call is estimated from its arguments
-//! first, and a call above the limit fails. The size of results is limited by `value_size::with_row_budget`.
+//! first, and the call fails if the row's calls would exceed the limit together.
 
 use super::functions::is_quadratic;
+use super::patterns::Search;
 use super::{Lowering, checked, kernel};
-use crate::engine::limits::value_size::{size_of_scalar, with_folding_budget};
+use crate::engine::limits::value_size::{check_allocation, size_of_scalar, with_folding_budget, with_row_budget};
 use crate::syntax::parameter::Parameters;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{self as logical, LogicalPlan, Operator};
@@ -15,25 +16,26 @@ use light::expr::Kernel;
 use light::planner::unsupported;
 use light::{Abort, Budget, Expr};
 use model::{Code, Error, Result, Value};
-use regex::RegexBuilder;
+use std::cell::Cell;
 use std::sync::Arc;
 
-/// The maximum work of one call, in comparisons of bytes. LIKE has the same limit.
+/// The maximum work of an expression for one row, in comparisons of bytes. One LIKE has the same limit.
 const WORK_MAX: usize = 100_000_000;
-/// The sizes in bytes by which compiled regular expressions are classified. The last one is the maximum.
-const PATTERN_SIZES: [usize; 6] = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
-/// The approximate size of one state of a compiled regular expression.
-const STATE_BYTES: usize = 16;
-/// Compiling a regular expression is recursive, and the stack of a fiber may be too small for that.
-const PATTERN_STACK_BYTES: usize = 2 << 20;
+/// The maximum size of an expression's compiled regular expressions, which bounds the time of planning.
+const PATTERN_BYTES_MAX: usize = 16 << 20;
+
+thread_local! {
+    static WORK_LEFT: Cell<usize> = const { Cell::new(WORK_MAX) };
+}
 
 // Names as they appear in plans, in addition to those in `functions`.
 const LINEAR: &str = "
     arrow_field arrow_metadata arrow_typeof cardinality convert_to_array date_format empty factorial find_in_set
-    from_unixtime get_field make_array map map_entries map_keys map_values msgpack_to_json named_struct overlay
-    similar_pattern struct substr_index timezone to_date to_local_time to_time to_timestamp to_timestamp_micros
+    from_unixtime get_field map_entries map_keys map_values msgpack_to_json overlay
+    similar_pattern substr_index timezone to_date to_local_time to_time to_timestamp to_timestamp_micros
     to_timestamp_millis to_timestamp_nanos to_timestamp_seconds
 ";
+const COLLECTING: &str = "make_array map named_struct struct";
 const GROWING: &str = "concat_ws format lpad repeat replace rpad";
 /// So are the functions whose names begin with `array_`, and those of `is_quadratic` that are not `GROWING`.
 const PAIRWISE: &str = "arrays_zip cosine_distance flatten inner_product levenshtein map_extract string_to_array";
@@ -44,6 +46,8 @@ const ALL_MATCHES: &str = "regexp_count regexp_instr regexp_replace regexp_split
 #[derive(Clone, Copy, PartialEq)]
 enum Cost {
     Linear,
+    /// Linear, but it copies any number of arguments at once.
+    Collecting,
     /// Linear in the size of the result, which may be far larger than the arguments.
     Growing,
     /// The product of two arguments' sizes.
@@ -61,6 +65,7 @@ fn cost_of(expr: &logical::Expr) -> Option<Cost> {
         E::ScalarFunction(call) if call.func.name().starts_with("array_") => Some(Cost::Pairwise),
         E::ScalarFunction(call) => [
             (LINEAR, Cost::Linear),
+            (COLLECTING, Cost::Collecting),
             (GROWING, Cost::Growing),
             (PAIRWISE, Cost::Pairwise),
             (FIRST_MATCH, Cost::FirstMatch),
@@ -82,15 +87,28 @@ fn cost_of(expr: &logical::Expr) -> Option<Cost> {
     }
 }
 
-/// Whether a standalone expression may have this operation, even if a light plan may not.
-pub(super) fn is_allowed(expr: &logical::Expr) -> bool {
-    cost_of(expr).is_some()
+/// Whether a standalone expression may have this operation, even if a light plan may not. `is_lazy`: its operands are
+/// computed within the kernel, so that the limit on work sees only those that are columns or literals.
+pub(super) fn is_allowed(expr: &logical::Expr, is_lazy: bool) -> bool {
+    let has_plain_operands = || {
+        let is_computed = |part: &logical::Expr| {
+            !std::ptr::eq(part, expr) && !matches!(part, logical::Expr::Column(_) | logical::Expr::Literal(..))
+        };
+        expr.exists(&mut |part| Ok(is_computed(part))).is_ok_and(|found| !found)
+    };
+    match cost_of(expr) {
+        Some(Cost::Linear | Cost::Collecting) => true,
+        Some(Cost::Pairwise) => !is_lazy || has_plain_operands(),
+        Some(Cost::Growing | Cost::FirstMatch | Cost::AllMatches) => !is_lazy,
+        None => false,
+    }
 }
 
-/// Lowers the only item of a select list. The columns of the FROM clause stand for the inputs.
+/// Lowers the only item of a select list. The columns of the FROM clause stand for the inputs. Also returns an
+/// estimate of the expression's memory.
 ///
 /// Errors: `Unsupported`; `WrongType` for a literal that is not a value of the type that it needs.
-pub fn expression(plan: &LogicalPlan, parameters: &Parameters) -> Result<Expr> {
+pub fn expression(plan: &LogicalPlan, parameters: &Parameters) -> Result<(Expr, usize)> {
     let not_scalar = || unsupported("it has an aggregate, window or set-returning function");
     let LogicalPlan::Projection(projection) = plan else { return Err(not_scalar()) };
     let ([item], LogicalPlan::SubqueryAlias(input)) = (&projection.expr[..], &*projection.input) else {
@@ -99,7 +117,8 @@ pub fn expression(plan: &LogicalPlan, parameters: &Parameters) -> Result<Expr> {
     let mut lowering = Lowering { is_standalone: true, ..Lowering::new(parameters) };
     let scope = lowering.new_scope(&input.schema);
     // Planning has no limit on work, so it computes only what is linear.
-    let folded = kernel::fold_constants_where(item, &|part| cost_of(part).is_none_or(|cost| cost == Cost::Linear))?;
+    let is_linear = |part: &logical::Expr| matches!(cost_of(part), None | Some(Cost::Linear | Cost::Collecting));
+    let folded = kernel::fold_constants_where(item, &is_linear)?;
     let mut expr = lowering.part(&folded, &scope)?;
     lowering.charge(expr.size_bytes())?;
     check_literals(&expr)?;
@@ -107,13 +126,15 @@ pub fn expression(plan: &LogicalPlan, parameters: &Parameters) -> Result<Expr> {
     if let Expr::And(conditions) = &mut expr {
         conditions.sort_by_key(Expr::may_fail);
     }
-    Ok(expr)
+    let bytes = expr.size_bytes() + lowering.pattern_bytes;
+    Ok((expr, bytes))
 }
 
 /// Reports a literal that cannot be converted, as in `n > 'a'`, now rather than for each row.
 fn check_literals(expr: &Expr) -> Result<()> {
     if matches!(expr, Expr::Call(_, arguments) if arguments.is_empty())
-        && let Err(Abort::Evaluation(error)) = with_folding_budget(|| expr.evaluate(&[], &Budget::default()))
+        && let Err(Abort::Evaluation(error)) =
+            with_work_limit(|| with_folding_budget(|| expr.evaluate(&[], &Budget::default())))
         && error.code == Code::WrongType
     {
         return Err(*error);
@@ -121,7 +142,17 @@ fn check_literals(expr: &Expr) -> Result<()> {
     expr.operands().into_iter().try_for_each(check_literals)
 }
 
-/// A kernel that refuses arguments which would take too long.
+/// Evaluates a standalone expression for one row, with the limits on its work and on the size of its values.
+pub fn with_row_limits<T>(evaluate: impl FnOnce() -> T) -> T {
+    with_work_limit(|| with_row_budget(evaluate))
+}
+
+fn with_work_limit<T>(evaluate: impl FnOnce() -> T) -> T {
+    WORK_LEFT.set(WORK_MAX);
+    evaluate()
+}
+
+/// A kernel that refuses arguments which would take too long, or too much memory.
 struct LimitedKernel {
     kernel: Arc<dyn Kernel>,
     /// The size of each literal argument, in bytes.
@@ -129,50 +160,42 @@ struct LimitedKernel {
     /// The number of states of its regular expressions; 0 if it has none.
     states: usize,
     finds_all_matches: bool,
+    is_pairwise: bool,
 }
 
-/// Adds the limit on work to the kernel of this expression, if it needs one.
-///
-/// Errors: `Unsupported` for a regular expression that is not a literal or is too large; `InvalidStatement` for an
-/// invalid one.
-pub(super) fn with_work_limit(kernel: Arc<dyn Kernel>, body: &logical::Expr) -> Result<Arc<dyn Kernel>> {
-    let (mut literals, mut costly) = (Vec::new(), Vec::new());
-    checked(body.apply(&mut |part| {
-        match (part, cost_of(part)) {
-            (logical::Expr::Literal(value, _), _) => literals.push(size_of_scalar(value)?.total()),
-            (_, Some(cost @ (Cost::Pairwise | Cost::FirstMatch | Cost::AllMatches))) => costly.push((part, cost)),
-            _ => {}
+impl Lowering<'_> {
+    /// Adds the limits to the kernel of this expression, if it needs them, and compiles its regular expressions.
+    ///
+    /// Errors: `Unsupported` for a regular expression that is not a literal or is too large; `InvalidStatement` for an
+    /// invalid one.
+    pub(super) fn with_limits(&mut self, mut kernel: Arc<dyn Kernel>, body: &logical::Expr) -> Result<Arc<dyn Kernel>> {
+        let (mut literals, mut costly) = (Vec::new(), Vec::new());
+        checked(body.apply(&mut |part| {
+            match (part, cost_of(part)) {
+                (logical::Expr::Literal(value, _), _) => literals.push(size_of_scalar(value)?.total()),
+                (_, None | Some(Cost::Linear | Cost::Growing)) => {}
+                (_, Some(cost)) => costly.push((part, cost)),
+            }
+            Ok(TreeNodeRecursion::Continue)
+        }))?;
+        if costly.is_empty() {
+            return Ok(kernel);
         }
-        Ok(TreeNodeRecursion::Continue)
-    }))?;
-    if costly.is_empty() {
-        return Ok(kernel);
-    }
-    let searches = costly.iter().filter(|(_, cost)| *cost != Cost::Pairwise);
-    let states = searches.map(|(search, _)| state_count(search)).sum::<Result<_>>()?;
-    let finds_all_matches = costly.iter().any(|(_, cost)| *cost == Cost::AllMatches);
-    Ok(Arc::new(LimitedKernel { kernel, literals, states, finds_all_matches }))
-}
-
-/// Returns an upper estimate of the number of states of the pattern in a call or an operator.
-fn state_count(search: &logical::Expr) -> Result<usize> {
-    let pattern = match search {
-        logical::Expr::ScalarFunction(call) => call.args.get(1),
-        logical::Expr::BinaryExpr(binary) => Some(&*binary.right),
-        _ => None,
-    };
-    let Some(logical::Expr::Literal(pattern, _)) = pattern else {
-        return Err(unsupported("its regular expression is not a constant"));
-    };
-    let mut builder = RegexBuilder::new(pattern.try_as_str().flatten().unwrap_or_default());
-    for bytes in PATTERN_SIZES {
-        match builder.case_insensitive(true).size_limit(bytes).build() {
-            Ok(_) => return Ok(bytes / STATE_BYTES),
-            Err(regex::Error::CompiledTooBig(_)) => {}
-            Err(_) => return Err(Error::new(Code::InvalidStatement, "invalid regular expression")),
+        let mut states = 0;
+        for (part, _) in costly.iter().filter(|(_, cost)| matches!(cost, Cost::FirstMatch | Cost::AllMatches)) {
+            let Some(search) = Search::of(part)? else { continue };
+            let size = search.size()?;
+            self.pattern_bytes += size.bytes;
+            if self.pattern_bytes > PATTERN_BYTES_MAX {
+                return Err(unsupported("its regular expressions are too large"));
+            }
+            states += size.states;
+            kernel = search.compile_into(kernel, body)?;
         }
+        let finds_all_matches = costly.iter().any(|(_, cost)| *cost == Cost::AllMatches);
+        let is_pairwise = costly.iter().any(|(_, cost)| *cost != Cost::Collecting);
+        Ok(Arc::new(LimitedKernel { kernel, literals, states, finds_all_matches, is_pairwise }))
     }
-    Err(unsupported("its regular expression is too large"))
 }
 
 impl Kernel for LimitedKernel {
@@ -181,13 +204,13 @@ impl Kernel for LimitedKernel {
         let (total, longest) = sizes.fold((0, 0), |(total, longest), size| (total + size, size.max(longest)));
         let searches = if self.finds_all_matches { longest } else { 1 };
         let matching = self.states.saturating_mul(longest).saturating_mul(searches);
-        if matching.max(longest.saturating_mul(total - longest)) > WORK_MAX {
+        let comparing = if self.is_pairwise { longest.saturating_mul(total - longest) } else { 0 };
+        let Some(left) = WORK_LEFT.get().checked_sub(matching.max(comparing)) else {
             let message = "a string is too long for a function in a table's definition or in a procedure that writes";
             return Err(Error::new(Code::LimitExceeded, message));
-        }
-        match self.states {
-            0 => self.kernel.call(arguments),
-            _ => stacker::grow(PATTERN_STACK_BYTES, || self.kernel.call(arguments)),
-        }
+        };
+        WORK_LEFT.set(left);
+        checked(check_allocation(total))?;
+        self.kernel.call(arguments)
     }
 }

@@ -5,3 +5,4 @@ pub(super) mod draft;
 mod older_formats;
 pub(super) mod schema_change;
 mod signature;
+mod time_zones;

@@ -1,6 +1,7 @@
 //! Turns a DDL action into a `SchemaChange` and proposes it: resolves names and applies IF EXISTS and IF NOT EXISTS.
 
 use crate::cluster::{Cluster, Schema};
+use crate::front::ddl::time_zones::check_no_named_zones;
 use crate::front::ddl::{convert, older_formats};
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::default_of;
@@ -78,6 +79,8 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             if names.schema.table(&table.name).is_some() {
                 return Err(already_exists(format!("table \"{}\" already exists", table.name)));
             }
+            let mut conditions = table.checks.iter().filter_map(|check| check_text::parse_condition(check, table));
+            conditions.try_for_each(|condition| check_no_named_zones(table, &condition))?;
             let table = match Form::of(names.schema) {
                 Form::Basic => older_formats::with_basic_steps(table)?,
                 Form::Sql => table.clone(),
@@ -173,7 +176,13 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         AlterDraft::SetNotNull { column } => Alteration::SetNotNull { column: name_of(column)? },
         AlterDraft::DropNotNull { column } => Alteration::DropNotNull { column: name_of(column)? },
         AlterDraft::AddCheck { name, condition } => {
-            Alteration::AddCheck { check: check(table, name.as_ref(), condition, form)? }
+            check_no_named_zones(table, condition)?;
+            let check = check(table, name.as_ref(), condition, form)?;
+            // An expression of the engine is planned for the exact types of its columns.
+            if check.program.needs_format_8() {
+                return Ok(for_this_version(table, vec![Alteration::AddCheck { check }]));
+            }
+            Alteration::AddCheck { check }
         }
         AlterDraft::AddPrimaryKey { name, columns } => {
             let columns = columns.iter().map(name_of).collect::<Result<_>>()?;
@@ -181,6 +190,7 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         }
         AlterDraft::SetDurability { durability } => Alteration::SetDurability { durability: *durability },
         AlterDraft::SetType { column, ty, using, .. } => {
+            using.iter().try_for_each(|using| check_no_named_zones(table, using))?;
             let alterations = convert::type_change_alterations(
                 table,
                 original,
@@ -189,9 +199,7 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
                 using.as_ref(),
                 form,
             )?;
-            let change = |alteration| SchemaChange::AlterTable { table: table.name.clone(), alteration };
-            let changes = alterations.into_iter().map(change).collect();
-            return Ok(SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] });
+            return Ok(for_this_version(table, alterations));
         }
         AlterDraft::SetComment { column, comment } => {
             Alteration::SetComment { column: column.as_ref().map(name_of).transpose()?, comment: comment.clone() }
@@ -200,6 +208,13 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
         AlterDraft::DropConstraint { name, .. } => return drop_constraint(table, name, names),
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
+}
+
+/// Builds a change that the catalog refuses if the table has been altered meanwhile.
+fn for_this_version(table: &Table, alterations: Vec<Alteration>) -> SchemaChange {
+    let change = |alteration| SchemaChange::AlterTable { table: table.name.clone(), alteration };
+    let changes = alterations.into_iter().map(change).collect();
+    SchemaChange::Batch { changes, based_on: vec![(table.name.clone(), table.version)] }
 }
 
 fn set_default(column: &Column, value: Option<&Expr>, form: Form) -> Result<Alteration> {

@@ -170,8 +170,8 @@ pub(in crate::front) fn to_sql(mut expr: Expr) -> Result<String> {
 
         /// The parser does not escape a quote that follows another one or a backslash, so all are doubled beforehand.
         fn enter_value(&mut self, value: &mut ValueWithSpan) -> Result<()> {
-            if let ast::Value::SingleQuotedString(text) = &mut value.value {
-                *text = text.replace('\'', "''");
+            if let ast::Value::SingleQuotedString(text) | ast::Value::NationalStringLiteral(text) = &value.value {
+                value.value = ast::Value::SingleQuotedString(text.replace('\'', "''"));
             }
             Ok(())
         }

@@ -58,6 +58,14 @@ def skips_invalid_constant(ours, reference, statement):
     return isinstance(ours[-1], Answer) and agree(answers, None, statement)
 
 
+def skips_invalid_conflict_clause(ours, reference, statement):
+    """Whether PostgreSQL and the light executor reject the type of a foreign value in DO UPDATE. DataFusion plans that
+    clause only when a row conflicts, as docs/sql.md says."""
+    is_wrong_type = isinstance(ours[0], Refused) and ours[0].code == "WRONG_TYPE"
+    is_upsert = statement.has_foreign_value and " DO UPDATE " in statement.text
+    return is_upsert and is_wrong_type and isinstance(reference, Refused) and not agree(ours, reference, statement)
+
+
 class Tester:
     """Compares `sides`, which are clusters, with each other and with `reference`, which is PostgreSQL or None."""
 
@@ -136,6 +144,8 @@ class Tester:
             reason = "no side ran it"
         elif skips_invalid_constant(*self.split(outcomes), statement):
             reason = "an invalid constant was not evaluated"
+        elif skips_invalid_conflict_clause(*self.split(outcomes), statement):
+            reason = "an invalid DO UPDATE was not planned"
         if not reason and not agree(*self.split(outcomes), statement):
             self.report_sides(statement, outcomes)
             return False

@@ -128,6 +128,44 @@ def test_every_type_round_trips(shop):
         assert instance.sql("SELECT * FROM types ORDER BY id") == [[i, *values] for i in range(4)]
 
 
+@pytest.mark.parametrize("executor", ["light", "datafusion"])
+def test_a_scalar_subquery_of_a_uuid_returns_a_uuid(shop, executor):
+    db, table, value = shop[0], f"tokens_{executor}", uuid.uuid4()
+    db.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, owner INT, token UUID NOT NULL)")
+    db.sql(f"INSERT INTO {table} VALUES (1, 1, ?)", value)
+    subqueries = f"(SELECT token FROM {table} WHERE owner = t.id), (SELECT token FROM {table} WHERE id = 1)"
+    result = db.call("sql", f"SELECT {subqueries} FROM {table} t", [], {"executor": executor})
+    assert [column["type"] for column in result["metadata"]] == ["uuid", "uuid"]
+    assert result["rows"] == [[value, value]]
+    # This is documented to be text, even where the optimizer could replace it with the column.
+    assert db.sql(f"SELECT coalesce(token, ?) FROM {table}", str(value), executor=executor) == [[str(value)]]
+
+
+@pytest.mark.parametrize("executor", ["light", "datafusion"])
+def test_the_rows_of_an_insert_can_give_bytes_as_bytes_and_as_text(shop, executor):
+    db, table = shop[0], f"blobs_{executor}"
+    db.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, body BYTEA)")
+    db.sql(f"INSERT INTO {table} VALUES (0 + 1, ?), (2, ?)", b"a", "\\x62", executor=executor)
+    assert db.sql(f"SELECT encode(body, 'hex') FROM {table} ORDER BY id") == [["61"], ["62"]]
+
+
+@pytest.mark.parametrize("executor", ["light", "datafusion"])
+def test_a_join_on_other_instances_sees_the_global_rows_that_were_just_written(shop, executor):
+    table = f"rates_{executor}"
+    shop[0].sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, rate INT) DISTRIBUTED GLOBALLY")
+    shop[0].sql(f"INSERT INTO {table} VALUES (1, 0)")
+    text = f"SELECT min(rate) FROM orders JOIN {table} r ON r.id = orders.customer"
+    # One call makes the write and the query, so that the query reaches the storages before Raft's next message.
+    script = """
+        local picodata, table, text, executor = require('picodata'), ...
+        for rate = 1, 50 do
+            picodata.crud.replace(table, {1, rate})
+            local seen = picodata.sql(text, {}, {executor = executor}).rows[1][1]
+            if seen ~= rate then return {wrote = rate, saw = seen} end
+        end"""
+    assert [instance.eval(script, table, text, executor) for instance in shop] == [[]] * len(shop)
+
+
 def test_dml_returns_row_counts_and_is_visible_on_every_instance(shop):
     shop[0].sql("CREATE TABLE changes (id INT PRIMARY KEY, v INT)")
     assert shop[1].sql("INSERT INTO changes VALUES (1, 1), (2, 2), (3, 3), (4, 4)") == 4
@@ -258,8 +296,7 @@ def lookups(instance, text):
 
 
 def test_an_instance_without_buckets_has_table_size_estimates(factory):
-    cluster = factory.cluster(3).start().wait_balanced()
-    *storages, router = cluster
+    *storages, router = factory.cluster(3).start().wait_balanced()
     mine = next(i["replicaset"] for i in router.status()["instances"] if i["name"] == router.name)
     router.call("set_weight", mine, 0)
 
@@ -270,8 +307,6 @@ def test_an_instance_without_buckets_has_table_size_estimates(factory):
     router.sql("CREATE TABLE shop (id INT PRIMARY KEY, name TEXT) DISTRIBUTED GLOBALLY")
     router.sql("CREATE TABLE sale (id INT PRIMARY KEY, shop INT)")
     router.call("crud.insert_many", "shop", [[i, f"s{i}"] for i in range(20)])
-    # The storages join with their own copies.
-    cluster.wait_global_writes(router)
     router.call("crud.insert_many", "sale", [[i, i % 20] for i in range(5000)])
     text = "SELECT count(*) FROM sale JOIN shop ON shop.id = sale.shop"
     assert router.sql(text) == [[5000]]

@@ -12,8 +12,8 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
     ArrowPrimitiveType, DataType, Date32Type, Field, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type,
-    Int64Type, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
-    UInt8Type, UInt16Type, UInt32Type, UInt64Type,
+    Int64Type, IntervalMonthDayNanoType, IntervalUnit, Schema, Time64MicrosecondType, TimeUnit,
+    TimestampMicrosecondType, UInt8Type, UInt16Type, UInt32Type, UInt64Type,
 };
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use model::msgpack::{
@@ -22,9 +22,8 @@ use model::msgpack::{
 use model::value::parse_uuid;
 use model::{Code, ColumnType, Decimal, Error, Result, Value};
 
-/// Appends each row of a batch as an array.
-pub fn write_batch(batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
-    let schema = batch.schema();
+/// Appends each row of a batch as an array. `schema` is the result's, which has type marks that the batch may lack.
+pub fn write_batch(batch: &RecordBatch, schema: &Schema, out: &mut Vec<u8>) -> Result<()> {
     let columns: Vec<ArrayRef> = batch.columns().iter().map(to_output_type).collect::<Result<_>>()?;
     let writers = columns.iter().zip(schema.fields()).map(|(array, field)| writer(array, field));
     let writers = writers.collect::<Result<Vec<_>>>()?;

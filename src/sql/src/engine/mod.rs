@@ -278,7 +278,8 @@ impl Engine {
         let limits = input.limits;
         let explain = async {
             let mut running = self.start(cluster, &input, false);
-            let (logical, _) = self.logical_plan(&mut running, &input).await?;
+            let (logical, _) = self.logical_plan(&mut running, &input)?;
+            let logical = self.run_first_parts(&mut running, logical).await?;
             let (logical, _domains) = self.decorrelate(&running, &logical).await?;
             let plan = self.physical_plan(&running, &logical, DistributionOptions { allow_broadcast: true }).await?;
             let plan = lookups::enable_lookups_for_explain(plan, &running.site).map_err(from_datafusion_error)?;
@@ -348,9 +349,11 @@ impl Engine {
         running: &mut RunningQuery,
         input: &QueryInput,
     ) -> Result<(QueryOutput, Arc<dyn ExecutionPlan>)> {
-        let (logical, outputs) = self.logical_plan(running, input).await?;
+        let (logical, outputs) = self.logical_plan(running, input)?;
+        let declared = Arc::clone(logical.schema().inner());
+        let logical = self.run_first_parts(running, logical).await?;
         let (rows, plan) = self.execute(running, &logical, running.limits.rows_max).await?;
-        let schema = plan.schema();
+        let schema = types::with_type_marks_of(&declared, &plan.schema());
         let columns = result_columns(outputs, &schema);
         Ok((
             QueryOutput { columns, schema, batches: rows.batches, _reservation: Some(Arc::new(rows.reservation)) },
@@ -358,14 +361,19 @@ impl Engine {
         ))
     }
 
-    /// Builds the logical plan, with parameters and uncorrelated scalar subqueries replaced by literals.
-    async fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
+    /// Builds the logical plan, with parameters replaced by literals.
+    fn logical_plan(&self, running: &mut RunningQuery, input: &QueryInput) -> Result<(LogicalPlan, Vec<Output>)> {
         depth::check(&input.query)?;
         let (plan, outputs) = self.session.logical_plan(&running.site.schema, &input.query, &input.params, None)?;
         running.tables = provider::tables_of(&plan).map_err(from_datafusion_error)?;
         running.site.cluster.check_scans(&running.tables)?;
+        Ok((plan, outputs))
+    }
+
+    /// Runs shared subplans and uncorrelated scalar subqueries, and puts their results into the plan.
+    async fn run_first_parts(&self, running: &mut RunningQuery, plan: LogicalPlan) -> Result<LogicalPlan> {
         let plan = self.materialize_shared_subplans(running, plan).await?;
-        Ok((self.inline_scalar_subqueries(running, plan).await?, outputs))
+        self.inline_scalar_subqueries(running, plan).await
     }
 
     /// Runs the nondeterministic subplans that are read several times, and replaces them with their rows.

@@ -66,6 +66,19 @@ pub fn with_type_mark(field: Field, ty: ColumnType) -> Field {
     }
 }
 
+/// Gives the columns of a result the type marks that they had when the query was planned. Optimisation loses some, as
+/// when a subquery becomes a literal, and adds others, as when `coalesce` becomes its first argument.
+pub fn with_type_marks_of(planned: &Schema, result: &Schema) -> SchemaRef {
+    let marked = result.fields().iter().zip(planned.fields()).map(|(field, planned)| {
+        let unmarked = Field::new(field.name(), field.data_type().clone(), field.is_nullable());
+        match column_type_from_metadata(planned).filter(|_| field.data_type().is_string()) {
+            Some(ty) => with_type_mark(unmarked, ty),
+            None => unmarked,
+        }
+    });
+    Arc::new(Schema::new(marked.collect::<Fields>()))
+}
+
 /// Returns the SQL type (UUID, JSON or CHAR(n)) recorded in the metadata of an Arrow string field; None if there is
 /// none.
 pub fn column_type_from_metadata(field: &Field) -> Option<ColumnType> {

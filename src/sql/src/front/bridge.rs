@@ -130,7 +130,7 @@ impl RowStream for Batches {
         if fit < rows {
             self.output.batches.push(batch.slice(fit, rows - fit));
         }
-        encode::write_batch(&batch.slice(0, fit), out)?;
+        encode::write_batch(&batch.slice(0, fit), &self.output.schema, out)?;
         Ok(Some(fit))
     }
 

@@ -169,6 +169,7 @@ fn explicit_type(expr: &Expr) -> Option<Option<DataType>> {
             return match literal::constant(other)?.ok()? {
                 model::Value::Integer(_) | model::Value::Decimal(_) => Some(None),
                 model::Value::Boolean(_) => Some(Some(DataType::Boolean)),
+                model::Value::Bytes(_) => Some(Some(DataType::Bytea)),
                 _ => None,
             };
         }

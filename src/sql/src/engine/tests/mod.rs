@@ -197,7 +197,7 @@ pub fn rows_to_msgpack(output: &QueryOutput) -> model::Result<Vec<u8>> {
     let mut out = Vec::with_capacity(rows * output.columns.len() * 8 + 16);
     write_array_len(&mut out, rows);
     for batch in &output.batches {
-        write_batch(batch, &mut out)?;
+        write_batch(batch, &output.schema, &mut out)?;
     }
     Ok(out)
 }

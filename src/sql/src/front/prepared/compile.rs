@@ -71,8 +71,7 @@ impl Compiled {
             return Ok(general);
         }
         // Placeholders can make a valid statement invalid: `HAVING a + $2 > 0` does not match `GROUP BY a + $1`.
-        let specific = attempt(true)?;
-        Ok(if is_invalid(&specific) { general } else { specific })
+        attempt(true)
     }
 }
 

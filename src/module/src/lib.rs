@@ -54,7 +54,7 @@ use tlua::ffi::lua_State;
 
 /// Applies to this library only: Tarantool and Lua keep their own allocators.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 /// The entry point of `require('picodata.core')`: prepares Tarantool's API and returns the table of Lua functions.
 ///
@@ -62,6 +62,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Called by Lua only, on the tx thread.
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_int {
+    allocator::enable_cache();
     functions::register_all();
     sql::expression::register_planner();
     // SAFETY: `l` comes from Lua.

@@ -72,6 +72,7 @@ fn start() -> Result<Runtime> {
             // Only workers report when they park. Any other thread would get the timer's signals while it is idle.
             if std::thread::current().name() == Some(WORKER_NAME) {
                 cpu_yield::mark_thread_busy();
+                allocator::enable_cache();
             }
         })
         .on_thread_unpark(cpu_yield::mark_thread_busy)

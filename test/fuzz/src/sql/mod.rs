@@ -1,6 +1,7 @@
 //! The targets of the `sql` crate.
 
 mod fragments;
+mod light_messages;
 mod points;
 mod rows;
 mod texts;
@@ -14,7 +15,7 @@ macro_rules! targets {
     ($($name:ident)*) => { &[$(Target { name: stringify!($name), run: $name::run, seeds: $name::seeds }),*] };
 }
 
-pub const TARGETS: &[Target] = targets! { texts points rows fragments };
+pub const TARGETS: &[Target] = targets! { texts points rows fragments light_messages };
 
 /// The statements of `test/sql`.
 fn statements() -> Vec<String> {

@@ -4,11 +4,14 @@
 //! The storage decides which rows an entry covers and when it becomes invalid; a scan adds the columns that it decoded.
 //! All entries in a process share one memory budget. A column that does not fit is not cached, which only costs time.
 
+mod packed;
+
 use datafusion::arrow::array::{Array, ArrayRef};
+use packed::PackedColumn;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The memory limit of the column cache and its current usage, in bytes.
 #[derive(Debug, Default)]
@@ -44,7 +47,7 @@ impl ColumnCacheBudget {
 /// The cached columns of a batch of rows, by position in the table. A column stays cached until this is dropped.
 pub struct ColumnCacheEntry {
     pub rows: usize,
-    arrays: Mutex<BTreeMap<usize, ArrayRef>>,
+    arrays: Mutex<BTreeMap<usize, PackedColumn>>,
     budget: Arc<ColumnCacheBudget>,
 }
 
@@ -53,25 +56,33 @@ impl ColumnCacheEntry {
         Self { rows, arrays: Mutex::default(), budget }
     }
 
+    /// The tx thread takes this lock too, so columns are packed and unpacked without it.
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, PackedColumn>> {
+        self.arrays.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub fn has(&self, columns: &[usize]) -> bool {
-        let arrays = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
+        let arrays = self.lock();
         columns.iter().all(|column| arrays.contains_key(column))
     }
 
     /// Returns the columns in the given order; None when any of them is not cached.
     pub fn get(&self, columns: &[usize]) -> Option<Vec<ArrayRef>> {
-        let arrays = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
-        columns.iter().map(|column| arrays.get(column).cloned()).collect()
+        let packed = |column: &usize| self.lock().get(column).cloned();
+        columns.iter().map(|column| packed(column)?.unpack()).collect()
     }
 
     /// Caches a column, unless it is cached already or exceeds the budget.
     pub fn put(&self, column: usize, array: &ArrayRef) {
-        let mut arrays = self.arrays.lock().unwrap_or_else(PoisonError::into_inner);
-        if array.len() == self.rows
-            && !arrays.contains_key(&column)
-            && self.budget.reserve(array.get_array_memory_size())
-        {
-            arrays.insert(column, array.clone());
+        // When the cache is full, every scan would otherwise pack its columns in vain.
+        let has_room = self.budget.used() + array.get_array_memory_size() <= self.budget.max();
+        if array.len() != self.rows || !has_room || self.has(&[column]) {
+            return;
+        }
+        let packed = PackedColumn::new(array);
+        let mut arrays = self.lock();
+        if !arrays.contains_key(&column) && self.budget.reserve(packed.bytes()) {
+            arrays.insert(column, packed);
         }
     }
 }
@@ -79,7 +90,7 @@ impl ColumnCacheEntry {
 impl Drop for ColumnCacheEntry {
     fn drop(&mut self) {
         let arrays = self.arrays.get_mut().unwrap_or_else(PoisonError::into_inner);
-        self.budget.release(arrays.values().map(|array| array.get_array_memory_size()).sum());
+        self.budget.release(arrays.values().map(PackedColumn::bytes).sum());
     }
 }
 

@@ -8,8 +8,10 @@ use crate::engine::errors::to_datafusion_error;
 use crate::engine::functions::arithmetic::quotient;
 use crate::engine::functions::interval_average::{self, INTERVAL};
 use crate::engine::functions::{float_aggregates, out_of_range, wrong_types};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array, ListArray};
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Int64Type};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array, ListArray, PrimitiveArray,
+};
+use datafusion::arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Field, FieldRef, Int64Type};
 use datafusion::error::Result as DfResult;
 use datafusion::functions_aggregate::average::Avg;
 use datafusion::functions_aggregate::sum::Sum;
@@ -355,23 +357,28 @@ struct GroupedAccumulator {
 }
 
 impl GroupedAccumulator {
-    fn add(
+    fn add<T: ArrowPrimitiveType<Native: Into<i128>>>(
         &mut self,
-        values: impl Iterator<Item = (usize, Option<i128>)>,
+        values: &PrimitiveArray<T>,
+        groups: &[usize],
         filter: Option<&BooleanArray>,
-        groups: usize,
     ) -> DfResult<()> {
-        self.sums.resize(groups, 0);
-        self.counts.resize(groups, 0);
-        for (row, (group, value)) in values.enumerate() {
-            let Some(value) = value else { continue };
-            if filter.is_some_and(|filter| !(filter.is_valid(row) && filter.value(row))) {
-                continue;
-            }
-            self.sums[group] = self.sums[group].checked_add(value).ok_or_else(out_of_range)?;
-            self.counts[group] += 1;
+        let (sums, counts, mut has_overflowed) = (&mut self.sums[..], &mut self.counts[..], false);
+        let add = |(&group, &value): (&usize, &T::Native)| {
+            let (sum, overflows) = sums[group].overflowing_add(value.into());
+            sums[group] = sum;
+            counts[group] += 1;
+            has_overflowed |= overflows;
+        };
+        let rows = groups.iter().zip(values.values());
+        if values.null_count() == 0 && filter.is_none() {
+            rows.for_each(add);
+        } else {
+            let is_added =
+                |row| values.is_valid(row) && filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row));
+            rows.enumerate().filter_map(|(row, pair)| is_added(row).then_some(pair)).for_each(add);
         }
-        Ok(())
+        if has_overflowed { Err(out_of_range()) } else { Ok(()) }
     }
 }
 
@@ -383,15 +390,11 @@ impl GroupsAccumulator for GroupedAccumulator {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> DfResult<()> {
-        let groups = groups.iter().copied();
+        self.sums.resize(total, 0);
+        self.counts.resize(total, 0);
         match values[0].data_type() {
-            DataType::Int64 => {
-                let values = values[0].as_primitive::<Int64Type>().iter();
-                self.add(groups.zip(values.map(|value| value.map(i128::from))), filter, total)
-            }
-            DataType::Decimal128(..) => {
-                self.add(groups.zip(values[0].as_primitive::<Decimal128Type>().iter()), filter, total)
-            }
+            DataType::Int64 => self.add(values[0].as_primitive::<Int64Type>(), groups, filter),
+            DataType::Decimal128(..) => self.add(values[0].as_primitive::<Decimal128Type>(), groups, filter),
             _ => wrong_types("sum"),
         }
     }

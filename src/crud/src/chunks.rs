@@ -108,6 +108,12 @@ impl<C: ChunkContent> ChunkCache<C> {
         self.version() == layout.table.version && self.buckets == buckets
     }
 
+    /// Whether a scan of these buckets would find these columns cached in at least nine tenths of the chunks.
+    pub fn is_mostly_cached(&self, buckets: &[BucketRange], columns: &[usize]) -> bool {
+        let is_missing = |chunk: &&Chunk<C>| !chunk.content.as_ref().is_some_and(|kept| kept.has_columns(columns));
+        self.is_whole && self.buckets == buckets && self.chunks.iter().filter(is_missing).count() <= self.count() / 10
+    }
+
     /// The number of chunks, with or without cached content.
     pub fn count(&self) -> usize {
         self.chunks.len()

@@ -68,6 +68,23 @@ def test_a_table_scanned_twice_gets_a_columnar_copy(cluster):
     assert read_from_copies(cluster) == ROWS
 
 
+def test_a_join_looks_up_fewer_keys_once_a_scan_would_read_a_copy(cluster):
+    db = cluster[0]
+    db.sql("CREATE TABLE picks (id INT PRIMARY KEY) DISTRIBUTED GLOBALLY")
+    db.sql("INSERT INTO picks SELECT * FROM generate_series(1, 200)")
+    join = "SELECT sum(t.v) FROM picks JOIN t ON t.id = picks.id"
+
+    def lookups():
+        lines = [row[0] for row in db.sql(f"EXPLAIN ANALYZE {join}")]
+        return sum(int(count) for line in lines for count in re.findall(r", lookups=(\d+) by", line))
+
+    wait_until_copied(cluster, "SELECT max(id), sum(v) FROM t")
+    assert lookups() == 0
+    db.call("set_setting", "sql_columnar_max_mb", 0)
+    wait_until(lambda: lookups() == 200, "each key to be looked up")
+    assert db.sql(join) == [[2 * sum(range(100))]]
+
+
 def test_sql_columnar_max_mb_limits_the_copies(cluster):
     wait_until_copied(cluster)
     assert all(columnar_bytes(cluster))

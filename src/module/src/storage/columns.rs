@@ -75,6 +75,13 @@ pub fn cached_bytes() -> usize {
     BUDGET.used()
 }
 
+/// Whether a full scan of these buckets would take most values of these columns from the table's copy.
+pub fn is_mostly_cached(table: TableId, buckets: &[BucketRange], columns: &[usize]) -> bool {
+    COPIES.with_borrow(|copies| {
+        copies.by_table.get(&table).is_some_and(|copy| copy.chunks.is_mostly_cached(buckets, columns))
+    })
+}
+
 /// Applies the memory limit and drops outdated copies. `version` returns the current version of each table that this
 /// instance may read.
 pub fn apply_catalog(state: &State, version: impl Fn(TableId) -> Option<u64>) {

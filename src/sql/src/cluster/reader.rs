@@ -29,6 +29,11 @@ pub trait DataReader: Authorizer + 'static {
     /// Opens a scan of this process's own storage.
     async fn scan(&self, request: ScanRequest, read_view: Arc<ReadView>) -> Result<Box<dyn Scan>>;
 
+    /// Whether a full scan would read a columnar copy instead of tuples. This is only a hint for choosing a plan.
+    async fn is_columnar(&self, _scan: ScanRequest) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Sends a fragment's bytes to the master of a replicaset, where `Engine::run_fragment` runs it.
     async fn fragment(
         &self,

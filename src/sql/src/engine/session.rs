@@ -1,6 +1,7 @@
 //! Configures DataFusion (settings, functions, optimiser rules) and takes a syntax tree to an optimised plan.
 
 use crate::cluster::Schema;
+use crate::engine::distribution::ChooseBuildSides;
 use crate::engine::errors::from_datafusion_error;
 use crate::engine::functions::arithmetic::OperatorPlanner;
 use crate::engine::functions::ranks::with_signed_result;
@@ -48,7 +49,6 @@ use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFinalAggregate;
 use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
-use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::ExecutionPlan;
@@ -121,7 +121,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 /// once: a second pass confuses the columns of a filter that the first pass has narrowed.
 fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     vec![
-        Arc::new(JoinSelection::new()),
+        Arc::new(ChooseBuildSides),
         Arc::new(CombinePartialFinalAggregate::new()),
         Arc::new(PlaceSorts),
         Arc::new(GuardedProjectionPushdown(Arc::new(ProjectionPushdown::new()))),

@@ -6,6 +6,7 @@ use crate::host::Deadline;
 use crate::node;
 use crate::query::{fragments, read_views, scans, schema};
 use crate::router;
+use crate::storage::columns;
 use async_trait::async_trait;
 use catalog::State;
 use model::{Code, Durability, Error, InstanceName, ReplicasetName, Result, Rights, Table, TableId, Value};
@@ -51,6 +52,10 @@ impl DataReader for ClusterAdapter {
             self.unreplicated_reads.0.store(true, Ordering::Release);
         }
         scans::open(request, read_view).await
+    }
+
+    async fn is_columnar(&self, scan: ScanRequest) -> Result<bool> {
+        bridge::on_tx(move || Ok(columns::is_mostly_cached(scan.table.id, &scan.buckets, &scan.columns))).await
     }
 
     async fn fragment(

@@ -1,5 +1,6 @@
 //! Places joins with at least one side on the storages: as a colocated join, as a broadcast join, or on the router.
 
+use crate::engine::distribution::estimates::{estimate, row_bytes};
 use crate::engine::distribution::keys::{self, ShardingKeyColumns};
 use crate::engine::distribution::{DistributionPlanner, PlacedPlan, PlanLocation, RowDistribution, rebuild};
 use crate::engine::errors::to_datafusion_error;
@@ -9,7 +10,6 @@ use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use model::Error;
 use std::sync::Arc;
 
@@ -132,7 +132,7 @@ impl DistributionPlanner<'_> {
         right: PlacedPlan,
     ) -> DfResult<PlacedPlan> {
         let left_columns = left.plan.schema().fields().len();
-        let (left_size, right_size) = (estimate_size(&left.plan), estimate_size(&right.plan));
+        let (left_size, right_size) = (self.estimate_size(&*left.plan), self.estimate_size(&*right.plan));
         let can_stay = |side: JoinSide, placed: &PlacedPlan| {
             self.options.allow_broadcast
                 && join.may_stay_sharded(side)
@@ -140,7 +140,7 @@ impl DistributionPlanner<'_> {
         };
         let ship_right = can_stay(JoinSide::Left, &left) && is_worth_broadcasting(right_size, left_size);
         let ship_left = can_stay(JoinSide::Right, &right) && is_worth_broadcasting(left_size, right_size);
-        let prefer_right = ship_right && (!ship_left || right_size <= left_size);
+        let prefer_right = ship_right && (!ship_left || bytes_of(right_size) <= bytes_of(left_size));
         let (stays, broadcast, side) = match (prefer_right, ship_left) {
             (true, _) => (left, right, JoinSide::Left),
             (false, true) => (right, left, JoinSide::Right),
@@ -155,14 +155,17 @@ impl DistributionPlanner<'_> {
             )));
         };
         let broadcast = to_one_partition(self.at_router(broadcast)?);
-        let id = self.next_broadcast_id;
-        self.next_broadcast_id += 1;
-        let rows = estimate_size(&broadcast).map(|(rows, _)| rows);
-        let broadcast_leaf: Arc<dyn ExecutionPlan> = Arc::new(BroadcastExec::new(id, broadcast.schema(), rows));
+        let id = self.broadcasts.len() as u32;
+        self.broadcasts.push(broadcast.clone());
+        let broadcast_leaf: Arc<dyn ExecutionPlan> = Arc::new(BroadcastExec::new(id, broadcast.schema()));
         spread.broadcasts.push((id, broadcast));
         spread.keys = join.keys_of(side, &spread.keys, left_columns);
         let inputs = if side == JoinSide::Left { vec![stays, broadcast_leaf] } else { vec![broadcast_leaf, stays] };
         at_storages(rebuild(plan, inputs)?, spread)
+    }
+
+    fn estimate_size(&self, plan: &dyn ExecutionPlan) -> SizeEstimate {
+        estimate(plan, &self.broadcasts).map(|size| (size.rows as usize, (size.rows * row_bytes(plan)) as usize))
     }
 }
 
@@ -184,15 +187,12 @@ fn is_colocated(
 /// Estimated rows and bytes, over all storages.
 type SizeEstimate = Option<(usize, usize)>;
 
-fn estimate_size(plan: &Arc<dyn ExecutionPlan>) -> SizeEstimate {
-    let statistics = StatisticsContext::new().compute(&**plan, &StatisticsArgs::new()).ok()?;
-    let rows = *statistics.num_rows.get_value()?;
-    let bytes = statistics.total_byte_size.get_value().copied();
-    Some((rows, bytes.unwrap_or(rows.saturating_mul(16 * plan.schema().fields().len().max(1)))))
+fn bytes_of(size: SizeEstimate) -> Option<usize> {
+    size.map(|(_, bytes)| bytes)
 }
 
 fn is_worth_broadcasting(broadcast: SizeEstimate, stays: SizeEstimate) -> bool {
     let Some((rows, bytes)) = broadcast else { return false };
     let fits = rows <= BROADCAST_ROWS_MAX && bytes <= BROADCAST_BYTES_MAX;
-    fits && (rows <= FEW_ROWS || stays.is_none_or(|(stay, _)| rows <= stay))
+    fits && (rows <= FEW_ROWS || bytes_of(stays).is_none_or(|staying| bytes <= staying))
 }

@@ -21,9 +21,14 @@
 //! Sharding is never declared to DataFusion as `Partitioning::Hash`: it would assume its own hash function.
 
 mod aggregate;
+mod build_side;
+mod column_sources;
+mod estimates;
 mod join;
 mod keys;
 mod order;
+
+pub use build_side::ChooseBuildSides;
 
 use crate::cluster::{BucketRange, Schema};
 use crate::engine::limits::ROW_LIMIT_MAX;
@@ -66,7 +71,7 @@ pub fn distribute(
     schema: &dyn Schema,
     options: DistributionOptions,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
-    let mut placer = DistributionPlanner { schema, options, next_broadcast_id: 0 };
+    let mut placer = DistributionPlanner { schema, options, broadcasts: Vec::new() };
     let placed = placer.place(add_join_yields(plan)?)?;
     order::finalize_sorts(placer.at_router(placed)?)
 }
@@ -84,8 +89,8 @@ fn add_join_yields(plan: Arc<dyn ExecutionPlan>) -> DfResult<Arc<dyn ExecutionPl
 struct DistributionPlanner<'a> {
     schema: &'a dyn Schema,
     options: DistributionOptions,
-    /// The id of the next broadcast input.
-    next_broadcast_id: u32,
+    /// The broadcast inputs so far. The id of an input is its position here.
+    broadcasts: Vec<Arc<dyn ExecutionPlan>>,
 }
 
 /// A subplan and the location where it can run.

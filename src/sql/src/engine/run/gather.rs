@@ -19,9 +19,8 @@ use crate::engine::run::site::{ExecutionSite, context_with_site};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::Statistics;
-use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -33,7 +32,6 @@ use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
-use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::{RecordBatchReceiverStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
@@ -253,9 +251,11 @@ struct BroadcastRows {
 async fn collect_broadcast(plan: Arc<dyn ExecutionPlan>, context: &Arc<TaskContext>) -> DfResult<BroadcastRows> {
     let schema = plan.schema();
     let mut stream = execute_stream(plan, context.clone())?;
+    // The columns of a frame share one buffer, which must count once.
+    let mut buffers = RecordBatchMemoryCounter::new();
     let (mut batches, mut bytes, mut rows) = (Vec::new(), 0, 0);
     while let Some(batch) = stream.try_next().await? {
-        bytes += batch.get_array_memory_size().max(text_bytes(&batch));
+        bytes += buffers.count_batch(&batch).max(text_bytes(&batch));
         rows += batch.num_rows();
         if bytes > BROADCAST_BYTES_MAX || has_too_many_dataless_rows(&schema, rows) {
             ExecutionSite::of(context)?.broadcast_failed.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -404,16 +404,6 @@ impl ExecutionPlan for GatherExec {
         Some(self.metrics.clone_inner())
     }
 
-    fn child_stats_requests(&self, _: Option<usize>) -> Vec<ChildStats> {
-        let shipped = self.broadcasts.iter().map(|_| ChildStats::Skip);
-        std::iter::once(ChildStats::At(None)).chain(shipped).collect()
-    }
-
-    /// Scans estimate rows for the whole cluster, so a fragment's estimate already covers all targets.
-    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
-        Ok(inputs.first().cloned().unwrap_or_else(|| Arc::new(Statistics::new_unknown(&self.schema()))))
-    }
-
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
         let stream = futures::stream::once(self.clone().start(context)).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))
@@ -423,21 +413,19 @@ impl ExecutionPlan for GatherExec {
 /// Reads the rows that were broadcast with the fragment.
 #[derive(Clone, Debug)]
 pub struct BroadcastExec {
-    id: u32,
-    /// The estimated row count; known only on the router.
-    rows: Option<usize>,
+    pub id: u32,
     properties: Arc<PlanProperties>,
 }
 
 impl BroadcastExec {
-    pub fn new(id: u32, schema: SchemaRef, rows: Option<usize>) -> Self {
+    pub fn new(id: u32, schema: SchemaRef) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
             Partitioning::UnknownPartitioning(1),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { id, rows, properties: Arc::new(properties) }
+        Self { id, properties: Arc::new(properties) }
     }
 
     /// Declares the order of the rows. Only instances of earlier builds send one, and their windows rely on it.
@@ -473,7 +461,7 @@ impl BroadcastExec {
             Ok((id, schema, LexOrdering::new(order)))
         };
         let (id, schema, order) = decode(reader).map_err(to_datafusion_error)?;
-        Ok(Self::new(id, schema, None).with_order(order))
+        Ok(Self::new(id, schema).with_order(order))
     }
 }
 
@@ -505,12 +493,6 @@ impl ExecutionPlan for BroadcastExec {
 
     fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> DfResult<Arc<dyn ExecutionPlan>> {
         Ok(self)
-    }
-
-    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
-        let mut statistics = Statistics::new_unknown(&self.schema());
-        statistics.num_rows = self.rows.map_or(Precision::Absent, Precision::Inexact);
-        Ok(Arc::new(statistics))
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

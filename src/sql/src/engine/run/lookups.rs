@@ -16,14 +16,18 @@ use crate::engine::run::gather::GatherExec;
 use crate::engine::run::ranges::{self, AccessPath, bucket_of_range, index_columns};
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::ExecutionSite;
-use crate::engine::types::value_of;
-use datafusion::arrow::array::RecordBatch;
+use crate::engine::types::{arrow_type, value_of};
+use datafusion::arrow::array::{Array, ArrayRef, RecordBatch};
+use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::aggregates::group_values::{GroupValues, new_group_values};
+use datafusion::physical_plan::aggregates::order::GroupOrdering;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
@@ -35,12 +39,14 @@ use generics::Tree;
 use model::{ColumnType, Distribution, Table, Value};
 use std::cmp::Ordering;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of keys to look up.
 const KEYS_MAX: usize = 1 << 16;
 /// The cost of looking up one row, in scanned rows.
 pub const LOOKUP_COST_IN_ROWS: u64 = 16;
+/// The same, if the scan reads a columnar copy.
+pub const LOOKUP_COST_IN_COLUMNAR_ROWS: u64 = 128;
 
 /// The keys of a join's build side, shared with the scan of its probe side.
 #[derive(Debug)]
@@ -57,12 +63,18 @@ pub struct LookupKeys {
     found: Mutex<CollectedKeys>,
 }
 
-#[derive(Debug)]
 enum CollectedKeys {
-    /// The keys so far: the build side is still being read.
-    Partial(Vec<Vec<Value>>),
-    Complete(Vec<Vec<Value>>),
+    /// The distinct keys so far: the build side is still being read.
+    Partial(Box<dyn GroupValues>),
+    /// The columns of all distinct keys.
+    Complete(Vec<ArrayRef>),
     TooMany,
+}
+
+impl fmt::Debug for CollectedKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CollectedKeys")
+    }
 }
 
 impl LookupKeys {
@@ -70,48 +82,53 @@ impl LookupKeys {
         usize::try_from(self.rows / LOOKUP_COST_IN_ROWS).map_or(KEYS_MAX, |max| max.min(KEYS_MAX))
     }
 
+    fn lock(&self) -> MutexGuard<'_, CollectedKeys> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keys stay in Arrow's form until lookups are chosen: most large joins never need them as values.
     fn record(&self, batch: &RecordBatch) -> DfResult<()> {
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = self.lock();
         let CollectedKeys::Partial(keys) = &mut *found else { return Ok(()) };
-        for row in 0..batch.num_rows() {
-            let values = self.columns.iter().map(|at| ScalarValue::try_from_array(batch.column(*at), row));
-            let values = values.collect::<DfResult<Vec<_>>>()?;
-            if values.iter().any(ScalarValue::is_null) {
-                continue; // NULL equals nothing.
-            }
-            let types = index_columns(&self.table, self.index).iter().map(|at| self.table.columns[*at].ty);
-            match values.iter().zip(types).map(|(value, ty)| value_of(value, ty)).collect() {
-                Some(key) => keys.push(key),
-                None => {
-                    *found = CollectedKeys::TooMany;
-                    return Ok(());
-                }
-            }
-            if keys.len() > 2 * self.max() {
-                sort(keys);
-                if keys.len() > self.max() {
-                    *found = CollectedKeys::TooMany;
-                    return Ok(());
-                }
-            }
+        let columns: Vec<ArrayRef> = self.columns.iter().map(|at| batch.column(*at).clone()).collect();
+        keys.intern(&columns, &mut Vec::with_capacity(batch.num_rows()))?;
+        if keys.len() > self.max() {
+            *found = CollectedKeys::TooMany;
         }
         Ok(())
     }
 
-    fn complete(&self) {
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+    fn complete(&self) -> DfResult<()> {
+        let mut found = self.lock();
         if let CollectedKeys::Partial(keys) = &mut *found {
-            sort(keys);
-            let keys = std::mem::take(keys);
-            *found = if keys.len() > self.max() { CollectedKeys::TooMany } else { CollectedKeys::Complete(keys) };
+            *found = CollectedKeys::Complete(if keys.is_empty() { Vec::new() } else { keys.emit(EmitTo::All)? });
         }
+        Ok(())
     }
 
-    /// Returns an index range for each key; None if the keys are too many, or not all known yet.
-    pub fn ranges(&self) -> Option<Vec<KeyRange>> {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        let CollectedKeys::Complete(keys) = &*found else { return None };
-        keys.iter().map(|key| self.range(key.clone())).collect()
+    /// Returns the number of keys; None if they are too many, or not all known yet.
+    pub fn count(&self) -> Option<usize> {
+        let CollectedKeys::Complete(columns) = &*self.lock() else { return None };
+        Some(columns.first().map_or(0, |column| column.len()))
+    }
+
+    /// Returns an index range for each key, or for a sample of `count_max` keys. Returns None like `count`, and if the
+    /// index cannot be searched for one of them.
+    pub fn ranges(&self, count_max: usize) -> Option<Vec<KeyRange>> {
+        let count = self.count()?;
+        let CollectedKeys::Complete(columns) = &*self.lock() else { return None };
+        let key = |row: usize| -> Option<Vec<Value>> {
+            let types = index_columns(&self.table, self.index).iter().map(|at| self.table.columns[*at].ty);
+            let value = |(column, ty)| value_of(&ScalarValue::try_from_array(column, row).ok()?, ty);
+            columns.iter().map(|column| &**column).zip(types).map(value).collect()
+        };
+        // NULL equals nothing.
+        let is_null = |row: usize| columns.iter().any(|column| column.is_null(row));
+        let rows = (0..count).step_by(count.div_ceil(count_max).max(1)).filter(|row| !is_null(*row));
+        let mut keys: Vec<Vec<Value>> = rows.map(key).collect::<Option<_>>()?;
+        keys.sort_by(|a, b| compare(a, b));
+        keys.dedup_by(|a, b| compare(a, b).is_eq());
+        keys.into_iter().map(|key| self.range(key)).collect()
     }
 
     fn range(&self, values: Vec<Value>) -> Option<KeyRange> {
@@ -122,11 +139,6 @@ impl LookupKeys {
         }
         Some(range)
     }
-}
-
-fn sort(keys: &mut Vec<Vec<Value>>) {
-    keys.sort_by(|a, b| compare(a, b));
-    keys.dedup_by(|a, b| compare(a, b).is_eq());
 }
 
 /// Compares keys in index order.
@@ -250,7 +262,11 @@ fn scan_by_keys(scan: &ScanExec, pairs: &[(usize, usize)], site: &ExecutionSite)
     // Among equally good indexes take the first: the primary index needs no second lookup.
     let best = best.reduce(|a, b| if (b.0, b.1) > (a.0, a.1) { b } else { a });
     let (is_unique, _, index, columns) = best?;
-    let found = Mutex::new(CollectedKeys::Partial(Vec::new()));
+    // Both sides of the join have the same types, but only the build side's keys may be NULL.
+    let field = |at: &usize| Field::new("", arrow_type(table.columns[*at].ty), true);
+    let fields: Vec<Field> = index_columns(table, index)[..columns.len()].iter().map(field).collect();
+    let distinct = new_group_values(Arc::new(Schema::new(fields)), &GroupOrdering::None).ok()?;
+    let found = Mutex::new(CollectedKeys::Partial(distinct));
     let keys = Arc::new(LookupKeys { columns, index, is_unique, table: table.clone(), bucket_count, rows, found });
     Some((Arc::new(scan.clone().with_lookup_keys(keys.clone())), keys))
 }
@@ -317,10 +333,7 @@ impl ExecutionPlan for CollectKeysExec {
             let passed = match batch {
                 Some(Ok(batch)) => Some(keys.record(&batch).map(|()| batch)),
                 Some(Err(error)) => Some(Err(error)),
-                None => {
-                    keys.complete();
-                    None
-                }
+                None => keys.complete().err().map(Err),
             };
             std::future::ready(passed)
         });

@@ -6,21 +6,18 @@
 use crate::cluster::{Bound, BucketRange, ColumnarCopyState, KeyRange, ReadView, Scan, ScanRequest, TupleBatch};
 use crate::engine::errors::to_datafusion_error;
 use crate::engine::run::decode::Decoder;
-use crate::engine::run::lookups::{self, LOOKUP_COST_IN_ROWS, LookupKeys};
+use crate::engine::run::lookups::{self, LOOKUP_COST_IN_COLUMNAR_ROWS, LOOKUP_COST_IN_ROWS, LookupKeys};
 use crate::engine::run::ranges::{AccessPath, index_columns, merge_buckets};
 use crate::engine::run::site::ExecutionSite;
 use crate::engine::types::table_schema;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{ColumnStatistics, Statistics};
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::metrics::{BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
-use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::future::BoxFuture;
@@ -32,9 +29,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// Default estimates: the rows per key of a non-unique index, and the bytes per value.
+/// The estimated rows per key of a non-unique index.
 const ROWS_PER_KEY: u64 = 100;
-const VALUE_BYTES: u64 = 16;
 /// The number of keys sampled to estimate rows per key, and the row count at which sampling gives up.
 const SAMPLE_KEYS: usize = 16;
 const SAMPLE_ROWS_MAX: usize = 2048;
@@ -169,8 +165,8 @@ impl ScanExec {
         let (scan, site, read_view) = (self.clone(), site.clone(), read_view.clone());
         let lookups = MetricBuilder::new(&self.metrics).counter(LOOKUPS, partition);
         async move {
-            if let Some(ranges) = keys.ranges()
-                && (keys.is_unique || scan.is_lookup_cheaper(&keys, &ranges, &buckets, &site, &read_view).await?)
+            if scan.is_lookup_cheaper(&keys, &buckets, &site, &read_view).await?
+                && let Some(ranges) = keys.ranges(usize::MAX)
             {
                 let requests = scan.requests(keys.index, &ranges, &buckets);
                 lookups.add(requests.iter().map(|request| request.ranges.len()).sum());
@@ -181,17 +177,38 @@ impl ScanExec {
         .boxed()
     }
 
-    /// Whether looking up the keys is cheaper than a full scan, judging by a sample of them.
+    /// Whether looking up the keys is cheaper than the full scan.
     async fn is_lookup_cheaper(
         &self,
         keys: &LookupKeys,
-        ranges: &[KeyRange],
         buckets: &[BucketRange],
         site: &ExecutionSite,
         read_view: &Arc<ReadView>,
     ) -> Result<bool> {
-        let step = ranges.len().div_ceil(SAMPLE_KEYS).max(1);
-        let sample: Vec<KeyRange> = ranges.iter().step_by(step).cloned().collect();
+        let Some(looked_up) = self.rows_to_look_up(keys, buckets, site, read_view).await? else { return Ok(false) };
+        let is_cheaper = |cost_in_rows: u64| looked_up.saturating_mul(cost_in_rows) <= keys.rows;
+        if is_cheaper(LOOKUP_COST_IN_COLUMNAR_ROWS) || !is_cheaper(LOOKUP_COST_IN_ROWS) {
+            return Ok(is_cheaper(LOOKUP_COST_IN_ROWS));
+        }
+        match self.requests(self.access.index, &self.access.ranges, buckets).pop_front() {
+            Some(full_scan) => Ok(!site.cluster.is_columnar(full_scan).await?),
+            None => Ok(false),
+        }
+    }
+
+    /// Estimates the seeks and rows of the lookups, from a sample of the keys. Returns None if they are far too many.
+    async fn rows_to_look_up(
+        &self,
+        keys: &LookupKeys,
+        buckets: &[BucketRange],
+        site: &ExecutionSite,
+        read_view: &Arc<ReadView>,
+    ) -> Result<Option<u64>> {
+        let key_count = keys.count().map(|count| count as u64);
+        if keys.is_unique {
+            return Ok(key_count);
+        }
+        let Some((key_count, sample)) = key_count.zip(keys.ranges(SAMPLE_KEYS)) else { return Ok(None) };
         let (mut rows, count) = (0, sample.len().max(1) as u64);
         for request in self.requests(keys.index, &sample, buckets) {
             let request = ScanRequest { rows_max: Some(SAMPLE_ROWS_MAX), count_only: false, ..request };
@@ -200,8 +217,7 @@ impl ScanExec {
                 rows += slice.rows() as u64;
             }
         }
-        let looked_up = ranges.len() as u64 * (1 + rows / count);
-        Ok(rows < SAMPLE_ROWS_MAX as u64 && looked_up.saturating_mul(LOOKUP_COST_IN_ROWS) <= keys.rows)
+        Ok((rows < SAMPLE_ROWS_MAX as u64).then(|| key_count * (1 + rows / count)))
     }
 }
 
@@ -338,18 +354,6 @@ impl ExecutionPlan for ScanExec {
 
     fn metrics(&self) -> Option<MetricsSet> {
         Some(self.metrics.clone_inner())
-    }
-
-    /// The statistics are never exact, or DataFusion would compute count(*) from them.
-    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
-        let schema = self.schema();
-        let Some(rows) = self.estimated_rows() else { return Ok(Arc::new(Statistics::new_unknown(&schema))) };
-        let bytes = rows.saturating_mul(VALUE_BYTES).saturating_mul(schema.fields().len().max(1) as u64);
-        Ok(Arc::new(Statistics {
-            num_rows: Precision::Inexact(rows as usize),
-            total_byte_size: Precision::Inexact(bytes as usize),
-            column_statistics: schema.fields().iter().map(|_| ColumnStatistics::new_unknown()).collect(),
-        }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {

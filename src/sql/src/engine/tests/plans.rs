@@ -66,6 +66,15 @@ fn a_join_uses_lookups_only_for_few_selective_keys() {
 }
 
 #[test]
+fn a_broadcast_of_many_columns_counts_each_frame_once() {
+    // About 9 MB, half of which arrives in one frame.
+    let sql = "SELECT i.* FROM line l LEFT JOIN (SELECT id, repeat(name, 301) a, repeat(name, 302) b, \
+               repeat(name, 303) c, repeat(name, 304) d, repeat(name, 305) e FROM item) i ON l.item_id = i.id";
+    let lines = analyzed(&Fixture::with_data(2), sql);
+    assert!(lines.iter().any(|line| line.contains("Rows sent along")), "{lines:#?}");
+}
+
+#[test]
 fn a_fragment_is_sent_only_to_the_owners_of_its_buckets() {
     let fixture = Fixture::with_data(3);
     let fragments_of = |sql: &str| {

@@ -60,7 +60,7 @@ fn brief(rows: &model::Result<Vec<Vec<String>>>) -> String {
 #[test]
 fn an_oversized_broadcast_falls_back_to_a_join_on_the_router() {
     let sql = "SELECT count(*), max(length(i.big)) FROM line l \
-               JOIN (SELECT id, repeat(name, 10000) AS big FROM item) i ON l.item_id = i.id";
+               LEFT JOIN (SELECT id, repeat(name, 10000) AS big FROM item) i ON l.item_id = i.id";
     let cluster = Fixture::with_data(2);
     assert!(cluster.explain(sql).iter().any(|line| line.contains("Rows sent along")));
     assert_eq!(rows_as_strings(&cluster.run(sql).unwrap()), rows_as_strings(&Fixture::oracle().run(sql).unwrap()));

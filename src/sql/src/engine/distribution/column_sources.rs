@@ -1,0 +1,58 @@
+//! Traces a column of a physical plan back to the table column that it copies, for row estimates.
+
+use crate::engine::run::gather::{BroadcastExec, GatherExec};
+use crate::engine::run::scan::ScanExec;
+use datafusion::common::JoinType;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{CastExpr, Column};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use std::sync::Arc;
+
+/// The plans of the broadcast inputs, by their ids.
+pub(super) type Broadcasts<'p> = &'p [Arc<dyn ExecutionPlan>];
+
+/// A scan, and the position of a column in its table.
+type Source<'p> = (&'p ScanExec, usize);
+
+/// Returns the source of an expression over the rows of a plan, if it is a column or a cast of one.
+pub(super) fn source_of<'p>(
+    plan: &'p dyn ExecutionPlan,
+    expr: &dyn PhysicalExpr,
+    broadcasts: Broadcasts<'p>,
+) -> Option<Source<'p>> {
+    match expr.downcast_ref::<CastExpr>() {
+        Some(cast) => source_of(plan, &**cast.expr(), broadcasts),
+        None => source_of_column(plan, expr.downcast_ref::<Column>()?.index(), broadcasts),
+    }
+}
+
+fn source_of_column<'p>(plan: &'p dyn ExecutionPlan, at: usize, broadcasts: Broadcasts<'p>) -> Option<Source<'p>> {
+    let selected = |kept: Option<&[usize]>| kept.map_or(Some(at), |kept| kept.get(at).copied());
+    if let Some(scan) = plan.downcast_ref::<ScanExec>() {
+        return Some((scan, *scan.projection.get(at)?));
+    }
+    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        return source_of(&**projection.input(), &*projection.expr().get(at)?.expr, broadcasts);
+    }
+    let (input, at) = if let Some(broadcast) = plan.downcast_ref::<BroadcastExec>() {
+        (broadcasts.get(broadcast.id as usize)?, at)
+    } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+        (filter.input(), selected(filter.projection().as_deref())?)
+    } else if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        let at = selected(join.projection.as_deref())?;
+        match (join.join_type(), at.checked_sub(join.left().schema().fields().len())) {
+            (JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark, _) => (join.right(), at),
+            (JoinType::LeftMark, _) | (_, None) => (join.left(), at),
+            (_, Some(at)) => (join.right(), at),
+        }
+    } else {
+        // Sorts, limits and gathers pass the columns of their input on.
+        let children = plan.children();
+        let input = *children.first().filter(|_| children.len() == 1 || plan.is::<GatherExec>())?;
+        (input.schema() == plan.schema()).then_some((input, at))?
+    };
+    source_of_column(&**input, at, broadcasts)
+}

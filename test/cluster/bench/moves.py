@@ -50,6 +50,8 @@ function put(_, row)
     row[4] = bucket_of(row[1])
     return assert(vshard.router.callrw(row[4], 'store', {row}, {timeout = 60}))
 end
+function fetch(key) return box.space.t:get(key) end
+function get(_, key) return assert(vshard.router.callrw(bucket_of(key[1]), 'fetch', {key}, {timeout = 60})) end
 function put_many(_, rows)
     local fiber = require('fiber')
     local ends = fiber.channel(#rows)
@@ -66,7 +68,7 @@ end
 
 
 class Picodata:
-    PUT, PUT_MANY = "picodata.crud.replace", "require('picodata').crud.replace_many"
+    GET, PUT, PUT_MANY = "picodata.crud.get", "picodata.crud.replace", "require('picodata').crud.replace_many"
 
     def __init__(self, cluster, case):
         self.case, self.router = case, cluster.start().master_of("default_1")
@@ -103,7 +105,7 @@ class Picodata:
 
 
 class Vshard:
-    PUT, PUT_MANY = "put", "put_many"
+    GET, PUT, PUT_MANY = "get", "put", "put_many"
 
     def __init__(self, cluster, case):
         self.case, self.router, self.masters = case, cluster[0], cluster[:: case.copies]

@@ -100,13 +100,15 @@ def load(instance, operation, **settings):
     return json.loads(done.stdout)
 
 
-def load_calls(instance, function, *arguments, **settings):
-    """Generates load on a function under `picodata`. `KEY` in the arguments is replaced by a new number in each
-    call."""
+def load_function(instance, function, *arguments, **settings):
+    """Generates load on a function. `KEY` in the arguments is replaced by a new number in each call."""
     pieces = msgpack.packb(arguments).split(msgpack.packb(KEY))
-    return load(
-        instance, "call", function=f"picodata.{function}", arguments=",".join(p.hex() for p in pieces), **settings
-    )
+    return load(instance, "call", function=function, arguments=",".join(p.hex() for p in pieces), **settings)
+
+
+def load_calls(instance, function, *arguments, **settings):
+    """Like `load_function`, for a function under `picodata`."""
+    return load_function(instance, f"picodata.{function}", *arguments, **settings)
 
 
 class Pinger:

@@ -1,12 +1,13 @@
 """Times the 22 TPC-H queries: `python -m bench.tpch --scale 1 --out FILE`.
 
-It runs them in turn on two replicasets of one instance, on Debian's PostgreSQL with its default configuration, and
-on DuckDB, and compares the results. picodata and PostgreSQL have the same three indexes on foreign keys, without
-which PostgreSQL takes hours for some queries. The last line of the report sums each query's first run: the first
-query starts with cold caches, and later ones benefit from what earlier ones cached.
+It runs each in alternating turns on two replicasets of one instance, on Debian's PostgreSQL with its default
+configuration, and on DuckDB, and compares the results. picodata and PostgreSQL have the same three indexes on foreign
+keys, without which PostgreSQL takes hours for some queries. The last line of the report sums each query's first run:
+the first query starts with cold caches, and later ones benefit from what earlier ones cached.
 """
 
 import argparse
+import contextlib
 import math
 import os
 import pathlib
@@ -24,17 +25,8 @@ RUNS = 3
 TIMEOUT_S = 600
 
 
-def timed(execute, runs):
-    """Returns the result, the median milliseconds of `runs` runs after a warm-up run, and the warm-up's time."""
-    times = []
-    for _ in range(1 + runs):
-        started = time.monotonic()
-        result = execute()
-        times.append((time.monotonic() - started) * 1000)
-    return result, statistics.median(times[1:]), times[0]
-
-
-def measure_picodata(folder, data, scale, queries, runs):
+@contextlib.contextmanager
+def picodata(folder, data, scale):
     memory = int((0.4 + 2.0 * scale) * (1 << 30))
     cluster = Cluster(folder, 2, memtx_memory=memory).start().wait_balanced()
     try:
@@ -45,45 +37,53 @@ def measure_picodata(folder, data, scale, queries, runs):
         counts = tpch.load(cluster, data)
         print(f"loaded {sum(counts.values())} rows in {time.monotonic() - started:.0f} s", flush=True)
         connection = cluster[0].connect(timeout_s=TIMEOUT_S)
-
-        def execute(text):
-            return connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))[0]["rows"]
-
-        results = measure("picodata", queries, execute, runs)
+        yield lambda text: connection.call("picodata.sql", (text, [], {"timeout": TIMEOUT_S}))[0]["rows"]
         kept = sum(instance["columnar_bytes"] for instance in cluster[0].call("queries")["instances"])
         print(f"picodata keeps {kept >> 20} MiB of columns", flush=True)
-        return results
     finally:
         cluster.kill()
 
 
-def measure(name, queries, execute, runs):
-    results = {}
-    for number, text in queries.items():
-        try:
-            results[number] = timed(lambda text=text: execute(text), runs)
-        except tarantool.error.DatabaseError as error:
-            results[number] = (str(error), math.nan, math.nan)
-        print(f"{name} q{number:02} {results[number][1]:9.1f} ms", flush=True)
-    return results
-
-
-def measure_postgresql(data, queries, runs):
+@contextlib.contextmanager
+def postgresql(data):
     server = postgres.Server()
     try:
         connection = server.start().connect("tpch")
         tpch.load_postgresql(connection, data)
-        return measure("postgresql", queries, lambda text: postgres.run(connection, text), runs)
+        yield lambda text: postgres.run(connection, text)
     finally:
         server.stop()
 
 
-def duckdb(data, queries, runs):
+@contextlib.contextmanager
+def duckdb(data):
     import duckdb as engine
 
-    connection = engine.connect()
-    tpch.load_duckdb(connection, data)
-    return measure("duckdb", queries, lambda text: connection.execute(text).fetchall(), runs)
+    with engine.connect() as connection:
+        tpch.load_duckdb(connection, data)
+        yield lambda text: connection.execute(text).fetchall()
+
+
+def timed(execute, text):
+    """Returns the result and the milliseconds of one run."""
+    started = time.monotonic()
+    try:
+        return execute(text), (time.monotonic() - started) * 1000
+    except tarantool.error.DatabaseError as error:
+        return str(error), math.nan
+
+
+def measure(systems, queries, runs):
+    """Returns, for each system and query, the result, the median milliseconds of `runs` turns after a warm-up turn,
+    and the warm-up's milliseconds."""
+    results = {name: {} for name in systems}
+    for number, text in queries.items():
+        turns = [{name: timed(execute, text) for name, execute in systems.items()} for _ in range(1 + runs)]
+        for name in systems:
+            rows, times = zip(*(turn[name] for turn in turns), strict=True)
+            results[name][number] = rows[-1], statistics.median(times[1:]), times[0]
+            print(f"{name} q{number:02} {results[name][number][1]:9.1f} ms", flush=True)
+    return results
 
 
 def report(where, scale, results):
@@ -118,11 +118,9 @@ def main():
     try:
         data = os.path.join(folder, "data")
         tpch.generate(data, args.scale)
-        results = {
-            "picodata": measure_picodata(os.path.join(folder, "cluster"), data, args.scale, queries, args.runs),
-            "postgresql": measure_postgresql(data, queries, args.runs),
-            "duckdb": duckdb(data, queries, args.runs),
-        }
+        cluster = os.path.join(folder, "cluster")
+        with picodata(cluster, data, args.scale) as ours, postgresql(data) as theirs, duckdb(data) as embedded:
+            results = measure({"picodata": ours, "postgresql": theirs, "duckdb": embedded}, queries, args.runs)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     text = report(where, args.scale, results)

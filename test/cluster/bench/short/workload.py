@@ -77,6 +77,7 @@ class Workload:
             *(Statement(name, text, any_customer) for name, text in shop_queries("", "")),
             Statement("page by key, second index", page.format("cust_indexed"), page_start),
             Statement("page by key, no second index", page.format("cust"), page_start, counts_in_mean=False),
+            Statement("no table", "SELECT $1 + 1", any_customer, counts_in_mean=False),
             Statement("UPDATE by key", update.format("id"), any_customer, seen),
             Statement("UPDATE by secondary index", update.format("num"), any_customer, seen),
         ]

@@ -3,14 +3,14 @@
 use crate::cluster::{RowChange, Schema};
 use crate::front::dml::arbiter::Arbiter;
 use crate::front::dml::returning::Returning;
+use crate::front::dml::values::{GivenRow, ValuesLayout};
 use crate::front::dml::{DmlExecution, WritePlan};
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
-use crate::front::parse::template::parse_query_template;
 use crate::front::statement::{Insert, InsertSource, OnConflict};
 use crate::syntax::literal;
 use model::{Code, Error, Result, Table, Value};
-use sqlparser::ast::{Expr, Query, SetExpr};
+use sqlparser::ast::{Expr, Query};
 use std::sync::Arc;
 
 /// A resolved INSERT: its table, its target columns and the source of its rows.
@@ -20,15 +20,12 @@ pub(in crate::front) struct ResolvedInsert {
     pub rows: InsertRows,
 }
 
-/// None stands for DEFAULT.
-type GivenRow = Vec<Option<Value>>;
-
 pub(in crate::front) enum InsertRows {
     Constant(Vec<GivenRow>),
     Query {
         query: Box<Query>,
-        /// The row and column index of each value that was written as DEFAULT. The query has a placeholder value there.
-        defaults: Vec<(usize, usize)>,
+        /// Set if the query was made from the statement's VALUES.
+        layout: Option<ValuesLayout>,
     },
 }
 
@@ -77,16 +74,14 @@ impl DmlExecution<'_> {
     ) -> Result<Vec<GivenRow>> {
         Ok(match rows {
             InsertRows::Constant(rows) => rows,
-            InsertRows::Query { query, defaults } => {
+            InsertRows::Query { query, layout: Some(layout) } => {
+                layout.given_rows(self.rows(query, layout.width).await?)
+            }
+            InsertRows::Query { query, layout: None } => {
                 // Without a column list, the values of trailing columns may be omitted.
                 let least = if insert.columns.is_some() { width } else { 1 };
                 let rows = self.rows_of_widths(query, least..=width).await?;
-                let mut given: Vec<GivenRow> =
-                    rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect();
-                for (row, place) in defaults {
-                    given[row][place] = None;
-                }
-                given
+                rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect()
             }
         })
     }
@@ -115,19 +110,19 @@ impl DmlExecution<'_> {
             InsertSource::Query(query) => {
                 let mut query = query.clone();
                 substitute(&mut query, self.params);
-                InsertRows::Query { query, defaults: Vec::new() }
+                InsertRows::Query { query, layout: None }
             }
             InsertSource::Values(values) => {
                 if insert.columns.is_none() {
                     columns.truncate(values.first().map_or(0, Vec::len));
                 }
-                self.values(&table, &columns, values)?
+                self.values(&columns, values)?
             }
         };
         Ok(ResolvedInsert { table, columns, rows })
     }
 
-    fn values(&self, table: &Table, columns: &[usize], values: &[Vec<Option<Expr>>]) -> Result<InsertRows> {
+    fn values(&self, columns: &[usize], values: &[Vec<Option<Expr>>]) -> Result<InsertRows> {
         let width = values.first().map_or(0, Vec::len);
         if width != columns.len() {
             let message = format!("the rows have {width} values, but there are {} target columns", columns.len());
@@ -138,26 +133,7 @@ impl DmlExecution<'_> {
         if let Some(constants) = constants(&rows) {
             return constants.map(InsertRows::Constant);
         }
-        let mut defaults = Vec::new();
-        for (row, exprs) in rows.iter_mut().enumerate() {
-            for (place, (expr, column)) in exprs.iter_mut().zip(columns).enumerate() {
-                if expr.is_none() {
-                    defaults.push((row, place));
-                    *expr = Some(crate::front::dml::default_expression(table, *column));
-                }
-            }
-        }
-        let mut query = parse_query_template("VALUES (1)")?;
-        let SetExpr::Values(values) = &mut *query.body else {
-            return Err(Error::internal("generated SQL is not VALUES"));
-        };
-        let Some(pattern) = values.rows.pop() else { return Err(Error::internal("generated VALUES has no row")) };
-        for row in rows {
-            let mut parens = pattern.clone();
-            parens.content = row.into_iter().flatten().collect();
-            values.rows.push(parens);
-        }
-        Ok(InsertRows::Query { query, defaults })
+        ValuesLayout::new(rows).map(|(query, layout)| InsertRows::Query { query, layout: Some(layout) })
     }
 }
 

@@ -20,6 +20,7 @@ mod literal_rows;
 mod moved;
 mod returning;
 mod select;
+mod values;
 
 pub(super) use arbiter::Arbiter;
 pub(super) use conflict::{ChangedRow, ConflictUpdate, absent_rows, insertion, updated};

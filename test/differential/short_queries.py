@@ -140,7 +140,10 @@ class Queries(Clauses):
         a, b = self.source("a"), self.source("b")
         name = "k" if all("k" in source.table.by_name for source in (a, b)) else "g"
         kind = self.one_of("JOIN", "LEFT JOIN")
-        return f"SELECT {name}, a.n, b.n FROM {a} {kind} {b} USING ({name}){where(self.selective(a))}"
+        # As docs/sql.md says, the merged column has the left type, where PostgreSQL takes the common one.
+        types = [source.table.by_name[name].type.name for source in (a, b)]
+        item = f"a.{name}" if types == ["TIMESTAMP", "TIMESTAMPTZ"] else name
+        return f"SELECT {item}, a.n, b.n FROM {a} {kind} {b} USING ({name}){where(self.selective(a))}"
 
     def joined_page(self):
         """A page in the order of an index, with columns of another table."""

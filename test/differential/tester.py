@@ -29,7 +29,7 @@ KNOWN_REFUSALS = (
     # PostgreSQL does not see a table's key in a column that USING merges from two types.
     "must appear in the GROUP BY",
 )
-# PostgreSQL converts constants when it plans a statement. DataFusion does when a row reaches them, so maybe never.
+# PostgreSQL converts constants when it plans a statement. Our executors do when a row reaches them, so maybe never.
 INVALID_CONSTANT = re.compile("invalid input syntax|out of range|invalid hexadecimal|too long|numeric field overflow")
 
 
@@ -50,12 +50,12 @@ def agree(ours, reference, statement):
 
 
 def skips_invalid_constant(ours, reference, statement):
-    """Whether PostgreSQL rejects a foreign value that the last of our sides has not evaluated. The others may do
-    either."""
+    """Whether PostgreSQL rejects a foreign value that one of our sides has not evaluated. Those that return rows must
+    agree."""
     if not (statement.has_foreign_value and isinstance(reference, Refused) and INVALID_CONSTANT.search(str(reference))):
         return False
     answers = [outcome for outcome in ours if isinstance(outcome, Answer) or outcome.code == "INTERNAL"]
-    return isinstance(ours[-1], Answer) and agree(answers, None, statement)
+    return any(isinstance(outcome, Answer) for outcome in ours) and agree(answers, None, statement)
 
 
 def skips_invalid_conflict_clause(ours, reference, statement):

@@ -11,6 +11,9 @@
 //! | `batches` | batches of bounded size, whose memory DataFusion measures correctly       |
 //! | `lists`   | an `array_agg` that counts the strings which spilling would have to copy  |
 //!
+//! The branches of a UNION run one after another if several of them can spill. Otherwise one could take the memory that
+//! another needs to write or merge its runs.
+//!
 //! The nodes are added where a plan runs, so fragments do not contain them.
 
 mod batches;
@@ -31,6 +34,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, InputOrderMode, PlanProperties};
@@ -56,11 +60,24 @@ const GROWING_GROUPS_MAX: usize = 128;
 pub fn enable_spilling(plan: Arc<dyn ExecutionPlan>, site: &ExecutionSite) -> DfResult<Arc<dyn ExecutionPlan>> {
     let Some(folder) = &site.spill_folder else { return Ok(plan) };
     transform_local_nodes(plan, &mut |node| {
+        if merges_spilling_branches(&node) {
+            return Ok(Arc::new(SpillExec { child: node, position: Position::AboveUnion }));
+        }
         let Some(kind) = OperatorKind::of(&*node) else { return Ok(node) };
         let input = Arc::new(SpillExec { child: node.children()[0].clone(), position: Position::Below });
         let operator = with_children(&lists::with_counted_strings(node)?, vec![input])?;
         Ok(Arc::new(SpillExec { child: operator, position: Position::Above(kind, folder.clone()) }))
     })
+}
+
+/// Whether the node merges the branches of a UNION, of which several have an operator that can spill.
+fn merges_spilling_branches(node: &Arc<dyn ExecutionPlan>) -> bool {
+    fn can_spill(node: &Arc<dyn ExecutionPlan>) -> bool {
+        node.is::<SpillExec>() || node.children().into_iter().any(can_spill)
+    }
+    node.is::<CoalescePartitionsExec>()
+        && node.fetch().is_none()
+        && node.children()[0].children().into_iter().filter(|branch| can_spill(branch)).count() > 1
 }
 
 /// The operators that can release memory on demand.
@@ -99,6 +116,8 @@ enum Position {
     Above(OperatorKind, Arc<SpillFolder>),
     /// Returns the input that the node above has started.
     Below,
+    /// Reads the partitions in turn, instead of the node below, which would read them at once.
+    AboveUnion,
 }
 
 /// The started input of an operator, as an extension of its context.
@@ -154,6 +173,11 @@ impl ExecutionPlan for SpillExec {
                 let input = extension::<StartedInput>(&context)?;
                 let input = input.0.lock().unwrap_or_else(PoisonError::into_inner).take();
                 input.ok_or_else(|| to_datafusion_error(Error::internal("an operator executed its input twice")))?
+            }
+            Position::AboveUnion => {
+                let union = self.child.children()[0].clone();
+                let branches = stream::iter(0..union.properties().partitioning.partition_count());
+                branches.map(move |branch| union.execute(branch, context.clone())).try_flatten().boxed()
             }
         };
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))

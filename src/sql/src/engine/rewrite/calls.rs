@@ -70,6 +70,10 @@ impl QueryRewriter {
             return self.current_time(ty, &plain).map(Some);
         }
         let other = match (name.as_str(), &plain[..]) {
+            // The argument keeps its type if that is UUID or JSON. A number would be read as a position in GROUP BY.
+            ("coalesce", [only]) if !matches!(only, Expr::Value(_) | Expr::Nested(_) | Expr::UnaryOp { .. }) => {
+                Some(Expr::Nested(Box::new(only.clone())))
+            }
             ("current_schema", _) => Some(text(PUBLIC_SCHEMA)),
             ("version", _) => Some(text(concat!("picodata ", env!("CARGO_PKG_VERSION")))),
             ("age", [from]) => Some(call("age", vec![self.current_time(ColumnType::Date, &[])?, from.clone()])),

@@ -221,14 +221,21 @@ def test_a_join_of_tables_that_are_not_co_located_sees_one_snapshot_of_each_repl
     queries = [(db, text, key) for db in cluster for text in BALANCES for own in pairs.values() for key, _ in own]
     for db, text, key in queries:
         assert db.sql(text, key, executor="light")
-    with transfers(pairs):
-        before = cluster[0].sql("SELECT id, balance FROM u ORDER BY id")
-        for db, text, key in queries * 2:
+
+    def balances():
+        return [balance for (balance,) in cluster[0].sql("SELECT balance FROM u ORDER BY id")]
+
+    def check_balances():
+        """Runs all queries once. Returns whether each pair has had enough transfers beside them."""
+        for db, text, key in queries:
             # The light executor may leave a query to DataFusion if its rows keep changing.
             for rows in outcomes(db, text, key, executors=[executor]).values():
                 assert isinstance(rows, list) and {taken + given for taken, given in rows} == {0}, (text, rows)
-        after = cluster[0].sql("SELECT id, balance FROM u ORDER BY id")
-    assert all(old != new for old, new in zip(before, after, strict=True)), "transfers ran meanwhile"
+        return all(new >= old + 50 for old, new in zip(before, balances(), strict=True))
+
+    with transfers(pairs):
+        before = balances()
+        wait_until(check_balances, "50 transfers of each pair to run beside the queries")
 
 
 def test_a_cluster_with_an_instance_of_an_older_protocol_gives_right_results(factory):

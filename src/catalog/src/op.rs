@@ -28,6 +28,8 @@ pub const FORMAT_WITH_TIERS: Format = Format(6);
 pub const FORMAT_7: Format = Format(7);
 /// The first format in which constraints, defaults and conversions are stored as SQL text for the query engine.
 pub const FORMAT_WITH_SQL_EXPRESSIONS: Format = Format(8);
+/// The first format with transactions across replicasets, foreign keys, and unique indexes without the sharding key.
+pub const FORMAT_WITH_TRANSACTIONS: Format = Format(9);
 
 /// One change of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -59,6 +59,7 @@ pub(crate) fn table(name: &str, global: bool) -> Table {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability: Durability::Replicated,
     }
 }

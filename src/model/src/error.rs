@@ -79,6 +79,13 @@ codes! {
     IdempotencyMismatch = 20116, "IDEMPOTENCY_MISMATCH", false;
     /// The task has since been assigned to another worker, or cancelled.
     StaleToken = 20117, "STALE_TOKEN", false;
+    ForeignKeyViolation = 20118, "FOREIGN_KEY_VIOLATION", false;
+    /// An earlier error has aborted the transaction; it accepts only ROLLBACK.
+    TransactionAborted = 20119, "TRANSACTION_ABORTED", false;
+    /// The transaction has ended, or belongs to another connection or user.
+    NoSuchTransaction = 20120, "NO_SUCH_TRANSACTION", false;
+    /// The write needs checks on other rows that only a full transaction can make. Routers then run it as one.
+    NeedsTransaction = 20121, "NEEDS_TRANSACTION", false;
 
     /// A limit on rows, memory, time or depth was exceeded.
     LimitExceeded = 20200, "LIMIT_EXCEEDED", false;
@@ -90,7 +97,7 @@ codes! {
     /// A replicaset has no capacity for another task.
     QueueFull = 20204, "QUEUE_FULL", true;
 
-    /// The compare-and-swap of a change lost against another change.
+    /// A change lost against a concurrent one, or a transaction lost its locks or its snapshot.
     Conflict = 20300, "CONFLICT", true;
     /// Raft currently has no leader or no majority.
     NoLeader = 20301, "NO_LEADER", true;
@@ -114,6 +121,12 @@ codes! {
     SchemaAborted = 20311, "SCHEMA_ABORTED", true;
     /// Fewer members of the replicaset are in sync than `min_in_sync` requires.
     TooFewInSync = 20312, "TOO_FEW_IN_SYNC", true;
+    /// NOWAIT met a locked row, or `lock_timeout` passed.
+    LockNotAvailable = 20313, "LOCK_NOT_AVAILABLE", true;
+    /// The transaction was aborted to break a cycle of waits for locks.
+    Deadlock = 20314, "DEADLOCK", true;
+    /// A request that cannot wait met a row that a transaction holds. Routers send it again in a way that waits.
+    RowLocked = 20315, "ROW_LOCKED", true;
 
     /// Tarantool's storage failed: memory, disk or WAL. The message includes Tarantool's.
     Storage = 20400, "STORAGE", true;

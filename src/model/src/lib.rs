@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod comparand;
+pub mod constraints;
 pub mod conversion;
 pub mod decimal;
 pub mod error;
@@ -24,11 +25,13 @@ pub mod sequence;
 pub mod table;
 pub mod temporal;
 pub mod text;
+pub mod transaction;
 pub mod types;
 pub mod value;
 
 pub use access::{AccessChange, AuditScope, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId};
 pub use comparand::Comparand;
+pub use constraints::{Constraints, Deferral, ForeignKey, GlobalUnique, ReferentialAction};
 pub use conversion::ColumnRewrites;
 pub use decimal::Decimal;
 pub use error::{Code, Error, Result};
@@ -41,5 +44,6 @@ pub use routine::{Routine, RoutineId};
 pub use schema::{Alteration, SchemaChange, View};
 pub use sequence::{Sequence, SequenceId};
 pub use table::{Check, Column, Distribution, Durability, Engine, Generated, Index, Table, TableState};
+pub use transaction::{IsolationLevel, LockMode, LockWait, Timestamp, TransactionId, TransactionModes};
 pub use types::ColumnType;
 pub use value::Value;

@@ -1,6 +1,7 @@
 //! Table definitions. The catalog replicates them, the `sql` crate plans with them, and the module creates box spaces
 //! from them.
 
+use crate::constraints::Constraints;
 use crate::conversion::ColumnRewrites;
 use crate::error::{Code, Error, Result, closest_name};
 use crate::ids::{BucketId, TableId, TierName};
@@ -222,6 +223,8 @@ pub struct Table {
     pub rewrites: ColumnRewrites,
     #[serde(default, skip_serializing_if = "TableLocation::is_default")]
     pub location: TableLocation,
+    #[serde(default, skip_serializing_if = "Constraints::is_empty")]
+    pub constraints: Constraints,
 }
 
 /// The hidden primary key column of a table that was created without one.

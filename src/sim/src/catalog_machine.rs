@@ -208,6 +208,7 @@ pub fn table(name: &str, is_global: bool) -> Table {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability: Durability::Replicated,
     }
 }

@@ -83,6 +83,7 @@ pub fn definition(tier: TierName) -> Table {
         primary_key_name: None,
         rewrites: ColumnRewrites::default(),
         location: Default::default(),
+        constraints: Default::default(),
     }
 }
 

@@ -51,6 +51,7 @@ pub fn colors() -> Layout {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability: Durability::Replicated,
     }))
 }
@@ -71,6 +72,7 @@ pub fn table(columns: Vec<Column>) -> Table {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability: Durability::Replicated,
     }
 }

@@ -563,6 +563,7 @@ pub fn create_table(name: &str) -> Op {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability: Durability::Replicated,
     };
     Op::SchemaPrepare { change: SchemaChange::CreateTable { table }, timeout_ms: 0, by: model::access::ADMIN }

@@ -191,6 +191,7 @@ fn table_of(options: TableOptions) -> Result<Table> {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability,
     };
     table.primary_key = positions(&table, &options.primary_key)?;

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use crud::change::RowChange;
-use model::{BucketId, Code, Error, Result, Sequence, Table, Value};
+use model::{BucketId, Code, Error, LockMode, LockWait, Result, Sequence, Table, TransactionModes, Value};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -15,6 +15,23 @@ pub trait DataWriter: Send + Sync {
     /// Applies changes to one table, in one transaction per replicaset, with replicasets running in parallel. Returns
     /// the number of changed rows. If a replicaset fails, the error says which changes were applied where.
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64>;
+
+    /// Locks the rows with these primary keys, in their order, until the transaction ends. Stops after `count_max` rows
+    /// are `RowLock::Locked`, so the result may be shorter than `keys`. Keys must be coerced to the column types.
+    ///
+    /// Errors: `LockNotAvailable`, `Deadlock`; `Conflict` when a row has changed since the transaction's snapshot.
+    async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>>;
+
+    /// Makes all further reads and writes of this call one transaction, which commits when the call has succeeded.
+    /// Without this, a `write` may commit by itself. In a client's open transaction it changes nothing.
+    ///
+    /// Errors: `NotReady` while the cluster is being upgraded; `InvalidStatement` for modes in an open transaction.
+    async fn begin_transaction(&self, modes: TransactionModes, deadline: Instant) -> Result<()>;
+
+    /// Undoes the uncommitted writes of this call and releases its locks, so that it can be executed again.
+    ///
+    /// Errors: the reason why the transaction cannot go on.
+    async fn undo_call(&self, deadline: Instant) -> Result<()>;
 
     /// Changes a row's key to one in another bucket with the function `move_row`. Runs to completion even if the caller
     /// stops waiting.
@@ -40,6 +57,27 @@ pub trait DataWriter: Send + Sync {
 
     /// Sixteen random bytes.
     fn random(&self) -> Result<[u8; 16]>;
+}
+
+/// Rows of one table to lock.
+#[derive(Clone, Debug)]
+pub struct LockRequest {
+    pub table: Arc<Table>,
+    pub keys: Vec<Vec<Value>>,
+    pub mode: LockMode,
+    pub wait: LockWait,
+    pub count_max: usize,
+}
+
+/// The outcome of locking one row.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RowLock {
+    /// The newest version of the row, with all stored columns.
+    Locked(Vec<Value>),
+    /// There is no row with the key any more.
+    Deleted,
+    /// Another transaction holds the row, and the request says SKIP LOCKED.
+    Skipped,
 }
 
 /// An operation on one key, encoded by `crud::wire`.

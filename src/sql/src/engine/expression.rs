@@ -71,6 +71,7 @@ impl InputSchema {
             durability: Default::default(),
             rewrites: Default::default(),
             location: Default::default(),
+            constraints: Default::default(),
         }))
     }
 }

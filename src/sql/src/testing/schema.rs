@@ -158,6 +158,7 @@ impl TableBuilder {
             primary_key_name: None,
             rewrites: Default::default(),
             location: Default::default(),
+            constraints: Default::default(),
             durability: Durability::Replicated,
         };
         Self { table }

@@ -43,6 +43,7 @@ pub fn things() -> Table {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
         durability: Durability::Replicated,
     }
 }

@@ -105,6 +105,7 @@ fn task_table() -> Table {
         primary_key_name: None,
         rewrites: Default::default(),
         location: Default::default(),
+        constraints: Default::default(),
     }
 }
 

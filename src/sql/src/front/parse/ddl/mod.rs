@@ -403,6 +403,7 @@ impl CreateTableBuilder<'_, '_> {
             checks: self.checks(constraints)?,
             rewrites: Default::default(),
             location: Default::default(),
+            constraints: Default::default(),
             durability: clauses.durability.unwrap_or_default(),
         };
         for (position, draft) in self.columns.into_iter().enumerate() {

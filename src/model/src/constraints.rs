@@ -1,0 +1,70 @@
+//! Constraints that relate a row to rows which may be on other replicasets: foreign keys, and unique indexes without
+//! the sharding key. Transactions enforce them.
+
+use crate::ids::TableId;
+use serde::{Deserialize, Serialize};
+
+/// A table's part in constraints between rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constraints {
+    pub foreign_keys: Vec<ForeignKey>,
+    /// The tables that have a foreign key to this one, in ascending order.
+    pub referenced_by: Vec<TableId>,
+    pub global_unique: Vec<GlobalUnique>,
+}
+
+impl Constraints {
+    pub fn is_empty(&self) -> bool {
+        self.foreign_keys.is_empty() && self.referenced_by.is_empty() && self.global_unique.is_empty()
+    }
+}
+
+/// A foreign key, as part of the definition of its referencing (child) table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignKey {
+    pub name: String,
+    /// Positions of the referencing columns. The primary key or an index begins with them, in some order.
+    pub columns: Vec<usize>,
+    pub parent: TableId,
+    /// For each of `columns`, the position of the column that it references. Together they are a unique key.
+    pub parent_columns: Vec<usize>,
+    pub on_delete: ReferentialAction,
+    pub on_update: ReferentialAction,
+    /// MATCH FULL: the columns must be all NULL or none. Otherwise one NULL exempts the row.
+    pub is_match_full: bool,
+    pub deferral: Deferral,
+    /// Whether the rows that existed when it was added have been checked. New rows are always checked.
+    pub is_valid: bool,
+}
+
+/// What happens to the referencing rows when the referenced key is deleted or changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReferentialAction {
+    #[default]
+    NoAction,
+    Restrict,
+    Cascade,
+    SetNull,
+    SetDefault,
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deferral {
+    /// At the end of each statement.
+    #[default]
+    NotDeferrable,
+    /// The same, unless SET CONSTRAINTS defers it.
+    InitiallyImmediate,
+    /// At COMMIT, unless SET CONSTRAINTS says otherwise.
+    InitiallyDeferred,
+}
+
+/// Makes an index unique across all replicasets. The `Index` itself is not marked as unique, because that means that
+/// box enforces it, and box sees one replicaset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GlobalUnique {
+    pub index: u32,
+    /// Whether the rows that existed when it was added have been checked. New rows are always checked.
+    pub is_valid: bool,
+}

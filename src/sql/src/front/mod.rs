@@ -8,6 +8,7 @@
 mod body;
 pub mod bridge;
 pub mod cache;
+pub mod control;
 mod ddl;
 pub mod dml;
 pub mod exec;

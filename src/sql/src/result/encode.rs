@@ -19,8 +19,8 @@ const HEADER_BYTES: usize = 32;
 
 impl StatementResult {
     /// Encodes the result of `picodata.sql`: `{metadata=[{name=, type=}, ...], rows=[...]}`, `{row_count=n}`,
-    /// `{row_count=0, warnings=[...]}`, or for a transaction `{row_count=n, results=[...]}` with one of these for each
-    /// statement.
+    /// `{row_count=0, warnings=[...]}`, `{row_count=0, transaction=handle}`, or for a transaction in one text
+    /// `{row_count=n, results=[...]}` with a result for each statement.
     pub fn into_map(self) -> Vec<u8> {
         let changed = self.changed_rows();
         let begin_with_count = |entries| {
@@ -46,6 +46,12 @@ impl StatementResult {
                 write_str(&mut out, "warnings");
                 write_array_len(&mut out, warnings.len());
                 warnings.iter().for_each(|warning| write_str(&mut out, warning));
+                out
+            }
+            Self::Begun(id) => {
+                let mut out = begin_with_count(2);
+                write_str(&mut out, "transaction");
+                write_str(&mut out, &id.to_string());
                 out
             }
             Self::Transaction(results) => {
@@ -147,6 +153,8 @@ mod tests {
         assert_eq!(rows().into_map(), ROWS_MAP);
         assert_eq!(StatementResult::Count(3).into_map(), b"\x81\xa9row_count\x03");
         assert_eq!(warnings().into_map(), b"\x82\xa9row_count\x00\xa8warnings\x91\xa1w");
+        let begun = StatementResult::Begun(model::TransactionId { coordinator: 1, number: 10 });
+        assert_eq!(begun.into_map(), b"\x82\xa9row_count\x00\xabtransaction\xa6tx-1-a");
         let header = b"\x82\xa9row_count\x03\xa7results\x92\x81\xa9row_count\x03";
         assert_eq!(transaction().into_map(), [&header[..], ROWS_MAP].concat());
     }

@@ -9,6 +9,7 @@ mod encode;
 
 pub use columns::{ResultColumn, ResultColumns, ResultType};
 
+use model::TransactionId;
 use model::msgpack::{write_array_len, write_str};
 
 /// The result of a statement.
@@ -21,6 +22,8 @@ pub enum StatementResult {
     Warnings(Vec<String>),
     /// The results of a transaction's statements.
     Transaction(Vec<StatementResult>),
+    /// The transaction that BEGIN has opened.
+    Begun(TransactionId),
 }
 
 /// A complete result set.
@@ -47,7 +50,7 @@ impl StatementResult {
     /// The number of changed rows that the result reports.
     pub fn changed_rows(&self) -> u64 {
         match self {
-            Self::Rows(_) | Self::Warnings(_) => 0,
+            Self::Rows(_) | Self::Warnings(_) | Self::Begun(_) => 0,
             Self::Count(count) => *count,
             Self::Transaction(results) => results.iter().map(Self::changed_rows).sum(),
         }

@@ -37,6 +37,13 @@ pub enum RowChange {
         key: Vec<Value>,
         expected: Vec<(usize, Value)>,
     },
+    /// An update of the primary key: deletes the row at `key` as `Delete` does, and inserts `row`. A write makes all such
+    /// deletions before the insertions, and counts each pair as one changed row.
+    Rekey {
+        key: Vec<Value>,
+        expected: Vec<(usize, Value)>,
+        row: Vec<Value>,
+    },
 }
 
 impl RowChange {
@@ -54,6 +61,7 @@ impl RowChange {
             RowChange::InsertAbsent { row } => whole_row(OpKind::InsertAbsent, row),
             RowChange::InsertOrSkip { row } => whole_row(OpKind::InsertOrSkip, row),
             RowChange::Replace { row } => whole_row(OpKind::Replace, row),
+            RowChange::Rekey { .. } => Err(Error::internal("a change of a key must be split before it is encoded")),
             RowChange::Update { key, expected, set } => {
                 let bucket = encode_expected(writer, OpKind::Update, key, expected, out)?;
                 msgpack::write_array_len(out, set.len());
@@ -83,6 +91,7 @@ impl RowChange {
             RowChange::Insert { row }
             | RowChange::InsertAbsent { row }
             | RowChange::InsertOrSkip { row }
+            | RowChange::Rekey { row, .. }
             | RowChange::Replace { row } => return row.clone(),
         };
         let mut row = vec![Value::Null; table.columns.len()];

@@ -24,9 +24,11 @@
 //! | `rights` | the privileges that a statement needs |
 //! | `dml`, `ddl` | compute and write row changes; compute schema changes |
 //! | `point` | plans for statements on one or a few keys |
+//! | `locking` | the steps of SELECT ... FOR UPDATE |
 //! | `expand` | replaces the names of views, functions, variables and sequences |
 //! | `submission` | recognises the INSERT of a task |
 //! | `parse` | from text to a statement or a routine's body |
+//! | `control` | parses BEGIN, COMMIT and the other transaction control statements |
 //! | `body`, `statement` | the syntax trees of a routine's body and of a statement |
 //! | `program` | compiles the expressions of constraints, defaults and procedures |
 //! | `names`, `params` | look up tables and columns; substitute parameters |

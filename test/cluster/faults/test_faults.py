@@ -93,8 +93,10 @@ def test_a_partly_applied_write_is_reported_as_unknown(factory):
     written, message = write_partly("crud.insert_many", "t", [[key, 0] for key in range(ROWS)])
     assert message.startswith(f"{ROWS - written} of {ROWS} rows were not written: rows "), message
     values = ", ".join(f"({key}, 0)" for key in range(ROWS, 2 * ROWS))
-    _, message = write_partly("sql", f"INSERT INTO t VALUES {values}", [])
-    assert message.startswith("the statement was done in part. "), message
+    # An SQL statement is all or nothing.
+    code, message = error_of(gateway.call, "sql", f"INSERT INTO t VALUES {values}", [], {"timeout": 1})
+    stored = sum(i.eval("return #box.space.t:select({}, {iterator = 'ALL'})")[0] for i in (gateway, other))
+    assert code != UNKNOWN and stored == written, message
 
 
 def test_requests_to_a_hung_master_end_after_the_failover(factory):

@@ -157,11 +157,11 @@ def test_a_procedure_submits_a_task_atomically_with_its_writes(db):
         "CREATE PROCEDURE late() LANGUAGE lua AS $$ picodata.atomic(function() picodata.task.submit('greet') end) $$"
     )
     assert "INSERT INTO _pico_task" in error_of(db.sql, "CALL late()").message
-    for steps, what in [
-        (f"IF k > 0 THEN {submit}; END IF", "within IF"),
-        (f"{submit}; RAISE EXCEPTION 'no'", "RAISE"),
-        (f"{submit}; DELETE FROM guest", "this DELETE"),
-        (f"DELETE FROM guest WHERE id = k; {submit.replace('(k)', '(found)')}", "FOUND"),
-    ]:
-        code, message = error_of(db.sql, create.format(steps))
-        assert (code, what in message) == (UNSUPPORTED, True), message
+    tasks = "SELECT count(*) FROM _pico_task WHERE task = 'greet'"
+    db.sql(
+        create.format(f"IF k > 0 THEN {submit}; END IF; DELETE FROM guest; IF k = 4 THEN RAISE EXCEPTION 'no'; END IF")
+    )
+    assert "no" in error_of(db.sql, "CALL arrive(4)").message
+    assert (db.sql(tasks), db.sql("SELECT id FROM guest")) == ([[2]], [[1]])
+    assert db.sql("CALL arrive(3)") == 2
+    assert (db.sql(tasks), db.sql("SELECT id FROM guest")) == ([[3]], [])

@@ -132,8 +132,7 @@ def test_procedure_changes_are_visible_on_all_instances_at_once(bank):
 @pytest.mark.parametrize(
     ("text", "code", "named"),
     [
-        ("BEGIN UPDATE accounts SET balance = 0; DELETE FROM notes; END", 20004, "by its key"),
-        ("BEGIN INSERT INTO notes (who) SELECT 'x'; DELETE FROM notes WHERE id = 1; END", 20004, "query's rows"),
+        ("BEGIN UPDATE accounts SET balance = 0; DELETE FROM nothing; END", 20101, "nothing"),
         ("BEGIN UPDATE nothing SET a = 1 WHERE id = 1; END", 20101, "nothing"),
         ("BEGIN FOR i IN 1..3 LOOP NULL; END LOOP; END", 20004, "FOR"),
         ("BEGIN RAISE EXCEPTION 'x % %', 1; END", 20100, "2 % placeholders"),
@@ -155,7 +154,7 @@ def test_a_body_that_does_not_compile_is_refused(bank, text, code, named):
     assert error_of(bank[1].sql, "CALL bad()").code == 20104
 
 
-def test_a_body_that_writes_to_several_replicasets_is_refused(bank):
+def test_a_body_can_write_to_several_replicasets(bank):
     bank[0].sql(
         """CREATE PROCEDURE move(a INT, b INT) LANGUAGE plpgsql AS $$
         BEGIN
@@ -164,14 +163,7 @@ def test_a_body_that_writes_to_several_replicasets_is_refused(bank):
         END $$"""
     )
     total = bank[0].sql("SELECT sum(balance) FROM accounts")
-    outcomes = set()
-    for number in range(2, 9):
-        try:
-            outcomes.add(bank[1].sql("CALL move(1, ?)", number))
-        except tarantool.error.DatabaseError as problem:
-            assert "several replicasets" in problem.args[1]
-            outcomes.add(problem.args[0])
-    assert outcomes == {2, 20106}
+    assert [bank[1].sql("CALL move(1, ?)", number) for number in range(2, 9)] == [2] * 7
     assert bank[0].sql("SELECT sum(balance) FROM accounts") == total
 
 
@@ -323,16 +315,22 @@ def test_a_single_statement_body_has_no_write_restrictions(bank):
 
 
 @pytest.mark.parametrize(
-    "body",
+    "steps",
     [
-        "BEGIN IF (SELECT balance FROM accounts WHERE bank = 1 AND id = 10) < 1 THEN RAISE EXCEPTION 'x'; END IF;"
-        " UPDATE accounts SET balance = 0 WHERE bank = 1 AND id = 10; END",
-        "BEGIN DELETE FROM notes WHERE who = 'x'; RAISE EXCEPTION 'undone?'; END",
-        "BEGIN UPDATE rates SET rate = 1 WHERE code = 'a'; UPDATE rates SET rate = 2 WHERE code = 'a'; END",
+        "IF (SELECT count(*) FROM accounts) > 0 THEN UPDATE accounts SET balance = 0 WHERE bank = 1 AND id = 10; END IF",
+        "UPDATE accounts SET balance = 0; INSERT INTO notes (who) SELECT 'x'",
+        "UPDATE rates SET rate = 1; UPDATE rates SET rate = 2",
     ],
 )
-def test_a_body_that_cannot_run_as_one_transaction_is_refused(bank, body):
-    assert error_of(bank[0].sql, f"CREATE PROCEDURE half() LANGUAGE plpgsql AS $${body}$$").code == 20004
+def test_an_interpreted_body_is_rolled_back_by_an_error(bank, steps):
+    def rows():
+        return [sorted(bank[1].sql(f"SELECT * FROM {table}"), key=str) for table in ("accounts", "notes", "rates")]
+
+    before = rows()
+    body = f"BEGIN {steps}; RAISE EXCEPTION 'undone'; END"
+    bank[0].sql(f"CREATE OR REPLACE PROCEDURE half() LANGUAGE plpgsql AS $${body}$$")
+    assert "undone" in error_of(bank[0].sql, "CALL half()").message
+    assert rows() == before
 
 
 def test_expressions_in_bodies_are_checked_for_privileges(bank):

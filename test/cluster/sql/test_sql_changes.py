@@ -1,5 +1,5 @@
-"""DML and DDL on real processes: transactions, unique sequence values, schema changes under load, and errors that
-report what each replicaset changed."""
+"""DML and DDL on real processes: transactions, unique sequence values, schema changes under load, and statements
+that fail on one of several replicasets."""
 
 import threading
 
@@ -62,7 +62,7 @@ def test_a_transaction_is_atomic(cluster, table):
         assert instance.sql("SELECT * FROM account ORDER BY owner, name") == before
 
 
-def test_a_transaction_over_several_replicasets_is_refused(cluster, table):
+def test_a_transaction_over_several_replicasets_commits(cluster, table):
     table("place", ("id INT PRIMARY KEY, n INT", ""))
     cluster[0].sql("INSERT INTO place VALUES " + ", ".join(f"({i}, 0)" for i in range(20)))
     owners = {i: owner_of(cluster, "place", f"id = {i}") for i in range(20)}
@@ -70,17 +70,25 @@ def test_a_transaction_over_several_replicasets_is_refused(cluster, table):
     there = next(i for i in owners if owners[i] != owners[0])
     text = "BEGIN; UPDATE place SET n = 1 WHERE id = {}; UPDATE place SET n = 1 WHERE id = {}; COMMIT"
     assert cluster[2].sql(text.format(here[0], here[1])) == 2
-    code, message = error_of(cluster[1].sql, text.format(here[0], there))
-    assert code == 20106 and owners[here[0]] in message and owners[there] in message
+    assert cluster[1].sql(text.format(here[0], there)) == 2
     for instance in cluster:
-        assert instance.sql("SELECT count(*) FROM place WHERE n = 1") == [[2]]
+        assert instance.sql("SELECT count(*) FROM place WHERE n = 1") == [[3]]
+
+
+def test_a_transaction_in_one_text_takes_any_statement(cluster, table):
+    table("whole", ("id INT PRIMARY KEY, n INT CHECK (n < 10)", ""))
+    text = (
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; INSERT INTO whole SELECT i, 0 FROM generate_series(1, 20) s (i);"
+        " UPDATE whole SET n = ?; SELECT count(*) FROM whole WHERE n > 0; COMMIT"
+    )
+    assert error_of(cluster[0].sql, text, 10).code == 20112
+    assert cluster[1].sql("SELECT count(*) FROM whole") == [[0]]
+    response = cluster[0].call("sql", text, [1])
+    assert (response["row_count"], response["results"][2]["rows"]) == (40, [[20]])
 
 
 REFUSED = [
-    ("BEGIN", 20004, "without COMMIT"),
     ("BEGIN; SELECT 1", 20004, "without COMMIT"),
-    ("BEGIN; UPDATE place2 SET n = 1; COMMIT", 20004, "statement 1"),
-    ("BEGIN; INSERT INTO place2 VALUES (1, 1); SELECT count(*) FROM place2; COMMIT", 20004, "statement 2"),
     ("BEGIN; DROP TABLE place2; SELECT 1; COMMIT", 20004, "takes SELECT"),
     ("BEGIN; COMMIT; SELECT 1", 20100, "follows COMMIT"),
     ("BEGIN; ROLLBACK", 20100, "rolls itself back"),
@@ -99,25 +107,21 @@ def test_an_invalid_transaction_block_is_refused(cluster, table, text, code, wor
         assert instance.sql("SELECT count(*) FROM place2") == [[0]]
 
 
-def test_a_partial_failure_reports_what_each_replicaset_changed(cluster, table):
+def test_a_failure_on_one_replicaset_changes_nothing_on_the_others(cluster, table):
     table("part", ("id INT PRIMARY KEY, n INT", ""))
     ids = range(40)
     owners = {i: owner_of(cluster, "part", f"id = {i}") for i in ids}
     taken = next(iter(ids))
     cluster[0].sql(f"INSERT INTO part VALUES ({taken}, -1)")
     values = ", ".join(f"({i}, {i})" for i in ids)
-    other = next(owner for owner in owners.values() if owner != owners[taken])
-    done = sum(owner == other for owner in owners.values())
+    assert len(set(owners.values())) > 1
     for text in (
         f"INSERT INTO part VALUES {values}",
         f"INSERT INTO part SELECT a, b + 0 FROM (VALUES {values}) v (a, b)",
     ):
         code, message = error_of(cluster[1].sql, text)
         assert code == 20109, message
-        assert f"{other}: {done} rows changed" in message, message
-        assert f"{owners[taken]}: nothing changed" in message, message
-        assert cluster[2].sql("SELECT count(*) FROM part") == [[done + 1]]
-        cluster[0].sql("DELETE FROM part WHERE n <> -1")
+        assert cluster[2].sql("SELECT * FROM part") == [[taken, -1]]
 
 
 def test_explain_says_how_many_replicasets_a_change_writes_to(cluster, table):

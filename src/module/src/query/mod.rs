@@ -14,6 +14,7 @@ pub mod estimates;
 pub mod fragments;
 pub mod handlers;
 pub mod iproto;
+mod locking;
 pub mod lua;
 mod lua_calls;
 mod placement;

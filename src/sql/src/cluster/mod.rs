@@ -20,7 +20,7 @@ pub use reader::{
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};
 pub use sharding::{BucketRange, OwnedRange};
-pub use writer::{DataWriter, LockRequest, Operation, RowLock, move_row, sequence_exhausted};
+pub use writer::{DataWriter, LockRequest, Operation, RowLock, sequence_exhausted};
 
 /// The cluster, accessed as one user: everything that a statement may need.
 pub trait Cluster: Authorizer + DataReader + DataWriter + CatalogWriter + RoutineRunner {}

@@ -9,11 +9,12 @@ use std::time::Instant;
 /// Writes rows as one user.
 #[async_trait]
 pub trait DataWriter: Send + Sync {
-    /// Whether all changes of a statement must be sent in one `write`, because a second would be treated as a retry.
-    fn requires_single_write(&self) -> bool;
-
-    /// Applies changes to one table, in one transaction per replicaset, with replicasets running in parallel. Returns
-    /// the number of changed rows. If a replicaset fails, the error says which changes were applied where.
+    /// Applies changes to one table in their order, on any replicasets, all or nothing. Returns the number of changed
+    /// rows. Unless `begin_transaction` or `lock_rows` was called, it may commit at once, and must be the call's only
+    /// write.
+    ///
+    /// Errors: `Conflict` when rows lack their expected values; they all stay locked. Those of constraints, which are
+    /// checked at the end.
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64>;
 
     /// Locks the rows with these primary keys, in their order, until the transaction ends. Stops after `count_max` rows
@@ -33,14 +34,8 @@ pub trait DataWriter: Send + Sync {
     /// Errors: the reason why the transaction cannot go on.
     async fn undo_call(&self, deadline: Instant) -> Result<()>;
 
-    /// Changes a row's key to one in another bucket with the function `move_row`. Runs to completion even if the caller
-    /// stops waiting.
-    async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, deadline: Instant) -> Result<()>;
-
-    /// Runs operations in order in one atomic transaction; each sees the effects of the earlier ones. Returns an array
-    /// of their results.
-    ///
-    /// Errors: `InvalidStatement` when their buckets are not all on one replicaset.
+    /// Runs operations in order, on any replicasets, as part of the call's transaction. Each sees the effects of the
+    /// earlier ones, and the rows that they get are locked. Returns an array of their results.
     async fn transaction(&self, operations: Vec<Operation>, deadline: Instant) -> Result<Vec<u8>>;
 
     /// Like `transaction`, but also submits tasks, which are created only if it commits, and returns their ids. Each
@@ -87,35 +82,6 @@ pub struct Operation {
     /// The operation's bucket; 0 for a global table, which any replicaset can read.
     pub bucket: BucketId,
     pub bytes: Vec<u8>,
-}
-
-/// Changes a row's key to one in another bucket, using `write` for each single change. The new row is inserted first,
-/// so that the row is never missing, and is deleted again if the old row cannot be deleted.
-///
-/// Errors: those of `write` when nothing was changed; `Unknown` when the row may exist under both keys.
-pub fn move_row(
-    table: &Table,
-    old: RowChange,
-    new: RowChange,
-    mut write: impl FnMut(RowChange) -> Result<u64>,
-) -> Result<()> {
-    let row: Vec<Value> = if let RowChange::Insert { row } = &new { row.clone() } else { Vec::new() };
-    let value = |at: usize| row.get(at).cloned().unwrap_or(Value::Null);
-    let others = (0..table.columns.len()).filter(|at| !table.primary_key.contains(at) && !table.columns[*at].hidden);
-    let undo = RowChange::Delete {
-        key: table.primary_key.iter().map(|at| value(*at)).collect(),
-        expected: others.map(|at| (at, value(at))).collect(),
-    };
-    write(new)?;
-    let Err(error) = write(old) else { return Ok(()) };
-    let may_be_gone = error.code == Code::Unknown;
-    match if may_be_gone { None } else { write(undo).ok() } {
-        Some(_) => Err(error),
-        None => {
-            let message = format!("a row may exist under both its old and its new key: {}", error.message);
-            Err(Error::new(Code::Unknown, message).with_hint("look up both keys and delete one of the rows"))
-        }
-    }
 }
 
 /// The error for an exhausted sequence.

@@ -13,6 +13,7 @@ mod ddl;
 pub mod dml;
 pub mod exec;
 mod expand;
+pub mod locking;
 pub mod names;
 pub mod params;
 pub mod parse;

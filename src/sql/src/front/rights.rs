@@ -4,6 +4,8 @@
 
 use crate::cluster::Schema;
 use crate::front::expand::{function, views};
+use crate::front::locking::locked_tables;
+use crate::front::names::NameResolver;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::{Assignment, Delete, Insert, InsertSource, OnConflict, SchemaAction, Statement, Update};
 use crate::front::submission::is_task_insert;
@@ -45,7 +47,9 @@ impl PrivilegeCollector<'_> {
             Statement::Insert(insert) => self.insert(insert),
             Statement::Update(update) => self.update(update),
             Statement::Delete(delete) => self.delete(delete),
-            Statement::Transaction(statements) => statements.iter().try_for_each(|statement| self.statement(statement)),
+            Statement::Transaction { statements, .. } => {
+                statements.iter().try_for_each(|statement| self.statement(statement))
+            }
             Statement::Schema(schema) => schema.actions.iter().try_for_each(|action| match action {
                 SchemaAction::CreateTableAs { query, .. } => self.query(query),
                 _ => Ok(()),
@@ -69,7 +73,7 @@ impl PrivilegeCollector<'_> {
             }
             Ok(())
         })?;
-        walk::change(&mut query, &mut Sequences(self))
+        walk::change(&mut query, &mut SequencesAndLocks(self))
     }
 
     /// Collects the privileges for expressions that can see these tables and common table expressions.
@@ -193,10 +197,20 @@ fn may_read_target(from: &[TableWithJoins]) -> Result<bool> {
     Ok(lateral.0 && from.iter().any(has_name))
 }
 
-/// The sequences that `nextval` names.
-struct Sequences<'n, 'a>(&'n mut PrivilegeCollector<'a>);
+/// The sequences that `nextval` names, and the tables whose rows are locked.
+struct SequencesAndLocks<'n, 'a>(&'n mut PrivilegeCollector<'a>);
 
-impl walk::RewritingVisitor for Sequences<'_, '_> {
+impl walk::RewritingVisitor for SequencesAndLocks<'_, '_> {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        if !query.locks.is_empty() {
+            // An invalid clause locks nothing, and its execution reports the error.
+            for target in locked_tables(query, NameResolver { schema: self.0.schema, text: "" }).unwrap_or_default() {
+                self.0.add(PrivilegeTarget::Table(target.table.name.clone()), Rights::UPDATE);
+            }
+        }
+        Ok(())
+    }
+
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         if let Some(sequence) = nextval_of(expr) {
             self.0.add(PrivilegeTarget::Sequence(sequence), Rights::USAGE);

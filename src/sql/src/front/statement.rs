@@ -7,7 +7,8 @@ use crate::cluster::PlacementStatement;
 use crate::syntax::Name;
 use model::routine::RoutineKind;
 use model::{
-    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, Routine, Sequence, Table, Value,
+    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, Routine, Sequence, Table,
+    TransactionModes, Value,
 };
 use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -31,7 +32,10 @@ pub enum Statement {
     /// `DO $$ ... $$`: an anonymous procedure.
     Do(Arc<Routine>),
     /// `BEGIN; ...; COMMIT`. Transactions do not nest.
-    Transaction(Vec<Statement>),
+    Transaction {
+        modes: TransactionModes,
+        statements: Vec<Statement>,
+    },
 }
 
 /// CALL of a procedure. Named arguments come last.
@@ -330,7 +334,7 @@ impl Statement {
             Statement::Insert(_) => "INSERT",
             Statement::Update(_) => "UPDATE",
             Statement::Delete(_) => "DELETE",
-            Statement::Transaction(_) => "BEGIN",
+            Statement::Transaction { .. } => "BEGIN",
             Statement::Call(_) => "CALL",
             Statement::Do(_) => "DO",
             Statement::Placement(_) => "a change of tiers or rules",

@@ -75,13 +75,14 @@ fn checks_are_named_as_postgresql_names_them() {
 
 #[test]
 fn transactions_are_split_into_statements() {
-    let Statement::Transaction(statements) = statement(
+    let Statement::Transaction { statements, .. } = statement(
         "BEGIN WORK; SELECT 'a;b'; ; DELETE FROM t WHERE a = 1; INSERT INTO t VALUES (1) ON CONFLICT DO REPLACE; END;",
     ) else {
         panic!()
     };
     assert_eq!(statements.iter().map(Statement::kind).collect::<Vec<_>>(), ["SELECT", "DELETE", "INSERT"]);
-    let Statement::Transaction(statements) = statement("DO $$ BEGIN UPDATE t SET a = 1 WHERE b = 2; END $$;") else {
+    let Statement::Transaction { statements, .. } = statement("DO $$ BEGIN UPDATE t SET a = 1 WHERE b = 2; END $$;")
+    else {
         panic!()
     };
     assert_eq!(statements.iter().map(Statement::kind).collect::<Vec<_>>(), ["UPDATE"]);

@@ -4,6 +4,7 @@ pub mod balance;
 pub mod call;
 pub mod dialect;
 pub mod literal;
+pub mod locks;
 pub mod nextval;
 mod operators;
 pub mod parameter;

@@ -5,16 +5,17 @@ use super::light::MemoryHost;
 use super::schema::MemorySchema;
 use super::store::Store;
 use crate::cluster::{
-    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, Operation, OwnedRange,
-    PlacementStatement, ReadView, RoutineRunner, RowChange, Scan, ScanRequest, Schema, ScriptInput, TupleBatch,
-    move_row,
+    BucketRange, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation, OwnedRange,
+    PlacementStatement, ReadView, RoutineRunner, RowChange, RowLock, Scan, ScanRequest, Schema, ScriptInput,
+    TupleBatch,
 };
 use crate::front::routine::{Procedure, ScriptStorage};
 use crate::result::StatementResult;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use model::{
-    AccessChange, BucketId, Code, Error, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table, Value,
+    AccessChange, BucketId, Code, Error, ReplicasetName, Result, Routine, SchemaChange, Sequence, Table,
+    TransactionModes, Value,
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -181,11 +182,23 @@ impl Shared {
             return Err(Error::new(Code::SchemaChanged, "the table was changed while the statement ran"));
         }
         let mut parts: BTreeMap<usize, Vec<(BucketId, RowChange)>> = BTreeMap::new();
+        let (mut split, mut insertions) = (Vec::new(), Vec::new());
         for change in changes {
+            match change {
+                RowChange::Rekey { key, expected, row } => {
+                    split.push(RowChange::Delete { key, expected });
+                    insertions.push(RowChange::Insert { row });
+                }
+                other => split.push(other),
+            }
+        }
+        let rekeyed = insertions.len() as u64;
+        for change in split.into_iter().chain(insertions) {
             let bucket = match &change {
                 RowChange::Insert { row }
                 | RowChange::InsertAbsent { row }
                 | RowChange::InsertOrSkip { row }
+                | RowChange::Rekey { row, .. }
                 | RowChange::Replace { row } => self.bucket(table, row)?,
                 RowChange::Update { key, .. } | RowChange::Delete { key, .. } => self.bucket_of_key(table, key)?,
             };
@@ -197,20 +210,27 @@ impl Shared {
         }
         let copies = if table.is_global() { self.stores.len() as u64 } else { 1 };
         let (mut changed, mut delta) = (0, 0);
+        let mut staged = Vec::new();
         for (at, part) in parts {
-            let mut store = lock(&self.stores[at]);
+            let store = lock(&self.stores[at]);
             let mut next = store.clone();
             for (bucket, change) in part {
                 let (count, rows) = apply(&mut next, table, bucket, change)?;
                 changed += count;
                 delta += rows;
             }
-            *store = next;
+            staged.push((store, next));
         }
+        staged.into_iter().for_each(|(mut store, next)| *store = next);
         let mut catalog = lock(&self.catalog);
         let rows = catalog.row_counts.entry(table.id).or_default();
         *rows = rows.saturating_add_signed(delta / copies as i64);
-        Ok(changed / copies)
+        Ok(changed / copies - rekeyed)
+    }
+
+    fn row(&self, table: &Table, key: &[Value]) -> Result<Option<Vec<Value>>> {
+        let bucket = self.bucket_of_key(table, key)?;
+        Ok(lock(&self.stores[self.owner(bucket)]).get(table, bucket, key).map(|row| row.to_vec()))
     }
 }
 
@@ -231,6 +251,7 @@ fn apply(store: &mut Store, table: &Table, bucket: BucketId, change: RowChange) 
             let old = store.remove(table, bucket, &key_of(&row));
             store.insert(table, bucket, row).map(|()| (1, i64::from(old.is_none())))
         }
+        RowChange::Rekey { .. } => Err(Error::internal("a change of a key was not split")),
         RowChange::Update { key, expected, set } => {
             let Some(mut row) = take(store, table, bucket, &key, &expected)? else { return Ok((0, 0)) };
             set.into_iter().for_each(|(at, value)| row[at] = value);
@@ -332,16 +353,31 @@ impl DataReader for MemoryNode {
 
 #[async_trait]
 impl DataWriter for MemoryNode {
-    fn requires_single_write(&self) -> bool {
-        false
-    }
-
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, _deadline: Instant) -> Result<u64> {
         self.shared.write(table, changes)
     }
 
-    async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, _deadline: Instant) -> Result<()> {
-        move_row(table, old, new, |change| self.shared.write(table, vec![change]))
+    /// Only reads the rows: there are no other transactions here.
+    async fn lock_rows(&self, request: LockRequest, _: Instant) -> Result<Vec<RowLock>> {
+        let (mut locks, mut count) = (Vec::new(), 0);
+        for key in &request.keys {
+            if count == request.count_max {
+                break;
+            }
+            let row = self.shared.row(&request.table, key)?;
+            count += usize::from(row.is_some());
+            locks.push(row.map_or(RowLock::Deleted, RowLock::Locked));
+        }
+        Ok(locks)
+    }
+
+    async fn begin_transaction(&self, _: TransactionModes, _: Instant) -> Result<()> {
+        Err(unsupported("transactions"))
+    }
+
+    /// A failed write changes nothing, and a call has only one.
+    async fn undo_call(&self, _: Instant) -> Result<()> {
+        Ok(())
     }
 
     async fn transaction(&self, _: Vec<Operation>, _: Instant) -> Result<Vec<u8>> {

@@ -108,6 +108,6 @@ impl Session {
                 })
             }
         };
-        prepared.map_err(Abort::evaluation)?.execute(&arguments, &self.cluster.host(at))
+        prepared.map_err(Abort::evaluation)?.execute(&arguments, &self.cluster.host(at), &mut Default::default())
     }
 }

@@ -94,7 +94,11 @@ fn end(words: &mut Words<'_>) -> Result<()> {
     if !words.is_at_end() {
         return words.expected("the end of the statement");
     }
-    if words.has_next_statement() { words.fail("a second statement begins: send one statement per call") } else { Ok(()) }
+    if words.has_next_statement() {
+        words.fail("a second statement begins: send one statement per call")
+    } else {
+        Ok(())
+    }
 }
 
 /// Parses transaction modes up to the end of the statement.
@@ -187,7 +191,11 @@ fn set_constraints(words: &mut Words<'_>) -> Result<Control> {
     if let Some(names) = &mut names {
         while names.is_empty() || words.take_symbol(',') {
             let name = words.name()?;
-            names.push(if name == crate::syntax::PUBLIC_SCHEMA && words.take_symbol('.') { words.name()? } else { name });
+            names.push(if name == crate::syntax::PUBLIC_SCHEMA && words.take_symbol('.') {
+                words.name()?
+            } else {
+                name
+            });
         }
     }
     let is_deferred = words.take("deferred");

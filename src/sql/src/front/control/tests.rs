@@ -43,13 +43,17 @@ fn names_are_folded_unless_quoted() {
     assert_eq!(parsed("RELEASE SAVEPOINT \"A\"\"b\""), Control::Release("A\"b".into()));
     assert_eq!(parsed("ROLLBACK WORK TO savepoint"), Control::RollbackTo("savepoint".into()));
     let names = Some(vec!["a".into(), "B".into()]);
-    assert_eq!(parsed("SET CONSTRAINTS public.A, \"B\" DEFERRED"), Control::SetConstraints { names, is_deferred: true });
+    assert_eq!(
+        parsed("SET CONSTRAINTS public.A, \"B\" DEFERRED"),
+        Control::SetConstraints { names, is_deferred: true }
+    );
     assert_eq!(parsed("SET CONSTRAINTS ALL IMMEDIATE"), Control::SetConstraints { names: None, is_deferred: false });
 }
 
 #[test]
 fn lock_timeout_takes_units() {
-    for (value, ms) in [("'50ms'", Some(50)), ("20", Some(20)), ("'1.5 s'", Some(1500)), ("0", None), ("DEFAULT", None)] {
+    for (value, ms) in [("'50ms'", Some(50)), ("20", Some(20)), ("'1.5 s'", Some(1500)), ("0", None), ("DEFAULT", None)]
+    {
         let expected = Control::SetLockTimeout(ms.map(Duration::from_millis));
         assert_eq!(parsed(&format!("SET LOCAL lock_timeout = {value}")), expected);
     }

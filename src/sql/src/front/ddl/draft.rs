@@ -3,15 +3,15 @@
 //! rows while the batch is pending.
 
 use crate::cluster::{
-    Authorizer, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, Operation, PlacementStatement,
-    QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, Scan, ScanRequest, Schema, ScriptInput,
-    TupleBatch,
+    Authorizer, CatalogWriter, Cluster, DataReader, DataWriter, FragmentFrames, LockRequest, Operation,
+    PlacementStatement, QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, RowLock, Scan, ScanRequest,
+    Schema, ScriptInput, TupleBatch,
 };
 use crate::result::StatementResult;
 use async_trait::async_trait;
 use model::{
     AccessChange, Code, Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
-    Value,
+    TransactionModes, Value,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -123,16 +123,20 @@ impl DataReader for DdlRecorder {
 
 #[async_trait]
 impl DataWriter for DdlRecorder {
-    fn requires_single_write(&self) -> bool {
-        false
-    }
-
     async fn write(&self, _: &Arc<Table>, _: Vec<RowChange>, _: Instant) -> Result<u64> {
         Err(Error::internal("a batch of schema changes cannot write rows"))
     }
 
-    async fn move_row(&self, _: &Arc<Table>, _: RowChange, _: RowChange, _: Instant) -> Result<()> {
+    async fn lock_rows(&self, _: LockRequest, _: Instant) -> Result<Vec<RowLock>> {
+        Err(unsupported("lock rows"))
+    }
+
+    async fn begin_transaction(&self, _: TransactionModes, _: Instant) -> Result<()> {
         Err(unsupported("write rows"))
+    }
+
+    async fn undo_call(&self, deadline: Instant) -> Result<()> {
+        self.cluster.undo_call(deadline).await
     }
 
     async fn transaction(&self, _: Vec<Operation>, _: Instant) -> Result<Vec<u8>> {

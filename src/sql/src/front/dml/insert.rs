@@ -62,7 +62,7 @@ impl DmlExecution<'_> {
             Some(returning) => Some(self.compute_returning(&returning, &rows).await?),
             None => None,
         };
-        Ok(WritePlan { table, changes, moved: None, returned, looked_for_keys: looks_for_keys })
+        Ok(WritePlan { table, changes, returned, looked_for_keys: looks_for_keys })
     }
 
     /// Evaluates the rows that the statement supplies, for `width` columns.

@@ -2,17 +2,18 @@
 //! written.
 //!
 //! UPDATE and DELETE become a SELECT of the primary key, the old values of every column that the statement reads, and
-//! the new values. Concurrency control is optimistic. For `UPDATE t SET n = n + 1`:
+//! the new values. For `UPDATE t SET n = n + 1`:
 //!
 //! 1. The query reads `n = 10` and computes 11.
 //! 2. Another client sets `n = 20`.
-//! 3. The change arrives with the old value 10, so the storage rejects the whole request with `Conflict`.
-//! 4. The statement runs again, reads 20 and writes 21.
+//! 3. The change arrives with the old value 10, so the write changes nothing, keeps the row locked and returns `Conflict`.
+//! 4. The statement runs again for the same rows (`attempts`), reads 20 and writes 21.
 //!
 //! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also
 //! computed before the write, so an error in it changes nothing.
 
 mod arbiter;
+mod attempts;
 mod conflict;
 mod defaults;
 mod insert;
@@ -23,6 +24,7 @@ mod select;
 mod values;
 
 pub(super) use arbiter::Arbiter;
+pub use attempts::Attempts;
 pub(super) use conflict::{ChangedRow, ConflictUpdate, absent_rows, insertion, updated};
 pub(super) use defaults::{DefaultInputs, complete_rows, missing_defaults, sequence_of};
 pub(super) use insert::{InsertRows, arbiters, plain_change};
@@ -30,7 +32,6 @@ pub(super) use returning::Returning;
 pub(super) use select::{keep_first_of_each, query_of};
 
 use crate::cluster::{Cluster, RowChange};
-use crate::front::dml::moved::KeyChanges;
 use crate::front::expand::{nextval, views};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::statement::Statement;
@@ -38,7 +39,6 @@ use crate::result::RowSet;
 use crate::stop::StopFlag;
 use crate::syntax::literal;
 pub(in crate::front) use crud::change::{coerce_to_column, null_violation};
-use crud::report::PARTLY_APPLIED_PREFIX;
 use model::{Code, Error, Result, Table, Value};
 use sqlparser::ast::{Expr, Query};
 use std::ops::RangeInclusive;
@@ -51,15 +51,13 @@ use std::time::Instant;
 pub struct DmlLimits {
     /// The maximum number of rows that one statement may change.
     pub rows_max: usize,
-    /// The maximum number of rows in one write. Up to this size, a statement is atomic on each replicaset.
-    pub batch_rows_max: usize,
     /// The maximum number of retries after concurrent changes of the rows.
     pub retries_max: u32,
 }
 
 impl Default for DmlLimits {
     fn default() -> Self {
-        Self { rows_max: 1_000_000, batch_rows_max: 50_000, retries_max: 10 }
+        Self { rows_max: 1_000_000, retries_max: 10 }
     }
 }
 
@@ -98,8 +96,6 @@ pub struct DmlResult {
 struct WritePlan {
     table: Arc<Table>,
     changes: Vec<RowChange>,
-    /// Used instead of `changes` when the primary key changes.
-    moved: Option<KeyChanges>,
     returned: Option<RowSet>,
     /// Whether the keys of the new rows were looked up in secondary unique indexes.
     looked_for_keys: bool,
@@ -109,32 +105,26 @@ impl DmlExecution<'_> {
     /// Executes the statement. `began_writing` is set before the first write, after which a retry is no longer safe.
     /// `check` may reject the rows of RETURNING before that.
     ///
-    /// Errors: name and type errors before anything is written; `DuplicateKey` and the like from the storages;
-    /// `Unknown`, with the row count, when only some of the rows were written.
+    /// Errors: name and type errors before anything is written; `DuplicateKey` and the like from the storages.
     pub async fn run(
         &self,
         statement: &Statement,
         began_writing: &AtomicBool,
         check: RowCheck<'_>,
     ) -> Result<DmlResult> {
-        let mut attempt = 0;
+        let (mut attempt, mut attempts) = (0, Attempts::default());
         loop {
-            let plan = self.plan(statement).await?;
+            let plan = self.plan(statement, &mut attempts).await?;
             plan.returned.iter().try_for_each(check)?;
             began_writing.store(true, Ordering::Relaxed);
-            let written = match plan.moved {
-                Some(moved) => self.move_rows(&plan.table, moved).await,
-                None => self.write(&plan.table, plan.changes).await,
+            let written = match plan.changes.is_empty() {
+                true => Ok(0),
+                false => self.cluster.write(&plan.table, plan.changes, self.deadline).await,
             };
             match written {
                 Err(error) if error.code == Code::Conflict && attempt < self.limits.retries_max => attempt += 1,
                 // Retry on a duplicate key: another row may have been inserted with it since the lookup.
-                Err(error)
-                    if error.code == Code::DuplicateKey
-                        && !error.message.starts_with(PARTLY_APPLIED_PREFIX)
-                        && plan.looked_for_keys
-                        && attempt < DUPLICATES_MAX =>
-                {
+                Err(error) if error.code == Code::DuplicateKey && plan.looked_for_keys && attempt < DUPLICATES_MAX => {
                     attempt += 1;
                 }
                 result => return result.map(|count| DmlResult { count, returned: plan.returned }),
@@ -142,10 +132,10 @@ impl DmlExecution<'_> {
         }
     }
 
-    async fn plan(&self, statement: &Statement) -> Result<WritePlan> {
+    async fn plan(&self, statement: &Statement, attempts: &mut Attempts) -> Result<WritePlan> {
         match statement {
             Statement::Insert(insert) => self.plan_insert(insert).await,
-            Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement).await,
+            Statement::Update(_) | Statement::Delete(_) => self.plan_update_or_delete(statement, attempts).await,
             other => Err(Error::internal(format!("expected INSERT, UPDATE or DELETE, found {}", other.kind()))),
         }
     }
@@ -191,36 +181,10 @@ impl DmlExecution<'_> {
         }
         Ok(rows)
     }
-
-    async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>) -> Result<u64> {
-        let mut changed = 0;
-        let mut changes = changes.into_iter();
-        let mut is_first = true;
-        let rows_max = if self.cluster.requires_single_write() { usize::MAX } else { self.limits.batch_rows_max };
-        loop {
-            let batch: Vec<RowChange> = changes.by_ref().take(rows_max).collect();
-            if batch.is_empty() {
-                return Ok(changed);
-            }
-            match self.cluster.write(table, batch, self.deadline).await {
-                Ok(count) => changed += count,
-                Err(error) if is_first => return Err(error),
-                Err(error) => return Err(partial_write_error(changed, error)),
-            }
-            is_first = false;
-        }
-    }
 }
 
 pub(super) fn wrong_width_error(found: usize, needed: usize) -> Error {
     Error::new(Code::InvalidStatement, format!("the query has {found} columns, but {needed} are needed"))
-}
-
-/// Wraps an error that occurred after some rows were changed. The result is never retryable.
-fn partial_write_error(changed: u64, error: Error) -> Error {
-    let message = format!("{PARTLY_APPLIED_PREFIX}. {changed} rows were changed, then: {}", error.message);
-    let code = if error.code.is_retryable() { Code::Unknown } else { error.code };
-    Error { code, message, ..error }
 }
 
 /// The constant default of a column as an expression. NULL stands in for a computed default.

@@ -2,9 +2,9 @@
 
 use crate::cluster::{HIDDEN_COLUMNS_SCHEMA, Schema};
 use crate::front::dml::defaults::check_assigned;
-use crate::front::dml::moved::KeyChanges;
+use crate::front::dml::moved::rekey;
 use crate::front::dml::returning::Returning;
-use crate::front::dml::{DmlExecution, DmlLimits, WritePlan, default_expression};
+use crate::front::dml::{Attempts, DmlExecution, WritePlan, default_expression};
 use crate::front::expand::views;
 use crate::front::names::NameResolver;
 use crate::front::params::substitute;
@@ -80,21 +80,19 @@ impl<'s> DmlClauses<'s> {
 }
 
 impl DmlExecution<'_> {
-    pub(super) async fn plan_update_or_delete(&self, statement: &Statement) -> Result<WritePlan> {
+    pub(super) async fn plan_update_or_delete(
+        &self,
+        statement: &Statement,
+        attempts: &mut Attempts,
+    ) -> Result<WritePlan> {
         let schema = self.cluster.schema();
         let selected = self.target_rows_query(statement, &*schema)?;
         self.catch_up(&selected.table).await?;
-        let mut rows = match selected.moves {
-            // Each row takes a deletion and an insertion, and all of them must fit in one batch.
-            true => {
-                let limits = DmlLimits { rows_max: self.limits.batch_rows_max / 2, ..self.limits };
-                DmlExecution { limits, ..*self }.rows(selected.query.clone(), selected.width()).await?
-            }
-            false => self.rows(selected.query.clone(), selected.width()).await?,
-        };
+        let mut rows = self.rows(selected.query.clone(), selected.width()).await?;
         if selected.is_joined {
             keep_first_of_each(&selected.table, &mut rows);
         }
+        attempts.restrict(&selected.table, &mut rows);
         for &place in &selected.defaults {
             let Some(column) = selected.columns.set.as_ref().and_then(|set| set.get(place)) else { continue };
             let values = self.defaults(&selected.table, *column, rows.len()).await?;
@@ -102,22 +100,18 @@ impl DmlExecution<'_> {
             rows.iter_mut().zip(values).for_each(|(row, value)| row[at] = value);
         }
         let (mut changes, mut after) = (Vec::with_capacity(rows.len()), Vec::new());
-        let mut moved = selected.moves.then(KeyChanges::default);
         for row in rows {
             let change = selected.columns.change(&selected.table, row)?;
             if selected.returning.is_some() {
                 after.push(change.known_values(&selected.table));
             }
-            match &mut moved {
-                Some(moved) => moved.push(&selected.table, change)?,
-                None => changes.push(change),
-            }
+            changes.push(if selected.moves { rekey(&selected.table, change)? } else { change });
         }
         let returned = match &selected.returning {
             Some(returning) => Some(self.compute_returning(returning, &after).await?),
             None => None,
         };
-        Ok(WritePlan { table: selected.table, changes, moved, returned, looked_for_keys: false })
+        Ok(WritePlan { table: selected.table, changes, returned, looked_for_keys: false })
     }
 
     /// Builds the query that finds the rows that an UPDATE or a DELETE changes.

@@ -4,7 +4,7 @@
 use crate::cluster::Schema;
 use crate::syntax::fold_case;
 use crate::syntax::literal;
-use model::{Distribution, Durability, ReplicasetName, Table, Value, text};
+use model::{Distribution, Durability, ForeignKey, ReplicasetName, Table, Value, text};
 use sqlparser::ast::{BinaryOperator, Expr};
 use std::collections::BTreeSet;
 
@@ -18,12 +18,61 @@ pub(in crate::front) fn describe_write_atomicity(table: &Table, replicasets: &BT
         [] => "  writes nothing".into(),
         [only] => format!("  writes to one replicaset, {only}: all or nothing{}", durability_note(table.durability)),
         many => format!(
-            "  writes to up to {} replicasets, {}: all or nothing on each, not on all together{}",
+            "  writes to up to {} replicasets, {}: all or nothing, by two-phase commit{}",
             many.len(),
             many.join(", "),
             durability_note(table.durability)
         ),
     }
+}
+
+/// Describes the constraints that a write checks outside its row's bucket. Only a statement that `changes_rows` can
+/// affect the rows that reference the table.
+pub(in crate::front) fn describe_remote_constraints(
+    table: &Table,
+    changes_rows: bool,
+    schema: &dyn Schema,
+) -> Vec<String> {
+    if table.constraints.is_empty() {
+        return Vec::new();
+    }
+    let tables: Vec<_> = schema.table_names().iter().filter_map(|name| schema.table(name)).collect();
+    let by_id = |id| tables.iter().find(|other| other.id == id);
+    let describe = |key: &ForeignKey, other: &Table| {
+        format!(
+            "  foreign key \"{}\" is not in the row's bucket: \"{}\" may be read on other replicasets",
+            key.name, other.name
+        )
+    };
+    let mut lines = Vec::new();
+    for key in &table.constraints.foreign_keys {
+        let parent = by_id(key.parent).filter(|parent| !parent.is_global() && !is_colocated(table, key, parent));
+        lines.extend(parent.map(|parent| describe(key, parent)));
+    }
+    for child in table.constraints.referenced_by.iter().filter(|_| changes_rows).filter_map(|id| by_id(*id)) {
+        let is_remote = |key: &&ForeignKey| {
+            key.parent == table.id && child.id != table.id && !child.is_global() && !is_colocated(child, key, table)
+        };
+        lines.extend(child.constraints.foreign_keys.iter().filter(is_remote).map(|key| describe(key, child)));
+    }
+    let is_global =
+        |index: &&model::Index| table.constraints.global_unique.iter().any(|unique| unique.index == index.id);
+    let global = table.indexes.iter().filter(is_global);
+    lines.extend(global.map(|index| {
+        format!("  unique index \"{}\" is global: new values are checked on all replicasets", index.name)
+    }));
+    lines
+}
+
+/// Whether a foreign key maps the child's sharding key to the parent's, so that both rows are in one bucket.
+fn is_colocated(child: &Table, key: &ForeignKey, parent: &Table) -> bool {
+    let (Distribution::Sharded { key: ours, tier }, Distribution::Sharded { key: theirs, tier: parent_tier }) =
+        (&child.distribution, &parent.distribution)
+    else {
+        return false;
+    };
+    let is_mapped = |pair| key.columns.iter().zip(&key.parent_columns).any(|mapped| mapped == pair);
+    tier == parent_tier && ours.len() == theirs.len() && ours.iter().zip(theirs).all(is_mapped)
 }
 
 /// Returns a note on the table's durability; empty for the default.

@@ -5,6 +5,9 @@
 
 pub(crate) mod access;
 pub(crate) mod explain;
+mod locking;
+#[cfg(test)]
+mod locking_tests;
 mod placement;
 mod prepare;
 mod routine;
@@ -22,7 +25,7 @@ use crate::front::expand::{nextval, views};
 use crate::front::params::{substitute, wrong_count_error};
 use crate::front::parse::scan::TextLimits;
 use crate::front::parse::secrets;
-use crate::front::parse::{Parsed, as_block, parse_with};
+use crate::front::parse::{Parsed, parse_with};
 use crate::front::queries::{QueryEngine, QueryRequest};
 use crate::front::rights;
 use crate::front::routine::Procedure;
@@ -30,7 +33,7 @@ use crate::front::statement::{Insert, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::{RowSet, StatementResult};
 use crate::stop::StopFlag;
-use model::{Code, Error, ExecutorChoice, Result, Routine, Value};
+use model::{Code, Error, ExecutorChoice, Result, Routine, TransactionModes, Value};
 use sqlparser::ast::Query;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -143,12 +146,13 @@ impl Executor {
                 &with_user
             }
         };
-        let run = Execution { executor: self, cluster, text, params, context, deadline };
+        let run = Execution { executor: self, cluster, text, params, context, deadline, transaction: None };
         let (mut attempt, mut has_caught_up) = (0, false);
         loop {
             match run.execute_statement(&parsed.statement).await {
                 Err(error) if is_transient(error.code) && Instant::now() < deadline => {
                     attempt += 1;
+                    cluster.undo_call(deadline).await?;
                     context.set_retry_cause(Some(error.clone()));
                     if cluster.wait_for_change(attempt, deadline).await.is_err() {
                         return Err(error);
@@ -161,6 +165,7 @@ impl Executor {
                         && !context.began_writing.load(Ordering::Relaxed) =>
                 {
                     has_caught_up = true;
+                    cluster.undo_call(deadline).await?;
                     if cluster.catch_up(deadline).await.is_err() {
                         return Err(error);
                     }
@@ -228,6 +233,8 @@ pub(super) struct Execution<'a> {
     pub(super) params: &'a [Value],
     pub(super) context: &'a StatementContext,
     pub(super) deadline: Instant,
+    /// Set while the statements of `BEGIN; ...; COMMIT` or of a procedure run in turn, in one transaction.
+    pub(super) transaction: Option<TransactionModes>,
 }
 
 impl Execution<'_> {
@@ -245,12 +252,22 @@ impl Execution<'_> {
         if !(self.cluster.is_admin() && matches!(statement, Statement::Call(_))) {
             self.cluster.admit(&|schema| rights::required_rights(statement, schema))?;
         }
+        let resolved = self.run_locking_subqueries(statement).await?;
+        let statement = resolved.as_ref().unwrap_or(statement);
         match statement {
-            Statement::Query(query) => self.execute_query(self.bind_query(query).await?).await,
+            Statement::Query(query) if !query.locks.is_empty() => {
+                self.run_locking_query(query).await.map(StatementResult::Rows)
+            }
+            Statement::Query(query) => {
+                self.lock_fixed_keys(query).await?;
+                self.execute_query(self.bind_query(query).await?).await
+            }
             Statement::Explain { analyze, statement } => self.explain(statement, *analyze).await,
             Statement::Insert(insert) if is_task_insert(insert, &*self.cluster.schema()) => {
-                let mut results = transaction::run(self, std::slice::from_ref(statement)).await?;
-                results.pop().ok_or_else(|| Error::internal("a statement has no result"))
+                let results = transaction::run_on_keys(self, std::slice::from_ref(statement)).await?;
+                results
+                    .and_then(|mut results| results.pop())
+                    .ok_or_else(|| Error::internal("a statement has no result"))
             }
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                 let DmlResult { count, returned } =
@@ -262,20 +279,7 @@ impl Execution<'_> {
             Statement::Placement(placement) => self.execute_placement(placement).await,
             Statement::Call(call) => self.call(call).await,
             Statement::Do(block) => self.run_block(block).await,
-            Statement::Transaction(statements) => {
-                // Disable the retry on an unknown name: a transaction resolves all its names before it sends anything.
-                self.context.began_writing.store(true, Ordering::Relaxed);
-                match transaction::run(self, statements).await {
-                    // Nothing was executed. A DO block supports more than a transaction, so run it as a procedure.
-                    Err(error) if error.code == Code::Unsupported && self.params.is_empty() => {
-                        match as_block(self.text) {
-                            Some(block) => self.run_atomic_block(&block).await,
-                            None => Err(error),
-                        }
-                    }
-                    result => result.map(StatementResult::Transaction),
-                }
-            }
+            Statement::Transaction { modes, statements } => self.run_transaction(*modes, statements).await,
         }
     }
 
@@ -347,7 +351,18 @@ impl Execution<'_> {
     /// rows.
     pub(super) async fn explain(&self, statement: &Statement, analyze: bool) -> Result<StatementResult> {
         let schema = self.cluster.schema();
-        let mut lines = self.explain_executor(statement, analyze)?;
+        let unlocked = self.explain_locks(statement)?;
+        if analyze && unlocked.is_some() {
+            let error = Error::new(Code::Unsupported, "EXPLAIN ANALYZE of a locking clause is not supported");
+            return Err(error.with_hint("leave ANALYZE or the locking clause out"));
+        }
+        let (statement, locks) = unlocked.as_ref().map_or((statement, &[][..]), |(plain, locks)| (plain, locks));
+        let is_query = matches!(statement, Statement::Query(_));
+        let mut lines = match unlocked.is_some() && !is_query {
+            true => vec!["executor: DataFusion, because a subquery locks rows".to_owned()],
+            false => self.explain_executor(statement, analyze)?,
+        };
+        lines.extend_from_slice(locks);
         let query = match statement {
             Statement::Query(query) => Some(self.bind_for_explain(query, &*schema)?),
             _ if analyze => {
@@ -364,6 +379,7 @@ impl Execution<'_> {
                     InsertRows::Query { .. } => explain::all_owners(table, &*schema),
                 };
                 lines.push(explain::describe_write_atomicity(table, &owners));
+                lines.extend(explain::describe_remote_constraints(table, false, &*schema));
                 match inserted.rows {
                     InsertRows::Constant(rows) => {
                         lines.push(format!("  {} constant rows", rows.len()));
@@ -386,8 +402,9 @@ impl Execution<'_> {
                     &*schema,
                 );
                 lines.push(explain::describe_write_atomicity(&selected.table, &owners));
+                lines.extend(explain::describe_remote_constraints(&selected.table, true, &*schema));
                 if selected.moves {
-                    lines.push("rows whose new key is in another bucket are inserted there, then deleted".into());
+                    lines.push("  rows are deleted under their old keys, then inserted under the new ones".into());
                 }
                 Some(selected.query)
             }

@@ -31,7 +31,8 @@ impl Executor {
             return Err(wrong_count_error(parsed.params_count, params.len()));
         }
         cluster.admit(&|schema| rights::required_rights(&parsed.statement, schema))?;
-        let execution = Execution { executor: self, cluster, text, params, context, deadline: context.deadline };
+        let execution =
+            Execution { executor: self, cluster, text, params, context, deadline: context.deadline, transaction: None };
         let dml = execution.dml_execution(&parsed.statement);
         Compiled::new(parsed, &normalized, arguments, &dml, &cluster.schema())
     }

@@ -20,7 +20,7 @@ type Rows = Vec<Vec<Value>>;
 
 /// A mock engine that records its queries and returns the scripted results in order.
 #[derive(Default)]
-struct MockEngine {
+pub(super) struct MockEngine {
     asked: Mutex<Vec<String>>,
     answers: Mutex<VecDeque<Result<Rows>>>,
 }
@@ -207,9 +207,8 @@ fn a_concurrent_row_change_causes_a_retry() {
 }
 
 #[test]
-fn large_changes_are_written_in_batches_and_errors_report_the_progress() {
+fn a_change_is_limited_and_all_or_nothing() {
     let mut limits = Limits::default();
-    limits.change.batch_rows_max = 2;
     limits.change.rows_max = 6;
     let session = Session::with(limits);
     let rows = |range: std::ops::Range<i64>| range.map(|i| vec![Value::Integer(i)]).collect::<Rows>();
@@ -221,7 +220,17 @@ fn large_changes_are_written_in_batches_and_errors_report_the_progress() {
     session.answer(rows(30..34));
     let error = session.fails("INSERT INTO t (id) SELECT a FROM u");
     assert_eq!(error.code, Code::DuplicateKey);
-    assert!(error.message.contains("2 rows were changed"), "{error}");
+    session.answer(rows(30..33));
+    assert_eq!(session.ok("INSERT INTO t (id) SELECT a FROM u"), StatementResult::Count(3), "nothing was left behind");
+}
+
+#[test]
+fn a_retry_changes_only_the_rows_of_the_first_pass() {
+    let session = Session::new();
+    session.ok("INSERT INTO t VALUES (1, 'a', 10), (2, 'b', 10)");
+    session.answer(vec![integers(&[1, 9, 10])]);
+    session.answer(vec![integers(&[1, 10, 11]), integers(&[2, 10, 11])]);
+    assert_eq!(session.ok("UPDATE t SET n = n + 1"), StatementResult::Count(1));
 }
 
 #[test]

@@ -1,22 +1,22 @@
-//! Executes `BEGIN; ...; COMMIT` sent as one SQL text. All its keys must be on one replicaset, which runs it as one
-//! transaction.
+//! Executes `BEGIN; ...; COMMIT` sent as one SQL text.
 //!
-//! Nothing is read before the transaction begins. Each statement is a point statement, and the storage runs their
-//! operations in order, so a statement sees the effects of the earlier ones and no other client sees a partial result.
+//! If all statements are point statements, nothing is read beforehand: their operations are sent together, and the
+//! storages run them in order. Otherwise the statements run in turn, in one transaction.
 
 use crate::cluster::Operation;
 use crate::front::exec::Execution;
 use crate::front::exec::submit;
-use crate::front::parse::Parsed;
+use crate::front::parse::{Parsed, as_block};
 use crate::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, recognise};
 use crate::front::statement::{Insert, Statement};
 use crate::front::submission::as_task_insert;
 use crate::result::{RowSet, StatementResult};
 use crud::RowWriter;
 use crud::wire::{self, OpKind};
+use futures::future::BoxFuture;
 use model::msgpack::Reader;
 use model::options::EMPTY_ARRAY;
-use model::{Code, Distribution, Error, Result, Value};
+use model::{Distribution, Result, TransactionModes, Value};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
@@ -27,31 +27,75 @@ enum BoundStatement<'s> {
     Tasks(&'s Insert, Range<usize>),
 }
 
-/// Runs the statements as one transaction; returns the result of each.
+impl Execution<'_> {
+    /// Errors: that of any statement, after which the caller rolls the transaction back.
+    pub(super) fn run_transaction<'s>(
+        &'s self,
+        modes: TransactionModes,
+        statements: &'s [Statement],
+    ) -> BoxFuture<'s, Result<StatementResult>> {
+        Box::pin(async move {
+            // Disable the retry on an unknown name.
+            self.context.began_writing.store(true, Ordering::Relaxed);
+            let has_modes = modes != TransactionModes::default();
+            if has_modes {
+                self.cluster.begin_transaction(modes, self.deadline).await?;
+            }
+            // Operations lock the rows that they get, which a read-only transaction must not do.
+            if modes.is_read_only != Some(true)
+                && let Some(results) = run_on_keys(self, statements).await?
+            {
+                return Ok(StatementResult::Transaction(results));
+            }
+            // As a procedure, a DO block may still compile to a script.
+            if self.params.is_empty()
+                && let Some(block) = as_block(self.text)
+            {
+                return self.run_block(&block).await;
+            }
+            if !has_modes && self.transaction.is_none() {
+                self.cluster.begin_transaction(modes, self.deadline).await?;
+            }
+            let inner = Execution { transaction: self.transaction.or(Some(modes)), ..*self };
+            let mut results = Vec::with_capacity(statements.len());
+            for statement in statements {
+                results.push(inner.execute_statement(statement).await?);
+            }
+            Ok(StatementResult::Transaction(results))
+        })
+    }
+}
+
+/// Runs point statements and submissions of tasks in one request, and returns the result of each. Returns None, with
+/// nothing changed, if there is any other statement.
 ///
-/// Errors: `Unsupported` for a statement that is not a point statement, `InvalidStatement` for keys on several
-/// replicasets, and the error of any statement; nothing is changed in these cases.
-pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[Statement]) -> Result<Vec<StatementResult>> {
+/// Errors: that of any statement.
+pub(super) async fn run_on_keys(
+    execution: &Execution<'_>,
+    statements: &[Statement],
+) -> Result<Option<Vec<StatementResult>>> {
     let &Execution { cluster, params, deadline, .. } = execution;
     let schema = cluster.schema();
     let mut raw = Vec::new();
     Value::Array(params.to_vec()).write_external(&mut raw);
     let (mut parts, mut operations, mut tasks) = (Vec::with_capacity(statements.len()), Vec::new(), Vec::new());
-    for (number, statement) in statements.iter().enumerate() {
+    for statement in statements {
         if let Some(insert) = as_task_insert(statement, &*schema) {
-            let count = execution.tasks_of(statement, insert, &mut tasks).await?;
-            parts.push(BoundStatement::Tasks(insert, tasks.len() - count..tasks.len()));
+            if execution.explain_locks(statement)?.is_some() {
+                return Ok(None);
+            }
+            parts.push(BoundStatement::Tasks(insert, 0..0));
             continue;
         }
         let parsed = Parsed { statement: statement.clone(), params_count: params.len(), uses_current_user: false };
-        let plan = recognise(&parsed, &*schema).ok_or_else(|| not_on_keys(number, statement))?;
+        let Some(plan) = recognise(&parsed, &*schema) else { return Ok(None) };
         let buckets = match &plan.layout.table.distribution {
             Distribution::Sharded { tier, .. } => schema.bucket_count(tier).unwrap_or(0),
             Distribution::Global => 0,
         };
         let mut bound = BoundPlan::default();
         if plan.bind(&raw, &RowWriter::new(&plan.layout, buckets), &mut bound)? == BindOutcome::NeedsEngine {
-            return Err(not_on_keys(number, statement).with_hint("pass values of the columns' own types"));
+            return Ok(None);
         }
         for at in 0..bound.len() {
             let mut bytes = Vec::new();
@@ -59,6 +103,12 @@ pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[State
             operations.push(Operation { table: plan.layout.table.clone(), bucket: bound.item(at).1, bytes });
         }
         parts.push(BoundStatement::Rows(plan.into(), bound.into()));
+    }
+    for (part, statement) in parts.iter_mut().zip(statements) {
+        if let BoundStatement::Tasks(insert, range) = part {
+            let count = execution.tasks_of(statement, insert, &mut tasks).await?;
+            *range = tasks.len() - count..tasks.len();
+        }
     }
     execution.context.began_writing.store(true, Ordering::Relaxed);
     let (responses, ids) = match (operations.is_empty(), tasks.is_empty()) {
@@ -72,16 +122,7 @@ pub(in crate::front) async fn run(execution: &Execution<'_>, statements: &[State
         BoundStatement::Rows(plan, bound) => read_result(&plan, &bound, &mut reader),
         BoundStatement::Tasks(insert, range) => Ok(submit::task_insert_result(insert, &ids[range])),
     };
-    parts.into_iter().map(result).collect()
-}
-
-fn not_on_keys(number: usize, statement: &Statement) -> Error {
-    let message =
-        format!("statement {} of the transaction ({}) is not allowed in a transaction", number + 1, statement.kind());
-    Error::new(Code::Unsupported, message).with_hint(
-        "a transaction takes SELECT of columns, UPDATE and DELETE with the whole primary key in WHERE, and INSERT of literals \
-         and parameters, of sharded tables, without RETURNING; UPDATE sets constants, or adds them to columns that are NOT NULL",
-    )
+    parts.into_iter().map(result).collect::<Result<_>>().map(Some)
 }
 
 /// Reads the responses to the operations of one statement, and returns its result.

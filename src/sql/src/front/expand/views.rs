@@ -10,6 +10,7 @@ use crate::front::names::Relation;
 use crate::front::parse::parse_stored;
 use crate::front::parse::template::parse_query_template;
 use crate::front::statement::Statement;
+use crate::syntax::locks::reject_locks;
 use crate::syntax::parts::quoted;
 use crate::syntax::{Name, PUBLIC_SCHEMA, SECURITY_BARRIER_ALIAS, fold_case};
 use generics::walk::{self, RewritingVisitor};
@@ -28,10 +29,13 @@ const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
 /// Replaces references to views with their queries, and attaches the queries of functions to their calls.
 ///
-/// Errors: `LimitExceeded` for too many or too deep views; those of `function::expand`.
+/// Errors: `LimitExceeded` for too many or too deep views; `Unsupported` for a locking clause; those of
+/// `function::expand`.
 pub(in crate::front) fn expand(tree: &mut impl walk::Tree, schema: &dyn Schema) -> Result<()> {
     let mut functions = function::ExpansionBudget::default();
     function::expand(tree, schema, &mut functions)?;
+    // Every query passes here on its way to an executor, which would ignore a locking clause.
+    reject_locks(tree)?;
     if !schema.has_views() {
         return Ok(());
     }

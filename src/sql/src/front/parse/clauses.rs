@@ -3,9 +3,9 @@
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::names::{Relation, unknown_schema};
-use crate::front::parse::syntax_errors::NO_LOCKS_HINT;
 use crate::functions;
 use crate::syntax::literal;
+use crate::syntax::locks::misplaced_lock_error;
 use crate::syntax::parts::quoted;
 use crate::syntax::types::column_type;
 use crate::syntax::{PUBLIC_SCHEMA, fold_case};
@@ -21,11 +21,17 @@ use sqlparser::ast::{
 ///
 /// Errors: `Unsupported`.
 pub fn reject_unsupported(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
-    walk::change(tree, &mut Clauses { stored })
+    walk::change(tree, &mut Clauses { stored, allows_locks: false })
+}
+
+/// Like `reject_unsupported`, for a statement that is executed and so may have locking clauses.
+pub fn reject_unsupported_in_statement(tree: &mut impl walk::Tree, stored: bool) -> Result<()> {
+    walk::change(tree, &mut Clauses { stored, allows_locks: true })
 }
 
 struct Clauses {
     stored: bool,
+    allows_locks: bool,
 }
 
 fn refuse(written: bool, what: &str) -> Result<()> {
@@ -46,8 +52,8 @@ impl walk::RewritingVisitor for Clauses {
             format_clause,
             pipe_operators,
         } = query;
-        if let Some(lock) = locks.first() {
-            return refuse(true, &lock.to_string()).map_err(|error| error.with_hint(NO_LOCKS_HINT));
+        if let Some(clause) = locks.first().filter(|_| !self.allows_locks) {
+            return Err(misplaced_lock_error(clause));
         }
         refuse(for_clause.is_some(), "FOR XML or FOR JSON")?;
         refuse(settings.is_some() || format_clause.is_some(), "SETTINGS or FORMAT after a query")?;
@@ -243,10 +249,8 @@ mod tests {
             ("UPDATE t SET a = 1 FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
             ("INSERT INTO t SELECT * FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
             ("CREATE VIEW v AS SELECT * FROM u TABLESAMPLE BERNOULLI (0)", "TABLESAMPLE"),
-            ("SELECT a FROM t WHERE a = 1 FOR UPDATE", "FOR UPDATE"),
-            ("SELECT a FROM t LIMIT 1 FOR UPDATE SKIP LOCKED", "FOR UPDATE SKIP LOCKED"),
-            ("SELECT (SELECT a FROM t FOR SHARE)", "FOR SHARE"),
-            ("UPDATE t SET a = (SELECT b FROM u FOR UPDATE) WHERE a = 1", "FOR UPDATE"),
+            ("CREATE VIEW v AS SELECT a FROM t FOR UPDATE", "FOR UPDATE"),
+            ("CREATE TABLE u AS SELECT (SELECT a FROM t FOR KEY SHARE)", "FOR KEY SHARE"),
             ("SELECT 1 INTO u FROM t", "SELECT INTO"),
             ("SELECT * FROM generate_series(1, 3) WITH ORDINALITY", "WITH ORDINALITY"),
             ("SELECT * FROM unnest(ARRAY[1]) WITH ORDINALITY", "WITH ORDINALITY"),

@@ -16,6 +16,7 @@ pub(crate) mod template;
 pub mod tokens;
 
 use crate::cluster::PlacementStatement;
+use crate::front::control::leading_modes;
 use crate::front::parse::access::access_statement;
 use crate::front::parse::ddl::placement;
 use crate::front::parse::ddl::routine::call;
@@ -23,6 +24,7 @@ use crate::front::parse::scan::{TextLimits, TokenizedSql, scan};
 use crate::front::parse::tokens::current_user;
 use crate::front::parse::tokens::identity_options::order_options;
 use crate::front::parse::tokens::interval_precision;
+use crate::front::parse::tokens::locking::normalize_locking_clauses;
 use crate::front::parse::tokens::named_arguments::make_arguments_positional;
 use crate::front::parse::tokens::parentheses::TokenInsertions;
 use crate::front::statement::{SchemaAction, SchemaStatement, Statement};
@@ -31,7 +33,7 @@ use crate::syntax::dialect::PicodataDialect;
 use crate::syntax::position::{Position, error_at, from_parser, syntax_error};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
-use model::{Code, Error, Result, Routine};
+use model::{Code, Error, Result, Routine, TransactionModes};
 use sqlparser::ast::{ObjectName, ObjectNamePart, Query, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -144,6 +146,7 @@ pub(super) fn parse_tokens(
     complete_trims(&mut tokens);
     interval_precision::move_precision(&mut tokens);
     order_options(&mut tokens);
+    normalize_locking_clauses(&mut tokens);
     make_arguments_positional(&mut tokens);
     take_exclude(text, &mut tokens)?;
     check_periods(text, &tokens)?;
@@ -205,9 +208,7 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in
     let is_end = |token: &TokenWithSpan| matches!(token.token, Token::SemiColon | Token::EOF);
     let mut parts = tokens.split(is_end);
     let first = parts.next().unwrap_or_default();
-    if first.len() > body_start {
-        return Err(syntax_error("expected ; after BEGIN", text, place(first.get(body_start))));
-    }
+    let modes = if first.len() > body_start { leading_modes(text)? } else { TransactionModes::default() };
     let mut statements = Vec::new();
     let mut schema: Option<SchemaStatement> = None;
     let mut is_over = false;
@@ -237,17 +238,22 @@ fn transaction(text: &str, mut tokens: Vec<TokenWithSpan>, body_start: usize, in
             {
                 statements.push(rows)
             }
+            // A block with a CALL is a procedure, whose result is one count.
+            call @ Statement::Call(_) if schema.is_none() && !in_block => statements.push(call),
             _ => {
-                let what = "a transaction takes SELECT, INSERT, UPDATE and DELETE, or else only schema changes";
+                let what = "a transaction takes SELECT, INSERT, UPDATE, DELETE and CALL, or else only schema changes";
                 return Err(error_at(Code::Unsupported, what, text, place(part.first())));
             }
         }
     }
+    if schema.is_some() && modes.is_read_only == Some(true) {
+        return Err(Error::new(Code::InvalidStatement, "a read-only transaction cannot change the schema"));
+    }
     if is_over {
-        return Ok(schema.map_or(Statement::Transaction(statements), Statement::Schema));
+        return Ok(schema.map_or(Statement::Transaction { modes, statements }, Statement::Schema));
     }
     let error = error_at(Code::Unsupported, "BEGIN without COMMIT in the same text is not supported", text, None);
-    Err(error.with_hint("send BEGIN; statement; ...; COMMIT as one text"))
+    Err(error.with_hint("end the text with COMMIT, or send BEGIN alone and use the handle that it returns"))
 }
 
 /// Rewrites our `ON CONFLICT ... DO REPLACE` as DO NOTHING for the parser. Returns whether it was found.
@@ -474,7 +480,7 @@ impl<'a> StatementParser<'a> {
             Keyword::SELECT | Keyword::WITH | Keyword::VALUES | Keyword::TABLE => self.query(),
             Keyword::INSERT | Keyword::UPDATE | Keyword::DELETE => {
                 let mut statement = self.parse_with(Parser::parse_statement)?;
-                clauses::reject_unsupported(&mut statement, self.is_stored)?;
+                clauses::reject_unsupported_in_statement(&mut statement, self.is_stored)?;
                 self.convert_dml(statement, None)
             }
             Keyword::EXPLAIN => self.explain(),
@@ -497,7 +503,7 @@ impl<'a> StatementParser<'a> {
 
     fn query(&mut self) -> Result<Statement> {
         let mut query = self.parse_with(Parser::parse_query)?;
-        clauses::reject_unsupported(&mut query, self.is_stored)?;
+        clauses::reject_unsupported_in_statement(&mut query, self.is_stored)?;
         match *query.body {
             SetExpr::Insert(change) | SetExpr::Update(change) | SetExpr::Delete(change) | SetExpr::Merge(change) => {
                 balance(&mut query.with);

@@ -50,18 +50,12 @@ fn unsupported(text: &str, tokens: &[TokenWithSpan]) -> Option<Error> {
         }
         _ => match [0, 1, 2].map(|at| keyword(tokens.get(at))) {
             [K::GROUP, K::BY, K::DISTINCT] => refuse("GROUP BY DISTINCT", "list the GROUPING SETS once each"),
-            [K::FOR, K::UPDATE, _] => refuse("FOR UPDATE", NO_LOCKS_HINT),
-            [K::FOR, K::SHARE, _] => refuse("FOR SHARE", NO_LOCKS_HINT),
-            [K::FOR, K::NO, K::KEY] => refuse("FOR NO KEY UPDATE", NO_LOCKS_HINT),
-            [K::FOR, K::KEY, K::SHARE] => refuse("FOR KEY SHARE", NO_LOCKS_HINT),
             _ => None,
         },
     }
 }
 
 const JSON_KEYS: &str = "? stands for a parameter; write value -> 'key' IS NOT NULL";
-pub(in crate::front) const NO_LOCKS_HINT: &str =
-    "no statement holds a lock; to claim rows exclusively, use DELETE or UPDATE with RETURNING";
 
 /// Returns the error of the subquery in which the parser stopped. For a subquery in FROM, the parser discards the real
 /// error, rereads the parenthesis as a join of a table called SELECT, and reports why that fails.

@@ -17,6 +17,7 @@ use crate::front::statement::{Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::ResultColumn;
 use crate::syntax::literal;
+use crate::syntax::locks::reject_locks;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::parameter::Parameters;
 use crud::change::ChangeColumns;
@@ -105,6 +106,7 @@ impl Compiler<'_> {
         mut query: Box<Query>,
         changes: Option<(TableId, ChangeColumns)>,
     ) -> Result<(Plan, Vec<ResultColumn>)> {
+        reject_locks(&query).map_err(|_| unsupported("it locks rows"))?;
         views::expand(&mut query, &**self.schema)?;
         if nextval::has_nextval(&query)? {
             return Err(unsupported("it calls nextval elsewhere than as a value of INSERT"));

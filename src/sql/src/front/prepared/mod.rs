@@ -14,6 +14,7 @@ mod parameterize;
 mod run;
 mod text;
 
+pub use crate::front::dml::Attempts;
 pub use cache::{Backoff, Compiled, Lookup, PlanCache};
 pub use run::Host;
 pub use text::{NormalizedText, is_dml_or_query};

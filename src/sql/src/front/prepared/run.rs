@@ -2,9 +2,9 @@
 
 use super::{Action, Change, Prepared, Returning};
 use crate::cluster::RowChange;
-use crate::front::dml::keep_first_of_each;
+use crate::front::dml::{Attempts, keep_first_of_each};
 use crate::result::{ResultColumns, ResultType, RowSet, StatementResult};
-use light::executor::Changes;
+use light::executor::{Changes, Row};
 use light::value::for_expressions;
 use light::{Abort, Budget, Outcome, Plan, Transport};
 use model::msgpack::write_array_len;
@@ -23,11 +23,11 @@ pub trait Host: Transport {
 }
 
 impl Prepared {
-    /// Executes the statement once. After `Abort::RowsChanged` it may be executed again.
-    pub fn execute(&self, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
+    /// Executes the statement once. After `Abort::RowsChanged` it may be executed again, with the same `attempts`.
+    pub fn execute(&self, arguments: &[Value], host: &dyn Host, attempts: &mut Attempts) -> Outcome<StatementResult> {
         match &self.action {
             Action::Query { plan, columns } => query(plan, columns, arguments, host).map(StatementResult::Rows),
-            Action::Change(change) => change.execute(arguments, host),
+            Action::Change(change) => change.execute(arguments, host, attempts),
             Action::Insert(insert) => insert.execute(arguments, host),
         }
     }
@@ -67,17 +67,25 @@ pub(super) fn write(table: &Table, changes: Vec<RowChange>, host: &dyn Host) -> 
 }
 
 impl Change {
-    fn execute(&self, arguments: &[Value], host: &dyn Host) -> Outcome<StatementResult> {
+    fn execute(&self, arguments: &[Value], host: &dyn Host, attempts: &mut Attempts) -> Outcome<StatementResult> {
         let mut rows: Vec<Vec<Value>> = Vec::new();
-        let handled = self.plan.execute_changes(arguments, host, &mut |row| {
+        let mut collect = |row: Row<'_>| {
             rows.push(row.values().cloned().collect());
             Ok(())
-        })?;
+        };
+        let handled = match attempts.is_first() {
+            true => self.plan.execute_changes(arguments, host, &mut collect)?,
+            // A storage would also change rows that were not in the first pass.
+            false => self.plan.execute(arguments, host, &mut collect).map(|()| Changes::NotApplied)?,
+        };
         if handled == Changes::Applied && self.returning.is_none() {
             return Ok(StatementResult::Count(rows.len() as u64));
         }
         if self.is_joined {
             keep_first_of_each(&self.table, &mut rows);
+        }
+        if handled == Changes::NotApplied {
+            attempts.restrict(&self.table, &mut rows);
         }
         let changes = rows.into_iter().map(|row| self.columns.change(&self.table, row).map_err(Abort::of_assignment));
         let changes = changes.collect::<Outcome<Vec<_>>>()?;

@@ -13,12 +13,12 @@ use crate::front::rights;
 use crate::front::routine::script::{
     Action, FIRST_COLUMN_POSITION, KeyLookup, RowDestination, Script, Step, TargetTable,
 };
-use crate::front::routine::{column_count_error, procedure, read, tasks};
+use crate::front::routine::{column_count_error, procedure, read};
 use crate::front::statement::{Assignment, Call, Insert, InsertSource, OnConflict, Statement};
 use crate::front::submission::is_task_insert;
 use crate::result::ResultColumns;
 use crate::syntax::nextval::nextval_of;
-use crate::syntax::{Name, fold_case, plain_select};
+use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case, plain_select};
 use crud::Layout;
 use crud::wire::OpKind;
 use generics::walk;
@@ -78,11 +78,9 @@ struct Row {
     columns: Vec<(String, usize, ColumnType)>,
 }
 
+/// The reason why a body must be interpreted.
 fn not_on_keys(what: impl Into<String>) -> Error {
-    Error::new(Code::Unsupported, what).with_hint(
-        "a procedure that writes is one transaction: each of its statements names one row by the whole primary key, or \
-         inserts rows; a single statement may be any",
-    )
+    Error::new(Code::Unsupported, what)
 }
 
 impl<'a> Compiler<'a> {
@@ -284,7 +282,7 @@ impl<'a> Compiler<'a> {
             }
             Statement::Call(call) => return self.call(call, frame),
             _ if into.is_some() => {
-                return Err(not_on_keys("RETURNING ... INTO is not supported in a procedure that writes"));
+                return Err(not_on_keys("RETURNING ... INTO is not supported in a script"));
             }
             Statement::Insert(insert) => self.insert(insert, frame)?,
             Statement::Update(update) => {
@@ -452,11 +450,11 @@ impl<'a> Compiler<'a> {
 
     fn insert(&mut self, insert: &Insert, frame: &Frame<'_>) -> Result<Action> {
         if is_task_insert(insert, self.schema) {
-            return Err(tasks::unsupported("the task's INSERT within IF or in a nested procedure call"));
+            return Err(not_on_keys("a script cannot submit tasks"));
         }
         let table = self.table(&insert.table)?;
         if insert.returning.is_some() || insert.overriding {
-            return Err(not_on_keys("INSERT with RETURNING or OVERRIDING is not supported in a procedure that writes"));
+            return Err(not_on_keys("INSERT with RETURNING or OVERRIDING is not supported in a script"));
         }
         if table.is_global() {
             return Err(not_on_keys(format!(
@@ -470,8 +468,7 @@ impl<'a> Compiler<'a> {
             OnConflict::Skip if !has_others => OpKind::InsertOrSkip,
             OnConflict::Replace if insert.conflict_target.is_none() => OpKind::Replace,
             _ => {
-                return Err(not_on_keys("this ON CONFLICT is not supported in a procedure that writes")
-                    .with_hint("SELECT the row INTO variables first, and IF FOUND UPDATE it"));
+                return Err(not_on_keys("this ON CONFLICT is not supported in a script"));
             }
         };
         let given: Vec<&Vec<Option<Expr>>> = match &insert.source {
@@ -527,6 +524,11 @@ impl<'a> Compiler<'a> {
                     let (Relation::Unqualified(table) | Relation::Public(table)) = Relation::named(name)? else {
                         return Err(not_on_keys(format!("\"{name}\" is not a table")));
                     };
+                    if self.schema.view(&table.text).is_some()
+                        || self.schema.system_columns(PUBLIC_SCHEMA, &table.text).is_some()
+                    {
+                        return Err(not_on_keys(format!("\"{name}\" is not a table")));
+                    }
                     let alias = alias.as_ref().map(|alias| fold_case(&alias.name));
                     Some(self.row(&table, alias.as_ref())?)
                 }
@@ -541,7 +543,7 @@ impl<'a> Compiler<'a> {
                     items.push(self.program(expr, row.as_ref(), frame)?);
                 }
                 (SelectItem::Wildcard(_), Some(row)) => items.extend(row.columns.iter().map(|(_, at, _)| column(*at))),
-                _ => return Err(not_on_keys(format!("\"{item}\" is not supported in a procedure that writes"))),
+                _ => return Err(not_on_keys(format!("\"{item}\" is not supported in a script"))),
             }
         }
         let wanted = match &into {

@@ -1,15 +1,13 @@
 //! Stored procedures and functions: compiles them for one version of the schema.
 //!
-//! A procedure that writes is one transaction. It is compiled to a [`Script`], which the master of its rows runs
-//! locally, so that the rows it read are unchanged when it writes; its statements must address rows by primary key. A
-//! procedure that only reads, or has a single statement, is interpreted on the instance that received the call
-//! (`exec::routine`), and may use any statements. A procedure that submits a task along with other statements runs like
-//! `BEGIN; ...; COMMIT` ([`tasks`]).
+//! A procedure that writes is one transaction. If its statements address rows by primary key, it is compiled to a
+//! [`Script`], which the master of its rows runs locally; if they also submit tasks, it runs like `BEGIN; ...; COMMIT`
+//! (`tasks`). Any other procedure is interpreted on the instance that received the call (`exec::routine`).
 
 mod compile;
 pub mod lua;
 mod script;
-pub(super) mod tasks;
+mod tasks;
 pub(super) mod typed;
 
 pub use script::{Script, ScriptStorage};
@@ -38,27 +36,39 @@ pub struct Procedure {
     pub(super) transaction: Option<Vec<Statement>>,
     /// Whether the procedure consists of exactly one statement, counting those of the procedures that it calls.
     pub(super) is_single: bool,
+    /// Whether the body is interpreted and writes, so that the interpreter must begin a transaction.
+    pub(super) needs_transaction: bool,
 }
 
 impl Procedure {
     /// Parses a body and checks it against the schema.
     ///
-    /// Errors: `Syntax` and any other error in the body; `Unsupported` for a body that writes and cannot be one
-    /// transaction.
+    /// Errors: `Syntax` and any other error in the body; `Unsupported` for a call of a Lua procedure beside
+    /// other steps.
     pub fn compile(routine: Arc<Routine>, schema: &dyn Schema) -> Result<Procedure> {
         let body = read(&routine, schema)?;
         let mut counts = Counts::default();
         counts.add(&body, (schema, &routine.name), 0)?;
         let is_single = counts.steps == 1;
-        let transaction = if is_single { None } else { tasks::statements_if_submits_task(&routine, &body, schema)? };
+        if let Some(callee) = counts.lua.as_ref().filter(|_| !is_single) {
+            return Err(lua_in_transaction_error(callee));
+        }
+        let transaction = if is_single { None } else { tasks::statements_if_submits_task(&routine, &body, schema) };
         let script = match compile::compile_procedure(&routine, schema) {
             _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
             // A single statement is atomic by itself: the rows that it returns are checked before it writes.
             Err(_) | Ok(Script { creation_error: Some(_), .. }) if counts.writes == 0 || is_single => None,
+            Err(error) if error.code == Code::Unsupported => None,
             result => Some(result?),
         };
-        Ok(Procedure { routine, body, script, transaction, is_single })
+        let needs_transaction = script.is_none() && transaction.is_none() && counts.writes > 0 && !is_single;
+        Ok(Procedure { routine, body, script, transaction, is_single, needs_transaction })
     }
+}
+
+pub(super) fn lua_in_transaction_error(routine: &Routine) -> Error {
+    let message = format!("procedure \"{}\" is in Lua and cannot be part of an SQL transaction", routine.name);
+    Error::new(Code::Unsupported, message).with_hint("CALL it by itself")
 }
 
 /// Parses a body and resolves its names.
@@ -66,8 +76,7 @@ impl Procedure {
 /// Errors: `Unsupported` for a Lua procedure, and any error in the body.
 fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     if routine.language == Language::Lua {
-        let message = format!("procedure \"{}\" is in Lua and cannot be part of an SQL transaction", routine.name);
-        return Err(Error::new(Code::Unsupported, message).with_hint("CALL it by itself"));
+        return Err(lua_in_transaction_error(routine));
     }
     let in_routine = |mut error: Error| {
         error.message = format!("{} \"{}\": {}", routine.kind, routine.name, error.message);
@@ -122,6 +131,8 @@ struct Counts {
     statements: usize,
     writes: usize,
     bodies: usize,
+    /// A Lua procedure that is called.
+    lua: Option<Arc<Routine>>,
 }
 
 impl Counts {
@@ -156,6 +167,7 @@ impl Counts {
                             }
                             if callee.language == Language::Lua {
                                 (self.steps, self.writes) = (self.steps + 1, self.writes + 1);
+                                self.lua = Some(callee);
                                 continue;
                             }
                             self.add(&read(&callee, schema)?, (schema, outermost), depth + 1)?;

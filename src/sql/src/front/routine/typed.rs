@@ -21,11 +21,16 @@ pub(in crate::front) fn with_types(statement: &Statement, types: &[ColumnType], 
     Ok(statement)
 }
 
-/// Visits the expressions of a statement, except those assigned to a column or a parameter, which are returned instead.
-pub(super) fn walk_statement<'s>(
-    statement: &'s mut Statement,
+/// Visits all expressions and queries of a SELECT, INSERT, UPDATE, DELETE or CALL.
+pub(in crate::front) fn walk_whole_statement(
+    statement: &mut Statement,
     changer: &mut dyn RewritingVisitor,
-) -> Result<Vec<&'s mut Expr>> {
+) -> Result<()> {
+    walk_statement(statement, changer)?.into_iter().try_for_each(|value| walk::change(value, changer))
+}
+
+/// Visits the expressions of a statement, except those assigned to a column or a parameter, which are returned instead.
+fn walk_statement<'s>(statement: &'s mut Statement, changer: &mut dyn RewritingVisitor) -> Result<Vec<&'s mut Expr>> {
     let mut assigned: Vec<&mut Expr> = Vec::new();
     match statement {
         Statement::Query(query) => walk::change(query, changer)?,

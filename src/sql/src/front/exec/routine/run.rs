@@ -9,7 +9,7 @@ use crate::front::parse::template::select_expression;
 use crate::front::program::{Form, compile_over_variables};
 use crate::front::routine::typed::with_types;
 use crate::front::routine::{
-    Procedure, Script, coerce_argument, coerce_variable, column_count_error, procedure, tasks,
+    Procedure, Script, coerce_argument, coerce_variable, column_count_error, lua_in_transaction_error, procedure,
 };
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::as_task_insert;
@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use model::msgpack::{self, Reader};
 use model::program::EvalContext;
 use model::routine::{Language, Returns, Routine};
-use model::{Code, ColumnType, Error, Result, Value, text};
+use model::{Code, ColumnType, Error, Result, TransactionModes, Value, text};
 use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,6 +39,9 @@ impl Execution<'_> {
             arguments.push(coerce_argument(value, parameter)?);
         }
         if routine.language == Language::Lua {
+            if self.transaction.is_some() {
+                return Err(lua_in_transaction_error(&routine));
+            }
             return self.call_lua(&routine, arguments, schema.definitions_version()).await;
         }
         let procedure = self.executor.procedure(&routine, &*schema)?;
@@ -52,14 +55,6 @@ impl Execution<'_> {
         self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
     }
 
-    /// Runs `BEGIN ... END` as an anonymous procedure in one transaction. Its rows must be on one replicaset, even if
-    /// it is a single INSERT.
-    pub(in crate::front) async fn run_atomic_block(&self, block: &Arc<Routine>) -> Result<StatementResult> {
-        let schema = self.cluster.schema();
-        let procedure = Procedure { is_single: false, ..Procedure::compile(Arc::clone(block), &*schema)? };
-        self.run_procedure(&procedure, Vec::new(), schema.definitions_version()).await
-    }
-
     async fn run_procedure(
         &self,
         procedure: &Procedure,
@@ -70,8 +65,8 @@ impl Execution<'_> {
         let Some(script) = &procedure.script else { return self.body(routine, procedure, arguments).await };
         let again = (procedure.is_single && script.inserts_several_rows()).then(|| arguments.clone());
         match (self.script(routine, script, arguments, definitions).await, again) {
-            // The rows span several replicasets, and none was written. A single statement needs no enclosing
-            // transaction, so interpret the body instead.
+            // The rows span several replicasets of a cluster that is being upgraded, and none was written. A single
+            // statement needs no enclosing transaction, so interpret the body instead.
             (Err(error), Some(arguments)) if error.code == Code::InvalidStatement => {
                 self.body(routine, procedure, arguments).await
             }
@@ -110,8 +105,13 @@ impl Execution<'_> {
         let cluster = if routine.as_owner { self.cluster.as_role(&owner())? } else { None };
         let cluster = cluster.unwrap_or_else(|| Arc::clone(self.cluster));
         values.extend([Value::Boolean(false), Value::Text(cluster.user())]);
+        let mut transaction = self.transaction;
+        if procedure.needs_transaction && transaction.is_none() {
+            let modes = transaction.insert(TransactionModes::default());
+            self.cluster.begin_transaction(*modes, self.deadline).await?;
+        }
         let mut run = Interpreter {
-            execution: self,
+            execution: &Execution { transaction, ..*self },
             cluster,
             routine,
             types: procedure.body.variables.iter().map(|variable| variable.ty).collect(),
@@ -137,7 +137,7 @@ impl Execution<'_> {
     }
 
     /// The value of an expression without columns; `params` stand for its placeholders.
-    async fn value(&self, expr: &Expr, params: &[Value]) -> Result<Value> {
+    pub(in crate::front::exec) async fn value(&self, expr: &Expr, params: &[Value]) -> Result<Value> {
         let mut expr = expr.clone();
         substitute(&mut expr, params);
         if let Some(value) = literal::constant(&expr) {
@@ -222,6 +222,7 @@ impl Interpreter<'_> {
             params: &self.values,
             context: self.execution.context,
             deadline: self.execution.deadline,
+            transaction: self.execution.transaction,
         }
     }
 
@@ -239,7 +240,8 @@ impl Interpreter<'_> {
                 Some(_) => self.typed(statement),
                 None => Ok(statement.clone()),
             };
-            let transaction = Statement::Transaction(statements.iter().map(typed).collect::<Result<_>>()?);
+            let statements = statements.iter().map(typed).collect::<Result<_>>()?;
+            let transaction = Statement::Transaction { modes: TransactionModes::default(), statements };
             Ok(self.inner().execute_statement(&transaction).await?.changed_rows())
         })
     }
@@ -328,7 +330,9 @@ impl Interpreter<'_> {
             None if is_result => self.declared_rows(set, &mut Vec::new()),
             None => Ok(()),
         };
-        if let Some(insert) = as_task_insert(statement, &*self.cluster.schema()) {
+        if self.execution.transaction.is_none()
+            && let Some(insert) = as_task_insert(statement, &*self.cluster.schema())
+        {
             self.check_task_ids(insert, into, is_result)?;
         }
         let typed = self.typed(statement)?;
@@ -380,12 +384,13 @@ impl Interpreter<'_> {
     }
 
     /// Checks the target of a task's `RETURNING id` in advance. The ids are known only after the tasks are stored, so
-    /// assigning them must not fail.
+    /// outside a transaction assigning them must not fail.
     fn check_task_ids(&self, insert: &Insert, into: Option<&IntoTarget>, is_result: bool) -> Result<()> {
         let is_one_row = matches!(&insert.source, InsertSource::Values(rows) if rows.len() == 1);
         let types: Vec<ColumnType> = match (into, &self.routine.returns) {
             (Some(into), _) if into.is_strict && !is_one_row => {
-                return Err(tasks::unsupported("INTO STRICT with anything but one row of VALUES"));
+                let message = "INTO STRICT of a task's id needs one row of VALUES";
+                return Err(Error::new(Code::Unsupported, message).with_hint("leave STRICT out"));
             }
             (Some(into), _) => into.variables.iter().map(|variable| self.types[*variable]).collect(),
             (None, Returns::Rows(columns)) if is_result => columns.iter().map(|(_, ty)| *ty).collect(),

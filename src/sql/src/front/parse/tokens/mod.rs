@@ -4,5 +4,6 @@
 pub(crate) mod current_user;
 pub(crate) mod identity_options;
 pub(crate) mod interval_precision;
+pub(super) mod locking;
 pub(crate) mod named_arguments;
 pub(crate) mod parentheses;

@@ -1,0 +1,86 @@
+//! Runs SELECT ... FOR UPDATE and the other locking queries on the fiber that received them.
+//!
+//! The query is rewritten once for each text and schema, as a plain query that the light executor can cache. This
+//! module only drives `sql::front::locking::Locking`. Anything unusual, including an invalid statement, is left to the
+//! worker threads.
+
+use super::{STATEMENT_BYTES_MAX, STATEMENTS_MAX, Sql, schema};
+use crate::host::{Deadline, Session};
+use crate::{access, bridge};
+use model::{Code, Error, ExecutorChoice, Result, Rights};
+use sql::cluster::{LockRequest, RowLock};
+use sql::front::cache::TEXT_BYTES_MAX;
+use sql::front::locking::{LockingText, Step, may_have_locks};
+use sql::front::prepared::is_dml_or_query;
+use sql::front::{StatementCache, may_be_stale_catalog};
+use sql::result::StatementResult;
+use std::cell::RefCell;
+use std::sync::Arc;
+
+thread_local! {
+    /// Rewritten queries by SQL text and schema version; None for a statement that needs a worker thread.
+    static REWRITTEN: RefCell<StatementCache<Option<LockingText>>> =
+        RefCell::new(StatementCache::new(STATEMENTS_MAX, STATEMENT_BYTES_MAX));
+}
+
+/// Runs a locking query. `run` executes a plain query with MessagePack parameters, and checks its privileges. Returns
+/// None if the text has no locking clause, or needs a worker thread; rows that were locked by then stay locked.
+///
+/// Errors: those of `run` and `lock`.
+pub fn execute(
+    sql: &'static Sql,
+    session: &Session,
+    text: &str,
+    params: &[u8],
+    deadline: Deadline,
+    run: &dyn Fn(&str, &[u8]) -> Result<StatementResult>,
+    lock: &dyn Fn(LockRequest) -> Result<Vec<RowLock>>,
+) -> Result<Option<StatementResult>> {
+    if text.len() > TEXT_BYTES_MAX
+        || !may_have_locks(text)
+        || is_dml_or_query(text) != Some(false)
+        || session.settings().executor == ExecutorChoice::DataFusion
+    {
+        return Ok(None);
+    }
+    let rewritten = rewrite(sql, text, deadline)?;
+    let Some(query) = &*rewritten else { return Ok(None) };
+    if query.targets.iter().any(|target| access::check(session, &target.table, Rights::UPDATE).is_err()) {
+        return Ok(None);
+    }
+    let Some(params) = query.split_params(params) else { return Ok(None) };
+    let Some((mut locking, mut step)) = query.start(&params) else { return Ok(None) };
+    loop {
+        let next = match step {
+            Step::Query(limit) => {
+                run(&query.text, &query.encode_params(&params, limit)).and_then(|result| match result {
+                    StatementResult::Rows(set) => locking.on_rows(set),
+                    _ => Err(Error::internal("a query returned no rows")),
+                })
+            }
+            Step::Lock(request) => lock(request).and_then(|locks| locking.on_locks(locks)),
+            Step::Done(set) => return Ok(Some(StatementResult::Rows(set))),
+        };
+        step = match next {
+            // A worker thread retries with the new schema, or reports the error with a position in the user's text.
+            Err(error)
+                if may_be_stale_catalog(error.code) || matches!(error.code, Code::SchemaChanged | Code::Syntax) =>
+            {
+                return Ok(None);
+            }
+            next => next?,
+        };
+    }
+}
+
+fn rewrite(sql: &'static Sql, text: &str, deadline: Deadline) -> Result<Arc<Option<LockingText>>> {
+    let Some(schema) = schema::current() else { return Ok(Arc::new(None)) };
+    let version = schema.state.schema.version;
+    if let Some(known) = REWRITTEN.with_borrow_mut(|cache| cache.get(text, version).cloned()) {
+        return Ok(known);
+    }
+    let owned = text.to_owned();
+    let rewritten = Arc::new(bridge::run(deadline, async move { Ok(sql.executor.prepare_locking(&owned, &*schema)) })?);
+    REWRITTEN.with_borrow_mut(|cache| cache.insert(text, version, Arc::clone(&rewritten)));
+    Ok(rewritten)
+}

@@ -1,0 +1,166 @@
+//! Runs locking clauses on a worker thread: in a query, in its subqueries, and those that a transaction implies.
+
+use super::{Execution, Executor};
+use crate::cluster::{LockRequest, Schema};
+use crate::front::expand::views::referenced_relations;
+use crate::front::locking::{
+    FirstLocking, Locking, LockingQuery, LockingText, ReplaceWithRows, Step, StripLocks, fixed_keys, may_have_locks,
+    row_count,
+};
+use crate::front::names::NameResolver;
+use crate::front::parse::Parsed;
+use crate::front::routine::typed::walk_whole_statement;
+use crate::front::statement::{Delete, Statement, Update};
+use crate::result::{RowSet, StatementResult};
+use crate::syntax::literal;
+use futures::future::BoxFuture;
+use model::{Code, Error, LockMode, LockWait, Result, Value, text};
+use sqlparser::ast::{Expr, Query};
+
+impl Executor {
+    /// Rewrites a locking query for the driver on a fiber. Returns None for any other statement, and for one that is
+    /// invalid or needs a worker thread. Needs a deep stack.
+    pub fn prepare_locking(&self, text: &str, schema: &dyn Schema) -> Option<LockingText> {
+        match &*self.parse_cached(text).ok()? {
+            Parsed { statement: Statement::Query(query), params_count, uses_current_user: false }
+                if !query.locks.is_empty() =>
+            {
+                let query = LockingQuery::new(query, NameResolver { schema, text }, &*self.engine).ok()?;
+                LockingText::new(&query, *params_count)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Execution<'_> {
+    fn locking_query(&self, query: &Query) -> Result<LockingQuery> {
+        let names = NameResolver { schema: &*self.cluster.schema(), text: self.text };
+        LockingQuery::new(query, names, &*self.executor.engine)
+    }
+
+    /// Runs the locking subqueries of a statement, and returns it with their rows in their places. Returns None if it
+    /// has no locking clause. A query keeps its own clauses.
+    pub(super) fn run_locking_subqueries<'s>(
+        &'s self,
+        statement: &'s Statement,
+    ) -> BoxFuture<'s, Result<Option<Statement>>> {
+        Box::pin(async move {
+            if !may_have_locks(self.text) {
+                return Ok(None);
+            }
+            let mut statement = statement.clone();
+            let own = if let Statement::Query(query) = &mut statement {
+                std::mem::take(&mut query.locks)
+            } else {
+                Vec::new()
+            };
+            while let Some(query) = first_locking_subquery(&mut statement)? {
+                let inner = Statement::Query(Box::new(query.clone()));
+                let Statement::Query(inner) = self.run_locking_subqueries(&inner).await?.unwrap_or(inner) else {
+                    return Err(Error::internal("a subquery is not a query"));
+                };
+                let rows = self.run_locking_query(&inner).await.map_err(|error| match error.code {
+                    Code::NoSuchColumn | Code::NoSuchTable if error.hint.is_none() => {
+                        error.with_hint("a subquery with a locking clause cannot refer to the outer query")
+                    }
+                    _ => error,
+                })?;
+                walk_whole_statement(&mut statement, &mut ReplaceWithRows::new(query, &rows)?)?;
+            }
+            if let Statement::Query(query) = &mut statement {
+                query.locks = own;
+            }
+            Ok(Some(statement))
+        })
+    }
+
+    /// Runs a query that has locking clauses, and none in its subqueries.
+    pub(super) async fn run_locking_query(&self, query: &Query) -> Result<RowSet> {
+        let query = self.locking_query(query)?;
+        let (limit, offset) =
+            (self.row_count(query.limit.as_ref()).await?, self.row_count(query.offset.as_ref()).await?);
+        let (mut locking, mut step) = Locking::start(query.targets.clone(), limit, offset.unwrap_or(0));
+        loop {
+            step = match step {
+                Step::Query(limit) => {
+                    let limit = limit.map(|limit| literal::expression(&Value::Integer(limit as i64)));
+                    match self.execute_query(self.bind_query(&query.with_limit(limit)).await?).await? {
+                        StatementResult::Rows(set) => locking.on_rows(set)?,
+                        _ => return Err(Error::internal("a query returned no rows")),
+                    }
+                }
+                Step::Lock(request) => locking.on_locks(self.cluster.lock_rows(request, self.deadline).await?)?,
+                Step::Done(set) => return Ok(set),
+            };
+        }
+    }
+
+    async fn row_count(&self, expr: Option<&Expr>) -> Result<Option<usize>> {
+        match expr {
+            Some(expr) => row_count(self.value(expr, self.params).await?),
+            None => Ok(None),
+        }
+    }
+
+    /// In a transaction of one call that may write, locks the rows that a query names by key. They then stay unchanged
+    /// until the commit, as they do when a master runs the whole transaction without yielding.
+    pub(super) async fn lock_fixed_keys(&self, query: &Query) -> Result<()> {
+        if self.transaction.is_none_or(|modes| modes.is_read_only == Some(true)) {
+            return Ok(());
+        }
+        let Some((table, written)) = fixed_keys(query, &*self.cluster.schema()) else { return Ok(()) };
+        let mut keys = Vec::with_capacity(written.len());
+        for exprs in written {
+            let mut key = Vec::with_capacity(exprs.len());
+            for (expr, column) in exprs.into_iter().zip(&table.primary_key) {
+                let value = text::assignment_cast(self.value(expr, self.params).await?, table.columns[*column].ty);
+                // No row has NULL in its key, or a value that does not fit the column.
+                key.extend(value.ok().filter(|value| !value.is_null()));
+            }
+            keys.extend((key.len() == table.primary_key.len()).then_some(key));
+        }
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let (mode, wait, count_max) = (LockMode::NoKeyUpdate, LockWait::Wait, keys.len());
+        self.cluster.lock_rows(LockRequest { table, keys, mode, wait, count_max }, self.deadline).await.map(drop)
+    }
+
+    /// Returns the statement without its locking clauses, and a line of EXPLAIN for each locked table. Returns None if
+    /// it has no such clause.
+    pub(super) fn explain_locks(&self, statement: &Statement) -> Result<Option<(Statement, Vec<String>)>> {
+        if !may_have_locks(self.text) {
+            return Ok(None);
+        }
+        let (mut statement, mut stripped, mut lines) = (statement.clone(), StripLocks::default(), Vec::new());
+        walk_whole_statement(&mut statement, &mut stripped)?;
+        for query in &stripped.0 {
+            for target in self.locking_query(query)?.targets.iter() {
+                lines.push(format!(
+                    "locks rows of \"{}\" {}, in the order of the query",
+                    target.qualifier,
+                    target.mode.name()
+                ));
+            }
+        }
+        Ok((!stripped.0.is_empty()).then_some((statement, lines)))
+    }
+}
+
+/// Errors: `Unsupported` if the subquery cannot run by itself, because it reads a WITH query from outside.
+fn first_locking_subquery(statement: &mut Statement) -> Result<Option<Query>> {
+    let mut first = FirstLocking::default();
+    if let Statement::Update(Update { with, .. }) | Statement::Delete(Delete { with, .. }) = statement {
+        first.add_ctes(with.as_ref());
+    }
+    walk_whole_statement(statement, &mut first)?;
+    let Some(query) = first.query else { return Ok(None) };
+    match referenced_relations(&query)?.intersection(&first.ctes).next() {
+        None => Ok(Some(query)),
+        Some(name) => {
+            let message = format!("a subquery with a locking clause cannot use the name of the WITH query \"{name}\"");
+            Err(Error::new(Code::Unsupported, message).with_hint("move the WITH query into the subquery, or rename it"))
+        }
+    }
+}

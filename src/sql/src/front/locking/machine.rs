@@ -1,0 +1,198 @@
+//! The steps of a locking query: reads candidates, and locks them in order until enough rows are held.
+//!
+//! A row may change between the read and the lock. The query then runs again, and sees the held rows as they will stay.
+//! Those that still match keep their places, as in PostgreSQL.
+
+use super::targets::Target;
+use crate::cluster::{LockRequest, RowLock};
+use crate::result::{ResultColumns, RowSet};
+use foldhash::{HashMap, HashSet};
+use model::msgpack::{Reader, write_array_len};
+use model::{Error, LockWait, Result, Value, text};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The number of candidates that SKIP LOCKED reads at first beyond those that it needs.
+const SPARE_CANDIDATES: usize = 32;
+/// The factor by which the number of candidates grows when too few could be locked.
+const WINDOW_GROWTH: usize = 4;
+
+/// What the driver must do next.
+#[derive(Debug)]
+pub enum Step {
+    /// Run the rewritten query with this LIMIT, and call `on_rows`.
+    Query(Option<usize>),
+    /// Lock the rows, and call `on_locks`.
+    Lock(LockRequest),
+    Done(RowSet),
+}
+
+/// The index of a target, and the encoded primary key of one of its rows.
+type RowId = (usize, Vec<u8>);
+
+/// A row of the query.
+struct Candidate {
+    /// Its place in the order in which rows were first seen.
+    rank: usize,
+    /// The bytes of the user's columns.
+    output: Range<usize>,
+    /// For each target, its row and the values of `Target::columns`.
+    rows: Vec<(RowId, Vec<Value>)>,
+}
+
+/// One execution of a locking query.
+pub struct Locking {
+    targets: Arc<[Target]>,
+    offset: usize,
+    /// LIMIT plus OFFSET: skipped rows are locked too.
+    needed: usize,
+    window: Option<usize>,
+    /// The last result of the query.
+    columns: ResultColumns,
+    bytes: Vec<u8>,
+    candidates: Vec<Candidate>,
+    /// The ranks of candidates, by their keys and the number of earlier candidates with the same keys.
+    ranks: HashMap<(Vec<u8>, usize), usize>,
+    /// Whether a result had all matching rows. Rows that match only later are then no candidates.
+    is_complete: bool,
+    /// True for a held row; false for one that was deleted or skipped.
+    is_held: HashMap<RowId, bool>,
+    /// Whether a held row differs from what the last query read.
+    is_stale: bool,
+    /// The target and the candidates of the request in progress.
+    requested: (usize, Vec<usize>),
+}
+
+impl Locking {
+    pub fn start(targets: Arc<[Target]>, limit: Option<usize>, offset: usize) -> (Self, Step) {
+        let needed = limit.map(|limit| if limit == 0 { 0 } else { limit.saturating_add(offset) });
+        let skips = targets.iter().any(|target| target.wait == LockWait::SkipLocked);
+        let window = needed.map(|needed| needed.saturating_add(if skips { SPARE_CANDIDATES } else { 0 }));
+        let locking = Self {
+            targets,
+            offset,
+            needed: needed.unwrap_or(usize::MAX),
+            window,
+            columns: ResultColumns::default(),
+            bytes: Vec::new(),
+            candidates: Vec::new(),
+            ranks: HashMap::default(),
+            is_complete: false,
+            is_held: HashMap::default(),
+            is_stale: false,
+            requested: (0, Vec::new()),
+        };
+        let step = locking.query();
+        (locking, step)
+    }
+
+    fn query(&self) -> Step {
+        Step::Query(self.window.map(|window| window.min(i64::MAX as usize)))
+    }
+
+    /// Errors: `Internal` for rows that are not those of the rewritten query.
+    pub fn on_rows(&mut self, set: RowSet) -> Result<Step> {
+        let added: usize = self.targets.iter().map(|target| target.columns.len()).sum();
+        let width = set.columns.len().checked_sub(added).ok_or_else(|| Error::internal("the query lacks keys"))?;
+        let (mut reader, mut repeats) = (Reader::new(&set.rows), HashMap::default());
+        self.candidates.clear();
+        for _ in 0..set.count {
+            reader.array_len()?;
+            let start = set.rows.len() - reader.rest().len();
+            (0..width).try_for_each(|_| reader.skip().map(drop))?;
+            let output = start..set.rows.len() - reader.rest().len();
+            let rows = self.targets.iter().enumerate().map(|(at, target)| read_row(at, target, &mut reader));
+            let rows = rows.collect::<Result<Vec<_>>>()?;
+            let keys: Vec<u8> = rows.iter().flat_map(|((_, key), _)| key).copied().collect();
+            let repeat = *repeats.entry(keys.clone()).and_modify(|count| *count += 1).or_insert(0);
+            let (identity, next) = ((keys, repeat), self.ranks.len());
+            if !self.is_complete || self.ranks.contains_key(&identity) {
+                self.candidates.push(Candidate { rank: *self.ranks.entry(identity).or_insert(next), output, rows });
+            }
+        }
+        self.candidates.sort_by_key(|candidate| candidate.rank);
+        self.is_complete |= self.window.is_none_or(|window| set.count < window);
+        self.is_stale = false;
+        (self.columns, self.bytes) = (set.columns[..width].iter().cloned().collect(), set.rows);
+        Ok(self.next())
+    }
+
+    /// Errors: `Internal` if no row has an outcome.
+    pub fn on_locks(&mut self, locks: Vec<RowLock>) -> Result<Step> {
+        if locks.is_empty() {
+            return Err(Error::internal("a request for row locks has no outcome"));
+        }
+        let (target, requested) = std::mem::take(&mut self.requested);
+        for (at, lock) in requested.into_iter().zip(locks) {
+            let (id, read) = &self.candidates[at].rows[target];
+            if let RowLock::Locked(row) = &lock {
+                let mut columns = self.targets[target].columns.iter().zip(read);
+                self.is_stale |= columns.any(|(column, value)| row.get(*column) != Some(value));
+            }
+            self.is_held.insert(id.clone(), matches!(lock, RowLock::Locked(_)));
+        }
+        Ok(self.next())
+    }
+
+    fn next(&mut self) -> Step {
+        let is_available =
+            |at: &usize| self.candidates[*at].rows.iter().all(|(id, _)| self.is_held.get(id) != Some(&false));
+        let available: Vec<usize> = (0..self.candidates.len()).filter(is_available).collect();
+        let (wanted, spare) = available.split_at(self.needed.min(available.len()));
+        if let Some(request) = (0..self.targets.len()).find_map(|target| self.request(target, wanted, spare)) {
+            return Step::Lock(request);
+        }
+        if self.is_stale {
+            // The number of candidates is known to be small, but rows that have come to match must not displace them.
+            self.window =
+                self.window.map(|window| window.saturating_mul(if self.is_complete { WINDOW_GROWTH } else { 1 }));
+            return self.query();
+        }
+        if wanted.len() < self.needed && !self.is_complete {
+            self.window = self.window.map(|window| window.saturating_mul(WINDOW_GROWTH));
+            return self.query();
+        }
+        let mut set = RowSet { columns: self.columns.clone(), rows: Vec::new(), count: 0 };
+        for at in wanted.iter().skip(self.offset) {
+            write_array_len(&mut set.rows, set.columns.len());
+            set.rows.extend_from_slice(&self.bytes[self.candidates[*at].output.clone()]);
+            set.count += 1;
+        }
+        Step::Done(set)
+    }
+
+    /// Returns the request for a target's rows among `wanted` that are not held yet, if there are any.
+    fn request(&mut self, target: usize, wanted: &[usize], spare: &[usize]) -> Option<LockRequest> {
+        let mut seen = HashSet::default();
+        let mut is_new = |at: &usize| {
+            let id = &self.candidates[*at].rows[target].0;
+            !self.is_held.contains_key(id) && seen.insert(id)
+        };
+        let mut requested: Vec<usize> = wanted.iter().copied().filter(&mut is_new).collect();
+        let count_max = Some(requested.len()).filter(|count| *count > 0)?;
+        // If each lock yields one row, the storage can go on to the next candidates by itself.
+        if self.targets.len() == 1 {
+            requested.extend(spare.iter().copied().filter(&mut is_new));
+            if seen.len() < wanted.iter().chain(spare).filter(|at| !self.holds(**at)).count() {
+                requested.truncate(count_max);
+            }
+        }
+        let Target { table, mode, wait, .. } = &self.targets[target];
+        let key = |at: &usize| self.candidates[*at].rows[target].1[..table.primary_key.len()].to_vec();
+        let keys = requested.iter().map(key).collect();
+        self.requested = (target, requested);
+        Some(LockRequest { table: Arc::clone(table), keys, mode: *mode, wait: *wait, count_max })
+    }
+
+    fn holds(&self, candidate: usize) -> bool {
+        self.candidates[candidate].rows.iter().all(|(id, _)| self.is_held.contains_key(id))
+    }
+}
+
+fn read_row(at: usize, target: &Target, reader: &mut Reader<'_>) -> Result<(RowId, Vec<Value>)> {
+    let value = |column: &usize| text::assignment_cast(reader.value()?, target.table.columns[*column].ty);
+    let values = target.columns.iter().map(value).collect::<Result<Vec<_>>>()?;
+    let mut key = Vec::new();
+    values[..target.table.primary_key.len()].iter().for_each(|value| value.write_stored(&mut key));
+    Ok(((at, key), values))
+}

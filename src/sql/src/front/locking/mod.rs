@@ -1,0 +1,21 @@
+//! SELECT ... FOR UPDATE and the other locking clauses, without I/O.
+//!
+//! `targets` finds the tables that a query locks. `rewrite` makes the query return their keys, and the values that it
+//! read. `machine` then tells a driver when to run that query and which rows to lock. There are two drivers: `exec` on
+//! worker threads, and the module on a fiber, which runs the query as a `text`.
+
+mod keys;
+mod machine;
+mod rewrite;
+mod subquery;
+mod targets;
+mod text;
+
+pub use crate::syntax::locks::may_have_locks;
+pub(super) use keys::fixed_keys;
+pub use machine::{Locking, Step};
+pub(super) use rewrite::{LockingQuery, row_count};
+pub(super) use subquery::{FirstLocking, ReplaceWithRows, StripLocks};
+pub use targets::Target;
+pub(super) use targets::locked_tables;
+pub use text::LockingText;

@@ -37,8 +37,8 @@ pub enum RowChange {
         key: Vec<Value>,
         expected: Vec<(usize, Value)>,
     },
-    /// An update of the primary key: deletes the row at `key` as `Delete` does, and inserts `row`. A write makes all such
-    /// deletions before the insertions, and counts each pair as one changed row.
+    /// An update of the primary key: deletes the row at `key` as `Delete` does, and inserts `row`. A write makes all
+    /// such deletions before the insertions, and counts each pair as one changed row.
     Rekey {
         key: Vec<Value>,
         expected: Vec<(usize, Value)>,

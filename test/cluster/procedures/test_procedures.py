@@ -317,7 +317,7 @@ def test_a_single_statement_body_has_no_write_restrictions(bank):
 @pytest.mark.parametrize(
     "steps",
     [
-        "IF (SELECT count(*) FROM accounts) > 0 THEN UPDATE accounts SET balance = 0 WHERE bank = 1 AND id = 10; END IF",
+        "IF (SELECT count(*) FROM accounts) > 0 THEN UPDATE accounts SET balance = 0 WHERE bank = 1; END IF",
         "UPDATE accounts SET balance = 0; INSERT INTO notes (who) SELECT 'x'",
         "UPDATE rates SET rate = 1; UPDATE rates SET rate = 2",
     ],

@@ -6,7 +6,7 @@
 //!
 //! 1. The query reads `n = 10` and computes 11.
 //! 2. Another client sets `n = 20`.
-//! 3. The change arrives with the old value 10, so the write changes nothing, keeps the row locked and returns `Conflict`.
+//! 3. The change arrives with the old value 10, so the write only locks the row, and returns `Conflict`.
 //! 4. The statement runs again for the same rows (`attempts`), reads 20 and writes 21.
 //!
 //! All rows are collected before the first is written, so a statement never sees its own changes. RETURNING is also

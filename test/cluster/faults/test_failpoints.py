@@ -24,6 +24,8 @@ POINTS = sorted({point for file in SOURCES.rglob("*.rs") for point in POINT.find
 POINTS = [p for p in POINTS if not p.startswith("recover.") and p not in ("start.log_cleared", "start.storage_empty")]
 # These are covered by test_program_faults.py and test_tiers.py.
 POINTS = [p for p in POINTS if not p.startswith(("task.", "migration.", "relocation."))]
+# These are covered by test_atomicity.py.
+POINTS = [p for p in POINTS if not p.startswith(("commit.", "participant.", "home."))]
 POINTS_MIN = 30
 REACH_S = 60
 SETTLE_S = 60

@@ -11,6 +11,7 @@ import pytest
 SLOWEST_FILES = {
     "test_chaos.py",
     "test_failpoints.py",
+    "test_atomicity.py",
     "test_sizes.py",
     "test_tiers.py",
     "test_sql_files.py",

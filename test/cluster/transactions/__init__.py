@@ -1,0 +1,1 @@
+"""Transactions, isolation, row locks, foreign keys and unique indexes."""

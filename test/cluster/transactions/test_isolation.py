@@ -1,0 +1,110 @@
+"""Interleaved transactions have the same outcomes and the same waits as in PostgreSQL, except where documented."""
+
+import pytest
+
+from harness.errors import expect_error
+from harness.transactions import (
+    READ_COMMITTED,
+    REPEATABLE_READ,
+    REPLICASETS,
+    SERIALIZABLE,
+    is_error,
+    keys_across,
+    wait_blocked,
+    wait_no_locks,
+)
+from transactions.interleaving import SKIPPED, Picodata, Postgres, Scenario, has_committed
+from transactions.scenarios import ANOMALIES, CHANGED_ROWS, LOCKS
+
+SCENARIOS = ANOMALIES | CHANGED_ROWS | LOCKS
+CASES = [(name, READ_COMMITTED) for name in SCENARIOS] + [(name, REPEATABLE_READ) for name in ANOMALIES | CHANGED_ROWS]
+
+
+@pytest.fixture(scope="module")
+def postgres(server, reference):
+    return Postgres(server, reference)
+
+
+@pytest.fixture(scope="module", params=[1, 2], ids=["one replicaset", "two replicasets"])
+def placed(request, cluster):
+    """The database and the keys. With two replicasets, the sessions also have different coordinators."""
+    picodata = Picodata(cluster[: request.param])
+    yield picodata, keys_across(cluster[0], REPLICASETS[: request.param], 6)
+    picodata.observer.close()
+
+
+@pytest.mark.parametrize(("name", "level"), CASES)
+def test_each_step_has_the_outcome_that_it_has_in_postgresql(postgres, placed, name, level):
+    picodata, keys = placed
+    scenario = Scenario(SCENARIOS[name], keys)
+    expected = postgres.run(scenario, level)
+    found = picodata.run(scenario, level, expected)
+    assert found.steps == expected.steps
+    assert found.tables == expected.tables
+    wait_no_locks(picodata.observer)
+
+
+def assert_serializable(postgres, scenario, trace):
+    assert postgres.is_serializable(scenario, trace), trace
+    assert {step.outcome for step in trace.steps if is_error(step.outcome)} <= {"CONFLICT", SKIPPED}, trace
+    # Aborting everything would be serializable too.
+    writers = [steps for steps in trace.transactions() if any(isinstance(step.outcome, int) for step in steps)]
+    assert any(map(has_committed, writers)) or all(steps[-1].text == "ROLLBACK" for steps in writers), trace
+
+
+@pytest.mark.parametrize("name", ANOMALIES)
+def test_serializable_transactions_have_a_serial_order(postgres, placed, name):
+    picodata, keys = placed
+    scenario = Scenario(ANOMALIES[name], keys)
+    trace = picodata.run(scenario, SERIALIZABLE)
+    assert_serializable(postgres, scenario, trace)
+    readers = [steps for steps in trace.transactions() if all(s.text.startswith("SELECT") for s in steps[:-1])]
+    assert all(map(has_committed, readers)), trace
+    wait_no_locks(picodata.observer)
+
+
+@pytest.mark.parametrize("name", ANOMALIES)
+def test_the_search_for_a_serial_order_agrees_with_the_levels_of_postgresql(postgres, name):
+    scenario = Scenario(ANOMALIES[name], range(1, 7))
+    assert_serializable(postgres, scenario, postgres.run(scenario, SERIALIZABLE))
+    is_write_skew = name.startswith(("G2", "G1c"))
+    assert postgres.is_serializable(scenario, postgres.run(scenario, REPEATABLE_READ)) != is_write_skew
+
+
+def test_a_row_whose_primary_key_was_changed_counts_as_deleted(db, keys, connect):
+    first, second = connect().begin(), connect().begin()
+    first.sql("UPDATE t SET id = ? WHERE id = ?", keys[3], keys[0])
+    update = second.start(second.sql, "UPDATE t SET v = 0 WHERE v = 10")
+    wait_blocked(db)
+    first.sql("COMMIT")
+    assert update() == 0
+    second.sql("COMMIT")
+    assert db.sql("SELECT * FROM t ORDER BY id") == [[keys[1], 20], [keys[3], 10]]
+
+
+def test_the_youngest_is_the_victim_even_if_the_oldest_closes_the_cycle(db, keys, connect):
+    db.sql("INSERT INTO t VALUES (?, 30)", keys[2])
+    oldest, middle, youngest = sessions = [connect(db).begin() for _ in range(3)]
+    add = "UPDATE t SET v = v + 1 WHERE id = ?"
+    for session, key in zip(sessions, keys, strict=False):
+        session.sql(add, key)
+    of_youngest, of_middle = youngest.start(youngest.sql, add, keys[0]), middle.start(middle.sql, add, keys[2])
+    wait_blocked(db, 2)
+    of_oldest = oldest.start(oldest.sql, add, keys[1])
+    assert (of_youngest(), of_middle()) == ("DEADLOCK", 1)
+    middle.sql("COMMIT")
+    assert of_oldest() == 1
+    oldest.sql("COMMIT")
+    assert db.sql("SELECT v FROM t ORDER BY id") == [[11], [22], [31]]
+
+
+def test_a_changed_row_of_a_global_table_is_a_conflict_at_commit(db, keys, connect):
+    db.sql("CREATE TABLE rates (id INT PRIMARY KEY, v INT) DISTRIBUTED GLOBALLY")
+    db.sql("INSERT INTO rates VALUES (1, 0)")
+    first, second = connect().begin(), connect().begin()
+    assert first.sql("UPDATE rates SET v = v + 1 WHERE id = 1") == 1
+    assert second.sql("UPDATE rates SET v = v + 2 WHERE id = 1") == 1
+    second.sql("DELETE FROM t")
+    first.sql("COMMIT")
+    expect_error("CONFLICT", second.sql, "COMMIT")
+    assert db.sql("SELECT (SELECT v FROM rates), count(*) FROM t") == [[1, 2]]

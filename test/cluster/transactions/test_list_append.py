@@ -1,0 +1,185 @@
+"""Random list-append histories have no anomaly that their isolation level forbids, also under faults.
+
+The checker is tested first, on histories with known anomalies and on PostgreSQL.
+"""
+
+import contextlib
+import random
+
+import pytest
+
+from harness import wait_until
+from harness.list_append import ABORTED, ALLOWED, TABLE, UNKNOWN, History, Transaction, anomalies
+from harness.placement import Loop
+from harness.soak import short_and_long
+from harness.transactions import (
+    LEVELS,
+    READ_COMMITTED,
+    REPEATABLE_READ,
+    REPLICASETS,
+    SERIALIZABLE,
+    PostgresSession,
+    Session,
+    move_all_buckets,
+    run_together,
+    wait_no_locks,
+)
+
+CLIENTS = 4
+CONTENTION = {READ_COMMITTED: {"DEADLOCK"}} | dict.fromkeys(LEVELS[1:], {"DEADLOCK", "CONFLICT"})
+
+
+def transaction(text, **fields):
+    """`x+1` appends 1 to x, and `x=12` reads the elements 1 and 2."""
+    operations = [
+        ("append", word[0], int(word[2])) if word[1] == "+" else ("read", word[0], list(map(int, word[2:])))
+        for word in text.split()
+    ]
+    return Transaction(operations, **fields)
+
+
+KNOWN_HISTORIES = [
+    (None, [transaction("x+1 x=1"), transaction("x=1 x+2"), transaction("x+3", state=UNKNOWN)], [1, 2], []),
+    ("G0", [transaction("x+1 y+2"), transaction("x+3 y+4")], [1, 3], [4, 2]),
+    ("G1a", [transaction("x+1", state=ABORTED), transaction("x=1")], [], []),
+    ("G1a", [transaction("x+1", state=ABORTED)], [1], []),
+    ("G1b", [transaction("x+1 x+2"), transaction("x=1")], [1, 2], []),
+    ("G1c", [transaction("x+1 y=2"), transaction("y+2 x=1")], [1], [2]),
+    ("G-single", [transaction("x+1 y+2"), transaction("x= y=2")], [1], [2]),
+    ("G-nonadjacent", [*map(transaction, ["x+1", "y+2", "x=1 y=", "x= y=2"])], [1], [2]),
+    ("G2-item", [transaction("x= y+2"), transaction("y= x+1")], [1], [2]),
+    ("lost write", [transaction("x+1")], [], []),
+    ("lost write", [transaction("x+1 y+2", state=UNKNOWN)], [1], []),
+    ("duplicate write", [transaction("x+1")], [1, 1], []),
+    ("own write not seen", [transaction("x+1 x=")], [1], []),
+    ("incompatible order", [*map(transaction, ["x+1", "x+2", "x=2"])], [1, 2], []),
+    ("stale read", [transaction("x+1", acknowledged=1), transaction("x=", began=2)], [1], []),
+]
+
+
+@pytest.mark.parametrize(("anomaly", "transactions", "x", "y"), KNOWN_HISTORIES)
+def test_the_checker_names_a_known_anomaly(anomaly, transactions, x, y):
+    assert list(anomalies(transactions, {"x": x, "y": y})) == ([anomaly] if anomaly else [])
+
+
+def provoke_skew(history, first, second):
+    """Interleaves a write skew and a read skew, on keys that random transactions do not use."""
+    one, other = history.begin(first), history.begin(second)
+    history.read(first, one, -1)
+    history.read(second, other, -2)
+    history.append(first, one, -2)
+    history.append(second, other, -1)
+    history.commit(first, one)
+    history.commit(second, other)
+
+    reader, writer = history.begin(first), history.begin(second)
+    history.read(first, reader, -3)
+    history.append(second, writer, -3)
+    history.append(second, writer, -4)
+    history.commit(second, writer)
+    history.read(first, reader, -4)
+    history.commit(first, reader)
+
+
+def check_without_faults(connect, level, rounds):
+    """The history must have the anomalies that its level allows, which shows that the checker sees them."""
+    history, session = History(level), connect()
+    session.sql("DROP TABLE IF EXISTS lists")
+    session.sql(TABLE)
+    provoke_skew(history, session, connect())
+    run_together([history.client(connect, seed) for seed in range(CLIENTS)], rounds)
+    found = history.anomalies(session)
+    required = {READ_COMMITTED: {"G-single", "G2-item"}, REPEATABLE_READ: {"G2-item"}, SERIALIZABLE: set()}
+    assert required[level] <= set(found) <= ALLOWED[level], found
+    assert set(history.errors) <= CONTENTION[level]
+    assert history.committed_count() > rounds / 2
+
+
+@pytest.mark.parametrize("level", LEVELS)
+def test_postgresql_has_the_anomalies_that_its_levels_allow(server, level):
+    with contextlib.ExitStack() as stack:
+
+        def connect():
+            session = stack.enter_context(contextlib.closing(PostgresSession(server)))
+            session.sql("SET deadlock_timeout = '20ms'")
+            return session
+
+        check_without_faults(connect, level, 50)
+
+
+@pytest.fixture(scope="module")
+def cluster(shared_factory):
+    return shared_factory.pairs()
+
+
+@short_and_long("rounds", 30, 3000)
+@pytest.mark.parametrize("level", LEVELS)
+def test_picodata_has_the_anomalies_that_its_levels_allow(connect, level, rounds):
+    check_without_faults(connect, level, rounds)
+
+
+def kill_a_master(cluster, chance):
+    name, master, replica, _ = cluster.pick(with_leader=chance.random() < 0.5)
+    master.kill()
+    replica.wait_for_failover(name, master)
+    master.start()
+
+
+def pause_a_master(cluster, chance):
+    name, master, replica, _ = cluster.pick(with_leader=chance.random() < 0.5)
+    master.pause()
+    try:
+        replica.wait_for_failover(name, master)
+    finally:
+        master.resume()
+
+
+def restart_any_instance(cluster, chance):
+    instance = chance.choice(cluster.instances)
+    instance.kill()
+    instance.start()
+
+
+def move_buckets(cluster, chance):
+    name = chance.choice(REPLICASETS)
+    for weight in (0, 1):
+        move_all_buckets(cluster[0], name, weight)
+
+
+ALL_FAULTS = [kill_a_master, pause_a_master, restart_any_instance, move_buckets]
+NOT_CAUSED_BY_FAULTS = {"INTERNAL", "CORRUPTED", "DUPLICATE_KEY", "ROW_LOCKED", "NEEDS_TRANSACTION"}
+
+
+@pytest.mark.parametrize(
+    ("level", "faults"),
+    [
+        pytest.param(SERIALIZABLE, [kill_a_master, move_buckets], id="short"),
+        *(pytest.param(level, ALL_FAULTS * 8, id=level, marks=pytest.mark.soak) for level in LEVELS),
+    ],
+)
+def test_faults_cause_no_anomaly(cluster, level, faults):
+    cluster[0].sql("DROP TABLE IF EXISTS lists")
+    cluster[0].sql(TABLE)
+    history, chance, sessions = History(level), random.Random(level), []
+
+    def connect():
+        sessions.append(Session(random.choice(cluster.running())))
+        return sessions[-1]
+
+    def wait_for_commits():
+        goal = history.committed_count() + 20
+        wait_until(lambda: history.committed_count() >= goal, "transactions to commit", 60)
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(lambda: [session.close() for session in sessions])
+        for seed in range(CLIENTS):
+            stack.enter_context(Loop(history.client(connect, seed)))
+        wait_for_commits()
+        for fault in faults:
+            fault(cluster, chance)
+            cluster.wait_ready(60).wait_in_sync(60)
+            wait_for_commits()
+    wait_no_locks(cluster[0])
+    found = history.anomalies(cluster[0])
+    assert set(found) <= ALLOWED[level], found
+    assert not NOT_CAUSED_BY_FAULTS.intersection(history.errors), history.errors

@@ -14,6 +14,8 @@ columns of these tables are added and dropped. At the end global rows must be eq
 
 With `--tiers` there are two tiers, and weights, rules and the tables' tier change continuously.
 
+With `--tpcc` clients also run TPC-C, whose consistency conditions 1 to 4 must hold in every snapshot.
+
 A run is void when too few operations were acknowledged: faults that stop everything prove nothing.
 `python -m tools.chaos --minutes 10 --seed 4` runs by itself and prints its figures, and
 `--faults 'kills=100 partitions=50 pauses=50'` injects exactly these faults. A short run is part of the tests.
@@ -34,7 +36,7 @@ import time
 
 import tarantool
 
-from harness import Cluster, network, wait_until
+from harness import Cluster, network, tpcc, wait_until
 from harness.placement import start_with_tier
 from harness.power import Power
 from tools.linearizability import READ, WRITE, Operation, is_linearizable
@@ -101,9 +103,12 @@ class Report:
     counts: int = 0
     wrong_counts: list = dataclasses.field(default_factory=list)
     errors_from_stops: list = dataclasses.field(default_factory=list)
+    tpcc_transactions: int = 0
+    tpcc_snapshots: int = 0
+    tpcc_violations: list = dataclasses.field(default_factory=list)
 
     def violations(self):
-        wrong = self.broken_registers + self.wrong_sums + self.wrong_counts
+        wrong = self.broken_registers + self.wrong_sums + self.wrong_counts + self.tpcc_violations
         return self.lost + self.invented + wrong + self.errors_from_stops
 
     def __str__(self):
@@ -116,7 +121,8 @@ class Report:
             f"wrong sums {len(self.wrong_sums)}",
             f"counts judged {self.counts}, wrong {len(self.wrong_counts)}",
             f"errors from orderly stops {len(self.errors_from_stops)}",
-            *map(str, (self.wrong_counts + self.errors_from_stops)[:10]),
+            f"TPC-C: {self.tpcc_transactions} transactions, {self.tpcc_snapshots} snapshots judged",
+            *map(str, (self.tpcc_violations + self.wrong_counts + self.errors_from_stops)[:10]),
         ]
         return "\n".join(lines)
 
@@ -354,6 +360,35 @@ class BankClient(Client):
             self.count("acknowledged")
 
 
+class TpccClient(Client):
+    """Runs TPC-C's transactions, and checks its consistency conditions in snapshots."""
+
+    WORKLOAD = tpcc.Workload()
+
+    def work(self):
+        violations, is_check = self.chaos.report.tpcc_violations, self.rng.random() < 0.03
+        try:
+            self.transact(tpcc.check(violations) if is_check else self.WORKLOAD.transaction(self.rng))
+        except (OutcomeUnknown, Refused) as failure:
+            # Closing the connection rolls the transaction back.
+            self.disconnect()
+            self.count("refused" if isinstance(failure, Refused) else "unknown")
+        except (IndexError, ValueError) as error:
+            self.disconnect()
+            violations.append(f"a row that must exist was not found: {error!r}")
+        else:
+            self.count("tpcc_snapshots" if is_check else "tpcc_transactions")
+
+    def transact(self, program):
+        options = answer = None
+        with contextlib.suppress(StopIteration):
+            while True:
+                text, *params = program.send(answer)
+                result = self.call("sql", text, params, options)
+                options = options or {"transaction": result["transaction"]}
+                answer = result.get("rows", result.get("row_count"))
+
+
 class Mover(Client):
     """Keeps relocations and moves running. Many requests are refused because an earlier one is still in progress."""
 
@@ -379,8 +414,9 @@ class Mover(Client):
 class Chaos:
     """A cluster under load and faults."""
 
-    def __init__(self, cluster, net=None, seed=1, is_heavy=False):
+    def __init__(self, cluster, net=None, seed=1, is_heavy=False, has_tpcc=False):
         self.cluster, self.net, self.seed, self.is_heavy = cluster, net, seed, is_heavy
+        self.has_tpcc = has_tpcc
         self.rng = random.Random(seed)
         self.report = Report()
         self.lock = threading.Lock()
@@ -408,6 +444,8 @@ class Chaos:
                 gateway.call("crud.insert", "everywhere", [-1 - n, n, "x" * LARGE_BYTES_MAX])
         rows = [[branch, account, BALANCE] for branch in range(4) for account in range(ACCOUNTS)]
         gateway.call("crud.insert_many", "accounts", rows)
+        for text in TpccClient.WORKLOAD.setup() if self.has_tpcc else []:
+            gateway.sql(text)
         for instance in self.cluster:
             instance.eval(TRANSFER)
         self.cluster.wait_in_sync(SETTLE_S)
@@ -433,6 +471,8 @@ class Chaos:
             kinds += [DiskClient, LargeClient, GlobalClient, SchemaClient]
         if self.has_tiers:
             kinds.append(Mover)
+        if self.has_tpcc:
+            kinds += [TpccClient] * clients
         threads = self.clients = [kind(self, n) for n, kind in enumerate(kinds)]
         for thread in threads:
             thread.start()
@@ -618,6 +658,8 @@ class Chaos:
             self.check_global_rows()
         if self.has_tiers:
             self.check_no_stale_rows()
+        if self.has_tpcc:
+            TpccClient(self, len(threads)).transact(tpcc.check(self.report.tpcc_violations))
         for branch in range(4):
             rows = gateway.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
             if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
@@ -654,6 +696,7 @@ def main():
     )
     parser.add_argument("--heavy", action="store_true", help="vinyl, large rows, large global tables and DDL too")
     parser.add_argument("--tiers", action="store_true", help="rows move within and between two tiers")
+    parser.add_argument("--tpcc", action="store_true", help="TPC-C with its foreign keys too")
     options = parser.parse_args()
     began = time.monotonic()
     reason = network.unavailable_reason()
@@ -663,12 +706,15 @@ def main():
     with kept_on_failure("picodata-chaos-") as folder:
         random.Random(options.seed).shuffle(options.faults or [])
         faults = options.faults or random_faults(options.minutes * 60)
-        report = run(folder, faults, options.seed, not reason, options.heavy, options.tiers)
+        report = run(folder, faults, options.seed, not reason, options.heavy, options.tiers, options.tpcc)
         print(report)
         if report.violations():
             sys.exit(1)
     if report.acknowledged < OPERATIONS_PER_S_MIN * (time.monotonic() - began):
         print(f"void: fewer than {OPERATIONS_PER_S_MIN} operations a second were acknowledged")
+        sys.exit(2)
+    if options.tpcc and not (report.tpcc_transactions and report.tpcc_snapshots):
+        print("void: TPC-C had no transaction or no snapshot")
         sys.exit(2)
 
 
@@ -711,12 +757,12 @@ def running_cluster(folder, with_network, has_tiers, **config):
         yield cluster, net
 
 
-def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False):
+def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False, has_tpcc=False):
     """Runs a complete chaos test in a folder and returns its report."""
     # Tarantool keeps a 16 MiB slab for each size class that large rows have ever used.
-    memory = {"memtx_memory": 3 << 30} if is_heavy else {}
+    memory = {"memtx_memory": 3 << 30} if is_heavy or has_tpcc else {}
     with running_cluster(folder, with_network, has_tiers, **memory) as (cluster, net):
-        chaos = Chaos(cluster, net, seed, is_heavy)
+        chaos = Chaos(cluster, net, seed, is_heavy, has_tpcc)
         chaos.prepare()
         return chaos.run(faults)
 

@@ -1,0 +1,1 @@
+"""The benchmark of transactions: `python -m bench.transactions`."""

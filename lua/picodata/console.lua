@@ -4,6 +4,7 @@
 -- where statements run: `picodata.console()` passes local functions, and the CLI passes calls over a connection.
 
 local clock = require('clock')
+local console_transaction = require('picodata.console_transaction')
 local fio = require('fio')
 local output = require('picodata.output')
 local password = require('picodata.password')
@@ -23,7 +24,8 @@ End a statement with a semicolon; it may span lines.
   \s          status            \timing     turn timing on or off
   \i FILE     run a file        \password [USER]   set a password without showing it
   \q          quit (or Ctrl-D)
-Ctrl-C clears the input, or cancels the running statement.]]
+Ctrl-C clears the input, or cancels the running statement.
+The prompt shows * within a transaction, and ! when it has failed and needs ROLLBACK.]]
 
 local TABLES = [[
     SELECT t.name, t.distribution, t.engine, count(*)
@@ -56,7 +58,8 @@ local Session = {}
 Session.__index = Session
 
 local function new_session(options)
-    local session = setmetatable({options = options}, Session)
+    local session = setmetatable({options = options, settings = {}}, Session)
+    session.transaction = console_transaction.new(options.execute, options.dry_run)
     if options.cancel then terminal.on_interrupt(function() session:interrupt() end) end
     return session
 end
@@ -83,28 +86,44 @@ function Session:fail(err, item, source)
 end
 
 function Session:set(parameter)
-    if parameter.name == 'statement_timeout' then self.timeout = parameter.seconds end
+    self.settings[parameter.name] = parameter.seconds
     if not self.options.format then output.line('SET') end
     return true
 end
 
 function Session:execute(item, source)
+    local transaction = self.transaction
     local is_accepted, parameter = pcall(session_parameters.read, item.text)
-    if not is_accepted then return self:fail(parameter, item, source) end
-    if parameter then return self:set(parameter) end
-    if self.options.dry_run and script.is_transaction(item.text) then
-        return self:fail('a transaction has no dry run: pass its statements without BEGIN and COMMIT', item, source)
+    if not is_accepted then
+        transaction:abort()
+        return self:fail(parameter, item, source)
+    end
+    if parameter then
+        -- An open transaction is told too, because this overrides its SET LOCAL.
+        if parameter.name ~= 'lock_timeout' or not transaction.handle then return self:set(parameter) end
+        self.settings.lock_timeout = parameter.seconds
     end
     local started = clock.monotonic()
     self.is_running, self.is_cancelled = true, false
-    local text = (self.options.dry_run and 'EXPLAIN ' or '') .. item.text
-    local ok, result = pcall(self.options.execute, text, {}, self.timeout and {timeout = self.timeout})
+    local ok, result, tag = pcall(transaction.run, transaction, item, self.settings)
     self.is_running = false
     local took_ms = (clock.monotonic() - started) * 1000
-    if not ok then return self:fail(result, item, source) end
-    output.result(result, self.options.format)
+    if not ok then return self:fail(result, transaction.failed_item, source) end
+    if not result then return true end
+    if tag and not self.options.format then output.line(tag) else output.result(result, self.options.format) end
     if self.timing then print(('%.1f ms'):format(took_ms)) end
     return true
+end
+
+-- Rolls back a transaction that the input has left open. That is an error of its own only if the input `has_ended`
+-- without stopping at another one. Returns whether all statements succeeded.
+function Session:close(has_ended)
+    if self.transaction.state and has_ended then
+        self.failed = true
+        io.stderr:write('ERROR: the input ended within a transaction, which was rolled back; end it with COMMIT\n')
+    end
+    self.transaction:discard()
+    return not self.failed
 end
 
 -- Prints the columns of a table or a view, and the indexes of a table.
@@ -131,6 +150,7 @@ end
 -- Sets a password without sending it: the instance receives only the verifier.
 local function set_password(session, user)
     if session.options.dry_run then error('\\password has no dry run', 0) end
+    if session.transaction.state then error('\\password cannot be part of a transaction', 0) end
     if not terminal.is_terminal(0) then error('\\password needs a terminal; use ALTER USER in scripts', 0) end
     local first, second = terminal.read_secret('New password: '), terminal.read_secret('Once more: ')
     if first ~= second then error('the passwords do not match; nothing was changed', 0) end
@@ -178,7 +198,7 @@ end
 -- Runs a script that arrives in chunks, stopping at the first error unless `force` is set. Returns false if it stopped
 -- on an error.
 function Session:run_script(parts, source)
-    for item in script.reader():all(parts) do
+    for item in script.reader(true):all(parts) do
         local ok
         if item.command then ok = self:command(item, source) else ok = self:execute(item, source) end
         if not ok and (not self.options.force or self.is_cancelled) then return false end
@@ -198,11 +218,12 @@ end
 --- Runs strings of complete statements in order. Returns whether all statements succeeded.
 function console.run_texts(texts, options)
     local session = new_session(options)
+    local has_ended
     for _, text in ipairs(texts) do
-        local has_ended = session:run_text(script.decode(text), text:find('\n') and '' or nil)
+        has_ended = session:run_text(script.decode(text), text:find('\n') and '' or nil)
         if not has_ended or session.finished then break end
     end
-    return not session.failed
+    return session:close(has_ended)
 end
 
 -- Plain words that are accepted as commands, as in other SQL prompts.
@@ -213,12 +234,15 @@ local function run_terminal(session)
     local next_line, interrupt = terminal.lines(history)
     session.interrupt_line = interrupt
     print('SQL ends with ;  commands: \\?  leave: \\q')
-    local reader = script.reader()
+    local reader = script.reader(true)
     while not session.finished do
-        local line = next_line(reader:has_partial_statement() and '      -> ' or 'picodata> ')
+        local is_gathering = session.transaction.state == 'gathering'
+        local prompt = ('picodata%s> '):format(session.transaction:mark())
+        local line = next_line((is_gathering or reader:has_partial_statement()) and '      -> ' or prompt)
         if line == nil then break end
         if line == terminal.INTERRUPTED then
             reader:clear()
+            if is_gathering then session.transaction:discard() end
         else
             local word = not reader:has_partial_statement() and COMMAND_ALIASES[line:match('^%s*(%a*)%s*;?%s*$')]
             reader:add((word or line) .. '\n')
@@ -244,15 +268,15 @@ function console.run(options)
     if terminal.is_terminal(0) then
         session.timing = true
         run_terminal(session)
+        if session.transaction.state then print('the open transaction is rolled back') end
+        session:close(false)
         return true
     end
     if terminal.is_file(0) then
         -- Read the whole file first, so that nothing runs if part of it cannot be decoded.
-        session:run_text(script.decode(io.stdin:read('*a')), '')
-    else
-        session:run_script(script.parts(terminal.read), '')
+        return session:close(session:run_text(script.decode(io.stdin:read('*a')), ''))
     end
-    return not session.failed
+    return session:close(session:run_script(script.parts(terminal.read), ''))
 end
 
 return console

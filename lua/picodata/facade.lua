@@ -6,6 +6,7 @@
 
 local core = require('picodata.core')
 local msgpack = require('msgpack')
+local transaction = require('picodata.transaction')
 
 -- The core requires these when it first needs them. By then an upgrade may have replaced their files with those of
 -- another build, so they are loaded together with the core.
@@ -17,9 +18,11 @@ local FUNCTIONS = {
     {'start', '{name=, ...}', 'starts this process as an instance: restarts its data, joins the cluster of its peers,'
         .. ' or bootstraps one with them'},
     {'sql', 'text[, params[, opts]]', 'runs one SQL statement, or BEGIN; ...; COMMIT; parameters are written ? or $1.'
-        .. ' Options: timeout, rows_max, memory_max_mb, executor. Returns {metadata, rows} or {row_count}'},
+        .. ' Options: timeout, rows_max, memory_max_mb, executor, transaction, lock_timeout, idle_timeout.'
+        .. ' Returns {metadata, rows} or {row_count}; BEGIN also returns the handle for the option transaction'},
     {'queries', '', 'lists the running statements with their ids, and the resources open on each instance'},
-    {'cancel', 'id', 'cancels a statement listed by picodata.queries(); returns false if it has finished'},
+    {'cancel', 'id', 'cancels a statement listed by picodata.queries(), or a transaction listed in _pico_transaction;'
+        .. ' returns false if it has finished'},
     {'status', '', 'the cluster as this instance sees it: leader, catalog version, instances, replicasets,'
         .. ' moves'},
     {'create_table', '{name=, columns=, primary_key=[, distribution=][, sharding_key=][, tier=][, engine=]'
@@ -89,6 +92,19 @@ local FUNCTIONS = {
     {'options', '', 'lists every option of picodata.start with its default and accepted values'},
 }
 
+local function lua_only(name, arguments, description)
+    return {name, arguments, description .. '; Lua only'}
+end
+
+-- The functions that cannot be called over IPROTO, in the same form.
+local LUA_FUNCTIONS = {
+    lua_only('transaction', 'function[, {isolation=, read_only=, timeout=}]', 'runs the sql and crud calls of a'
+        .. ' function in one transaction, and runs it again after a conflict or a deadlock'),
+    lua_only('atomic', 'function[, {retry=, timeout=}]', 'runs the single-row operations of a function in one'
+        .. ' transaction on this replicaset'),
+    lua_only('console', '', 'opens an SQL prompt'),
+}
+
 local ARRAY = {__serialize = 'seq'}
 local ARGUMENT_ERROR = 20002
 
@@ -122,9 +138,17 @@ for _, entry in ipairs(FUNCTIONS) do
 end
 
 --- Calls a function without parameters in one transaction on this replicaset: its single-row `picodata.crud` writes
---- either all commit or all roll back. Returns the function's result.
-function picodata.atomic(body)
-    return core.atomic(body)
+--- either all commit or all roll back. Returns the function's result. With `retry`, a function that meets a locked row
+--- runs again when the lock is released.
+function picodata.atomic(body, options)
+    if options == nil then return core.atomic(body) end
+    return transaction.atomic(body, options)
+end
+
+--- Calls a function without parameters in one transaction over any replicasets, and returns its results. The function
+--- runs again after a conflict or a deadlock.
+function picodata.transaction(body, options)
+    return transaction.run(picodata.sql, body, options)
 end
 
 --- Opens an SQL prompt on this instance.
@@ -136,15 +160,14 @@ end
 --- lines, which makes Tarantool's console print the string line by line.
 function picodata.help(name)
     local parts = {}
-    for _, entry in ipairs(FUNCTIONS) do
-        if name == nil or entry[1]:find(tostring(name), 1, true) then
-            table.insert(parts, ('picodata.%s(%s)\n    %s'):format(entry[1], entry[2], entry[3]))
+    for _, entries in ipairs({FUNCTIONS, LUA_FUNCTIONS}) do
+        for _, entry in ipairs(entries) do
+            if name == nil or entry[1]:find(tostring(name), 1, true) then
+                table.insert(parts, ('picodata.%s(%s)\n    %s'):format(entry[1], entry[2], entry[3]))
+            end
         end
     end
     if name == nil then
-        table.insert(parts, 'picodata.atomic(function)\n    runs the single-row operations of a function in one'
-            .. ' transaction; Lua only')
-        table.insert(parts, 'picodata.console()\n    opens an SQL prompt; Lua only')
         table.insert(parts, "picodata.help('crud')\n    the help for matching functions only")
     elseif name == 'start' then
         local options = {}

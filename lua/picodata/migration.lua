@@ -135,8 +135,10 @@ function migration.statements(text)
     local statements = {}
     for _, item in ipairs(items_of(text)) do
         local parameter = session_parameters.read(item.text)
-        if parameter and parameter.seconds then
-            error('a migration cannot SET statement_timeout; the setting sql_timeout_s limits its statements', 0)
+        -- A migration is never idle within a transaction.
+        if parameter and parameter.seconds and parameter.name ~= 'idle_in_transaction_session_timeout' then
+            local message = 'a migration cannot SET %s; the setting sql_timeout_s limits its statements'
+            error(message:format(parameter.name), 0)
         elseif not parameter and not item.text:find('^\\restrict ') and not item.text:find('^\\unrestrict ') then
             table.insert(statements, item)
         end

@@ -191,7 +191,7 @@ local function is_within_transaction(was_within, text, at)
     return was_within or first == 'BEGIN' or first == 'START' and second == 'TRANSACTION'
 end
 
---- Whether a statement returned by a reader is a transaction block.
+--- Whether a statement returned by a reader begins a transaction.
 function script.is_transaction(text)
     return is_within_transaction(false, text, 1)
 end
@@ -201,8 +201,11 @@ end
 local Reader = {}
 Reader.__index = Reader
 
-function script.reader()
+--- With `splits_transactions`, the statements of a transaction are returned one by one. Each then has `source`, all the
+--- text from the previous semicolon to its own, in which the statement begins at `source_offset`.
+function script.reader(splits_transactions)
     local reader = {text = '', line = 1, column = 0, begins = 1, from = 1, at = 1, in_transaction = false}
+    reader.splits_transactions = splits_transactions
     return setmetatable(reader, Reader)
 end
 
@@ -237,7 +240,8 @@ function Reader:has_partial_statement()
 end
 
 --- Returns the next complete statement as `{text=, line=, column=}` (columns start at 0) or command as `{command=,
---- line=}`; nil if more input is needed. A transaction from BEGIN to COMMIT is one statement.
+--- line=}`; nil if more input is needed. A transaction from BEGIN to COMMIT is one statement, unless the reader splits
+--- transactions.
 function Reader:next()
     local begins = skip_blank(self.text, self.begins)
     if self.text:sub(begins, begins) == '\\' then
@@ -252,10 +256,14 @@ function Reader:next()
         if self.text:sub(at, at) == ';' then
             self.in_transaction = is_within_transaction(self.in_transaction, self.text, self.from)
             self.from = at + 1
-            if not self.in_transaction then
+            if self.splits_transactions or not self.in_transaction then
+                local source = self.splits_transactions and self.text:sub(self.begins, at) or nil
                 local taken, line, column = self:take(at)
                 local text = taken:sub(1, -2):match('^.*%S')
-                if text then return {text = text, line = line, column = column} end
+                if text then
+                    local offset = source and #source - #taken + 1
+                    return {text = text, line = line, column = column, source = source, source_offset = offset}
+                end
                 -- A command may follow an empty statement.
                 return self:next()
             end

@@ -1,7 +1,7 @@
 -- Handles the SET statements in scripts written for PostgreSQL, such as the output of pg_dump.
 --
 -- The server has no session parameters. So a SET is accepted only if picodata always behaves that way, or if no result
--- depends on it. The caller applies `statement_timeout`. Every other SET is rejected.
+-- depends on it. The caller applies the timeouts. Every other SET is rejected.
 
 local script = require('picodata.script')
 
@@ -23,11 +23,9 @@ local ACCEPTED = {
     default_tablespace = {''},
     default_table_access_method = {'heap'},
     default_with_oids = OFF,
-    -- These set no limit; picodata's own limits are reported as errors.
-    lock_timeout = {'0'},
+    -- This sets no limit; picodata's own limits are reported as errors.
     transaction_timeout = {'0'},
-    -- No result depends on these: there are no open transactions, notices, XML values or row policies.
-    idle_in_transaction_session_timeout = ANY,
+    -- No result depends on these: there are no notices, XML values or row policies.
     client_min_messages = ANY,
     escape_string_warning = ANY,
     application_name = ANY,
@@ -37,6 +35,7 @@ local ACCEPTED = {
     check_function_bodies = ANY,
 }
 
+local TIMEOUTS = {statement_timeout = true, lock_timeout = true, idle_in_transaction_session_timeout = true}
 local SECONDS_IN = {[''] = 0.001, ms = 0.001, s = 1, min = 60, h = 3600, d = 86400}
 
 local function refuse(message, ...)
@@ -54,19 +53,19 @@ local function assignment(text)
     return name, value and (value:gsub('[ \'"]', ''))
 end
 
-local function timeout(value)
+local function timeout(name, value)
     local number, unit = (value == 'default' and '0' or value):match('^(%d+)(%a*)$')
-    if not SECONDS_IN[unit] then refuse("SET statement_timeout takes milliseconds, or a time such as '30s'") end
-    return {name = 'statement_timeout', seconds = tonumber(number) > 0 and number * SECONDS_IN[unit] or nil}
+    if not SECONDS_IN[unit] then refuse("SET %s takes milliseconds, or a time such as '30s'", name) end
+    return {name = name, seconds = tonumber(number) > 0 and number * SECONDS_IN[unit] or nil}
 end
 
---- Returns `{name=}` for an accepted SET, with `seconds` for a nonzero `statement_timeout`, and nil for any other
---- statement. Raises for an unsupported SET.
+--- Returns `{name=}` for an accepted SET, with `seconds` for a nonzero timeout, and nil for any other statement.
+--- Raises for an unsupported SET.
 function session_parameters.read(statement)
     if #statement > STATEMENT_BYTES_MAX or not statement:find('^[Ss][Ee]') then return nil end
     local name, value = assignment(script.normalize(statement):lower())
     if not name then return nil end
-    if name == 'statement_timeout' then return timeout(value) end
+    if TIMEOUTS[name] then return timeout(name, value) end
     local accepted = ACCEPTED[name]
     if not accepted then
         refuse('SET %s is not supported; remove it, or change a setting of the cluster with `picodata set`', name)

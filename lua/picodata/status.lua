@@ -127,6 +127,11 @@ function report.print(status)
         table.insert(rows, {m.id, m.from, m.to, buckets, m.phase, m.trouble ~= nil and m.trouble or ''})
     end
     if #rows > 0 then output.rows(rows, {'move', 'from', 'to', 'buckets', 'phase', 'trouble'}) end
+    rows = {}
+    for _, t in ipairs(status.transactions_in_doubt or {}) do
+        table.insert(rows, {t.id, t.instance, t.home, duration(tonumber(t.seconds))})
+    end
+    if #rows > 0 then output.rows(rows, {'transaction in doubt', 'instance', 'home', 'for'}) end
 end
 
 return report

@@ -115,7 +115,7 @@ def test_every_lua_function_is_callable_over_iproto(cluster):
         end
         return names
     """
-    names = set(cluster[0].eval(code)[0]) - {"start", "console", "atomic"}
+    names = set(cluster[0].eval(code)[0]) - {"start", "console", "atomic", "transaction"}
     assert len(names) > 35 and "options" in names and "help" in names
     for name in names:
         try:

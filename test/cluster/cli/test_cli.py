@@ -203,7 +203,7 @@ def test_a_command_may_follow_an_empty_statement(shop):
     assert (status, err) == (0, "") and "integer" in out
 
 
-def test_a_transaction_is_sent_as_one_request(shop):
+def test_a_transaction_in_a_script_is_atomic(shop):
     shop[0].sql("CREATE TABLE account (id INT PRIMARY KEY, n INT NOT NULL CHECK (n >= 0))")
     shop[0].sql("INSERT INTO account VALUES (1, 5)")
     update = "UPDATE account SET n = {} WHERE id = 1;"
@@ -382,6 +382,41 @@ def test_the_prompt_survives_ctrl_c(shop, tmp_path):
         prompt.process.kill()
         prompt.process.wait()
         os.close(prompt.terminal)
+
+
+def test_the_prompt_shows_the_state_of_its_transaction(shop, tmp_path):
+    shop[0].sql("CREATE TABLE typed (id INT PRIMARY KEY)")
+    prompt = Prompt(shop[0], tmp_path)
+    try:
+        prompt.shows("picodata> ")
+        for text, shown in [
+            ("BEGIN", "picodata*> "),
+            ("INSERT INTO typed VALUES (1)", "picodata*> "),
+            ("SAVEPOINT s", "picodata*> "),
+            ("SELECT 1 / 0", "picodata!> "),
+            ("ROLLBACK TO s", "picodata*> "),
+        ]:
+            prompt.type(f"{text};\n")
+            prompt.shows(shown)
+        assert shop[0].sql("SELECT id FROM typed") == []
+        prompt.type("COMMIT;\n")
+        prompt.shows("picodata> ")
+        assert shop[0].sql("SELECT id FROM typed") == [[1]]
+    finally:
+        prompt.process.kill()
+        prompt.process.wait()
+        os.close(prompt.terminal)
+
+
+def test_schema_changes_between_begin_and_commit_are_atomic(shop):
+    script = "BEGIN -- both\n;\nCREATE TABLE first_of_two (id INT PRIMARY KEY); -- one\n  {};\nCOMMIT;\n"
+    count = "SELECT count(*) FROM _pico_table WHERE name LIKE '%_of_two'"
+    status, _, err = run("sql", address(shop[0]), text=script.format("CREATE TABLE second_of_two (id INT,,)"))
+    assert status == 1 and "line 4" in err and shop[0].sql(count) == [[0]], err
+    assert run("sql", address(shop[0]), text=script.format("DROP TABLE absent"))[0] == 1
+    assert shop[0].sql(count) == [[0]]
+    assert run("sql", address(shop[0]), text=script.format("CREATE TABLE second_of_two (id INT PRIMARY KEY)"))[0] == 0
+    assert shop[0].sql(count) == [[2]]
 
 
 def test_a_table_is_described_with_its_keys(shop):

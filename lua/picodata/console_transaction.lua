@@ -1,0 +1,159 @@
+-- The transaction of a console session: sends each statement with the handle that BEGIN returned.
+--
+-- `state` is nil outside of a transaction, or:
+--   open        statements are sent with the handle
+--   failed      the same after an error; the server accepts only ROLLBACK [TO]
+--   lost        the server has no transaction. Statements are refused until COMMIT or ROLLBACK, because the rest of a
+--               script or of pasted text would otherwise commit one by one
+--   gathering   statements are kept, and sent as one text at COMMIT. Only so are several schema changes atomic, and
+--               only so does a server without interactive transactions accept a transaction
+
+local script = require('picodata.script')
+
+local console_transaction = {}
+
+local ARGUMENT, NOT_READY, UNSUPPORTED, NO_SUCH_TRANSACTION, UNKNOWN = 20002, 20005, 20004, 20120, 20202
+-- The answers to BEGIN of an older build, and of a cluster whose format has not been raised yet.
+local MEANS_ONE_TEXT_ONLY = {[ARGUMENT] = true, [UNSUPPORTED] = true, [NOT_READY] = true}
+
+-- A person at the prompt, or a program that writes into a pipe, takes longer than an application does.
+local IDLE_TIMEOUT_S = 3600
+
+local KINDS = {
+    COMMIT = 'COMMIT', END = 'COMMIT', ROLLBACK = 'ROLLBACK', ABORT = 'ROLLBACK',
+    CREATE = 'schema', ALTER = 'schema', DROP = 'schema', TRUNCATE = 'schema', COMMENT = 'schema',
+    GRANT = 'schema', REVOKE = 'schema',
+}
+local MARKS = {open = '*', failed = '!', lost = '!'}
+
+-- Returns 'BEGIN', 'COMMIT', 'ROLLBACK', 'schema', or nil for any other statement.
+local function kind_of(text)
+    if script.is_transaction(text) then return 'BEGIN' end
+    local kind = KINDS[text:match('^%a*'):upper()]
+    if kind == 'ROLLBACK' and script.normalize(text):upper():find('%f[%w_]TO%f[^%w_]') then return nil end
+    return kind
+end
+
+local function code_of(failure)
+    return type(failure) == 'cdata' and failure.code or nil
+end
+
+local Transaction = {}
+Transaction.__index = Transaction
+
+--- `execute` is `picodata.sql` or a call of it. With `is_dry_run`, statements are explained and transactions refused.
+function console_transaction.new(execute, is_dry_run)
+    return setmetatable({execute = execute, is_dry_run = is_dry_run}, Transaction)
+end
+
+--- The character by which the prompt shows the state.
+function Transaction:mark()
+    return MARKS[self.state] or ''
+end
+
+-- Rolls back what the server has, if anything, and enters a state without a handle.
+function Transaction:leave(state)
+    local handle = self.handle
+    self.state, self.handle = state, nil
+    -- If this fails, the server ends the transaction with the connection.
+    if handle then pcall(self.execute, 'ROLLBACK', {}, {transaction = handle}) end
+end
+
+--- Rolls back, and ends the transaction.
+function Transaction:discard()
+    self:leave(nil)
+end
+
+--- Rolls back after an error that the server has not seen, so that COMMIT cannot commit the other statements.
+function Transaction:abort()
+    self:leave(self.state and 'lost')
+end
+
+function Transaction:begin(item, options)
+    -- The server reports positions in the gathered text, so it keeps the lines and columns of the script.
+    self.first, self.texts = item, {item.source and item.source:sub(item.source_offset) or item.text}
+    self.state, self.is_empty, self.has_lock_timeout = 'gathering', true, false
+    if self.is_dry_run then return nil end
+    local ok, result = pcall(self.execute, item.text, {}, options)
+    if ok then
+        self.state, self.handle = 'open', result.transaction
+        return result, 'BEGIN'
+    elseif not MEANS_ONE_TEXT_ONLY[code_of(result)] then
+        self.state = 'lost'
+        error(result, 0)
+    end
+end
+
+function Transaction:gather(item, kind, options)
+    table.insert(self.texts, item.source or item.text)
+    if kind ~= 'COMMIT' and kind ~= 'ROLLBACK' then return nil end
+    self.state, self.failed_item = nil, self.first
+    if self.is_dry_run then error('a transaction has no dry run: pass its statements without BEGIN and COMMIT', 0) end
+    if kind == 'ROLLBACK' then return {row_count = 0}, kind end
+    return self.execute(table.concat(self.texts), {}, next(options) and options)
+end
+
+function Transaction:finish(item, kind, options)
+    local ok, result = pcall(self.execute, item.text, {}, options)
+    if ok or code_of(result) == UNKNOWN then self.handle = nil end
+    -- A statement with a syntax error has not ended the transaction on the server.
+    self:discard()
+    if not ok then error(result, 0) end
+    -- AND CHAIN begins the next transaction.
+    if result.transaction ~= nil and result.transaction ~= options.transaction then
+        self.state, self.handle, self.has_lock_timeout = 'open', result.transaction, false
+    end
+    return result, kind
+end
+
+function Transaction:send(item, kind, options)
+    if kind == 'schema' and self.state == 'open' then
+        if self.is_empty then
+            self:leave('gathering')
+            return self:gather(item, kind, options)
+        end
+        -- The server would commit the statements before it, which the author of a script does not expect.
+        self:abort()
+        error('a schema change cannot follow other statements in a transaction, which was rolled back;'
+            .. ' put it before BEGIN or after COMMIT', 0)
+    end
+    options.transaction, self.is_empty = self.handle, false
+    if self.has_lock_timeout then options.lock_timeout = nil end
+    if kind == 'COMMIT' or kind == 'ROLLBACK' then return self:finish(item, kind, options) end
+    local ok, result = pcall(self.execute, item.text, {}, options)
+    self.state = ok and 'open' or 'failed'
+    if not ok then
+        if code_of(result) == NO_SUCH_TRANSACTION then self.state, self.handle = 'lost', nil end
+        error(result, 0)
+    end
+    if item.text:find('^[Ss][Ee][Tt]%s') and item.text:lower():find('lock_timeout', 1, true) then
+        self.has_lock_timeout = true
+    end
+    return result
+end
+
+function Transaction:refuse(kind)
+    if kind == 'COMMIT' or kind == 'ROLLBACK' then self.state = nil end
+    if kind == 'ROLLBACK' then return {row_count = 0}, kind end
+    error(kind == 'COMMIT' and 'nothing was committed: the transaction was rolled back after an earlier error'
+        or 'the transaction was rolled back after an earlier error; statements are refused until ROLLBACK', 0)
+end
+
+--- Runs a statement of a reader, or raises; `failed_item` is then the item from which the error's position counts.
+--- Returns the result, with the name of the statement if it began or ended the transaction; nil if it was only kept.
+--- `settings` has the seconds of the session's parameters.
+function Transaction:run(item, settings)
+    self.failed_item = item
+    local kind = kind_of(item.text)
+    local options = {timeout = settings.statement_timeout, lock_timeout = settings.lock_timeout}
+    if self.state == 'gathering' then return self:gather(item, kind, options) end
+    if self.state == 'lost' then return self:refuse(kind) end
+    if self.state then return self:send(item, kind, options) end
+    if kind == 'BEGIN' then
+        local idle_timeout = settings.idle_in_transaction_session_timeout or IDLE_TIMEOUT_S
+        return self:begin(item, {timeout = options.timeout, idle_timeout = idle_timeout})
+    end
+    return self.execute((self.is_dry_run and 'EXPLAIN ' or '') .. item.text, {}, next(options) and options)
+end
+
+return console_transaction

@@ -102,6 +102,11 @@ fn describe_alteration(alteration: &Alteration) -> String {
         Alteration::RenameIndex { from, to } => format!("rename index {from} to {to}"),
         Alteration::SetComment { column: Some(column), .. } => format!("comment on column {column}"),
         Alteration::SetComment { column: None, .. } => "comment".into(),
+        Alteration::AddForeignKey { key, parent } => format!("add foreign key {} to {parent}", key.name),
+        Alteration::DropForeignKey { name } => format!("drop foreign key {name}"),
+        Alteration::AddGlobalUnique { index } => format!("make index {index} unique"),
+        Alteration::RequestValidation { name } => format!("validate constraint {name}"),
+        Alteration::MarkValid { name } => format!("mark constraint {name} valid"),
     }
 }
 

@@ -236,6 +236,7 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::SchemaPrepare { change, .. } if change.needs_format_9() => FORMAT_WITH_TRANSACTIONS,
             Op::SchemaPrepare { change, .. } if change.needs_format_8() => FORMAT_WITH_SQL_EXPRESSIONS,
             Op::ChangePlacement { .. } | Op::Placement(_) => FORMAT_WITH_TIERS,
             Op::Join { instance, .. } if instance.predecessor.is_some() => FORMAT_WITH_TIERS,

@@ -27,6 +27,7 @@ pub mod temporal;
 pub mod text;
 pub mod transaction;
 pub mod types;
+pub mod validation;
 pub mod value;
 
 pub use access::{AccessChange, AuditScope, PasswordVerifier, PrivilegeTarget, RequiredRights, Rights, RoleId};

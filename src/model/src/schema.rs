@@ -1,5 +1,6 @@
 //! Schema changes, as SQL and Lua request them and the catalog applies them, and view definitions.
 
+use crate::constraints::{ForeignKey, GlobalUnique};
 use crate::error::{Code, Error, Result};
 use crate::program::Program;
 use crate::routine::Routine;
@@ -22,7 +23,7 @@ pub enum SchemaChange {
     },
     DropTable {
         table: String,
-        /// Whether views that read it are dropped too.
+        /// Whether views that read it, and foreign keys that reference it, are dropped too.
         #[serde(default)]
         cascade: bool,
     },
@@ -146,6 +147,26 @@ pub enum Alteration {
         column: Option<String>,
         comment: Option<String>,
     },
+    /// Adds a foreign key that is not valid yet. The catalog fills in the id of the table `parent`.
+    AddForeignKey {
+        key: ForeignKey,
+        parent: String,
+    },
+    DropForeignKey {
+        name: String,
+    },
+    /// Makes an existing index unique across replicasets, as a constraint that is not valid yet.
+    AddGlobalUnique {
+        index: String,
+    },
+    /// Changes nothing, but records that the requester checks the rows next: see `crate::validation`.
+    RequestValidation {
+        name: String,
+    },
+    /// Records that all rows satisfy a foreign key or a global unique index.
+    MarkValid {
+        name: String,
+    },
 }
 
 /// A named query. Its SQL text is expanded where the view is used.
@@ -216,6 +237,22 @@ impl SchemaChange {
         self.parts().iter().any(|part| part.has_program(Program::needs_format_8))
     }
 
+    /// Whether this change, or a part of this batch, defines a foreign key or a global unique index.
+    pub fn needs_format_9(&self) -> bool {
+        self.parts().iter().any(|part| match part {
+            SchemaChange::CreateTable { table } => !table.constraints.is_empty(),
+            SchemaChange::AlterTable { alteration, .. } => matches!(
+                alteration,
+                Alteration::AddForeignKey { .. }
+                    | Alteration::DropForeignKey { .. }
+                    | Alteration::AddGlobalUnique { .. }
+                    | Alteration::RequestValidation { .. }
+                    | Alteration::MarkValid { .. }
+            ),
+            _ => false,
+        })
+    }
+
     /// Whether a CHECK, a default or a conversion in this change passes the test.
     fn has_program(&self, test: fn(&Program) -> bool) -> bool {
         let is_such = |generated: &Option<Generated>| matches!(generated, Some(Generated::Computed(p)) if test(p));
@@ -251,6 +288,9 @@ impl SchemaChange {
                     | Alteration::SetType { .. }
                     | Alteration::RenameIndex { .. }
                     | Alteration::SetComment { .. }
+                    | Alteration::DropForeignKey { .. }
+                    | Alteration::RequestValidation { .. }
+                    | Alteration::MarkValid { .. }
             ),
             change => change.is_about_routines(),
         }
@@ -359,6 +399,15 @@ impl Alteration {
             }
             // Comments are stored outside the definition.
             Alteration::SetComment { .. } => {}
+            Alteration::AddForeignKey { key, .. } => table.constraints.foreign_keys.push(key.clone()),
+            Alteration::DropForeignKey { name } => table.constraints.foreign_keys.retain(|key| key.name != *name),
+            Alteration::AddGlobalUnique { index } => {
+                let named = table.indexes.iter().filter(|known| known.name == *index);
+                let added = named.map(|index| GlobalUnique { index: index.id, is_valid: false });
+                table.constraints.global_unique.extend(added);
+            }
+            Alteration::RequestValidation { .. } => {}
+            Alteration::MarkValid { name } => mark_valid(table, name),
         }
         Ok(())
     }
@@ -373,6 +422,13 @@ impl Alteration {
             _ => Ok(None),
         }
     }
+}
+
+fn mark_valid(table: &mut Table, name: &str) {
+    let index = table.indexes.iter().find(|index| index.name == name).map(|index| index.id);
+    let constraints = &mut table.constraints;
+    constraints.foreign_keys.iter_mut().for_each(|key| key.is_valid |= key.name == name);
+    constraints.global_unique.iter_mut().for_each(|unique| unique.is_valid |= Some(unique.index) == index);
 }
 
 /// Hides the column, which keeps its position.

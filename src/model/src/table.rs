@@ -1,7 +1,7 @@
 //! Table definitions. The catalog replicates them, the `sql` crate plans with them, and the module creates box spaces
 //! from them.
 
-use crate::constraints::Constraints;
+use crate::constraints::{Constraints, ForeignKey, GlobalUnique};
 use crate::conversion::ColumnRewrites;
 use crate::error::{Code, Error, Result, closest_name};
 use crate::ids::{BucketId, TableId, TierName};
@@ -176,6 +176,7 @@ impl Check {
 }
 
 /// A secondary index. In a sharded table it is local to each replicaset, so a unique one must contain the sharding key.
+/// An index without it is made unique by a `GlobalUnique`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index {
     /// Tarantool's index number: from 1, not reused while the table exists.
@@ -238,6 +239,7 @@ pub const TASK_VIEW_NAME: &str = "_pico_task";
 pub const COLUMNS_MAX: usize = 1600;
 pub const NAME_BYTES_MAX: usize = 255;
 pub const CHECKS_MAX: usize = 100;
+pub const FOREIGN_KEYS_MAX: usize = 100;
 
 impl Table {
     /// Whether only picodata itself writes the table: users do not see it.
@@ -363,6 +365,57 @@ impl Table {
         (!self.has_hidden_key()).then(name)
     }
 
+    pub fn foreign_key(&self, name: &str) -> Option<&ForeignKey> {
+        self.constraints.foreign_keys.iter().find(|key| key.name == name)
+    }
+
+    /// The constraint that makes this index unique across replicasets, if any.
+    pub fn global_unique(&self, index: &Index) -> Option<&GlobalUnique> {
+        self.constraints.global_unique.iter().find(|unique| unique.index == index.id)
+    }
+
+    /// The indexes that reject duplicates, whether box or transactions enforce that.
+    pub fn unique_indexes(&self) -> impl Iterator<Item = &Index> {
+        self.indexes.iter().filter(|index| index.unique || self.global_unique(index).is_some())
+    }
+
+    /// The name of a key on exactly these columns, in any order, in which all rows are known to differ.
+    pub fn unique_key_name(&self, columns: &[usize]) -> Option<String> {
+        let is_same = |key: &[usize]| key.len() == columns.len() && key.iter().all(|at| columns.contains(at));
+        let is_valid = |index: &Index| self.global_unique(index).is_none_or(|unique| unique.is_valid);
+        let index = self.unique_indexes().find(|index| is_same(&index.columns) && is_valid(index));
+        self.key_name().filter(|_| is_same(&self.primary_key)).or_else(|| index.map(|index| index.name.clone()))
+    }
+
+    /// Whether the primary key or an index begins with these columns, in any order.
+    pub fn has_index_beginning_with(&self, columns: &[usize]) -> bool {
+        let keys = std::iter::once(&self.primary_key).chain(self.indexes.iter().map(|index| &index.columns));
+        keys.filter_map(|key| key.get(..columns.len())).any(|first| first.iter().all(|at| columns.contains(at)))
+    }
+
+    /// Whether rows that are equal in these columns are on one replicaset.
+    pub fn is_sharding_key_within(&self, columns: &[usize]) -> bool {
+        self.sharding_key().unwrap_or(&[]).iter().all(|at| columns.contains(at))
+    }
+
+    /// Whether the primary key, a unique index, a CHECK or a foreign key has this name.
+    pub fn has_constraint(&self, name: &str) -> bool {
+        self.constraint_names().any(|known| known == name) || self.key_name().is_some_and(|known| known == name)
+    }
+
+    /// The names of all constraints but the primary key.
+    fn constraint_names(&self) -> impl Iterator<Item = &String> {
+        let checks = self.checks.iter().map(|check| &check.name);
+        let foreign = self.constraints.foreign_keys.iter().map(|key| &key.name);
+        self.unique_indexes().map(|index| &index.name).chain(checks).chain(foreign)
+    }
+
+    /// Removes an index, with the constraint that makes it unique across replicasets.
+    pub fn remove_index(&mut self, name: &str) {
+        self.indexes.retain(|index| index.name != name);
+        self.constraints.global_unique.retain(|unique| self.indexes.iter().any(|index| index.id == unique.index));
+    }
+
     /// Whether rows need checks beyond the space format.
     pub fn needs_row_checks(&self) -> bool {
         !self.checks.is_empty()
@@ -447,6 +500,7 @@ impl Table {
             return Err(Error::new(Code::InvalidStatement, message));
         }
         self.validate_checks()?;
+        self.validate_foreign_key_names()?;
         self.indexes.iter().try_for_each(|index| self.validate_index(index))
     }
 
@@ -467,12 +521,25 @@ impl Table {
         Ok(())
     }
 
+    fn validate_foreign_key_names(&self) -> Result<()> {
+        let invalid = |message: String| Err(Error::new(Code::InvalidStatement, message));
+        if self.constraints.foreign_keys.len() > FOREIGN_KEYS_MAX {
+            return invalid(format!("a table has {FOREIGN_KEYS_MAX} foreign keys at most"));
+        }
+        for key in &self.constraints.foreign_keys {
+            check_name("constraint", &key.name)?;
+            if self.constraint_names().filter(|name| **name == key.name).count() > 1 {
+                return invalid(format!("constraint \"{}\" is named twice", key.name));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks an index against this table.
     pub fn validate_index(&self, index: &Index) -> Result<()> {
         check_name("index", &index.name)?;
         self.validate_key("index", &index.columns)?;
-        let covers_sharding = self.sharding_key().unwrap_or(&[]).iter().all(|p| index.columns.contains(p));
-        if index.unique && !covers_sharding {
+        if index.unique && !self.is_sharding_key_within(&index.columns) {
             return Err(Error::new(
                 Code::InvalidStatement,
                 format!("unique index \"{}\" does not contain the sharding key", index.name),
@@ -482,7 +549,10 @@ impl Table {
         Ok(())
     }
 
-    fn validate_key(&self, what: &str, positions: &[usize]) -> Result<()> {
+    /// Checks the positions of a key's columns; `what` is the kind of key.
+    ///
+    /// Errors: `InvalidStatement`.
+    pub fn validate_key(&self, what: &str, positions: &[usize]) -> Result<()> {
         let invalid = |message: String| Err(Error::new(Code::InvalidStatement, message));
         if positions.is_empty() {
             return invalid(format!("the {what} of table \"{}\" names no column", self.name));

@@ -17,6 +17,7 @@ OWN = [
     "table",
     "column",
     "index",
+    "foreign_key",
     "view",
     "sequence",
     "routine",
@@ -32,6 +33,8 @@ STANDARD = [
     "views",
     "table_constraints",
     "key_column_usage",
+    "referential_constraints",
+    "constraint_column_usage",
     "check_constraints",
     "sequences",
     "routines",
@@ -49,6 +52,7 @@ def shop(cluster):
         " CHECK (price > 0)) DISTRIBUTED BY (id)"
     )
     admin.sql("CREATE UNIQUE INDEX by_name ON goods (id, name)")
+    admin.sql("CREATE TABLE stock (id INT PRIMARY KEY REFERENCES goods)")
     admin.sql("CREATE VIEW cheap AS SELECT id FROM goods WHERE price < 1")
     admin.sql("CREATE SEQUENCE numbers START 5")
     admin.sql(

@@ -66,12 +66,12 @@ def test_django_migrations_run_except_for_cross_replicaset_constraints(cluster):
         """INSERT INTO "django_migrations" ("app", "name", "applied")
         VALUES ('shop', '0002', '2026-01-01T10:00:00+00:00'::timestamptz) RETURNING "django_migrations"."id" """
     ) == [[1]]
-    for constraint, words in [
-        ('FOREIGN KEY ("id") REFERENCES "django_migrations" ("id") DEFERRABLE INITIALLY DEFERRED', "foreign keys"),
-        ('UNIQUE ("name")', "does not contain the sharding key"),
-    ]:
-        with pytest.raises(tarantool.error.DatabaseError, match=words):
-            admin.sql(f'ALTER TABLE "shop_item" ADD CONSTRAINT "c" {constraint}')
+    admin.sql('ALTER TABLE "shop_item" ADD CONSTRAINT "u" UNIQUE ("name")')
+    reference = 'FOREIGN KEY ("id") REFERENCES "django_migrations" ("id") DEFERRABLE INITIALLY DEFERRED'
+    with pytest.raises(tarantool.error.DatabaseError, match='violates the foreign key "c"'):
+        admin.sql(f'ALTER TABLE "shop_item" ADD CONSTRAINT "c" {reference}')
+    admin.sql('DELETE FROM "shop_item" WHERE "id" = 2')
+    admin.sql(f'ALTER TABLE "shop_item" ADD CONSTRAINT "c" {reference}')
 
 
 def test_updating_a_sharding_key_moves_rows_between_replicasets(cluster):

@@ -339,6 +339,10 @@ impl State {
             |name: &String| RequiredRights { on: PrivilegeTarget::Sequence(name.clone()), rights: Rights::USAGE };
         self.check_privileges(&by, &sequences_of_defaults(change).into_iter().map(takes_from).collect::<Vec<_>>())?;
         let table = |name: &String| PrivilegeTarget::Table(name.clone());
+        // A foreign key restricts what can be done with the parent, and reveals which keys it has.
+        if let SchemaChange::AlterTable { alteration: Alteration::AddForeignKey { parent, .. }, .. } = change {
+            self.require_ownership(&by, &table(parent))?;
+        }
         let on = match change {
             SchemaChange::Truncate { table: name } => {
                 return self.check_privileges(&by, &[RequiredRights { on: table(name), rights: Rights::TRUNCATE }]);

@@ -8,6 +8,7 @@ use super::{Archive, Programs, Release, Role, RoleError, RolloutStage};
 use crate::op::{FORMAT_7, Op};
 use crate::schema::SchemaChangeId;
 use crate::state::State;
+use model::validation::Validation;
 use model::{Alteration, Code, Error, InstanceName, Result, SchemaChange, TableId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,9 @@ pub struct MigrationScript {
     pub step: usize,
     pub ticket: u64,
     pub receipt: Option<MigrationStepRecord>,
+    /// The constraints that the step validates after its schema change. A new leader has to finish that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub validations: Vec<Validation>,
     /// The step at which the file that is being undone failed. Its down part may undo steps that never ran.
     pub failed_step: Option<usize>,
     older: ExistingObjects,
@@ -65,7 +69,7 @@ pub struct MigrationScript {
 struct ExistingObjects {
     /// The number of columns that each table had before the migration file started.
     tables: BTreeMap<TableId, usize>,
-    /// The names of the views, routines, sequences, indexes and checks that existed before the migration file started.
+    /// The names of the views, routines, sequences, indexes and constraints that existed before the file started.
     names: BTreeSet<String>,
 }
 
@@ -80,6 +84,7 @@ impl MigrationScript {
             step: 0,
             ticket,
             receipt: None,
+            validations: Vec::new(),
             failed_step: None,
             older,
         };
@@ -133,10 +138,12 @@ impl ExistingObjects {
         let schema = &state.schema;
         let indexes = schema.tables.values().flat_map(|table| &table.indexes).map(|index| &index.name);
         let checks = schema.tables.values().flat_map(|table| &table.checks).map(|check| &check.name);
+        let foreign_keys = schema.tables.values().flat_map(|table| &table.constraints.foreign_keys);
         ExistingObjects {
             tables: schema.tables.values().map(|table| (table.id, table.columns.len())).collect(),
             names: indexes
                 .chain(checks)
+                .chain(foreign_keys.map(|key| &key.name))
                 .chain(schema.views.keys())
                 .chain(schema.routines.keys())
                 .chain(state.sequences.named.keys())
@@ -162,7 +169,9 @@ impl ExistingObjects {
             | DropView { view: name, .. }
             | DropRoutine { name }
             | SchemaChange::DropSequence { name }
-            | AlterTable { alteration: Alteration::DropCheck { name }, .. } => self.names.contains(name),
+            | AlterTable { alteration: Alteration::DropCheck { name } | Alteration::DropForeignKey { name }, .. } => {
+                self.names.contains(name)
+            }
             _ => false,
         }
     }
@@ -184,9 +193,9 @@ impl Programs {
             role.running_migrations().filter(|script| script.ticket == ticket).ok_or_else(stale_ticket_error)?.clone();
         let file = script.files.get(script.file).ok_or_else(stale_ticket_error)?.clone();
         script.ticket = state.version;
-        let receipt = script.receipt.take();
+        let (receipt, validations) = (script.receipt.take(), std::mem::take(&mut script.validations));
         match progress {
-            MigrationProgress::Resumed => script.receipt = receipt,
+            MigrationProgress::Resumed => (script.receipt, script.validations) = (receipt, validations),
             MigrationProgress::Stepped => script.step += 1,
             MigrationProgress::FileDone => {
                 let migrated = self.migrated.entry(role.name.clone()).or_default();
@@ -261,7 +270,14 @@ impl State {
         };
         let rollout = self.programs.make_mut().roles.get_mut(role).and_then(|role| role.make_mut().rollout.as_mut());
         if let Some(RolloutStage::Migrating(script)) = rollout.map(|rollout| &mut rollout.stage) {
-            script.receipt = Some(receipt);
+            let requested = match op {
+                Op::SchemaPrepare { change, .. } => change.requested_validations(),
+                _ => Vec::new(),
+            };
+            // The change that ends a validation does not replace the receipt of the one that requested it.
+            if script.validations.is_empty() || !requested.is_empty() {
+                (script.receipt, script.validations) = (Some(receipt), requested);
+            }
         }
     }
 }

@@ -22,7 +22,15 @@ impl State {
     /// `InUse`, `Unsupported`.
     pub(crate) fn validate_alteration(&self, table: &Table, alteration: &Alteration) -> Result<Alteration> {
         let mut completed = alteration.clone();
+        if let Alteration::DropColumn { column } | Alteration::Convert { column, .. } = alteration {
+            self.schema.check_column_not_related(table, column)?;
+        }
         match &mut completed {
+            Alteration::AddForeignKey { .. }
+            | Alteration::DropForeignKey { .. }
+            | Alteration::AddGlobalUnique { .. }
+            | Alteration::RequestValidation { .. }
+            | Alteration::MarkValid { .. } => self.schema.validate_constraint_alteration(table, &mut completed)?,
             Alteration::AddColumn { column } => validate_new_column(table, column)?,
             Alteration::DropColumn { column } => check_unused_column(table, column)?,
             Alteration::RenameColumn { from, to, .. } => {
@@ -54,7 +62,8 @@ impl State {
             Alteration::DropNotNull { column } => check_may_be_null(table, column, self.format)?,
             Alteration::AddCheck { check } => {
                 let is_known = table.checks.iter().any(|other| other.name == check.name)
-                    || table.indexes.iter().any(|index| index.name == check.name);
+                    || table.indexes.iter().any(|index| index.name == check.name)
+                    || table.foreign_key(&check.name).is_some();
                 if is_known {
                     let message = format!("table \"{}\" has a constraint \"{}\" already", table.name, check.name);
                     return Err(Error::new(Code::AlreadyExists, message));
@@ -84,6 +93,7 @@ impl State {
         }
         completed.apply(&mut after)?;
         after.validate()?;
+        self.schema.check_foreign_keys_fit(&after)?;
         Ok(completed)
     }
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod alter;
 pub(crate) mod batch;
+pub(crate) mod foreign_keys;
 pub(crate) mod routines;
 pub mod sequences;
 pub(crate) mod views;
@@ -217,6 +218,9 @@ impl State {
         let staging = change.is_batch().then(|| self.stage_batch(by, change, version)).transpose()?.map(Shared::new);
         let (change, table) =
             if staging.is_some() { (change.clone(), 0) } else { self.validate_change(change, version)? };
+        if let SchemaChange::Truncate { .. } = change {
+            self.schema.check_truncatable(table, |_| true)?;
+        }
         let timeout_ms = match timeout_ms {
             0 => self.settings.integer_as_usize(Setting::SchemaTimeoutS) as u64 * 1000,
             given => given.min(TIMEOUT_MS_MAX),
@@ -293,6 +297,7 @@ impl State {
                     return Err(Error::new(Code::AlreadyExists, message));
                 }
                 table.validate_index(index)?;
+                foreign_keys::check_new_index(table, index)?;
                 let index = Index { id: self.schema.next_index_id(table)?, ..index.clone() };
                 Ok((SchemaChange::CreateIndex { table: name.clone(), index }, table.id))
             }
@@ -307,15 +312,19 @@ impl State {
                         names,
                     ));
                 }
+                let mut after = Table::clone(table);
+                after.remove_index(index);
+                self.schema.check_foreign_keys_fit(&after)?;
                 Ok((change.clone(), table.id))
             }
             SchemaChange::DropTable { table: name, cascade } => {
-                let id = self.schema.changeable_table(name)?.id;
+                let table = self.schema.changeable_table(name)?;
                 if !cascade {
                     let what = format!("table \"{name}\" can not be dropped");
                     self.schema.check_unused(name, &what, "drop the view first, or both with CASCADE")?;
                 }
-                Ok((change.clone(), id))
+                self.schema.check_droppable(table, *cascade)?;
+                Ok((change.clone(), table.id))
             }
             SchemaChange::Truncate { table: name } => Ok((change.clone(), self.schema.changeable_table(name)?.id)),
             SchemaChange::AlterTable { table: name, alteration } => {
@@ -408,6 +417,7 @@ impl State {
                 return Err(Error::new(Code::InvalidStatement, message));
             }
         }
+        foreign_keys::check_new_table(&table)?;
         let mut id_next = self.sequences.peek_next_id();
         for column in &mut table.columns {
             match &mut column.generated {
@@ -456,6 +466,7 @@ impl State {
         let schema = self.schema.make_mut();
         schema.version = version;
         let (mut stopped, mut dropped) = (Vec::new(), Vec::new());
+        let before = schema.table_by_id(pending.table).cloned();
         match &pending.change {
             SchemaChange::CreateTable { table } => {
                 schema.edit(&table.name, version, |t| t.state = TableState::Operable);
@@ -471,9 +482,7 @@ impl State {
             SchemaChange::CreateIndex { table, index } => {
                 schema.edit(table, version, |t| t.indexes.push(index.clone()))
             }
-            SchemaChange::DropIndex { table, index } => {
-                schema.edit(table, version, |t| t.indexes.retain(|other| other.name != *index));
-            }
+            SchemaChange::DropIndex { table, index } => schema.edit(table, version, |t| t.remove_index(index)),
             SchemaChange::Truncate { .. } => {
                 schema.truncated.insert(pending.table, pending.id);
             }
@@ -507,6 +516,9 @@ impl State {
             | SchemaChange::RenameRoutine { .. }
             | SchemaChange::DropRoutine { .. } => dropped.extend(schema.commit_routine(&pending.change, version)),
             SchemaChange::Batch { .. } => {}
+        }
+        if let Some(before) = before {
+            schema.update_related_tables(&before, version);
         }
         if !stopped.is_empty() {
             let sequences = self.sequences.make_mut();

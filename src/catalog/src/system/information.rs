@@ -1,6 +1,6 @@
 //! The standard `information_schema`, with the columns that tools read.
 
-use super::objects::{column_names, columns, default_of, return_type_text, routine_body_if_callable, tables};
+use super::objects::{columns, default_of, return_type_text, routine_body_if_callable, tables};
 use super::roles::{memberships, table_privileges};
 use super::{Columns, INFORMATION_SCHEMA, NUMBER, Rows, SystemTable, TEXT, number, optional, text};
 use crate::access::Identity;
@@ -9,7 +9,7 @@ use model::access::PUBLIC;
 use model::routine::{Returns, RoutineKind};
 use model::{ColumnType, Generated, Table, Value};
 
-const fn standard(name: &'static str, columns: Columns, rows: fn(&State, &Identity) -> Rows) -> SystemTable {
+pub(super) const fn standard(name: &'static str, columns: Columns, rows: fn(&State, &Identity) -> Rows) -> SystemTable {
     SystemTable { schema: INFORMATION_SCHEMA, name, columns, rows }
 }
 
@@ -50,52 +50,6 @@ pub const TABLES: &[SystemTable] = &[
         "views",
         &[("table_catalog", TEXT), ("table_schema", TEXT), ("table_name", TEXT), ("view_definition", TEXT)],
         |state, _| state.schema.views.values().map(|view| in_public(state, &view.name, [text(&view.text)])).collect(),
-    ),
-    standard(
-        "table_constraints",
-        &[
-            ("constraint_catalog", TEXT),
-            ("constraint_schema", TEXT),
-            ("constraint_name", TEXT),
-            ("table_schema", TEXT),
-            ("table_name", TEXT),
-            ("constraint_type", TEXT),
-        ],
-        |state, _| {
-            let mut rows = Vec::new();
-            for table in tables(state) {
-                let keys = keys(table).into_iter().map(|(name, kind, _)| (name, kind));
-                let checks = table.checks.iter().map(|check| (check.name.clone(), "CHECK"));
-                rows.extend(
-                    keys.chain(checks)
-                        .map(|(name, kind)| in_public(state, &name, [text("public"), text(&table.name), text(kind)])),
-                );
-            }
-            rows
-        },
-    ),
-    standard(
-        "key_column_usage",
-        &[
-            ("constraint_catalog", TEXT),
-            ("constraint_schema", TEXT),
-            ("constraint_name", TEXT),
-            ("table_schema", TEXT),
-            ("table_name", TEXT),
-            ("column_name", TEXT),
-            ("ordinal_position", NUMBER),
-        ],
-        |state, _| {
-            let mut rows = Vec::new();
-            for table in tables(state) {
-                for (name, _, key) in keys(table) {
-                    rows.extend(column_names(table, key).enumerate().map(|(at, column)| {
-                        in_public(state, &name, [text("public"), text(&table.name), text(column), number(at + 1)])
-                    }));
-                }
-            }
-            rows
-        },
     ),
     standard(
         "check_constraints",
@@ -226,25 +180,17 @@ pub const TABLES: &[SystemTable] = &[
     }),
 ];
 
-fn catalog(state: &State) -> Value {
+pub(super) fn catalog(state: &State) -> Value {
     optional(state.cluster.as_ref(), |cluster| text(&cluster.name))
 }
 
 /// Builds an `information_schema` row: the database name, `public`, the object's name, then `values`.
-fn in_public(state: &State, name: &str, values: impl IntoIterator<Item = Value>) -> Vec<Value> {
+pub(super) fn in_public(state: &State, name: &str, values: impl IntoIterator<Item = Value>) -> Vec<Value> {
     [catalog(state), text("public"), text(name)].into_iter().chain(values).collect()
 }
 
-fn yes(is_true: bool) -> Value {
+pub(super) fn yes(is_true: bool) -> Value {
     text(if is_true { "YES" } else { "NO" })
-}
-
-/// The keys of a table: name, kind, columns.
-fn keys(table: &Table) -> Vec<(String, &'static str, &[usize])> {
-    let mut keys = Vec::from_iter(table.key_name().map(|name| (name, "PRIMARY KEY", &table.primary_key[..])));
-    let unique = table.indexes.iter().filter(|index| index.unique);
-    keys.extend(unique.map(|index| (index.name.clone(), "UNIQUE", &index.columns[..])));
-    keys
 }
 
 fn columns_of(state: &State, table: &Table) -> Rows {

@@ -1,6 +1,7 @@
 //! System tables, which show the catalog as rows for queries. Every user sees names and definitions. Routine bodies are
 //! shown only to users who may call them, and password verifiers to nobody.
 
+mod constraints;
 mod information;
 mod members;
 mod objects;
@@ -65,6 +66,7 @@ pub fn all() -> impl Iterator<Item = &'static SystemTable> {
         .chain(roles::TABLES)
         .chain(programs::TABLES)
         .chain(information::TABLES)
+        .chain(constraints::TABLES)
 }
 
 /// Whether the schema `public` has a system table of this name.

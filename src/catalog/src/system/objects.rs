@@ -92,23 +92,36 @@ pub const TABLES: &[SystemTable] = &[
     ),
     SystemTable::own(
         "_pico_index",
-        &[("table_name", TEXT), ("name", TEXT), ("columns", TEXT), ("is_unique", BOOLEAN), ("is_primary", BOOLEAN)],
+        &[
+            ("table_name", TEXT),
+            ("name", TEXT),
+            ("columns", TEXT),
+            ("is_unique", BOOLEAN),
+            ("is_primary", BOOLEAN),
+            ("is_valid", BOOLEAN),
+        ],
         |state, _| {
-            let row = |table: &Table, name: &str, columns: &[usize], unique, primary| {
+            let row = |table: &Table, name: &str, columns: &[usize], unique, primary, valid| {
                 vec![
                     text(&table.name),
                     text(name),
                     list(column_names(table, columns)),
                     Value::Boolean(unique),
                     Value::Boolean(primary),
+                    Value::Boolean(valid),
                 ]
             };
             let mut rows = Vec::new();
             for table in tables(state) {
                 if !table.has_hidden_key() {
-                    rows.push(row(table, "primary", &table.primary_key, true, true));
+                    rows.push(row(table, "primary", &table.primary_key, true, true, true));
                 }
-                rows.extend(table.indexes.iter().map(|i| row(table, &i.name, &i.columns, i.unique, false)));
+                for index in &table.indexes {
+                    let global = table.global_unique(index);
+                    let (unique, valid) =
+                        (index.unique || global.is_some(), global.is_none_or(|global| global.is_valid));
+                    rows.push(row(table, &index.name, &index.columns, unique, false, valid));
+                }
             }
             rows
         },

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Shared;
+use crate::schema::foreign_keys::tests::with_foreign_key;
 use crate::tests::{random_logs, run, table};
 use std::collections::BTreeSet;
 
@@ -20,7 +21,7 @@ fn system_table_rows_match_their_column_definitions() {
     let mut without_rows: BTreeSet<(&str, &str)> = all().map(|table| (table.schema, table.name)).collect();
     assert_eq!(without_rows.len(), all().count(), "two tables have one name");
     let states = random_logs(200).map(|log| run(&log).0);
-    for state in states.chain([crate::programs::tests::state_with_programs(), with_rule()]) {
+    for state in states.chain([crate::programs::tests::state_with_programs(), with_rule(), with_foreign_key()]) {
         let everybody = state.access.roles.keys().filter_map(|role| state.access.identity(*role));
         let by = everybody.max_by_key(|by| by.role).unwrap_or_else(Identity::admin);
         for table in all() {

@@ -3,6 +3,7 @@
 use crate::access;
 use crate::host::{Call, Deadline};
 use crate::node::schema_change;
+use crate::query;
 use model::msgpack::{Reader, write_bool};
 use model::{
     Code, Column, ColumnType, Distribution, Durability, Engine, Error, Index, Result, SchemaChange, Table, TableState,
@@ -10,6 +11,7 @@ use model::{
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use sql::syntax::parts::quoted_text;
 use std::fmt;
 use std::time::Duration;
 
@@ -125,8 +127,22 @@ pub fn serve_create_index(call: &mut Call<'_>) -> Result<()> {
     let state = crate::node::get()?.state();
     let definition = state.schema.table(&table)?;
     let columns = positions(definition, &options.columns)?;
-    let index = Index { id: 0, name: options.name, columns, unique: options.unique };
     let ignored = options.if_not_exists.then_some(Code::AlreadyExists);
+    if options.unique && !definition.is_sharding_key_within(&columns) {
+        // The existing rows are validated by a query, so this takes the path of the SQL statement.
+        let columns: Vec<String> = options.columns.iter().map(|name| quoted_text(name)).collect();
+        let text = format!(
+            "CREATE UNIQUE INDEX {} ON {} ({})",
+            quoted_text(&options.name),
+            quoted_text(&table),
+            columns.join(", ")
+        );
+        let mut settings = call.session().settings();
+        settings.timeout = Some(timeout(options.timeout)?);
+        let result = query::execute(&call.session().with_settings(settings), &text, &[]);
+        return reply(call, result.map(drop), ignored);
+    }
+    let index = Index { id: 0, name: options.name, columns, unique: options.unique };
     change(call, SchemaChange::CreateIndex { table, index }, ignored, options.timeout)
 }
 
@@ -142,17 +158,23 @@ fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8], function: &str) -> Result<T> {
     rmp_serde::from_slice(bytes).map_err(|e| Error::new(Code::Argument, format!("{function}: {e}")))
 }
 
-/// Runs the change and replies with true, or with false if it failed with the code `ignored`.
-fn change(call: &mut Call<'_>, change: SchemaChange, ignored: Option<Code>, timeout_s: Option<f64>) -> Result<()> {
+fn timeout(timeout_s: Option<f64>) -> Result<Duration> {
     let seconds = timeout_s.unwrap_or(TIMEOUT_S);
     if !(seconds > 0.0 && seconds <= 3600.0) {
         return Err(Error::new(Code::Argument, "timeout must be a number of seconds, more than 0 and at most 3600"));
     }
-    let changed = match schema_change::propose_and_wait(
-        change,
-        access::role(call.session())?,
-        Deadline::after(Duration::from_secs_f64(seconds)),
-    ) {
+    Ok(Duration::from_secs_f64(seconds))
+}
+
+fn change(call: &mut Call<'_>, change: SchemaChange, ignored: Option<Code>, timeout_s: Option<f64>) -> Result<()> {
+    let deadline = Deadline::after(timeout(timeout_s)?);
+    let result = schema_change::propose_and_wait(change, access::role(call.session())?, deadline);
+    reply(call, result, ignored)
+}
+
+/// Replies with true, or with false if the change failed with the code `ignored`.
+fn reply(call: &mut Call<'_>, result: Result<()>, ignored: Option<Code>) -> Result<()> {
+    let changed = match result {
         Ok(()) => true,
         Err(error) if Some(error.code) == ignored => false,
         Err(error) => return Err(error),

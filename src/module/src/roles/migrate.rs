@@ -14,7 +14,9 @@ use catalog::programs::migration::{MigrationProgress, MigrationScript, Migration
 use catalog::programs::{ProgramChange, RoleChange};
 use catalog::{CasGuard, Op, Setting, State};
 use model::access::ADMIN;
+use model::validation::Validation;
 use model::{Code, Error, Result};
+use sql::syntax::parts::quoted_text;
 use std::collections::BTreeMap;
 use wire::message::encode;
 use xxhash_rust::xxh3::xxh3_64;
@@ -195,12 +197,28 @@ impl<'a> MigrationRunner<'a> {
             receipt => receipt.is_some(),
         };
         if has_run {
-            return Ok(());
+            return finish_validations(&self.script.validations);
         }
         let receipt = xxh3_64(&encode(&(self.rollout, file, is_down, step))?) as i64;
         let once =
             MigrationStatementGuard { guard: CasGuard::Migration { role: self.role.to_owned(), ticket }, receipt };
         query::run_internal(&Session::new(ADMIN, SessionOrigin::default()), text, &[], Some(once)).map(drop)
+    }
+}
+
+/// Validates the constraints of a step that was interrupted after its schema change. Repeating this changes nothing, so
+/// it needs no guard.
+fn finish_validations(validations: &[Validation]) -> Result<()> {
+    let run = |Validation { table, constraint, .. }: &Validation, action: &str| {
+        let text = format!("ALTER TABLE {} {action} {}", quoted_text(table), quoted_text(constraint));
+        query::run_internal(&Session::new(ADMIN, SessionOrigin::default()), &text, &[], None).map(drop)
+    };
+    match validations.iter().try_for_each(|validation| run(validation, "VALIDATE CONSTRAINT")) {
+        Err(error) if !is_transient(error.code) => {
+            let mut added = validations.iter().rev().filter(|validation| validation.is_new);
+            added.try_for_each(|validation| run(validation, "DROP CONSTRAINT IF EXISTS")).and(Err(error))
+        }
+        result => result,
     }
 }
 

@@ -7,7 +7,8 @@ use crate::cluster::PlacementStatement;
 use crate::syntax::Name;
 use model::routine::RoutineKind;
 use model::{
-    AccessChange, Column, ColumnType, Distribution, Durability, Engine, Generated, Routine, Sequence, Table, Value,
+    AccessChange, Column, ColumnType, Deferral, Distribution, Durability, Engine, Generated, ReferentialAction,
+    Routine, Sequence, Table, Value,
 };
 use sqlparser::ast::{DataType, Expr, Query, SelectItem, TableWithJoins, With};
 use std::fmt;
@@ -181,7 +182,9 @@ impl SchemaStatement {
 pub enum SchemaAction {
     /// The definition is complete and valid; ids and versions in it are 0.
     CreateTable {
-        table: Table,
+        table: Box<Table>,
+        /// They are added to the table once the schema is known.
+        foreign_keys: Vec<ForeignKeyDraft>,
         if_not_exists: bool,
     },
     /// `CREATE TABLE ... AS query`. The definition is built later, when the query's column types are known.
@@ -216,6 +219,8 @@ pub enum SchemaAction {
     Truncate {
         table: Name,
         if_exists: bool,
+        /// Whether the tables that reference it are truncated too.
+        cascade: bool,
     },
     AlterTable {
         table: Name,
@@ -275,12 +280,28 @@ pub enum AlterDraft {
     DropNotNull { column: Name },
     AddCheck { name: Option<Name>, condition: Expr },
     AddUnique { name: Option<Name>, columns: Vec<Name> },
+    AddForeignKey { key: ForeignKeyDraft, not_valid: bool },
+    ValidateConstraint { name: Name },
     DropConstraint { name: Name, if_exists: bool },
     AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
     SetDurability { durability: Durability },
     // `actions_before` counts the actions of the same ALTER TABLE that come before this one.
     SetType { column: Name, ty: ColumnType, using: Option<Expr>, actions_before: usize },
     SetComment { column: Option<Name>, comment: Option<String> },
+}
+
+/// A foreign key whose names have not been looked up yet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ForeignKeyDraft {
+    pub name: Option<Name>,
+    pub columns: Vec<Name>,
+    pub parent: Name,
+    /// Empty for the parent's primary key.
+    pub parent_columns: Vec<Name>,
+    pub on_delete: ReferentialAction,
+    pub on_update: ReferentialAction,
+    pub is_match_full: bool,
+    pub deferral: Deferral,
 }
 
 /// A column of CREATE TABLE, before keys and clauses are applied.
@@ -296,6 +317,7 @@ pub(super) struct ColumnDraft {
     /// `Some` if the column is UNIQUE, with the constraint's optional name.
     pub unique: Option<Option<Name>>,
     pub checks: Vec<(Option<Name>, Expr)>,
+    pub foreign_keys: Vec<ForeignKeyDraft>,
 }
 
 /// A column default: a constant, or a value generated for each row.

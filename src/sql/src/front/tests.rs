@@ -19,7 +19,7 @@ fn refused(text: &str) -> model::Error {
 fn created(text: &str) -> Table {
     match statement(text) {
         Statement::Schema(mut schema) => match schema.actions.remove(0) {
-            SchemaAction::CreateTable { table, .. } => table,
+            SchemaAction::CreateTable { table, .. } => *table,
             other => panic!("{other:?}"),
         },
         other => panic!("{other:?}"),
@@ -198,8 +198,8 @@ fn invalid_definitions_get_specific_errors() {
         (table("b TIMESTAMP(3))"), Code::Unsupported, "TIMESTAMP(3)"),
         (table("b INT DEFAULT 'x')"), Code::WrongType, "column \"b\""),
         (table("b SMALLINT DEFAULT 70000)"), Code::ValueOutOfRange, "70000"),
-        (table("b INT UNIQUE)"), Code::InvalidStatement, "sharding key"),
-        (table("b INT REFERENCES u (a))"), Code::Unsupported, "foreign keys"),
+        (table("b INT REFERENCES u ON DELETE SET NULL (b))"), Code::Unsupported, "a column list"),
+        (table("b INT REFERENCES u (a) MATCH PARTIAL)"), Code::Unsupported, "MATCH PARTIAL"),
         (table("b INT) DISTRIBUTED BY (b)"), Code::InvalidStatement, "not part of the primary key"),
         (table("b INT) DISTRIBUTED BY (aa)"), Code::NoSuchColumn, "no column \"aa\""),
         (table("b INT) DISTRIBUTED"), Code::Syntax, "GLOBALLY"),

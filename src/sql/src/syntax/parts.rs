@@ -10,6 +10,11 @@ pub fn quoted(name: &str) -> Ident {
     Ident::with_quote('"', name)
 }
 
+/// A name as SQL text. Unlike the display of an `Ident`, this doubles every quote, whatever precedes it.
+pub fn quoted_text(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
 /// A column of a table.
 pub fn column(table: &str, name: &str) -> Expr {
     Expr::CompoundIdentifier(vec![quoted(table), quoted(name)])

@@ -16,7 +16,7 @@ use crate::state::State;
 use model::schema::BATCH_CHANGES_MAX;
 use model::{Code, Error, Result, RoleId, SchemaChange, Table, TableId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Limit on the columns that a batch processes in total: each change copies and checks all columns of its table.
 const COLUMNS_MAX: usize = 30_000;
@@ -91,6 +91,7 @@ impl State {
     pub(crate) fn stage_batch(&self, by: RoleId, batch: &SchemaChange, version: u64) -> Result<StagedBatch> {
         self.schema.check_batch(batch)?;
         let (after, parts) = self.dry_run(by, batch, 0, version)?;
+        self.schema.check_truncations(&after.schema, &parts)?;
         let is_instant = batch.parts().iter().all(SchemaChange::is_catalog_only);
         let mut staging = StagedBatch { by, before: BTreeMap::new(), work: Vec::new(), is_instant };
         for table in after.schema.changed_at(version) {
@@ -151,6 +152,16 @@ impl Schema {
         }
     }
 
+    /// Checks that a batch truncates a table only together with those that reference it both before and afterwards.
+    fn check_truncations(&self, after: &Schema, parts: &[PendingChange]) -> Result<()> {
+        let truncations = parts.iter().filter(|part| matches!(part.change, SchemaChange::Truncate { .. }));
+        let truncated: BTreeSet<TableId> = truncations.map(|part| part.table).collect();
+        truncated.iter().filter_map(|id| after.table_by_id(*id)).try_for_each(|table| {
+            let children = &table.constraints.referenced_by;
+            self.check_truncatable(table.id, |child| children.contains(&child) && !truncated.contains(&child))
+        })
+    }
+
     fn changed_at(&self, version: u64) -> Vec<Shared<Table>> {
         self.tables.values().filter(|table| table.version == version).cloned().collect()
     }
@@ -164,7 +175,11 @@ impl Schema {
                 let id = self.next_index_id(&both)?;
                 both.indexes[before.indexes.len() + at].id = id;
                 self.index_id_last.insert(after.id, id);
-                self.edit(&after.name, version, |table| table.indexes[at].id = id);
+                self.edit(&after.name, version, |table| {
+                    table.indexes[at].id = id;
+                    let constraints = table.constraints.global_unique.iter_mut();
+                    constraints.filter(|unique| unique.index == index.id).for_each(|unique| unique.index = id);
+                });
             }
         }
         Ok(())

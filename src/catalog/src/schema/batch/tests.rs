@@ -53,7 +53,8 @@ proptest! {
 
         let mut pending = before.clone();
         prepare(&mut pending, SchemaChange::Batch { changes, based_on: vec![] }).unwrap();
-        let is_no_constraint = |name: &str| !name.ends_with("constraints");
+        // New CHECK constraints are in force, and listed, while the batch is pending.
+        let is_no_constraint = |name: &str| !name.contains("constraint");
         prop_assert_eq!(visible_schema(&pending, is_no_constraint), visible_schema(&before, is_no_constraint));
 
         let id = pending.schema.pending.as_ref().unwrap().id;

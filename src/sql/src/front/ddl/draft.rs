@@ -7,13 +7,13 @@ use crate::cluster::{
     QueryKey, ReadView, RequiredPrivilegesFn, RoutineRunner, RowChange, Scan, ScanRequest, Schema, ScriptInput,
     TupleBatch,
 };
+use crate::front::ddl::constraints;
 use crate::result::StatementResult;
 use async_trait::async_trait;
 use model::{
     AccessChange, Code, Error, ReplicasetName, RequiredRights, Result, Routine, SchemaChange, Sequence, Table, TableId,
     Value,
 };
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -27,21 +27,22 @@ struct RecordedChanges {
     changes: Vec<SchemaChange>,
     /// The schema with the recorded DDL changes applied.
     schema: Arc<dyn Schema>,
+    /// The tables that the recorded changes create.
+    created: Vec<TableId>,
 }
 
 impl DdlRecorder {
     pub fn new(cluster: &Arc<dyn Cluster>) -> Self {
         let base = cluster.schema();
-        let recorded = Mutex::new(RecordedChanges { changes: Vec::new(), schema: Arc::clone(&base) });
+        let recorded =
+            Mutex::new(RecordedChanges { changes: Vec::new(), schema: Arc::clone(&base), created: Vec::new() });
         Self { cluster: Arc::clone(cluster), base, recorded }
     }
 
     /// Returns the recorded changes as one batch; None when IF EXISTS or IF NOT EXISTS skipped all of them.
     pub fn batch(&self) -> Option<SchemaChange> {
         let changes = self.recorded().changes.clone();
-        let tables = changes.iter().filter_map(|change| self.base.table(change.object_name()));
-        let versions: BTreeMap<String, u64> = tables.map(|table| (table.name.clone(), table.version)).collect();
-        (!changes.is_empty()).then(|| SchemaChange::Batch { changes, based_on: versions.into_iter().collect() })
+        (!changes.is_empty()).then(|| constraints::batch(changes, &*self.base))
     }
 
     fn recorded(&self) -> MutexGuard<'_, RecordedChanges> {
@@ -156,9 +157,19 @@ impl DataWriter for DdlRecorder {
 impl CatalogWriter for DdlRecorder {
     async fn change_schema(&self, change: SchemaChange, _: Instant) -> Result<()> {
         let mut recorded = self.recorded();
-        recorded.schema =
-            change.parts().iter().try_fold(Arc::clone(&recorded.schema), |schema, part| schema.with_change(part))?;
-        recorded.changes.extend_from_slice(change.parts());
+        let (mut schema, mut parts, mut created) = (Arc::clone(&recorded.schema), Vec::new(), Vec::new());
+        for part in change.parts().iter().cloned() {
+            let is_new = schema.table(part.object_name()).is_some_and(|table| recorded.created.contains(&table.id));
+            let part = if is_new { constraints::without_validation(part) } else { part };
+            schema = schema.with_change(&part)?;
+            if let SchemaChange::CreateTable { table } = &part {
+                created.extend(schema.table(&table.name).map(|table| table.id));
+            }
+            parts.push(part);
+        }
+        recorded.schema = schema;
+        recorded.changes.extend(parts);
+        recorded.created.extend(created);
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::ddl::time_zones::check_no_named_zones;
-use crate::front::ddl::{convert, older_formats};
+use crate::front::ddl::{constraints, convert, older_formats};
 use crate::front::names::NameResolver;
 use crate::front::parse::ddl::column::default_of;
 use crate::front::parse::ddl::{check_text, default_check_constraint_name};
@@ -24,7 +24,7 @@ pub(in crate::front) struct Context {
     pub original: Option<Arc<dyn Schema>>,
 }
 
-/// Executes an action. An action that IF EXISTS or IF NOT EXISTS skips is not an error.
+/// Executes an action, and returns its change; None if IF EXISTS or IF NOT EXISTS skipped it.
 ///
 /// Errors: `AlreadyExists`, `NoSuchTable`, `NoSuchColumn`, `NoSuchIndex`, and those of `CatalogWriter::change_schema`.
 pub(in crate::front) async fn run(
@@ -33,14 +33,14 @@ pub(in crate::front) async fn run(
     text: &str,
     cluster: &Arc<dyn Cluster>,
     deadline: Instant,
-) -> Result<()> {
+) -> Result<Option<SchemaChange>> {
     let schema = cluster.schema();
     let result = match change(action, context, NameResolver { schema: &*schema, text }) {
-        Ok(change) => cluster.change_schema(change, deadline).await,
+        Ok(change) => cluster.change_schema(change.clone(), deadline).await.map(|()| Some(change)),
         Err(error) => Err(error),
     };
     match result {
-        Err(error) if ignored_errors(action).contains(&error.code) => Ok(()),
+        Err(error) if ignored_errors(action).contains(&error.code) => Ok(None),
         result => result,
     }
 }
@@ -75,7 +75,7 @@ fn ignored_errors(action: &SchemaAction) -> &'static [Code] {
 
 fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> Result<SchemaChange> {
     Ok(match action {
-        SchemaAction::CreateTable { table, .. } => {
+        SchemaAction::CreateTable { table, foreign_keys, .. } => {
             if names.schema.table(&table.name).is_some() {
                 return Err(already_exists(format!("table \"{}\" already exists", table.name)));
             }
@@ -83,13 +83,16 @@ fn change(action: &SchemaAction, context: Context, names: NameResolver<'_>) -> R
             conditions.try_for_each(|condition| check_no_named_zones(table, &condition))?;
             let table = match Form::of(names.schema) {
                 Form::Basic => older_formats::with_basic_steps(table)?,
-                Form::Sql => table.clone(),
+                Form::Sql => Table::clone(table),
             };
-            SchemaChange::CreateTable { table }
+            constraints::create_table(table, foreign_keys, names)?
         }
         SchemaAction::CreateTableAs { .. } => return Err(Error::internal("CREATE TABLE AS is not a schema change")),
         SchemaAction::DropTable { table, cascade, .. } => {
             SchemaChange::DropTable { table: names.table(table)?.name.clone(), cascade: *cascade }
+        }
+        SchemaAction::Truncate { table, cascade: true, .. } => {
+            constraints::truncate_with_children(names.table(table)?, names.schema)
         }
         SchemaAction::Truncate { table, .. } => SchemaChange::Truncate { table: names.table(table)?.name.clone() },
         SchemaAction::CreateIndex { name, table, columns, unique, .. } => {
@@ -149,6 +152,9 @@ fn create_index(
     }
     let columns = names.columns(table, columns)?;
     let index = Index { id: 0, name: name.text.clone(), columns, unique };
+    if unique && !table.is_sharding_key_within(&index.columns) {
+        return Ok(constraints::batch(constraints::add_global_unique(table, index), names.schema));
+    }
     table.validate_index(&index)?;
     Ok(SchemaChange::CreateIndex { table: table.name.clone(), index })
 }
@@ -205,6 +211,10 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
             Alteration::SetComment { column: column.as_ref().map(name_of).transpose()?, comment: comment.clone() }
         }
         AlterDraft::AddUnique { name, columns } => return add_unique(table, name.as_ref(), columns, names),
+        AlterDraft::AddForeignKey { key, not_valid } => {
+            return Ok(constraints::batch(constraints::add_foreign_key(table, key, !not_valid, names)?, names.schema));
+        }
+        AlterDraft::ValidateConstraint { name } => Alteration::RequestValidation { name: name.text.clone() },
         AlterDraft::DropConstraint { name, .. } => return drop_constraint(table, name, names),
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })
@@ -235,7 +245,7 @@ fn set_default(column: &Column, value: Option<&Expr>, form: Form) -> Result<Alte
 }
 
 fn is_constraint(table: &Table, name: &str) -> bool {
-    table.checks.iter().any(|check| check.name == name) || table.indexes.iter().any(|index| index.name == name)
+    table.has_constraint(name) || table.indexes.iter().any(|index| index.name == name)
 }
 
 fn check(table: &Table, name: Option<&Name>, expr: &Expr, form: Form) -> Result<Check> {
@@ -259,7 +269,10 @@ fn add_unique(table: &Table, name: Option<&Name>, columns: &[Name], names: NameR
 }
 
 fn drop_constraint(table: &Table, name: &Name, names: NameResolver<'_>) -> Result<SchemaChange> {
-    if table.indexes.iter().any(|index| index.unique && index.name == name.text) {
+    if let Some(key) = table.foreign_key(&name.text) {
+        return Ok(constraints::batch(constraints::drop_foreign_key(table, key), names.schema));
+    }
+    if table.unique_indexes().any(|index| index.name == name.text) {
         return Ok(SchemaChange::DropIndex { table: table.name.clone(), index: name.text.clone() });
     }
     if !table.checks.iter().any(|check| check.name == name.text) {

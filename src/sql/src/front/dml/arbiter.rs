@@ -1,7 +1,6 @@
 //! The arbiters of ON CONFLICT (the primary key or unique indexes), and the lookup of existing rows by those keys.
 //!
-//! Every unique key contains the sharding key, so rows with equal keys are on one replicaset. That replicaset rejects a
-//! duplicate, whatever the lookup here found earlier.
+//! The write itself rejects a duplicate, whatever the lookup here found earlier.
 
 use crate::front::dml::literal_rows::{self, ROW_NUMBER_COLUMN};
 use crate::front::dml::select::{query_of, target_table_from_item};
@@ -37,8 +36,7 @@ impl Arbiter {
 
     /// All unique keys of a table.
     pub fn all_unique_keys(table: &Table) -> Vec<Self> {
-        let unique = table.indexes.iter().filter(|index| index.unique);
-        let others = unique.map(|index| Self { columns: index.columns.clone(), is_primary: false });
+        let others = table.unique_indexes().map(|index| Self { columns: index.columns.clone(), is_primary: false });
         std::iter::once(Self::primary(table)).chain(others).collect()
     }
 

@@ -14,6 +14,7 @@ pub(crate) mod submit;
 #[cfg(test)]
 mod tests;
 pub mod transaction;
+mod validation;
 
 use crate::cluster::{Cluster, Schema};
 use crate::front::cache::{StatementCache, TEXT_BYTES_MAX};

@@ -1,6 +1,7 @@
 //! Executes DDL statements on a worker thread, as one schema change, as a batch, or in several steps.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Schema};
+use crate::front::ddl::constraints::drop_references;
 use crate::front::ddl::draft::DdlRecorder;
 use crate::front::ddl::schema_change::{self, Context};
 use crate::front::exec::{Execution, StatementContext, may_be_stale_catalog};
@@ -27,6 +28,14 @@ impl Execution<'_> {
             None => self.deadline,
         };
         match &schema.actions[..] {
+            [action] if may_request_validation(action) => {
+                self.context.began_writing.store(true, Ordering::Relaxed);
+                if let Some(change) =
+                    schema_change::run(action, Context::default(), self.text, self.cluster, deadline).await?
+                {
+                    self.validate_constraints(&change, deadline).await?;
+                }
+            }
             [action] => return self.action(action, deadline).await.map(StatementResult::Count),
             drops if schema.is_one_drop && !self.cluster.schema().supports_ddl_batches() => {
                 self.drop_one_by_one(drops, deadline).await?
@@ -46,26 +55,40 @@ impl Execution<'_> {
 
     /// Applies actions as one batch.
     async fn apply_as_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<()> {
-        let Some(batch) = self.draft_batch(actions, deadline).await? else { return Ok(()) };
+        let (Some(batch), after) = self.draft_batch(actions, deadline).await? else { return Ok(()) };
+        self.check_rows_early(&batch, &*after, deadline).await?;
         self.context.began_writing.store(true, Ordering::Relaxed);
-        self.cluster.change_schema(batch, deadline).await.map_err(|error| match error.code {
+        self.cluster.change_schema(batch.clone(), deadline).await.map_err(|error| match error.code {
             // The dry run accepted these names, so the schema has changed since. A retry evaluates IF EXISTS again.
             code if code == Code::AlreadyExists || code != Code::AccessDenied && may_be_stale_catalog(code) => {
                 Error { code: Code::SchemaChanged, ..error }
             }
             _ => error,
-        })
+        })?;
+        self.validate_constraints(&batch, deadline).await
     }
 
-    async fn draft_batch(&self, actions: &[SchemaAction], deadline: Instant) -> Result<Option<SchemaChange>> {
+    /// Returns the batch of the actions, if they change anything, and the schema that results from it.
+    async fn draft_batch(
+        &self,
+        actions: &[SchemaAction],
+        deadline: Instant,
+    ) -> Result<(Option<SchemaChange>, Arc<dyn Schema>)> {
         let draft = Arc::new(DdlRecorder::new(self.cluster));
         let cluster: Arc<dyn Cluster> = draft.clone();
         let within = StatementContext { began_writing: Arc::default(), ..self.context.clone() };
         let drafting = Execution { cluster: &cluster, context: &within, ..*self };
         // The schema before each action.
         let mut schemas = Vec::with_capacity(actions.len());
-        for action in actions {
+        for (at, action) in actions.iter().enumerate() {
             schemas.push(cluster.schema());
+            if let Some(parent) = dropped_table(action) {
+                // Tables that are dropped together may reference each other, in any order.
+                let later = actions[at + 1..].iter().map_while(dropped_table);
+                for change in drop_references(parent, later, &*cluster.schema()) {
+                    cluster.change_schema(change, deadline).await?;
+                }
+            }
             if matches!(action, SchemaAction::CreateTableAs { with_data: true, .. }) {
                 let message = "CREATE TABLE AS writes rows, which is not supported together with other schema changes";
                 return Err(Error::new(Code::Unsupported, message).with_hint("send it separately, or use WITH NO DATA"));
@@ -79,7 +102,7 @@ impl Execution<'_> {
                 drafting.action(action, deadline).await?;
             }
         }
-        Ok(draft.batch())
+        Ok((draft.batch(), cluster.schema()))
     }
 
     /// Drops several objects one by one, after a dry run.
@@ -304,11 +327,26 @@ impl Execution<'_> {
     }
 }
 
+fn may_request_validation(action: &SchemaAction) -> bool {
+    match action {
+        SchemaAction::CreateIndex { unique, .. } => *unique,
+        SchemaAction::AlterTable { alteration, .. } => matches!(
+            **alteration,
+            AlterDraft::AddUnique { .. } | AlterDraft::AddForeignKey { .. } | AlterDraft::ValidateConstraint { .. }
+        ),
+        _ => false,
+    }
+}
+
+fn dropped_table(action: &SchemaAction) -> Option<&str> {
+    if let SchemaAction::DropTable { table, .. } = action { Some(&table.text) } else { None }
+}
+
 fn has_no_value(column: &Column) -> bool {
     column.default.is_none() && column.generated.is_none()
 }
 
-fn query_of(text: &str) -> Result<Box<Query>> {
+pub(super) fn query_of(text: &str) -> Result<Box<Query>> {
     match parse(text)?.statement {
         Statement::Query(query) => Ok(query),
         other => Err(Error::internal(format!("expected a query, found {}", other.kind()))),

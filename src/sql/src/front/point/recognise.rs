@@ -299,7 +299,7 @@ fn insert(insert: &Insert, schema: &dyn Schema) -> Option<(Arc<Table>, PointActi
     let is_about_key = targets_primary_key(&table, insert.conflict_target.as_deref());
     // Without a target, DO NOTHING applies to all unique keys.
     let is_about_all = insert.conflict_target.is_none() && insert.on_conflict == OnConflict::Skip;
-    let has_others = table.indexes.iter().any(|index| index.unique);
+    let has_others = table.unique_indexes().next().is_some();
     if !is_about_key || is_about_all && has_others || values.len() > ROWS_MAX {
         return None;
     }

@@ -102,7 +102,7 @@ fn schema() -> Tables {
     let table = |text: &str, id| {
         let crate::front::Statement::Schema(schema) = parse(text).unwrap().statement else { panic!() };
         let [crate::front::statement::SchemaAction::CreateTable { table, .. }] = &schema.actions[..] else { panic!() };
-        let mut table = table.clone();
+        let mut table = (**table).clone();
         table.id = id;
         Arc::new(table)
     };

@@ -464,7 +464,7 @@ impl<'a> Compiler<'a> {
                 table.name
             )));
         }
-        let has_others = table.indexes.iter().any(|index| index.unique);
+        let has_others = table.unique_indexes().next().is_some();
         let verb = match &insert.on_conflict {
             OnConflict::Fail => OpKind::Insert,
             OnConflict::Skip if !has_others => OpKind::InsertOrSkip,

@@ -4,7 +4,7 @@ use crate::front::parse::StatementParser;
 use crate::front::parse::ddl::column::column;
 use crate::front::parse::ddl::constraint::key_name;
 use crate::front::parse::ddl::{
-    constraint, durability, finish_multi_action_statement, finish_statement, foreign_keys_error, index_columns,
+    constraint, durability, finish_multi_action_statement, finish_statement, index_columns,
 };
 use crate::front::statement::{AlterDraft, SchemaAction, SchemaStatement};
 use crate::syntax::types::column_type;
@@ -99,10 +99,8 @@ fn draft(source: &StatementParser, operation: AlterTableOperation, actions_befor
             AlterDraft::RenameTable { to: one_part(source, &name)? }
         }
         O::AlterColumn { column_name, op } => alter_column(source, fold_case(&column_name), op, actions_before)?,
-        O::AddConstraint { constraint, not_valid } => {
-            source.reject_if(not_valid, "NOT VALID")?;
-            add_constraint(source, constraint)?
-        }
+        O::AddConstraint { constraint, not_valid } => add_constraint(source, constraint, not_valid)?,
+        O::ValidateConstraint { name } => AlterDraft::ValidateConstraint { name: fold_case(&name) },
         O::DropConstraint { if_exists, name, drop_behavior: _ } => {
             AlterDraft::DropConstraint { name: fold_case(&name), if_exists }
         }
@@ -122,7 +120,8 @@ fn add_column(source: &StatementParser, definition: &ColumnDef, if_not_exists: b
     let key = draft.primary.take().map(key_name).transpose()?;
     let key = key.map(|name| AlterDraft::AddPrimaryKey { name, columns: vec![draft.name.clone()] });
     let checks = draft.checks.drain(..).map(|(name, condition)| AlterDraft::AddCheck { name, condition });
-    let constraints: Vec<AlterDraft> = checks.chain(key).chain(unique).collect();
+    let foreign = draft.foreign_keys.drain(..).map(|key| AlterDraft::AddForeignKey { key, not_valid: false });
+    let constraints: Vec<AlterDraft> = checks.chain(key).chain(unique).chain(foreign).collect();
     if if_not_exists && !constraints.is_empty() {
         let error = source.unsupported("ADD COLUMN IF NOT EXISTS with a constraint", draft.name.at);
         return Err(error.with_hint("add the column first, then the constraint with ADD CONSTRAINT"));
@@ -151,7 +150,9 @@ fn alter_column(
     })
 }
 
-fn add_constraint(source: &StatementParser, constraint: TableConstraint) -> Result<AlterDraft> {
+fn add_constraint(source: &StatementParser, constraint: TableConstraint, not_valid: bool) -> Result<AlterDraft> {
+    let is_foreign = matches!(constraint, TableConstraint::ForeignKey(_));
+    source.reject_if(not_valid && !is_foreign, "NOT VALID for any constraint but a foreign key")?;
     match constraint {
         TableConstraint::Check(check) => {
             Ok(AlterDraft::AddCheck { name: constraint::check(source, &check)?, condition: *check.expr })
@@ -160,7 +161,9 @@ fn add_constraint(source: &StatementParser, constraint: TableConstraint) -> Resu
             let name = constraint::unique(source, &key)?;
             Ok(AlterDraft::AddUnique { name, columns: index_columns(source, &key.columns)? })
         }
-        TableConstraint::ForeignKey(_) => Err(foreign_keys_error()),
+        TableConstraint::ForeignKey(key) => {
+            Ok(AlterDraft::AddForeignKey { key: constraint::foreign_key(source, &key)?, not_valid })
+        }
         TableConstraint::PrimaryKey(key) => {
             let name = key_name(constraint::primary_key(source, &key)?)?;
             Ok(AlterDraft::AddPrimaryKey { name, columns: index_columns(source, &key.columns)? })

@@ -1,10 +1,10 @@
 //! Parses a column definition of CREATE TABLE or ALTER TABLE ... ADD COLUMN, including its default.
 
 use crate::front::parse::StatementParser;
+use crate::front::parse::ddl::constraint;
 use crate::front::parse::ddl::sequence::identity_sequence;
-use crate::front::parse::ddl::{constraint, foreign_keys_error};
 use crate::front::program::{ExprContext, Form, Scope, TypeClass, compile, is_assignable};
-use crate::front::statement::{ColumnDraft, DefaultDraft};
+use crate::front::statement::{ColumnDraft, DefaultDraft, ForeignKeyDraft};
 use crate::syntax::literal::default_value;
 use crate::syntax::nextval::nextval_of;
 use crate::syntax::position::error_at;
@@ -40,6 +40,7 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
         primary: None,
         unique: None,
         checks: Vec::new(),
+        foreign_keys: Vec::new(),
     };
     if serial {
         let generated = Generated::Identity { sequence: identity_sequence(source, ty, &[])?, always: false };
@@ -60,7 +61,10 @@ pub(in crate::front) fn column(source: &StatementParser, definition: &ColumnDef)
             ColumnOption::Check(check) => {
                 draft.checks.push((constraint::check(source, check)?.or(constraint), (*check.expr).clone()));
             }
-            ColumnOption::ForeignKey(_) => return Err(foreign_keys_error()),
+            ColumnOption::ForeignKey(key) => {
+                let key = constraint::foreign_key(source, key)?;
+                draft.foreign_keys.push(ForeignKeyDraft { name: constraint, columns: vec![name.clone()], ..key });
+            }
             ColumnOption::Default(expr) => {
                 check_no_default(source, &draft)?;
                 draft.default = Some(default_of(expr, ty, Form::Sql).map_err(in_column)?);
@@ -122,6 +126,7 @@ pub(in crate::front) fn hidden_key() -> ColumnDraft {
         primary: None,
         unique: None,
         checks: Vec::new(),
+        foreign_keys: Vec::new(),
     }
 }
 

@@ -1,15 +1,16 @@
-//! Validates the optional clauses of constraints. Constraints are always enforced, are checked immediately and treat
-//! NULLs as distinct; a clause that requests anything else is rejected.
+//! Validates the optional clauses of constraints. Constraints are always enforced and treat NULLs as distinct, and
+//! only foreign keys can be deferred; a clause that requests anything else is rejected.
 //!
 //! Nodes are destructured field by field, so a clause added by a new parser version causes a compile error here.
 
 use crate::front::parse::StatementParser;
+use crate::front::statement::ForeignKeyDraft;
 use crate::syntax::{Name, fold_case};
-use model::Result;
 use model::table::check_name;
+use model::{Code, Deferral, Error, ReferentialAction, Result};
 use sqlparser::ast::{
-    CheckConstraint, ConstraintCharacteristics, DeferrableInitial, IndexOption, IndexType, NullsDistinctOption,
-    PrimaryKeyConstraint, UniqueConstraint,
+    self, CheckConstraint, ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
+    ForeignKeyConstraint, IndexOption, IndexType, NullsDistinctOption, PrimaryKeyConstraint, UniqueConstraint,
 };
 
 /// Checks the clauses of a UNIQUE constraint and returns its name.
@@ -61,6 +62,64 @@ pub(in crate::front) fn check(source: &StatementParser, constraint: &CheckConstr
     Ok(name.as_ref().map(fold_case))
 }
 
+/// Reads a FOREIGN KEY constraint, or a column's REFERENCES clause, which has neither a name nor columns of its own.
+///
+/// Errors: `Unsupported`, `InvalidStatement`.
+pub(in crate::front) fn foreign_key(
+    source: &StatementParser,
+    constraint: &ForeignKeyConstraint,
+) -> Result<ForeignKeyDraft> {
+    let ForeignKeyConstraint {
+        name,
+        index_name,
+        columns,
+        foreign_table,
+        referred_columns,
+        on_delete,
+        on_update,
+        match_kind,
+        characteristics,
+    } = constraint;
+    source.reject_if(index_name.is_some(), "an index name in FOREIGN KEY")?;
+    source.reject_if(*match_kind == Some(ConstraintReferenceMatchKind::Partial), "MATCH PARTIAL")?;
+    Ok(ForeignKeyDraft {
+        name: name.as_ref().map(fold_case),
+        columns: columns.iter().map(fold_case).collect(),
+        parent: source.unqualified_name(foreign_table)?,
+        parent_columns: referred_columns.iter().map(fold_case).collect(),
+        on_delete: action(*on_delete),
+        on_update: action(*on_update),
+        is_match_full: *match_kind == Some(ConstraintReferenceMatchKind::Full),
+        deferral: deferral(source, characteristics.as_ref())?,
+    })
+}
+
+fn action(written: Option<ast::ReferentialAction>) -> ReferentialAction {
+    match written {
+        None | Some(ast::ReferentialAction::NoAction) => ReferentialAction::NoAction,
+        Some(ast::ReferentialAction::Restrict) => ReferentialAction::Restrict,
+        Some(ast::ReferentialAction::Cascade) => ReferentialAction::Cascade,
+        Some(ast::ReferentialAction::SetNull) => ReferentialAction::SetNull,
+        Some(ast::ReferentialAction::SetDefault) => ReferentialAction::SetDefault,
+    }
+}
+
+fn deferral(source: &StatementParser, characteristics: Option<&ConstraintCharacteristics>) -> Result<Deferral> {
+    let Some(ConstraintCharacteristics { deferrable, initially, enforced }) = characteristics else {
+        return Ok(Deferral::NotDeferrable);
+    };
+    source.reject_if(*enforced == Some(false), "NOT ENFORCED")?;
+    match (deferrable, initially) {
+        (Some(false), Some(DeferrableInitial::Deferred)) => {
+            let message = "a foreign key cannot be both NOT DEFERRABLE and INITIALLY DEFERRED";
+            Err(Error::new(Code::InvalidStatement, message).with_hint("leave one of them out"))
+        }
+        (_, Some(DeferrableInitial::Deferred)) => Ok(Deferral::InitiallyDeferred),
+        (Some(true), _) => Ok(Deferral::InitiallyImmediate),
+        _ => Ok(Deferral::NotDeferrable),
+    }
+}
+
 fn key(
     source: &StatementParser,
     index_type: Option<&IndexType>,
@@ -73,7 +132,7 @@ fn key(
     }
     let Some(ConstraintCharacteristics { deferrable, initially, enforced }) = characteristics else { return Ok(()) };
     if *deferrable == Some(true) || *initially == Some(DeferrableInitial::Deferred) {
-        let error = source.unsupported("a DEFERRABLE constraint", None);
+        let error = source.unsupported("a DEFERRABLE primary key or UNIQUE constraint", None);
         return Err(error.with_hint("keys are checked as each row is written: leave the clause out"));
     }
     source.reject_if(*enforced == Some(false), "NOT ENFORCED")

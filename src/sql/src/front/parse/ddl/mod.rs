@@ -32,7 +32,9 @@ use crate::syntax::position::{error_at, syntax_error};
 use crate::syntax::{Name, PUBLIC_SCHEMA, fold_case};
 use model::error::closest_name;
 use model::table::{CHECKS_MAX, COLUMNS_MAX};
-use model::{Check, Code, Column, Distribution, Durability, Engine, Error, Index, Result, Table, TableState};
+use model::{
+    Check, Code, Column, Distribution, Durability, Engine, Error, GlobalUnique, Index, Result, Table, TableState,
+};
 use sqlparser::ast::{Expr, IndexColumn, ObjectName, OrderByExpr, SqlOption, TableConstraint};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
@@ -113,13 +115,13 @@ fn create_schema(source: &mut StatementParser) -> Result<SchemaStatement> {
 fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
     source.take_word("TABLE");
     let if_exists = source.parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let mut actions = Vec::new();
+    let mut tables = Vec::new();
     loop {
         // ONLY has no effect, because there is no table inheritance. If no name follows it, it is the table's name.
         if matches!(source.parser.peek_nth_token_ref(1).token, Token::Word(_)) {
             source.take_word("ONLY");
         }
-        actions.push(SchemaAction::Truncate { table: source.object_name()?, if_exists });
+        tables.push(source.object_name()?);
         if !source.parser.consume_token(&Token::Comma) {
             break;
         }
@@ -132,10 +134,11 @@ fn truncate(source: &mut StatementParser) -> Result<SchemaStatement> {
     if source.take_word("CONTINUE") {
         source.expect_word("IDENTITY")?;
     }
-    // CASCADE and RESTRICT have no effect, because foreign keys are not supported.
-    if !source.take_word("CASCADE") {
+    let cascade = source.take_word("CASCADE");
+    if !cascade {
         source.take_word("RESTRICT");
     }
+    let actions = tables.into_iter().map(|table| SchemaAction::Truncate { table, if_exists, cascade }).collect();
     finish_multi_action_statement(source, actions)
 }
 
@@ -274,11 +277,17 @@ fn create_table(source: &mut StatementParser) -> Result<SchemaStatement> {
     for definition in &definitions {
         columns.push(column(source, definition)?);
     }
+    let mut foreign_keys: Vec<_> = columns.iter_mut().flat_map(|column| column.foreign_keys.drain(..)).collect();
+    for constraint in &constraints {
+        if let TableConstraint::ForeignKey(key) = constraint {
+            foreign_keys.push(constraint::foreign_key(source, key)?);
+        }
+    }
     let clauses = table_clauses(source)?;
     let timeout_ms = clauses.timeout_ms;
     let table = CreateTableBuilder { source, name, columns }.table(&constraints, clauses)?;
     Ok(SchemaStatement {
-        actions: vec![SchemaAction::CreateTable { table, if_not_exists }],
+        actions: vec![SchemaAction::CreateTable { table: Box::new(table), foreign_keys, if_not_exists }],
         timeout_ms,
         is_one_drop: false,
     })
@@ -416,6 +425,12 @@ impl CreateTableBuilder<'_, '_> {
             }
             table.columns.push(draft.finish(in_key));
         }
+        for at in 0..table.indexes.len() {
+            if !table.is_sharding_key_within(&table.indexes[at].columns) {
+                table.indexes[at].unique = false;
+                table.constraints.global_unique.push(GlobalUnique { index: table.indexes[at].id, is_valid: true });
+            }
+        }
         table.validate()?;
         Ok(table)
     }
@@ -493,7 +508,7 @@ impl CreateTableBuilder<'_, '_> {
         Ok(keys.pop())
     }
 
-    /// UNIQUE constraints are unique indexes; `Table::validate` refuses those that a replicaset cannot enforce alone.
+    /// UNIQUE constraints are unique indexes.
     fn unique_indexes(&self, constraints: &[TableConstraint]) -> Result<Vec<Index>> {
         let mut keys: Vec<(Option<String>, Vec<usize>)> = Vec::new();
         for (position, column) in self.columns.iter().enumerate() {
@@ -501,8 +516,7 @@ impl CreateTableBuilder<'_, '_> {
         }
         for constraint in constraints {
             match constraint {
-                TableConstraint::PrimaryKey(_) | TableConstraint::Check(_) => {}
-                TableConstraint::ForeignKey(_) => return Err(foreign_keys_error()),
+                TableConstraint::PrimaryKey(_) | TableConstraint::Check(_) | TableConstraint::ForeignKey(_) => {}
                 TableConstraint::Unique(unique) => {
                     let name = constraint::unique(self.source, unique)?;
                     keys.push((name.map(|name| name.text), self.positions(&unique.columns)?));
@@ -520,7 +534,7 @@ impl CreateTableBuilder<'_, '_> {
 }
 
 /// Chooses the distribution of a table that has unique keys but no primary key: by the columns common to all unique
-/// keys, because each replicaset can enforce uniqueness only for its own rows.
+/// keys, so that each replicaset can enforce uniqueness by itself.
 fn by_unique_columns(indexes: &[Index]) -> Option<Distribution> {
     let (first, others) = indexes.split_first()?;
     let is_in_all = |column: &&usize| others.iter().all(|index| index.columns.contains(column));
@@ -540,11 +554,6 @@ pub(in crate::front) fn default_check_constraint_name(
     };
     let numbered = (1..).map(|number| format!("{base}{number}"));
     std::iter::once(base.clone()).chain(numbered).find(|name| !is_taken(name)).unwrap_or_default()
-}
-
-pub(super) fn foreign_keys_error() -> Error {
-    let message = "foreign keys are not supported: a row and the row that it refers to may be on different replicasets";
-    Error::new(Code::Unsupported, message).with_hint("leave REFERENCES out, and check in the statement that writes")
 }
 
 impl ColumnDraft {

@@ -1,0 +1,228 @@
+//! The rules for foreign keys and global unique indexes: what they may be defined on, which changes they prevent, and
+//! the upkeep of `Constraints::referenced_by`.
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use crate::schema::Schema;
+use model::{
+    Alteration, Code, ColumnType, Durability, Error, ForeignKey, Index, ReferentialAction, Result, Table, TableId,
+};
+
+const DROP_IT_FIRST: &str = "drop the constraint first";
+
+impl Schema {
+    /// Validates an alteration that concerns a foreign key or a global unique index, and fills in the parent's id.
+    ///
+    /// Errors: `NoSuchTable`, `NoSuchIndex`, `AlreadyExists`, `InvalidStatement`, `WrongType`, `Unsupported`, `InUse`.
+    pub(super) fn validate_constraint_alteration(&self, table: &Table, alteration: &mut Alteration) -> Result<()> {
+        match alteration {
+            Alteration::AddForeignKey { key, parent } => {
+                let parent = self.changeable_table(parent)?;
+                (key.parent, key.is_valid) = (parent.id, false);
+                if table.has_constraint(&key.name) {
+                    return Err(name_taken_error(table, &key.name));
+                }
+                check_definition(key, table, parent)
+            }
+            Alteration::AddGlobalUnique { index } => {
+                if table.has_constraint(index) {
+                    return Err(name_taken_error(table, index));
+                }
+                match table.indexes.iter().any(|known| known.name == *index) {
+                    true => Ok(()),
+                    false => Err(missing_error(table, "index", index)),
+                }
+            }
+            Alteration::DropForeignKey { name } => {
+                let key = table.foreign_key(name).ok_or_else(|| missing_error(table, "foreign key", name))?;
+                self.check_changeable([key.parent])
+            }
+            Alteration::RequestValidation { name } | Alteration::MarkValid { name } => match table.has_constraint(name)
+            {
+                true => self.check_changeable(table.foreign_key(name).map(|key| key.parent)),
+                false => Err(missing_error(table, "constraint", name)),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that these tables can get a new version now.
+    fn check_changeable(&self, ids: impl IntoIterator<Item = TableId>) -> Result<()> {
+        let mut tables = ids.into_iter().filter_map(|id| self.table_by_id(id));
+        tables.try_for_each(|table| self.changeable_table(&table.name).map(drop))
+    }
+
+    /// Returns the foreign keys from and to a table, each with its child and its parent. `table` stands for the stored
+    /// definition that has its id.
+    fn foreign_keys_of<'a>(&'a self, table: &'a Table) -> Vec<(&'a ForeignKey, &'a Table, &'a Table)> {
+        let by_id = |id| if id == table.id { Some(table) } else { self.table_by_id(id).map(|other| &**other) };
+        let own = table.constraints.foreign_keys.iter().filter_map(|key| Some((key, table, by_id(key.parent)?)));
+        let children = table.constraints.referenced_by.iter().filter(|id| **id != table.id).filter_map(|id| by_id(*id));
+        let incoming = children.flat_map(|child| {
+            let keys = child.constraints.foreign_keys.iter().filter(|key| key.parent == table.id);
+            keys.map(move |key| (key, child, table))
+        });
+        own.chain(incoming).collect()
+    }
+
+    /// Errors: `InUse` if a foreign key from or to the table does not fit its new definition.
+    pub(super) fn check_foreign_keys_fit(&self, after: &Table) -> Result<()> {
+        self.foreign_keys_of(after).into_iter().try_for_each(|(key, child, parent)| {
+            check_definition(key, child, parent).map_err(|error| {
+                let message = format!("{} prevents the change: afterwards {}", describe(key, child), error.message);
+                Error::new(Code::InUse, message).with_hint(DROP_IT_FIRST)
+            })
+        })
+    }
+
+    /// Errors: `InUse` if a foreign key or a global unique index has the column.
+    pub(super) fn check_column_not_related(&self, table: &Table, name: &str) -> Result<()> {
+        let at = table.require_column(name)?;
+        let has_it = |(key, child, parent): &(&ForeignKey, &Table, &Table)| {
+            child.id == table.id && key.columns.contains(&at)
+                || parent.id == table.id && key.parent_columns.contains(&at)
+        };
+        if let Some((key, child, _)) = self.foreign_keys_of(table).into_iter().find(has_it) {
+            let message = format!("column \"{name}\" is used by {}", describe(key, child));
+            return Err(Error::new(Code::InUse, message).with_hint(DROP_IT_FIRST));
+        }
+        match table.indexes.iter().find(|index| table.global_unique(index).is_some() && index.columns.contains(&at)) {
+            None => Ok(()),
+            Some(index) => {
+                let message = format!("column \"{name}\" is part of index \"{}\"", index.name);
+                Err(Error::new(Code::InUse, message).with_hint("drop the index first"))
+            }
+        }
+    }
+
+    /// Errors: `InUse` if another table references this one and `cascade` is false.
+    pub(super) fn check_droppable(&self, table: &Table, cascade: bool) -> Result<()> {
+        let keys = self.foreign_keys_of(table);
+        if let Some((key, child, _)) = keys.iter().find(|(_, child, _)| child.id != table.id && !cascade) {
+            let message =
+                format!("table \"{}\" can not be dropped: {} references it", table.name, describe(key, child));
+            return Err(Error::new(Code::InUse, message)
+                .with_hint("drop both tables in one statement, or drop the constraint too with CASCADE"));
+        }
+        self.check_changeable(keys.iter().flat_map(|(_, child, parent)| [child.id, parent.id]))
+    }
+
+    /// Errors: `InUse` if the table is referenced by another one for which `keeps_references` holds.
+    pub(super) fn check_truncatable(&self, id: TableId, keeps_references: impl Fn(TableId) -> bool) -> Result<()> {
+        let Some(table) = self.table_by_id(id) else { return Ok(()) };
+        let mut keys = self.foreign_keys_of(table).into_iter();
+        let Some((key, child, _)) = keys.find(|(_, child, _)| child.id != id && keeps_references(child.id)) else {
+            return Ok(());
+        };
+        let message = format!("table \"{}\" can not be truncated: {} references it", table.name, describe(key, child));
+        Err(Error::new(Code::InUse, message).with_hint("truncate both tables in one statement, or use CASCADE"))
+    }
+
+    /// Updates the tables related to one that has just been changed or dropped. `before` is its old definition.
+    pub(super) fn update_related_tables(&mut self, before: &Table, version: u64) {
+        let after = self.table_by_id(before.id).map(|table| table.constraints.foreign_keys.clone());
+        if after.is_none() {
+            for child in &before.constraints.referenced_by {
+                self.edit_by_id(*child, version, |t| t.constraints.foreign_keys.retain(|key| key.parent != before.id));
+            }
+        }
+        let (old, new) = (&before.constraints.foreign_keys, after.unwrap_or_default());
+        for changed in old.iter().chain(&new).filter(|key| old.contains(key) != new.contains(key)) {
+            self.edit_by_id(changed.parent, version, |parent| {
+                let children = &mut parent.constraints.referenced_by;
+                children.retain(|child| *child != before.id);
+                children.extend(new.iter().any(|key| key.parent == changed.parent).then_some(before.id));
+                children.sort_unstable();
+            });
+        }
+    }
+
+    fn edit_by_id(&mut self, id: TableId, version: u64, change: impl FnOnce(&mut Table)) {
+        if let Some(name) = self.table_by_id(id).map(|table| table.name.clone()) {
+            self.edit(&name, version, change);
+        }
+    }
+}
+
+/// Checks the constraints of a table that is being created, after its indexes have got their ids.
+pub(super) fn check_new_table(table: &Table) -> Result<()> {
+    let constraints = &table.constraints;
+    let is_plain_index = |id| table.indexes.iter().any(|index| index.id == id && !index.unique);
+    if constraints.foreign_keys.is_empty()
+        && constraints.referenced_by.is_empty()
+        && constraints.global_unique.iter().all(|unique| is_plain_index(unique.index))
+    {
+        return Ok(());
+    }
+    let message = format!("new table \"{}\" has foreign keys, or a unique constraint without an index", table.name);
+    Err(Error::new(Code::InvalidStatement, message).with_hint("add them with later changes of the same batch"))
+}
+
+/// Errors: `AlreadyExists` if a unique index, which is a constraint too, would have the name of a foreign key.
+pub(super) fn check_new_index(table: &Table, index: &Index) -> Result<()> {
+    match index.unique && table.foreign_key(&index.name).is_some() {
+        true => Err(name_taken_error(table, &index.name)),
+        false => Ok(()),
+    }
+}
+
+/// Checks what must hold for as long as a foreign key exists.
+fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<()> {
+    let invalid = |message: String, hint: &str| Err(Error::new(Code::InvalidStatement, message).with_hint(hint));
+    if key.columns.len() != key.parent_columns.len() {
+        let (name, own, its) = (&key.name, key.columns.len(), key.parent_columns.len());
+        let message = format!("foreign key \"{name}\" has {own} referencing and {its} referenced columns");
+        return invalid(message, "name as many columns on both sides");
+    }
+    child.validate_key("foreign key", &key.columns)?;
+    parent.validate_key("referenced key", &key.parent_columns)?;
+    if parent.unique_key_name(&key.parent_columns).is_none() {
+        let message = format!("table \"{}\" has no valid unique key on the referenced columns", parent.name);
+        return invalid(message, "reference its primary key, or add a UNIQUE constraint with an earlier statement");
+    }
+    let sets_default = [key.on_delete, key.on_update].contains(&ReferentialAction::SetDefault);
+    for (own, its) in key.columns.iter().zip(&key.parent_columns) {
+        let (own, its) = (&child.columns[*own], &parent.columns[*its]);
+        if !are_comparable(own.ty, its.ty) {
+            let message = format!(
+                "column \"{}\" of type {} cannot reference column \"{}\" of type {}",
+                own.name, own.ty, its.name, its.ty
+            );
+            return Err(Error::new(Code::WrongType, message).with_hint("give both columns the same type"));
+        }
+        if sets_default && own.generated.is_some() {
+            let message = format!("SET DEFAULT is not supported for column \"{}\" with a computed default", own.name);
+            return Err(Error::new(Code::Unsupported, message).with_hint("use a constant default, or SET NULL"));
+        }
+    }
+    if parent.durability == Durability::Local {
+        let message = format!("a foreign key to table \"{}\" with durability 'local' is not supported", parent.name);
+        return Err(Error::new(Code::Unsupported, message)
+            .with_hint("a failover could lose referenced rows: SET (durability = 'replicated')"));
+    }
+    if !child.has_index_beginning_with(&key.columns) {
+        let message = format!("no index of table \"{}\" begins with the referencing columns", child.name);
+        return invalid(message, "create the index first");
+    }
+    Ok(())
+}
+
+/// Whether a value of one type is either the same value in the other type, or out of its range.
+fn are_comparable(own: ColumnType, its: ColumnType) -> bool {
+    let is_text = |ty| matches!(ty, ColumnType::Text | ColumnType::Varchar { .. });
+    own == its || own.is_integer() && its.is_integer() || is_text(own) && is_text(its)
+}
+
+fn describe(key: &ForeignKey, child: &Table) -> String {
+    format!("foreign key \"{}\" of table \"{}\"", key.name, child.name)
+}
+
+fn name_taken_error(table: &Table, name: &str) -> Error {
+    let message = format!("table \"{}\" has a constraint \"{name}\" already", table.name);
+    Error::new(Code::AlreadyExists, message).with_hint("choose another name")
+}
+
+fn missing_error(table: &Table, kind: &str, name: &str) -> Error {
+    Error::new(Code::NoSuchIndex, format!("table \"{}\" has no {kind} \"{name}\"", table.name))
+}

@@ -1,0 +1,231 @@
+//! Checks the existing rows of a table against a foreign key or a global unique index, while writes continue.
+//!
+//! The schema change that added the constraint has returned, so all later writes are checked and all earlier ones are
+//! committed. One query looks for a violation. If it finds none, a second schema change marks the constraint valid;
+//! otherwise a new constraint is dropped again.
+
+use crate::cluster::Schema;
+use crate::front::ddl::constraints::{altered, batch, drop_foreign_key, table_by_id};
+use crate::front::exec::schema::query_of;
+use crate::front::exec::{Execution, is_transient};
+use crate::front::queries::QueryRequest;
+use crate::syntax::PUBLIC_SCHEMA;
+use crate::syntax::parts::quoted_text;
+use model::validation::Validation;
+use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, Value};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The time for dropping constraints again, which must be possible after the statement's deadline.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A query for the key of one row that violates a constraint.
+struct Probe {
+    text: String,
+    code: Code,
+    /// The error message, without the key.
+    fault: String,
+    /// The names and versions of the tables that it reads.
+    tables: Vec<(String, u64)>,
+}
+
+impl Execution<'_> {
+    /// Looks for violations before a batch that could not be undone is applied. Constraints on tables or columns that
+    /// the batch changes otherwise can only be checked afterwards. `after` is the schema with the batch applied.
+    ///
+    /// Errors: `ForeignKeyViolation`, `DuplicateKey`, and those of queries.
+    pub(super) async fn check_rows_early(
+        &self,
+        change: &SchemaChange,
+        after: &dyn Schema,
+        deadline: Instant,
+    ) -> Result<()> {
+        let truncates = change.parts().iter().any(|part| matches!(part, SchemaChange::Truncate { .. }));
+        if truncates || inverse(change).is_some() {
+            return Ok(());
+        }
+        let schema = self.cluster.schema();
+        for validation in change.requested_validations() {
+            if let Ok(Some(probe)) = probe(&validation, after, &*schema) {
+                self.run_probe(probe, deadline).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out the validations that an applied change has requested.
+    ///
+    /// Errors: `ForeignKeyViolation`, `DuplicateKey`, and those of queries and schema changes. An error is retryable
+    /// only if all of the change has been undone.
+    pub(super) async fn validate_constraints(&self, change: &SchemaChange, deadline: Instant) -> Result<()> {
+        let validations = change.requested_validations();
+        if validations.is_empty() {
+            return Ok(());
+        }
+        let mut attempt = 0;
+        let error = loop {
+            attempt += 1;
+            match self.validate_once(&validations, deadline).await {
+                Ok(()) => return Ok(()),
+                Err(error) if is_transient(error.code) && Instant::now() < deadline => {
+                    if self.cluster.wait_for_change(attempt, deadline).await.is_err() {
+                        break error;
+                    }
+                }
+                Err(error) => break error,
+            }
+        };
+        let Some(remains) = self.undo(change, &validations).await else { return Err(error) };
+        let code = if error.code.is_retryable() || is_transient(error.code) { Code::Unknown } else { error.code };
+        Err(Error { code, message: format!("{}; {remains}", error.message), ..error })
+    }
+
+    async fn validate_once(&self, validations: &[Validation], deadline: Instant) -> Result<()> {
+        // Admitting again moves the statement to the newest schema.
+        self.cluster.admit(&|_| Ok(Vec::new()))?;
+        let schema = self.cluster.schema();
+        let (mut changes, mut based_on) = (Vec::new(), Vec::new());
+        for validation in validations {
+            let Some(probe) = probe(validation, &*schema, &*schema)? else { continue };
+            based_on.extend(self.run_probe(probe, deadline).await?);
+            changes.push(altered(&validation.table, Alteration::MarkValid { name: validation.constraint.clone() }));
+        }
+        if changes.is_empty() {
+            return Ok(());
+        }
+        self.cluster.change_schema(SchemaChange::Batch { changes, based_on }, deadline).await
+    }
+
+    /// Returns the names and versions of the tables that were read.
+    async fn run_probe(&self, probe: Probe, deadline: Instant) -> Result<Vec<(String, u64)>> {
+        // The result shows only a key of the user's own table, so the query needs no privilege of the user.
+        let cluster = self.cluster.as_role("admin")?.unwrap_or_else(|| Arc::clone(self.cluster));
+        let request = QueryRequest { deadline, ..self.query_request(query_of(&probe.text)?) };
+        let mut stream = self.executor.engine.query(&cluster, request).await?;
+        while let Some(rows) = stream.next_values().await? {
+            if let Some(row) = rows.first() {
+                let key: Vec<String> = row.iter().map(Value::to_string).collect();
+                let error = Error::new(probe.code, format!("{}: ({})", probe.fault, key.join(", ")));
+                return Err(error.with_hint("correct or delete such rows, then run the statement again"));
+            }
+        }
+        Ok(probe.tables)
+    }
+
+    /// Undoes as much of the change as possible. Returns a description of what remains, if anything does.
+    async fn undo(&self, change: &SchemaChange, validations: &[Validation]) -> Option<String> {
+        let deadline = Instant::now() + UNDO_TIMEOUT;
+        let apply = async |changes: Vec<SchemaChange>| match changes.is_empty() {
+            true => Ok(()),
+            false => self.cluster.change_schema(SchemaChange::Batch { changes, based_on: Vec::new() }, deadline).await,
+        };
+        if let Some(changes) = inverse(change)
+            && apply(changes).await.is_ok()
+        {
+            return None;
+        }
+        for Validation { table, constraint, .. } in validations.iter().rev().filter(|validation| validation.is_new) {
+            let Some(table) = self.cluster.schema().table(table) else { continue };
+            let changes = match table.foreign_key(constraint) {
+                Some(key) => drop_foreign_key(&table, key),
+                None => vec![SchemaChange::DropIndex { table: table.name.clone(), index: constraint.clone() }],
+            };
+            let dropped = batch(changes, &*self.cluster.schema());
+            if let Err(error) = self.cluster.change_schema(dropped, deadline).await {
+                return Some(format!("constraint \"{constraint}\" may still exist, as not valid: {}", error.message));
+            }
+        }
+        Some("the other changes of the statement stay applied".into())
+    }
+}
+
+/// Returns the changes that undo a change; None unless it only adds things to existing tables.
+fn inverse(change: &SchemaChange) -> Option<Vec<SchemaChange>> {
+    let mut changes = Vec::new();
+    for part in change.parts().iter().rev() {
+        changes.push(match part {
+            SchemaChange::CreateIndex { table, index } => {
+                SchemaChange::DropIndex { table: table.clone(), index: index.name.clone() }
+            }
+            SchemaChange::AlterTable { table, alteration } => {
+                let undone = match alteration {
+                    Alteration::AddColumn { column } => Alteration::DropColumn { column: column.name.clone() },
+                    Alteration::AddCheck { check } => Alteration::DropCheck { name: check.name.clone() },
+                    Alteration::AddForeignKey { key, .. } => Alteration::DropForeignKey { name: key.name.clone() },
+                    // A global unique constraint is dropped with its index, which the same change has created.
+                    Alteration::AddGlobalUnique { .. } | Alteration::RequestValidation { .. } => continue,
+                    _ => return None,
+                };
+                altered(table, undone)
+            }
+            _ => return None,
+        });
+    }
+    Some(changes)
+}
+
+/// Builds the query for a constraint of the schema `defined`, to be run in the schema `read`. Returns None if the
+/// constraint is valid already, or if `read` lacks its tables or columns.
+///
+/// Errors: `NoSuchIndex` if the constraint has been dropped.
+fn probe(validation: &Validation, defined: &dyn Schema, read: &dyn Schema) -> Result<Option<Probe>> {
+    let Validation { table, constraint, .. } = validation;
+    let table = defined.table(table).filter(|table| table.has_constraint(constraint)).ok_or_else(|| {
+        let message = format!("constraint \"{constraint}\" of table \"{table}\" was dropped or renamed meanwhile");
+        Error::new(Code::NoSuchIndex, message)
+    })?;
+    let with_columns = |id, columns: &[usize]| {
+        let is_there = |table: &Table, at: usize| table.columns.get(at).is_some_and(|column| !column.hidden);
+        table_by_id(read, id).filter(|table| columns.iter().all(|at| is_there(table, *at)))
+    };
+    if let Some(key) = table.foreign_key(constraint).filter(|key| !key.is_valid) {
+        let Some(child) = with_columns(table.id, &key.columns) else { return Ok(None) };
+        // A parent that the batch creates has no rows, but there is nothing to query yet.
+        return Ok(with_columns(key.parent, &key.parent_columns).map(|parent| orphans(key, &child, &parent)));
+    }
+    let is_invalid = |index: &&Index| table.global_unique(index).is_some_and(|unique| !unique.is_valid);
+    let index = table.indexes.iter().filter(is_invalid).find(|index| index.name == *constraint);
+    Ok(index.and_then(|index| Some(duplicates(index, &*with_columns(table.id, &index.columns)?))))
+}
+
+fn qualified(alias: &str, table: &Table, columns: &[usize]) -> Vec<String> {
+    columns.iter().map(|at| format!("{alias}.{}", quoted_text(&table.columns[*at].name))).collect()
+}
+
+fn not_null(columns: &[String], operator: &str) -> String {
+    columns.iter().map(|column| format!("{column} IS NOT NULL")).collect::<Vec<_>>().join(operator)
+}
+
+fn orphans(key: &ForeignKey, child: &Table, parent: &Table) -> Probe {
+    let (own, its) = (qualified("c", child, &key.columns), qualified("p", parent, &key.parent_columns));
+    let equal: Vec<String> = own.iter().zip(&its).map(|(own, its)| format!("{its} = {own}")).collect();
+    // With MATCH FULL, a key that is partly NULL matches no parent, and so is found as a violation.
+    let is_checked = not_null(&own, if key.is_match_full { " OR " } else { " AND " });
+    let text = format!(
+        "SELECT {} FROM {PUBLIC_SCHEMA}.{} AS c WHERE ({is_checked}) \
+         AND NOT EXISTS (SELECT 1 FROM {PUBLIC_SCHEMA}.{} AS p WHERE {}) LIMIT 1",
+        own.join(", "),
+        quoted_text(&child.name),
+        quoted_text(&parent.name),
+        equal.join(" AND ")
+    );
+    let fault = format!(
+        "a row of table \"{}\" violates the foreign key \"{}\", because table \"{}\" lacks its key",
+        child.name, key.name, parent.name
+    );
+    let tables = [child, parent].map(|table| (table.name.clone(), table.version)).into();
+    Probe { text, code: Code::ForeignKeyViolation, fault, tables }
+}
+
+fn duplicates(index: &Index, table: &Table) -> Probe {
+    let columns = qualified("t", table, &index.columns);
+    let text = format!(
+        "SELECT {key} FROM {PUBLIC_SCHEMA}.{} AS t WHERE {} GROUP BY {key} HAVING count(*) > 1 LIMIT 1",
+        quoted_text(&table.name),
+        not_null(&columns, " AND "),
+        key = columns.join(", ")
+    );
+    let fault =
+        format!("table \"{}\" has several rows with one key of the unique index \"{}\"", table.name, index.name);
+    Probe { text, code: Code::DuplicateKey, fault, tables: vec![(table.name.clone(), table.version)] }
+}

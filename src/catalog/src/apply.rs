@@ -64,13 +64,15 @@ pub enum Change {
     GlobalRows(TableId),
     /// Numbers of a sequence were leased.
     Leased(SequenceId),
+    /// The outcomes of the transactions whose home is the Raft log.
+    TransactionOutcomes,
 }
 
 impl Change {
     /// Whether the change increments the catalog version. Global rows and sequence leases do not, so that they do not
     /// invalidate plans based on the catalog.
     fn bumps_version(&self) -> bool {
-        !matches!(self, Change::GlobalRows(_) | Change::Leased(_))
+        !matches!(self, Change::GlobalRows(_) | Change::Leased(_) | Change::TransactionOutcomes)
     }
 }
 
@@ -153,7 +155,12 @@ impl State {
             Op::MoveAbort { id, reason: _ } => self.abort_move(*id, version),
             Op::MoveDone { id } => self.remove_ended_move(*id),
             Op::SequenceLease { id, from, count } => self.sequence_lease(*id, *from, *count),
-            Op::GlobalWrite { table, table_version, changes: _ } => self.validate_global_write(*table, *table_version),
+            Op::GlobalWrite { table, table_version, changes: _ } => {
+                self.validate_global_write(*table, *table_version).inspect(|_| self.note_global_write(*table, index))
+            }
+            Op::CommitGlobalRows { writes, prepared } => self.commit_global_rows(index, writes, *prepared),
+            Op::AbortTransaction { id } => self.abort_transaction(index, *id),
+            Op::ForgetTransaction { id } => self.forget_transaction(*id),
         }
     }
 

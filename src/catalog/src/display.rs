@@ -56,6 +56,9 @@ impl fmt::Display for Op {
             Op::MoveDone { id } => write!(f, "move {id} is cleaned up"),
             Op::SequenceLease { id, from, count } => write!(f, "lease {count} numbers of sequence {id} from {from}"),
             Op::GlobalWrite { table, changes, .. } => write!(f, "{} bytes of changes of table {table}", changes.len()),
+            Op::CommitGlobalRows { writes, .. } => write!(f, "commit changes of {} global tables", writes.len()),
+            Op::AbortTransaction { id } => write!(f, "abort transaction {id}"),
+            Op::ForgetTransaction { id } => write!(f, "transaction {id} is applied"),
         }
     }
 }

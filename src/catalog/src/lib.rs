@@ -7,6 +7,7 @@
 pub mod access;
 mod apply;
 mod display;
+pub mod global_commits;
 pub mod op;
 pub mod placement;
 pub mod programs;

@@ -1,11 +1,13 @@
 //! Catalog operations, the guards under which they apply, and their encoding as Raft log entries.
 
+use crate::global_commits::{GlobalTableWrite, PreparedTransaction};
 use crate::placement::MoveId;
 use crate::placement::operations::PlacementOp;
 use crate::programs::ProgramChange;
 use crate::schema::SchemaChangeId;
 use crate::settings::Setting;
 use crate::topology::{InstanceState, JoiningInstance, TierSpec};
+use model::TransactionId;
 use model::access::ADMIN;
 use model::{
     AccessChange, Code, Error, Format, InstanceName, PlacementChange, RaftId, ReplicasetName, Result, RoleId,
@@ -186,6 +188,19 @@ pub enum Op {
         #[serde(with = "serde_bytes")]
         changes: Vec<u8>,
     },
+    /// Commits a transaction that changes global tables: see `global_commits`.
+    CommitGlobalRows {
+        writes: Vec<GlobalTableWrite>,
+        prepared: Option<PreparedTransaction>,
+    },
+    /// Proposed by a participant whose coordinator is gone.
+    AbortTransaction {
+        id: TransactionId,
+    },
+    /// Proposed when all participants have applied a committed transaction.
+    ForgetTransaction {
+        id: TransactionId,
+    },
 }
 
 fn admin() -> RoleId {
@@ -236,6 +251,9 @@ impl Op {
     pub fn format(&self) -> Format {
         match self {
             Op::RaiseFormat { format } => *format,
+            Op::CommitGlobalRows { .. } | Op::AbortTransaction { .. } | Op::ForgetTransaction { .. } => {
+                FORMAT_WITH_TRANSACTIONS
+            }
             Op::SchemaPrepare { change, .. } if change.needs_format_9() => FORMAT_WITH_TRANSACTIONS,
             Op::SchemaPrepare { change, .. } if change.needs_format_8() => FORMAT_WITH_SQL_EXPRESSIONS,
             Op::ChangePlacement { .. } | Op::Placement(_) => FORMAT_WITH_TIERS,

@@ -43,6 +43,12 @@ pub struct State {
     /// The newest format that may be written to the log and to files.
     #[serde(default, skip_serializing_if = "Format::is_first")]
     pub format: Format,
+    #[serde(default, skip_serializing_if = "has_no_global_commits")]
+    pub global_commits: Shared<crate::global_commits::GlobalCommits>,
+}
+
+fn has_no_global_commits(commits: &Shared<crate::global_commits::GlobalCommits>) -> bool {
+    commits.is_initial()
 }
 
 fn is_untouched(access: &Shared<Access>) -> bool {

@@ -9,6 +9,7 @@
 use crate::compare::compare;
 use crate::guard::BucketGuard;
 use crate::layout::Layout;
+use crate::ordered_key::KeyFormat;
 use crate::row::{RowWriter, bucket_of_stored};
 use crate::update::check_tuple;
 use crate::wire::{self, FLAG_CHECK_TYPES, FLAG_NO_RETURN, FailedRow, OnRowError, Op, OpKind};
@@ -44,8 +45,18 @@ pub trait Store {
     fn savepoint(&mut self) -> Result<Self::Savepoint>;
     fn rollback_to(&mut self, savepoint: Self::Savepoint) -> Result<()>;
 
+    /// Called before an operation reads or writes the row with this key or tuple of a sharded table, even one that does
+    /// not exist. Returns whether the row's bucket may be written while it is closed for a move.
+    ///
+    /// Errors: `RowLocked` when another transaction holds the row.
+    fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool>;
+
     /// Appends the tuple with this primary key, if there is one; returns whether there is one.
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool>;
+    /// Like `get`, for a row that is about to be changed: a transaction locks it and gets its newest version.
+    fn get_for_update(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        self.get(space, key, out)
+    }
     /// Errors: `DuplicateKey`, and errors from Tarantool.
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()>;
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()>;
@@ -53,6 +64,28 @@ pub trait Store {
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool>;
     /// Appends the new tuple, if there is a row with the key; returns whether there is one.
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool>;
+}
+
+/// Identifies a row by one of two MessagePack arrays. Both begin with the bucket if the table is sharded.
+#[derive(Clone, Copy, Debug)]
+pub enum RowRef<'a> {
+    Key(&'a [u8]),
+    Tuple(&'a [u8]),
+}
+
+impl<'a> RowRef<'a> {
+    pub fn bytes(self) -> &'a [u8] {
+        let (Self::Key(bytes) | Self::Tuple(bytes)) = self;
+        bytes
+    }
+
+    /// Returns the row's `ordered_key`, given the format of its table's primary index.
+    pub fn ordered_key(self, primary: &KeyFormat) -> Result<Vec<u8>> {
+        match self {
+            Self::Key(key) => primary.of_array(key),
+            Self::Tuple(tuple) => Ok(primary.of_tuple(tuple)),
+        }
+    }
 }
 
 /// The tables that exist on this instance.
@@ -378,12 +411,15 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     /// Registers a write to the bucket in the first field of a tuple or key.
-    fn begin_write(&mut self, layout: &Layout, tuple_or_key: &[u8]) -> Result<()> {
+    fn begin_write(&mut self, layout: &Layout, row: RowRef<'_>) -> Result<()> {
         if !layout.is_sharded() {
             return Ok(());
         }
-        let bucket = bucket_of_stored(tuple_or_key)?;
-        self.guard.borrow_mut().begin_write(bucket)?;
+        let bucket = bucket_of_stored(row.bytes())?;
+        match self.store.access(layout, row, true)? {
+            true => self.guard.borrow_mut().begin_locked_write(bucket)?,
+            false => self.guard.borrow_mut().begin_write(bucket)?,
+        }
         self.writes.push(bucket);
         if self.durability < layout.table.durability {
             self.store.check_members()?;
@@ -396,6 +432,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         if layout.is_sharded() {
             let bucket = bucket_of_stored(key)?;
             self.guard.borrow_mut().begin_read(bucket)?;
+            self.store.access(layout, RowRef::Key(key), false)?;
             if layout.is_replicated() {
                 self.unconfirmed.extend(self.unconfirmed(bucket).map(|doubts| (bucket, doubts)));
             }
@@ -411,7 +448,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
 
     /// Writes a row; returns whether it was written.
     fn write_row(&mut self, layout: &Layout, verb: OpKind, tuple: &[u8]) -> Result<bool> {
-        self.begin_write(layout, tuple)?;
+        self.begin_write(layout, RowRef::Tuple(tuple))?;
         let whole = layout.prepare_tuple(tuple)?;
         let (tuple, space) = (&*whole, layout.table.id);
         match verb {
@@ -441,7 +478,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     fn delete(&mut self, layout: &Layout, op: &Op<'_>, key: &[u8], out: &mut Vec<u8>) -> Result<()> {
-        self.begin_write(layout, key)?;
+        self.begin_write(layout, RowRef::Key(key))?;
         let space = layout.table.id;
         let start = out.len();
         model::msgpack::write_array_len(out, 1);
@@ -450,7 +487,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             false
         } else if layout.table.engine == Engine::Vinyl {
             // Vinyl's delete does not return the old tuple, so read it first.
-            let is_found = self.store.get(space, key, out)?;
+            let is_found = self.store.get_for_update(space, key, out)?;
             if is_found {
                 self.store.delete(space, key, None)?;
             }
@@ -466,7 +503,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     }
 
     fn update(&mut self, layout: &Layout, op: &Op<'_>, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<()> {
-        self.begin_write(layout, key)?;
+        self.begin_write(layout, RowRef::Key(key))?;
         let start = out.len();
         model::msgpack::write_array_len(out, 1);
         let is_found = self.update_checked(layout, key, operations, op.has(FLAG_CHECK_TYPES), out)?;
@@ -521,7 +558,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     /// Updates the row, or else inserts it. Unlike Tarantool's upsert, which only logs errors in the operations, it
     /// returns them.
     fn upsert(&mut self, layout: &Layout, tuple: &[u8], key: &[u8], operations: &[u8], check: bool) -> Result<()> {
-        self.begin_write(layout, tuple)?;
+        self.begin_write(layout, RowRef::Tuple(tuple))?;
         let mut scratch = std::mem::take(&mut self.scratch);
         let result = self.update_if_exists(layout, key, operations, check, &mut scratch);
         self.scratch = scratch;
@@ -544,7 +581,7 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     ) -> Result<bool> {
         scratch.clear();
         if layout.table.engine == Engine::Vinyl {
-            if !self.store.get(layout.table.id, key, scratch)? {
+            if !self.store.get_for_update(layout.table.id, key, scratch)? {
                 return Ok(false);
             }
             scratch.clear();
@@ -555,13 +592,14 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
     fn rows(&mut self, layout: &Layout, verb: OpKind, mut payload: Reader<'_>, out: &mut Vec<u8>) -> Result<()> {
         let verb_of_row = if verb == OpKind::Rows { wire::read_op_kind(&mut payload)? } else { OpKind::Upsert };
         let mode = OnRowError::read(&mut payload)?;
-        let savepoint = if mode == OnRowError::Atomic { Some(self.store.savepoint()?) } else { None };
-        let (mut count, failures) = self.each_row(layout, verb_of_row, mode, payload)?;
-        if let Some(savepoint) = savepoint.filter(|_| !failures.is_empty()) {
+        let savepoint = self.store.savepoint()?;
+        let result = self.each_row(layout, verb_of_row, mode, payload);
+        let is_undone = result.as_ref().map_or(true, |(_, failed)| mode == OnRowError::Atomic && !failed.is_empty());
+        if is_undone {
             self.store.rollback_to(savepoint)?;
-            count = 0;
         }
-        wire::write_rows_result(out, count, &failures);
+        let (count, failures) = result?;
+        wire::write_rows_result(out, if is_undone { 0 } else { count }, &failures);
         Ok(())
     }
 
@@ -588,6 +626,8 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
             };
             match result {
                 Ok(changed) => count += u64::from(changed),
+                // The whole operation is sent again, as a transaction.
+                Err(error) if matches!(error.code, Code::RowLocked | Code::NeedsTransaction) => return Err(error),
                 Err(error) => {
                     failures.push(FailedRow { position, error });
                     if mode != OnRowError::Continue {
@@ -636,11 +676,11 @@ impl<'a, S: Store, T: Tables> Batch<'a, S, T> {
         expected: &[u8],
         operations: &[u8],
     ) -> Result<bool> {
-        self.begin_write(layout, key)?;
+        self.begin_write(layout, RowRef::Key(key))?;
         let space = layout.table.id;
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.clear();
-        let result = self.store.get(space, key, &mut scratch).and_then(|is_found| match is_found {
+        let result = self.store.get_for_update(space, key, &mut scratch).and_then(|is_found| match is_found {
             true => has_expected(layout, &scratch, expected),
             false => Ok(false),
         });
@@ -667,7 +707,7 @@ pub fn pad_stored_row(store: &mut impl Store, layout: &Layout, key: &[u8]) -> Re
         return Ok(());
     }
     let mut tuple = Vec::new();
-    if store.get(layout.table.id, key, &mut tuple)?
+    if store.get_for_update(layout.table.id, key, &mut tuple)?
         && let Some(padded) = layout.padded(&tuple)?
     {
         store.replace(layout.table.id, &padded)?;
@@ -717,6 +757,12 @@ fn has_expected(layout: &Layout, tuple: &[u8], expected: &[u8]) -> Result<bool> 
 /// Returns the error for an operation that was not run because the response is already too large.
 pub fn response_full_error() -> Error {
     Error::new(Code::NotReady, "the response to this batch of requests has reached its size limit")
+}
+
+/// The error for a duplicate in a unique index, or in the primary key if no index is named.
+pub fn duplicate_key_error(table: &str, index: Option<&str>) -> Error {
+    let key = index.map_or_else(|| "primary key".into(), |index| format!("key of its index \"{index}\""));
+    Error::new(Code::DuplicateKey, format!("table \"{table}\" already has a row with this {key}"))
 }
 
 fn conflict_error(layout: &Layout) -> Error {

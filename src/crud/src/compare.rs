@@ -35,7 +35,7 @@ fn compare_doubles(a: f64, b: f64) -> Ordering {
 }
 
 /// The bytes of a stored string. It was checked when it was written, so it is not validated again.
-fn text(bytes: &[u8]) -> &[u8] {
+pub(crate) fn text(bytes: &[u8]) -> &[u8] {
     let head = match bytes.first() {
         Some(0xa0..=0xbf) => 1,
         Some(0xd9) => 2,

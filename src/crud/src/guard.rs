@@ -232,6 +232,17 @@ impl BucketGuard {
         }
     }
 
+    /// Like `begin_write`, for a transaction that locked rows before the bucket was closed. The move waits for it.
+    pub fn begin_locked_write(&mut self, bucket: BucketId) -> Result<()> {
+        if self.state(bucket) != BucketState::ReadOnly {
+            return self.begin_write(bucket);
+        }
+        self.check_master()?;
+        self.slot_mut(bucket).into_iter().for_each(|slot| slot.writes_in_flight += 1);
+        self.writes_in_flight += 1;
+        Ok(())
+    }
+
     /// Ends a write to this bucket that was committed or rolled back.
     #[inline]
     pub fn end_write(&mut self, bucket: BucketId) {
@@ -376,8 +387,9 @@ impl BucketGuard {
         count(&readable) == count(buckets) && buckets.iter().all(is_here)
     }
 
+    /// Errors: `NoMaster` unless this instance is the master and has its lease.
     #[inline]
-    fn check_master(&self) -> Result<()> {
+    pub fn check_master(&self) -> Result<()> {
         if self.is_master && self.has_lease { Ok(()) } else { Err(self.not_master()) }
     }
 

@@ -231,6 +231,26 @@ impl Layout {
         if self.has_constraints { self.table.check_row(&StoredRow { layout: self, tuple }) } else { Ok(()) }
     }
 
+    /// Checks what box checks when it stores a tuple: each value has its column's type in box, or is an allowed NULL.
+    ///
+    /// Errors: `NullViolation`, `WrongType`.
+    pub fn check_format(&self, tuple: &[u8]) -> Result<()> {
+        let mut fields = Reader::new(tuple);
+        fields.array_len()?;
+        (0..self.table.first_column_field()).try_for_each(|_| fields.skip())?;
+        for (position, (column, codec)) in self.table.columns.iter().zip(&self.codecs).enumerate() {
+            let value = if fields.is_empty() { &[0xc0] } else { fields.raw()? };
+            if value != [0xc0] {
+                codec
+                    .check_stored(value)
+                    .map_err(|error| error.with_subject(format_args!("column \"{}\"", column.name)))?;
+            } else if !column.is_nullable_in_box() || self.table.primary_key.contains(&position) {
+                return Err(crate::change::null_violation(&self.table, position));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the position of a column, or an error that suggests the nearest name.
     pub fn require_column(&self, name: &str) -> Result<usize> {
         match self.positions.get(name) {

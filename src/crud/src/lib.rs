@@ -13,6 +13,8 @@ pub mod conditions;
 pub mod guard;
 pub mod json;
 pub mod layout;
+pub mod ordered_key;
+pub mod overlay;
 pub mod read_view;
 pub mod rebucket;
 pub mod report;

@@ -12,26 +12,42 @@
 //! 3. The scan skips row 3 in the index and returns row 4.
 //! 4. At the end of the index, the scan returns the old version of row 3.
 //!
-//! A row is identified by the bytes of its primary key. Keys that are equal but encoded differently, such as decimals
-//! 1.0 and 1.00, are recorded separately.
+//! A read view that is part of a cluster-wide snapshot begins before the snapshot's timestamp is known. It buffers the
+//! changes until `set_timestamp`, and from then on records only those that are stamped above the timestamp.
 
 use crate::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkLookup, ChunkPosition};
 use crate::compare::TupleOrder;
 use crate::layout::Layout;
+use crate::overlay::{Key, Overlay, SharedOverlay, Version};
 use crate::scan::IndexCursor;
 use crate::slice::{SLICE_BYTES_MAX, SLICE_ROWS_MAX, SliceEnd, SliceRequest, Slicer, order_of};
 use foldhash::{HashMap, HashSet};
-use model::{Code, Error, Result, TableId};
+use model::{Code, Error, Result, TableId, Timestamp};
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 /// Maximum size of the tuples and keys that a read view records.
 pub const BYTES_MAX: usize = 64 << 20;
-/// The approximate overhead of one entry, in bytes.
-const ENTRY_BYTES: usize = 96;
 
-type Key = Rc<[u8]>;
+/// A change of one row. All read views share its tuples.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub table: TableId,
+    pub at: Timestamp,
+    pub old: Option<Rc<[u8]>>,
+    pub new: Option<Rc<[u8]>>,
+}
+
+impl Change {
+    pub fn tuples(&self) -> impl Iterator<Item = &Rc<[u8]>> {
+        self.old.iter().chain(&self.new)
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.tuples().map(|tuple| tuple.len()).sum::<usize>()
+    }
+}
 
 /// A snapshot of the tables, kept as the old versions of the rows that have changed since it began.
 #[derive(Debug, Default)]
@@ -40,6 +56,12 @@ pub struct ReadView {
     bytes: usize,
     /// The logical time at which the read view began, on a clock that counts row changes.
     began: u64,
+    /// The read view includes the changes that are stamped up to here, even if they happen after it began.
+    timestamp: Timestamp,
+    /// The changes so far, while the timestamp is not known.
+    buffered: Option<Vec<Change>>,
+    /// All changes above the timestamp, if they are kept for validating a serializable transaction.
+    later_changes: Option<Vec<Change>>,
     /// The reason why the read view is no longer valid.
     invalidated_by: Option<Error>,
 }
@@ -47,10 +69,10 @@ pub struct ReadView {
 /// The rows of one table that have changed since the read view began.
 #[derive(Debug)]
 struct ChangedRows {
-    layout: Arc<Layout>,
-    /// Old versions by key; None for a row that did not exist.
-    rows: HashMap<Key, Option<Rc<[u8]>>>,
+    old_versions: SharedOverlay,
     scans: Vec<Weak<RefCell<ScanProgress>>>,
+    /// The reason why this table can no longer be read in the read view.
+    invalidated_by: Option<Error>,
 }
 
 /// The progress of a scan.
@@ -77,38 +99,62 @@ impl ScanProgress {
 }
 
 impl ReadView {
-    /// Creates a read view that begins at this logical time.
+    /// Creates a read view of the state at this logical time.
     pub fn starting_at(began: u64) -> Self {
         Self { began, ..Self::default() }
     }
 
+    /// Creates a read view that cannot be read before `set_timestamp`.
+    pub fn awaiting_timestamp(began: u64, keeps_later_changes: bool) -> Self {
+        let later_changes = keeps_later_changes.then(Vec::new);
+        Self { began, buffered: Some(Vec::new()), later_changes, ..Self::default() }
+    }
+
+    /// Sets the timestamp of a read view that awaits it. Does nothing otherwise.
+    pub fn set_timestamp(&mut self, timestamp: Timestamp) {
+        let Some(buffered) = self.buffered.take() else { return };
+        (self.timestamp, self.bytes) = (timestamp, 0);
+        buffered.iter().for_each(|change| self.record_change(change));
+    }
+
     /// Starts recording the changes of this table.
     pub fn watch(&mut self, layout: Arc<Layout>) {
-        let id = layout.table.id;
-        self.tables.entry(id).or_insert_with(|| ChangedRows { layout, rows: HashMap::default(), scans: Vec::new() });
+        self.tables.entry(layout.table.id).or_insert_with(|| ChangedRows {
+            old_versions: Rc::new(RefCell::new(Overlay::new(layout))),
+            scans: Vec::new(),
+            invalidated_by: None,
+        });
     }
 
     /// Whether rows of the table have changed since the read view began.
     pub fn has_changes(&self, table: TableId) -> bool {
-        self.invalidated_by.is_some() || self.tables.get(&table).is_some_and(|remembered| !remembered.rows.is_empty())
+        self.check(table).is_err() || self.tables.get(&table).is_some_and(|rows| !rows.old_versions.borrow().is_empty())
+    }
+
+    /// Returns the old versions of a table's changed rows; None if the table is not watched.
+    ///
+    /// Errors: the reason why the read view was invalidated.
+    pub fn old_versions(&self, table: TableId) -> Result<Option<&SharedOverlay>> {
+        self.check(table).map(|()| self.tables.get(&table).map(|rows| &rows.old_versions))
+    }
+
+    /// The changes above the timestamp, if the read view keeps them.
+    pub fn later_changes(&self) -> &[Change] {
+        self.later_changes.as_deref().unwrap_or_default()
     }
 
     /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
-    pub fn record_change(&mut self, table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) {
-        let Some(remembered) = self.tables.get_mut(&table).filter(|_| self.invalidated_by.is_none()) else { return };
-        let mut remember = || -> Result<usize> {
-            let mut bytes = 0;
-            if let Some(old) = old {
-                bytes += remembered.remember(old, true)?;
+    pub fn record_change(&mut self, change: &Change) {
+        let Some(rows) = self.tables.get_mut(&change.table).filter(|_| self.invalidated_by.is_none()) else { return };
+        if let Some(buffered) = &mut self.buffered {
+            self.bytes += change.bytes();
+            buffered.push(change.clone());
+        } else if change.at > self.timestamp {
+            self.bytes += rows.remember(change);
+            if let Some(later) = &mut self.later_changes {
+                self.bytes += change.bytes();
+                later.push(change.clone());
             }
-            if let Some(new) = new {
-                bytes += remembered.remember(new, false)?;
-            }
-            Ok(bytes)
-        };
-        match remember() {
-            Ok(bytes) => self.bytes += bytes,
-            Err(error) => self.invalidate(error),
         }
         if self.bytes > BYTES_MAX {
             let message = format!("more than {} MiB of rows changed while a query read them", BYTES_MAX >> 20);
@@ -121,36 +167,37 @@ impl ReadView {
     /// Invalidates the read view: its scans return `cause` from now on.
     pub fn invalidate(&mut self, cause: Error) {
         self.invalidated_by.get_or_insert(cause);
-        self.bytes = 0;
-        self.tables.values_mut().for_each(|remembered| remembered.rows = HashMap::default());
+        (self.bytes, self.buffered, self.later_changes) = (0, None, None);
+        self.tables.clear();
     }
 
-    fn check(&self) -> Result<()> {
-        self.invalidated_by.clone().map_or(Ok(()), Err)
+    /// Like `invalidate`, for one table.
+    pub fn invalidate_table(&mut self, table: TableId, cause: Error) {
+        self.tables.get_mut(&table).into_iter().for_each(|rows| rows.invalidated_by = Some(cause.clone()));
     }
 
-    fn has_changed(&self, table: TableId, tuple: &[u8]) -> Result<bool> {
-        match self.tables.get(&table) {
-            Some(remembered) if !remembered.rows.is_empty() => {
-                Ok(remembered.rows.contains_key(remembered.layout.primary_key_of(tuple)?.as_slice()))
-            }
-            _ => Ok(false),
-        }
+    /// Errors: the reason why the table can no longer be read in this read view.
+    pub fn check(&self, table: TableId) -> Result<()> {
+        let of_table = || self.tables.get(&table)?.invalidated_by.as_ref();
+        self.invalidated_by.as_ref().or_else(of_table).cloned().map_or(Ok(()), Err)
+    }
+
+    fn has_changed(&self, table: TableId, tuple: &[u8]) -> bool {
+        self.tables.get(&table).is_some_and(|rows| rows.old_versions.borrow().replaces(tuple))
     }
 }
 
 impl ChangedRows {
-    /// Records a row at its first change and returns the bytes used. `existed`: the tuple is the row's old version;
-    /// otherwise the row is new.
-    fn remember(&mut self, tuple: &[u8], existed: bool) -> Result<usize> {
-        let key = self.layout.primary_key_of(tuple)?;
-        if self.rows.contains_key(key.as_slice()) {
-            return Ok(0);
+    /// Records a row at its first change and returns the bytes used.
+    fn remember(&mut self, change: &Change) -> usize {
+        let Some(tuple) = change.tuples().next() else { return 0 };
+        let mut old_versions = self.old_versions.borrow_mut();
+        let key = old_versions.primary().of_tuple(tuple);
+        if old_versions.get(&key).is_some() {
+            return 0;
         }
-        let key: Key = key.into();
-        let mut bytes = ENTRY_BYTES + key.len();
-        if existed {
-            bytes += tuple.len();
+        let (key, exists, bytes) = (Key::from(key), change.old.is_some(), old_versions.bytes());
+        if exists {
             self.scans.retain(|scan| scan.strong_count() > 0);
             for scan in self.scans.iter().filter_map(Weak::upgrade) {
                 let mut progress = scan.borrow_mut();
@@ -159,8 +206,8 @@ impl ChangedRows {
                 }
             }
         }
-        self.rows.insert(key, existed.then(|| tuple.into()));
-        Ok(bytes)
+        old_versions.set(key, Some(Version { tuple: Rc::clone(tuple), exists }));
+        old_versions.bytes() - bytes
     }
 }
 
@@ -210,8 +257,10 @@ pub struct ReadViewScan {
     progress: Rc<RefCell<ScanProgress>>,
     /// Whether the cursor may yield, so that rows can change in the middle of a slice.
     yields: bool,
-    /// The old versions that remain to be returned after the index scan.
-    old_versions: Option<std::vec::IntoIter<Rc<[u8]>>>,
+    /// The uncommitted rows of the scan's own transaction, which replace those of the read view.
+    own_rows: Option<SharedOverlay>,
+    /// The versions that are returned after the index scan, each with the last key that was examined.
+    remaining: Option<Vec<(SharedOverlay, Key)>>,
 }
 
 impl ReadViewScan {
@@ -228,7 +277,12 @@ impl ReadViewScan {
                 remembered.scans.push(Rc::downgrade(&progress));
             }
         }
-        Ok(Self { slicer: Slicer::new(request), table, read_view, progress, yields, old_versions: None })
+        Ok(Self { slicer: Slicer::new(request), table, read_view, progress, yields, own_rows: None, remaining: None })
+    }
+
+    /// Makes the scan see a transaction's uncommitted rows. They must not change while it runs.
+    pub fn with_own_rows(self, own_rows: Option<SharedOverlay>) -> Self {
+        Self { own_rows, ..self }
     }
 
     /// Appends the next slice to `bytes`, and the end offset of each tuple to `ends`. A slice may be empty. Returns
@@ -236,16 +290,16 @@ impl ReadViewScan {
     ///
     /// Errors: those of Tarantool; `Conflict`, or another reason why the read view was invalidated.
     pub fn next(&mut self, walk: &mut impl IndexCursor, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> Result<bool> {
-        if self.old_versions.is_none() {
+        if self.remaining.is_none() {
             let (ended, _) = self.walk(walk, bytes, ends)?;
-            self.read_view.borrow().check()?;
+            self.read_view.borrow().check(self.table)?;
             if ended != SliceEnd::AtEnd {
                 return Ok(true);
             }
-            self.old_versions = Some(self.pending_old_versions()?.into_iter());
+            self.end_index_scan()?;
         }
-        self.read_view.borrow().check()?;
-        Ok(self.append_old_versions(bytes, ends))
+        self.read_view.borrow().check(self.table)?;
+        self.append_remaining(bytes, ends)
     }
 
     /// Sets the number of rows per slice, in place of `SLICE_ROWS_MAX`.
@@ -256,7 +310,7 @@ impl ReadViewScan {
 
     /// Whether this is a full scan that does not yield, and so may use the chunk cache.
     pub fn is_full(&self) -> bool {
-        !self.yields && self.slicer.is_full()
+        !self.yields && self.own_rows.is_none() && self.slicer.is_full()
     }
 
     /// Like `next`, but uses cached chunks where possible and caches the chunks that it reads. Requires `is_full`.
@@ -267,7 +321,7 @@ impl ReadViewScan {
         bytes: &mut Vec<u8>,
         ends: &mut Vec<u32>,
     ) -> Result<(bool, Option<CachedChunk<C>>)> {
-        self.read_view.borrow().check()?;
+        self.read_view.borrow().check(self.table)?;
         let began = self.read_view.borrow().began;
         let (Some(position), false) = (*cached.position, self.is_index_exhausted()) else {
             return Ok((self.next(walk, bytes, ends)?, None));
@@ -299,10 +353,7 @@ impl ReadViewScan {
         if !self.is_index_exhausted() {
             return Ok((true, kept));
         }
-        let remembered = self.pending_old_versions()?;
-        let has_more = !remembered.is_empty();
-        self.old_versions = Some(remembered.into_iter());
-        Ok((has_more, kept))
+        Ok((self.end_index_scan()?, kept))
     }
 
     /// Reads the rows of an existing chunk. The chunk is cached only if none of its rows has changed since the read
@@ -404,9 +455,10 @@ impl ReadViewScan {
         slice: impl FnOnce(&mut Slicer, &dyn Fn(&[u8]) -> Result<bool>, &mut Vec<u8>, &mut Vec<u32>) -> Result<SliceEnd>,
     ) -> Result<(SliceEnd, usize)> {
         let (read_view, progress, table, yields) = (&self.read_view, &self.progress, self.table, self.yields);
-        let skipped = Cell::new(0);
+        let (skipped, own_rows) = (Cell::new(0), &self.own_rows);
         let is_wanted = |tuple: &[u8]| -> Result<bool> {
-            if read_view.borrow().has_changed(table, tuple)? {
+            let is_own = own_rows.as_ref().is_some_and(|own| own.borrow().replaces(tuple));
+            if is_own || read_view.borrow().has_changed(table, tuple) {
                 skipped.set(skipped.get() + 1);
                 return Ok(false);
             }
@@ -424,29 +476,35 @@ impl ReadViewScan {
         Ok((ended, skipped.get()))
     }
 
-    /// Returns the old versions in the scan's range that it has not returned yet.
-    fn pending_old_versions(&self) -> Result<Vec<Rc<[u8]>>> {
-        let (read_view, progress) = (self.read_view.borrow(), self.progress.borrow());
-        let mut tuples = Vec::new();
-        for (key, tuple) in read_view.tables.get(&self.table).iter().flat_map(|remembered| &remembered.rows) {
-            if let Some(tuple) = tuple
-                && !progress.returned.contains(key)
-                && self.slicer.is_in_scan_range(tuple)?
-            {
-                tuples.push(Rc::clone(tuple));
-            }
-        }
-        Ok(tuples)
+    /// Lists the versions that are not in the index; returns whether there are any.
+    fn end_index_scan(&mut self) -> Result<bool> {
+        let read_view = self.read_view.borrow();
+        let all = self.own_rows.iter().chain(read_view.old_versions(self.table)?);
+        let filled = all.filter(|overlay| !overlay.borrow().is_empty());
+        Ok(!self.remaining.insert(filled.map(|overlay| (Rc::clone(overlay), Key::from([]))).collect()).is_empty())
     }
 
-    fn append_old_versions(&mut self, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> bool {
-        let Some(remembered) = &mut self.old_versions else { return false };
-        while ends.len() < SLICE_ROWS_MAX && bytes.len() < SLICE_BYTES_MAX && self.slicer.is_below_limit() {
-            let Some(tuple) = remembered.next() else { return false };
-            bytes.extend_from_slice(&tuple);
-            ends.push(bytes.len() as u32);
-            self.slicer.count_row();
+    /// Appends the next old versions and own rows in the scan's range that it has not returned yet.
+    fn append_remaining(&mut self, bytes: &mut Vec<u8>, ends: &mut Vec<u32>) -> Result<bool> {
+        let Some(remaining) = &mut self.remaining else { return Ok(false) };
+        let Some((overlay, last)) = remaining.last_mut() else { return Ok(false) };
+        let (versions, progress) = (overlay.borrow(), self.progress.borrow());
+        let is_own = self.own_rows.as_ref().is_some_and(|own| Rc::ptr_eq(own, overlay));
+        let is_replaced = |key: &Key| self.own_rows.as_ref().is_some_and(|own| own.borrow().get(key).is_some());
+        for (examined, (key, version)) in versions.after(last).enumerate() {
+            if examined >= SLICE_ROWS_MAX || bytes.len() >= SLICE_BYTES_MAX || !self.slicer.is_below_limit() {
+                return Ok(self.slicer.is_below_limit());
+            }
+            *last = Rc::clone(key);
+            let is_wanted = version.exists && (is_own || !progress.returned.contains(key) && !is_replaced(key));
+            if is_wanted && self.slicer.is_in_scan_range(&version.tuple)? {
+                bytes.extend_from_slice(&version.tuple);
+                ends.push(bytes.len() as u32);
+                self.slicer.count_row();
+            }
         }
-        self.slicer.is_below_limit() && remembered.len() > 0
+        drop(versions);
+        remaining.pop();
+        Ok(!remaining.is_empty() && self.slicer.is_below_limit())
     }
 }

@@ -3,7 +3,7 @@
 use crate::layout::{Layout, encode_metadata};
 use model::error::closest_name;
 use model::msgpack::Reader;
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, TransactionId};
 
 /// The default request timeout.
 pub const TIMEOUT_DEFAULT_MS: u64 = 10_000;
@@ -77,6 +77,12 @@ impl<'a> Args<'a> {
         self.end().map(|()| options)
     }
 
+    /// Skips the arguments before this position, and reads the options there. Errors: as `options`.
+    pub fn options_at(mut self, position: usize) -> Result<Options<'a>> {
+        (0..position).try_for_each(|_| self.optional().map(drop))?;
+        self.options()
+    }
+
     /// Errors: `Argument` when there are further arguments.
     pub fn end(self) -> Result<()> {
         if self.left == 0 {
@@ -102,6 +108,8 @@ pub struct Options<'a> {
     pub rollback_on_error: bool,
     /// Whether the result lists the rows that failed; without it they are an error.
     pub return_errors: bool,
+    /// The handle of the transaction that the request belongs to.
+    pub transaction: Option<TransactionId>,
 }
 
 /// Options of tarantool/crud that have no meaning here. They are accepted and ignored.
@@ -119,8 +127,17 @@ const IGNORED: &[&str] = &[
     "balance",
     "skip_nullability_check_on_flatten",
 ];
-const KNOWN: &[&str] =
-    &["timeout", "fields", "noreturn", "first", "after", "stop_on_error", "rollback_on_error", "return_errors"];
+const KNOWN: &[&str] = &[
+    "timeout",
+    "fields",
+    "noreturn",
+    "first",
+    "after",
+    "stop_on_error",
+    "rollback_on_error",
+    "return_errors",
+    "transaction",
+];
 
 impl<'a> Options<'a> {
     fn read(bytes: &'a [u8]) -> Result<Options<'a>> {
@@ -159,6 +176,7 @@ impl<'a> Options<'a> {
             "stop_on_error" => self.stop_on_error = reader.bool().map_err(|_| wrong("true or false"))?,
             "rollback_on_error" => self.rollback_on_error = reader.bool().map_err(|_| wrong("true or false"))?,
             "return_errors" => self.return_errors = reader.bool().map_err(|_| wrong("true or false"))?,
+            "transaction" => self.transaction = Some(reader.str().unwrap_or_default().parse()?),
             name if IGNORED.contains(&name) => {}
             name => {
                 let error = Error::new(Code::Argument, format!("there is no option \"{name}\""));

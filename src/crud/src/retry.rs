@@ -56,8 +56,8 @@ pub fn timeout_error(last: &Error) -> Error {
 
 /// Whether a retry may succeed after an error with this code.
 fn is_transient(code: Code) -> bool {
-    use Code::{BucketLocked, NoMaster, NotReady, SchemaChanged, TooFewInSync, WrongBucket};
-    matches!(code, WrongBucket | BucketLocked | NoMaster | SchemaChanged | NotReady | TooFewInSync)
+    use Code::{BucketLocked, NoMaster, NotReady, RowLocked, SchemaChanged, TooFewInSync, WrongBucket};
+    matches!(code, WrongBucket | BucketLocked | RowLocked | NoMaster | SchemaChanged | NotReady | TooFewInSync)
 }
 
 fn is_network(code: Code) -> bool {

@@ -38,6 +38,10 @@ impl Direction {
             (true, true) => Direction::Less,
         }
     }
+
+    pub fn is_descending(self) -> bool {
+        matches!(self, Direction::Less | Direction::LessOrEqual)
+    }
 }
 
 /// A cursor over an index, in box or in memory.
@@ -49,6 +53,20 @@ pub trait IndexCursor {
     fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool>;
     /// Yields to other fibers; the cursor stays valid.
     fn pause(&mut self) -> Result<()>;
+}
+
+impl<C: IndexCursor + ?Sized> IndexCursor for Box<C> {
+    fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
+        (**self).seek(direction, parts, key)
+    }
+
+    fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool> {
+        (**self).next_into(out)
+    }
+
+    fn pause(&mut self) -> Result<()> {
+        (**self).pause()
+    }
 }
 
 /// The rows that a search found.

@@ -210,6 +210,13 @@ pub fn read_response<'a>(reader: &mut Reader<'a>) -> Result<OpResponse<'a>> {
     }
 }
 
+/// Whether a response is a refusal with this code.
+#[inline]
+pub fn is_refused_with(response: &[u8], code: Code) -> bool {
+    response.first() == Some(&0x94)
+        && matches!(read_response(&mut Reader::new(response)), Ok(OpResponse::Refused(error, _)) if error.code == code)
+}
+
 pub fn write_empty_result(out: &mut Vec<u8>) {
     msgpack::write_array_len(out, 0);
 }

@@ -9,7 +9,7 @@ use crate::{Abort, Fragment, Outcome};
 use crud::retry::AttemptFailure;
 use crud::wire::{self, FRAGMENT_VERB, OpResponse, OpResult};
 use model::msgpack::{Reader, write_array_len, write_bin, write_bool, write_nil, write_uint};
-use model::{Error, Result};
+use model::{Error, Result, Timestamp, Validity};
 use sharding::BucketRange;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +19,8 @@ const TOO_LARGE: u8 = 1;
 const EVALUATION_ERROR: u8 = 2;
 const ROWS_CHANGED: u8 = 3;
 const UNKNOWN_FRAGMENT: u8 = 4;
+/// Like `ROWS`, followed by their `Validity`.
+const ROWS_WITH_VALIDITY: u8 = 5;
 
 /// The work for one storage.
 #[derive(Clone, Debug)]
@@ -147,6 +149,12 @@ pub fn write_response(outcome: &Outcome<Vec<u8>>, catalog_version: u64, out: &mu
     }
 }
 
+/// Appends the response to a request that has succeeded, in a cluster that has transactions.
+pub fn write_valid_rows(mut rows: Vec<u8>, validity: Validity, out: &mut Vec<u8>) {
+    rows.extend([validity.from, validity.until].into_iter().flat_map(Timestamp::to_bytes));
+    write_status(ROWS_WITH_VALIDITY, &rows, out);
+}
+
 /// Appends the response to a request that names a fragment which the storage has not cached.
 pub fn write_unknown_fragment(out: &mut Vec<u8>) {
     write_status(UNKNOWN_FRAGMENT, &[], out);
@@ -159,7 +167,7 @@ fn write_status(status: u8, bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Decodes a response to its rows. Returns None if the request must be sent again with its fragments.
-pub fn read_response(mut response: Vec<u8>) -> Outcome<Option<Vec<u8>>> {
+pub fn read_response(mut response: Vec<u8>) -> Outcome<Option<(Vec<u8>, Validity)>> {
     let unreadable = |error: Error| Abort::from(AttemptFailure::NoAnswer(error));
     let (status, bytes) = match wire::read_response(&mut Reader::new(&response)).map_err(unreadable)? {
         OpResponse::Refused(error, version) => return Err(AttemptFailure::Refused(error, version).into()),
@@ -169,11 +177,20 @@ pub fn read_response(mut response: Vec<u8>) -> Outcome<Option<Vec<u8>>> {
         OpResponse::Done(_) => return Err(unreadable(malformed())),
     };
     match status {
-        ROWS => {
+        ROWS | ROWS_WITH_VALIDITY => {
             // The rows are the end of the response.
             let header = response.len() - bytes.len();
             response.drain(..header);
-            Ok(Some(response))
+            if status == ROWS {
+                return Ok(Some((response, Validity::ALWAYS)));
+            }
+            let mut pop = || {
+                let timestamp = Timestamp::from_bytes(*response.last_chunk().ok_or_else(|| unreadable(malformed()))?);
+                response.truncate(response.len() - Timestamp::BYTES);
+                Outcome::Ok(timestamp)
+            };
+            let (until, from) = (pop()?, pop()?);
+            Ok(Some((response, Validity { from, until })))
         }
         UNKNOWN_FRAGMENT => Ok(None),
         TOO_LARGE => Err(Abort::TooLarge),
@@ -203,8 +220,11 @@ mod tests {
         for outcome in outcomes {
             let mut response = Vec::new();
             write_response(&outcome, 7, &mut response);
-            assert_eq!(read_response(response), outcome.map(Some));
+            assert_eq!(read_response(response), outcome.map(|rows| Some((rows, Validity::ALWAYS))));
         }
+        let (mut response, validity) = (Vec::new(), Validity { from: Timestamp::of_entry(3), until: Timestamp::MAX });
+        write_valid_rows(vec![7], validity, &mut response);
+        assert_eq!(read_response(response), Ok(Some((vec![7], validity))));
         let mut response = Vec::new();
         write_unknown_fragment(&mut response);
         assert_eq!(read_response(response), Ok(None));

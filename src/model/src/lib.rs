@@ -45,6 +45,6 @@ pub use routine::{Routine, RoutineId};
 pub use schema::{Alteration, SchemaChange, View};
 pub use sequence::{Sequence, SequenceId};
 pub use table::{Check, Column, Distribution, Durability, Engine, Generated, Index, Table, TableState};
-pub use transaction::{IsolationLevel, LockMode, LockWait, Timestamp, TransactionId, TransactionModes};
+pub use transaction::{IsolationLevel, LockMode, LockWait, Timestamp, TransactionId, TransactionModes, Validity};
 pub use types::ColumnType;
 pub use value::Value;

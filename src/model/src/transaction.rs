@@ -17,6 +17,7 @@ pub struct Timestamp {
 }
 
 impl Timestamp {
+    pub const BYTES: usize = 16;
     pub const MAX: Self = Self { index: u64::MAX, counter: u64::MAX };
 
     /// The timestamp of the changes that a Raft entry makes.
@@ -26,6 +27,34 @@ impl Timestamp {
 
     pub fn next(self) -> Self {
         Self { counter: self.counter + 1, ..self }
+    }
+
+    pub fn to_bytes(self) -> [u8; Self::BYTES] {
+        (u128::from(self.index) << 64 | u128::from(self.counter)).to_be_bytes()
+    }
+
+    pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
+        let number = u128::from_be_bytes(bytes);
+        Self { index: (number >> 64) as u64, counter: number as u64 }
+    }
+}
+
+/// The timestamps at which a read would have returned the same rows. Reads whose ranges overlap belong to one snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    pub from: Timestamp,
+    pub until: Timestamp,
+}
+
+impl Validity {
+    pub const ALWAYS: Self = Self { from: Timestamp { index: 0, counter: 0 }, until: Timestamp::MAX };
+
+    pub fn intersection(self, other: Self) -> Self {
+        Self { from: self.from.max(other.from), until: self.until.min(other.until) }
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.from > self.until
     }
 }
 

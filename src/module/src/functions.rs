@@ -124,6 +124,7 @@ const PEER_RPCS: &[(&str, Handler)] = &[
     (placement::PLACEMENT_PLAN_RPC, placement::serve_placement_plan),
     (storage::batch::BATCH_RPC, storage::batch::serve_batch),
     (storage::select::SELECT_RPC, storage::select::serve_select),
+    (storage::transactions::messages::TRANSACTION_RPC, storage::transactions::messages::serve),
     (storage::procedure::PROCEDURE_RPC, storage::procedure::serve_call_from_router),
     (replication::copying::COPY_BEGIN_RPC, replication::copying::serve_begin_snapshot_copy),
     (replication::copying::READ_FILE_PART_RPC, replication::copying::serve_read),

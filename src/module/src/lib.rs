@@ -13,6 +13,7 @@
 //! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
+//! | `sessions` | interactive transactions: handles, savepoints, BEGIN and COMMIT |
 //! | `schema` | keeps spaces and indexes in line with the catalog; rows of global tables |
 //! | `placement` | passes the leader's placement plan on to operators |
 //! | `moving` | bucket moves between replicasets, sender and receiver |
@@ -45,6 +46,7 @@ mod replication;
 mod roles;
 mod router;
 mod schema;
+mod sessions;
 mod start;
 mod storage;
 mod tasks;
@@ -78,6 +80,9 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"index_begins", storage::undo::index_begins),
                 (c"execute", query::iproto::execute),
                 (c"atomic", crud::atomic::atomic),
+                (c"await_blocker", crud::atomic::await_blocker),
+                (c"bind_transaction", sessions::bind_transaction),
+                (c"connection_closed", sessions::connection_closed),
                 (c"call_in_task", crud::atomic::call_in_task),
                 (c"check_outside_of_task", crud::atomic::check_outside_of_task),
                 (c"group", host::lua::sandbox::group),

@@ -59,6 +59,7 @@ fn exit_if_expelled(node: &Node, state: &State) {
 /// this instance has written, and a member that has the first row also has everything before it.
 fn become_master(node: &Node, term: u64) -> Result<()> {
     history::become_master(node, term)?;
+    crate::storage::transactions::recovery::restore()?;
     // Reads that begin before the row is in the log wait for this commit first.
     let commit = acks::begin_commit()?;
     box_cfg::set_read_only(false)?;

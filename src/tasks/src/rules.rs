@@ -386,7 +386,10 @@ pub fn write_deduplication_receipt(store: &mut impl TaskStore, id: TaskId) -> Re
     if store.get(id)?.is_some() {
         return Ok(false);
     }
-    let receipt =
-        Task { state: TaskState::Receipt, at_us: store.now_us(), remember_s: Some(RECEIPT_S), ..Task::default() };
-    store.write(None, Some(&receipt.with_id(id))).map(|()| true)
+    store.write(None, Some(&deduplication_receipt(id, store.now_us()))).map(|()| true)
+}
+
+/// Returns the row that says that a statement of a migration has been executed.
+pub fn deduplication_receipt(id: TaskId, now_us: i64) -> Task {
+    Task { state: TaskState::Receipt, at_us: now_us, remember_s: Some(RECEIPT_S), ..Task::default() }.with_id(id)
 }

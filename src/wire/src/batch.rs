@@ -4,7 +4,7 @@
 //! each operation and result is an opaque MessagePack object.
 
 use model::msgpack::{self, Reader};
-use model::{Code, Error, Result};
+use model::{Code, Error, Result, Timestamp};
 
 /// A batch of this size is sent without waiting for the end of the event loop iteration.
 pub const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -49,6 +49,23 @@ impl BatchArgs {
         self.count = 0;
         &self.bytes
     }
+
+    /// Like `finish`, with the sender's clock as a second argument. The receiver's then follows the results.
+    pub fn finish_with_clock(&mut self, clock: Timestamp) -> &[u8] {
+        self.bytes[0] = 0x92;
+        write_clock(&mut self.bytes, clock);
+        self.finish()
+    }
+}
+
+pub fn write_clock(out: &mut Vec<u8>, clock: Timestamp) {
+    msgpack::write_bin(out, &clock.to_bytes());
+}
+
+/// Errors: `Argument` when the object is not a clock.
+pub fn read_clock(object: &[u8]) -> Result<Timestamp> {
+    let bytes = Reader::new(object).bin()?.try_into();
+    bytes.map(Timestamp::from_bytes).map_err(|_| Error::new(Code::Argument, "a batch has a malformed clock"))
 }
 
 /// Splits a batch call's arguments into operations.
@@ -59,17 +76,17 @@ pub fn operations(args: &[u8]) -> Result<Vec<&[u8]>> {
     if reader.array_len()? != 1 {
         return Err(Error::new(Code::Argument, "a batch request takes exactly one argument"));
     }
-    objects(&mut reader)
+    objects(&mut reader, BATCH_OPERATIONS_MAX)
 }
 
-/// Splits a batch call's return value into results.
+/// Splits a batch call's return value into results, and the clock if it has one.
 pub fn split_results(value: &[u8]) -> Result<Vec<&[u8]>> {
-    objects(&mut Reader::new(value))
+    objects(&mut Reader::new(value), BATCH_OPERATIONS_MAX + 1)
 }
 
-fn objects<'a>(reader: &mut Reader<'a>) -> Result<Vec<&'a [u8]>> {
+fn objects<'a>(reader: &mut Reader<'a>, count_max: usize) -> Result<Vec<&'a [u8]>> {
     let count = reader.array_len()?;
-    if count > BATCH_OPERATIONS_MAX {
+    if count > count_max {
         let message = format!("a batch of {count} operations exceeds the limit of {BATCH_OPERATIONS_MAX}");
         return Err(Error::new(Code::LimitExceeded, message));
     }

@@ -30,6 +30,7 @@ const LAYERS: [Layers; 4] = [
             "roles",
             "query",
             "crud",
+            "sessions",
             "schema",
             "placement",
             "moving",

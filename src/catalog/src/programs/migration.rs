@@ -261,7 +261,7 @@ impl State {
     /// Records that a migration's entry was applied.
     pub(crate) fn record_migration_step(&mut self, role: &str, op: &Op) {
         let receipt = match op {
-            Op::GlobalWrite { .. } => MigrationStepRecord::Rows(self.index),
+            Op::GlobalWrite { .. } | Op::CommitGlobalRows { .. } => MigrationStepRecord::Rows(self.index),
             _ => self
                 .schema
                 .prepared

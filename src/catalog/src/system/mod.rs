@@ -58,6 +58,35 @@ pub const QUERIES: SystemTable = SystemTable::own(
     |_, _| Vec::new(),
 );
 
+/// The open transactions, collected from all instances.
+pub const TRANSACTIONS: SystemTable = SystemTable::own(
+    "_pico_transaction",
+    &[
+        ("id", TEXT),
+        ("coordinator", TEXT),
+        ("user_name", TEXT),
+        ("isolation", TEXT),
+        ("state", TEXT),
+        ("started_at", ColumnType::TimestampTz),
+    ],
+    |_, _| Vec::new(),
+);
+
+/// The row locks and the waits for them, collected from all masters.
+pub const LOCKS: SystemTable = SystemTable::own(
+    "_pico_lock",
+    &[
+        ("transaction_id", TEXT),
+        ("instance", TEXT),
+        ("table_name", TEXT),
+        ("key", TEXT),
+        ("mode", TEXT),
+        ("granted", ColumnType::Boolean),
+        ("blocked_by", TEXT),
+    ],
+    |_, _| Vec::new(),
+);
+
 /// The tables whose rows come from the catalog.
 pub fn all() -> impl Iterator<Item = &'static SystemTable> {
     members::TABLES
@@ -71,14 +100,15 @@ pub fn all() -> impl Iterator<Item = &'static SystemTable> {
 
 /// Whether the schema `public` has a system table of this name.
 pub fn is_system_table(name: &str) -> bool {
-    all().chain([&QUERIES]).any(|table| table.schema == PUBLIC && table.name == name)
+    all().chain([&QUERIES, &TRANSACTIONS, &LOCKS]).any(|table| table.schema == PUBLIC && table.name == name)
 }
 
 impl State {
     /// Looks up a system table. A user's older table or view with the same name takes precedence.
     pub fn system_table(&self, schema: &str, name: &str) -> Option<&'static SystemTable> {
         let is_users = || self.schema.tables.contains_key(name) || self.schema.views.contains_key(name);
-        let found = all().chain([&QUERIES]).find(|table| table.schema == schema && table.name == name);
+        let found =
+            all().chain([&QUERIES, &TRANSACTIONS, &LOCKS]).find(|table| table.schema == schema && table.name == name);
         found.filter(|_| schema != PUBLIC || !is_users())
     }
 }

@@ -1,6 +1,6 @@
 //! Tests that scans through the chunk cache see their read views under concurrent writes and other scans.
 
-use crate::memory::{BUCKETS, MemoryCursor, USERS, users};
+use crate::memory::{BUCKETS, MemoryCursor, USERS, change, users};
 use crate::read_views::{Write, tuple};
 use crud::Layout;
 use crud::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkPosition};
@@ -139,7 +139,7 @@ impl World {
         for tuple in [&old, &new].into_iter().flatten() {
             self.chunks.invalidate(tuple, self.now);
         }
-        self.read_views.iter().for_each(|m| m.borrow_mut().record_change(USERS, old.as_deref(), new.as_deref()));
+        self.read_views.iter().for_each(|m| m.borrow_mut().record_change(&change(old.as_deref(), new.as_deref())));
     }
 
     fn open(&mut self, fills: bool) {

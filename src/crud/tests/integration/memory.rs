@@ -239,6 +239,10 @@ impl Store for MemoryStore<'_> {
         Ok(())
     }
 
+    fn access(&mut self, _: &Layout, _: crud::batch::RowRef<'_>, _: bool) -> Result<bool> {
+        Ok(false)
+    }
+
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let position = self.position(space, key);
         if let Some(at) = position {
@@ -368,5 +372,15 @@ impl IndexCursor for MemoryCursor<'_> {
 
     fn pause(&mut self) -> Result<()> {
         Ok(())
+    }
+}
+
+/// A change of `USERS` that is above the timestamp of every read view.
+pub fn change(old: Option<&[u8]>, new: Option<&[u8]>) -> crud::read_view::Change {
+    crud::read_view::Change {
+        table: USERS,
+        at: model::Timestamp::MAX,
+        old: old.map(Into::into),
+        new: new.map(Into::into),
     }
 }

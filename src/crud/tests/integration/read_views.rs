@@ -1,6 +1,6 @@
 //! Tests that a scan returns the rows of its read view despite concurrent writes.
 
-use crate::memory::{BUCKETS, MemoryCursor, USERS, int, pack, show, text, users};
+use crate::memory::{BUCKETS, MemoryCursor, USERS, change, int, pack, show, text, users};
 use crud::read_view::{BYTES_MAX, ReadView, ReadViewScan};
 use crud::scan::{Direction, IndexCursor};
 use crud::selection::{Condition, Operator};
@@ -51,7 +51,7 @@ impl LiveTable {
             }
             Write::Delete(id) => (self.rows.remove(id), None),
         };
-        self.read_view.borrow_mut().record_change(USERS, old.as_deref(), new.as_deref());
+        self.read_view.borrow_mut().record_change(&change(old.as_deref(), new.as_deref()));
     }
 
     fn scan(&self, request: SliceRequest, yields: bool) -> ReadViewScan {

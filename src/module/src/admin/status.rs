@@ -24,7 +24,7 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     let topology = &state.topology;
     let leader = raft.leader.and_then(|id| topology.instance_by_raft_id(id)).map(|leader| leader.name.as_str());
     let snapshots = node.raft.snapshot_counts();
-    write_map_len(out, 20);
+    write_map_len(out, 21);
     text(out, "cluster", state.cluster.as_ref().map(|cluster| cluster.name.as_str()));
     text(out, "cluster_id", state.cluster.as_ref().map(|cluster| cluster.id.as_str()));
     text(out, "name", Some(node.me.name.as_str()));
@@ -62,6 +62,17 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     texts(out, "unserved", &reasons);
     let warnings = single_voter(state, &raft).into_iter().chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned));
     texts(out, "warnings", &warnings.collect::<Vec<_>>());
+    let in_doubt = crate::storage::transactions::recovery::in_doubt();
+    write_str(out, "transactions_in_doubt");
+    write_array_len(out, in_doubt.len());
+    for transaction in in_doubt {
+        write_map_len(out, 4);
+        text(out, "id", Some(&transaction.id.to_string()));
+        text(out, "instance", Some(node.me.name.as_str()));
+        text(out, "home", Some(&transaction.home.to_string()));
+        write_str(out, "seconds");
+        model::msgpack::write_double(out, transaction.seconds);
+    }
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));

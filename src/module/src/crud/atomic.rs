@@ -5,7 +5,7 @@ use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
 use crate::host::{Deadline, endpoint, fiber, txn};
 use crate::replication::lease;
 use crate::router::{self, execute::has_no_leader};
-use crate::storage;
+use crate::storage::{self, transactions::locks};
 use crud::batch::StepRunner;
 use model::{BucketId, Code, Engine, Error, Result, Rights, Table};
 use std::cell::{Cell, RefCell};
@@ -61,6 +61,8 @@ impl OpenTransaction {
 thread_local! {
     /// The open transactions, by fiber id.
     static RUNNING: RefCell<BTreeMap<usize, Rc<OpenTransaction>>> = const { RefCell::new(BTreeMap::new()) };
+    /// The lock that has last made a function fail, by fiber id.
+    static BLOCKER: RefCell<BTreeMap<usize, Vec<u8>>> = const { RefCell::new(BTreeMap::new()) };
     static COUNT: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -89,6 +91,29 @@ pub unsafe extern "C-unwind" fn atomic(l: *mut lua_State) -> c_int {
     unsafe { with_function_arg(l, run) }
 }
 
+/// `core.await_blocker(seconds)`: waits in the queue of the lock that has made this fiber's last `picodata.atomic` fail.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn await_blocker(l: *mut lua_State) -> c_int {
+    // SAFETY: `l` comes from Lua; a missing number reads as 0.
+    unsafe {
+        let deadline = Deadline::after_ms((tlua::ffi::lua_tonumber(l, 1).clamp(0.0, 1e9) * 1e3) as u64);
+        return_bytes(l, || {
+            let Some(name) = BLOCKER.with_borrow_mut(|blockers| blockers.remove(&fiber::id())) else {
+                return Ok(Vec::new());
+            };
+            let waiter = router::coordinator::Transaction::new(model::access::ADMIN, false)?;
+            waiter.begin_call().open(deadline)?;
+            match locks::await_turn(waiter.id, &name, deadline) {
+                Err(error) if error.code == Code::Cancelled => Err(error),
+                // The next attempt shows whether the row is free.
+                _ => Ok(Vec::new()),
+            }
+        })
+    }
+}
+
 /// Runs `body` as a transaction. `body` returns false if the Lua function raised an error.
 ///
 /// Errors: the cause of the rollback; `Unknown` when the outcome is unknown.
@@ -100,6 +125,7 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
         None => endpoint::check_no_transaction("picodata.atomic")?,
     }
+    crate::sessions::check_not_bound("picodata.atomic")?;
     await_lease()?;
     let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {
@@ -152,6 +178,11 @@ pub fn run_task_handler<T>(
     body: impl FnOnce() -> T,
 ) -> Result<(T, Vec<Task>)> {
     run_registered(steps, Some(TaskScope { bucket, follow_ups: RefCell::default() }), body)
+}
+
+#[inline]
+pub fn is_running() -> bool {
+    running().is_some()
 }
 
 #[inline]
@@ -234,7 +265,12 @@ pub fn run_in_current_transaction(table: &Table, operation: &[u8]) -> Option<Res
         (_, None) => Err(Error::new(Code::InvalidStatement, "a trigger cannot write within picodata.atomic")),
     };
     Some(result.map(|()| answer).map_err(|error| match error.code {
-        Code::WrongBucket | Code::NoMaster if running.task.is_some() => running.abort(error),
+        Code::WrongBucket | Code::NoMaster | Code::RowLocked if running.task.is_some() => running.abort(error),
+        Code::RowLocked => {
+            BLOCKER.with_borrow_mut(|blockers| blockers.insert(fiber::id(), locks::last_blocker()));
+            let hint = "run the function again, or pass {retry = true} to picodata.atomic";
+            running.abort(Error { code: Code::Conflict, ..error }.with_hint(hint))
+        }
         Code::NoMaster if storage::get().is_ok_and(|storage| storage.guard.borrow().is_master()) => {
             running.abort(error)
         }

@@ -1,13 +1,13 @@
 //! `picodata.call`, `picodata.bucket_id` and `picodata.crud.truncate`.
 
-use super::{read_options, table_of};
+use super::{ResultShape, read_options, table_of};
 use crate::access;
 use crate::host::{Call, Deadline, Session};
 use crate::node::schema_change;
 use crate::router::execute::RemoteFunction;
 use crate::router::{self, TableRoute};
 use crate::storage::procedure;
-use crud::request::Args;
+use crud::request::{Args, Options};
 use model::msgpack::{self, Reader};
 use model::{BucketId, Code, Error, Result, Rights, SchemaChange, TableId};
 
@@ -46,7 +46,7 @@ pub fn parse_key_call<'a>(session: &Session, mut args: Args<'a>) -> Result<CallB
     };
     let function = args.text("the name of a function")?;
     let arguments = args.optional()?.unwrap_or(&[0x90]);
-    let (deadline, _) = read_options(&args.options()?, &route)?;
+    let (deadline, _) = read_own_options(&args.options()?, &route, "picodata.call")?;
     if route.tier.is_none() {
         let message =
             format!("table \"{}\" is global: its keys do not belong to one replicaset", route.layout.table.name);
@@ -88,11 +88,20 @@ pub fn truncate(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(call.session(), &mut args, Rights::TRUNCATE)?;
-    let (deadline, _) = read_options(&args.options()?, &route)?;
+    let (deadline, _) = read_own_options(&args.options()?, &route, "picodata.crud.truncate")?;
     schema_change::propose_and_wait(
         SchemaChange::Truncate { table: route.layout.table.name.clone() },
         access::role(call.session())?,
         deadline,
     )?;
     call.reply(&[0xc3])
+}
+
+/// Reads the options of a function that cannot be part of a transaction.
+fn read_own_options(options: &Options<'_>, route: &TableRoute, function: &str) -> Result<(Deadline, ResultShape)> {
+    crate::sessions::check_not_bound(function)?;
+    match options.transaction {
+        Some(_) => Err(Error::new(Code::InvalidStatement, format!("{function} cannot be part of a transaction"))),
+        None => read_options(options, route, None),
+    }
 }

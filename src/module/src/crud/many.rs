@@ -4,15 +4,16 @@
 //! one operation and writes them in one transaction. If some rows fail, the others are still written unless the options
 //! say otherwise. The call then raises an error that names the failed rows, or lists them in its result.
 
-use super::{read_options, retry_on_schema_change, rights_for, table_of};
+use super::{read_options, rights_for, serve, table_of};
 use crate::host::{Call, Deadline};
+use crate::router::coordinator::Statement;
 use crate::router::scatter::EncodedRows;
 use crate::router::{self, TableRoute, global};
 use crud::batch::ROWS_MAX;
 use crud::request::{Args, Options};
 use crud::result_set::write_many_result;
 use crud::update;
-use crud::wire::{FailedRow, OnRowError, OpKind};
+use crud::wire::{FLAG_CHECK_TYPES, FailedRow, OnRowError, OpKind, write_op_head};
 use model::msgpack::{self, Reader};
 use model::{Code, Error, Result};
 use std::collections::HashSet;
@@ -23,44 +24,47 @@ use std::rc::Rc;
 const REPORTED_ROWS_MAX: usize = 10;
 
 pub fn insert_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, OpKind::Insert, false))
+    serve(call, 2, |call, within| write_many(call, within, OpKind::Insert, false))
 }
 
 pub fn insert_object_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, OpKind::Insert, true))
+    serve(call, 2, |call, within| write_many(call, within, OpKind::Insert, true))
 }
 
 pub fn replace_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, OpKind::Replace, false))
+    serve(call, 2, |call, within| write_many(call, within, OpKind::Replace, false))
 }
 
 pub fn replace_object_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, OpKind::Replace, true))
+    serve(call, 2, |call, within| write_many(call, within, OpKind::Replace, true))
 }
 
 pub fn upsert_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, OpKind::Upsert, false))
+    serve(call, 2, |call, within| write_many(call, within, OpKind::Upsert, false))
 }
 
 pub fn upsert_object_many(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_many(call, OpKind::Upsert, true))
+    serve(call, 2, |call, within| write_many(call, within, OpKind::Upsert, true))
 }
 
 /// `*_many(table, rows[, opts])`, where a row of an upsert is `{row, operations}`.
-fn write_many(call: &mut Call<'_>, verb: OpKind, is_object: bool) -> Result<()> {
+fn write_many(call: &mut Call<'_>, within: Option<&Statement>, verb: OpKind, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let route = table_of(call.session(), &mut args, rights_for(verb))?;
     let list = args.required("the rows")?;
     let options = args.options()?;
     let mode = mode_of(&options);
-    let (deadline, shape) = read_options(&options, &route)?;
+    let (deadline, shape) = read_options(&options, &route, within)?;
     let written = read_rows(&route, list, (verb, mode), is_object)?;
     if written.tuples.is_empty() {
         return Err(Error::new(Code::Argument, format!("{} takes at least one row", call.name())));
     }
     let return_errors = options.return_errors;
-    let rows = Rc::new(written.rows);
+    let rows = Rc::new(EncodedRows { within: within.cloned(), ..written.rows });
     let failures = match &route.tier {
+        _ if !route.layout.table.constraints.is_empty() || route.tier.is_none() && within.is_some() => {
+            write_in_transactions(&route, &rows, deadline)?
+        }
         Some(_) => {
             let router = router::get()?;
             router.check_row_sizes(&route, &rows, deadline)?;
@@ -163,6 +167,59 @@ fn read_row(
     }
     rows.spans.push((start..rows.bytes.len(), bucket));
     Ok(tuple)
+}
+
+/// Writes rows that only an open transaction can write. All are tried together first. If that fails, and the options let
+/// rows fail by themselves, each is written alone.
+fn write_in_transactions(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<Vec<FailedRow>> {
+    let (count, within) = (rows.spans.len(), rows.within.as_ref());
+    let write = |positions: Range<usize>| {
+        Statement::opened(within, deadline, |statement| {
+            let command = statement.transaction.next_command();
+            let written = stage_rows(statement, route, rows, positions.clone(), deadline);
+            written.or_else(|error| statement.rollback_to(command, false, deadline).and(Err(error)))
+        })
+    };
+    let is_of_row =
+        |error: &Error| !error.code.is_retryable() && !matches!(error.code, Code::Unknown | Code::TransactionAborted);
+    match write(0..count) {
+        Err(error) if is_of_row(&error) && rows.mode != OnRowError::Atomic && route.tier.is_some() => {}
+        result => return result.map(|()| Vec::new()),
+    }
+    let mut failures: Vec<FailedRow> = Vec::new();
+    for position in 0..count {
+        let is_skipped = rows.mode == OnRowError::Stop && !failures.is_empty();
+        let skipped = || Err(Error::new(Code::Cancelled, "not written, because another row failed"));
+        let written = if is_skipped { skipped() } else { write(position..position + 1) };
+        failures.extend(written.err().map(|error| FailedRow { position, error }));
+    }
+    Ok(failures)
+}
+
+fn stage_rows(
+    statement: &Statement,
+    route: &TableRoute,
+    rows: &EncodedRows,
+    positions: Range<usize>,
+    deadline: Deadline,
+) -> Result<()> {
+    let table = &route.layout.table;
+    let elements = rows.spans[positions].iter().map(|(place, bucket)| (*bucket, &rows.bytes[place.clone()]));
+    if rows.verb != OpKind::Upsert {
+        let changes = elements.map(|(bucket, tuple)| (bucket, [&[0x92, rows.verb as u8], tuple].concat())).collect();
+        return statement.stage(table, changes, deadline).and_then(|_| statement.check_constraints(deadline));
+    }
+    for (bucket, element) in elements {
+        let mut reader = Reader::new(element);
+        reader.array_len()?;
+        let (parts, check) = ([reader.raw()?, reader.raw()?, reader.raw()?], reader.bool()?);
+        let mut operation = Vec::new();
+        write_op_head(&mut operation, OpKind::Upsert, if check { FLAG_CHECK_TYPES } else { 0 }, table, parts.len());
+        operation.extend(parts.concat());
+        statement.run_step(table, bucket, (&operation, false), deadline)?;
+        crate::host::fiber::sleep_zero();
+    }
+    statement.check_constraints(deadline)
 }
 
 /// Writes rows to a global table: all or none in one Raft entry, except upserts, which run one by one. Returns the

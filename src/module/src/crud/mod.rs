@@ -11,10 +11,12 @@ pub mod select;
 
 use crate::access;
 use crate::host::{Call, Deadline, Session};
+use crate::router::coordinator::Statement;
 use crate::router::{self, RoutingSnapshot, TableRoute};
-use ::crud::request::{Args, Options, Projection};
+use crate::sessions;
+use ::crud::request::{Args, Options, Projection, TIMEOUT_DEFAULT_MS};
 use ::crud::wire::OpKind;
-use model::{Code, Result, Rights};
+use model::{Code, Error, Result, Rights};
 use std::rc::Rc;
 
 /// Returns the route of the table named by the first argument, after checking that the caller has the needed
@@ -30,6 +32,32 @@ fn table_of(session: &Session, args: &mut Args<'_>, needed: Rights) -> Result<Rc
     Ok(Rc::clone(route))
 }
 
+/// Runs a handler in the transaction of its call, if it has one. `options_at` is the position of the options among the
+/// arguments.
+fn serve(
+    call: &mut Call<'_>,
+    options_at: usize,
+    handler: impl Fn(&mut Call<'_>, Option<&Statement>) -> Result<()>,
+) -> Result<()> {
+    let options = sessions::may_have_transaction().then(|| Args::new(call.name(), call.args())?.options_at(options_at));
+    // The handler reports what is wrong with the options.
+    let (handle, timeout_ms) =
+        options.and_then(Result::ok).map_or((None, TIMEOUT_DEFAULT_MS), |it| (it.transaction, it.timeout_ms()));
+    let Some(transaction) = sessions::find(call.session(), handle)? else {
+        return retry_on_schema_change(call, |call| handler(call, None));
+    };
+    if atomic::is_running() {
+        return Err(Error::new(
+            Code::InvalidStatement,
+            "another transaction cannot be used within picodata.atomic or a task",
+        ));
+    }
+    let args = call.copy_args();
+    transaction.run(call.session(), Deadline::after_ms(timeout_ms), |statement| {
+        call.with_args(&args, |call| handler(call, Some(statement)))
+    })
+}
+
 /// Runs a handler, and retries once if the pending schema change made its request outdated. The arguments are copied
 /// for the retry only while a change is pending, so other calls do not pay for it.
 fn retry_on_schema_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -> Result<()>) -> Result<()> {
@@ -38,6 +66,13 @@ fn retry_on_schema_change(call: &mut Call<'_>, handler: impl Fn(&mut Call<'_>) -
     }
     let args = call.copy_args();
     match call.with_args(&args, &handler) {
+        Err(error) if matches!(error.code, Code::SchemaChanged | Code::NeedsTransaction) && !atomic::is_running() => {
+            // The master may know a constraint that this instance has not applied yet.
+            if error.code == Code::NeedsTransaction {
+                crate::node::get()?.catch_up(Deadline::after_ms(TIMEOUT_DEFAULT_MS))?;
+            }
+            call.with_args(&args, &handler)
+        }
         Err(error) if error.code == Code::SchemaChanged => call.with_args(&args, &handler),
         result => result,
     }
@@ -61,7 +96,16 @@ struct ResultShape {
 }
 
 /// Extracts the deadline and the form of the result from the options.
-fn read_options(options: &Options<'_>, route: &TableRoute) -> Result<(Deadline, ResultShape)> {
+///
+/// Errors: `NoSuchTransaction` when they name a transaction that the call is not in.
+fn read_options(
+    options: &Options<'_>,
+    route: &TableRoute,
+    within: Option<&Statement>,
+) -> Result<(Deadline, ResultShape)> {
+    if let (Some(id), None) = (options.transaction, within) {
+        return Err(sessions::no_such_transaction(id));
+    }
     let projection = options.projection(&route.layout)?;
     Ok((Deadline::after_ms(options.timeout_ms()), ResultShape { projection, noreturn: options.noreturn }))
 }

@@ -1,7 +1,8 @@
 //! Functions that touch one row.
 
-use super::{ResultShape, atomic, read_options, retry_on_schema_change, rights_for, table_of};
+use super::{ResultShape, atomic, read_options, rights_for, serve, table_of};
 use crate::host::{Call, Deadline};
+use crate::router::coordinator::Statement;
 use crate::router::execute::{Reply, Request};
 use crate::router::{self, TableRoute, global};
 use crud::request::Args;
@@ -17,31 +18,32 @@ use std::rc::Rc;
 const OPERATION_BYTES: usize = 256;
 
 pub fn insert(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, OpKind::Insert, false))
+    serve(call, 2, |call, within| write_row(call, within, OpKind::Insert, false))
 }
 
 pub fn insert_object(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, OpKind::Insert, true))
+    serve(call, 2, |call, within| write_row(call, within, OpKind::Insert, true))
 }
 
 pub fn replace(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, OpKind::Replace, false))
+    serve(call, 2, |call, within| write_row(call, within, OpKind::Replace, false))
 }
 
 pub fn replace_object(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| write_row(call, OpKind::Replace, true))
+    serve(call, 2, |call, within| write_row(call, within, OpKind::Replace, true))
 }
 
 pub fn upsert(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| upsert_row(call, false))
+    serve(call, 3, |call, within| upsert_row(call, within, false))
 }
 
 pub fn upsert_object(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| upsert_row(call, true))
+    serve(call, 3, |call, within| upsert_row(call, within, true))
 }
 
 /// An operation that is ready to send, and the form of its result.
-struct PreparedOperation {
+struct PreparedOperation<'s> {
+    within: Option<&'s Statement>,
     route: Rc<TableRoute>,
     operation: Vec<u8>,
     bucket: BucketId,
@@ -49,9 +51,9 @@ struct PreparedOperation {
     shape: ResultShape,
 }
 
-impl PreparedOperation {
-    fn new(route: Rc<TableRoute>, deadline: Deadline, shape: ResultShape) -> Self {
-        Self { route, operation: Vec::with_capacity(OPERATION_BYTES), bucket: 0, deadline, shape }
+impl<'s> PreparedOperation<'s> {
+    fn new(route: Rc<TableRoute>, within: Option<&'s Statement>, deadline: Deadline, shape: ResultShape) -> Self {
+        Self { within, route, operation: Vec::with_capacity(OPERATION_BYTES), bucket: 0, deadline, shape }
     }
 
     fn write_header(&mut self, verb: OpKind, flags: u8, elements: usize) {
@@ -70,7 +72,13 @@ impl PreparedOperation {
             is_write,
             operation: &self.operation,
             deadline: self.deadline,
+            within: self.within,
         })
+    }
+
+    /// Whether a write goes to a global table, and needs no transaction.
+    fn is_plain_global_write(&self) -> bool {
+        self.route.tier.is_none() && self.within.is_none() && self.route.layout.table.constraints.is_empty()
     }
 
     /// Replies with a result of one row or none.
@@ -86,16 +94,16 @@ impl PreparedOperation {
 }
 
 /// `insert(table, row[, opts])`, `replace(table, row[, opts])` and their forms with objects.
-fn write_row(call: &mut Call<'_>, verb: OpKind, is_object: bool) -> Result<()> {
+fn write_row(call: &mut Call<'_>, within: Option<&Statement>, verb: OpKind, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let route = table_of(call.session(), &mut args, rights_for(verb))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
-    let (deadline, shape) = read_options(&args.options()?, &route)?;
-    let mut prepared = PreparedOperation::new(route, deadline, shape);
+    let (deadline, shape) = read_options(&args.options()?, &route, within)?;
+    let mut prepared = PreparedOperation::new(route, within, deadline, shape);
     prepared.write_header(verb, 0, 1);
     let tuple = append_row(&mut prepared, row, is_object)?;
     let tuple = &prepared.operation[tuple];
-    if prepared.route.tier.is_none() {
+    if prepared.is_plain_global_write() {
         global::write_rows(&prepared.route.layout, verb, std::iter::once(tuple), prepared.deadline)?;
     } else {
         prepared.execute(true)?;
@@ -104,7 +112,7 @@ fn write_row(call: &mut Call<'_>, verb: OpKind, is_object: bool) -> Result<()> {
 }
 
 /// Appends the tuple of a row or an object to the operation and sets the bucket. Returns the tuple's byte range.
-fn append_row(prepared: &mut PreparedOperation, row: &[u8], is_object: bool) -> Result<Range<usize>> {
+fn append_row(prepared: &mut PreparedOperation<'_>, row: &[u8], is_object: bool) -> Result<Range<usize>> {
     let start = prepared.operation.len();
     let (writer, mut reader) = (prepared.route.writer(), Reader::new(row));
     prepared.bucket = match is_object {
@@ -116,7 +124,7 @@ fn append_row(prepared: &mut PreparedOperation, row: &[u8], is_object: bool) -> 
 
 /// Appends the primary key to the operation and sets the bucket. Returns the key's byte range; None when no row can
 /// have it.
-fn append_key(prepared: &mut PreparedOperation, key: &[u8]) -> Result<Option<Range<usize>>> {
+fn append_key(prepared: &mut PreparedOperation<'_>, key: &[u8]) -> Result<Option<Range<usize>>> {
     let start = prepared.operation.len();
     let bucket = prepared.route.writer().key(&mut Reader::new(key), &mut prepared.operation)?;
     prepared.bucket = bucket.unwrap_or_default();
@@ -125,15 +133,15 @@ fn append_key(prepared: &mut PreparedOperation, key: &[u8]) -> Result<Option<Ran
 
 /// `get(table, key[, opts])`
 pub fn get(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| {
+    serve(call, 2, |call, within| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let key = args.required("the key")?;
-        let (deadline, shape) = read_options(&args.options()?, &route)?;
-        let mut prepared = PreparedOperation::new(route, deadline, shape);
+        let (deadline, shape) = read_options(&args.options()?, &route, within)?;
+        let mut prepared = PreparedOperation::new(route, within, deadline, shape);
         prepared.write_header(OpKind::Get, 0, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
-        if prepared.route.tier.is_none() {
+        if prepared.route.tier.is_none() && within.is_none() {
             let mut row = Vec::new();
             let layout = &prepared.route.layout;
             let is_found = global::read(layout, &prepared.operation[key], &mut row, prepared.deadline)?;
@@ -146,16 +154,16 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
 
 /// `delete(table, key[, opts])`
 pub fn delete(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| {
+    serve(call, 2, |call, within| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, rights_for(OpKind::Delete))?;
         let key = args.required("the key")?;
-        let (deadline, shape) = read_options(&args.options()?, &route)?;
-        let mut prepared = PreparedOperation::new(route, deadline, shape);
+        let (deadline, shape) = read_options(&args.options()?, &route, within)?;
+        let mut prepared = PreparedOperation::new(route, within, deadline, shape);
         let flags = if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
         prepared.write_header(OpKind::Delete, flags, 1);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
-        if prepared.route.tier.is_none() {
+        if prepared.is_plain_global_write() {
             let old = global::delete(&prepared.route.layout, &prepared.operation[key], prepared.deadline)?;
             return prepared.reply(call, old.as_deref());
         }
@@ -166,18 +174,18 @@ pub fn delete(call: &mut Call<'_>) -> Result<()> {
 
 /// `update(table, key, operations[, opts])`
 pub fn update(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| {
+    serve(call, 3, |call, within| {
         let mut args = Args::new(call.name(), call.args())?;
         let route = table_of(call.session(), &mut args, rights_for(OpKind::Update))?;
         let (key, operations) = (args.required("the key")?, args.required("the operations")?);
-        let (deadline, shape) = read_options(&args.options()?, &route)?;
+        let (deadline, shape) = read_options(&args.options()?, &route, within)?;
         let mut translated = Vec::new();
         let check = update::to_tarantool_operations(&route.layout, &mut Reader::new(operations), &mut translated)?;
-        let mut prepared = PreparedOperation::new(route, deadline, shape);
+        let mut prepared = PreparedOperation::new(route, within, deadline, shape);
         let flags = if check { FLAG_CHECK_TYPES } else { 0 } | if prepared.shape.noreturn { FLAG_NO_RETURN } else { 0 };
         prepared.write_header(OpKind::Update, flags, 2);
         let Some(key) = append_key(&mut prepared, key)? else { return prepared.reply(call, None) };
-        if prepared.route.tier.is_none() {
+        if prepared.is_plain_global_write() {
             let key = &prepared.operation[key];
             let new = global::update(&prepared.route.layout, key, &translated, check, prepared.deadline)?;
             return prepared.reply(call, new.as_deref());
@@ -189,20 +197,20 @@ pub fn update(call: &mut Call<'_>) -> Result<()> {
 }
 
 /// `upsert(table, row, operations[, opts])`. Returns no rows, because it is not known whether it inserted or updated.
-fn upsert_row(call: &mut Call<'_>, is_object: bool) -> Result<()> {
+fn upsert_row(call: &mut Call<'_>, within: Option<&Statement>, is_object: bool) -> Result<()> {
     let mut args = Args::new(call.name(), call.args())?;
     let route = table_of(call.session(), &mut args, rights_for(OpKind::Upsert))?;
     let row = args.required(if is_object { "the object" } else { "the row" })?;
     let operations = args.required("the operations")?;
-    let (deadline, shape) = read_options(&args.options()?, &route)?;
+    let (deadline, shape) = read_options(&args.options()?, &route, within)?;
     let mut translated = Vec::new();
     let check = update::to_tarantool_operations(&route.layout, &mut Reader::new(operations), &mut translated)?;
-    let mut prepared = PreparedOperation::new(route, deadline, shape);
+    let mut prepared = PreparedOperation::new(route, within, deadline, shape);
     prepared.write_header(OpKind::Upsert, if check { FLAG_CHECK_TYPES } else { 0 }, 3);
     let tuple = append_row(&mut prepared, row, is_object)?;
     let mut key = Vec::new();
     prepared.route.writer().key_of_stored(&prepared.operation[tuple.clone()], &mut key)?;
-    if prepared.route.tier.is_none() {
+    if prepared.is_plain_global_write() {
         let row = &prepared.operation[tuple];
         global::upsert(&prepared.route.layout, row, &key, &translated, check, prepared.deadline)?;
         return prepared.reply(call, None);

@@ -1,7 +1,8 @@
 //! Functions that look for rows by conditions: `select`, `count`, `min`, `max`, `len`.
 
-use super::{atomic, read_options, retry_on_schema_change, table_of};
+use super::{atomic, read_options, serve, table_of};
 use crate::host::{Call, Deadline};
+use crate::router::coordinator::Statement;
 use crate::router::{self, TableRoute};
 use crate::storage::{self, BoxCursor};
 use crud::Selection;
@@ -15,11 +16,17 @@ use model::{Code, Error, Result, Rights};
 use sharding::BucketRange;
 
 /// Finds or counts the rows of a selection, wherever they are.
-fn find(route: &TableRoute, selection: Selection, count_only: bool, deadline: Deadline) -> Result<FoundRows> {
+fn find(
+    route: &TableRoute,
+    selection: Selection,
+    count_only: bool,
+    within: Option<&Statement>,
+    deadline: Deadline,
+) -> Result<FoundRows> {
     if atomic::is_in_task() {
         return find_in_task(route, &selection);
     }
-    router::get()?.select(route, selection, count_only, deadline)
+    router::get()?.select(route, selection, count_only, within, deadline)
 }
 
 /// Finds rows of the running handler's bucket, or of a global table. Does not yield.
@@ -41,13 +48,13 @@ fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<FoundRows> 
 
 /// `select(table, conditions[, opts])`
 pub fn select(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| {
+    serve(call, 2, |call, within| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
         let options = args.options()?;
-        let (deadline, shape) = read_options(&options, &route)?;
+        let (deadline, shape) = read_options(&options, &route, within)?;
         let is_backwards = options.first.is_some_and(|first| first < 0);
         if is_backwards && options.after.is_none() {
             let message = "a negative `first` needs `after`: it asks for the rows before that one";
@@ -61,7 +68,7 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
             }
             selection.descending ^= is_backwards;
             selection.rows_max = options.first.map(|first| first.unsigned_abs() as usize);
-            found = find(&route, selection, false, deadline)?;
+            found = find(&route, selection, false, within, deadline)?;
         }
         if is_backwards {
             found.tuples.reverse();
@@ -74,15 +81,15 @@ pub fn select(call: &mut Call<'_>) -> Result<()> {
 
 /// `count(table[, conditions[, opts]])`
 pub fn count(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| {
+    serve(call, 2, |call, within| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
         let conditions = args.optional()?.unwrap_or(&[0xc0]);
         let options = args.options()?;
-        let (deadline, _) = read_options(&options, &route)?;
+        let (deadline, _) = read_options(&options, &route, within)?;
         let count = match Selection::read(&route.layout, &mut Reader::new(conditions))? {
-            Some(selection) => find(&route, selection, true, deadline)?.count,
+            Some(selection) => find(&route, selection, true, within, deadline)?.count,
             None => 0,
         };
         reply_count(call, count)
@@ -91,12 +98,12 @@ pub fn count(call: &mut Call<'_>) -> Result<()> {
 
 /// `len(table[, opts])`
 pub fn len(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| {
+    serve(call, 1, |call, within| {
         let bytes = call.copy_args();
         let mut args = Args::new(call.name(), &bytes)?;
         let route = table_of(call.session(), &mut args, Rights::SELECT)?;
-        let (deadline, _) = read_options(&args.options()?, &route)?;
-        reply_count(call, find(&route, Selection::default(), true, deadline)?.count)
+        let (deadline, _) = read_options(&args.options()?, &route, within)?;
+        reply_count(call, find(&route, Selection::default(), true, within, deadline)?.count)
     })
 }
 
@@ -108,23 +115,23 @@ fn reply_count(call: &mut Call<'_>, count: u64) -> Result<()> {
 
 /// `min(table[, index[, opts]])`
 pub fn min(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| min_or_max(call, false))
+    serve(call, 2, |call, within| min_or_max(call, within, false))
 }
 
 /// `max(table[, index[, opts]])`
 pub fn max(call: &mut Call<'_>) -> Result<()> {
-    retry_on_schema_change(call, |call| min_or_max(call, true))
+    serve(call, 2, |call, within| min_or_max(call, within, true))
 }
 
-fn min_or_max(call: &mut Call<'_>, descending: bool) -> Result<()> {
+fn min_or_max(call: &mut Call<'_>, within: Option<&Statement>, descending: bool) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let route = table_of(call.session(), &mut args, Rights::SELECT)?;
     let index = args.optional()?.map(|bytes| read_index(&route.layout, &mut Reader::new(bytes))).transpose()?;
-    let (deadline, shape) = read_options(&args.options()?, &route)?;
+    let (deadline, shape) = read_options(&args.options()?, &route, within)?;
     let selection =
         Selection { index: index.unwrap_or_default(), descending, rows_max: Some(1), ..Selection::default() };
-    let found = find(&route, selection, false, deadline)?;
+    let found = find(&route, selection, false, within, deadline)?;
     let mut out = Vec::new();
     write_result(&route.layout, shape.projection.as_ref(), found.tuples.iter().map(Vec::as_slice), &mut out)?;
     call.reply(&out)

@@ -120,6 +120,14 @@ pub fn set_fetch_own_rows(is_enabled: bool) -> Result<()> {
     call(&internal::BOX_CFG, "configure", &options.finish())
 }
 
+/// The size limit of a tuple.
+pub fn tuple_bytes_max(engine: model::Engine) -> Result<usize> {
+    let mut args = Vec::new();
+    write_array_len(&mut args, 1);
+    write_str(&mut args, engine.name());
+    Ok(Reader::new(&internal::BOX_CFG.call_msgpack("tuple_bytes_max", &args)?).uint()? as usize)
+}
+
 pub fn set_read_only(read_only: bool) -> Result<()> {
     let mut options = Options::default();
     options.bool("read_only", read_only);
@@ -152,8 +160,8 @@ pub fn create(config: &Config, password: Option<&str>, local: &[SpaceSpec]) -> R
         .iter()
         .chain([&notes::LOCAL_STATE_SPEC])
         .map(|space| (space, true))
-        .chain([(&notes::TRUNCATIONS_SPEC, false)]);
-    write_array_len(&mut spec, local.len() + 2);
+        .chain(notes::REPLICATED_SPECS.iter().map(|space| (space, false)));
+    write_array_len(&mut spec, local.len() + 1 + notes::REPLICATED_SPECS.len());
     for ((id, name, fields), is_local) in spaces {
         write_map_len(&mut spec, 5);
         write_str(&mut spec, "is_local");

@@ -14,8 +14,14 @@ pub const LOCAL_STATE_SPEC: SpaceSpec =
 /// The space that records the last TRUNCATE applied to each table, and which buckets moves have added or deleted here.
 /// It is replicated with the rows.
 pub const TRUNCATIONS_SPACE: Space = Space(516);
-pub const TRUNCATIONS_SPEC: SpaceSpec =
-    (TRUNCATIONS_SPACE.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]);
+/// The prepared transactions of this replicaset, and the decisions of the transactions whose home it is.
+pub const PREPARED_SPACE: Space = Space(517);
+pub const DECISIONS_SPACE: Space = Space(518);
+pub const REPLICATED_SPECS: [SpaceSpec; 3] = [
+    (TRUNCATIONS_SPACE.0, "_pico_truncations", &[("table", "unsigned"), ("change", "unsigned")]),
+    (PREPARED_SPACE.0, "_pico_prepared", &[("key", "string"), ("value", "varbinary")]),
+    (DECISIONS_SPACE.0, "_pico_decided", &[("key", "string"), ("value", "varbinary")]),
+];
 
 /// The last term that this instance was fenced for.
 pub const FENCED_TERM_KEY: &str = "fence";

@@ -24,6 +24,8 @@ use wire::message::decode;
 const REFUSED_MS: u64 = 60_000;
 /// How long a move's RPC handler waits for writes in flight; shorter than its caller's timeout.
 const WAIT_MS: u64 = 5_000;
+/// How long a move waits for open transactions that have locks in its buckets.
+const LOCKS_WAIT_MS: u64 = 10_000;
 /// The number of tables on which change-tracking triggers are installed between two yields.
 const TABLES_PER_YIELD: usize = 20;
 
@@ -43,6 +45,8 @@ struct OutgoingMove {
     /// The time at which closed buckets reopen if the copy is not finished; None while they are open, or closed for
     /// good.
     closed_until: Cell<Option<Deadline>>,
+    /// The time from which transactions with locks in the buckets are aborted; None before the first attempt to close.
+    locks_end: Cell<Option<Deadline>>,
     /// The error that refused a destination which accepts only whole buckets, cached until this deadline.
     refused: RefCell<Option<(Deadline, Error)>>,
 }
@@ -50,8 +54,8 @@ struct OutgoingMove {
 impl OutgoingMove {
     fn new(storage: &'static Storage, record: Move, machine: Source<RowKey, ()>) -> Rc<Self> {
         let copy = RefCell::new(MoveCopy::new(machine, record.buckets));
-        let (is_busy, is_behind, tracker, closed_until, refused) = Default::default();
-        Rc::new(Self { record, storage, is_busy, is_behind, copy, tracker, closed_until, refused })
+        let (is_busy, is_behind, tracker, closed_until, locks_end, refused) = Default::default();
+        Rc::new(Self { record, storage, is_busy, is_behind, copy, tracker, closed_until, locks_end, refused })
     }
 
     /// Returns the tracker, once it is sure to see every change that a scan starting now could miss.
@@ -76,7 +80,10 @@ impl OutgoingMove {
     fn close(self: &Rc<Self>, closed_ms: u64) -> Result<()> {
         let until = Deadline::after_ms(closed_ms);
         self.closed_until.set(Some(until));
-        let closed = self.storage.pause_writes(self.record.id, self.record.buckets, until).and_then(|()| {
+        let locks_end = self.locks_end.get().unwrap_or_else(|| Deadline::after_ms(LOCKS_WAIT_MS));
+        self.locks_end.set(Some(locks_end));
+        let aborts = locks_end.has_passed();
+        let closed = self.storage.pause_writes(self.record.id, self.record.buckets, aborts, until).and_then(|()| {
             // Reopen on a timer: the destination may never pull again.
             let outgoing = Rc::downgrade(self);
             fiber::spawn("pico_move_close", move || {

@@ -12,6 +12,7 @@ use super::{BATCH_PROCEDURE, Priority, protocol};
 use crate::host::clock::Deadline;
 use crate::host::error::from_wire;
 use crate::host::fiber::{self, Event, FiberHandle, Waiter};
+use crate::host::logical_clock;
 use model::{Code, Durability, Error, Result};
 use std::cell::{Cell, RefCell};
 use std::io::IoSlice;
@@ -328,8 +329,11 @@ impl Link {
             return;
         }
         let waits = std::mem::take(&mut batch.waits);
-        let refused =
-            self.push_frame(Priority::Normal, BATCH_PROCEDURE, batch.args.finish(), Content::Batch(waits.clone()));
+        let args = match logical_clock::is_shared() {
+            true => batch.args.finish_with_clock(logical_clock::now()),
+            false => batch.args.finish(),
+        };
+        let refused = self.push_frame(Priority::Normal, BATCH_PROCEDURE, args, Content::Batch(waits.clone()));
         if let Err(error) = refused {
             self.settle_all(&waits, &error);
         }
@@ -478,7 +482,12 @@ impl Link {
                 }
             }
             (Content::Batch(keys), ResponseBody::Values(value)) => match batch::split_results(value) {
-                Ok(answers) if answers.len() == keys.len() => {
+                Ok(answers) if (keys.len()..=keys.len() + 1).contains(&answers.len()) => {
+                    answers
+                        .get(keys.len())
+                        .and_then(|it| batch::read_clock(it).ok())
+                        .into_iter()
+                        .for_each(logical_clock::observe);
                     let mut waits = self.waits.borrow_mut();
                     for (key, answer) in keys.iter().zip(answers) {
                         if let Some(wait) = waits.get_mut(*key) {

@@ -5,7 +5,8 @@ use model::msgpack::Reader;
 use model::{Code, Error, ExecutorChoice, Result};
 use std::time::Duration;
 
-const OPTIONS: &str = "the options are: timeout, rows_max, memory_max_mb, executor";
+const OPTIONS: &str =
+    "the options are: timeout, rows_max, memory_max_mb, executor, transaction, lock_timeout, idle_timeout";
 
 pub struct Arguments<'a> {
     pub text: &'a str,
@@ -42,6 +43,12 @@ fn apply_options(reader: &mut Reader<'_>, settings: &mut Settings) -> Result<()>
             "timeout" => {
                 let seconds = number(reader, "timeout", "seconds", 86_400.0)?;
                 settings.timeout = Some(Duration::from_secs_f64(seconds));
+            }
+            "transaction" | "lock_timeout" | "idle_timeout" if reader.take_nil() => {}
+            "transaction" => settings.transaction = Some(reader.str().unwrap_or_default().parse()?),
+            name @ ("lock_timeout" | "idle_timeout") => {
+                let timeout = Some(Duration::from_secs_f64(number(reader, name, "seconds", 86_400.0)?));
+                *if name == "lock_timeout" { &mut settings.lock_timeout } else { &mut settings.idle_timeout } = timeout;
             }
             "rows_max" => settings.rows_max = number(reader, "rows_max", "rows", 1e9)?.ceil() as usize,
             "memory_max_mb" => {

@@ -1,9 +1,10 @@
 //! `picodata.call`: a procedure of the cluster by its name, or a Lua function on the master that owns a key.
 
-use super::{ClusterAdapter, Sql, lua, run_on_threads, schema};
+use super::{ClusterAdapter, Sql, lua, run_alone, run_on_threads, schema};
 use crate::access;
 use crate::crud;
 use crate::host::{Call, Deadline};
+use crate::sessions;
 use ::crud::request::Args;
 use model::msgpack::Reader;
 use model::routine::{PARAMETERS_MAX, RoutineKind};
@@ -25,20 +26,27 @@ pub fn serve_routed_function_call(call: &mut Call<'_>) -> Result<()> {
     };
     let quoted = name.replace('"', "\"\"");
     let params = args.optional()?.unwrap_or(&[0x90]).to_vec();
-    let timeout = Duration::from_millis(args.options()?.timeout_ms());
+    let options = args.options()?;
+    let (timeout, transaction) =
+        (Duration::from_millis(options.timeout_ms()), sessions::find(session, options.transaction)?);
     let wrong = || Error::new(Code::Argument, "argument 5 of picodata.call, the arguments, must be an array");
     let count = if params == [0x80] { 0 } else { Reader::new(&params).array_len().map_err(|_| wrong())? };
     if count > PARAMETERS_MAX {
         let message = format!("a procedure takes at most {PARAMETERS_MAX} arguments, {count} are given");
         return Err(Error::new(Code::Argument, message));
     }
-    if let Some(result) = lua::call(session, name, &params, Deadline::after(timeout))? {
+    if transaction.is_none()
+        && let Some(result) = lua::call(session, name, &params, Deadline::after(timeout))?
+    {
         return call.reply(&result.into_map());
     }
     let text = format!("CALL \"{quoted}\"({})", vec!["?"; count].join(", "));
     let params = if count == 0 { &[][..] } else { &params };
-    let cluster = ClusterAdapter::for_session(session)?;
-    let result = run_on_threads(Sql::get()?, session, &text, params, cluster, Deadline::after(timeout))?;
+    let (sql, deadline) = (Sql::get()?, Deadline::after(timeout));
+    let run = |statement: &_| {
+        run_on_threads(sql, session, &text, params, ClusterAdapter::for_session(session, statement)?, deadline)
+    };
+    let result = transaction.map_or_else(|| run_alone(session, deadline, run), |it| it.run(session, deadline, run))?;
     call.reply(&result.into_map())
 }
 

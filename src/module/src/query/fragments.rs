@@ -20,6 +20,7 @@ use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use transactions::protocol::{self, Context};
 
 pub const FRAGMENT_RPC: &str = "picodata.peer.fragment";
 pub const NEXT_FRAMES_RPC: &str = "picodata.peer.fragment_next";
@@ -88,19 +89,25 @@ fn end(key: &Key) {
 }
 
 /// Starts a fragment at the master of a replicaset. Called on a worker thread.
-pub async fn start(to: &ReplicasetName, request: Vec<u8>, deadline: Instant) -> Result<Box<dyn FragmentFrames>> {
+pub async fn start(
+    to: &ReplicasetName,
+    request: Vec<u8>,
+    context: impl FnOnce() -> Result<Option<Context>> + Send + 'static,
+    deadline: Instant,
+) -> Result<Box<dyn FragmentFrames>> {
     let to = to.clone();
-    let address = bridge::on_tx(move || master_of(&to)).await?;
+    let (address, context) = bridge::on_tx_fiber(move || Ok((master_of(&to)?, context()?))).await?;
     let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
     let key = Key { router, number: read_views::next_query_number() };
     // From here on, dropping `frames` cancels the fragment, even while the storage works on the first response.
     let mut frames = RemoteFrames { address: address.clone(), deadline, key, is_over: false, ready: VecDeque::new() };
     let mut args = Vec::with_capacity(request.len() + 64);
-    write_array_len(&mut args, 4);
+    write_array_len(&mut args, 4 + usize::from(context.is_some()));
     write_key(&mut args, &frames.key);
     write_bin(&mut args, &request);
     // Tarantool's clock must not be used on worker threads.
     write_double(&mut args, deadline.saturating_duration_since(Instant::now()).as_secs_f64());
+    args.extend(context.as_ref().map(protocol::encode).transpose()?.unwrap_or_default());
     frames.fetch(FRAGMENT_RPC, args).await?;
     Ok(Box::new(frames))
 }
@@ -197,20 +204,21 @@ impl Drop for RemoteFrames {
     }
 }
 
-/// `picodata.peer.fragment(router, number, request, seconds)`: returns `[is over, [frame, ...]]`.
+/// `picodata.peer.fragment(router, number, request, seconds[, context])`: returns `[is over, [frame, ...]]`.
 pub fn serve_start_fragment(call: &mut Call<'_>) -> Result<()> {
     let mut reader = Reader::new(call.args());
     reader.array_len()?;
     let key = read_key(&mut reader)?;
     let request = reader.bin()?.to_vec();
     let deadline = Deadline::after(Duration::from_secs_f64(reader.number()?.clamp(0.0, 86_400.0)));
+    let context = (!reader.is_empty()).then(|| protocol::decode(reader.rest())).transpose()?;
     let sql = Sql::get()?;
     let (ending, until) = (key.clone(), deadline.instant());
     let expiry = bridge::spawn(async move {
         tokio::time::sleep_until(until.into()).await;
         end(&ending);
     })?;
-    let cluster = ClusterAdapter::for_fragment(key.clone());
+    let cluster = ClusterAdapter::for_fragment(key.clone(), context);
     let has_read = cluster.unreplicated_reads();
     let stop = StopFlag::default();
     let stops = stop.clone();

@@ -31,6 +31,9 @@ pub fn run_point_statement(args: &[u8], by: RoleId) -> Result<StatementResult> {
     if settings.executor == ExecutorChoice::DataFusion {
         return Err(Error::new(Code::Unsupported, "DataFusion cannot run a statement in the transaction of a task"));
     }
+    if settings.transaction.is_some() {
+        return Err(atomic::forbidden_in_task("another transaction was used"));
+    }
     let snapshot = router::get()?.snapshot();
     let not_by_key = || {
         let message = "the transaction of a task takes only valid statements that address rows by primary key";

@@ -27,6 +27,7 @@ mod scans;
 mod schedules_table;
 pub mod schema;
 pub mod scripts;
+mod transaction_tables;
 
 use crate::access;
 use crate::bridge;
@@ -34,7 +35,8 @@ use crate::crud::atomic;
 use crate::host::{Call, Deadline, Session};
 use crate::local::{restart, spill};
 use crate::node::{self, Node};
-use crate::router;
+use crate::router::{self, coordinator::Statement};
+use crate::sessions;
 use arguments::Arguments;
 use catalog::{Setting, State};
 use cluster::ClusterAdapter;
@@ -46,6 +48,7 @@ use running::{RunningQuery, interrupted_statement_error};
 use sql::cluster::Cluster;
 use sql::engine::Engine;
 use sql::front::bridge::{EngineWithLimits, QueryLimits};
+use sql::front::control::{self, Control};
 use sql::front::parse::secrets;
 use sql::front::prepared::{NormalizedText, is_dml_or_query, refusal};
 use sql::front::{Executor, Limits, PointPlan, StatementCache, StatementContext, can_parse_on_small_stack, parse};
@@ -135,16 +138,61 @@ fn execute_call(call: &Call<'_>) -> Result<StatementResult> {
 /// Errors: any statement error; see docs/sql.md.
 pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<StatementResult> {
     let (sql, deadline) = (Sql::get()?, deadline_of(session));
-    match run_on_fiber(sql, session, text, params, deadline)? {
+    let run = |statement: &Statement| run_statement(sql, (session, statement), text, params, deadline);
+    let control = control::parse(text).map(|control| match read_params(params)?.len() {
+        0 => control,
+        count => Err(Error::new(Code::Argument, format!("the statement has no parameters, but {count} are given"))),
+    });
+    let is_begin = matches!(control, Some(Ok(Control::Begin(_))));
+    if session.settings().idle_timeout.is_some() && !is_begin {
+        return Err(Error::new(Code::Argument, "idle_timeout is an option of BEGIN only"));
+    }
+    match (sessions::find(session, session.settings().transaction)?, control) {
+        (None, None) => run_alone(session, deadline, run),
+        (None, Some(control)) => sessions::control_outside(session, &control?, deadline),
+        (Some(transaction), Some(Ok(control))) => transaction.control(session, control, deadline),
+        (Some(transaction), Some(Err(error))) => transaction.fail(session, error),
+        (Some(transaction), None) if control::is_schema_change(text) => {
+            // The function of `picodata.transaction` may be run again, so nothing in it may commit.
+            sessions::check_not_bound("a schema change").or_else(|error| transaction.fail(session, error))?;
+            transaction.commit_before_schema_change(session, deadline)?;
+            run_alone(session, deadline, run)
+        }
+        (Some(transaction), None) => transaction.run(session, deadline, run),
+    }
+}
+
+/// Runs a statement as a transaction by itself.
+fn run_alone(
+    session: &Session,
+    deadline: Deadline,
+    run: impl FnMut(&Statement) -> Result<StatementResult>,
+) -> Result<StatementResult> {
+    Statement::run_alone((session.user(), session.settings().lock_timeout), deadline, run)
+}
+
+fn run_statement(
+    sql: &'static Sql,
+    (session, statement): (&Session, &Statement),
+    text: &str,
+    params: &[u8],
+    deadline: Deadline,
+) -> Result<StatementResult> {
+    let run = |text: &str, params: &[u8]| match run_on_fiber(sql, (session, statement), text, params, deadline)? {
         Some(result) => Ok(result),
-        None => run_on_threads(sql, session, text, params, ClusterAdapter::for_session(session)?, deadline),
+        None => run_on_threads(sql, session, text, params, ClusterAdapter::for_session(session, statement)?, deadline),
+    };
+    let lock = |request| statement.lock_rows(&request, deadline);
+    match locking::execute(sql, session, text, params, deadline, &run, &lock)? {
+        Some(result) => Ok(result),
+        None => run(text, params),
     }
 }
 
 /// Runs a statement without worker threads. Returns None, with nothing changed, if it needs them.
 fn run_on_fiber(
     sql: &'static Sql,
-    session: &Session,
+    (session, statement): (&Session, &Statement),
     text: &str,
     params: &[u8],
     deadline: Deadline,
@@ -158,19 +206,19 @@ fn run_on_fiber(
     if is_dml
         && executor == ExecutorChoice::Auto
         && !normalized.as_ref().map_or(Ok(false), prepared::is_known)?
-        && let Some(result) = run_as_point(session, text, params, deadline)?
+        && let Some(result) = run_as_point((session, statement), text, params, deadline)?
     {
         return Ok(Some(result));
     }
     let attempt = match normalized {
-        Ok(normalized) => prepared::execute(sql, session, &normalized, params, deadline)?,
+        Ok(normalized) => prepared::execute(sql, (session, statement), &normalized, params, deadline)?,
         Err(reason) => Attempt::Declined(reason),
     };
     match attempt {
         Attempt::Done(result) => Ok(Some(result)),
         Attempt::Declined(reason) if executor == ExecutorChoice::Light => Err(refusal(reason)),
         // Operations on keys also work on vinyl, on rows of any size, and on instances that are not upgraded yet.
-        Attempt::Declined(_) => run_as_point(session, text, params, deadline),
+        Attempt::Declined(_) => run_as_point((session, statement), text, params, deadline),
     }
 }
 
@@ -193,7 +241,10 @@ pub fn run_internal(
     params: &[u8],
     once: Option<MigrationStatementGuard>,
 ) -> Result<StatementResult> {
-    run_on_threads(Sql::get()?, session, text, params, ClusterAdapter::internal(once), deadline_of(session))
+    let (sql, deadline) = (Sql::get()?, deadline_of(session));
+    run_alone(session, deadline, |statement| {
+        run_on_threads(sql, session, text, params, ClusterAdapter::internal(statement, once.clone()), deadline)
+    })
 }
 
 /// The deadline of a statement that begins now.
@@ -206,13 +257,18 @@ fn deadline_of(session: &Session) -> Deadline {
 }
 
 /// Runs the statement on this fiber if it is a point statement; returns None if it is not.
-fn run_as_point(session: &Session, text: &str, params: &[u8], deadline: Deadline) -> Result<Option<StatementResult>> {
+fn run_as_point(
+    (session, statement): (&Session, &Statement),
+    text: &str,
+    params: &[u8],
+    deadline: Deadline,
+) -> Result<Option<StatementResult>> {
     let snapshot = router::get()?.snapshot();
-    let Some(statement) = point_plan(text, snapshot.schema_version) else { return Ok(None) };
-    match &*statement {
+    let Some(plan) = point_plan(text, snapshot.schema_version) else { return Ok(None) };
+    match &*plan {
         Some(plan) => {
             access::check(session, &plan.layout.table, point::rights(plan))?;
-            match point::execute(plan, &snapshot, params, deadline) {
+            match point::execute(plan, &snapshot, params, statement, deadline) {
                 // Nothing was executed, so fall back to the worker threads, which compile the statement for the new
                 // schema.
                 Err(error) if error.code == Code::SchemaChanged => Ok(None),
@@ -264,7 +320,7 @@ fn run_on_threads(
     };
     let stop = context.stop.clone();
     let (began_writing, retry_cause) = (Arc::clone(&context.began_writing), Arc::clone(&context.retry_cause));
-    let has_read = cluster.unreplicated_reads();
+    let (has_read, statement) = (cluster.unreplicated_reads(), cluster.statement_key()?.statement()?);
     let cluster: Arc<dyn Cluster> = Arc::new(cluster);
     let (_running, work) = RunningQuery::register(session, text, context.deadline, stop, async move {
         sql.executor.execute(&cluster, &shared_text, &params, &context).await
@@ -276,6 +332,7 @@ fn run_on_threads(
             Some(retry_cause) if error.code == Code::Timeout => crud::retry::timeout_error(&retry_cause),
             _ => error,
         };
-        interrupted_statement_error(error, &began_writing)
+        // The writes of an open transaction are rolled back with it.
+        if statement.is_open() { error } else { interrupted_statement_error(error, &began_writing) }
     })
 }

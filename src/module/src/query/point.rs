@@ -1,14 +1,15 @@
 //! Runs point statements, which touch one or a few keys, on the fiber that received them: binds their parameters and
 //! sends them as crud operations.
 
-use crate::host::Deadline;
+use crate::host::{Deadline, logical_clock};
+use crate::router::coordinator::Statement;
 use crate::router::execute::Request;
 use crate::router::scatter::{EncodedRows, RowFailure};
 use crate::router::{self, RoutingSnapshot, TableRoute};
 use crud::report::WriteReport;
 use crud::wire::{OnRowError, OpKind};
 use model::msgpack::Reader;
-use model::{Code, Engine, Result, Rights};
+use model::{Code, Engine, ReplicasetName, Result, Rights};
 use sql::front::point::{BindOutcome, BoundPlan, PointAction, PointPlan, Select};
 use sql::result::{ResultColumns, RowSet, StatementResult};
 use std::cell::RefCell;
@@ -47,12 +48,17 @@ pub fn execute(
     plan: &PointPlan,
     snapshot: &RoutingSnapshot,
     params: &[u8],
+    statement: &Statement,
     deadline: Deadline,
 ) -> Result<Option<StatementResult>> {
     let route = Rc::clone(snapshot.table_by_id(plan.layout.table.id)?);
+    let is_plain = !statement.is_open() && (route.layout.table.constraints.is_empty() || plan.columns().is_some());
+    if route.tier.is_none() && !is_plain {
+        return Ok(None);
+    }
     let mut buffers = SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
     let result = match plan.bind(params, &route.writer(), &mut buffers.bound) {
-        Ok(BindOutcome::Ready) => run(plan, &route, deadline, &mut buffers),
+        Ok(BindOutcome::Ready) => run(plan, &route, (statement, deadline), &mut buffers),
         Ok(BindOutcome::NeedsEngine) => Ok(None),
         Err(error) => Err(error),
     };
@@ -67,33 +73,49 @@ pub fn execute(
 fn run(
     plan: &PointPlan,
     route: &TableRoute,
-    deadline: Deadline,
+    (statement, deadline): (&Statement, Deadline),
     buffers: &mut Buffers,
 ) -> Result<Option<StatementResult>> {
     let (is_sharded, keys) = (route.tier.is_some(), buffers.bound.len());
+    let is_spread = || (1..keys).any(|at| owner(route, &buffers.bound, at) != owner(route, &buffers.bound, 0));
+    if is_sharded && keys > 1 && logical_clock::is_shared() {
+        match plan.action {
+            PointAction::Insert { verb, .. } => {
+                return insert_atomically(verb, route, (statement, deadline), &buffers.bound).map(Some);
+            }
+            _ if statement.is_open() || is_spread() => return Ok(None),
+            _ => {}
+        }
+    }
     Ok(match &plan.action {
         PointAction::Select(Select { columns, .. }) if is_sharded && keys > 1 => {
             select_many(plan, columns, route, deadline, &buffers.bound)?.map(StatementResult::Rows)
         }
         PointAction::Select(Select { columns, .. }) => {
-            Some(StatementResult::Rows(select(plan, columns, route, deadline, buffers)?))
+            Some(StatementResult::Rows(select(plan, columns, route, (statement, deadline), buffers)?))
         }
         // Leave this to the engine: the response to a multi-row operation does not count the rows skipped on conflict.
         PointAction::Insert { verb: OpKind::InsertOrSkip, .. } if is_sharded && keys > 1 => None,
-        PointAction::Insert { verb, .. } => Some(StatementResult::Count(insert(*verb, route, deadline, buffers)?)),
+        PointAction::Insert { verb, .. } => {
+            Some(StatementResult::Count(insert(*verb, route, (statement, deadline), buffers)?))
+        }
         // Each key would be a separate transaction, so several keys are left to the worker threads, which group them.
         PointAction::Update { .. } | PointAction::Delete { .. } if is_sharded && keys == 1 => {
-            Some(StatementResult::Count(change(plan, route, deadline, buffers)?))
+            Some(StatementResult::Count(change(plan, route, (statement, deadline), buffers)?))
         }
         PointAction::Update { .. } | PointAction::Delete { .. } => None,
     })
+}
+
+fn owner<'r>(route: &'r TableRoute, bound: &BoundPlan, at: usize) -> Option<&'r ReplicasetName> {
+    route.bucket_owner(bound.item(at).1).map(|target| &target.replicaset)
 }
 
 fn select(
     plan: &PointPlan,
     columns: &ResultColumns,
     route: &TableRoute,
-    deadline: Deadline,
+    (statement, deadline): (&Statement, Deadline),
     buffers: &mut Buffers,
 ) -> Result<RowSet> {
     let Buffers { bound, operation } = buffers;
@@ -110,7 +132,7 @@ fn select(
         }
         operation.clear();
         plan.write_operation(bound, at, operation);
-        let request = Request { route, bucket, is_write: false, operation, deadline };
+        let request = Request { route, bucket, is_write: false, operation, deadline, within: Some(statement) };
         let reply = router::get()?.execute(&request)?;
         if let Some(tuple) = reply.decode()?.first {
             count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
@@ -137,7 +159,7 @@ fn select_many(
         (bound.item(at).1, operation)
     };
     let gets: Vec<_> = (0..bound.len()).map(get).collect();
-    let Some(tuples) = router::transaction::get_batch(route, &gets, deadline) else { return Ok(None) };
+    let Some(tuples) = router::operations::get_batch(route, &gets, deadline) else { return Ok(None) };
     let (mut count, mut rows) = (0, Vec::new());
     for tuple in tuples.iter().flatten() {
         count += usize::from(plan.write_row(bound, tuple, &mut rows)?);
@@ -145,7 +167,12 @@ fn select_many(
     Ok(Some(RowSet { columns: columns.clone(), rows, count }))
 }
 
-fn insert(verb: OpKind, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers) -> Result<u64> {
+fn insert(
+    verb: OpKind,
+    route: &TableRoute,
+    (statement, deadline): (&Statement, Deadline),
+    buffers: &mut Buffers,
+) -> Result<u64> {
     let bound = &buffers.bound;
     let inserted = if route.tier.is_none() {
         let rows: Vec<&[u8]> = (0..bound.len()).map(|at| bound.item(at).0).collect();
@@ -155,7 +182,8 @@ fn insert(verb: OpKind, route: &TableRoute, deadline: Deadline, buffers: &mut Bu
         buffers.operation.clear();
         crud::wire::write_op_head(&mut buffers.operation, verb, crud::wire::FLAG_NO_RETURN, &route.layout.table, 1);
         buffers.operation.extend_from_slice(tuple);
-        let request = Request { route, bucket, is_write: true, operation: &buffers.operation, deadline };
+        let request =
+            Request { route, bucket, is_write: true, operation: &buffers.operation, deadline, within: Some(statement) };
         let reply = router::get()?.execute(&request)?;
         if verb == OpKind::InsertOrSkip { count(reply.decode()?.first)? } else { 1 }
     } else {
@@ -164,7 +192,18 @@ fn insert(verb: OpKind, route: &TableRoute, deadline: Deadline, buffers: &mut Bu
     Ok(inserted)
 }
 
-/// Inserts rows of several buckets, all or none on each replicaset.
+fn insert_atomically(
+    verb: OpKind,
+    route: &TableRoute,
+    (statement, deadline): (&Statement, Deadline),
+    bound: &BoundPlan,
+) -> Result<StatementResult> {
+    let change = |(tuple, bucket): (&[u8], _)| (bucket, [&[0x92, verb as u8], tuple].concat());
+    let changes = (0..bound.len()).map(|at| change(bound.item(at))).collect();
+    router::get()?.write_encoded(statement, route, changes, deadline).map(StatementResult::Count)
+}
+
+/// Inserts rows of several buckets, all or none on each replicaset, while the cluster has no transactions yet.
 fn insert_many(verb: OpKind, route: &TableRoute, deadline: Deadline, bound: &BoundPlan) -> Result<u64> {
     let mut rows = EncodedRows::new(&route.layout, verb, OnRowError::Atomic);
     rows.spans.reserve(bound.len());
@@ -180,7 +219,7 @@ fn insert_many(verb: OpKind, route: &TableRoute, deadline: Deadline, bound: &Bou
     if failures.is_empty() {
         return Ok(bound.len() as u64);
     }
-    let owner = |at: usize| route.bucket_owner(bound.item(at).1).map(|target| &target.replicaset);
+    let owner = |at: usize| owner(route, bound, at);
     let mut report = WriteReport::default();
     for at in (0..bound.len()).filter(|at| failures.iter().all(|failure| failure.position != *at)) {
         owner(at).into_iter().for_each(|replicaset| report.record_success(replicaset, 1));
@@ -196,12 +235,17 @@ fn insert_many(verb: OpKind, route: &TableRoute, deadline: Deadline, bound: &Bou
     report.into_result(failures.into_iter().next().map(|failure| failure.error))
 }
 
-fn change(plan: &PointPlan, route: &TableRoute, deadline: Deadline, buffers: &mut Buffers) -> Result<u64> {
+fn change(
+    plan: &PointPlan,
+    route: &TableRoute,
+    (statement, deadline): (&Statement, Deadline),
+    buffers: &mut Buffers,
+) -> Result<u64> {
     let Buffers { bound, operation } = buffers;
     let (_, bucket) = bound.item(0);
     operation.clear();
     plan.write_operation(bound, 0, operation);
-    let request = Request { route, bucket, is_write: true, operation, deadline };
+    let request = Request { route, bucket, is_write: true, operation, deadline, within: Some(statement) };
     let reply = router::get()?.execute(&request)?;
     Ok(reply.decode()?.first.is_some().into())
 }

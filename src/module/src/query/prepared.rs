@@ -7,8 +7,9 @@
 use super::admission::StatementAuthorization;
 use super::{ClusterAdapter, Sql, read_params};
 use crate::access::{self, latest};
-use crate::host::{Deadline, Session, clock, session};
-use crate::router::fragments::{SendOptions, StatementHost};
+use crate::host::{Deadline, Session, clock, logical_clock, session};
+use crate::router::coordinator::Statement;
+use crate::router::fragments::{Reads, SendOptions, StatementHost};
 use crate::router::{self, RoutingSnapshot};
 use crate::{bridge, node};
 use crud::retry::AttemptFailure;
@@ -17,10 +18,11 @@ use light::planner::unsupported;
 use model::access::ADMIN;
 use model::{Code, Durability, Error, ExecutorChoice, Result, Rights, Value};
 use sql::cluster::Cluster;
-use sql::front::prepared::{Authorization, Lookup, NormalizedText, PlanCache, Prepared, too_large};
+use sql::front::prepared::{Attempts, Authorization, Lookup, NormalizedText, PlanCache, Prepared, too_large};
 use sql::front::{StatementContext, may_be_stale_catalog};
 use sql::result::StatementResult;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -30,6 +32,8 @@ const CACHE_BYTES_MAX: usize = 32 << 20;
 const WAIT_MS_MAX: u64 = 1_000;
 /// The number of executions after which a statement whose rows keep changing is declined.
 const EXECUTIONS_MAX: usize = 100;
+/// The number of executions without a pinned snapshot. The first may fail only because the clocks were far apart.
+const UNPINNED_EXECUTIONS: usize = 2;
 
 thread_local! {
     static PLANS: RefCell<PlanCache> = RefCell::new(PlanCache::new(CACHE_BYTES_MAX));
@@ -51,7 +55,9 @@ pub fn is_known(text: &NormalizedText<'_>) -> Result<bool> {
 struct Invocation<'i> {
     sql: &'static Sql,
     session: &'i Session,
+    statement: &'i Statement,
     text: &'i NormalizedText<'i>,
+    attempts: RefCell<Attempts>,
     arguments: Vec<Value>,
     is_forced: bool,
     applied_index: u64,
@@ -65,7 +71,7 @@ struct Invocation<'i> {
 /// Errors: the statement's, if they are final.
 pub fn execute(
     sql: &'static Sql,
-    session: &Session,
+    (session, statement): (&Session, &Statement),
     text: &NormalizedText<'_>,
     params: &[u8],
     deadline: Deadline,
@@ -84,7 +90,18 @@ pub fn execute(
     let wait_deadline =
         if !is_forced && has_time(2 * WAIT_MS_MAX) { Deadline::after_ms(WAIT_MS_MAX) } else { deadline };
     let applied_index = node::get()?.raft.applied();
-    let invocation = Invocation { sql, session, text, arguments, is_forced, applied_index, wait_deadline, deadline };
+    let invocation = Invocation {
+        sql,
+        session,
+        statement,
+        attempts: RefCell::default(),
+        text,
+        arguments,
+        is_forced,
+        applied_index,
+        wait_deadline,
+        deadline,
+    };
     let router = router::get()?;
     match router.with_retries(wait_deadline, false, || invocation.attempt(&router.snapshot())) {
         Err(error) if error.code.is_retryable() && error.code != Code::Storage && has_time(WAIT_MS_MAX / 2) => {
@@ -117,22 +134,46 @@ impl Invocation<'_> {
         let options = SendOptions {
             applied_index: self.applied_index,
             durability: if is_replicated { Durability::Replicated } else { Durability::Local },
-            read_deadline: self.wait_deadline,
+            read_deadline: if self.statement.is_open() || prepared.target().is_some() {
+                self.deadline
+            } else {
+                self.wait_deadline
+            },
             write_deadline: self.deadline,
         };
-        let host =
-            StatementHost { router: router::get().map_err(refused)?, snapshot, options, targets: RefCell::default() };
+        let host = StatementHost {
+            router: router::get().map_err(refused)?,
+            snapshot,
+            options,
+            targets: RefCell::default(),
+            statement: self.statement,
+            reads: Reads::at(None).into(),
+        };
         self.run(&prepared, &host)
     }
 
     fn run(&self, prepared: &Prepared, host: &StatementHost<'_>) -> Result<Attempt, AttemptFailure> {
-        for _ in 0..EXECUTIONS_MAX {
-            return match prepared.execute(&self.arguments, host) {
+        let refused = |error| AttemptFailure::Refused(error, 0);
+        if let Some(table) = prepared.target() {
+            self.statement.check_writable().map_err(refused)?;
+            if !table.constraints.is_empty() {
+                self.statement.open(self.deadline).map_err(refused)?;
+            }
+        }
+        for execution in 0..EXECUTIONS_MAX {
+            let pins = execution >= UNPINNED_EXECUTIONS
+                && logical_clock::is_shared()
+                && !self.statement.transaction.has_snapshot();
+            let tables = || prepared.tables().chain(prepared.target()).map(|table| table.id).collect::<BTreeSet<_>>();
+            let snapshot = pins.then(|| host.pin(tables().into_iter().collect())).transpose().map_err(refused)?;
+            host.reads.set(Reads::at(snapshot.as_ref().map(|snapshot| snapshot.reference)));
+            return match prepared.execute(&self.arguments, host, &mut self.attempts.borrow_mut()) {
                 Ok(result) => {
                     prepared.backoff.on_success();
                     Ok(self.check_rows_max(prepared, result))
                 }
-                Err(Abort::RowsChanged) if self.wait_deadline.has_passed() => break,
+                // A statement that has waited for locks holds them, and has only its second pass left.
+                Err(Abort::RowsChanged) if self.wait_deadline.has_passed() && !self.statement.is_open() => break,
                 Err(Abort::RowsChanged) => continue,
                 Err(Abort::TooLarge) => {
                     prepared.backoff.on_failure();
@@ -162,7 +203,7 @@ impl Invocation<'_> {
 
     /// Compiles the statement on a worker thread, and caches the outcome.
     fn compile(&self, version: u64) -> Result<Arc<Prepared>> {
-        let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session)?);
+        let cluster: Arc<dyn Cluster> = Arc::new(ClusterAdapter::for_session(self.session, self.statement)?);
         let (sql, text, arguments) = (self.sql, self.text.as_str().to_owned(), self.arguments.clone());
         let context = StatementContext::with_deadline(self.deadline.instant());
         let (is_forced, deadline) = (self.is_forced, self.deadline.instant());

@@ -239,10 +239,18 @@ fn list(node: &Node, user_filter: Option<u32>) -> Result<Vec<u8>> {
 /// `picodata.cancel(id)`: true, or false when no such query runs.
 pub fn serve_cancel(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
-    let (instance, number) = parse_query_id(&bytes)?;
     let node = node::get()?;
     let session = call.session();
     let user_filter = if access::is_operator(session)? { None } else { Some(session.user()) };
+    let text = bytes.get(1..).and_then(|id| Reader::new(id).str().ok()).filter(|_| bytes[0] == 0x91);
+    // An instance may be named so that the ids of its queries look like those of transactions.
+    let is_of_query = |text: &&str| {
+        text.rsplit_once('-').is_some_and(|(name, _)| node.state().topology.instance(&name.into()).is_ok())
+    };
+    if let Some(Ok(id)) = text.filter(|text| !is_of_query(text)).map(str::parse) {
+        return reply(call, super::transaction_tables::cancel(id, user_filter)?);
+    }
+    let (instance, number) = parse_query_id(&bytes)?;
     let was_running = if instance == node.me.name.as_str() {
         cancel(number, user_filter)
     } else {

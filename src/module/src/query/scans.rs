@@ -5,17 +5,19 @@
 //! later changes do not matter. Otherwise the read view is registered to track them.
 
 use crate::bridge;
-use crate::host::inbox;
+use crate::host::{Deadline, inbox};
 use crate::storage::scan::ScanCursor;
+use crate::storage::transactions::reads::Visibility;
 use crate::storage::{self, read_views};
 use async_trait::async_trait;
-use crud::read_view::ReadView;
-use model::{Engine, Error, Result};
+use model::{Code, Engine, Error, Result};
 use sql::cluster::{self, Scan, ScanRequest, TupleBatch};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use transactions::participant::ReadScope;
+use transactions::protocol::Context;
 
 thread_local! {
     /// Cursors by number; None while one is being read.
@@ -23,16 +25,61 @@ thread_local! {
     static LAST: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Opens a scan. Called on a worker thread.
-pub async fn open(request: ScanRequest, view: Arc<cluster::ReadView>) -> Result<Box<dyn Scan>> {
-    let yields = request.table.engine == Engine::Vinyl;
-    let of = Arc::clone(&view);
-    let (first, kept) = match yields {
-        // A vinyl read may yield, so track row changes from the start of the scan.
-        true => bridge::on_tx(move || open_watched(&request, &of).map(|kept| (None, Some(kept)))).await?,
-        false => bridge::on_tx(move || open_and_read(&request, &of)).await?,
+/// How long one attempt to open a scan waits for commits. The worker thread repeats it while its query runs.
+const COMMIT_WAIT_MS: u64 = 500;
+
+/// Opens a scan. `context` tells which rows it sees. Called on a worker thread.
+pub async fn open(
+    request: ScanRequest,
+    view: Arc<cluster::ReadView>,
+    context: impl FnOnce() -> Result<Option<Context>> + Send + 'static,
+) -> Result<Box<dyn Scan>> {
+    let (yields, request) = (request.table.engine == Engine::Vinyl, Arc::new(request));
+    let mut find_context: Box<dyn FnOnce() -> Result<Option<Context>> + Send> = Box::new(context);
+    loop {
+        let (request, of) = (Arc::clone(&request), Arc::clone(&view));
+        let attempt = move || find_context().and_then(|context| Ok((context, try_open(&request, &of, context)?)));
+        match bridge::on_tx_fiber(attempt).await? {
+            (_, Some((first, cursor))) => return Ok(Box::new(OpenScan { cursor, first, yields, _read_view: view })),
+            (context, None) => find_context = Box::new(move || Ok(context)),
+        }
+    }
+}
+
+type Opened = (Option<TupleBatch>, Option<CursorHandle>);
+
+/// Returns None if a commit that the scan must see has not ended yet.
+fn try_open(request: &ScanRequest, view: &cluster::ReadView, context: Option<Context>) -> Result<Option<Opened>> {
+    let (storage, deadline) = (storage::get()?, Deadline::after_ms(COMMIT_WAIT_MS));
+    let visibility = &context.map_or_else(|| Ok(Visibility::latest()), |it| Visibility::of(&it, deadline))?;
+    // A read view that begins here is shared by all scans of the query, so it must wait for commits to all their tables.
+    let is_first = || visibility.read_view().is_none() && read_views::find(view.number).is_none();
+    let (tables, own) = (storage.tables(), (request.table.id, ReadScope::Buckets(&request.buckets)));
+    let others = view.tables.iter().filter(|_| view.scans > 1 && is_first()).map(|table| (*table, ReadScope::Table));
+    let awaited: Vec<_> =
+        [own].into_iter().chain(others).filter_map(|(id, scope)| Some((tables.get(id)?, scope))).collect();
+    if visibility.read_view().is_some() || is_first() {
+        match awaited.iter().try_for_each(|(layout, scope)| visibility.await_commits(layout, *scope, deadline)) {
+            Err(error) if error.code == Code::Timeout => return Ok(None),
+            result => result?,
+        }
+        // While one table was awaited, a large commit may have begun to change another.
+        if awaited.iter().any(|(layout, scope)| visibility.check_commits(layout, *scope).is_err()) {
+            return Ok(None);
+        }
+    }
+    let known = visibility.read_view().cloned().or_else(|| read_views::find(view.number));
+    let own = known.clone().unwrap_or_else(read_views::create);
+    let mut cursor = storage.open_scan(request, Rc::clone(&own), visibility)?;
+    // A vinyl read may yield, so its changes are tracked from the start.
+    let (first, has_more) = match request.table.engine {
+        Engine::Vinyl => (None, true),
+        Engine::Memtx => cursor.next_slice().map(|(slice, has_more)| (Some(slice), has_more))?,
     };
-    Ok(Box::new(OpenScan { cursor: kept, first, yields, _read_view: view }))
+    if known.is_none() && (has_more || view.scans > 1) {
+        read_views::watch(storage, view.number, &own, &view.tables)?;
+    }
+    Ok(Some((first, has_more.then(|| register(cursor)))))
 }
 
 /// How many scans are open here.
@@ -56,38 +103,6 @@ fn register(cursor: ScanCursor) -> CursorHandle {
     LAST.set(number);
     CURSORS.with_borrow_mut(|cursors| cursors.insert(number, Some(cursor)));
     CursorHandle(number)
-}
-
-/// Returns the query's read view, creating and registering it if necessary.
-fn watch(view: &cluster::ReadView) -> Result<Rc<RefCell<ReadView>>> {
-    if let Some(watched) = read_views::find(view.number) {
-        return Ok(watched);
-    }
-    let fresh = read_views::create();
-    read_views::watch(storage::get()?, view.number, &fresh, &view.tables)?;
-    Ok(fresh)
-}
-
-fn open_watched(request: &ScanRequest, view: &cluster::ReadView) -> Result<CursorHandle> {
-    let watched = watch(view)?;
-    storage::get()?.open_scan(request, watched).map(register)
-}
-
-/// Opens a scan of a table whose reads do not yield (memtx), and reads the first slice. The cursor is None if no rows
-/// remain.
-fn open_and_read(
-    request: &ScanRequest,
-    view: &cluster::ReadView,
-) -> Result<(Option<TupleBatch>, Option<CursorHandle>)> {
-    let storage = storage::get()?;
-    let known = read_views::find(view.number);
-    let own = known.clone().unwrap_or_else(read_views::create);
-    let mut cursor = storage.open_scan(request, Rc::clone(&own))?;
-    let (slice, has_more) = cursor.next_slice()?;
-    if known.is_none() && (has_more || view.scans > 1) {
-        read_views::watch(storage, view.number, &own, &view.tables)?;
-    }
-    Ok((Some(slice), has_more.then(|| register(cursor))))
 }
 
 /// Ends a read view. May be called on any thread.

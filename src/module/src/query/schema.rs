@@ -121,6 +121,13 @@ impl Schema for CatalogSchema {
             let of = (!by.is_admin() && !by.has_role(MONITOR)).then_some(by.role);
             return Box::pin(bridge::on_tx_fiber(move || queries_table::rows(of)));
         }
+        let (of, is_admin) = ((!by.is_admin() && !by.has_role(MONITOR)).then_some(by.role), by.is_admin());
+        if name == system::TRANSACTIONS.name {
+            return Box::pin(bridge::on_tx_fiber(move || super::transaction_tables::transaction_rows(of)));
+        }
+        if name == system::LOCKS.name {
+            return Box::pin(bridge::on_tx_fiber(move || super::transaction_tables::lock_rows(of, is_admin)));
+        }
         if table.is_some() && name == system::SCHEDULES {
             let state = Arc::clone(&self.state);
             return Box::pin(bridge::on_tx_fiber(move || schedules_table::rows(&state)));

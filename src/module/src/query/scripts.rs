@@ -1,14 +1,17 @@
 //! Runs SQL procedures that compile to a single transaction (scripts), and serves `picodata.peer.script`.
 //!
 //! The instance that receives the call runs the script up to its first sharded row, to find that row's owner. The
-//! owner's master then runs the whole script.
+//! owner's master then runs the whole script as one box transaction. If that meets a lock, a constraint or a row of
+//! another replicaset, the script runs again on the first instance, step by step in an open transaction.
 
 use super::Sql;
 use super::schema::{self, CatalogSchema};
 use crate::bridge;
 use crate::host::{Call, Deadline};
 use crate::router;
+use crate::router::coordinator::Statement;
 use crate::router::execute::RemoteFunction;
+use crate::router::operations::{beyond_one_box_transaction, needs_transaction};
 use crate::storage;
 use ::wire::message::{decode, encode};
 use crud::Layout;
@@ -29,17 +32,50 @@ const COMPILE_MS: u64 = 10_000;
 /// Runs a procedure's script and returns its result. `definitions` is the schema version that it was compiled for.
 ///
 /// Errors: those of its statements; `SchemaChanged` when the schema version has changed, after which the statement is
-/// authorized again; `InvalidStatement` when its rows are on several replicasets.
+/// authorized again.
 pub fn run(
+    statement: &Statement,
     routine: &Arc<Routine>,
     definitions: u64,
     input: &ScriptInput,
     deadline: Deadline,
 ) -> Result<StatementResult> {
-    run_at_rows(routine, definitions, input, deadline).map_err(|error| match error.code {
+    let in_transaction = || {
+        let procedure = compiled_procedure(routine, schema_at_version(definitions)?)?;
+        statement.open(deadline)?;
+        let mut site = TransactionSite { statement, deadline, unchecked: None };
+        script_of(&procedure)?
+            .run(input, &mut site)
+            .and_then(|result| statement.check_constraints(deadline).map(|()| result))
+    };
+    let result = match (!statement.is_open()).then(|| run_at_rows(routine, definitions, input, deadline)) {
+        Some(Err(error)) if needs_transaction(&error) => in_transaction(),
+        result => result.unwrap_or_else(in_transaction),
+    };
+    result.map_err(|error| match error.code {
         Code::Conflict => Error { code: Code::SchemaChanged, ..error },
         _ => error,
     })
+}
+
+/// Runs each step of a script on the owner of its row, in an open transaction.
+struct TransactionSite<'s> {
+    statement: &'s Statement,
+    deadline: Deadline,
+    /// The table of the inserts whose constraints are not checked yet. The rows of one INSERT may refer to each other.
+    unchecked: Option<TableId>,
+}
+
+impl ScriptStorage for TransactionSite<'_> {
+    fn operate(&mut self, layout: &Layout, bucket: BucketId, operation: &[u8], response: &mut Vec<u8>) -> Result<()> {
+        let inserts_into = (operation.get(1) == Some(&(wire::OpKind::Insert as u8))).then_some(layout.table.id);
+        if inserts_into.is_none() || self.unchecked != inserts_into {
+            self.statement.check_constraints(self.deadline)?;
+        }
+        self.unchecked = inserts_into;
+        response.extend(self.statement.run_step(&layout.table, bucket, (operation, true), self.deadline)?);
+        Ok(())
+    }
 }
 
 fn run_at_rows(
@@ -147,10 +183,9 @@ impl ScriptStorage for MasterSite<'_, '_> {
                      replicaset of the first row",
                     layout.table.name
                 );
-                Error::new(Code::InvalidStatement, message)
-                    .with_hint("tables with the same sharding key keep rows that belong together on one replicaset")
+                beyond_one_box_transaction(Error::new(Code::InvalidStatement, message))
             }
-            _ => error,
+            _ => storage::locked_as_needs_transaction(error),
         })
     }
 }

@@ -1,10 +1,13 @@
-//! Sends the row changes of an SQL statement to the storages. Each replicaset gets one operation, which applies all of
-//! its changes or none.
+//! Writes the row changes of an SQL statement, all or none.
+//!
+//! A few changes on one replicaset are one operation, which commits by itself. Anything else opens the statement's
+//! transaction. While the cluster is being upgraded to transactions, each replicaset commits its part by itself.
 
+use super::coordinator::Statement;
 use super::execute::run_on_master;
 use super::{ReplicasetRoute, Router, TableRoute, global};
 use crate::host::concurrently::{self, Task};
-use crate::host::{Deadline, fiber};
+use crate::host::{Deadline, fiber, logical_clock};
 use crud::Layout;
 use crud::report::WriteReport;
 use crud::retry::{self, AttemptFailure, RetryDecision};
@@ -22,9 +25,14 @@ use tasks::request::Request;
 const TARGETS_MAX: usize = 64;
 /// Bytes of changes to encode between two yields.
 const BYTES_PER_YIELD: usize = 4 << 20;
+/// The work for one change apart from its bytes, counted as bytes.
+const CHANGE_COST_BYTES: usize = 1 << 10;
+
+/// The most changes that commit in one box transaction, without locks.
+const DIRECT_CHANGES_MAX: usize = 4_096;
 
 /// A change in its wire form.
-type EncodedChange = (BucketId, Vec<u8>);
+pub type EncodedChange = (BucketId, Vec<u8>);
 
 /// The changes sent to one replicaset, and their result.
 struct ReplicasetOutcome {
@@ -34,25 +42,100 @@ struct ReplicasetOutcome {
 }
 
 impl Router {
-    /// Applies changes to one table, in one transaction per replicaset, concurrently. Returns the number of changed
-    /// rows.
-    ///
-    /// Errors: `Conflict` when a row does not have the expected values and nothing was changed; `SchemaChanged` when
-    /// the table's definition has changed and nothing was changed; `DuplicateKey`; `Unknown`. After a failure on one
-    /// replicaset the message lists the outcome on each, and a retryable code becomes `Unknown` if any row was changed.
-    pub fn write_changes(&'static self, table: &Table, changes: Vec<RowChange>, deadline: Deadline) -> Result<u64> {
-        let mut route = self.route_of(table)?;
-        let encoded = encode_all(&route, &changes)?;
+    /// Implements `DataWriter::write`.
+    pub fn write_changes(
+        &'static self,
+        statement: &Statement,
+        table: &Table,
+        changes: Vec<RowChange>,
+        deadline: Deadline,
+    ) -> Result<u64> {
+        statement.check_writable()?;
+        let route = self.route_of(table)?;
         let is_whole = |change: &RowChange| {
             matches!(change, RowChange::Insert { .. } | RowChange::InsertOrSkip { .. } | RowChange::Replace { .. })
         };
         let are_whole = changes.iter().all(is_whole);
-        drop(changes);
-        if route.tier.is_none() {
+        let ((encoded, rekeyed), table) = (encode_changes(&route, changes)?, &route.layout.table);
+        let may_commit = !statement.is_open() && table.constraints.is_empty();
+        if may_commit && route.tier.is_none() {
             let mut list = Vec::new();
-            write_list(&encoded, &mut list);
-            return global::write(&route.layout.table, list, deadline);
+            write_list(encoded.iter(), &mut list);
+            return global::write(table, list, deadline).map(|count| count - rekeyed);
         }
+        if may_commit && !logical_clock::is_shared() && (rekeyed == 0 || has_one_owner(&route, &encoded)) {
+            return self
+                .write_by_replicaset(Rc::clone(&route), encoded, are_whole, deadline)
+                .map(|count| count - rekeyed);
+        }
+        self.write_encoded(statement, &route, encoded, deadline).map(|count| count - rekeyed)
+    }
+
+    /// Like `write_changes`, in a cluster that has transactions.
+    pub fn write_encoded(
+        &self,
+        statement: &Statement,
+        route: &TableRoute,
+        changes: Vec<EncodedChange>,
+        deadline: Deadline,
+    ) -> Result<u64> {
+        let table = &route.layout.table;
+        let may_commit = !statement.is_open() && table.constraints.is_empty();
+        if may_commit && changes.len() <= DIRECT_CHANGES_MAX && has_one_owner(route, &changes) {
+            self.check_sizes(table.id, changes.iter().map(|(bucket, bytes)| (*bucket, bytes.len())), deadline)?;
+            if let Some(count) = self.write_directly(statement, route, &changes, deadline)? {
+                return Ok(count);
+            }
+        }
+        let bucket = changes.first().map_or(0, |(bucket, _)| *bucket);
+        statement.open(deadline)?;
+        let command = statement.transaction.next_command();
+        let count = statement.stage(table, changes, deadline).map_err(|error| table.add_tier_context(bucket, error))?;
+        // An upsert that meets a duplicate is computed again, so nothing of it may be left.
+        let undo = |error| statement.rollback_to(command, true, deadline).and(Err(error));
+        statement.check_constraints(deadline).map(|()| count).or_else(undo)
+    }
+
+    /// Sends changes to the one replicaset that owns them all. Returns None, with nothing changed, if they need locks or
+    /// no longer have one owner.
+    fn write_directly(
+        &self,
+        statement: &Statement,
+        route: &TableRoute,
+        changes: &[EncodedChange],
+        deadline: Deadline,
+    ) -> Result<Option<u64>> {
+        let (table, operation) = (&route.layout.table, operation(&route.layout.table, changes.iter()));
+        let attempt = || {
+            let routes = self.snapshot();
+            let present = routes.table_by_id(table.id).and_then(|it| it.check_not_relocated_since(table).map(|()| it));
+            let present = routes.check_request(table).and(present).map_err(AttemptFailure::NotSent)?;
+            let mut owners = changes.iter().map(|(bucket, _)| present.bucket_owner(*bucket));
+            let Some(Some(target)) = owners.next() else { return Ok(None) };
+            if !owners.all(|owner| owner.is_some_and(|owner| Rc::ptr_eq(owner, target))) {
+                return Ok(None);
+            }
+            read_count(&run_on_master(target, &operation, table.durability, Some(statement), deadline)?).map(Some)
+        };
+        match self.with_retries(deadline, true, attempt) {
+            Err(error) if matches!(error.code, Code::Conflict | Code::NeedsTransaction) => Ok(None),
+            result => result.map_err(|error| explain_error(route, changes, error)),
+        }
+    }
+
+    /// Applies changes in one box transaction per replicaset, concurrently. Returns the number of changed rows.
+    ///
+    /// Errors: `Conflict` when a row does not have the expected values and nothing was changed; `SchemaChanged` when
+    /// the table's definition has changed and nothing was changed; `DuplicateKey`; `Unknown`. After a failure on one
+    /// replicaset the message lists the outcome on each, and a retryable code becomes `Unknown` if any row was changed.
+    fn write_by_replicaset(
+        &'static self,
+        mut route: Rc<TableRoute>,
+        encoded: Vec<EncodedChange>,
+        are_whole: bool,
+        deadline: Deadline,
+    ) -> Result<u64> {
+        let table = Arc::clone(&route.layout.table);
         self.check_sizes(table.id, encoded.iter().map(|(bucket, bytes)| (*bucket, bytes.len())), deadline)?;
         let mut remaining = encoded;
         let mut report = WriteReport::default();
@@ -97,7 +180,7 @@ impl Router {
     pub fn write_once(
         &'static self,
         table: &Table,
-        changes: &[RowChange],
+        changes: Vec<RowChange>,
         receipt: i64,
         deadline: Deadline,
     ) -> Result<u64> {
@@ -113,15 +196,39 @@ impl Router {
         }
         self.ensure_task_table(deadline)?;
         let mut by_bucket: HashMap<BucketId, Vec<EncodedChange>> = HashMap::new();
-        for change in encode_all(&*self.route_of(table)?, changes)? {
+        let (count, (changes, _)) = (changes.len(), encode_changes(&*self.route_of(table)?, changes)?);
+        for change in changes {
             by_bucket.entry(change.0).or_default().push(change);
         }
         let request = |(bucket, changes): (BucketId, Vec<EncodedChange>)| Request::Once {
             receipt: TaskId::in_bucket(bucket, receipt),
-            operation: operation(table, &changes).into(),
+            operation: operation(table, changes.iter()).into(),
         };
         let answers = self.run_task_requests(by_bucket.into_iter().map(request).collect(), deadline)?;
-        answers.into_iter().find_map(Result::err).map_or(Ok(changes.len() as u64), Err)
+        answers.into_iter().find_map(Result::err).map_or(Ok(count as u64), Err)
+    }
+
+    /// Like `write_once`, for changes that need an open transaction. It has the one receipt.
+    pub fn write_once_in_transaction(
+        &'static self,
+        statement: &Statement,
+        (table, changes): (&Table, Vec<RowChange>),
+        receipt: i64,
+        deadline: Deadline,
+    ) -> Result<u64> {
+        self.ensure_task_table(deadline)?;
+        statement.open(deadline)?;
+        let row = tasks::rules::deduplication_receipt(
+            TaskId { home: receipt, number: receipt },
+            crate::host::clock::wall_us(),
+        );
+        let (command, count) = (statement.transaction.next_command(), changes.len() as u64);
+        if read_count(&self.stage_task_row(statement, row, OpKind::InsertOrSkip, deadline)?) == Ok(0) {
+            return Ok(count);
+        }
+        // After a conflict the statement comes here again, and must not find its own receipt.
+        self.write_changes(statement, table, changes, deadline)
+            .or_else(|error| statement.rollback_to(command, true, deadline).and(Err(error)))
     }
 
     fn send_changes(
@@ -148,6 +255,11 @@ impl Router {
     }
 }
 
+fn has_one_owner(route: &TableRoute, changes: &[EncodedChange]) -> bool {
+    let owner = |(bucket, _): &EncodedChange| route.bucket_owner(*bucket).map(Rc::as_ptr);
+    changes.windows(2).all(|pair| owner(&pair[0]) == owner(&pair[1]))
+}
+
 fn explain_error(route: &TableRoute, changes: &[EncodedChange], error: Error) -> Error {
     route.layout.table.add_tier_context(changes.first().map_or(0, |(bucket, _)| *bucket), error)
 }
@@ -159,8 +271,12 @@ fn send(
     changes: &[EncodedChange],
     deadline: Deadline,
 ) -> Result<u64, AttemptFailure> {
-    let answer = run_on_master(target, &operation(table, changes), table.durability, deadline)?;
-    match wire::read_response(&mut Reader::new(&answer)).map_err(AttemptFailure::NoAnswer)? {
+    read_count(&run_on_master(target, &operation(table, changes.iter()), table.durability, None, deadline)?)
+}
+
+/// Reads the number of changed rows from the response to `OpKind::Changes`.
+pub(super) fn read_count(response: &[u8]) -> Result<u64, AttemptFailure> {
+    match wire::read_response(&mut Reader::new(response)).map_err(AttemptFailure::NoAnswer)? {
         OpResponse::Refused(error, version) => Err(AttemptFailure::Refused(error, version)),
         OpResponse::Done(done) => {
             let count =
@@ -170,30 +286,44 @@ fn send(
     }
 }
 
-fn operation(table: &Table, changes: &[EncodedChange]) -> Vec<u8> {
-    let mut operation = Vec::with_capacity(changes.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() + 32);
+pub(super) fn operation<'c>(
+    table: &Table,
+    changes: impl ExactSizeIterator<Item = &'c EncodedChange> + Clone,
+) -> Vec<u8> {
+    let mut operation = Vec::with_capacity(changes.clone().map(|(_, bytes)| bytes.len()).sum::<usize>() + 32);
     wire::write_op_head(&mut operation, OpKind::Changes, 0, table, 1);
     write_list(changes, &mut operation);
     operation
 }
 
-fn write_list(changes: &[EncodedChange], out: &mut Vec<u8>) {
+fn write_list<'c>(changes: impl ExactSizeIterator<Item = &'c EncodedChange>, out: &mut Vec<u8>) {
     msgpack::write_array_len(out, changes.len());
-    changes.iter().for_each(|(_, bytes)| out.extend_from_slice(bytes));
+    changes.for_each(|(_, bytes)| out.extend_from_slice(bytes));
 }
 
-/// Encodes all changes, yielding after every few megabytes.
-fn encode_all(route: &TableRoute, changes: &[RowChange]) -> Result<Vec<EncodedChange>> {
-    let mut encoded = Vec::with_capacity(changes.len());
-    let mut bytes = 0;
-    for change in changes {
+/// Encodes changes, and yields in between. A change of a key becomes a deletion in its place and an insertion at the end;
+/// the number of those is returned too.
+pub(super) fn encode_changes(route: &TableRoute, changes: Vec<RowChange>) -> Result<(Vec<EncodedChange>, u64)> {
+    let (mut encoded, mut insertions, mut work) = (Vec::with_capacity(changes.len()), Vec::new(), 0);
+    let mut encode = |change: RowChange| {
         let mut out = Vec::new();
-        encoded.push((change.encode(&route.writer(), &mut out)?, out));
-        bytes += encoded.last().map_or(0, |(_, change)| change.len());
-        if bytes > BYTES_PER_YIELD {
-            bytes = 0;
+        let bucket = change.encode(&route.writer(), &mut out)?;
+        work += CHANGE_COST_BYTES + out.len();
+        if work > BYTES_PER_YIELD {
+            work = 0;
             fiber::sleep_zero();
         }
+        Ok::<_, Error>((bucket, out))
+    };
+    for change in changes {
+        let RowChange::Rekey { key, expected, row } = change else {
+            encoded.push(encode(change)?);
+            continue;
+        };
+        encoded.push(encode(RowChange::Delete { key, expected })?);
+        insertions.push(encode(RowChange::Insert { row })?);
     }
-    Ok(encoded)
+    let rekeyed = insertions.len() as u64;
+    encoded.append(&mut insertions);
+    Ok((encoded, rekeyed))
 }

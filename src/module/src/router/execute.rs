@@ -1,5 +1,6 @@
 //! Sends one operation to the master of its bucket, and retries until it gets a response or the deadline passes.
 
+use super::coordinator::Statement;
 use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, outage, peer};
 use crate::host::Deadline;
 use crate::node;
@@ -12,7 +13,7 @@ use std::rc::Rc;
 
 /// The first pause before a retry, unless a catalog change ends it early. Each further pause is twice as long.
 const PAUSE_FIRST_MS: u64 = 2;
-const PAUSE_MAX_MS: u64 = 200;
+pub(super) const PAUSE_MAX_MS: u64 = 200;
 
 /// An operation in its wire form.
 #[derive(Clone, Copy)]
@@ -23,6 +24,8 @@ pub struct Request<'a> {
     pub is_write: bool,
     pub operation: &'a [u8],
     pub deadline: Deadline,
+    /// The statement that the operation is part of; None for a crud call outside a transaction.
+    pub within: Option<&'a Statement>,
 }
 
 /// The encoded response to a successful operation.
@@ -51,6 +54,12 @@ impl Router {
     /// Errors: permanent errors of the storage; `Timeout` when the deadline passed and nothing was done; `Unknown` when
     /// a write was sent and got no response.
     pub fn execute(&self, request: &Request<'_>) -> Result<Reply> {
+        let table = &request.route.layout.table;
+        if request.is_write && !table.constraints.is_empty() || request.route.tier.is_none() {
+            return Statement::opened(request.within, request.deadline, |statement| {
+                statement.run_step(table, request.bucket, (request.operation, false), request.deadline).map(Reply::new)
+            });
+        }
         let mut known = request.route.bucket_owner(request.bucket);
         let reply = self.with_retries(request.deadline, request.is_write, || match known.take() {
             Some(target) => self.attempt(request, target),
@@ -103,7 +112,7 @@ impl Router {
 
     fn attempt(&self, request: &Request<'_>, target: &ReplicasetRoute) -> Result<Reply, AttemptFailure> {
         let durability = request.route.layout.table.durability;
-        let bytes = run_on_master(target, request.operation, durability, request.deadline)?;
+        let bytes = run_on_master(target, request.operation, durability, request.within, request.deadline)?;
         match wire::read_response(&mut Reader::new(&bytes)) {
             Ok(OpResponse::Done(_)) => Ok(Reply { bytes }),
             Ok(OpResponse::Refused(error, version)) => Err(AttemptFailure::Refused(error, version)),
@@ -120,19 +129,33 @@ impl Router {
     }
 }
 
-/// Runs an encoded operation on the master of a replicaset. The response may contain an error of the storage.
+/// Runs an encoded operation on the master of a replicaset: in the statement's transaction if that is open, otherwise
+/// with its own commit. The response may contain an error of the storage.
 ///
 /// Errors: `NoMaster`; network errors.
 pub(super) fn run_on_master(
     target: &ReplicasetRoute,
     operation: &[u8],
     durability: Durability,
+    within: Option<&Statement>,
     deadline: Deadline,
 ) -> Result<Vec<u8>, AttemptFailure> {
-    match master_of(target)? {
-        MasterRoute::Local => Ok(storage::get().map_err(AttemptFailure::NotSent)?.run_one(operation)),
-        MasterRoute::Remote(peer) => peer::send_operation(peer, operation, durability, deadline),
+    if let Some(statement) = within.filter(|statement| statement.is_open()) {
+        let is_get = operation.get(1) == Some(&(wire::OpKind::Get as u8));
+        if !is_get || statement.changes_reads_at(Some(target)) {
+            return statement.operate(Some(target), operation, false, deadline);
+        }
     }
+    let response = match master_of(target)? {
+        MasterRoute::Local => storage::get().map_err(AttemptFailure::NotSent)?.run_one(operation),
+        MasterRoute::Remote(peer, _) => peer::send_operation(peer, operation, durability, deadline)?,
+    };
+    if !wire::is_refused_with(&response, Code::RowLocked) {
+        return Ok(response);
+    }
+    // An operation that waited in a batch would hold up the others, so it is sent again by itself.
+    let locks_reads = operation.get(1) == Some(&(wire::OpKind::Transaction as u8));
+    Statement::or_alone(within, |statement| statement.operate(Some(target), operation, locks_reads, deadline))
 }
 
 /// Whether the cluster has lost its majority, as far as this instance can tell.
@@ -199,7 +222,7 @@ impl RemoteFunction {
     fn run(&self, target: &ReplicasetRoute, args: &[u8], deadline: Deadline) -> Result<Vec<u8>, AttemptFailure> {
         match master_of(target)? {
             MasterRoute::Local => (self.local)(args).map_err(|error| AttemptFailure::Refused(error, 0)),
-            MasterRoute::Remote(peer) => peer::call(peer, self.endpoint, args, deadline),
+            MasterRoute::Remote(peer, _) => peer::call(peer, self.endpoint, args, deadline),
         }
     }
 }

@@ -1,5 +1,9 @@
 //! The light executor's access to the cluster: sends its requests to the masters, and writes its changes.
+//!
+//! A statement first reads the newest rows, without a snapshot. Each response says at which timestamps its rows are
+//! valid. If those of different sites have none in common, the statement runs again on a pinned snapshot.
 
+use super::coordinator::{Statement, StatementSnapshot, WorkOptions};
 use super::execute::master_of;
 use super::{MasterRoute, ReplicasetRoute, Router, RoutingSnapshot, peer};
 use crate::host::concurrently::{self, Task};
@@ -12,11 +16,12 @@ use crud::retry::{self, AttemptFailure, RetryDecision};
 use light::planner::unsupported;
 use light::protocol::{Request, read_response};
 use light::{Abort, Outcome, Site, Transport};
-use model::{BucketId, Durability, Error, Result, Sequence, Table};
+use model::{BucketId, Code, Durability, Error, Result, Sequence, Table, TableId, Validity};
 use sharding::BucketRange;
 use sql::front::prepared::Host;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use transactions::protocol::{SnapshotRef, Work};
 
 /// The maximum number of replicasets that one statement calls concurrently.
 const TARGETS_MAX: usize = 64;
@@ -28,6 +33,30 @@ pub struct StatementHost<'s> {
     pub options: SendOptions,
     /// The replicasets that the execution has met. A `Site` is a position in this list.
     pub targets: RefCell<Vec<Rc<ReplicasetRoute>>>,
+    pub statement: &'s Statement,
+    pub reads: Cell<Reads>,
+}
+
+/// The reads of one execution.
+#[derive(Clone, Copy)]
+pub struct Reads {
+    snapshot: Option<SnapshotRef>,
+    first_site: Option<Site>,
+    has_several_sites: bool,
+    validity: Validity,
+}
+
+impl Reads {
+    pub fn at(snapshot: Option<SnapshotRef>) -> Self {
+        Self { snapshot, first_site: None, has_several_sites: false, validity: Validity::ALWAYS }
+    }
+
+    /// Returns whether all reads so far belong to one snapshot. Those of one site check that among themselves.
+    fn add(&mut self, site: Site, validity: Validity) -> bool {
+        self.has_several_sites |= *self.first_site.get_or_insert(site) != site;
+        self.validity = self.validity.intersection(validity);
+        !self.has_several_sites || !self.validity.is_empty()
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -42,6 +71,15 @@ pub struct SendOptions {
 }
 
 impl StatementHost<'_> {
+    /// Pins a snapshot of some tables on all their owners. An execution that reads other rows may visit other sites.
+    pub fn pin(&self, tables: Vec<TableId>) -> Result<StatementSnapshot> {
+        let routes: Vec<_> = tables.iter().map(|table| self.snapshot.table_by_id(*table)).collect::<Result<_>>()?;
+        let owners = routes.iter().flat_map(|route| &route.tiers).flat_map(|tier| &tier.targets);
+        let here = routes.iter().any(|route| route.tier.is_none()).then_some(None);
+        let sites: Vec<_> = owners.map(|target| Some(&**target)).chain(here).collect();
+        self.statement.pin_statement(tables, &sites, self.options.read_deadline)
+    }
+
     fn site_of(&self, target: &Rc<ReplicasetRoute>) -> Site {
         let mut targets = self.targets.borrow_mut();
         Site::Replicaset(targets.iter().position(|known| Rc::ptr_eq(known, target)).unwrap_or_else(|| {
@@ -75,27 +113,37 @@ impl Transport for StatementHost<'_> {
     }
 
     fn send(&self, requests: &[(Site, Request)]) -> Outcome<Vec<Vec<u8>>> {
-        let options = self.options;
+        let (options, mut reads) = (self.options, self.reads.get());
         let is_remote =
             |site: Site| self.target(site).is_some_and(|target| !matches!(target.master, Some(MasterRoute::Local)));
-        if requests.iter().filter(|(site, _)| is_remote(*site)).count() <= 1 {
-            // A local request does not wait, so a second fiber would gain nothing.
-            return requests
-                .iter()
-                .map(|(site, request)| send(self.target(*site).as_deref(), request, options))
-                .collect();
-        }
-        let task = |(site, request): &(Site, Request)| -> Task<Outcome<Vec<u8>>> {
-            let (target, request) = (self.target(*site), request.clone());
-            Box::new(move || send(target.as_deref(), &request, options))
+        let is_write = requests.iter().any(|(_, request)| request.is_write);
+        let mut accept = |site: Site, response: Outcome<(Vec<u8>, Validity)>| {
+            let (rows, validity) = response?;
+            // A write has found and changed the newest rows, and must not be repeated.
+            if is_write || reads.add(site, validity) { Ok(rows) } else { Err(Abort::RowsChanged) }
         };
-        concurrently::run("pico_scatter", TARGETS_MAX, requests.iter().map(task).collect())?.into_iter().collect()
+        let snapshot = self.reads.get().snapshot;
+        // A local request does not wait, so a second fiber would gain nothing.
+        let responses = if requests.iter().filter(|(site, _)| is_remote(*site)).count() <= 1 {
+            let run =
+                |site: Site, request| send(self.statement, self.target(site).as_deref(), (request, snapshot), options);
+            requests.iter().map(|(site, request)| accept(*site, run(*site, request))).collect()
+        } else {
+            let task = |(site, request): &(Site, Request)| -> Task<_> {
+                let (statement, target, request) = (self.statement.clone(), self.target(*site), request.clone());
+                Box::new(move || send(&statement, target.as_deref(), (&request, snapshot), options))
+            };
+            let responses = concurrently::run("pico_scatter", TARGETS_MAX, requests.iter().map(task).collect())?;
+            requests.iter().zip(responses).map(|((site, _), response)| accept(*site, response)).collect()
+        };
+        self.reads.set(reads);
+        responses
     }
 }
 
 impl Host for StatementHost<'_> {
     fn write(&self, table: &Table, changes: Vec<RowChange>) -> Result<u64> {
-        self.router.write_changes(table, changes, self.options.write_deadline)
+        self.router.write_changes(self.statement, table, changes, self.options.write_deadline)
     }
 
     fn next_sequence_values(&self, sequence: &Sequence, count: usize) -> Result<Vec<i64>> {
@@ -108,21 +156,55 @@ impl Host for StatementHost<'_> {
 }
 
 /// Runs a request on the master of a replicaset, or on this instance if there is no target.
-fn send(target: Option<&ReplicasetRoute>, request: &Request, options: SendOptions) -> Outcome<Vec<u8>> {
-    let Some(MasterRoute::Remote(master)) = target.map(master_of).transpose()? else {
-        return storage::get()?.run_fragment(request);
+fn send(
+    statement: &Statement,
+    target: Option<&ReplicasetRoute>,
+    (request, snapshot): (&Request, Option<SnapshotRef>),
+    options: SendOptions,
+) -> Outcome<(Vec<u8>, Validity)> {
+    let deadline = if request.is_write { options.write_deadline } else { options.read_deadline };
+    // A write finds and locks the newest rows, so the statement's snapshot does not apply to it.
+    let work = WorkOptions {
+        is_write: request.is_write,
+        snapshot: snapshot.filter(|_| !request.is_write),
+        ..WorkOptions::default()
     };
-    if !peer::supports(master, VERSION_WITH_LIGHT_EXECUTOR, options.read_deadline)? {
-        return Err(Abort::evaluation(unsupported("an instance that has its rows is not upgraded yet")));
+    let needs_context =
+        work.snapshot.is_some() || request.is_write && statement.is_open() || statement.changes_reads_at(target);
+    if !needs_context {
+        let outcome = match target.map(master_of).transpose()? {
+            Some(MasterRoute::Remote(master, _)) => {
+                if !peer::supports(master, VERSION_WITH_LIGHT_EXECUTOR, options.read_deadline)? {
+                    return Err(Abort::evaluation(unsupported("an instance that has its rows is not upgraded yet")));
+                }
+                exchange(request, options, |bytes| peer::send_operation(master, &bytes, options.durability, deadline))
+            }
+            _ => storage::get()?.run_fragment(request),
+        };
+        if !matches!(&outcome, Err(Abort::Failed(failure)) if failure.error().code == Code::RowLocked) {
+            return outcome;
+        }
     }
+    if request.is_write {
+        statement.check_writable()?;
+    }
+    if request.parts().any(|part| part.fragment.reads_global_tables) {
+        statement.note_global_read();
+    }
+    exchange(request, options, |bytes| statement.work(target, Work::Fragment(bytes.into()), work, deadline))
+}
+
+/// Sends a request, and again with its fragments if the storage has not cached them.
+fn exchange(
+    request: &Request,
+    options: SendOptions,
+    send: impl Fn(Vec<u8>) -> Result<Vec<u8>, AttemptFailure>,
+) -> Outcome<(Vec<u8>, Validity)> {
     let reads_global_tables = request.parts().any(|part| part.fragment.reads_global_tables);
     let applied_index = if reads_global_tables { options.applied_index } else { 0 };
-    let deadline = if request.is_write { options.write_deadline } else { options.read_deadline };
     for with_fragments in [false, true] {
-        let operation = request.encode(applied_index, with_fragments);
-        let response = peer::send_operation(master, &operation, options.durability, deadline).map_err(Abort::from);
-        match response.and_then(read_response) {
-            Ok(Some(rows)) => return Ok(rows),
+        match send(request.encode(applied_index, with_fragments)).map_err(Abort::from).and_then(read_response) {
+            Ok(Some(response)) => return Ok(response),
             Ok(None) => {}
             Err(Abort::Failed(failure)) if request.is_write => return Err(without_retry_if_sent(*failure).into()),
             Err(abort) => return Err(abort),

@@ -1,7 +1,9 @@
 //! Global tables: read from this instance's own copy, written through the Raft log.
 
-use crate::host::Deadline;
+use crate::access::latest;
+use crate::host::{Deadline, logical_clock};
 use crate::node;
+use crate::node::schema_change::{CATCH_UP_RPC, ClusterWait, wait_applied, wait_everywhere};
 use crate::storage::{self, global};
 use catalog::Op;
 use crud::Layout;
@@ -41,11 +43,23 @@ pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64>
             let _ = node.catch_up(deadline);
         }
     })?;
-    if !node.raft.wait_written(answer.index, deadline) {
-        return Err(Error::new(Code::Unknown, "the write is committed, but this instance did not apply it in time"));
-    }
+    await_written(answer.index, deadline)?;
     let rows = answer.rows.ok_or_else(|| Error::internal("a write to a global table returned no row count"))?;
     Reader::new(&rows).uint()
+}
+
+/// Waits until the rows of a committed entry are written here, and the entry is applied on every instance that has a
+/// lease. So whoever learns of the write can read it through any of them.
+///
+/// Errors: `Unknown`.
+pub(super) fn await_written(index: u64, deadline: Deadline) -> Result<()> {
+    let node = node::get()?;
+    if !node.raft.wait_written(index, deadline) {
+        return Err(Error::new(Code::Unknown, "the write is committed, but this instance did not apply it in time"));
+    }
+    let includes = latest::may_still_authorize_requests;
+    let all = ClusterWait { rpc: CATCH_UP_RPC, what: "the write", includes, local: wait_applied };
+    if logical_clock::is_shared() { wait_everywhere(node, &all, index, deadline) } else { Ok(()) }
 }
 
 /// Inserts or replaces rows, all or none; `rows` are stored tuples.

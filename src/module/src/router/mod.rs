@@ -5,9 +5,11 @@
 //! current snapshot.
 
 pub mod changes;
+pub mod coordinator;
 pub mod execute;
 pub mod fragments;
 pub mod global;
+pub mod operations;
 pub mod outage;
 pub mod peer;
 pub mod rows;
@@ -17,7 +19,6 @@ pub mod stopping;
 pub mod submission;
 mod task_homes;
 pub mod tasks;
-pub mod transaction;
 
 use crate::host::{Deadline, Event};
 use crate::net::{InstancePeer, Pool};
@@ -43,7 +44,7 @@ pub struct ReplicasetRoute {
 pub enum MasterRoute {
     /// This instance.
     Local,
-    Remote(InstancePeer),
+    Remote(InstancePeer, InstanceName),
 }
 
 /// The buckets of a tier and who owns them.
@@ -86,6 +87,12 @@ impl TableRoute {
     /// Whether a relocation has changed the buckets of rows since the given definition of the table.
     pub fn is_relocated_since(&self, original: &Table) -> bool {
         original.version < self.layout.table.location.switched
+    }
+
+    /// Errors: `SchemaChanged` when rows that were encoded for this definition have other buckets now.
+    pub fn check_not_relocated_since(&self, original: &Table) -> Result<()> {
+        let message = || format!("rows of table \"{}\" have moved to another tier", original.name);
+        if self.is_relocated_since(original) { Err(Error::new(Code::SchemaChanged, message())) } else { Ok(()) }
     }
 }
 
@@ -137,6 +144,16 @@ impl RoutingSnapshot {
     pub fn bucket_owner(&self, bucket: BucketId) -> Result<Rc<ReplicasetRoute>> {
         let target = self.tiers.values().find_map(|tier| tier.bucket_owner(bucket)).cloned();
         target.ok_or_else(|| Error::new(Code::SchemaChanged, format!("bucket {bucket} does not belong to any tier")))
+    }
+
+    /// The replicasets that own buckets.
+    pub fn replicasets(&self) -> impl Iterator<Item = &Rc<ReplicasetRoute>> {
+        self.tiers.values().flat_map(|tier| &tier.targets)
+    }
+
+    /// The tier that the cluster was founded with. It is never dropped.
+    pub fn first_tier(&self) -> Option<&Rc<TierRoute>> {
+        self.tiers.values().find(|tier| tier.buckets.offset == 0)
     }
 
     /// Errors: `SchemaChanged` when a request built for this definition must be rebuilt.
@@ -200,7 +217,10 @@ impl MasterResolver<'_> {
             return Ok(Some(MasterRoute::Local));
         }
         let Some(instance) = state.topology.instances.get(name) else { return Ok(None) };
-        Ok(Some(MasterRoute::Remote(self.pool.peer(&instance.address)?.with_expected_uuid(&instance.uuid))))
+        Ok(Some(MasterRoute::Remote(
+            self.pool.peer(&instance.address)?.with_expected_uuid(&instance.uuid),
+            name.clone(),
+        )))
     }
 }
 
@@ -266,6 +286,7 @@ pub fn get() -> Result<&'static Router> {
         None => {
             let router: &'static Router =
                 Box::leak(Box::new(Router { snapshot: RefCell::default(), changed: Event::new()? }));
+            storage::transactions::messages::set_coordinator_handler(coordinator::registry::handle);
             Ok(*cell.get_or_init(|| router))
         }
     })
@@ -302,6 +323,13 @@ impl Router {
     /// The current snapshot. It stays unchanged when the catalog changes later.
     pub fn snapshot(&self) -> Rc<RoutingSnapshot> {
         Rc::clone(&self.snapshot.borrow())
+    }
+
+    /// Waits before a statement that is a transaction by itself runs again. The pause is random, so that the transactions
+    /// of a conflict do not meet again. Returns false if the deadline has passed.
+    fn pause_before_restart(&self, attempts: u32, deadline: Deadline) -> bool {
+        let longest_ms = (1 << attempts.min(8)).min(execute::PAUSE_MAX_MS);
+        self.wait_for_change(0, crate::host::random::number().unsigned_abs() % longest_ms, deadline)
     }
 
     /// Waits at most `pause_ms` for a change notification after which the local catalog has reached `version`. Returns

@@ -1,5 +1,6 @@
 //! Reads rows by primary key for SQL statements.
 
+use super::coordinator::Statement;
 use super::execute::Request;
 use super::{Router, TableRoute, global};
 use crate::host::Deadline;
@@ -17,29 +18,37 @@ impl Router {
     /// Errors: `SchemaChanged` when the table's definition has changed; read errors.
     pub fn get_rows(
         &'static self,
+        statement: &Statement,
         table: &Table,
         keys: Vec<Vec<Value>>,
         deadline: Deadline,
     ) -> Result<Vec<Option<Vec<Value>>>> {
         let route = self.route_of(table)?;
         let task = |key: Vec<Value>| -> Task<Result<Option<Vec<Value>>>> {
-            let route = Rc::clone(&route);
-            Box::new(move || self.get_row(&route, &key, deadline))
+            let (route, statement) = (Rc::clone(&route), statement.clone());
+            Box::new(move || self.get_row(&statement, &route, &key, deadline))
         };
         concurrently::run("pico_rows", KEYS_MAX, keys.into_iter().map(task).collect())?.into_iter().collect()
     }
 
-    fn get_row(&self, route: &TableRoute, key: &[Value], deadline: Deadline) -> Result<Option<Vec<Value>>> {
+    fn get_row(
+        &self,
+        statement: &Statement,
+        route: &TableRoute,
+        key: &[Value],
+        deadline: Deadline,
+    ) -> Result<Option<Vec<Value>>> {
         let (mut stored_key, mut tuple) = (Vec::new(), Vec::new());
         let bucket = route.writer().key_of_values(key, &mut stored_key)?;
-        if route.tier.is_none() {
+        if route.tier.is_none() && !statement.is_open() {
             let is_found = global::read(&route.layout, &stored_key, &mut tuple, deadline)?;
             return is_found.then(|| route.layout.values_of_stored(&tuple)).transpose();
         }
         let mut operation = Vec::new();
         wire::write_op_head(&mut operation, OpKind::Get, 0, &route.layout.table, 1);
         operation.append(&mut stored_key);
-        let request = Request { route, bucket, is_write: false, operation: &operation, deadline };
+        let request =
+            Request { route, bucket, is_write: false, operation: &operation, deadline, within: Some(statement) };
         let reply = self.execute(&request)?;
         reply.decode()?.first.map(|tuple| route.layout.values_of_stored(tuple)).transpose()
     }

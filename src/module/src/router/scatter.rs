@@ -1,11 +1,13 @@
 //! Scatter-gather for requests that touch many buckets: splits a request by replicaset, runs the parts concurrently and
 //! merges the results.
 
+use super::coordinator::{Site, Statement, WorkOptions};
 use super::execute::{master_of, run_on_master};
 use super::{MasterRoute, ReplicasetRoute, Router, TableRoute, peer};
 use crate::host::Deadline;
 use crate::host::concurrently::{self, Task};
 use crate::node;
+use crate::storage::transactions::reads::Visibility;
 use crate::storage::{self, select};
 use catalog::op::FORMAT_WITH_DDL_BATCHES;
 use crud::retry::AttemptFailure;
@@ -19,29 +21,33 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use transactions::protocol::Work;
 
 /// Maximum number of replicasets called concurrently for one request.
 const TARGETS_MAX: usize = 64;
 
 /// Encoded rows of one table, to be written to the storages.
 pub struct EncodedRows {
-    layout: Arc<Layout>,
+    pub layout: Arc<Layout>,
     /// The concatenated elements of a multi-row operation: tuples, or the arguments of upserts.
     pub bytes: Vec<u8>,
     /// The byte range of each row in `bytes`, and its bucket.
     pub spans: Vec<(Range<usize>, BucketId)>,
     pub verb: OpKind,
     pub mode: OnRowError,
+    /// The statement that the rows are part of; None outside a transaction.
+    pub within: Option<Statement>,
 }
 
 impl EncodedRows {
     pub fn new(layout: &Arc<Layout>, verb: OpKind, mode: OnRowError) -> EncodedRows {
-        EncodedRows { layout: Arc::clone(layout), bytes: Vec::new(), spans: Vec::new(), verb, mode }
+        EncodedRows { layout: Arc::clone(layout), bytes: Vec::new(), spans: Vec::new(), verb, mode, within: None }
     }
 
     /// Returns the same rows with their current buckets.
     fn rebucketed(&self, route: &TableRoute) -> Result<EncodedRows> {
-        let mut rows = EncodedRows::new(&route.layout, self.verb, self.mode);
+        let mut rows =
+            EncodedRows { within: self.within.clone(), ..EncodedRows::new(&route.layout, self.verb, self.mode) };
         for (span, _) in &self.spans {
             let (start, mut row) = (rows.bytes.len(), Reader::new(&self.bytes[span.clone()]));
             if self.verb == OpKind::Upsert {
@@ -134,14 +140,14 @@ impl Router {
         route: &TableRoute,
         selection: Selection,
         count_only: bool,
+        within: Option<&Statement>,
         deadline: Deadline,
     ) -> Result<FoundRows> {
         let table = route.layout.table.id;
         if route.tier.is_none() {
             return self.with_retries(deadline, false, || {
                 self.snapshot().check_request(&route.layout.table).map_err(AttemptFailure::NotSent)?;
-                let found = storage::get().and_then(|here| here.select(&route.layout, &selection, &[], count_only));
-                found.map_err(|error| AttemptFailure::Refused(error, 0))
+                select_at((None, within), &route.layout, &selection, &[], count_only, deadline)
             });
         }
         let order = selection.order(&route.layout)?;
@@ -157,7 +163,10 @@ impl Router {
             let task =
                 |(target, ranges): (Rc<ReplicasetRoute>, Vec<BucketRange>)| -> Task<Result<FoundRows, AttemptFailure>> {
                     let (layout, selection) = (Arc::clone(&route.layout), Rc::clone(&selection));
-                    Box::new(move || select_at(&target, &layout, &selection, &ranges, count_only, deadline))
+                    let within = within.cloned();
+                    Box::new(move || {
+                        select_at((Some(&target), within.as_ref()), &layout, &selection, &ranges, count_only, deadline)
+                    })
                 };
             let tasks = targets.into_iter().map(task).collect();
             let answers = concurrently::run("pico_scatter", TARGETS_MAX, tasks).map_err(AttemptFailure::NoAnswer)?;
@@ -203,7 +212,7 @@ fn send_part(
     for &position in positions {
         operation.extend_from_slice(&rows.bytes[rows.spans[position].0.clone()]);
     }
-    let answer = run_on_master(target, &operation, table.durability, deadline)?;
+    let answer = run_on_master(target, &operation, table.durability, rows.within.as_ref(), deadline)?;
     let done = match wire::read_response(&mut Reader::new(&answer)).map_err(AttemptFailure::NoAnswer)? {
         OpResponse::Done(done) => done,
         OpResponse::Refused(error, version) => return Err(AttemptFailure::Refused(error, version)),
@@ -265,20 +274,27 @@ fn split_retryable(
 }
 
 fn select_at(
-    target: &ReplicasetRoute,
+    (site, within): (Site<'_>, Option<&Statement>),
     layout: &Layout,
     selection: &Selection,
     ranges: &[BucketRange],
     count_only: bool,
     deadline: Deadline,
 ) -> Result<FoundRows, AttemptFailure> {
-    let peer = match master_of(target)? {
-        MasterRoute::Local => {
-            let found = storage::get().and_then(|storage| storage.select(layout, selection, ranges, count_only));
+    let args = || select_args(layout, selection, ranges, count_only);
+    let answer = match (within.filter(|statement| statement.changes_reads_at(site)), site.map(master_of).transpose()?) {
+        (Some(statement), _) => statement.work(site, Work::Select(args().into()), WorkOptions::default(), deadline)?,
+        (None, Some(MasterRoute::Remote(peer, _))) => peer::call(peer, select::SELECT_RPC, &args(), deadline)?,
+        (None, _) => {
+            let rows = (&Visibility::latest(), deadline);
+            let found = storage::get().and_then(|storage| storage.select(layout, selection, ranges, count_only, rows));
             return found.map_err(|error| AttemptFailure::Refused(error, 0));
         }
-        MasterRoute::Remote(peer) => peer,
     };
+    read_found(&answer, count_only).map_err(AttemptFailure::NoAnswer)
+}
+
+fn select_args(layout: &Layout, selection: &Selection, ranges: &[BucketRange], count_only: bool) -> Vec<u8> {
     let mut args = Vec::new();
     let names_version = node::get().is_ok_and(|node| node.state().format >= FORMAT_WITH_DDL_BATCHES);
     msgpack::write_array_len(&mut args, 4 + usize::from(names_version));
@@ -289,8 +305,7 @@ fn select_at(
     if names_version {
         msgpack::write_uint(&mut args, layout.table.version);
     }
-    let answer = peer::call(peer, select::SELECT_RPC, &args, deadline)?;
-    read_found(&answer, count_only).map_err(AttemptFailure::NoAnswer)
+    args
 }
 
 fn read_found(answer: &[u8], count_only: bool) -> Result<FoundRows> {

@@ -36,7 +36,7 @@ impl Router {
             parts.entry(Rc::as_ptr(&target)).or_insert((target, 0)).1 += bytes;
         }
         for (target, bytes) in parts.into_values() {
-            let Some(MasterRoute::Remote(peer)) = &target.master else { continue };
+            let Some(MasterRoute::Remote(peer, _)) = &target.master else { continue };
             match peer.check_size(bytes, deadline) {
                 Err(failure) if failure.error.code == Code::LimitExceeded => return Err(failure.error),
                 // Ignore other failures: the write that follows this size check waits for an unreachable master.

@@ -1,17 +1,23 @@
 //! Turns a user's task submission into a task row: applies the handler's policy and locates the task's key.
 
 use super::Router;
+use super::coordinator::Statement;
+use super::operations::needs_transaction;
 use crate::host::{Deadline, clock, context, random};
 use crate::node;
 use catalog::State;
-use crud::wire;
+use crud::wire::{self, OpKind};
 use model::error::unknown_name_error;
 use model::msgpack::Reader;
 use model::routine::RoutineKind;
 use model::{Code, Error, Result, RoleId};
 use sql::cluster::Operation;
 use tasks::request::Request;
-use tasks::{HashedShardingKey, Schedule, Submission, Task, TaskId, TaskPolicy};
+use tasks::{HashedShardingKey, Schedule, Submission, Task, TaskId, TaskPolicy, TaskState};
+
+thread_local! {
+    static LAST_STAGED_US: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
+}
 
 static PROCEDURE_POLICY: TaskPolicy =
     TaskPolicy { queue: None, at_most_once: None, attempts: None, timeout_ms: None, priority: None };
@@ -74,7 +80,8 @@ impl Router {
     ///
     /// Errors: as `build_task` and `transaction`.
     pub fn submit(
-        &self,
+        &'static self,
+        statement: &Statement,
         operations: &[Operation],
         tasks: &[Vec<u8>],
         caller: RoleId,
@@ -84,21 +91,76 @@ impl Router {
             tasks.iter().map(|options| self.build_task(options, caller)).collect::<Result<_>>()?;
         let ids = follow_ups.iter().map(|task| task.id().to_string()).collect();
         self.ensure_task_table(deadline)?;
+        if self.may_commit_directly(statement, operations) {
+            match self.commit_with_tasks(operations, follow_ups.clone(), caller, deadline) {
+                Err(error) if needs_transaction(&error) => {}
+                result => return result.map(|responses| (responses, ids)),
+            }
+        }
+        statement.open(deadline)?;
+        let responses = self.transaction(statement, operations, deadline)?;
+        self.stage_tasks(statement, &follow_ups, deadline).map(|()| (responses, ids))
+    }
+
+    /// Makes tasks part of an open transaction. They are outgoing rows in their own buckets, which the master delivers
+    /// after the commit like any follow-up.
+    pub fn stage_tasks(&self, statement: &Statement, tasks: &[Task], deadline: Deadline) -> Result<()> {
+        for task in tasks {
+            let id = TaskId { home: task.home, number: random::number() };
+            // Tasks of an ordered queue are delivered in the order of these times.
+            LAST_STAGED_US.set(clock::wall_us().max(LAST_STAGED_US.get() + 1));
+            let outgoing = Task { state: TaskState::Outgoing, created_us: LAST_STAGED_US.get(), ..task.clone() };
+            self.stage_task_row(
+                statement,
+                outgoing.with_id(id).with_linked_task(Some(task.id())),
+                OpKind::Insert,
+                deadline,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Inserts a row of the task table in an open transaction, and returns the response.
+    pub(super) fn stage_task_row(
+        &self,
+        statement: &Statement,
+        row: Task,
+        verb: OpKind,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
+        let (routes, missing) =
+            (self.snapshot(), || Error::new(Code::SchemaChanged, "the table of a task was dropped"));
+        let table = &self.task_table().ok_or_else(missing)?.layout.table;
+        let bucket = sharding::bucket_in(routes.tier_of_task(&row).ok_or_else(missing)?, row.home as u64);
+        let mut operation = Vec::new();
+        wire::write_op_head(&mut operation, verb, wire::FLAG_NO_RETURN, table, 1);
+        Task { bucket, ..row }.write_tuple(&mut operation)?;
+        statement.run_step(table, bucket, (&operation, false), deadline)
+    }
+
+    /// Runs operations and submits tasks in one box transaction.
+    fn commit_with_tasks(
+        &self,
+        operations: &[Operation],
+        follow_ups: Vec<Task>,
+        caller: RoleId,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
         let at = match (operations.iter().find(|operation| !operation.table.is_global()), &follow_ups[..]) {
             // Submit a lone task directly instead of as a follow-up, so that a full queue or a duplicate key is
             // reported as an error.
             (None, [task]) if operations.is_empty() => {
                 return self
                     .task_request(caller, &Request::Submit(Box::new(task.clone())), deadline)
-                    .map(|_| (vec![0x90], ids));
+                    .map(|_| vec![0x90]);
             }
             (None, tasks) => tasks.first().map_or(TaskId::MIN, Task::id),
             (Some(first), _) => self.single_target(operations).map(|_| TaskId::in_bucket(first.bucket, 0))?,
         };
-        let operation = super::transaction::encode_transaction(operations).into();
+        let operation = super::operations::encode_transaction(operations).into();
         let answer = self.task_request(caller, &Request::Transact { at, operation, follow_ups }, deadline)?;
         match wire::read_response(&mut Reader::new(&answer))? {
-            wire::OpResponse::Done(done) => Ok((done.first.unwrap_or(&[0x90]).to_vec(), ids)),
+            wire::OpResponse::Done(done) => Ok(done.first.unwrap_or(&[0x90]).to_vec()),
             wire::OpResponse::Refused(error, _) => Err(error),
         }
     }

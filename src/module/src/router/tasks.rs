@@ -104,7 +104,7 @@ pub fn call_master(
                 endpoint::find(name).ok_or_else(|| AttemptFailure::NotSent(endpoint::not_registered_error(name)))?;
             endpoint.run(args).map_err(|error| AttemptFailure::Refused(error, 0))
         }
-        MasterRoute::Remote(peer) => peer::call(peer, name, args, deadline),
+        MasterRoute::Remote(peer, _) => peer::call(peer, name, args, deadline),
     }
 }
 

@@ -35,6 +35,8 @@ pub fn build(node: &Node, pending: &PendingChange, deadline: Deadline) -> Result
         if node.status.schema.borrow().as_ref() == Some(&(pending.id, None)) {
             return Ok(());
         }
+        // A transaction that was prepared before the change must be applied before rows are checked or indexed.
+        storage::get()?.await_operations()?;
         all.iter().try_for_each(|work| build_table(node, pending, work))?;
         // Wait for the in-sync members: if one becomes master, it must have the rows in the form that the committed
         // schema change requires.

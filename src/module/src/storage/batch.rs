@@ -1,8 +1,8 @@
 //! `picodata.peer.batch`: operations that routers sent to the master of their buckets, run as one transaction.
 
 use super::{BoxStore, Storage};
-use crate::host::Call;
 use crate::host::concurrently::{self, Task};
+use crate::host::{Call, logical_clock};
 use crud::batch::{Batch, BatchResponses, RESPONSES_BYTES_MAX, StepRunner, response_full_error};
 use crud::wire;
 use model::msgpack::{self, Reader};
@@ -16,25 +16,31 @@ pub const OPERATIONS_MAX: usize = 16_384;
 /// Maximum number of yielding (vinyl) operations that one call runs concurrently.
 const CONCURRENCY_MAX: usize = 16;
 
-/// Takes one argument, an array of operations, and returns an array of their results in the same order.
+/// Takes an array of operations, and returns an array of their results in the same order. If the sender's clock follows
+/// the operations, this instance's follows the results.
 pub fn serve_batch(call: &mut Call<'_>) -> Result<()> {
     let storage = super::get()?;
-    let operations = read_operations(call.args())?;
-    let mut reply = Vec::with_capacity(operations.len() * 16 + 5);
-    msgpack::write_array_len(&mut reply, operations.len());
+    let (operations, has_clock) = read_operations(call.args())?;
+    let mut reply = Vec::with_capacity(operations.len() * 16 + 32);
+    msgpack::write_array_len(&mut reply, operations.len() + usize::from(has_clock));
     if operations.iter().any(|operation| light::protocol::is_request(operation)) {
         // Such a batch may yield between its operations, which invalidates the arguments of the call.
-        storage.run_with_fragments(&read_operations(&call.copy_args())?, &mut reply)?;
+        storage.run_with_fragments(&read_operations(&call.copy_args())?.0, &mut reply)?;
     } else {
         write_results(storage, storage.run(&operations), &mut reply)?;
+    }
+    if has_clock {
+        ::wire::batch::write_clock(&mut reply, logical_clock::now());
     }
     call.reply(&reply)
 }
 
-fn read_operations(args: &[u8]) -> Result<Vec<&[u8]>> {
+/// Returns the operations, and whether the sender's clock came with them.
+fn read_operations(args: &[u8]) -> Result<(Vec<&[u8]>, bool)> {
     let mut reader = Reader::new(args);
-    if reader.array_len()? != 1 {
-        return Err(Error::new(Code::Argument, "a batch request takes exactly one argument"));
+    let count = reader.array_len()?;
+    if !(1..=2).contains(&count) {
+        return Err(Error::new(Code::Argument, "a batch request takes one or two arguments"));
     }
     let len = reader.array_len()?;
     if len > OPERATIONS_MAX {
@@ -47,7 +53,10 @@ fn read_operations(args: &[u8]) -> Result<Vec<&[u8]>> {
     for _ in 0..len {
         operations.push(reader.raw()?);
     }
-    Ok(operations)
+    if count > 1 {
+        logical_clock::observe(::wire::batch::read_clock(reader.raw()?)?);
+    }
+    Ok((operations, count > 1))
 }
 
 /// Runs the deferred operations and appends all results in order.

@@ -4,26 +4,23 @@
 //! same step, in the transaction of the batch that brought it. As for any read, the response waits until the rows that
 //! it saw are replicated.
 
-use super::store::iterator_kind;
-use super::{Storage, TableSet, UnconfirmedReads, acks, spaces};
-
-use crate::host::{Space, TupleIterator, fiber, guard};
+use super::transactions::reads::Visibility;
+use super::visible_rows::VisibleRows;
+use super::{Storage, UnconfirmedReads, acks};
+use crate::host::{fiber, guard, logical_clock};
 use crate::node;
-use crud::batch::{RESPONSES_BYTES_MAX, Tables, response_full_error};
+use crud::RowWriter;
+use crud::batch::{RESPONSES_BYTES_MAX, response_full_error};
 use crud::retry::AttemptFailure;
-use crud::scan::Direction;
 use crud::wire::{self, OpKind, OpResponse};
-use crud::{Layout, RowWriter};
 use light::executor::{FoundChanges, changes_of, serve};
 use light::protocol::{self, Request};
 use light::{Abort, Budget, Fragment, Outcome};
 use model::msgpack::{Reader, write_array_len};
-use model::{Code, Error, Result, TableId};
-use sharding::BucketRange;
+use model::{Code, Error, Result, Validity};
 use sql::front::cache::ClockCache;
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
-use std::rc::Rc;
 use std::sync::Arc;
 
 /// The memory of the fragments that other instances have sent.
@@ -45,58 +42,10 @@ fn cached_fragment(id: u128, encoded: Option<&[u8]>) -> Result<Option<Arc<Fragme
     Ok(Some(fragment))
 }
 
-/// Box, as one request reads it.
-struct BoxRows {
-    storage: &'static Storage,
-    tables: Rc<TableSet>,
-    unconfirmed: RefCell<UnconfirmedReads>,
-}
-
-impl light::Storage for BoxRows {
-    fn table(&self, id: TableId, version: u64) -> Result<(Arc<Layout>, u32)> {
-        let layout = self.tables.get(id).filter(|_| self.tables.layout(id).is_some());
-        let layout = layout.ok_or_else(|| self.tables.missing_table_error(id))?;
-        if layout.table.version != version {
-            let message = format!("table \"{}\" was changed while the statement ran", layout.table.name);
-            return Err(Error::new(Code::SchemaChanged, message));
-        }
-        Ok((Arc::clone(layout), self.tables.bucket_count(id)))
-    }
-
-    fn begin_read(&self, buckets: &[BucketRange], is_replicated: bool) -> Result<()> {
-        self.storage.guard.borrow_mut().begin_reads(buckets)?;
-        if is_replicated {
-            self.storage.note_reads(buckets, &mut self.unconfirmed.borrow_mut());
-        }
-        Ok(())
-    }
-
-    fn get(&self, table: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
-        let tuple = Space(table).get(0, key).map_err(spaces::missing_as_schema_changed)?;
-        Ok(tuple.inspect(|tuple| tuple.copy_to(out)).is_some())
-    }
-
-    fn seek(
-        &self,
-        table: TableId,
-        index: u32,
-        direction: Direction,
-        key: &[u8],
-    ) -> Result<Box<dyn light::Cursor + '_>> {
-        let iterator = Space(table).iterate(index, iterator_kind(direction), key);
-        Ok(Box::new(iterator.map_err(spaces::missing_as_schema_changed)?))
-    }
-}
-
-impl light::Cursor for TupleIterator {
-    fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool> {
-        self.copy_next(out)
-    }
-}
-
 /// The rows that a request has found, before its response may be sent.
 struct Found {
     rows: Vec<u8>,
+    validity: Validity,
     unconfirmed: UnconfirmedReads,
     /// Whether the rows were changed.
     has_changes: bool,
@@ -106,34 +55,74 @@ struct Found {
 
 impl Storage {
     /// Runs the reads of a request. For a write, also returns the operation that makes the changes.
-    fn find(&'static self, request: &Request, budget: &Budget) -> Outcome<(Found, Option<Vec<u8>>)> {
-        let source = BoxRows { storage: self, tables: self.served_tables(), unconfirmed: RefCell::default() };
+    fn find(
+        &'static self,
+        request: &Request,
+        visibility: &Visibility,
+        budget: &Budget,
+    ) -> Outcome<(Found, Option<Vec<u8>>)> {
+        let source = VisibleRows::new(self, visibility);
         // The batch may have writes in flight, which a panic would never release.
-        let rows = guard::catch_panic(|| Ok(serve(request, &source, budget))).map_err(Abort::evaluation)??;
+        let rows = guard::catch_panic(|| Ok(serve(request, &source, budget))).map_err(Abort::evaluation)?;
+        let rows = if source.is_too_large.get() { Err(Abort::TooLarge) } else { rows }?;
         let changes = request.is_write.then(|| changes_of(&request.part.fragment, &rows, &source)).transpose()?;
         let has_changes = changes.as_ref().is_some_and(|found| !found.changes.is_empty());
         let is_confirmed_by_commit = has_changes && changes.as_ref().is_some_and(|found| found.layout.is_replicated());
-        let found = Found { rows, unconfirmed: source.unconfirmed.take(), has_changes, is_confirmed_by_commit };
+        let found = Found {
+            rows,
+            validity: source.validity(),
+            unconfirmed: source.unconfirmed.take(),
+            has_changes,
+            is_confirmed_by_commit,
+        };
         Ok((found, changes.as_ref().map(operation_of).transpose()?))
     }
 
     /// Waits until the response to a request may be sent. The requests of a batch share one wait, which begins after
     /// all of them have run.
-    fn confirm(&self, found: Found, wait: &OnceCell<Result<()>>) -> Outcome<Vec<u8>> {
+    fn confirm(&self, found: Found, wait: &OnceCell<Result<()>>) -> Outcome<(Vec<u8>, Validity)> {
         if !found.is_confirmed_by_commit && !found.unconfirmed.buckets.is_empty() {
             let replicated = wait.get_or_init(acks::await_visible_rows_replicated).as_ref();
             replicated.map_err(|error| crud::batch::unconfirmed_read_error(error, found.has_changes))?;
             self.note_confirmed(&found.unconfirmed);
         }
-        Ok(found.rows)
+        Ok((found.rows, found.validity))
     }
 
     /// Runs a request of this instance's own router.
-    pub fn run_fragment(&'static self, request: &Request) -> Outcome<Vec<u8>> {
+    pub fn run_fragment(&'static self, request: &Request) -> Outcome<(Vec<u8>, Validity)> {
         self.check_lease();
-        let (found, operation) = self.find(request, &Budget::default())?;
+        let (found, operation) = self.find(request, &Visibility::latest(), &Budget::default())?;
         operation.iter().try_for_each(|operation| check_response(&self.run_one(operation)))?;
         self.confirm(found, &OnceCell::new())
+    }
+
+    /// Runs an encoded request for a transaction, and returns the encoded response. `operate` makes its changes.
+    pub(super) fn run_fragment_in_transaction(
+        &'static self,
+        request: &[u8],
+        visibility: &Visibility,
+        operate: &dyn Fn(&[u8]) -> Vec<u8>,
+    ) -> Vec<u8> {
+        let run = |request: Request| {
+            let (found, operation) = self.find(&request, visibility, &Budget::default())?;
+            operation.iter().try_for_each(|operation| check_response(&operate(operation)))?;
+            // The transaction's commit follows the rows that it has changed in the log, and waits for both.
+            self.confirm(found, &OnceCell::new())
+        };
+        let mut out = Vec::new();
+        match decode(request).transpose() {
+            Some(request) => self.write_response(request.and_then(run), &mut out),
+            None => protocol::write_unknown_fragment(&mut out),
+        }
+        out
+    }
+
+    fn write_response(&self, outcome: Outcome<(Vec<u8>, Validity)>, out: &mut Vec<u8>) {
+        match outcome {
+            Ok((rows, validity)) if logical_clock::is_shared() => protocol::write_valid_rows(rows, validity, out),
+            outcome => protocol::write_response(&outcome.map(|(rows, _)| rows), self.guard.borrow().version(), out),
+        }
     }
 
     /// Runs a batch in which some operations are requests of the light executor, and appends all responses.
@@ -166,10 +155,7 @@ impl Storage {
             match response {
                 Response::Encoded(bytes) => out.extend(bytes),
                 Response::UnknownFragment => protocol::write_unknown_fragment(out),
-                Response::Light(found) => {
-                    let outcome = found.and_then(|found| self.confirm(found, &wait));
-                    protocol::write_response(&outcome, self.guard.borrow().version(), out);
-                }
+                Response::Light(found) => self.write_response(found.and_then(|found| self.confirm(found, &wait)), out),
             }
         }
         Ok(())
@@ -209,7 +195,7 @@ impl MixedBatch {
             return Err(response_full_error().into());
         }
         let budget = Budget::default();
-        let found = self.storage.find(request, &budget);
+        let found = self.storage.find(request, &Visibility::latest(), &budget);
         self.entries += budget.entries_used();
         self.row_bytes += found.as_ref().map_or(0, |(found, _)| found.rows.len());
         found
@@ -221,11 +207,7 @@ impl MixedBatch {
         if !protocol::is_request(operation) {
             return later(Transactional::Crud(operation));
         }
-        // A router of another version may use a function that this one lacks. DataFusion then runs the statement.
-        let decoded = Request::decode(operation, &cached_fragment)
-            .map_err(Abort::evaluation)
-            .and_then(|found| Ok(found.map(|(request, index)| check_applied(index).map(|()| request)).transpose()?));
-        match decoded {
+        match decode(operation) {
             Ok(Some(request)) if request.is_write => later(Transactional::Write(request)),
             Ok(Some(request)) => (Response::Light(self.find(&request).map(|(found, _)| found)), None),
             Ok(None) => (Response::UnknownFragment, None),
@@ -269,9 +251,16 @@ impl MixedBatch {
     }
 }
 
+/// Returns None for a request that names a fragment which is not cached.
+fn decode(request: &[u8]) -> Outcome<Option<Request>> {
+    // A router of another version may use a function that this one lacks. DataFusion then runs the statement.
+    let decoded = Request::decode(request, &cached_fragment).map_err(Abort::evaluation)?;
+    Ok(decoded.map(|(request, index)| check_applied(index).map(|()| request)).transpose()?)
+}
+
 /// Checks that this instance has applied the Raft entries, and so the global rows, that the router has.
 fn check_applied(index: u64) -> Result<()> {
-    match node::raft::runtime::applied_index() >= index {
+    match node::raft::applied::applied_index() >= index {
         true => Ok(()),
         false => {
             Err(Error::new(Code::NotReady, "this instance has not yet applied the latest changes of global tables"))

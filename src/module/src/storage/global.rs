@@ -2,12 +2,12 @@
 //! instance has the same rows. Applying an entry does not yield.
 
 use super::{BoxStore, Storage, TableSet};
-use crate::host::{IteratorKind, Space, Transaction, Tuple};
+use crate::host::{IteratorKind, Space, Transaction, Tuple, logical_clock};
 use crud::batch::{Batch, Store, pad_stored_row};
 use crud::update::{self, check_tuple};
 use crud::{Layout, RowWriter};
 use model::msgpack::Reader;
-use model::{Result, TableId};
+use model::{Result, TableId, Timestamp};
 
 /// Applies one entry's changes inside the caller's transaction, all or none. `changes` is what `crud::wire` writes for
 /// `OpKind::Changes`. Returns how many rows changed; the same on every instance.
@@ -32,6 +32,30 @@ pub fn get(layout: &Layout, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
     }
 }
 
+/// Runs writes and rolls them back. Their timestamp is below that of any snapshot, so none records them.
+fn try_and_undo<T>(writes: impl FnOnce(&mut BoxStore) -> Result<T>) -> Result<T> {
+    let (transaction, mut store) = (Transaction::begin()?, BoxStore::default());
+    let result = logical_clock::with_stamp(Timestamp::default(), || {
+        let before = store.savepoint()?;
+        let result = writes(&mut store);
+        store.rollback_to(before).and(result)
+    });
+    transaction.commit().and(result)
+}
+
+/// Checks that rows can be replaced by others, given as pairs of a key to delete and a tuple to insert.
+///
+/// Errors: `DuplicateKey`; any Tarantool error.
+pub fn check_replacements<'a>(
+    table: TableId,
+    rows: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
+) -> Result<()> {
+    try_and_undo(|store| {
+        rows.clone().try_for_each(|(key, _)| store.delete(table, key, None).map(drop))?;
+        rows.filter_map(|(_, tuple)| tuple).try_for_each(|tuple| store.insert(table, tuple))
+    })
+}
+
 /// Computes an update without applying it. Returns the resulting row, and the operations with their values converted to
 /// the column types; None when no row has the key.
 ///
@@ -43,14 +67,11 @@ pub fn preview_update(
     check: bool,
 ) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
     let preview = |operations: &[u8]| -> Result<Option<Vec<u8>>> {
-        let transaction = Transaction::begin()?;
-        let (mut store, mut row) = (BoxStore::default(), Vec::new());
-        let before = store.savepoint()?;
-        let is_found = pad_stored_row(&mut store, layout, key)
-            .and_then(|()| store.update(layout.table.id, key, operations, &mut row));
-        store.rollback_to(before)?;
-        transaction.commit()?;
-        Ok(is_found?.then_some(row))
+        let mut row = Vec::new();
+        let is_found = try_and_undo(|store| {
+            pad_stored_row(store, layout, key).and_then(|()| store.update(layout.table.id, key, operations, &mut row))
+        })?;
+        Ok(is_found.then_some(row))
     };
     let Some(row) = preview(operations)? else { return Ok(None) };
     match if check { check_tuple(layout, &row)? } else { None } {

@@ -20,8 +20,10 @@ pub mod select;
 pub mod spaces;
 mod store;
 pub mod tracker;
+pub mod transactions;
 pub mod truncation;
 pub mod undo;
+mod visible_rows;
 pub mod watching;
 
 use crate::host::{Deadline, Event, fiber, txn};
@@ -40,7 +42,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use in_flight::{Barrier, InFlightWrites};
-pub use store::{BoxCursor, BoxStore};
+pub use store::{BoxCursor, BoxStore, locked_as_needs_transaction, needs_transaction_error};
 use truncation::Truncations;
 
 /// The tables of one catalog version, ready for use.
@@ -154,7 +156,7 @@ pub struct Storage {
     lost: RefCell<BTreeSet<TableId>>,
     pub in_flight: InFlightWrites,
     /// Outgoing moves whose buckets are closed for writes.
-    closed: RefCell<HashSet<MoveId>>,
+    closed: RefCell<HashMap<MoveId, BucketRange>>,
     /// Finished incoming moves whose source has confirmed that it no longer serves the buckets.
     released: RefCell<HashSet<MoveId>>,
     /// Whether an incoming or outgoing move may have put or left rows of unserved buckets in the spaces.
@@ -182,6 +184,7 @@ pub fn get() -> Result<&'static Storage> {
                 watching::invalidate_views_and_caches(None);
                 disk_full::on_write_failed();
                 index_build::on_failed_commit();
+                transactions::on_failed_commit();
             });
             let storage: &'static Storage = Box::leak(Box::new(Storage {
                 guard: RefCell::new(BucketGuard::new("")),
@@ -301,6 +304,12 @@ impl Storage {
         self.guard.borrow_mut().set_lease(lease::is_valid());
     }
 
+    /// Errors: `NoMaster` unless this instance is the master and has its lease.
+    fn check_serving(&self) -> Result<()> {
+        self.check_lease();
+        self.guard.borrow().check_master()
+    }
+
     /// Waits until all rows read from these buckets are replicated to the members in sync. Yields only if some may not
     /// be.
     ///
@@ -374,6 +383,7 @@ impl Storage {
         if let Some(missing) = missing {
             guard.set_missing(missing);
         }
+        let has_lost_mastership = guard.is_master() && !is_master;
         let begins = guard.set_version(state.version, map.buckets(), is_master);
         for range in map.ranges() {
             let is_mine = range.replicaset == instance.replicaset;
@@ -394,6 +404,8 @@ impl Storage {
         }
         self.has_unserved_rows.set(has_moves);
         drop(guard);
+        transactions::on_catalog_change(has_lost_mastership);
+        watching::watch_constrained_tables(&self.served_tables(), is_master);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
             self.look_for_foreign_rows(tenure, bucket_audit::foreign_buckets(map, &instance.replicaset, &moving));
@@ -405,7 +417,7 @@ impl Storage {
     /// Returns the local state of a move's buckets; None when the move does not affect it.
     fn state_in_move(&self, m: &Move, is_source: bool, is_destination: bool) -> Option<BucketState> {
         match m.phase {
-            MovePhase::Copying if is_source && self.closed.borrow().contains(&m.id) => Some(BucketState::ReadOnly),
+            MovePhase::Copying if is_source && self.closed.borrow().contains_key(&m.id) => Some(BucketState::ReadOnly),
             MovePhase::Copying if is_destination => Some(BucketState::Receiving),
             MovePhase::Finished if is_destination && !self.released.borrow().contains(&m.id) => {
                 Some(BucketState::ReadOnly)
@@ -416,24 +428,31 @@ impl Storage {
 
     fn forget_moves(&self, moves: &[&Move]) {
         let is_there = |id: &MoveId| moves.iter().any(|m| m.id == *id);
-        self.closed.borrow_mut().retain(is_there);
+        self.closed.borrow_mut().retain(|id, _| is_there(id));
         self.released.borrow_mut().retain(is_there);
     }
 
-    /// Stops writes to the buckets of an outgoing move, and waits for the writes in flight.
+    /// Stops writes to the buckets of an outgoing move, and waits for the writes in flight and for the transactions
+    /// with locks in them. With `aborts`, transactions that are not prepared are ended instead.
     ///
     /// Errors: `Timeout`, with the buckets still closed.
-    pub fn pause_writes(&self, id: MoveId, buckets: BucketRange, deadline: Deadline) -> Result<()> {
-        self.closed.borrow_mut().insert(id);
+    pub fn pause_writes(&self, id: MoveId, buckets: BucketRange, aborts: bool, deadline: Deadline) -> Result<()> {
+        self.closed.borrow_mut().insert(id, buckets);
         self.guard.borrow_mut().set_state(buckets, BucketState::ReadOnly);
         self.reassigned.notify_all();
+        transactions::locks::await_unlocked(buckets, aborts, deadline)?;
         let is_quiet = || (self.guard.borrow().writes_in_flight(buckets) == 0).then_some(());
         self.operation_ended.wait_until(deadline, "the last writes to buckets that move", is_quiet)
     }
 
+    /// The closed buckets of the outgoing move that has this bucket.
+    fn closed_range(&self, bucket: BucketId) -> Option<BucketRange> {
+        self.closed.borrow().values().copied().find(|range| range.contains(bucket))
+    }
+
     /// Accepts writes again after a `close` that did not lead to a change of owner.
     pub fn resume_writes(&self, id: MoveId, buckets: BucketRange) {
-        if self.closed.borrow_mut().remove(&id) {
+        if self.closed.borrow_mut().remove(&id).is_some() {
             self.guard.borrow_mut().set_state(buckets, BucketState::Active);
             self.reassigned.notify_all();
         }

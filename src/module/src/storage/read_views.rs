@@ -5,9 +5,9 @@
 
 use super::{Storage, watching};
 use crud::Layout;
-use crud::read_view::ReadView;
+use crud::read_view::{Change, ReadView};
 use crud::row::bucket_of_stored;
-use model::{Code, Error, Result, TableId};
+use model::{Code, Error, Result, TableId, Timestamp};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -93,7 +93,7 @@ pub fn invalidate(table: Option<TableId>) {
         for (watched, watching) in &views.by_table {
             if table.is_none_or(|table| table == *watched) {
                 let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
-                watching.iter().for_each(|view| view.borrow_mut().invalidate(cause.clone()));
+                watching.iter().for_each(|view| view.borrow_mut().invalidate_table(*watched, cause.clone()));
             }
         }
     });
@@ -101,7 +101,7 @@ pub fn invalidate(table: Option<TableId>) {
 
 /// Reports a row change to the table's read views. Rows of buckets that are not served here belong to a move, and are
 /// in no read view.
-pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
+pub fn on_row_change(table: TableId, at: Timestamp, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
     let storage = super::get()?;
     READ_VIEWS.with_borrow(|views| {
         let Some(watching) = views.by_table.get(&table) else { return Ok(()) };
@@ -112,7 +112,8 @@ pub fn on_row_change(table: TableId, old: Option<&[u8]>, new: Option<&[u8]>) -> 
                 return Ok(());
             }
         }
-        watching.iter().for_each(|view| view.borrow_mut().record_change(table, old, new));
+        let change = Change { table, at, old: old.map(Rc::from), new: new.map(Rc::from) };
+        watching.iter().for_each(|view| view.borrow_mut().record_change(&change));
         Ok(())
     })
 }

@@ -1,6 +1,7 @@
 //! Scans of this instance's rows for the crate `sql`: slices of raw tuples, copied on the tx thread.
 
 use super::select::ScanRegistration;
+use super::transactions::reads::Visibility;
 use super::{BoxCursor, Storage, columns};
 use crate::host::Space;
 use crate::replication::lease;
@@ -81,7 +82,12 @@ impl Storage {
     /// move.
     ///
     /// Errors: `WrongBucket`, `NoMaster`, `NoSuchIndex`, `SchemaChanged` when the table is not served here.
-    pub fn open_scan(&'static self, request: &ScanRequest, view: Rc<RefCell<ReadView>>) -> Result<ScanCursor> {
+    pub fn open_scan(
+        &'static self,
+        request: &ScanRequest,
+        view: Rc<RefCell<ReadView>>,
+        visibility: &Visibility,
+    ) -> Result<ScanCursor> {
         let id = request.table.id;
         let layout = self.check_definition(&request.table)?;
         super::relocating::check_not_sealed(&layout)?;
@@ -89,7 +95,11 @@ impl Storage {
             request.buckets.iter().map(|range| BucketRange::new(range.first, range.last)).collect();
         buckets.sort_unstable();
         let reading = if layout.is_sharded() { Some(self.begin_scan(&buckets)?) } else { None };
-        let counted = self.count_without_scan(request, &layout, &buckets, &view.borrow())?;
+        visibility.old_versions(&layout, &buckets)?;
+        visibility.record(|reads| reads.add_table(id));
+        let own_rows = visibility.own_rows(id);
+        let counted =
+            self.count_without_scan(request, &layout, &buckets, &view.borrow())?.filter(|_| own_rows.is_none());
         let yields = request.table.engine == Engine::Vinyl;
         let slices = SliceRequest {
             index: request.index,
@@ -99,7 +109,7 @@ impl Storage {
             rows_max: request.rows_max,
             layout: Arc::clone(&layout),
         };
-        let scan = ReadViewScan::new(view, slices, yields)?;
+        let scan = ReadViewScan::new(view, slices, yields)?.with_own_rows(own_rows);
         let goes_by_copy = scan.is_full() && counted.is_none() && !layout.table.is_relocating();
         let place = if goes_by_copy { columns::begin_cached_scan(&layout, &buckets)? } else { None };
         Ok(ScanCursor {

@@ -1,22 +1,31 @@
 //! `picodata.peer.select`: the rows of a selection, or their number, in some buckets of this instance.
 
+use super::transactions::reads::Visibility;
 use super::{BoxCursor, Storage, spaces};
-use crate::host::{Call, Space};
+use crate::host::{Call, Deadline, Space};
 use crud::batch::{Tables, check_tiering_version, check_version};
 use crud::scan::{FoundRows, find};
 use crud::{Layout, Selection};
 use model::msgpack::{self, Reader};
 use model::{Code, Engine, Error, Result, TableId};
 use sharding::BucketRange;
+use transactions::participant::ReadScope;
 
 pub const SELECT_RPC: &str = "picodata.peer.select";
+/// How long a request waits for commits under way before its router sends it again.
+const COMMIT_WAIT_MS: u64 = 500;
 
 /// Arguments: table id, selection, bucket ranges as `[first, last, first, last, ...]`, whether only the number is
 /// wanted, and from format 4 on the version of the router's definition.
 /// Returns an array of stored tuples in the selection's order, or the number.
 pub fn serve_select(call: &mut Call<'_>) -> Result<()> {
-    let args = call.copy_args();
-    let mut reader = Reader::new(&args);
+    let reply = execute(&call.copy_args(), &Visibility::latest(), Deadline::after_ms(COMMIT_WAIT_MS))?;
+    call.reply(&reply)
+}
+
+/// Runs the request of `serve_select` on the given rows.
+pub(super) fn execute(args: &[u8], visibility: &Visibility, deadline: Deadline) -> Result<Vec<u8>> {
+    let mut reader = Reader::new(args);
     let count = reader.array_len()?;
     if !(4..=5).contains(&count) {
         return Err(Error::new(Code::Argument, "picodata.peer.select takes four or five arguments"));
@@ -33,7 +42,7 @@ pub fn serve_select(call: &mut Call<'_>) -> Result<()> {
     check_tiering_version(layout, version)?;
     layout.table.check_request_version(version)?;
     let selection = Selection::read_wire(layout, &mut Reader::new(selection))?;
-    let found = storage.select(layout, &selection, &buckets, count_only)?;
+    let found = storage.select(layout, &selection, &buckets, count_only, (visibility, deadline))?;
     let mut reply = Vec::new();
     if count_only {
         msgpack::write_uint(&mut reply, found.count);
@@ -41,7 +50,7 @@ pub fn serve_select(call: &mut Call<'_>) -> Result<()> {
         msgpack::write_array_len(&mut reply, found.tuples.len());
         found.tuples.iter().for_each(|tuple| reply.extend_from_slice(tuple));
     }
-    call.reply(&reply)
+    Ok(reply)
 }
 
 impl Storage {
@@ -54,8 +63,13 @@ impl Storage {
         selection: &Selection,
         buckets: &[BucketRange],
         count_only: bool,
+        (visibility, deadline): (&Visibility, Deadline),
     ) -> Result<FoundRows> {
         let id = layout.table.id;
+        let waited = visibility.await_commits(layout, ReadScope::Buckets(buckets), deadline);
+        waited.map_err(
+            |error| if error.code == Code::Timeout { Error { code: Code::RowLocked, ..error } } else { error },
+        )?;
         let before = self.generation(id).ok_or_else(|| self.served_tables().missing_table_error(id))?;
         let served = self.served_tables();
         served.check_present(layout)?;
@@ -64,10 +78,11 @@ impl Storage {
         check_tiering_version(present, layout.table.version)?;
         let layout = if present.table.location == layout.table.location { layout } else { present };
         let _reading = if layout.is_sharded() { Some(self.begin_scan(buckets)?) } else { None };
-        let found = if count_only && self.covers_whole_space(layout, selection, buckets) {
+        let found = if count_only && visibility.is_latest() && self.covers_whole_space(layout, selection, buckets) {
             FoundRows { count: Space(id).len(0)? as u64, ..FoundRows::default() }
         } else {
-            let walk = &mut BoxCursor::new(id, selection.index);
+            let walk =
+                &mut visibility.cursor((layout, selection.index), buckets, BoxCursor::new(id, selection.index))?;
             find(walk, layout, selection, buckets, count_only)?
         };
         // An iterator ends without an error when its index is emptied or dropped. On a replica that can happen before
@@ -76,6 +91,8 @@ impl Storage {
             let message = format!("table \"{}\" was changed while it was read", layout.table.name);
             return Err(Error::new(Code::SchemaChanged, message));
         }
+        // The snapshot may have been given up while the search yielded.
+        visibility.old_versions(layout, buckets)?;
         if layout.is_replicated() {
             self.await_replicated(buckets)?;
         }

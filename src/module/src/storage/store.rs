@@ -1,12 +1,13 @@
 //! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `IndexCursor` for an index.
 
 use super::index_build;
+use super::transactions::locks::{self, VinylWrite};
 use super::undo::{self, UndoRecord};
 use crate::host::txn::Savepoint;
-use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber};
+use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber, logical_clock};
 use crate::local::memory;
 use crate::replication::acks;
-use crud::batch::Store;
+use crud::batch::{RowRef, Store, duplicate_key_error};
 use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::FIRST_FIELD_NUMBER;
@@ -21,6 +22,9 @@ pub struct BoxStore {
     has_written: bool,
     /// The old versions of written rows, kept while a native rollback is unsafe: see `undo`.
     undo: Option<Vec<UndoRecord>>,
+    /// Whether the rows may use the reserve of memory.
+    uses_reserve: bool,
+    vinyl_writes: Vec<VinylWrite>,
 }
 
 impl Store for BoxStore {
@@ -76,27 +80,39 @@ impl Store for BoxStore {
         }
     }
 
+    #[inline]
+    fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+        if is_write && !layout.table.constraints.is_empty() {
+            return Err(needs_transaction_error(&layout.table.name));
+        }
+        locks::check_access(layout, row, is_write)?;
+        if is_write && layout.table.engine == Engine::Vinyl {
+            self.vinyl_writes.push(VinylWrite::begin(layout, row)?);
+        }
+        Ok(false)
+    }
+
     fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         append(Space(space).get(0, key).map_err(translate_error)?, out)
     }
 
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
-        self.has_written = true;
+        self.note_write(space);
         self.check_memory(space, tuple)?;
-        self.save_for_undo(space, Row::Tuple(tuple))?;
+        self.save_for_undo(space, RowRef::Tuple(tuple))?;
         Space(space).insert(tuple).map(drop).map_err(translate_error)
     }
 
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
-        self.has_written = true;
+        self.note_write(space);
         self.check_memory(space, tuple)?;
-        self.save_for_undo(space, Row::Tuple(tuple))?;
+        self.save_for_undo(space, RowRef::Tuple(tuple))?;
         Space(space).replace(tuple).map(drop).map_err(translate_error)
     }
 
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool> {
-        self.has_written = true;
-        self.save_for_undo(space, Row::Key(key))?;
+        self.note_write(space);
+        self.save_for_undo(space, RowRef::Key(key))?;
         let old = Space(space).delete(0, key).map_err(translate_error)?;
         match out {
             Some(out) => append(old, out),
@@ -105,21 +121,50 @@ impl Store for BoxStore {
     }
 
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
-        self.has_written = true;
-        self.save_for_undo(space, Row::Key(key))?;
+        self.note_write(space);
+        self.save_for_undo(space, RowRef::Key(key))?;
         append(Space(space).update(0, key, operations, FIRST_FIELD_NUMBER).map_err(translate_error)?, out)
     }
 }
 
-/// Identifies the row of a write.
-enum Row<'a> {
-    Key(&'a [u8]),
-    Tuple(&'a [u8]),
+/// The error for a write outside a transaction to a table with foreign keys or cluster-wide unique indexes.
+pub fn needs_transaction_error(table: &str) -> Error {
+    let message = format!("table \"{table}\" has a foreign key or a unique index that only a transaction can check");
+    Error::new(Code::NeedsTransaction, message).with_hint("write it with SQL, picodata.crud or picodata.transaction")
+}
+
+/// Makes the router of work that has met a lock run it again in an open transaction, where it can wait.
+pub fn locked_as_needs_transaction(error: Error) -> Error {
+    if error.code == Code::RowLocked { Error { code: Code::NeedsTransaction, ..error } } else { error }
 }
 
 impl BoxStore {
+    /// Returns a store for the rows of a prepared transaction, which must not be refused for lack of memory.
+    pub fn for_prepared_rows() -> Self {
+        Self { uses_reserve: true, ..Self::default() }
+    }
+
+    /// Runs writes in a box transaction of their own, and waits for the local log.
+    pub fn atomically(mut self, writes: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.begin()?;
+        let start = self.savepoint()?;
+        let written = writes(&mut self);
+        if written.is_err() {
+            // During an index build this undoes the writes by further ones, which must be committed.
+            self.rollback_to(start)?;
+        }
+        let committed = self.commit(Durability::Local);
+        written.and(committed)
+    }
+
+    #[inline]
+    fn note_write(&mut self, space: TableId) {
+        self.has_written = true;
+        logical_clock::stamp_change(space);
+    }
+
     /// Saves the old version of a memtx row that is about to be written, if `undo` is kept.
-    fn save_for_undo(&mut self, space: TableId, row: Row<'_>) -> Result<()> {
+    fn save_for_undo(&mut self, space: TableId, row: RowRef<'_>) -> Result<()> {
         // Rows of global tables are applied from the Raft log, which cannot wait for an index build.
         if self.transaction.is_some() {
             index_build::check_unlocked(space)?;
@@ -131,8 +176,8 @@ impl BoxStore {
         };
         let mut key = Vec::new();
         match row {
-            Row::Key(given) => key.extend_from_slice(given),
-            Row::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,
+            RowRef::Key(given) => key.extend_from_slice(given),
+            RowRef::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,
         }
         undo.push(UndoRecord::read(Space(space), key)?);
         Ok(())
@@ -141,7 +186,7 @@ impl BoxStore {
     /// Checks that there is enough free memory for a row. Writes applied from the Raft log, in the caller's
     /// transaction, have their own reserve.
     fn check_memory(&self, space: TableId, tuple: &[u8]) -> Result<()> {
-        if self.transaction.is_none() {
+        if self.transaction.is_none() || self.uses_reserve {
             return Ok(());
         }
         let is_vinyl = |layout: &Arc<Layout>| layout.table.engine == Engine::Vinyl;
@@ -156,13 +201,8 @@ fn translate_error(error: Error) -> Error {
     // Tarantool 2.6 puts these names in single quotes; later versions use double quotes and append the row.
     let mut quoted = error.message.split(['\'', '"']).skip(1).step_by(2);
     match (error.code, quoted.next(), quoted.next()) {
-        (Code::DuplicateKey, Some(PRIMARY_INDEX_NAME), Some(table)) => {
-            Error::new(error.code, format!("table \"{table}\" already has a row with this primary key"))
-        }
-        (Code::DuplicateKey, Some(index), Some(table)) => Error::new(
-            error.code,
-            format!("table \"{table}\" already has a row with this key of its index \"{index}\""),
-        ),
+        (Code::DuplicateKey, Some(PRIMARY_INDEX_NAME), Some(table)) => duplicate_key_error(table, None),
+        (Code::DuplicateKey, Some(index), Some(table)) => duplicate_key_error(table, Some(index)),
         // Vinyl aborted the transaction because of another one or a change of the space: the router retries it.
         (Code::Conflict, ..) => Error { code: Code::NotReady, ..error },
         _ => error,

@@ -4,15 +4,16 @@
 //! A table has the Tarantool trigger only while it has subscribers, so writes pay for it only then. Everything here
 //! runs on the tx thread.
 
-use super::{columns, read_views, tracker};
+use super::transactions::locks;
+use super::{TableSet, columns, read_views, tracker};
 use crate::host::lua as host_lua;
 use crate::host::lua::internal;
-use crate::host::{Transaction, Tuple, fiber, guard, inbox, txn};
+use crate::host::{Transaction, Tuple, error, fiber, guard, inbox, logical_clock, txn};
 use crate::local::notes;
 use model::msgpack::{Reader, write_array_len, write_uint};
 use model::{Result, TableId};
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ffi::c_int;
 use tlua::ffi::lua_State;
 
@@ -22,6 +23,7 @@ const MARK: &str = "settled";
 thread_local! {
     /// The number of subscribers of each table.
     static SUBSCRIBERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
+    static CONSTRAINED: RefCell<HashSet<TableId>> = RefCell::default();
     /// A logical clock: counts the reported row changes.
     static CLOCK: Cell<u64> = const { Cell::new(1) };
     /// The logical time of the last change whose rollback would not fire a trigger. `SETTLED` is the time up to which
@@ -125,19 +127,40 @@ pub fn invalidate_views_and_caches(table: Option<TableId>) {
     columns::invalidate(table);
 }
 
-fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<()> {
+/// Keeps the trigger on the tables that only transactions may write, so that it can refuse other writes.
+pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
+    let is_wanted = |table: TableId| is_master && tables.get(table).is_some_and(|it| !it.table.constraints.is_empty());
+    CONSTRAINED.with_borrow_mut(|watched| {
+        watched.extract_if(|table| !is_wanted(*table)).for_each(unsubscribe);
+        let wanted: Vec<_> =
+            tables.iter().map(|it| it.table.id).filter(|id| is_wanted(*id) && !watched.contains(id)).collect();
+        // A space that does not exist yet is tried again after it is created.
+        watched.extend(wanted.into_iter().filter(|table| subscribe(*table).is_ok()));
+    });
+}
+
+/// Errors: the reason why a write through Tarantool's own functions is refused.
+fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<Result<()>> {
+    let (old, new) = (old.map(Tuple::to_vec), new.map(Tuple::to_vec));
+    let Some(tuple) = new.as_ref().or(old.as_ref()) else { return Ok(Ok(())) };
+    if txn::is_started_externally() {
+        let tables = super::get()?.tables();
+        if let Some(Err(refusal)) = tables.get(table).map(|layout| locks::check_external_write(layout, tuple)) {
+            return Ok(Err(refusal));
+        }
+    }
     let now = CLOCK.get() + 1;
     CLOCK.set(now);
-    let (old, new) = (old.map(Tuple::to_vec), new.map(Tuple::to_vec));
     if txn::is_started_externally() {
         mark_external_txns_in_flight();
     }
-    new.as_ref().or(old.as_ref()).inspect(|tuple| tracker::on_row_change(table, tuple));
+    tracker::on_row_change(table, tuple);
     columns::on_row_change(table, old.as_deref(), new.as_deref(), now);
-    read_views::on_row_change(table, old.as_deref(), new.as_deref())
+    read_views::on_row_change(table, logical_clock::stamp_change(table), old.as_deref(), new.as_deref()).map(Ok)
 }
 
-/// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Never raises, so that it cannot fail the write.
+/// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Returns true if the write must be refused with
+/// the error that it has set. It never raises.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.
@@ -146,13 +169,20 @@ pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     let (table, old, new) = unsafe { (host_lua::uint_arg(l, 1), host_lua::tuple_arg(l, 2), host_lua::tuple_arg(l, 3)) };
     let notified = guard::catch_panic(|| {
         let table = table.and_then(|table| TableId::try_from(table).ok());
-        table.map_or(Ok(()), |table| report_change(table, old.as_ref(), new.as_ref()))
+        table.map_or(Ok(Ok(())), |table| report_change(table, old.as_ref(), new.as_ref()))
     });
-    if let Err(error) = notified {
-        log::error!("a running query was not notified of a change: {error}");
-        invalidate_views_and_caches(None);
+    match notified {
+        Ok(Ok(())) => return 0,
+        Ok(Err(refusal)) => _ = error::raise(&refusal),
+        Err(error) => {
+            log::error!("a running query was not notified of a change: {error}");
+            invalidate_views_and_caches(None);
+            return 0;
+        }
     }
-    0
+    // SAFETY: as above.
+    unsafe { tlua::ffi::lua_pushboolean(l, 1) };
+    1
 }
 
 /// `core.space_truncated(old, new)`, called by Tarantool's trigger on its list of truncations.

@@ -56,7 +56,20 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;
-    let (_, deadline) = options(args, &[], TIMEOUT_DEFAULT_MS)?;
+    let (options, deadline) = options(args, &["transaction"], TIMEOUT_DEFAULT_MS)?;
+    let handle = options.name("transaction")?.map(str::parse).transpose()?;
+    if let Some(transaction) = crate::sessions::find(call.session(), handle)? {
+        if atomic::is_in_task() {
+            return Err(atomic::forbidden_in_task("another transaction was used"));
+        }
+        let task = transaction.run(call.session(), deadline, |statement| {
+            let (router, by) = (router::get()?, access::role(call.session())?);
+            let task = router.build_task(map, by)?;
+            router.ensure_task_table(deadline)?;
+            router.stage_tasks(statement, std::slice::from_ref(&task), deadline).map(|()| task)
+        })?;
+        return call.reply(&encoding::encode_summary(&task, true));
+    }
     if atomic::is_in_task() {
         let task = router::get()?.build_task(map, call.session().user())?;
         call.reply(&encoding::encode_summary(&task, true))?;
@@ -67,6 +80,7 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
 
 /// `run(task[, {timeout=}])`: submits and waits.
 pub fn run(call: &mut Call<'_>) -> Result<()> {
+    crate::sessions::check_not_bound(call.name())?;
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;

@@ -45,7 +45,9 @@ impl CompletionTransaction<'_> {
         };
         // Do not count `QueueFull` as a failed attempt, unless the task runs at most once: lack of memory for its
         // result or follow-ups is not its fault.
-        let counts = |raised: &LuaError| raised.error.code != Code::QueueFull || self.is_irrevocable;
+        // Neither is a row that a transaction has locked.
+        let counts =
+            |raised: &LuaError| !matches!(raised.error.code, Code::QueueFull | Code::RowLocked) || self.is_irrevocable;
         match raised.filter(|raised| counts(raised) && !batch.effects.has_yielded) {
             Some(raised) => {
                 batch.run_subtransaction(|part| rules::fail(part, self.stored, self.attempt, &to_task_failure(raised)))

@@ -81,6 +81,16 @@ pub fn get() -> Result<&'static TaskMaster> {
     MASTER.get().ok_or_else(|| Error::new(Code::NotReady, "this instance is not part of a cluster yet"))
 }
 
+/// Adds a row that a transaction has written to the task index; see `TaskObserver`.
+pub fn on_committed_task_row(tuple: Option<&[u8]>) {
+    let Ok(master) = get() else { return };
+    match tuple.map(Task::from_tuple) {
+        Some(Ok(task)) => master.index.borrow_mut().on_row_change(None, Some(&task)),
+        _ => master.reload_index(),
+    }
+    master.notify_workers();
+}
+
 /// The task table. Errors: `NotReady` until this instance knows it.
 pub fn task_table_route() -> Result<Rc<TableRoute>> {
     router::get()?

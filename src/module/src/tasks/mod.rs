@@ -50,6 +50,7 @@ pub fn start(node: &'static Node) -> Result<()> {
             }
         })?;
     }
+    crate::storage::transactions::commit::set_task_observer(master::on_committed_task_row);
     fiber::spawn("pico_task_loader", move || loader::run(master))?;
     fiber::spawn("pico_tasks", move || dispatcher::run(master)).map(drop)
 }

@@ -170,7 +170,7 @@ impl Job {
             Request::Exists(id) => return encode(&part.get(*id)?.is_some()),
             Request::Transact { at, operation, follow_ups } => {
                 let mut answer = Vec::new();
-                (part.steps)(operation, &mut answer)?;
+                (part.steps)(operation, &mut answer).map_err(crate::storage::locked_as_needs_transaction)?;
                 return rules::submit_follow_ups(part, *at, follow_ups).map(|()| answer);
             }
             Request::Once { receipt, operation } => {

@@ -14,8 +14,8 @@ pub use self::catalog::{CatalogWriter, PlacementStatement};
 pub use authorizer::{Authorizer, RequiredPrivilegesFn};
 pub use crud::change::RowChange;
 pub use reader::{
-    Bound, ColumnarCopyState, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, ReadView, Scan,
-    ScanRequest, TupleBatch,
+    Bound, ColumnarCopyState, DataReader, FRAME_BYTES_MAX, FragmentFrames, KeyRange, QueryKey, QueryReads, ReadView,
+    Scan, ScanRequest, TupleBatch,
 };
 pub use routines::{RoutineRunner, ScriptInput};
 pub use schema::{HIDDEN_COLUMNS_SCHEMA, INFORMATION_SCHEMA, Schema, SystemColumns, SystemRows};

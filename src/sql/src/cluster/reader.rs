@@ -20,6 +20,13 @@ pub trait DataReader: Authorizer + 'static {
     /// already has in this process, or a new one that is kept until `end_query` or the deadline.
     fn read_view(&self, tables: Vec<TableId>, scans: usize, query: Option<(QueryKey, Instant)>) -> Arc<ReadView>;
 
+    /// Called before a query reads anything. All its scans and fragments then see one snapshot of the cluster.
+    ///
+    /// Errors: transient ones, after which the statement is retried.
+    async fn begin_query(&self, _reads: QueryReads, _deadline: Instant) -> Result<()> {
+        Ok(())
+    }
+
     /// A key for a new query.
     fn query_key(&self) -> QueryKey;
 
@@ -64,6 +71,16 @@ pub trait DataReader: Authorizer + 'static {
     ///
     /// Errors: when nothing will change, as in a cluster that has lost its majority.
     async fn wait_for_change(&self, attempt: u32, deadline: Instant) -> Result<()>;
+}
+
+/// What a query is about to read.
+#[derive(Clone, Debug)]
+pub struct QueryReads {
+    pub tables: Vec<TableId>,
+    /// None if later parts of the query are not planned yet, and may read any owner of the tables.
+    pub replicasets: Option<Vec<ReplicasetName>>,
+    /// Whether the router may scan its own storage outside any fragment.
+    pub has_local_scans: bool,
 }
 
 /// A range of an index: bounds on a prefix of its columns (without the bucket id), None where open. `bucket` is set

@@ -152,6 +152,8 @@ struct RunningQuery {
     tables: Vec<TableId>,
     /// The read views that the query's parts share; created once the query turns out to have several parts.
     read_views: OnceLock<Arc<SharedReadViews>>,
+    /// Whether the cluster's snapshot covers the parts that are not planned yet.
+    has_snapshot_for_all_parts: AtomicBool,
     /// The memory reservations of materialized rows that are embedded in the plan.
     reservations: Vec<MemoryReservation>,
     /// Whether the values of scalar subqueries have become literals of the plan.
@@ -178,12 +180,17 @@ impl RunningQuery {
     }
 
     /// Returns the context in which a plan of this query runs on this instance, with its read view.
-    fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Arc<ExecutionSite> {
+    async fn site_for(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<Arc<ExecutionSite>> {
+        let has_later_parts = self.read_views.get().is_some();
+        if !self.tables.is_empty() && !self.has_snapshot_for_all_parts.swap(has_later_parts, Ordering::Relaxed) {
+            let reads = read_views::reads_of(plan, self.tables.clone(), has_later_parts);
+            self.site.cluster.begin_query(reads, self.site.deadline).await?;
+        }
         if read_views::count_storage_readers(plan) > 1 {
             self.share_read_views();
         }
         let site = self.site.for_fragment(BTreeMap::new(), BTreeMap::new());
-        Arc::new(ExecutionSite { shared_read_views: self.read_views.get().cloned(), ..site }.with_read_view(plan))
+        Ok(Arc::new(ExecutionSite { shared_read_views: self.read_views.get().cloned(), ..site }.with_read_view(plan)))
     }
 }
 
@@ -338,6 +345,7 @@ impl Engine {
             limits,
             tables: Vec::new(),
             read_views: OnceLock::new(),
+            has_snapshot_for_all_parts: AtomicBool::new(false),
             reservations: Vec::new(),
             has_subquery_values: AtomicBool::new(false),
         }
@@ -517,7 +525,7 @@ impl Engine {
         plan: Arc<dyn ExecutionPlan>,
         rows_max: usize,
     ) -> Result<CollectedRows> {
-        let context = self.session.task_context(running.site_for(&plan), &self.pool);
+        let context = self.session.task_context(running.site_for(&plan).await?, &self.pool);
         let held = MemoryConsumer::new("result").register(context.memory_pool());
         let mut bytes = RecordBatchMemoryCounter::new();
         let mut stream = function_memory::execute_tracked(plan, context).map_err(from_datafusion_error)?;

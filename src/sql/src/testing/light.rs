@@ -47,7 +47,7 @@ impl Transport for MemoryHost<'_> {
                     Request::decode(&request.encode(0, true), &decode)?.expect("a fragment that was sent");
                 let mut response = Vec::new();
                 write_response(&self.run(at, &request), 0, &mut response);
-                Ok(read_response(response)?.expect("rows"))
+                Ok(read_response(response)?.expect("rows").0)
             }
             _ => self.run(self.at, request),
         };

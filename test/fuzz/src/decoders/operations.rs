@@ -59,6 +59,10 @@ impl Store for OneRow<'_> {
         Ok(())
     }
 
+    fn access(&mut self, _: &Layout, _: crud::batch::RowRef<'_>, _: bool) -> Result<bool> {
+        Ok(false)
+    }
+
     fn get(&mut self, _: TableId, _: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         self.find(out)
     }

@@ -21,6 +21,9 @@ unsafe extern "C" {
     pub fn box_txn_savepoint() -> *mut TxnSavepoint;
     pub fn box_txn_rollback_to_savepoint(savepoint: *mut TxnSavepoint) -> c_int;
 
+    /// Returns a new tuple with update operations applied, whose fields are numbered from 1; null after an error.
+    pub fn box_tuple_update(tuple: *mut BoxTuple, operations: *const c_char, end: *const c_char) -> *mut BoxTuple;
+
     pub fn box_index_iterator(
         space_id: u32,
         index_id: u32,

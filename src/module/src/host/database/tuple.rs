@@ -1,5 +1,7 @@
 //! A reference-counted handle to a Tarantool tuple.
 
+use crate::host::{error, ffi as own};
+use model::Result;
 use std::ptr::NonNull;
 use tarantool::ffi::tarantool::{self as ffi, BoxTuple};
 
@@ -54,6 +56,20 @@ impl Drop for Tuple {
     fn drop(&mut self) {
         // SAFETY: releases the reference that this value took.
         unsafe { ffi::box_tuple_unref(self.as_ptr()) };
+    }
+}
+
+/// Applies Tarantool's update operations to a MessagePack array that is in no space. Both must be valid MessagePack.
+///
+/// Errors: Tarantool's errors for invalid operations; `Storage`.
+pub fn updated(array: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+    let (array, operations) = (array.as_ptr_range(), operations.as_ptr_range());
+    // SAFETY: each range is one byte string, and each returned tuple is referenced before the next call.
+    unsafe {
+        let old = ffi::box_tuple_new(ffi::box_tuple_format_default(), array.start.cast(), array.end.cast());
+        let old = Tuple::from_ptr(old).ok_or_else(error::last)?;
+        let new = own::box_tuple_update(old.as_ptr(), operations.start.cast(), operations.end.cast());
+        Ok(Tuple::from_ptr(new).ok_or_else(error::last)?.to_vec())
     }
 }
 

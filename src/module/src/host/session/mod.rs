@@ -11,7 +11,7 @@ pub use fiber_session::{acting_as, id, is_cluster_user, is_connected, socket, us
 use crate::host::audit::{self, Client};
 use crate::host::context;
 use model::ExecutorChoice;
-use model::RoleId;
+use model::{RoleId, TransactionId};
 use std::cell::OnceCell;
 use std::time::Duration;
 
@@ -35,11 +35,25 @@ pub struct Settings {
     /// The memory limit of each query on each instance.
     pub memory_bytes_max: usize,
     pub executor: ExecutorChoice,
+    /// The longest wait for one lock; None for no limit but the statement's.
+    pub lock_timeout: Option<Duration>,
+    /// For BEGIN: the longest pause between two calls of the transaction; None for the default.
+    pub idle_timeout: Option<Duration>,
+    /// The transaction that the session's statements belong to.
+    pub transaction: Option<TransactionId>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { timeout: None, rows_max: usize::MAX, memory_bytes_max: usize::MAX, executor: ExecutorChoice::Auto }
+        Self {
+            timeout: None,
+            rows_max: usize::MAX,
+            memory_bytes_max: usize::MAX,
+            executor: ExecutorChoice::Auto,
+            lock_timeout: None,
+            idle_timeout: None,
+            transaction: None,
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! log. On disk the state is a snapshot plus the log after it: `restore` replays the log on the snapshot without
 //! touching the rows, which already include those entries.
 
-use crate::host::{Event, Transaction, Tuple, audit, failpoint};
+use crate::host::{Event, Transaction, Tuple, audit, failpoint, logical_clock};
 use crate::local::format;
 use crate::local::notes;
 use crate::node::raft::deferred::{DeferredKind, DeferredWrites};
@@ -220,7 +220,8 @@ impl StateMachine {
                         [] => self.definition(table)?,
                         bytes => Arc::new(decode(bytes)?),
                     };
-                    written.push((note.position.0, self.write_rows(definition_at_commit, &note.bytes)?));
+                    written
+                        .push((note.position.0, self.write_rows(note.position.0, definition_at_commit, &note.bytes)?));
                 }
                 DeferredKind::AllRows => {
                     self.rows.clear(&self.state, table)?;
@@ -238,8 +239,8 @@ impl StateMachine {
 
     /// Applies one entry's changes to a table. The inner result is deterministic, including rejections. A local
     /// failure, such as running out of memory, is the outer error, so that instances do not diverge.
-    fn write_rows(&self, table: Arc<Table>, changes: &[u8]) -> Result<Result<Vec<u8>>> {
-        match self.rows.write(table, changes) {
+    fn write_rows(&self, index: u64, table: Arc<Table>, changes: &[u8]) -> Result<Result<Vec<u8>>> {
+        match logical_clock::with_stamp(model::Timestamp::of_entry(index), || self.rows.write(table, changes)) {
             Err(error) if error.code == Code::Storage => Err(error),
             result => Ok(result),
         }
@@ -323,7 +324,12 @@ impl StateMachine {
         let mut applied = nothing;
         if let (Outcome::Applied { changes: made, .. }, op) = (&outcome, decoded.op) {
             self.record_in_audit(position.index, &op);
-            if let Op::GlobalWrite { table, changes, .. } = op {
+            let writes = match op {
+                Op::GlobalWrite { table, changes, .. } => vec![(table, changes)],
+                Op::CommitGlobalRows { writes, .. } => writes.into_iter().map(|it| (it.table, it.changes)).collect(),
+                _ => Vec::new(),
+            };
+            for (table, changes) in writes {
                 let definition = self.definition(table)?;
                 if self.deferred_writes.has(table) || !self.rows.is_ready(&self.state, table)? {
                     let noted =
@@ -331,7 +337,7 @@ impl StateMachine {
                     self.deferred_writes.add(table, position.index, &noted, &changes)?;
                     applied.is_deferred = true;
                 } else {
-                    let rows = applied.rows.insert(self.write_rows(definition, &changes)?);
+                    let rows = applied.rows.insert(self.write_rows(position.index, definition, &changes)?);
                     if let CasGuard::Migration { role, .. } = &decoded.guard {
                         notes::write_number(&notes::migration_key(role, rows.is_ok()), position.index)?;
                     }

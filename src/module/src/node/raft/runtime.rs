@@ -7,6 +7,7 @@
 //! While disk writes fail, the node is stalled: its peers see it as silent and elect another leader, and local requests
 //! are refused. It resumes with the first successful write.
 
+use super::applied::{applied_index, publish_applied};
 use crate::bridge;
 use crate::host::{Deadline, Event, WaitOutcome, clock, failpoint, fiber};
 use crate::local::{format, memory, restart};
@@ -26,15 +27,7 @@ use model::{Code, Error, Format, InstanceName, RaftId, Result, TableId};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-static APPLIED_INDEX: AtomicU64 = AtomicU64::new(0);
-
-/// Like `RaftRuntime::applied`, for any thread.
-pub fn applied_index() -> u64 {
-    APPLIED_INDEX.load(Ordering::Relaxed)
-}
 
 /// The length of a tick: with `consensus::Config::new`, elections start after 0.5 to 1 s of silence.
 const TICK_S: f64 = 0.05;
@@ -134,7 +127,7 @@ pub struct RaftRuntime {
 impl RaftRuntime {
     /// Starts the fiber that drives the Raft node, and returns the handle to it.
     pub fn start(node: Node, machine: StateMachine, transport: Rc<dyn Transport>) -> Result<Rc<Self>> {
-        APPLIED_INDEX.store(machine.applied(), Ordering::Relaxed);
+        publish_applied(machine.applied());
         let runtime = Rc::new(Self {
             inbox: RefCell::new(VecDeque::new()),
             wakeup: Event::new()?,
@@ -604,7 +597,7 @@ impl Driver {
             let SnapshotCounts { sent, installed } = self.runtime.snapshot_counts();
             self.runtime.snapshot_counts.set(SnapshotCounts { sent, installed: installed + 1 });
         }
-        APPLIED_INDEX.store(self.machine.applied(), Ordering::Relaxed);
+        publish_applied(self.machine.applied());
         // Publish first: a fiber that gets its outcome may read the status.
         self.publish();
         self.proposals.on_applied(applied);

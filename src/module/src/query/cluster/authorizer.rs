@@ -30,6 +30,13 @@ impl Authorizer for ClusterAdapter {
     fn as_role(&self, role: &str) -> Result<Option<Arc<dyn Cluster>>> {
         let admission = self.admission.acting_as(role)?;
         let (client, has_read) = (self.client.clone(), self.unreplicated_reads.clone());
-        Ok(Some(Arc::new(Self { admission, client, unreplicated_reads: has_read, ..Self::default() })))
+        Ok(Some(Arc::new(Self {
+            admission,
+            client,
+            unreplicated_reads: has_read,
+            statement: self.statement,
+            snapshot: Arc::clone(&self.snapshot),
+            ..Self::default()
+        })))
     }
 }

@@ -5,19 +5,23 @@ mod authorizer;
 mod catalog;
 mod reader;
 mod routines;
+mod snapshots;
 mod writer;
 
 use crate::access;
 use crate::host::Session;
 use crate::host::audit::Client;
 use crate::query::admission::StatementAuthorization;
+use crate::router::coordinator::{Statement, StatementKey};
 use crate::storage;
 use ::catalog::CasGuard;
 use model::access::ADMIN;
-use model::{Result, RoleId};
+use model::{Error, Result, RoleId};
+use snapshots::SnapshotHandle;
 use sql::cluster::QueryKey;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use transactions::protocol::Context;
 
 /// The interface to the cluster for one SQL statement or fragment that runs on worker threads.
 #[derive(Default)]
@@ -32,6 +36,12 @@ pub struct ClusterAdapter {
     /// The key of the fragment, when running part of another instance's query.
     fragment: Option<QueryKey>,
     once: Option<MigrationStatementGuard>,
+    /// The statement's call in its transaction; None for a fragment.
+    statement: Option<StatementKey>,
+    /// The rows that a fragment sees, if they are not just the newest ones.
+    fragment_context: Option<Context>,
+    /// The snapshot of the query that is running.
+    snapshot: Arc<Mutex<Option<SnapshotHandle>>>,
     /// Whether the statement has used sequence values or random numbers.
     has_generated_values: AtomicBool,
 }
@@ -60,18 +70,37 @@ impl UnreplicatedReads {
 
 impl ClusterAdapter {
     /// Errors: `AccessDenied` when the session's user was dropped or may not log in any more.
-    pub fn for_session(session: &Session) -> Result<Self> {
+    pub fn for_session(session: &Session, statement: &Statement) -> Result<Self> {
         let admission = StatementAuthorization::of(access::caller(session)?);
         let origin = session.origin();
-        Ok(Self { admission, client: origin.client.clone(), caller: origin.function_caller, ..Self::default() })
+        Ok(Self {
+            admission,
+            client: origin.client.clone(),
+            caller: origin.function_caller,
+            statement: Some(statement.key()),
+            ..Self::default()
+        })
     }
 
-    pub fn for_fragment(key: QueryKey) -> Self {
-        Self { fragment: Some(key), ..Self::default() }
+    pub fn for_fragment(key: QueryKey, fragment_context: Option<Context>) -> Self {
+        Self { fragment: Some(key), fragment_context, ..Self::default() }
     }
 
-    pub fn internal(once: Option<MigrationStatementGuard>) -> Self {
-        Self { once, ..Self::default() }
+    pub fn internal(statement: &Statement, once: Option<MigrationStatementGuard>) -> Self {
+        Self { once, statement: Some(statement.key()), ..Self::default() }
+    }
+
+    pub fn statement_key(&self) -> Result<StatementKey> {
+        self.statement.ok_or_else(|| Error::internal("a fragment cannot use the transaction of its query"))
+    }
+
+    /// Runs work for the statement on a fiber of the tx thread.
+    async fn in_statement<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Statement) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let key = self.statement_key()?;
+        crate::bridge::on_tx_fiber(move || work(&key.statement()?)).await
     }
 
     fn role(&self) -> RoleId {

@@ -1,6 +1,7 @@
 //! Reads rows for worker threads, from the local storage and from other instances.
 
 use super::ClusterAdapter;
+use super::snapshots::Place;
 use crate::bridge;
 use crate::host::Deadline;
 use crate::node;
@@ -10,7 +11,7 @@ use crate::storage::columns;
 use async_trait::async_trait;
 use catalog::State;
 use model::{Code, Durability, Error, InstanceName, ReplicasetName, Result, Rights, Table, TableId, Value};
-use sql::cluster::{DataReader, FragmentFrames, QueryKey, ReadView, Scan, ScanRequest, Schema};
+use sql::cluster::{DataReader, FragmentFrames, QueryKey, QueryReads, ReadView, Scan, ScanRequest, Schema};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -37,6 +38,10 @@ impl DataReader for ClusterAdapter {
         read_views::begin(tables, scans, query, is_wanted)
     }
 
+    async fn begin_query(&self, reads: QueryReads, deadline: Instant) -> Result<()> {
+        self.pin_snapshot(reads, deadline).await
+    }
+
     fn query_key(&self) -> QueryKey {
         let router = schema::current().map_or_else(|| "".into(), |schema| schema.me.clone());
         QueryKey { router, number: read_views::next_query_number() }
@@ -51,7 +56,8 @@ impl DataReader for ClusterAdapter {
         if !request.table.is_global() && request.table.durability == Durability::Replicated {
             self.unreplicated_reads.0.store(true, Ordering::Release);
         }
-        scans::open(request, read_view).await
+        let context = self.context_finder(Place::Here(request.table.id));
+        self.explain_read_error(scans::open(request, read_view, context).await).await
     }
 
     async fn is_columnar(&self, scan: ScanRequest) -> Result<bool> {
@@ -64,7 +70,8 @@ impl DataReader for ClusterAdapter {
         request: Vec<u8>,
         deadline: Instant,
     ) -> Result<Box<dyn FragmentFrames>> {
-        fragments::start(to, request, deadline).await
+        let context = self.context_finder(Place::Master(to.clone()));
+        self.explain_read_error(fragments::start(to, request, context, deadline).await).await
     }
 
     async fn rows(
@@ -75,11 +82,12 @@ impl DataReader for ClusterAdapter {
     ) -> Result<Vec<Option<Vec<Value>>>> {
         self.admission.check(table.id, Rights::ALL)?;
         let table = Arc::clone(table);
-        bridge::on_tx_fiber(move || router::get()?.get_rows(&table, keys, Deadline::at(deadline))).await
+        self.in_statement(move |statement| router::get()?.get_rows(statement, &table, keys, Deadline::at(deadline)))
+            .await
     }
 
     fn applied_index(&self) -> u64 {
-        node::raft::runtime::applied_index()
+        node::raft::applied::applied_index()
     }
 
     async fn catch_up(&self, deadline: Instant) -> Result<()> {

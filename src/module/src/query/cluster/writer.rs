@@ -7,74 +7,66 @@ use crate::host::context::CallContext;
 use crate::host::random;
 use crate::node::propose;
 use crate::node::sequences;
-use crate::query::schema;
 use crate::router;
 use async_trait::async_trait;
-use model::{Code, Error, Result, Rights, Sequence, Table};
-use sql::cluster::{DataWriter, Operation, RowChange, move_row};
+use model::{Code, Error, Result, Rights, Sequence, Table, TransactionModes};
+use sql::cluster::{DataWriter, LockRequest, Operation, RowChange, RowLock};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// The timeout for the remaining writes of a row that changes its bucket, whatever the statement's deadline.
-const MOVE_MS: u64 = 10_000;
 const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 
 #[async_trait]
 impl DataWriter for ClusterAdapter {
-    fn requires_single_write(&self) -> bool {
-        self.once.is_some()
-    }
-
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
         self.admission.check(table.id, WRITES)?;
         if self.once.is_some() && self.has_generated_values.load(Ordering::Relaxed) {
             check_repeatable(table, &changes)?;
         }
         let (table, once) = (Arc::clone(table), self.once.clone());
-        bridge::on_tx_fiber(move || {
+        self.in_statement(move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
+            let changes_keys = changes.iter().any(|change| matches!(change, RowChange::Rekey { .. }));
             match once {
-                Some(once) if !table.is_global() => router.write_once(&table, &changes, once.receipt, deadline),
+                Some(once)
+                    if statement.is_open() || !table.constraints.is_empty() || changes_keys && !table.is_global() =>
+                {
+                    router.write_once_in_transaction(statement, (&table, changes), once.receipt, deadline)
+                }
+                Some(once) if !table.is_global() => router.write_once(&table, changes, once.receipt, deadline),
                 once => propose::with_cas_guard(once.map(|once| once.guard), || {
-                    router.write_changes(&table, changes, deadline)
+                    router.write_changes(statement, &table, changes, deadline)
                 }),
             }
         })
         .await
     }
 
-    async fn move_row(&self, table: &Arc<Table>, old: RowChange, new: RowChange, deadline: Instant) -> Result<()> {
-        self.admission.check(table.id, Rights::UPDATE)?;
-        if self.once.is_some() {
-            let error = Error::new(Code::Unsupported, "a migration cannot change sharding keys");
-            return Err(error.with_hint("insert the rows into a new table"));
-        }
-        let table = Arc::clone(table);
-        bridge::on_tx_fiber(move || {
-            let mut deadline = Deadline::at(deadline);
-            let mut writes = 0;
-            move_row(&table, old, new, |change| {
-                writes += 1;
-                // The definition may have changed since the row was read.
-                let present = schema::current().and_then(|schema| schema.state.schema.table_by_id(table.id).cloned());
-                // A key change inserts the new row, deletes the old one, and on failure undoes the insert. Only that
-                // third write may follow a change of a column's type.
-                let present =
-                    present.filter(|present| writes == 3 || present.check_request_version(table.version).is_ok());
-                let written =
-                    router::get()?.write_changes(present.as_deref().unwrap_or(&table), vec![change], deadline);
-                // Once begun, the move must be completed, even past the statement's deadline.
-                deadline = Deadline::after_ms(MOVE_MS);
-                written
-            })
+    async fn lock_rows(&self, request: LockRequest, deadline: Instant) -> Result<Vec<RowLock>> {
+        self.admission.check(request.table.id, Rights::ALL)?;
+        self.in_statement(move |statement| statement.lock_rows(&request, shortly_before(deadline))).await
+    }
+
+    async fn begin_transaction(&self, modes: TransactionModes, deadline: Instant) -> Result<()> {
+        self.in_statement(move |statement| {
+            if statement.transaction.is_interactive && modes != TransactionModes::default() {
+                return Err(Error::new(Code::InvalidStatement, "there is already a transaction in progress"));
+            }
+            statement.transaction.set_modes(modes)?;
+            statement.open(Deadline::at(deadline)).and_then(|()| statement.begin_statement(Deadline::at(deadline)))
         })
         .await
     }
 
+    async fn undo_call(&self, deadline: Instant) -> Result<()> {
+        self.in_statement(move |statement| statement.undo_call(Deadline::at(deadline))).await
+    }
+
     async fn transaction(&self, operations: Vec<Operation>, deadline: Instant) -> Result<Vec<u8>> {
         operations.iter().try_for_each(|operation| self.admission.check(operation.table.id, Rights::ALL))?;
-        bridge::on_tx_fiber(move || router::get()?.transaction(operations, shortly_before(deadline))).await
+        self.in_statement(move |statement| router::get()?.transaction(statement, &operations, shortly_before(deadline)))
+            .await
     }
 
     async fn submit(
@@ -85,8 +77,10 @@ impl DataWriter for ClusterAdapter {
     ) -> Result<(Vec<u8>, Vec<String>)> {
         rows.iter().try_for_each(|operation| self.admission.check(operation.table.id, Rights::ALL))?;
         let (by, context) = (self.role(), CallContext::of_caller(self.caller));
-        let submit = move || router::get()?.submit(&rows, &tasks, by, Deadline::at(until));
-        bridge::on_tx_fiber(move || context.enter(submit)).await
+        self.in_statement(move |statement| {
+            context.enter(|| router::get()?.submit(statement, &rows, &tasks, by, Deadline::at(until)))
+        })
+        .await
     }
 
     async fn next_sequence_values(&self, sequence: &Sequence, count: usize, deadline: Instant) -> Result<Vec<i64>> {

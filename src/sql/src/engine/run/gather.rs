@@ -126,6 +126,10 @@ impl GatherExec {
     }
 
     /// Returns the order by which the rows of the targets are merged.
+    pub fn replicasets(&self) -> impl Iterator<Item = &ReplicasetName> {
+        self.targets.iter().map(|target| &target.replicaset)
+    }
+
     pub fn order(&self) -> Option<&LexOrdering> {
         self.order.as_ref()
     }

@@ -5,7 +5,7 @@
 //! key. The first part to reach a storage opens a read view there for all tables of the query, and later parts reuse
 //! it.
 
-use crate::cluster::{DataReader, QueryKey, ReadView};
+use crate::cluster::{DataReader, QueryKey, QueryReads, ReadView};
 use crate::engine::run::gather::GatherExec;
 use crate::engine::run::scan::ScanExec;
 use crate::engine::run::site::ExecutionSite;
@@ -77,6 +77,18 @@ pub fn begin(site: &ExecutionSite, plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<
         None => scans.iter().copied().collect(),
     };
     Some(site.cluster.read_view(tables.into_iter().collect(), scans.len(), query))
+}
+
+/// Describes what a query reads, given the plan of its first part.
+pub fn reads_of(plan: &Arc<dyn ExecutionPlan>, tables: Vec<TableId>, has_later_parts: bool) -> QueryReads {
+    fn add_targets(plan: &Arc<dyn ExecutionPlan>, all: &mut Vec<ReplicasetName>) {
+        all.extend(plan.downcast_ref::<GatherExec>().into_iter().flat_map(GatherExec::replicasets).cloned());
+        plan.children().into_iter().for_each(|child| add_targets(child, all));
+    }
+    let mut replicasets = Vec::new();
+    add_targets(plan, &mut replicasets);
+    let has_local_scans = has_later_parts || !local_scans(plan).is_empty();
+    QueryReads { tables, replicasets: (!has_later_parts).then_some(replicasets), has_local_scans }
 }
 
 /// Counts the parts of a distributed plan that read storages: its gathers, and its local scans as one.

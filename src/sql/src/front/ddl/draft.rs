@@ -91,6 +91,10 @@ impl DataReader for DdlRecorder {
         Arc::new(ReadView::new(0, tables, scans, |_| ()))
     }
 
+    async fn begin_query(&self, reads: crate::cluster::QueryReads, deadline: Instant) -> Result<()> {
+        self.cluster.begin_query(reads, deadline).await
+    }
+
     fn query_key(&self) -> QueryKey {
         QueryKey { router: self.schema().local_instance(), number: 0 }
     }

@@ -52,6 +52,11 @@ function box_cfg.configure(options)
     box.cfg(options)
 end
 
+--- Returns the size limit of a tuple of an engine.
+function box_cfg.tuple_bytes_max(engine)
+    return box.cfg[engine .. '_max_tuple_size']
+end
+
 --- Sets how long Tarantool waits for shutdown triggers. Before 2.8 it has no limit.
 function box_cfg.set_shutdown_timeout(seconds)
     if box.ctl.set_on_shutdown_timeout then

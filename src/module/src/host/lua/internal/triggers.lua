@@ -20,6 +20,7 @@ function triggers.install()
         end
     end)
     box.space._truncate:on_replace(core.space_truncated)
+    box.session.on_disconnect(core.connection_closed)
     box.ctl.on_shutdown(core.shut_down)
     authentication.install()
 end
@@ -35,9 +36,10 @@ end
 function triggers.watch_rows(space_id)
     local row_changed = require('picodata.core').row_changed
     local trigger = function(old, new)
-        row_changed(space_id, old, new)
+        local is_refused = row_changed(space_id, old, new)
         release_tuple(old)
         release_tuple(new)
+        if is_refused then box.error() end
     end
     box.space[space_id]:on_replace(trigger)
     row_triggers[space_id] = trigger

@@ -1,8 +1,10 @@
-//! SQL transactions: sends operations on keys of one replicaset to its master as a single operation.
+//! Runs the operations on keys of a transaction that is sent as one text. If one replicaset owns all keys, they travel as
+//! a single operation that commits by itself.
 
+use super::coordinator::Statement;
 use super::execute::run_on_master;
 use super::{ReplicasetRoute, Router, TableRoute};
-use crate::host::Deadline;
+use crate::host::{Deadline, fiber, logical_clock};
 use crud::retry::AttemptFailure;
 use crud::wire::{self, OpResponse};
 use model::msgpack::Reader;
@@ -19,7 +21,8 @@ pub(super) fn encode_transaction(operations: &[Operation]) -> Vec<u8> {
 }
 
 /// Runs `Get` operations on a memtx table, those for one replicaset as one transaction. Returns their tuples in the
-/// order of the operations. Makes one attempt: None when a replicaset refuses or does not answer.
+/// order of the operations. Makes one attempt: None when a replicaset refuses or does not answer, or when the reads need
+/// a snapshot of several.
 pub fn get_batch(route: &TableRoute, gets: &[(BucketId, Vec<u8>)], deadline: Deadline) -> Option<Vec<Option<Vec<u8>>>> {
     let mut groups: Vec<(&ReplicasetRoute, Vec<usize>)> = Vec::new();
     for (position, (bucket, _)) in gets.iter().enumerate() {
@@ -29,12 +32,15 @@ pub fn get_batch(route: &TableRoute, gets: &[(BucketId, Vec<u8>)], deadline: Dea
             None => groups.push((target, vec![position])),
         }
     }
+    if groups.len() > 1 && logical_clock::is_shared() {
+        return None;
+    }
     let mut tuples = vec![None; gets.len()];
     for (target, positions) in groups {
         let mut operation = Vec::new();
         wire::write_transaction_head(&mut operation, positions.len());
         positions.iter().for_each(|position| operation.extend_from_slice(&gets[*position].1));
-        let answer = run_on_master(target, &operation, route.layout.table.durability, deadline).ok()?;
+        let answer = run_on_master(target, &operation, route.layout.table.durability, None, deadline).ok()?;
         let mut results = Reader::new(first_of(&mut Reader::new(&answer))??);
         results.array_len().ok()?;
         for position in positions {
@@ -53,17 +59,58 @@ fn first_of<'a>(answers: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
 }
 
 impl Router {
-    /// Runs operations one after the other in one transaction on the replicaset that owns all their buckets, all or
-    /// none. Returns an array with the result of each.
+    /// Implements `DataWriter::transaction`.
+    pub fn transaction(
+        &'static self,
+        statement: &Statement,
+        operations: &[Operation],
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
+        if self.may_commit_directly(statement, operations) {
+            match self.commit_operations(statement, operations, deadline) {
+                Err(error) if needs_transaction(&error) => {}
+                result => return result,
+            }
+        }
+        statement.open(deadline)?;
+        let mut responses = Vec::new();
+        model::msgpack::write_array_len(&mut responses, operations.len());
+        // The rows of one INSERT may refer to each other, so constraints are checked after all of them.
+        let is_same_insert = |a: &Operation, b: &Operation| {
+            a.table.id == b.table.id && [a, b].iter().all(|op| op.bytes.get(1) == Some(&(wire::OpKind::Insert as u8)))
+        };
+        for group in operations.chunk_by(is_same_insert) {
+            for op in group {
+                responses.extend(statement.run_step(&op.table, op.bucket, (&op.bytes, true), deadline)?);
+                fiber::sleep_zero();
+            }
+            statement.check_constraints(deadline)?;
+        }
+        Ok(responses)
+    }
+
+    /// Whether operations can be tried as one box transaction.
+    pub(super) fn may_commit_directly(&self, statement: &Statement, operations: &[Operation]) -> bool {
+        let is_plain =
+            |op: &Operation| op.table.constraints.is_empty() || op.bytes.get(1) == Some(&(wire::OpKind::Get as u8));
+        !statement.is_open() && operations.iter().all(is_plain)
+    }
+
+    /// Runs operations in one box transaction on the replicaset that owns all their buckets.
     ///
     /// Errors: `InvalidStatement` when the buckets are of several replicasets, `Unsupported` for vinyl,
     /// `SchemaChanged`; the error of an operation; `Unknown` when no response came.
-    pub fn transaction(&'static self, operations: Vec<Operation>, deadline: Deadline) -> Result<Vec<u8>> {
-        let operation = encode_transaction(&operations);
+    fn commit_operations(
+        &'static self,
+        statement: &Statement,
+        operations: &[Operation],
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
+        let operation = encode_transaction(operations);
         let durability = operations.iter().map(|op| op.table.durability).max().unwrap_or_default();
         let answer = self.with_retries(deadline, true, || {
-            let target = self.single_target(&operations).map_err(AttemptFailure::NotSent)?;
-            let answer = run_on_master(&target, &operation, durability, deadline)?;
+            let target = self.single_target(operations).map_err(AttemptFailure::NotSent)?;
+            let answer = run_on_master(&target, &operation, durability, Some(statement), deadline)?;
             match wire::read_response(&mut Reader::new(&answer)).map_err(AttemptFailure::NoAnswer)? {
                 OpResponse::Done(done) => Ok(done.first.unwrap_or(&[0x90]).to_vec()),
                 OpResponse::Refused(error, version) => Err(AttemptFailure::Refused(error, version)),
@@ -80,16 +127,11 @@ impl Router {
         let mut only: Option<(Rc<ReplicasetRoute>, &str)> = None;
         for op in operations {
             let route = self.route_of(&op.table)?;
-            if route.is_relocated_since(&op.table) {
-                return Err(Error::new(
-                    Code::SchemaChanged,
-                    format!("rows of table \"{}\" have moved to another tier", op.table.name),
-                ));
-            }
+            route.check_not_relocated_since(&op.table)?;
             if op.table.engine == Engine::Vinyl {
                 let message =
                     format!("table \"{}\" is on vinyl, which does not support transactions yet", op.table.name);
-                return Err(Error::new(Code::Unsupported, message));
+                return Err(beyond_one_box_transaction(Error::new(Code::Unsupported, message)));
             }
             if route.tier.is_none() {
                 continue;
@@ -103,14 +145,30 @@ impl Router {
                         "the transaction's keys are on several replicasets: one of table \"{table}\" on {}, one of \"{}\" on {}",
                         known.replicaset, op.table.name, target.replicaset
                     );
-                    return Err(Error::new(Code::InvalidStatement, message).with_hint(
-                        "tables with the same sharding key keep rows that belong together on one replicaset",
-                    ));
+                    return Err(beyond_one_box_transaction(Error::new(Code::InvalidStatement, message)));
                 }
             }
         }
-        let (target, _) =
-            only.ok_or_else(|| Error::new(Code::Unsupported, "a transaction on global tables alone is not supported"))?;
+        let (target, _) = only.ok_or_else(|| {
+            beyond_one_box_transaction(Error::new(
+                Code::Unsupported,
+                "a transaction on global tables alone is not supported",
+            ))
+        })?;
         Ok(target)
     }
+}
+
+/// Returns the error for work that one box transaction cannot do. It makes the caller open a transaction, unless the
+/// cluster has none yet.
+pub fn beyond_one_box_transaction(error: Error) -> Error {
+    match logical_clock::is_shared() {
+        true => Error { code: Code::NeedsTransaction, ..error },
+        false => error.with_hint("that is possible once all instances are upgraded"),
+    }
+}
+
+/// Whether work has changed nothing, and can be done in an open transaction.
+pub fn needs_transaction(error: &Error) -> bool {
+    error.code == Code::NeedsTransaction
 }

@@ -1,0 +1,106 @@
+//! The snapshot of a query on worker threads, and the context with which each of its parts reads a storage.
+
+use super::ClusterAdapter;
+use crate::host::{Deadline, inbox, logical_clock};
+use crate::router::coordinator::{Statement, StatementSnapshot};
+use crate::router::{self, MasterRoute, ReplicasetRoute, RoutingSnapshot};
+use model::{ReplicasetName, Result, TableId};
+use sql::cluster::QueryReads;
+use std::rc::Rc;
+use std::sync::PoisonError;
+use std::time::Instant;
+use transactions::protocol::{Context, SnapshotRef};
+
+/// Owns a snapshot on any thread.
+pub(super) struct SnapshotHandle(Option<StatementSnapshot>);
+
+impl Drop for SnapshotHandle {
+    fn drop(&mut self) {
+        let snapshot = self.0.take();
+        if !crate::host::is_tx_thread() {
+            // If the instance is stopping, the snapshot ends with its process.
+            let snapshot = std::mem::ManuallyDrop::new(snapshot);
+            inbox::post(move || drop(std::mem::ManuallyDrop::into_inner(snapshot)));
+        }
+    }
+}
+
+/// Pins a snapshot, unless the query needs none: a single instance keeps a read view by itself.
+fn pin(statement: &Statement, reads: QueryReads, deadline: Deadline) -> Result<Option<StatementSnapshot>> {
+    let routes = router::get()?.snapshot();
+    let tables: Vec<_> = reads.tables.iter().filter_map(|table| routes.table_by_id(*table).ok()).collect();
+    let has_global_tables = tables.iter().any(|route| route.tier.is_none());
+    if has_global_tables {
+        statement.note_global_read();
+    }
+    if statement.transaction.has_snapshot() || !logical_clock::is_shared() {
+        return Ok(None);
+    }
+    let is_read =
+        |target: &&Rc<ReplicasetRoute>| reads.replicasets.as_ref().is_none_or(|it| it.contains(&target.replicaset));
+    let mut targets: Vec<_> =
+        tables.iter().flat_map(|route| &route.tiers).flat_map(|it| &it.targets).filter(is_read).collect();
+    targets.sort_by_key(|target| &target.replicaset);
+    targets.dedup_by_key(|target| &target.replicaset);
+    let is_local = |target: &&Rc<ReplicasetRoute>| matches!(target.master, Some(MasterRoute::Local));
+    let reads_here = has_global_tables && reads.has_local_scans && !targets.iter().any(is_local);
+    if targets.len() + usize::from(reads_here) <= 1 {
+        return Ok(None);
+    }
+    let sites: Vec<_> =
+        targets.iter().map(|target| Some(&***target)).chain(has_global_tables.then_some(None)).collect();
+    statement.pin_statement(reads.tables, &sites, deadline).map(Some)
+}
+
+/// Which instance a part of a query reads.
+pub(super) enum Place {
+    Master(ReplicasetName),
+    /// This instance, for a scan of this table.
+    Here(TableId),
+}
+
+fn target_of(routes: &RoutingSnapshot, place: &Place) -> Option<Rc<ReplicasetRoute>> {
+    let is_there = |target: &&Rc<ReplicasetRoute>| match place {
+        Place::Master(replicaset) => target.replicaset == *replicaset,
+        Place::Here(table) => {
+            matches!(target.master, Some(MasterRoute::Local))
+                && routes.table_by_id(*table).is_ok_and(|it| it.tier.is_some())
+        }
+    };
+    routes.replicasets().find(is_there).cloned()
+}
+
+impl ClusterAdapter {
+    pub(super) async fn pin_snapshot(&self, reads: QueryReads, deadline: Instant) -> Result<()> {
+        let pinned = move |statement: &Statement| {
+            Ok(pin(statement, reads, Deadline::at(deadline))?.map(|it| SnapshotHandle(Some(it))))
+        };
+        let pinned = self.in_statement(pinned).await?;
+        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = pinned;
+        Ok(())
+    }
+
+    /// Returns a function for the tx thread, which finds the context for reading at a place. It may yield.
+    pub(super) fn context_finder(&self, place: Place) -> impl FnOnce() -> Result<Option<Context>> + Send + use<> {
+        const COPY_MS: u64 = 10_000;
+        let snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshot: Option<SnapshotRef> = snapshot.as_ref().and_then(|it| it.0.as_ref()).map(|it| it.reference);
+        let (statement, own) = (self.statement, self.fragment_context);
+        move || {
+            let Some(statement) = statement else { return Ok(own) };
+            let target = target_of(&router::get()?.snapshot(), &place);
+            let context = statement.statement()?.read_context(target.as_deref(), snapshot, Deadline::after_ms(COPY_MS));
+            context.map_err(|failure| failure.error().clone())
+        }
+    }
+
+    /// Makes a serialization failure of a read final, so that its statement is not retried.
+    pub(super) async fn explain_read_error<T: Send + 'static>(&self, result: Result<T>) -> Result<T> {
+        match result {
+            Err(error) if error.code == model::Code::Conflict && self.statement.is_some() => {
+                self.in_statement(move |statement| Err(statement.fail_if_open(error))).await
+            }
+            result => result,
+        }
+    }
+}

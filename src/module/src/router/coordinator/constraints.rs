@@ -1,0 +1,393 @@
+//! Enforces foreign keys and cluster-wide unique indexes at the end of each statement.
+//!
+//! The masters report the rows that a statement has changed in tables with such constraints. From them follow searches,
+//! and for referential actions further changes, which are reported in turn.
+//!
+//! - A new child shares the lock on its parent's key, so the parent cannot be deleted before the child is visible.
+//! - A parent that loses its key has that lock exclusively, and then looks for children.
+//! - A value of a unique index is locked on one master that its hash selects, and then looked for on all.
+
+use super::Statement;
+use super::locking::yield_between;
+use super::probes::Search;
+use crate::host::Deadline;
+use crate::router::changes::encode_changes;
+use crate::router::{self, RoutingSnapshot};
+use crud::Layout;
+use crud::change::{RowChange, coerce_to_column};
+use crud::ordered_key::KeyFormat;
+use model::{Code, Deferral, Error, ForeignKey, LockMode, ReferentialAction, Result, TableId, Value};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use transactions::protocol::ChangedRow;
+
+/// The number of changed rows that are handled together.
+const ROWS_PER_ROUND: usize = 512;
+/// The most children that one search of a referential action returns from a replicaset.
+const CHILDREN_PER_SEARCH: usize = 512;
+
+#[derive(Default)]
+pub(super) struct Checks {
+    /// The changed rows whose constraints are not handled yet, each with its command.
+    changed: RefCell<std::collections::VecDeque<(u32, ChangedRow)>>,
+    deferred: RefCell<Vec<(u32, Reference)>>,
+    /// What SET CONSTRAINTS has said, in order: its command, the names or None for all, and whether they are deferred.
+    settings: RefCell<Vec<(u32, Option<Vec<String>>, bool)>>,
+}
+
+/// Values of a foreign key that must have a parent if they have a child.
+#[derive(Clone)]
+struct Reference {
+    child: TableId,
+    name: String,
+    values: Vec<Value>,
+    /// Whether it was the parent that changed.
+    is_of_parent: bool,
+}
+
+/// A foreign key with the layouts of both its tables.
+struct Relation<'r> {
+    key: &'r ForeignKey,
+    child: &'r Arc<Layout>,
+    parent: &'r Arc<Layout>,
+}
+
+/// The old and the new values of a row in some columns; None where the row does not exist.
+type Transition = (Option<Vec<Value>>, Option<Vec<Value>>);
+
+impl Checks {
+    pub fn rollback_to(&self, command: u32) {
+        self.changed.borrow_mut().retain(|(of, _)| *of < command);
+        self.deferred.borrow_mut().retain(|(of, _)| *of < command);
+        self.settings.borrow_mut().retain(|(of, ..)| *of < command);
+    }
+
+    fn is_deferred(&self, key: &ForeignKey) -> bool {
+        let settings = self.settings.borrow();
+        let set =
+            settings.iter().rev().find(|(_, names, _)| names.as_ref().is_none_or(|names| names.contains(&key.name)));
+        key.deferral != Deferral::NotDeferrable
+            && set.map_or(key.deferral == Deferral::InitiallyDeferred, |(.., is_deferred)| *is_deferred)
+    }
+}
+
+fn values_of(layout: &Layout, tuple: &[u8], columns: &[usize]) -> Result<Vec<Value>> {
+    let read = |at: &usize| match layout.column(tuple, *at) {
+        Some(bytes) => Value::read_stored(&mut model::msgpack::Reader::new(bytes), layout.codecs[*at].ty),
+        None => Ok(Value::Null),
+    };
+    columns.iter().map(read).collect()
+}
+
+/// Returns the transitions of the rows whose values in these columns have changed.
+fn transitions(layout: &Layout, rows: &[ChangedRow], columns: &[usize]) -> Result<Vec<Transition>> {
+    let values =
+        |tuple: &Option<serde_bytes::ByteBuf>| tuple.as_ref().map(|it| values_of(layout, it, columns)).transpose();
+    let all = rows.iter().map(|row| Ok((values(&row.old)?, values(&row.new)?)));
+    all.filter(|transition: &Result<Transition>| transition.as_ref().map_or(true, |(old, new)| old != new)).collect()
+}
+
+fn is_complete(values: &[Value]) -> bool {
+    !values.iter().any(Value::is_null)
+}
+
+impl Relation<'_> {
+    fn violation(&self, values: &[Value], is_of_parent: bool) -> Error {
+        let (child, parent, name) = (&self.child.table, &self.parent.table, &self.key.name);
+        let (table, columns) =
+            if is_of_parent { (parent, &self.key.parent_columns) } else { (child, &self.key.columns) };
+        let names: Vec<&str> = columns.iter().map(|at| table.columns[*at].name.as_str()).collect();
+        // The values may be those of a row that a referential action has changed, which the user may not read.
+        let (names, child, parent) = (names.join(", "), &child.name, &parent.name);
+        let message = match is_of_parent {
+            true => format!(
+                "update or delete on table \"{parent}\" violates foreign key \"{name}\": rows of table \"{child}\" still reference its ({names})"
+            ),
+            false if is_complete(values) => format!(
+                "insert or update on table \"{child}\" violates foreign key \"{name}\": its ({names}) is not present in table \"{parent}\""
+            ),
+            false => format!(
+                "insert or update on table \"{child}\" violates foreign key \"{name}\": MATCH FULL does not allow only some of ({names}) to be null"
+            ),
+        };
+        Error::new(Code::ForeignKeyViolation, message)
+    }
+}
+
+impl Statement {
+    /// Takes note of rows that a master has changed for this transaction.
+    pub(super) fn note_changed_rows(&self, rows: Vec<ChangedRow>) -> Result<()> {
+        let (transaction, command) = (&self.transaction, self.transaction.command.get());
+        for row in rows {
+            let routes = router::get()?.snapshot();
+            let layout = &routes.table_by_id(row.table).map_err(|error| self.fail(error))?.layout;
+            if !layout.is_sharded() {
+                transaction.global_rows.push(command, Arc::clone(layout), row.clone());
+            }
+            // The master may know of a constraint before this instance does.
+            transaction.checks.changed.borrow_mut().push_back((command, row));
+        }
+        Ok(())
+    }
+
+    /// Runs the referential actions of the rows that have changed, and checks the constraints that are not deferred.
+    ///
+    /// Errors: `ForeignKeyViolation`, `DuplicateKey`; those of the actions' changes.
+    pub fn check_constraints(&self, deadline: Deadline) -> Result<()> {
+        let checks = &self.transaction.checks;
+        if checks.changed.borrow().is_empty() {
+            return Ok(());
+        }
+        let (node, mut references) = (crate::node::get()?, Vec::new());
+        node.raft.wait_written(crate::host::logical_clock::now().index, deadline);
+        let next_table = || checks.changed.borrow().front().map(|(_, row)| row.table);
+        while let Some(table) = next_table() {
+            let next = || checks.changed.borrow_mut().pop_front_if(|(_, row)| row.table == table).map(|(_, row)| row);
+            let rows: Vec<ChangedRow> = std::iter::from_fn(next).take(ROWS_PER_ROUND).collect();
+            self.handle_rows(&router::get()?.snapshot(), table, &rows, &mut references, deadline)?;
+            if rows.len() == ROWS_PER_ROUND {
+                crate::host::fiber::sleep_zero();
+            }
+        }
+        self.check_references(references, deadline)
+    }
+
+    fn handle_rows(
+        &self,
+        routes: &RoutingSnapshot,
+        table: TableId,
+        rows: &[ChangedRow],
+        references: &mut Vec<Reference>,
+        deadline: Deadline,
+    ) -> Result<()> {
+        let layout = &routes.table_by_id(table)?.layout;
+        let (constraints, layout_of) =
+            (&layout.table.constraints, |id| routes.table_by_id(id).ok().map(|it| &it.layout));
+        for index in layout.table.indexes.iter().filter(|index| layout.table.global_unique(index).is_some()) {
+            self.check_unique(layout, index, rows, deadline)?;
+        }
+        let mut refer = |relation: &Relation<'_>, values, is_of_parent| {
+            let reference =
+                Reference { child: relation.child.table.id, name: relation.key.name.clone(), values, is_of_parent };
+            match self.transaction.checks.is_deferred(relation.key) {
+                true => self.transaction.checks.deferred.borrow_mut().push((self.transaction.command.get(), reference)),
+                false => references.push(reference),
+            }
+        };
+        for (key, parent) in constraints.foreign_keys.iter().filter_map(|key| Some((key, layout_of(key.parent)?))) {
+            let relation = Relation { key, child: layout, parent };
+            for values in transitions(layout, rows, &key.columns)?.into_iter().filter_map(|(_, new)| new) {
+                if is_complete(&values) {
+                    refer(&relation, values, false);
+                } else if key.is_match_full && !values.iter().all(Value::is_null) {
+                    return Err(relation.violation(&values, false));
+                }
+            }
+        }
+        for child in constraints.referenced_by.iter().filter_map(|child| layout_of(*child)) {
+            for key in child.table.constraints.foreign_keys.iter().filter(|key| key.parent == table) {
+                let relation = Relation { key, child, parent: layout };
+                let unsettled = self.handle_parents(&relation, rows, deadline)?;
+                unsettled.into_iter().for_each(|values| refer(&relation, values, true));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_unique(
+        &self,
+        layout: &Layout,
+        index: &model::Index,
+        rows: &[ChangedRow],
+        deadline: Deadline,
+    ) -> Result<()> {
+        let (table, format) = (&layout.table, KeyFormat::of_columns(layout, &index.columns));
+        let value = |tuple: &Option<serde_bytes::ByteBuf>| {
+            tuple.as_ref().filter(|it| !format.has_null(it)).map(|it| format.of_tuple(it))
+        };
+        // The old value is locked too, so that a transaction which wants it waits for the outcome of this one.
+        let changed = rows.iter().map(|row| [value(&row.old), value(&row.new)]).filter(|[old, new]| old != new);
+        self.lock_values((table.id, index.id), changed.flatten().flatten().collect(), LockMode::Update, deadline)?;
+        let new = transitions(layout, rows, &index.columns)?.into_iter().filter_map(|(_, new)| new);
+        let values: Vec<_> = new.filter(|values| is_complete(values)).collect();
+        let found = self
+            .search(&Search { table, columns: &index.columns, values: &values, rows_max: 2, lock: None }, deadline)?;
+        match found.iter().any(|rows| rows.len() > 1) {
+            true => Err(crud::batch::duplicate_key_error(&table.name, Some(&index.name))),
+            false => Ok(()),
+        }
+    }
+
+    /// Runs a foreign key's actions for parents that have lost their keys. Returns the keys that remain to be checked.
+    fn handle_parents(
+        &self,
+        relation: &Relation<'_>,
+        rows: &[ChangedRow],
+        deadline: Deadline,
+    ) -> Result<Vec<Vec<Value>>> {
+        let (key, mut unsettled, mut restricted, mut followed) = (relation.key, Vec::new(), Vec::new(), Vec::new());
+        let lost = transitions(relation.parent, rows, &key.parent_columns)?.into_iter();
+        let lost: Vec<_> = lost.filter_map(|(old, new)| Some((old.filter(|old| is_complete(old))?, new))).collect();
+        self.lock_global_parents(relation, lost.iter().map(|(old, _)| old), LockMode::Update, deadline)?;
+        for (old, new) in lost {
+            match if new.is_some() { key.on_update } else { key.on_delete } {
+                ReferentialAction::NoAction => unsettled.push(old),
+                ReferentialAction::Restrict => restricted.push(old),
+                action => {
+                    // The default may be the key that is gone.
+                    unsettled.extend((action == ReferentialAction::SetDefault).then(|| old.clone()));
+                    followed.push((old, new, action));
+                }
+            }
+        }
+        let children = self.search(&relation.children(&restricted, 1, LockMode::KeyShare), deadline)?;
+        if let Some((values, _)) = restricted.iter().zip(children).find(|(_, children)| !children.is_empty()) {
+            return Err(relation.violation(values, true));
+        }
+        self.follow_parents(relation, followed, deadline).map(|()| unsettled)
+    }
+
+    /// Deletes or changes the children of parents, given with their old and new keys.
+    fn follow_parents(
+        &self,
+        relation: &Relation<'_>,
+        mut parents: Vec<(Vec<Value>, Option<Vec<Value>>, ReferentialAction)>,
+        deadline: Deadline,
+    ) -> Result<()> {
+        // Keys that are updated may change places, so their children must all be found before any is changed.
+        let are_deleted =
+            parents.iter().all(|(_, new, action)| new.is_none() && *action != ReferentialAction::SetDefault);
+        let (child, rows_max) = (relation.child, if are_deleted { CHILDREN_PER_SEARCH } else { usize::MAX });
+        while !parents.is_empty() {
+            let keys: Vec<_> = parents.iter().map(|(old, ..)| old.clone()).collect();
+            let found = self.search(&relation.children(&keys, rows_max, LockMode::NoKeyUpdate), deadline)?;
+            let mut changes = Vec::new();
+            for ((_, new, action), children) in parents.iter().zip(&found) {
+                for tuple in children {
+                    changes.push(relation.follow(child.values_of_stored(tuple)?, new.as_deref(), *action)?);
+                }
+            }
+            let (changes, _) = encode_changes(&*router::get()?.route_of(&child.table)?, changes)?;
+            self.stage(&child.table, changes, deadline)?;
+            let mut has_more = found.iter().map(|children| children.len() >= rows_max);
+            parents.retain(|_| has_more.next() == Some(true));
+        }
+        Ok(())
+    }
+
+    /// Rows of a global table have no locks, so a master stands in for them as it does for values of unique indexes.
+    fn lock_global_parents<'v>(
+        &self,
+        relation: &Relation<'_>,
+        keys: impl Iterator<Item = &'v Vec<Value>>,
+        mode: LockMode,
+        deadline: Deadline,
+    ) -> Result<()> {
+        if relation.parent.is_sharded() {
+            return Ok(());
+        }
+        let (parent, columns) = (relation.parent, &relation.key.parent_columns);
+        let name = |values: &Vec<Value>| {
+            let mut name = Vec::new();
+            for (column, value) in columns.iter().zip(values) {
+                let (ty, mut stored) = (parent.codecs[*column].ty, Vec::new());
+                value.clone().coerce(ty).unwrap_or(Value::Null).write_stored(&mut stored);
+                crud::ordered_key::append(ty, &stored, &mut name);
+            }
+            name
+        };
+        self.lock_values((parent.table.id, 0), keys.map(name).collect(), mode, deadline)
+    }
+
+    fn check_references(&self, references: Vec<Reference>, deadline: Deadline) -> Result<()> {
+        let mut groups: BTreeMap<_, Vec<Vec<Value>>> = BTreeMap::new();
+        for Reference { child, name, values, is_of_parent } in references {
+            let group = groups.entry((child, name, is_of_parent)).or_default();
+            if group.last() != Some(&values) {
+                group.push(values);
+            }
+        }
+        let routes = router::get()?.snapshot();
+        for ((child, name, is_of_parent), all) in groups {
+            // A constraint that has been dropped needs no check.
+            let Ok(child) = routes.table_by_id(child).map(|route| &route.layout) else { continue };
+            let Some(key) = child.table.foreign_key(&name) else { continue };
+            let relation = Relation { key, child, parent: &routes.table_by_id(key.parent)?.layout };
+            for values in all.chunks(ROWS_PER_ROUND) {
+                self.lock_global_parents(&relation, values.iter(), LockMode::KeyShare, deadline)?;
+                let (table, lock) = (&relation.parent.table, Some(LockMode::KeyShare));
+                let parents =
+                    self.search(&Search { table, columns: &key.parent_columns, values, rows_max: 1, lock }, deadline)?;
+                let missing: Vec<_> =
+                    values.iter().zip(parents).filter(|(_, it)| it.is_empty()).map(|(it, _)| it.clone()).collect();
+                // The child may have been changed or deleted since.
+                let children = self.search(&relation.children(&missing, 1, LockMode::KeyShare), deadline)?;
+                if let Some((values, _)) = missing.iter().zip(children).find(|(_, children)| !children.is_empty()) {
+                    return Err(relation.violation(values, is_of_parent));
+                }
+                yield_between(values, &all);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the deferred constraints with these names, or all of them.
+    pub(super) fn check_deferred_constraints(&self, names: Option<&[String]>, deadline: Deadline) -> Result<()> {
+        let deferred = self.transaction.checks.deferred.borrow().clone();
+        let is_named = |reference: &Reference| names.is_none_or(|names| names.contains(&reference.name));
+        // They stay in the list, because ROLLBACK TO can undo what has satisfied them.
+        let due: Vec<Reference> = deferred.into_iter().map(|(_, reference)| reference).filter(is_named).collect();
+        if due.is_empty() { Ok(()) } else { self.check_references(due, deadline) }
+    }
+
+    /// Executes SET CONSTRAINTS.
+    ///
+    /// Errors: `NoSuchIndex` or `InvalidStatement` for a name that is not of a deferrable foreign key; violations.
+    pub fn set_constraints(&self, names: Option<Vec<String>>, is_deferred: bool, deadline: Deadline) -> Result<()> {
+        let tables = crate::storage::get()?.tables();
+        for name in names.iter().flatten() {
+            let keys: Vec<_> = tables.iter().filter_map(|layout| layout.table.foreign_key(name)).collect();
+            if keys.is_empty() && !tables.iter().any(|layout| layout.table.has_constraint(name)) {
+                return Err(Error::new(Code::InvalidStatement, format!("there is no constraint \"{name}\"")));
+            }
+            if is_deferred && keys.iter().all(|key| key.deferral == Deferral::NotDeferrable) {
+                return Err(Error::new(Code::InvalidStatement, format!("constraint \"{name}\" is not deferrable")));
+            }
+        }
+        if !is_deferred {
+            self.check_deferred_constraints(names.as_deref(), deadline)?;
+        }
+        self.transaction.checks.settings.borrow_mut().push((self.transaction.command.get(), names, is_deferred));
+        Ok(())
+    }
+}
+
+impl Relation<'_> {
+    fn children<'s>(&'s self, values: &'s [Vec<Value>], rows_max: usize, lock: LockMode) -> Search<'s> {
+        Search { table: &self.child.table, columns: &self.key.columns, values, rows_max, lock: Some(lock) }
+    }
+
+    /// Returns the change that an action makes to a child, whose parent has a new key or is deleted.
+    fn follow(&self, mut row: Vec<Value>, new: Option<&[Value]>, action: ReferentialAction) -> Result<RowChange> {
+        let table = &self.child.table;
+        let key = table.primary_key.iter().map(|at| row[*at].clone()).collect();
+        let value_of = |(at, column): (usize, &usize)| {
+            let value = match (action, new) {
+                (ReferentialAction::Cascade, Some(new)) => new[at].clone(),
+                (ReferentialAction::SetDefault, _) => table.columns[*column].default.clone().unwrap_or(Value::Null),
+                _ => Value::Null,
+            };
+            Ok((*column, coerce_to_column(table, *column, value)?))
+        };
+        if action == ReferentialAction::Cascade && new.is_none() {
+            return Ok(RowChange::Delete { key, expected: Vec::new() });
+        }
+        let set: Vec<(usize, Value)> = self.key.columns.iter().enumerate().map(value_of).collect::<Result<_>>()?;
+        if !set.iter().any(|(column, _)| table.primary_key.contains(column)) {
+            return Ok(RowChange::Update { key, expected: Vec::new(), set });
+        }
+        set.into_iter().for_each(|(column, value)| row[column] = value);
+        Ok(RowChange::Rekey { key, expected: Vec::new(), row })
+    }
+}

@@ -1,0 +1,224 @@
+//! A transaction's changes of global tables. They are intents on the coordinator, are copied to the masters that run its
+//! queries, and are committed by one Raft entry (`catalog::global_commits`).
+//!
+//! Rows of global tables have no locks: a row that another transaction has changed meanwhile is a `Conflict` at COMMIT.
+
+use super::commit::{Participant, send_steps};
+use super::{Member, Statement, WorkOptions};
+use crate::host::{Deadline, failpoint, fiber, logical_clock};
+use crate::node;
+use crate::router::{self, global};
+use crate::storage::{self, transactions::messages};
+use catalog::Op;
+use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
+use crud::ordered_key::KeyFormat;
+use crud::retry::AttemptFailure;
+use crud::wire::OpKind;
+use crud::{Layout, RowWriter};
+use model::msgpack::write_array_len;
+use model::{Code, Error, InstanceName, LockMode, ReplicasetName, Result, TableId, Timestamp, TransactionId};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use transactions::intents::serialization_error;
+use transactions::protocol::{ChangedRow, Home, Request, Work};
+
+/// How long the coordinator tells the participants of a commit. They also find its outcome by themselves.
+const FINISH_MS: u64 = 60_000;
+const FINISH_PAUSE_MS: u64 = 200;
+
+#[derive(Default)]
+pub(super) struct GlobalRows {
+    /// The changes in order, each with its command and its table's layout. A row that was only locked has equal versions.
+    log: RefCell<Vec<(u32, Arc<Layout>, ChangedRow)>>,
+    /// Grows with each change of the log.
+    version: Cell<u64>,
+    has_read: Cell<bool>,
+}
+
+/// The net changes of one table: for each key in stored form, the row's first and last version.
+struct TableChanges {
+    layout: Arc<Layout>,
+    rows: BTreeMap<Vec<u8>, (Vec<u8>, ChangedRow)>,
+}
+
+impl GlobalRows {
+    pub fn is_empty(&self) -> bool {
+        self.log.borrow().is_empty()
+    }
+
+    pub fn has_changes(&self) -> bool {
+        self.log.borrow().iter().any(|(.., row)| row.old != row.new)
+    }
+
+    pub fn push(&self, command: u32, layout: Arc<Layout>, row: ChangedRow) {
+        self.version.update(|version| version + 1);
+        self.log.borrow_mut().push((command, layout, row));
+    }
+
+    pub fn rollback_to(&self, command: u32) {
+        self.version.update(|version| version + u64::from(!self.is_empty()));
+        self.log.borrow_mut().retain(|(of, ..)| *of < command);
+    }
+
+    fn net_changes(&self) -> Result<BTreeMap<TableId, TableChanges>> {
+        let mut tables = BTreeMap::new();
+        for (_, layout, row) in self.log.borrow().iter() {
+            let Some(tuple) = row.new.as_ref().or(row.old.as_ref()) else { continue };
+            let table = tables
+                .entry(row.table)
+                .or_insert_with(|| TableChanges { layout: Arc::clone(layout), rows: BTreeMap::new() });
+            let mut key = Vec::new();
+            RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?;
+            let (_, net) =
+                table.rows.entry(KeyFormat::of_primary_key(layout).of_tuple(tuple)).or_insert((key, row.clone()));
+            net.new.clone_from(&row.new);
+        }
+        Ok(tables)
+    }
+}
+
+impl TableChanges {
+    /// Checks that the rows are as the transaction found them, and that the new ones fit beside all others.
+    ///
+    /// Errors: `Conflict`, `DuplicateKey`.
+    fn check(&self) -> Result<()> {
+        let table = &self.layout.table;
+        for (key, row) in self.rows.values() {
+            let mut now = Vec::new();
+            if storage::global::get(&self.layout, key, &mut now)?.then_some(&now) != row.old.as_deref() {
+                let cause = format!("another transaction has changed a row of the global table \"{}\"", table.name);
+                return Err(serialization_error(&cause));
+            }
+        }
+        let rows = self.rows.values().map(|(key, row)| (&key[..], row.new.as_ref().map(|tuple| &tuple[..])));
+        storage::global::check_replacements(table.id, rows)
+    }
+
+    /// Encodes the changes for `storage::global::write`. All old rows are deleted first, because values of a unique index
+    /// may change places.
+    fn encode(&self) -> Vec<u8> {
+        let changed = || self.rows.values().filter(|(_, row)| row.old != row.new);
+        let deleted = || changed().filter(|(_, row)| row.old.is_some());
+        let inserted = || changed().filter_map(|(_, row)| row.new.as_ref());
+        let mut changes = Vec::new();
+        write_array_len(&mut changes, deleted().count() + inserted().count());
+        for (key, _) in deleted() {
+            // No expected values and no update operations follow the key.
+            changes.extend([&[0x94, OpKind::Delete as u8][..], key, &[0x90, 0xc0]].concat());
+        }
+        inserted().for_each(|tuple| changes.extend([&[0x92, OpKind::Insert as u8][..], tuple].concat()));
+        changes
+    }
+}
+
+impl Statement {
+    /// Notes that the transaction reads a global table.
+    pub fn note_global_read(&self) {
+        self.transaction.global_rows.has_read.set(true);
+    }
+
+    /// Brings a member's copy of the transaction's global rows up to date. Returns the member as it is then.
+    pub(super) fn copy_global_rows(
+        &self,
+        name: &InstanceName,
+        member: Member,
+        deadline: Deadline,
+    ) -> Result<Member, AttemptFailure> {
+        let rows = &self.transaction.global_rows;
+        let version = rows.version.get();
+        if member.global_rows_version == version || *name == node::get().map_err(AttemptFailure::NotSent)?.me.name {
+            return Ok(member);
+        }
+        let changes =
+            rows.log.borrow().iter().filter(|(.., row)| row.old != row.new).map(|(.., row)| row.clone()).collect();
+        self.send_work((name, &member), Work::SetGlobalRows(changes), WorkOptions::default(), deadline)?;
+        self.change_member(name, |member| member.global_rows_version = version);
+        Ok(self.transaction.members.borrow().get(name).cloned().unwrap_or(member))
+    }
+
+    /// Orders the commit of a serializable transaction with those that write global tables. Their rows are marked
+    /// nowhere before their entry, so validation alone would let two such transactions miss each other's writes.
+    pub(super) fn lock_global_tables(&self, deadline: Deadline) -> Result<()> {
+        let (transaction, rows) = (&self.transaction, &self.transaction.global_rows);
+        let has_written = || transaction.members.borrow().values().any(|member| member.holdings.intent_bytes > 0);
+        let mode = match transaction.is_serializable() {
+            true if rows.has_changes() => LockMode::Update,
+            true if rows.has_read.get() && has_written() => LockMode::Share,
+            _ => return Ok(()),
+        };
+        self.lock_values((0, 0), vec![Vec::new()], mode, deadline)
+    }
+
+    /// Errors: `Conflict` when a global row that a locking query has returned is not the same any more.
+    pub(super) fn check_locked_global_rows(&self) -> Result<()> {
+        self.transaction.global_rows.net_changes()?.values().try_for_each(TableChanges::check)
+    }
+
+    /// Prepares all members that have locks, and then proposes the entry that decides.
+    pub(super) fn commit_through_raft(&self, members: &[Participant], deadline: Deadline) -> Result<()> {
+        let (id, node) = (self.transaction.id, node::get()?);
+        let prepares: Vec<&Participant> = members.iter().filter(|(_, member)| member.holdings.has_locks).collect();
+        let prepared = (!prepares.is_empty()).then(|| PreparedTransaction { id, index: node.raft.applied() });
+        let steps = prepares.iter().map(|(name, _)| (name.clone(), Request::Prepare { id, home: Some(Home::RaftLog) }));
+        failpoint::trigger("commit.preparing");
+        send_steps(steps.collect(), deadline)?;
+        failpoint::trigger("commit.prepared");
+        let readers: Vec<&Participant> = members.iter().filter(|(_, member)| member.holdings.has_reads).collect();
+        self.confirm(&readers, logical_clock::now(), true, deadline)?;
+        failpoint::trigger("commit.confirmed");
+        let committed = self.propose_global_rows(prepared, deadline);
+        if committed.as_ref().err().is_none_or(|error| error.code == Code::Unknown) {
+            prepares.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = false));
+        }
+        let index = committed?;
+        failpoint::trigger("commit.decided");
+        let replicasets: Vec<_> = prepares.iter().filter_map(|(_, member)| member.replicaset.clone()).collect();
+        if !replicasets.is_empty() {
+            _ = fiber::spawn("pico_finish", move || finish(id, index, replicasets));
+        }
+        global::await_written(index, deadline)
+    }
+
+    /// Returns the index of the entry that has committed the rows.
+    fn propose_global_rows(&self, prepared: Option<PreparedTransaction>, deadline: Deadline) -> Result<u64> {
+        let (node, tables) = (node::get()?, self.transaction.global_rows.net_changes()?);
+        loop {
+            let (state, mut writes) = (node.state(), Vec::new());
+            for (table, changes) in &tables {
+                let (table_version, last_write) =
+                    (changes.layout.table.version, state.global_commits.last_write(*table));
+                if !node.raft.wait_written(last_write, deadline) {
+                    return Err(Error::new(Code::Timeout, "timed out waiting for earlier writes to a global table"));
+                }
+                changes.check()?;
+                writes.push(GlobalTableWrite { table: *table, table_version, last_write, changes: changes.encode() });
+            }
+            match node.propose(Op::CommitGlobalRows { writes, prepared }, deadline) {
+                Ok(result) => return Ok(result.index),
+                Err(error) if error.code == Code::Conflict && !deadline.has_passed() => node.catch_up(deadline)?,
+                Err(error) if matches!(error.code, Code::SchemaChanged | Code::TransactionAborted) => {
+                    return Err(serialization_error(&error.message));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// Tells the participants of a commit, and then removes its outcome from the catalog.
+fn finish(id: TransactionId, index: u64, mut replicasets: Vec<ReplicasetName>) {
+    let (at, deadline) = (Timestamp::of_entry(index), Deadline::after_ms(FINISH_MS));
+    let tell = |replicaset: &ReplicasetName| {
+        messages::ask(&messages::master_of(replicaset)?, Request::Finish { id, at }, deadline)
+    };
+    while !deadline.has_passed() && !fiber::is_cancelled() {
+        replicasets.retain(|replicaset| tell(replicaset).is_err());
+        if replicasets.is_empty()
+            && node::get().and_then(|it| it.propose(Op::ForgetTransaction { id }, deadline)).is_ok()
+        {
+            return;
+        }
+        _ = router::get().map(|router| router.changed.wait(Deadline::after_ms(FINISH_PAUSE_MS)));
+    }
+}

@@ -1,0 +1,328 @@
+//! The coordinator of transactions: the instance that the client talks to. It keeps nothing durable.
+//!
+//! Every SQL statement has a `Transaction`. That of a statement by itself starts *closed*: its only write then travels
+//! with its commit, as a plain operation. It *opens* when it needs several replicasets, locks or constraints. From then
+//! on its writes are intents on the masters until `commit`. A client's transaction is open from BEGIN on.
+//!
+//! All work goes through a `Statement`, which is valid for one call. So a fiber that is left over from a call that has
+//! timed out cannot change the transaction any more.
+
+mod commit;
+mod constraints;
+mod global_rows;
+mod locking;
+mod probes;
+pub mod registry;
+mod requests;
+mod snapshot;
+mod staging;
+
+pub use requests::{Site, WorkOptions};
+pub use snapshot::StatementSnapshot;
+
+use crate::host::{Deadline, clock, logical_clock};
+use crate::node::{self, propose};
+use catalog::op::FORMAT_WITH_TRANSACTIONS;
+use crud::retry::AttemptFailure;
+use model::access::ADMIN;
+use model::{Code, Error, InstanceName, IsolationLevel, ReplicasetName, Result, TransactionId, TransactionModes};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use transactions::commit::Holdings;
+use transactions::protocol::SnapshotRef;
+
+pub struct Transaction {
+    pub id: TransactionId,
+    pub user: u32,
+    started_us: i64,
+    /// Whether a client has opened it with BEGIN.
+    pub is_interactive: bool,
+    is_open: Cell<bool>,
+    isolation: Cell<IsolationLevel>,
+    is_read_only: Cell<bool>,
+    /// The number of the running call, or of the next one.
+    call: Cell<u32>,
+    /// The number under which masters log locks and intents. It grows with each call, write and savepoint.
+    command: Cell<u32>,
+    /// The first command of the running call.
+    call_start: Cell<u32>,
+    pub lock_timeout: Cell<Option<Duration>>,
+    pub state: Cell<&'static str>,
+    members: RefCell<BTreeMap<InstanceName, Member>>,
+    /// The snapshot of the whole transaction, once it is taken.
+    snapshot: Cell<Option<SnapshotRef>>,
+    snapshots_taken: Cell<u32>,
+    has_run_statement: Cell<bool>,
+    /// The error with which the running call must fail, whatever its statement would retry.
+    failure: RefCell<Option<Error>>,
+    /// The reason why the transaction can only be rolled back as a whole.
+    lost: RefCell<Option<Error>>,
+    is_ended: Cell<bool>,
+    global_rows: global_rows::GlobalRows,
+    checks: constraints::Checks,
+}
+
+/// An instance that the transaction has sent something to.
+#[derive(Clone, Debug, Default)]
+struct Member {
+    /// None while it is not known as a master.
+    replicaset: Option<ReplicasetName>,
+    holdings: Holdings,
+    /// Whether it must be told when the transaction ends.
+    needs_release: bool,
+    /// Whether the transaction's snapshot was taken without it.
+    is_left_out: bool,
+    /// The version of the transaction's global rows that it has a copy of.
+    global_rows_version: u64,
+}
+
+/// One call within a transaction.
+#[derive(Clone)]
+pub struct Statement {
+    pub transaction: Rc<Transaction>,
+    call: u32,
+}
+
+/// Identifies a `Statement` on other threads.
+#[derive(Clone, Copy, Debug)]
+pub struct StatementKey(TransactionId, u32);
+
+impl Transaction {
+    /// Errors: `NotReady` before this instance is a member.
+    pub fn new(user: u32, is_interactive: bool) -> Result<Rc<Self>> {
+        Ok(Rc::new(Self {
+            id: registry::next_id()?,
+            user,
+            started_us: clock::wall_us(),
+            is_interactive,
+            is_open: Cell::new(false),
+            isolation: Cell::default(),
+            is_read_only: Cell::new(false),
+            call: Cell::new(0),
+            command: Cell::new(0),
+            call_start: Cell::new(0),
+            lock_timeout: Cell::new(None),
+            state: Cell::new("active"),
+            members: RefCell::default(),
+            snapshot: Cell::new(None),
+            snapshots_taken: Cell::new(0),
+            has_run_statement: Cell::new(false),
+            failure: RefCell::default(),
+            lost: RefCell::default(),
+            is_ended: Cell::new(false),
+            global_rows: global_rows::GlobalRows::default(),
+            checks: constraints::Checks::default(),
+        }))
+    }
+
+    /// Begins a call, and ends the previous one.
+    pub fn begin_call(self: &Rc<Self>) -> Statement {
+        self.call.update(|call| call + 1);
+        self.call_start.set(self.next_command());
+        self.failure.take();
+        Statement { transaction: Rc::clone(self), call: self.call.get() }
+    }
+
+    /// Returns a number above that of everything done so far, for `Statement::rollback_to`.
+    pub fn next_command(&self) -> u32 {
+        self.command.update(|command| command + 1);
+        self.command.get()
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only.get()
+    }
+
+    /// Errors: `InvalidStatement` for a change that comes after the first query.
+    pub fn set_modes(&self, modes: TransactionModes) -> Result<()> {
+        let changes_isolation = modes.isolation.is_some_and(|level| level != self.isolation.get());
+        let allows_writes = modes.is_read_only == Some(false) && self.is_read_only.get();
+        if self.has_run_statement.get() && (changes_isolation || allows_writes) {
+            let what = if changes_isolation { "the isolation level" } else { "READ WRITE" };
+            let message = format!("{what} must be set before the first query of a transaction");
+            return Err(Error::new(Code::InvalidStatement, message));
+        }
+        self.isolation.update(|level| modes.isolation.unwrap_or(level));
+        self.is_read_only.update(|is_read_only| modes.is_read_only.unwrap_or(is_read_only));
+        Ok(())
+    }
+
+    /// Restores the access mode of a savepoint.
+    pub fn restore_read_only(&self, is_read_only: bool) {
+        self.is_read_only.set(is_read_only);
+    }
+
+    fn is_serializable(&self) -> bool {
+        self.isolation.get() == IsolationLevel::Serializable
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        registry::unregister(self.id);
+    }
+}
+
+impl Statement {
+    /// Runs work that is a transaction by itself, and commits it. After a deadlock or a lost lock it runs the work
+    /// again, because nobody has seen any of it.
+    pub fn run_alone<T>(
+        (user, lock_timeout): (u32, Option<Duration>),
+        deadline: Deadline,
+        mut work: impl FnMut(&Statement) -> Result<T>,
+    ) -> Result<T> {
+        let mut attempts = 0;
+        loop {
+            let transaction = Transaction::new(user, false)?;
+            transaction.lock_timeout.set(lock_timeout);
+            let statement = transaction.begin_call();
+            let result = statement.end_call(work(&statement), deadline);
+            let (is_open, has_lost_locks) = (transaction.is_open.get(), transaction.failure.borrow().is_some());
+            if !is_open && !has_lost_locks {
+                transaction.release(false);
+                return result;
+            }
+            let is_own_error = result.is_err() && !has_lost_locks;
+            let result = result.and_then(|value| match is_open {
+                true => transaction.begin_call().commit(deadline).map(|()| value),
+                false => Ok(value),
+            });
+            transaction.release(true);
+            match result {
+                Err(error) if matches!(error.code, Code::Conflict | Code::Deadlock) && !is_own_error => {
+                    attempts += 1;
+                    if !super::get()?.pause_before_restart(attempts, deadline) {
+                        return Err(error);
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Runs work in the open transaction of a statement, or in one of its own, and checks its constraints.
+    pub fn opened<T>(
+        within: Option<&Statement>,
+        deadline: Deadline,
+        mut work: impl FnMut(&Statement) -> Result<T>,
+    ) -> Result<T> {
+        let mut run = |statement: &Statement| {
+            statement.open(deadline)?;
+            work(statement).and_then(|value| statement.check_constraints(deadline).map(|()| value))
+        };
+        match within {
+            Some(statement) => run(statement),
+            None => Self::run_alone((ADMIN, None), deadline, run),
+        }
+    }
+
+    /// Sends one request for a statement, or if there is none for a transaction that commits with it.
+    pub fn or_alone<T>(
+        within: Option<&Statement>,
+        send: impl FnOnce(&Statement) -> Result<T, AttemptFailure>,
+    ) -> Result<T, AttemptFailure> {
+        let Some(statement) = within else {
+            let transaction = Transaction::new(ADMIN, false).map_err(AttemptFailure::NotSent)?;
+            let result = send(&transaction.begin_call());
+            transaction.release(false);
+            let cause = transaction.lost.take().or(transaction.failure.take());
+            return result.map_err(|failure| cause.map_or(failure, |cause| AttemptFailure::Refused(cause, 0)));
+        };
+        send(statement)
+    }
+
+    pub fn key(&self) -> StatementKey {
+        registry::register(&self.transaction);
+        StatementKey(self.transaction.id, self.call)
+    }
+
+    /// Whether writes are kept as intents until the transaction commits.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.transaction.is_open.get()
+    }
+
+    /// Opens the transaction.
+    ///
+    /// Errors: `NotReady` while some instances are not upgraded.
+    pub fn open(&self, deadline: Deadline) -> Result<()> {
+        if !logical_clock::is_shared() {
+            propose::await_format(node::get()?, FORMAT_WITH_TRANSACTIONS, deadline)
+                .map_err(|error| self.fail(error))?;
+        }
+        self.transaction.is_open.set(true);
+        registry::register(&self.transaction);
+        Ok(())
+    }
+
+    /// Prepares an open transaction for a statement that reads or writes rows.
+    ///
+    /// Errors: those of taking a snapshot.
+    pub fn begin_statement(&self, deadline: Deadline) -> Result<()> {
+        self.check()?;
+        self.transaction.has_run_statement.set(true);
+        let needs_snapshot = self.transaction.isolation.get() > IsolationLevel::ReadCommitted;
+        if needs_snapshot && self.transaction.snapshot.get().is_none() { self.take_snapshot(deadline) } else { Ok(()) }
+    }
+
+    /// Checks the constraints that are left, and ends the call. Returns the call's true outcome.
+    pub fn end_call<T>(&self, result: Result<T>, deadline: Deadline) -> Result<T> {
+        let result = result.and_then(|value| self.check_constraints(deadline).map(|()| value));
+        let transaction = &self.transaction;
+        transaction.call.update(|call| call + 1);
+        // A write that has committed by itself counts, even if the transaction was cancelled meanwhile.
+        if !self.is_open() && result.as_ref().err().is_none_or(|error| error.code != Code::TransactionAborted) {
+            return result;
+        }
+        let cause = transaction.lost.borrow().clone().or_else(|| transaction.failure.borrow().clone());
+        cause.map_or(result, Err)
+    }
+
+    /// Makes the call fail with an error. Returns one in its place that no statement retries.
+    fn fail(&self, error: Error) -> Error {
+        if self.call == self.transaction.call.get() {
+            self.transaction.failure.borrow_mut().get_or_insert_with(|| error.clone());
+        }
+        Error { code: Code::TransactionAborted, ..error }
+    }
+
+    /// Like `fail` in an open transaction; otherwise returns the error as it is.
+    pub fn fail_if_open(&self, error: Error) -> Error {
+        if self.is_open() { self.fail(error) } else { error }
+    }
+
+    /// Errors: `TransactionAborted` when the call has ended or must fail.
+    pub fn check(&self) -> Result<()> {
+        let transaction = &self.transaction;
+        if self.call != transaction.call.get() || transaction.is_ended.get() && transaction.lost.borrow().is_none() {
+            return Err(Error::new(Code::TransactionAborted, "the statement has ended"));
+        }
+        let cause = transaction.lost.borrow().clone().or_else(|| transaction.failure.borrow().clone());
+        cause.map_or(Ok(()), |error| Err(self.fail(error)))
+    }
+
+    /// Errors: `InvalidStatement` in a read-only transaction.
+    pub fn check_writable(&self) -> Result<()> {
+        match self.transaction.is_read_only.get() {
+            true => Err(Error::new(Code::InvalidStatement, "cannot write or lock rows: the transaction is read only")),
+            false => self.check(),
+        }
+    }
+
+    /// Undoes what the call has done, so that it can be executed again.
+    pub fn undo_call(&self, deadline: Deadline) -> Result<()> {
+        self.check()?;
+        if self.is_open() { self.rollback_to(self.transaction.call_start.get(), false, deadline) } else { Ok(()) }
+    }
+}
+
+impl StatementKey {
+    /// Errors: `TransactionAborted` when the call has ended.
+    pub fn statement(self) -> Result<Statement> {
+        let ended = || Error::new(Code::TransactionAborted, "the statement has ended");
+        let statement = Statement { transaction: registry::find(self.0).ok_or_else(ended)?, call: self.1 };
+        statement.check().map(|()| statement)
+    }
+}

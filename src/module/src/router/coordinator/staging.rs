@@ -1,0 +1,168 @@
+//! Writes rows as intents of an open transaction.
+//!
+//! A statement's changes are first sent to all their replicasets at once, without waiting for locks. If one is taken,
+//! the statement gives its locks back and takes them in the order of replicasets and keys, so that two such statements
+//! cannot deadlock.
+
+use super::{Site, Statement, WorkOptions};
+use crate::host::Deadline;
+use crate::host::concurrently::{self, Task};
+use crate::router::changes::{EncodedChange, operation, read_count};
+use crate::router::{self, ReplicasetRoute, TableRoute};
+use crate::storage::transactions::messages::TARGETS_MAX;
+use crud::retry::{self, AttemptFailure, RetryDecision};
+use crud::wire::{self, Op, OpResponse};
+use model::msgpack::Reader;
+use model::{BucketId, Code, Error, LockWait, Result, Table};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use transactions::protocol::Work;
+
+/// The limits of one request, which a master runs without yielding.
+const CHUNK_ROWS: usize = 512;
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// The changes for one site, in their order.
+pub(super) struct Part {
+    pub target: Option<Rc<ReplicasetRoute>>,
+    /// Positions in the statement's changes.
+    pub positions: Vec<usize>,
+}
+
+/// Groups items by the owners of their buckets, in the order of the replicasets' names.
+pub(super) fn group_by_owner(route: &TableRoute, buckets: impl Iterator<Item = BucketId>) -> Result<Vec<Part>> {
+    let mut parts = BTreeMap::new();
+    for (position, bucket) in buckets.enumerate() {
+        let no_owner = || Error::internal(format!("bucket {bucket} does not belong to the table's tier"));
+        let target = route.tier.as_ref().map(|_| route.bucket_owner(bucket).ok_or_else(no_owner)).transpose()?;
+        let new = || Part { target: target.cloned(), positions: Vec::new() };
+        parts.entry(target.map(|target| &target.replicaset)).or_insert_with(new).positions.push(position);
+    }
+    Ok(parts.into_values().collect())
+}
+
+/// Splits positions into chunks for one request each.
+pub(super) fn chunks(mut positions: &[usize], size_of: impl Fn(usize) -> usize) -> impl Iterator<Item = &[usize]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let is_within = |at: &&usize| {
+            bytes += size_of(**at);
+            bytes - size_of(**at) < CHUNK_BYTES
+        };
+        let count = positions.iter().take(CHUNK_ROWS).take_while(is_within).count();
+        positions.split_off(..count).filter(|chunk| !chunk.is_empty())
+    })
+}
+
+impl Statement {
+    /// Runs an operation of `crud::wire` at a site, once, and returns its response.
+    pub fn operate(
+        &self,
+        site: Site<'_>,
+        operation: &[u8],
+        locks_reads: bool,
+        deadline: Deadline,
+    ) -> Result<Vec<u8>, AttemptFailure> {
+        let is_write = Op::read(&mut Reader::new(operation)).map_err(AttemptFailure::NotSent)?.verb.is_write();
+        if is_write {
+            self.check_writable().map_err(AttemptFailure::NotSent)?;
+        }
+        let locks_reads = locks_reads && !self.transaction.is_read_only();
+        let options = WorkOptions { is_write, locks_reads, ..WorkOptions::default() };
+        self.work(site, Work::Operation(operation.to_vec().into()), options, deadline)
+    }
+
+    /// Runs an operation on the owner of its bucket, and returns its response. A step of a procedure or of a
+    /// transaction in one text locks the rows that it reads.
+    ///
+    /// Errors: the operation's.
+    pub fn run_step(
+        &self,
+        table: &Table,
+        bucket: BucketId,
+        (operation, locks_reads): (&[u8], bool),
+        deadline: Deadline,
+    ) -> Result<Vec<u8>> {
+        let router = router::get()?;
+        let attempt = || {
+            let route = router.route_of(table).map_err(AttemptFailure::NotSent)?;
+            route.check_not_relocated_since(table).map_err(AttemptFailure::NotSent)?;
+            let response =
+                self.operate(route.bucket_owner(bucket).map(Rc::as_ref), operation, locks_reads, deadline)?;
+            match wire::read_response(&mut Reader::new(&response)).map_err(AttemptFailure::NoAnswer)? {
+                OpResponse::Done(_) => Ok(response),
+                OpResponse::Refused(error, version) => Err(AttemptFailure::Refused(error, version)),
+            }
+        };
+        router.with_retries(deadline, false, attempt).map_err(|error| table.add_tier_context(bucket, error))
+    }
+
+    /// Stages the changes of one table, all or none, and returns the number of changed rows.
+    ///
+    /// Errors: `Conflict` when rows lack their expected values; all rows are locked then. Those of the changes.
+    pub fn stage(&self, table: &Arc<Table>, changes: Vec<EncodedChange>, deadline: Deadline) -> Result<u64> {
+        self.check_writable()?;
+        let (router, changes) = (router::get()?, Rc::<[EncodedChange]>::from(changes));
+        router.with_retries(deadline, false, || {
+            let route = router.route_of(table).map_err(AttemptFailure::NotSent)?;
+            route.check_not_relocated_since(table).map_err(AttemptFailure::NotSent)?;
+            let parts =
+                group_by_owner(&route, changes.iter().map(|(bucket, _)| *bucket)).map_err(AttemptFailure::NotSent)?;
+            let parts: Vec<Rc<Part>> = parts.into_iter().map(Rc::new).collect();
+            let command = self.transaction.next_command();
+            let undo = |keeps_locks| self.rollback_to(command, keeps_locks, deadline).map_err(AttemptFailure::NotSent);
+            let wait = if changes.len() > 1 { LockWait::NoWait } else { LockWait::Wait };
+            let mut staged = self.stage_parts((table, &changes), &parts, wait, deadline);
+            let code = |staged: &Result<u64, AttemptFailure>| staged.as_ref().err().map(|failure| failure.error().code);
+            if matches!(code(&staged), Some(Code::LockNotAvailable | Code::Conflict)) && changes.len() > 1 {
+                undo(false)?;
+                self.lock_changed_rows(&route, &changes, &parts, deadline)?;
+                staged = self.stage_parts((table, &changes), &parts, LockWait::Wait, deadline);
+            }
+            // A single request has undone itself.
+            if staged.is_err()
+                && (parts.len() > 1
+                    || changes.len() > CHUNK_ROWS
+                    || changes.iter().map(|it| it.1.len()).sum::<usize>() > CHUNK_BYTES)
+            {
+                undo(code(&staged) == Some(Code::Conflict))?;
+            }
+            staged
+        })
+    }
+
+    fn stage_parts(
+        &self,
+        (table, changes): (&Arc<Table>, &Rc<[EncodedChange]>),
+        parts: &[Rc<Part>],
+        wait: LockWait,
+        deadline: Deadline,
+    ) -> Result<u64, AttemptFailure> {
+        let task = |part: &Rc<Part>| -> Task<Result<u64, AttemptFailure>> {
+            let (statement, table, changes, part) =
+                (self.clone(), Arc::clone(table), Rc::clone(changes), Rc::clone(part));
+            Box::new(move || {
+                let stage = |chunk: &[usize]| {
+                    let work = Work::Operation(operation(&table, chunk.iter().map(|at| &changes[*at])).into());
+                    let options = WorkOptions { is_write: true, wait, ..WorkOptions::default() };
+                    let count = read_count(&statement.work(part.target.as_deref(), work, options, deadline)?);
+                    super::locking::yield_between(chunk, &part.positions);
+                    count
+                };
+                chunks(&part.positions, |at| changes[at].1.len()).map(stage).sum()
+            })
+        };
+        let results = concurrently::run("pico_write", TARGETS_MAX, parts.iter().map(task).collect());
+        let results = results.map_err(|error| AttemptFailure::NotSent(self.fail(error)))?;
+        // An error of the statement itself comes before one that a retry may remove.
+        let is_final = |failure: &&AttemptFailure| {
+            !matches!(failure.error().code, Code::LockNotAvailable | Code::Conflict)
+                && matches!(retry::decide((*failure).clone(), false), RetryDecision::Fail(_))
+        };
+        match results.iter().filter_map(|result| result.as_ref().err()).find(is_final) {
+            Some(failure) => Err(failure.clone()),
+            None => results.into_iter().sum(),
+        }
+    }
+}

@@ -1,0 +1,371 @@
+//! Interactive transactions: their handles, their savepoints, and the statements that control them.
+//!
+//! Tarantool 2.6 has no streams, and connectors share and reopen connections without notice. So BEGIN returns a handle,
+//! which later calls pass as an option. It is valid on its own connection, for one call at a time. A Lua fiber can be
+//! bound to a handle instead, which is how `picodata.transaction` works.
+
+use crate::host::lua::{bytes_arg, return_bytes};
+use crate::host::{Deadline, Session, WorkSignal, fiber, guard, session};
+use crate::router::coordinator::{Statement, Transaction};
+use model::{Code, Error, Result, TransactionId, TransactionModes};
+use sql::front::control::Control;
+use sql::result::StatementResult;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::ffi::c_int;
+use std::rc::Rc;
+use std::time::Duration;
+use tlua::ffi::lua_State;
+
+const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+const TRANSACTIONS_MAX: usize = 100_000;
+const SAVEPOINTS_MAX: usize = 10_000;
+/// How long the rollback after an error waits for the masters.
+const ROLLBACK_MS: u64 = 5_000;
+
+/// A transaction that a client has opened.
+pub struct Interactive {
+    transaction: Rc<Transaction>,
+    connection: u64,
+    idle_timeout: Duration,
+    /// When it ends unless another call comes; NEVER while a call runs.
+    expires_at: Cell<Deadline>,
+    savepoints: RefCell<Vec<Savepoint>>,
+    /// The code of the error after which it accepts only ROLLBACK.
+    aborted_by: Cell<Option<Code>>,
+    /// The value of SET lock_timeout, which overrides the default but not the option of a call.
+    lock_timeout: Cell<Option<Duration>>,
+}
+
+#[derive(Clone)]
+struct Savepoint {
+    name: String,
+    command: u32,
+    is_read_only: bool,
+    lock_timeout: Option<Duration>,
+}
+
+thread_local! {
+    static OPEN: RefCell<BTreeMap<TransactionId, Rc<Interactive>>> = const { RefCell::new(BTreeMap::new()) };
+    /// The transactions that fibers are bound to, by fiber, each with the fiber's connection.
+    static BOUND: RefCell<BTreeMap<usize, (TransactionId, u64)>> = const { RefCell::new(BTreeMap::new()) };
+    static EXPIRY: OnceCell<&'static WorkSignal> = const { OnceCell::new() };
+    /// When the fiber that ends idle transactions next looks at them.
+    static NEXT_EXPIRY: Cell<Deadline> = const { Cell::new(Deadline::NEVER) };
+}
+
+pub fn no_such_transaction(id: TransactionId) -> Error {
+    Error::new(Code::NoSuchTransaction, format!("transaction {id} is not open on this connection"))
+        .with_hint("a transaction ends with COMMIT, ROLLBACK, its idle timeout or its connection; begin a new one")
+}
+
+fn aborted_error() -> Error {
+    Error::new(Code::TransactionAborted, "the transaction is aborted by an earlier error")
+        .with_hint("send ROLLBACK, or ROLLBACK TO a savepoint")
+}
+
+/// The transaction that the running fiber is bound to.
+#[inline]
+fn bound_id() -> Option<TransactionId> {
+    let (id, connection) =
+        BOUND.with_borrow(|bound| if bound.is_empty() { None } else { bound.get(&fiber::id()).copied() })?;
+    if connection == session::id() {
+        return Some(id);
+    }
+    // A fiber that was interrupted has left this behind, and Tarantool has reused its memory.
+    BOUND.with_borrow_mut(|bound| bound.remove(&fiber::id()));
+    None
+}
+
+/// Returns the transaction of a call: the one that it names, or else the one that its fiber is bound to.
+///
+/// Errors: `NoSuchTransaction`.
+#[inline]
+pub fn find(session: &Session, handle: Option<TransactionId>) -> Result<Option<Rc<Interactive>>> {
+    let Some(id) = handle.or_else(bound_id) else { return Ok(None) };
+    let is_own = |it: &Rc<Interactive>| it.connection == session.origin().id && it.transaction.user == session.user();
+    OPEN.with_borrow(|open| open.get(&id).cloned()).filter(is_own).map(Some).ok_or_else(|| no_such_transaction(id))
+}
+
+/// Whether a call could belong to a transaction.
+#[inline]
+pub fn may_have_transaction() -> bool {
+    OPEN.with_borrow(|open| !open.is_empty()) || BOUND.with_borrow(|bound| !bound.is_empty())
+}
+
+/// Errors: `InvalidStatement` when a function that cannot be part of a transaction is called in `picodata.transaction`.
+pub fn check_not_bound(function: &str) -> Result<()> {
+    let message = || format!("{function} cannot be called within picodata.transaction, because it commits by itself");
+    bound_id().map_or(Ok(()), |_| Err(Error::new(Code::InvalidStatement, message())))
+}
+
+/// Executes a control statement of a call without a transaction.
+///
+/// Errors: `NotReady` while the cluster is being upgraded; `InvalidStatement` for anything but BEGIN.
+pub fn control_outside(session: &Session, control: &Control, deadline: Deadline) -> Result<StatementResult> {
+    match control {
+        Control::Begin(modes) => begin(session, *modes, deadline),
+        Control::SetLockTimeout(_) => {
+            let error = Error::new(Code::InvalidStatement, "SET lock_timeout has no effect outside a transaction");
+            Err(error.with_hint("pass the option `lock_timeout` of picodata.sql"))
+        }
+        _ => Err(Error::new(Code::InvalidStatement, "there is no transaction in progress")
+            .with_hint("pass the field `transaction` of the result of BEGIN as the option `transaction`")),
+    }
+}
+
+fn begin(session: &Session, modes: TransactionModes, deadline: Deadline) -> Result<StatementResult> {
+    crate::access::caller(session)?;
+    if OPEN.with_borrow(BTreeMap::len) >= TRANSACTIONS_MAX {
+        return Err(Error::new(Code::LimitExceeded, format!("this instance has {TRANSACTIONS_MAX} open transactions")));
+    }
+    let (transaction, settings) = (Transaction::new(session.user(), true)?, session.settings());
+    transaction.set_modes(modes)?;
+    let statement = transaction.begin_call();
+    statement.end_call(statement.open(deadline), deadline)?;
+    let interactive = Rc::new(Interactive {
+        transaction,
+        connection: session.origin().id,
+        idle_timeout: settings.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
+        expires_at: Cell::new(Deadline::NEVER),
+        savepoints: RefCell::default(),
+        aborted_by: Cell::new(None),
+        lock_timeout: Cell::new(settings.lock_timeout),
+    });
+    let id = interactive.transaction.id;
+    OPEN.with_borrow_mut(|open| open.insert(id, Rc::clone(&interactive)));
+    interactive.become_idle().map(|()| StatementResult::Begun(id))
+}
+
+impl Interactive {
+    /// Runs a call that reads or writes rows. An error aborts the transaction.
+    ///
+    /// Errors: `TransactionAborted`; `InvalidStatement` while another call runs; those of `work`.
+    pub fn run<T>(
+        &self,
+        session: &Session,
+        deadline: Deadline,
+        work: impl FnOnce(&Statement) -> Result<T>,
+    ) -> Result<T> {
+        self.call(session, deadline, |statement| {
+            self.check_not_aborted()?;
+            statement.begin_statement(deadline).and_then(|()| work(statement))
+        })
+    }
+
+    fn check_not_aborted(&self) -> Result<()> {
+        self.aborted_by.get().map_or(Ok(()), |_| Err(aborted_error()))
+    }
+
+    fn claim(&self) -> Result<()> {
+        if self.expires_at.replace(Deadline::NEVER) != Deadline::NEVER {
+            self.transaction.state.set("active");
+            return Ok(());
+        }
+        let error =
+            Error::new(Code::InvalidStatement, format!("transaction {} is running another call", self.transaction.id));
+        Err(error.with_hint("wait for each result before you send the next call of a transaction"))
+    }
+
+    fn call<T>(&self, session: &Session, deadline: Deadline, work: impl FnOnce(&Statement) -> Result<T>) -> Result<T> {
+        self.claim()?;
+        let was_aborted = self.aborted_by.get().is_some();
+        self.transaction.lock_timeout.set(session.settings().lock_timeout.or(self.lock_timeout.get()));
+        let statement = self.transaction.begin_call();
+        let result = statement.end_call(guard::catch_panic(|| work(&statement)), deadline);
+        let result = result.map_err(|error| match error.code {
+            Code::InvalidStatement => error,
+            _ if was_aborted => aborted_error(),
+            _ => error,
+        });
+        if let (Err(error), None) = (&result, self.aborted_by.get()) {
+            self.abort(error.code);
+        }
+        self.become_idle().and(result)
+    }
+
+    /// Releases at once what the transaction has done since its last savepoint, as PostgreSQL does.
+    fn abort(&self, cause: Code) {
+        self.aborted_by.set(Some(cause));
+        let last = self.savepoints.borrow().last().map(|savepoint| savepoint.command);
+        match last {
+            // If this fails, the transaction is lost, which ROLLBACK TO reports.
+            Some(command) => {
+                _ = self.transaction.begin_call().rollback_to(command, false, Deadline::after_ms(ROLLBACK_MS))
+            }
+            None => self.transaction.release_locks(),
+        }
+    }
+
+    fn become_idle(&self) -> Result<()> {
+        self.transaction.state.set(if self.aborted_by.get().is_some() { "aborted" } else { "idle" });
+        self.expires_at.set(Deadline::after(self.idle_timeout));
+        if self.expires_at.get() < NEXT_EXPIRY.get() {
+            NEXT_EXPIRY.set(self.expires_at.get());
+            expiry_signal()?.wake();
+        }
+        Ok(())
+    }
+
+    /// Executes a control statement.
+    pub fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
+        let done = match control {
+            Control::Commit => self.commit(deadline),
+            Control::Rollback => self.claim().map(|()| self.end()),
+            Control::RollbackTo(name) => {
+                self.call(session, deadline, |statement| self.rollback_to(statement, &name, deadline))
+            }
+            control => self.call(session, deadline, |statement| {
+                self.check_not_aborted().and_then(|()| statement.check())?;
+                self.change_state(statement, control, deadline)
+            }),
+        };
+        done.map(|()| StatementResult::Count(0))
+    }
+
+    /// Aborts the transaction for an error in a call that could not be executed at all.
+    pub fn fail<T>(&self, session: &Session, error: Error) -> Result<T> {
+        self.call(session, Deadline::NEVER, |_| Err(error))
+    }
+
+    /// Commits and ends the transaction.
+    ///
+    /// Errors: `Unknown` when the outcome is not known. After any other, the transaction is rolled back.
+    pub fn commit(&self, deadline: Deadline) -> Result<()> {
+        self.claim()?;
+        let aborted =
+            |_| Error::new(Code::TransactionAborted, "the transaction was rolled back, because of an earlier error");
+        let commit = || self.transaction.begin_call().commit(deadline);
+        self.transaction.lock_timeout.set(self.lock_timeout.get());
+        let committed = self.check_not_aborted().map_err(aborted).and_then(|()| guard::catch_panic(commit));
+        self.end();
+        committed
+    }
+
+    /// Commits before a statement that changes the catalog. An aborted or read-only transaction refuses it instead.
+    pub fn commit_before_schema_change(&self, session: &Session, deadline: Deadline) -> Result<()> {
+        self.call(session, deadline, |statement| self.check_not_aborted().and_then(|()| statement.check_writable()))?;
+        self.commit(deadline)
+    }
+
+    fn end(&self) {
+        OPEN.with_borrow_mut(|open| open.remove(&self.transaction.id));
+        self.transaction.release(true);
+    }
+
+    fn change_state(&self, statement: &Statement, control: Control, deadline: Deadline) -> Result<()> {
+        let transaction = &self.transaction;
+        match control {
+            Control::Savepoint(_) if self.savepoints.borrow().len() >= SAVEPOINTS_MAX => {
+                let error =
+                    Error::new(Code::LimitExceeded, format!("a transaction has at most {SAVEPOINTS_MAX} savepoints"));
+                return Err(error.with_hint("RELEASE those that are not needed any more"));
+            }
+            Control::Savepoint(name) => {
+                let (command, is_read_only) = (transaction.next_command(), transaction.is_read_only());
+                self.savepoints.borrow_mut().push(Savepoint {
+                    name,
+                    command,
+                    is_read_only,
+                    lock_timeout: self.lock_timeout.get(),
+                });
+            }
+            Control::Release(name) => {
+                let at = self.savepoint_position(&name)?;
+                self.savepoints.borrow_mut().truncate(at);
+            }
+            Control::SetTransaction(modes) if modes.isolation.is_some() && !self.savepoints.borrow().is_empty() => {
+                return Err(Error::new(Code::InvalidStatement, "the isolation level must be set before any savepoint"));
+            }
+            Control::SetTransaction(modes) => transaction.set_modes(modes)?,
+            Control::SetLockTimeout(timeout) => self.lock_timeout.set(timeout),
+            Control::SetConstraints { names, is_deferred } => {
+                statement.set_constraints(names, is_deferred, deadline)?
+            }
+            _ => return Err(Error::new(Code::InvalidStatement, "there is already a transaction in progress")),
+        }
+        Ok(())
+    }
+
+    fn savepoint_position(&self, name: &str) -> Result<usize> {
+        let position = self.savepoints.borrow().iter().rposition(|savepoint| savepoint.name == name);
+        position.ok_or_else(|| Error::new(Code::InvalidStatement, format!("there is no savepoint \"{name}\"")))
+    }
+
+    fn rollback_to(&self, statement: &Statement, name: &str, deadline: Deadline) -> Result<()> {
+        let at = self.savepoint_position(name)?;
+        self.savepoints.borrow_mut().truncate(at + 1);
+        let savepoint = self.savepoints.borrow()[at].clone();
+        statement.rollback_to(savepoint.command, false, deadline)?;
+        self.transaction.restore_read_only(savepoint.is_read_only);
+        self.lock_timeout.set(savepoint.lock_timeout);
+        self.aborted_by.set(None);
+        Ok(())
+    }
+}
+
+/// Rolls back the selected transactions, even in the middle of a call, unless they are committing.
+fn abandon_all(cause: &Error, is_selected: impl Fn(&Interactive) -> bool) {
+    let is_ended = |_: &TransactionId, it: &mut Rc<Interactive>| is_selected(it) && !it.transaction.is_committing();
+    let ended: Vec<_> = OPEN.with_borrow_mut(|open| open.extract_if(.., is_ended).collect());
+    for (_, interactive) in ended {
+        let cause = cause.clone();
+        _ = fiber::spawn("pico_rollback", move || interactive.transaction.abandon(cause));
+    }
+}
+
+fn expiry_signal() -> Result<&'static WorkSignal> {
+    if let Some(signal) = EXPIRY.with(|cell| cell.get().copied()) {
+        return Ok(signal);
+    }
+    let signal: &'static WorkSignal = Box::leak(Box::new(WorkSignal::new()?));
+    fiber::spawn("pico_idle_transactions", move || {
+        while !fiber::is_cancelled() {
+            signal.wait_until(NEXT_EXPIRY.get());
+            abandon_all(&Error::new(Code::Timeout, "the transaction was idle for too long"), |it| {
+                it.expires_at.get().has_passed()
+            });
+            let earliest = |open: &BTreeMap<_, Rc<Interactive>>| {
+                open.values().map(|it| it.expires_at.get()).fold(Deadline::NEVER, Deadline::min)
+            };
+            NEXT_EXPIRY.set(OPEN.with_borrow(earliest));
+        }
+    })?;
+    Ok(EXPIRY.with(|cell| *cell.get_or_init(|| signal)))
+}
+
+/// `core.connection_closed()`, called by Tarantool's trigger: rolls back the connection's transactions.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
+    _ = guard::catch_panic(|| {
+        let (connection, cause) =
+            (session::id(), Error::new(Code::Cancelled, "the transaction's connection was closed"));
+        abandon_all(&cause, |interactive| interactive.connection == connection);
+        Ok(())
+    });
+    0
+}
+
+/// `core.bind_transaction(handle)`: makes the running fiber's calls part of a transaction. With nil it undoes that, and
+/// returns the number of the error that has aborted the transaction, as text.
+///
+/// # Safety
+/// Called by Lua only, on the tx thread.
+pub unsafe extern "C-unwind" fn bind_transaction(l: *mut lua_State) -> c_int {
+    // SAFETY: the string is the first argument and stays on the stack until this function returns.
+    unsafe {
+        return_bytes(l, || {
+            let Some(handle) = bytes_arg(l, 1) else {
+                let bound = BOUND.with_borrow_mut(|bound| bound.remove(&fiber::id()));
+                let cause = bound.and_then(|(id, _)| OPEN.with_borrow(|open| open.get(&id)?.aborted_by.get()));
+                return Ok(cause.map_or_else(Vec::new, |code| (code as u32).to_string().into_bytes()));
+            };
+            check_not_bound("picodata.transaction")?;
+            let id = String::from_utf8_lossy(handle).parse()?;
+            BOUND.with_borrow_mut(|bound| bound.insert(fiber::id(), (id, session::id())));
+            Ok(Vec::new())
+        })
+    }
+}

@@ -1,0 +1,284 @@
+//! This instance as a participant of transactions: it keeps their locks, intents and snapshots, and commits them.
+//!
+//! The rules are in the crate `transactions`; this module adds box, waits and messages. Everything but the two spaces
+//! of `records` is in memory, and is lost when the instance stops being the master.
+
+pub mod commit;
+mod deadlocks;
+mod delivery;
+pub mod listing;
+pub mod locks;
+pub mod messages;
+mod probe;
+pub mod reads;
+pub mod records;
+pub mod recovery;
+pub mod snapshots;
+mod work;
+
+use crate::host::{Deadline, Event, WorkSignal, fiber, logical_clock};
+use crate::node;
+use foldhash::HashMap;
+use model::{Code, Error, Result, TransactionId};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use transactions::commit::Holdings;
+use transactions::protocol::{Context, Request, Response};
+use transactions::{Participant, Participants, Phase};
+
+/// The number of rows or locks that are handled between two yields.
+const ROWS_PER_SLICE: usize = 1_024;
+
+/// The transactions that this instance takes part in. There is one per process, on the tx thread.
+pub struct Transactions {
+    participants: RefCell<Participants>,
+    /// What this module adds to each participant.
+    tracked: RefCell<HashMap<TransactionId, Tracked>>,
+    waits: locks::Waits,
+    snapshots: snapshots::Snapshots,
+    deliveries: delivery::Deliveries,
+    /// Grows whenever all transactions are forgotten, so that a fiber that has waited can tell.
+    epoch: Cell<u64>,
+    /// Fires when a transaction ends or changes its phase.
+    changed: Event,
+    upkeep: WorkSignal,
+}
+
+struct Tracked {
+    /// The number of its requests that are running.
+    requests: usize,
+    /// When its coordinator or its home is next asked about it, and when it is given up without an answer.
+    check_at: Deadline,
+    expires_at: Deadline,
+    /// Makes barriers of the storage wait for it, from the start of its commit.
+    in_flight: Option<Rc<()>>,
+    /// Since when its home has not answered.
+    in_doubt_since_s: Option<f64>,
+}
+
+thread_local! {
+    static TRANSACTIONS: OnceCell<&'static Transactions> = const { OnceCell::new() };
+}
+
+/// Errors: `Storage` when there is no memory.
+pub fn get() -> Result<&'static Transactions> {
+    if let Some(known) = existing() {
+        return Ok(known);
+    }
+    let new: &'static Transactions = Box::leak(Box::new(Transactions {
+        participants: RefCell::default(),
+        tracked: RefCell::default(),
+        waits: locks::Waits::new()?,
+        snapshots: snapshots::Snapshots::default(),
+        deliveries: delivery::Deliveries::default(),
+        epoch: Cell::new(0),
+        changed: Event::new()?,
+        upkeep: WorkSignal::new()?,
+    }));
+    TRANSACTIONS.with(|cell| _ = cell.set(new));
+    fiber::spawn("pico_transactions", || new.run_upkeep())?;
+    fiber::spawn("pico_deadlocks", || new.detect_deadlocks())?;
+    Ok(new)
+}
+
+/// Like `get`; None if no transaction has ever reached this instance.
+#[inline]
+pub fn existing() -> Option<&'static Transactions> {
+    TRANSACTIONS.with(|cell| cell.get().copied())
+}
+
+/// A running request of a transaction. When the last one ends, a transaction that holds nothing here is forgotten.
+struct RunningRequest(&'static Transactions, TransactionId);
+
+impl Drop for RunningRequest {
+    fn drop(&mut self) {
+        let Self(all, id) = *self;
+        all.tracked.borrow_mut().get_mut(&id).into_iter().for_each(|it| it.requests = it.requests.saturating_sub(1));
+        all.forget_if_empty(id);
+    }
+}
+
+impl Transactions {
+    /// Handles a request to a participant.
+    pub fn serve(&'static self, request: Request, deadline: Deadline) -> Result<Response> {
+        let done = |()| Response::Done;
+        match request {
+            Request::Work { context, policy, work, commits } => {
+                self.run_work(&context, policy, &work, commits, deadline).map(Response::Work)
+            }
+            Request::Pin { context, number, tables, is_last } => {
+                self.pin(&context, number, tables, is_last, deadline).map(Response::Timestamp)
+            }
+            Request::SetTimestamp { id, snapshot } => self.snapshot(id, snapshot).map(|_| Response::Done),
+            Request::Unpin { id, number } => {
+                self.snapshots.unpin(id, number..=number);
+                self.forget_if_empty(id);
+                Ok(Response::Done)
+            }
+            Request::RollbackTo { context, command, keeps_locks } => {
+                self.rollback_to(&context, command, keeps_locks).map(done)
+            }
+            Request::Release { id } => self.release(id).map(done),
+            Request::Prepare { id, home } => self.prepare(id, home, deadline).map(Response::Timestamp),
+            Request::Confirm { id, at, validates } => self.confirm(id, at, validates, deadline).map(done),
+            Request::Decide { id, at, participants } => self.decide(id, at, participants, deadline).map(done),
+            Request::Finish { id, at } => self.finish(id, at, deadline).map(done),
+            Request::Outcome { id } => self.outcome(id).map(Response::Outcome),
+            Request::Waits => Ok(Response::Waits(self.list_waits()?)),
+            Request::FailWait { id, number } => {
+                self.waits.fail(id, Some(number), deadlocks::deadlock_error());
+                Ok(Response::Done)
+            }
+            Request::Locks => Ok(Response::Locks(self.list_locks()?)),
+            Request::AreOpen(_) | Request::Transactions | Request::Cancel { .. } => {
+                Err(Error::internal("a request for a coordinator was given to a participant"))
+            }
+        }
+    }
+
+    pub fn holdings(&self, id: TransactionId) -> Holdings {
+        self.participants.borrow().find(id).map_or_else(Holdings::default, Participant::holdings)
+    }
+
+    /// Begins a request, and the transaction itself if this is its first.
+    ///
+    /// Errors: `Conflict` when the transaction has ended here.
+    fn enter(&'static self, context: &Context) -> Result<RunningRequest> {
+        let mut participants = self.participants.borrow_mut();
+        if !context.is_member {
+            participants.join(context.id, context.started_us);
+        }
+        let participant = participants.active(context.id)?;
+        if context.command < participant.command_min {
+            return Err(rolled_back_error());
+        }
+        participant.begin_command(context.command);
+        self.track(context.id, |tracked| tracked.requests += 1);
+        Ok(RunningRequest(self, context.id))
+    }
+
+    fn track(&self, id: TransactionId, change: impl FnOnce(&mut Tracked)) {
+        let mut tracked = self.tracked.borrow_mut();
+        if tracked.is_empty() {
+            self.upkeep_after_idle();
+        }
+        change(tracked.entry(id).or_insert_with(|| Tracked {
+            requests: 0,
+            check_at: Deadline::after_ms(recovery::CHECK_MS),
+            expires_at: Deadline::NEVER,
+            in_flight: None,
+            in_doubt_since_s: None,
+        }));
+    }
+
+    fn forget_if_empty(&self, id: TransactionId) {
+        let is_idle = self.tracked.borrow().get(&id).is_some_and(|tracked| tracked.requests == 0);
+        let is_active = self.phase(id) == Some(Phase::Active);
+        if is_idle && is_active && self.holdings(id) == Holdings::default() && !self.snapshots.has_any(id) {
+            self.end(id);
+        }
+    }
+
+    fn phase(&self, id: TransactionId) -> Option<Phase> {
+        self.participants.borrow().find(id).map(|participant| participant.phase.clone())
+    }
+
+    fn set_phase(&self, id: TransactionId, phase: Phase) -> Result<()> {
+        self.participants.borrow_mut().get(id)?.phase = phase;
+        self.changed.notify_all();
+        Ok(())
+    }
+
+    fn rollback_to(&'static self, context: &Context, command: u32, keeps_locks: bool) -> Result<()> {
+        let (id, _request) = (context.id, self.enter(context)?);
+        let position = {
+            let mut participants = self.participants.borrow_mut();
+            let participant = participants.active(id)?;
+            participant.command_min = context.command;
+            participant.rewind_to(command, keeps_locks)
+        };
+        self.waits.fail(id, None, rolled_back_error());
+        while !self.step(|participants| participants.undo(id, position, ROWS_PER_SLICE)) {
+            fiber::sleep_zero();
+        }
+        Ok(())
+    }
+
+    /// Changes the participants, and wakes the waiters whose locks have become free.
+    fn step<T>(&self, change: impl FnOnce(&mut Participants) -> T) -> T {
+        let mut participants = self.participants.borrow_mut();
+        let result = change(&mut participants);
+        participants.locks.take_woken().into_iter().for_each(|id| self.waits.wake(id));
+        self.changed.notify_all();
+        result
+    }
+
+    /// Forgets a transaction and releases its locks. Yields only if it is large.
+    fn end(&self, id: TransactionId) {
+        self.waits.fail(id, None, transactions::participant::lost_error());
+        self.snapshots.unpin(id, 0..=u32::MAX);
+        let epoch = self.epoch.get();
+        let was_committing = self.tracked.borrow_mut().remove(&id).is_some_and(|tracked| tracked.in_flight.is_some());
+        while self.epoch.get() == epoch && !self.step(|participants| participants.end(id, ROWS_PER_SLICE)) {
+            fiber::sleep_zero();
+        }
+        super::get().into_iter().filter(|_| was_committing).for_each(|storage| storage.operation_ended.notify_all());
+    }
+
+    /// Ends the selected transactions unless they are prepared. Does not yield.
+    fn abort_unprepared(&'static self, is_selected: impl Fn(TransactionId) -> bool) {
+        let is_open = |id: &TransactionId| matches!(self.phase(*id), Some(Phase::Active | Phase::Marked));
+        let ids: Vec<TransactionId> = self.participants.borrow().iter().map(|(id, _)| id).collect();
+        for id in ids.into_iter().filter(|id| is_open(id) && is_selected(*id)) {
+            if self.set_phase(id, Phase::Ending).is_ok() {
+                // A new fiber would run at once, which is not allowed in a trigger or a box transaction.
+                self.waits.fail(id, None, transactions::participant::lost_error());
+                self.upkeep.wake();
+            }
+        }
+    }
+
+    /// Forgets all transactions, because this instance has become or stopped being the master.
+    fn reset(&self) {
+        self.epoch.update(|epoch| epoch + 1);
+        let forgotten = self.participants.take();
+        for (id, _) in forgotten.iter() {
+            self.waits.fail(id, None, transactions::participant::lost_error());
+            self.snapshots.unpin(id, 0..=u32::MAX);
+        }
+        self.tracked.take();
+        self.deliveries.reset(BTreeMap::new());
+        self.changed.notify_all();
+    }
+}
+
+/// Called after a failed write of the log, which has rolled back rows that intents may be computed from.
+pub fn on_failed_commit() {
+    existing().into_iter().for_each(|all| all.abort_unprepared(|_| true));
+}
+
+/// Called after the storage has applied a catalog state.
+pub fn on_catalog_change(has_lost_mastership: bool) {
+    let Some(all) = existing() else { return };
+    if has_lost_mastership {
+        all.reset();
+    }
+    all.snapshots.on_buckets_changed();
+}
+
+/// Waits until this instance has applied the Raft entries up to a timestamp, and so has the global rows and the schema
+/// of that time.
+///
+/// Errors: `NotReady`.
+fn await_applied(at: model::Timestamp, deadline: Deadline) -> Result<()> {
+    logical_clock::observe(at);
+    if node::raft::applied::applied_index() >= at.index || node::get()?.raft.wait_written(at.index, deadline) {
+        return Ok(());
+    }
+    Err(Error::new(Code::NotReady, "this instance has not yet applied the latest entries of the Raft log"))
+}
+
+fn rolled_back_error() -> Error {
+    Error::new(Code::Cancelled, "the statement was rolled back")
+}

@@ -1,0 +1,98 @@
+//! Finds the rows with given values in an index, for foreign keys and cluster-wide unique indexes.
+//!
+//! A constraint must hold for the newest rows, so a probe does not read the transaction's snapshot.
+
+use super::reads::Visibility;
+use super::work::BoxAttempt;
+use crate::storage::BoxCursor;
+use crud::ordered_key::KeyFormat;
+use crud::overlay::MergeCursor;
+use crud::row::bucket_of_stored;
+use crud::scan::{Direction, IndexCursor, contains};
+use crud::{Layout, RowWriter};
+use model::msgpack::{self, Reader};
+use model::{BucketId, LockWait, Result};
+use sharding::BucketRange;
+use transactions::participant::ReadScope;
+use transactions::protocol::Probe;
+
+/// Returns an array of tuples for each search.
+pub(super) fn run(attempt: &BoxAttempt<'_>, probe: &Probe) -> Result<Vec<u8>> {
+    let rows = attempt.committed;
+    let layout = rows.layout(probe.table, probe.version)?;
+    if !layout.is_sharded() {
+        // The last holder of a lock that this transaction has just taken may have written the table.
+        super::await_applied(crate::host::logical_clock::now(), rows.deadline)?;
+    }
+    let all: Vec<BucketRange> = probe.buckets.iter().map(|(first, last)| BucketRange::new(*first, *last)).collect();
+    let (latest, mut answer) = (Visibility::latest(), Vec::new());
+    for (values, bucket) in &probe.searches {
+        let one = bucket.map(|bucket| [BucketRange::new(bucket, bucket)]);
+        let buckets = one.as_ref().map_or(&all[..], |one| one);
+        latest.await_commits(layout, ReadScope::Buckets(buckets), rows.deadline)?;
+        if layout.is_sharded() {
+            rows.storage.check_lease();
+            rows.storage.guard.borrow_mut().begin_reads(buckets)?;
+        }
+        let mut found = search(attempt, (layout, probe), values, buckets)?;
+        if let Some(mode) = probe.lock {
+            found = lock(attempt, layout, found, mode)?;
+        }
+        msgpack::write_array_len(&mut answer, found.len());
+        found.iter().for_each(|tuple| answer.extend_from_slice(tuple));
+    }
+    Ok(answer)
+}
+
+fn search(
+    attempt: &BoxAttempt<'_>,
+    (layout, probe): (&Layout, &Probe),
+    values: &[u8],
+    buckets: &[BucketRange],
+) -> Result<Vec<Vec<u8>>> {
+    let mut cursor: Box<dyn IndexCursor> = Box::new(BoxCursor::new(probe.table, probe.index));
+    if let Some(own) = attempt.committed.visibility.own_rows(probe.table) {
+        cursor = Box::new(MergeCursor::new(cursor, own, probe.index)?);
+    }
+    let (format, mut values) = (KeyFormat::of_index(layout, probe.index)?, Reader::new(values));
+    let (parts, mut found) = (values.array_len()?, Vec::new());
+    // The primary index of a sharded table is searched in each bucket.
+    let starts: Vec<Option<BucketId>> = match layout.is_sharded() && probe.index == 0 {
+        true => buckets.iter().flat_map(|range| range.first..=range.last).map(Some).collect(),
+        false => vec![None],
+    };
+    for bucket in starts {
+        let mut key = Vec::new();
+        bucket.into_iter().for_each(|bucket| msgpack::write_uint(&mut key, bucket.into()));
+        key.extend_from_slice(values.rest());
+        let parts = parts + usize::from(bucket.is_some());
+        let (prefix, mut tuple) = (format.of_values(parts, &key)?, Vec::new());
+        cursor.seek(Direction::GreaterOrEqual, parts, &key)?;
+        while found.len() < probe.rows_max
+            && cursor.next_into(&mut tuple)?
+            && format.of_tuple(&tuple).starts_with(&prefix)
+        {
+            let tuple = std::mem::take(&mut tuple);
+            if !layout.is_sharded() || contains(buckets, bucket_of_stored(&tuple)?) && layout.is_visible(&tuple) {
+                found.push(tuple);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Locks the rows that a search has found. A wait interrupts the probe, which then searches again.
+fn lock(attempt: &BoxAttempt<'_>, layout: &Layout, found: Vec<Vec<u8>>, mode: model::LockMode) -> Result<Vec<Vec<u8>>> {
+    let mut locked = Vec::with_capacity(found.len());
+    for tuple in found {
+        let mut key = Vec::new();
+        RowWriter::new(layout, 0).key_of_stored(&tuple, &mut key)?;
+        if layout.is_sharded() {
+            attempt.committed.check_lockable(bucket_of_stored(&key)?)?;
+        }
+        locked.extend(
+            attempt.lock_row((layout.table.id, &key), (mode, LockWait::Wait), true)?.flatten().map(|it| it.to_vec()),
+        );
+    }
+    Ok(locked)
+}

@@ -1,0 +1,205 @@
+//! The rows that one read sees: those in box, or a snapshot's, and over them the transaction's own.
+
+use super::snapshots::PinnedSnapshot;
+use super::{Transactions, existing, locks};
+use crate::host::{Deadline, logical_clock};
+use crate::storage::BoxCursor;
+use crud::Layout;
+use crud::ordered_key::{AFTER_ALL, KeyFormat};
+use crud::overlay::{MergeCursor, SharedOverlay, Version, seek_position};
+use crud::read_view::ReadView;
+use crud::scan::{Direction, IndexCursor};
+use model::{Engine, Result, TableId, Timestamp, TransactionId, Validity};
+use sharding::BucketRange;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use transactions::participant::{Horizon, ReadScope};
+use transactions::protocol::Context;
+
+pub struct Visibility {
+    pub(super) horizon: Horizon,
+    transaction: Option<TransactionId>,
+    snapshot: Option<Rc<PinnedSnapshot>>,
+    records_reads: bool,
+    /// The commit behind the last `RowLocked`.
+    pub(super) awaited: Cell<Option<TransactionId>>,
+}
+
+impl Visibility {
+    /// The newest committed rows.
+    #[inline]
+    pub fn latest() -> Self {
+        let horizon = Horizon::Latest(logical_clock::now());
+        Self { horizon, transaction: None, snapshot: None, records_reads: false, awaited: Cell::new(None) }
+    }
+
+    /// The rows that a request of a transaction sees. May yield.
+    ///
+    /// Errors: `Conflict` when the transaction has ended here; `SchemaChanged` when a statement's snapshot is gone.
+    pub fn of(context: &Context, deadline: Deadline) -> Result<Self> {
+        let all = super::get()?;
+        context.snapshot.iter().try_for_each(|snapshot| super::await_applied(snapshot.at, deadline))?;
+        if context.is_member {
+            all.participants.borrow_mut().active(context.id)?;
+        }
+        Ok(Self {
+            horizon: context.snapshot.map_or(Horizon::Latest(logical_clock::now()), |it| Horizon::Snapshot(it.at)),
+            transaction: Some(context.id),
+            snapshot: context.snapshot.map(|snapshot| all.snapshot(context.id, snapshot)).transpose()?,
+            records_reads: context.is_serializable,
+            awaited: Cell::new(None),
+        })
+    }
+
+    /// Whether it sees exactly what is in box.
+    #[inline]
+    pub fn is_latest(&self) -> bool {
+        self.transaction.is_none()
+    }
+
+    /// Like `is_latest`, and no commit is under way that a read may have to wait for.
+    #[inline]
+    pub fn is_plain(&self) -> bool {
+        self.is_latest() && existing().is_none_or(|all| !all.participants.borrow().has_commits())
+    }
+
+    pub fn read_view(&self) -> Option<&Rc<RefCell<ReadView>>> {
+        self.snapshot.as_ref().map(|snapshot| &snapshot.view)
+    }
+
+    /// Errors: `RowLocked` when the read must wait for a commit.
+    #[inline]
+    pub fn check_commits(&self, layout: &Layout, scope: ReadScope<'_>) -> Result<()> {
+        let awaited =
+            |all: &Transactions| all.participants.borrow().awaited_commit(layout.table.id, scope, self.horizon);
+        self.awaited.set(existing().and_then(awaited));
+        self.awaited.get().map_or(Ok(()), |_| Err(locks::row_locked_error(&layout.table.name)))
+    }
+
+    /// Waits until `check_commits` would succeed, and until the vinyl writes that the snapshot includes are visible.
+    ///
+    /// Errors: `Timeout`.
+    pub fn await_commits(&self, layout: &Layout, scope: ReadScope<'_>, deadline: Deadline) -> Result<()> {
+        if layout.table.engine == Engine::Vinyl && self.snapshot.is_some() {
+            locks::VinylWrite::await_all(deadline)?;
+        }
+        existing().map_or(Ok(()), |all| all.await_commits(layout.table.id, scope, self.horizon, deadline))
+    }
+
+    pub fn old_versions(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<Option<SharedOverlay>> {
+        self.snapshot.as_ref().map(|snapshot| snapshot.old_versions(layout, buckets)).transpose()
+    }
+
+    pub fn own_rows(&self, table: TableId) -> Option<SharedOverlay> {
+        existing()?.participants.borrow().find(self.transaction?)?.rows_of(table).cloned()
+    }
+
+    /// The overlays that apply to box, the lower one first.
+    pub fn overlays(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<Vec<SharedOverlay>> {
+        Ok(self.old_versions(layout, buckets)?.into_iter().chain(self.own_rows(layout.table.id)).collect())
+    }
+
+    /// Returns the version to see in place of the one in box, of the row with a key of the primary index.
+    ///
+    /// Errors: `RowLocked`; the reason why the snapshot cannot be read.
+    pub fn overlaid(&self, layout: &Layout, buckets: &[BucketRange], key: &[u8]) -> Result<Option<Version>> {
+        let key = KeyFormat::of_primary_key(layout).of_array(key)?;
+        self.check_commits(layout, ReadScope::Key(&key))?;
+        self.record(|reads| reads.add_key(layout.table.id, &key));
+        Ok(self.overlays(layout, buckets)?.iter().rev().find_map(|overlay| overlay.borrow().get(&key).cloned()))
+    }
+
+    /// Returns a cursor that reads an index through `base`. The caller has waited for commits.
+    pub fn cursor<'v>(
+        &'v self,
+        (layout, index): (&Layout, u32),
+        buckets: &[BucketRange],
+        base: BoxCursor,
+    ) -> Result<Box<dyn IndexCursor + 'v>> {
+        let mut cursor: Box<dyn IndexCursor> = Box::new(base);
+        for overlay in self.overlays(layout, buckets)? {
+            cursor = Box::new(MergeCursor::new(cursor, overlay, index)?);
+        }
+        if !self.records_reads {
+            return Ok(cursor);
+        }
+        let format = KeyFormat::of_index(layout, index)?;
+        Ok(Box::new(RecordingCursor { cursor, visibility: self, index: (layout.table.id, index), format, range: None }))
+    }
+
+    /// Adds to the transaction's read set, if it is serializable.
+    pub fn record(&self, add: impl FnOnce(&mut transactions::read_set::ReadSet)) {
+        if let (true, Some(id), Some(all)) = (self.records_reads, self.transaction, existing())
+            && let Ok(participant) = all.participants.borrow_mut().active(id)
+        {
+            add(&mut participant.reads);
+        }
+    }
+
+    /// The timestamps at which a read of a table would return the same rows as it does now.
+    pub fn validity(&self, layout: &Layout) -> Validity {
+        if self.snapshot.is_some() {
+            return Validity::ALWAYS;
+        }
+        let (table, applied) = (layout.table.id, crate::node::raft::applied::applied_index());
+        let latest =
+            if layout.is_sharded() { logical_clock::now() } else { Timestamp { index: applied, counter: u64::MAX } };
+        // A commit that the read does not wait for may still get any timestamp from its lower bound on.
+        let first_commit = existing().and_then(|all| {
+            let participants = all.participants.borrow();
+            participants.commits().filter(|(.., it)| it.rows_of(table).is_some()).map(|(_, at, _)| at).min()
+        });
+        let before = |at: Timestamp| Timestamp { counter: at.counter.saturating_sub(1), ..at };
+        Validity { from: logical_clock::last_change(table), until: first_commit.map_or(latest, before).min(latest) }
+    }
+}
+
+/// Records the index entries between each seek and the last row that was returned after it.
+struct RecordingCursor<'v> {
+    cursor: Box<dyn IndexCursor + 'v>,
+    visibility: &'v Visibility,
+    index: (TableId, u32),
+    format: KeyFormat,
+    /// The start of the current seek, the position that it has reached, and whether it is descending.
+    range: Option<(Vec<u8>, Vec<u8>, bool)>,
+}
+
+impl RecordingCursor<'_> {
+    fn flush(&mut self) {
+        let Some((start, end, descending)) = self.range.take() else { return };
+        let range = if descending { end..=start } else { start..=end };
+        self.visibility.record(|reads| reads.add_range(self.index.0, self.index.1, range));
+    }
+}
+
+impl IndexCursor for RecordingCursor<'_> {
+    fn seek(&mut self, direction: Direction, parts: usize, key: &[u8]) -> Result<()> {
+        self.flush();
+        let start = seek_position(&self.format, direction, parts, key)?;
+        self.range = Some((start.clone(), start, direction.is_descending()));
+        self.cursor.seek(direction, parts, key)
+    }
+
+    fn next_into(&mut self, out: &mut Vec<u8>) -> Result<bool> {
+        let start = out.len();
+        let is_found = self.cursor.next_into(out)?;
+        if let Some((_, end, descending)) = &mut self.range {
+            *end = match (is_found, *descending) {
+                (true, _) => self.format.of_tuple(&out[start..]),
+                (false, true) => Vec::new(),
+                (false, false) => vec![AFTER_ALL],
+            };
+        }
+        Ok(is_found)
+    }
+
+    fn pause(&mut self) -> Result<()> {
+        self.cursor.pause()
+    }
+}
+
+impl Drop for RecordingCursor<'_> {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}

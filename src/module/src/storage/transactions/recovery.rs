@@ -1,0 +1,232 @@
+//! Ends the transactions that nobody else will end.
+//!
+//! A transaction that is not prepared lives as long as its coordinator says that it is open. A prepared one asks its
+//! home for the outcome, and keeps its locks for as long as the home has no master. A new master restores the prepared
+//! transactions and the decisions of its replicaset before it serves.
+
+use super::{ROWS_PER_SLICE, Transactions, messages, records};
+use crate::host::{Deadline, clock, fiber};
+use crate::node;
+use crate::storage::{self, BoxStore};
+use catalog::{InstanceState, Op};
+use model::msgpack::Reader;
+use model::{ReplicasetName, Result, TableId, Timestamp, TransactionId};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use transactions::Phase;
+use transactions::protocol::{Home, Outcome, Request, Response};
+use transactions::record::{PreparedHead, restore_entry};
+
+/// How often the coordinator of a transaction is asked about it, and how long a prepared one waits before it asks.
+pub(super) const CHECK_MS: u64 = 1_000;
+/// How long a transaction outlives the first question that its coordinator did not answer.
+const SILENCE_MS: u64 = 3_000;
+/// The pause between rounds of upkeep, and so between two questions to a home.
+const ROUND_MS: u64 = 50;
+const APPLY_MS: u64 = 10_000;
+
+thread_local! {
+    static IS_IDLE: Cell<bool> = const { Cell::new(true) };
+    /// The transactions whose records were left unfinished by an earlier master.
+    static UNFINISHED: Cell<Vec<TransactionId>> = const { Cell::new(Vec::new()) };
+}
+
+/// A prepared transaction whose home does not answer.
+pub struct InDoubt {
+    pub id: TransactionId,
+    pub home: Home,
+    pub seconds: f64,
+}
+
+/// Restores the state of two-phase commit on an instance that is about to become the master.
+///
+/// Errors: `Corrupted`; any Tarantool error.
+pub fn restore() -> Result<()> {
+    use crate::local::notes::DECISIONS_SPACE;
+    super::existing().into_iter().for_each(Transactions::reset);
+    // Data of an older format gets the spaces only when this instance can write.
+    if !storage::spaces::has_index(DECISIONS_SPACE.0, 0)? {
+        return Ok(());
+    }
+    let (prepared, decisions) = (records::list_prepared()?, records::list_decisions()?);
+    if prepared.is_empty() && decisions.is_empty() {
+        return Ok(());
+    }
+    let all = super::get()?;
+    UNFINISHED.set(prepared.iter().filter(|(_, head)| head.is_none()).map(|(id, _)| *id).collect());
+    for (id, head) in prepared {
+        head.map_or(Ok(()), |head| all.restore_prepared(id, head))?;
+    }
+    all.deliveries.reset(decisions);
+    all.upkeep_after_idle();
+    Ok(())
+}
+
+/// Whether a replicaset has an instance that is not expelled.
+pub(super) fn has_members(replicaset: &ReplicasetName) -> bool {
+    let is_member = |it: &catalog::Instance| it.replicaset == *replicaset && it.state != InstanceState::Expelled;
+    node::get().map_or(true, |node| node.state().topology.instances.values().any(|instance| is_member(instance)))
+}
+
+pub fn in_doubt() -> Vec<InDoubt> {
+    let Some(all) = super::existing() else { return Vec::new() };
+    let doubt = |(id, tracked): (&TransactionId, &super::Tracked)| match all.phase(*id)? {
+        Phase::Prepared { home } => {
+            Some(InDoubt { id: *id, home, seconds: clock::now_s() - tracked.in_doubt_since_s? })
+        }
+        _ => None,
+    };
+    all.tracked.borrow().iter().filter_map(doubt).collect()
+}
+
+impl Transactions {
+    fn restore_prepared(&self, id: TransactionId, head: PreparedHead) -> Result<()> {
+        let (storage, entries) = (storage::get()?, records::read_entries(id)?);
+        let tables = storage.tables();
+        let table_of = |table: TableId| {
+            let (_, truncation) = head.truncations.iter().find(|(of, _)| *of == table)?;
+            Some((tables.get(table)?.clone(), *truncation))
+        };
+        self.participants.borrow_mut().join(id, 0);
+        let (mut reader, mut count) = (Reader::new(&entries), 0usize);
+        while !reader.is_empty() {
+            restore_entry(&mut reader, (&mut self.participants.borrow_mut(), id), table_of)?;
+            count += 1;
+            if count.is_multiple_of(ROWS_PER_SLICE) {
+                fiber::sleep_zero();
+            }
+        }
+        for (table, _) in head.truncations.iter().filter(|(table, _)| tables.get(*table).is_some()) {
+            self.participants.borrow_mut().get(id)?.locked_tables.insert(*table);
+            // The space may not exist yet, and then nothing can write to it.
+            _ = self.snapshots.watch(*table);
+        }
+        self.participants.borrow_mut().mark(id, head.prepared_at)?;
+        // The earlier master may have applied some rows of a large transaction.
+        self.participants.borrow_mut().get(id)?.is_partly_applied = true;
+        let in_flight = Some(storage.in_flight.begin_transaction());
+        self.track(id, |tracked| (tracked.check_at, tracked.in_flight) = (Deadline::after_ms(0), in_flight));
+        self.set_phase(id, Phase::Prepared { home: head.home })
+    }
+
+    /// Makes the upkeep run, if it has stopped for lack of work.
+    pub(super) fn upkeep_after_idle(&self) {
+        if IS_IDLE.replace(false) {
+            self.upkeep.wake();
+        }
+    }
+
+    /// The body of the fiber that checks on transactions while there are any.
+    pub(super) fn run_upkeep(&'static self) {
+        while !fiber::is_cancelled() {
+            self.upkeep.wait_until(if IS_IDLE.get() { Deadline::NEVER } else { Deadline::after_ms(ROUND_MS) });
+            if let Err(error) = self.check_transactions() {
+                log::debug!("transactions: {error}");
+            }
+            let has_locks = |table| self.participants.borrow().iter().any(|(_, it)| it.locked_tables.contains(&table));
+            let is_watching = self.snapshots.unwatch_idle(has_locks);
+            IS_IDLE.set(!is_watching && self.participants.borrow().is_empty() && self.deliveries.is_empty());
+        }
+    }
+
+    fn check_transactions(&'static self) -> Result<()> {
+        let mut by_coordinator: BTreeMap<_, Vec<TransactionId>> = BTreeMap::new();
+        let is_due = |id: &TransactionId, tracked: &super::Tracked| {
+            tracked.check_at.has_passed() || self.phase(*id) == Some(Phase::Ending)
+        };
+        let due: Vec<_> = self.tracked.borrow().iter().filter(|(id, it)| is_due(id, it)).map(|(id, _)| *id).collect();
+        for id in due {
+            match self.phase(id) {
+                Some(Phase::Active | Phase::Marked) => by_coordinator.entry(id.coordinator).or_default().push(id),
+                Some(Phase::Prepared { home }) => self.spawn_check(vec![id], move |_| self.ask_home(id, &home))?,
+                Some(Phase::Ending) | None => self.end(id),
+                Some(Phase::Writing) => {}
+            }
+        }
+        by_coordinator.into_values().try_for_each(|ids| self.spawn_check(ids, |ids| self.ask_coordinator(ids)))?;
+        if storage::get()?.check_serving().is_err() {
+            return Ok(());
+        }
+        for id in UNFINISHED.take() {
+            BoxStore::for_prepared_rows().atomically(|store| records::delete_prepared(store, id))?;
+        }
+        self.continue_deliveries()
+    }
+
+    /// Runs a check on a fiber of its own, because an instance may hang. It returns the pause before the next one.
+    fn spawn_check(
+        &'static self,
+        ids: Vec<TransactionId>,
+        check: impl FnOnce(&[TransactionId]) -> u64 + 'static,
+    ) -> Result<()> {
+        let schedule = move |ids: &[TransactionId], at: Deadline| {
+            let mut tracked = self.tracked.borrow_mut();
+            ids.iter().for_each(|id| tracked.get_mut(id).into_iter().for_each(|tracked| tracked.check_at = at));
+        };
+        let spawned = fiber::spawn("pico_check", move || {
+            schedule(&ids, Deadline::NEVER);
+            let pause_ms = check(&ids);
+            schedule(&ids, Deadline::after_ms(pause_ms));
+        });
+        spawned.map(drop)
+    }
+
+    fn ask_coordinator(&'static self, ids: &[TransactionId]) -> u64 {
+        let (expires_at, answer) = (Deadline::after_ms(SILENCE_MS), open_at_coordinator(ids));
+        let is_abandoned = |id: TransactionId| {
+            let mut tracked = self.tracked.borrow_mut();
+            let Some(tracked) = tracked.get_mut(&id).filter(|_| ids.contains(&id)) else { return false };
+            let Some(open) = &answer else {
+                tracked.expires_at = tracked.expires_at.min(expires_at);
+                return tracked.expires_at.has_passed();
+            };
+            tracked.expires_at = Deadline::NEVER;
+            !open.contains(&id)
+        };
+        self.abort_unprepared(is_abandoned);
+        if answer.is_some() { CHECK_MS } else { CHECK_MS / 4 }
+    }
+
+    fn ask_home(&self, id: TransactionId, home: &Home) -> u64 {
+        let ask = |master| messages::ask(&master, Request::Outcome { id }, Deadline::after_ms(CHECK_MS));
+        let answer = match home {
+            Home::RaftLog => outcome_in_raft_log(id).map(Response::Outcome),
+            Home::Replicaset(home) if has_members(home) => messages::master_of(home).and_then(ask),
+            // A replicaset is expelled only without decisions, or by an operator who has given up its data.
+            Home::Replicaset(_) => Ok(Response::Outcome(Outcome::Aborted)),
+        };
+        let resolved = answer.and_then(|answer| match answer {
+            Response::Outcome(Outcome::Committed(at)) => self.finish(id, at, Deadline::after_ms(APPLY_MS)),
+            Response::Outcome(Outcome::Aborted) => self.release(id),
+            _ => Ok(()),
+        });
+        if let Some(tracked) = self.tracked.borrow_mut().get_mut(&id) {
+            if let (Err(error), None) = (&resolved, tracked.in_doubt_since_s) {
+                log::warn!("transaction {id} is in doubt and keeps its locks: {error}");
+            }
+            tracked.in_doubt_since_s = resolved.is_err().then(|| tracked.in_doubt_since_s.unwrap_or_else(clock::now_s));
+        }
+        ROUND_MS
+    }
+}
+
+/// Returns those of one coordinator's transactions that it still runs; None if it does not answer.
+fn open_at_coordinator(ids: &[TransactionId]) -> Option<Vec<TransactionId>> {
+    let coordinator = node::get().ok()?.state().topology.instance_by_raft_id(ids.first()?.coordinator)?.name.clone();
+    match messages::ask(&coordinator, Request::AreOpen(ids.to_vec()), Deadline::after_ms(CHECK_MS)) {
+        Ok(Response::Open(open)) => Some(open),
+        _ => None,
+    }
+}
+
+/// Finds the outcome of a transaction that changes global tables. If its coordinator has gone, an entry of this
+/// participant makes sure that the coordinator's, which may be on its way, is rejected.
+fn outcome_in_raft_log(id: TransactionId) -> Result<Outcome> {
+    let node = node::get()?;
+    let committed = || node.state().global_commits.commit_index(id).map(Timestamp::of_entry).map(Outcome::Committed);
+    if committed().is_some() || open_at_coordinator(&[id]).is_some_and(|open| !open.is_empty()) {
+        return Ok(committed().unwrap_or(Outcome::Open));
+    }
+    node.propose(Op::AbortTransaction { id }, Deadline::after_ms(CHECK_MS))?;
+    Ok(committed().unwrap_or(Outcome::Aborted))
+}

@@ -1,0 +1,277 @@
+//! Runs a part of a statement for a transaction: over its intents instead of box, and again after each wait.
+
+use super::locks::VinylWrite;
+use super::reads::Visibility;
+use super::{Transactions, probe};
+use crate::host::{Deadline, Space, tuple};
+use crate::local::box_cfg;
+use crate::replication::acks;
+use crate::storage::{self, Storage, TableSet, select, spaces};
+use crud::Layout;
+use crud::batch::{Batch, Tables};
+use crud::overlay::{Overlay, SharedOverlay, Version};
+use crud::row::bucket_of_stored;
+use model::msgpack;
+use model::{BucketId, Code, Error, LockWait, Result, TableId};
+use serde_bytes::ByteBuf;
+use sharding::BucketRange;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use transactions::intents::{Attempt, CommittedRows, Interruption, RowEvent, serialization_error};
+use transactions::locks::LockName;
+use transactions::protocol::{ChangedRow, Context, LockPolicy, RowLocks, TRANSACTION_SNAPSHOT, Work, WorkResult};
+
+/// Rows up to this size fit in a tuple under any configuration that works at all.
+const TUPLE_BYTES_SAFE: usize = 4 << 10;
+/// What Tarantool adds to a tuple's data, at most: its header and the offsets of indexed fields.
+const TUPLE_OVERHEAD_BYTES: usize = 256;
+
+/// Box, as one request of a transaction uses it.
+pub(super) struct BoxRows<'a> {
+    all: &'static Transactions,
+    pub storage: &'static Storage,
+    pub tables: Rc<TableSet>,
+    context: &'a Context,
+    pub visibility: &'a Visibility,
+    pub deadline: Deadline,
+}
+
+pub(super) type BoxAttempt<'a> = Attempt<'a, BoxRows<'a>>;
+
+/// The last TRUNCATE of a table in the catalog.
+pub(super) fn truncation_of(table: TableId) -> Result<u64> {
+    Ok(crate::node::get()?.state().schema.truncated.get(&table).copied().unwrap_or(0))
+}
+
+impl CommittedRows for BoxRows<'_> {
+    fn table(&self, table: TableId) -> Result<(Arc<Layout>, u64)> {
+        let layout = self.tables.get(table).ok_or_else(|| self.tables.missing_table_error(table))?;
+        Ok((Arc::clone(layout), truncation_of(table)?))
+    }
+
+    fn get(&self, table: TableId, index: u32, key: &[u8]) -> Result<Option<Rc<[u8]>>> {
+        let tuple = Space(table).get(index, key).map_err(spaces::missing_as_schema_changed)?;
+        Ok(tuple.map(|tuple| tuple.to_vec().into()))
+    }
+
+    fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>> {
+        tuple::updated(tuple, operations)
+    }
+
+    fn check_storable(&self, layout: &Layout, tuple: &[u8]) -> Result<()> {
+        if tuple.len() > TUPLE_BYTES_SAFE {
+            let bytes_max = box_cfg::tuple_bytes_max(layout.table.engine)?.saturating_sub(TUPLE_OVERHEAD_BYTES);
+            if tuple.len() > bytes_max {
+                let (table, bytes) = (&layout.table.name, tuple.len());
+                let message = format!("a row of table \"{table}\" has {bytes} bytes, but at most {bytes_max} fit");
+                return Err(Error::new(Code::LimitExceeded, message).with_hint("store large values in several rows"));
+            }
+        }
+        layout.check_format(tuple)
+    }
+
+    fn on_lock(&self, name: &[u8]) -> Result<()> {
+        let Some(layout) = self.tables.get(LockName::decode(name).table).filter(|it| it.is_sharded()) else {
+            return Ok(());
+        };
+        // The trigger refuses writes of locked rows through Tarantool's own functions.
+        self.all.snapshots.watch(layout.table.id)?;
+        self.all.participants.borrow_mut().get(self.context.id)?.locked_tables.insert(layout.table.id);
+        VinylWrite::await_earlier(layout, name, self.deadline)
+    }
+
+    fn is_admitted(&self, bucket: BucketId) -> bool {
+        self.storage.closed_range(bucket).is_some_and(|range| self.all.holds_lock_in(self.context.id, range))
+    }
+
+    fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>> {
+        let is_of_transaction = self.context.snapshot.is_some_and(|it| it.number == TRANSACTION_SNAPSHOT);
+        if is_of_transaction {
+            self.visibility.old_versions(layout, &[BucketRange::new(bucket, bucket)])
+        } else {
+            Ok(None)
+        }
+    }
+
+    fn wait_confirmed(&self) -> Result<()> {
+        acks::await_visible_rows_replicated()
+    }
+}
+
+impl BoxRows<'_> {
+    /// Returns the layout of a table that a request names with its version.
+    pub fn layout(&self, table: TableId, version: u64) -> Result<&Layout> {
+        let layout = self.tables.layout(table).ok_or_else(|| self.tables.missing_table_error(table))?;
+        crud::batch::check_tiering_version(layout, version)?;
+        crud::batch::check_version(layout, version)?;
+        layout.for_request(version, || false)
+    }
+
+    /// Checks that a lock may be taken in a bucket.
+    pub fn check_lockable(&self, bucket: BucketId) -> Result<()> {
+        let guard = self.storage.guard.borrow();
+        if self.is_admitted(bucket) { guard.check_read(bucket, false) } else { guard.check_write(bucket) }
+    }
+}
+
+impl Transactions {
+    pub(super) fn run_work(
+        &'static self,
+        context: &Context,
+        policy: LockPolicy,
+        work: &Work,
+        commits: bool,
+        deadline: Deadline,
+    ) -> Result<WorkResult> {
+        loop {
+            let _request = self.enter(context)?;
+            let result = self.run_until_done(context, policy, work, deadline);
+            if !commits {
+                return result;
+            }
+            let has_rows = self.holdings(context.id).intent_bytes > 0;
+            let result = result.and_then(|result| match has_rows {
+                true => self.decide(context.id, None, Vec::new(), deadline).map(|()| result),
+                // The answer may come from rows that the lock's last holder has not replicated yet.
+                false => acks::await_visible_rows_replicated().map(|()| result),
+            });
+            self.release(context.id)?;
+            // Nobody has seen anything of a statement that is a transaction by itself, so it can run again.
+            if !matches!(&result, Err(error) if error.code == Code::Deadlock) {
+                return result;
+            }
+        }
+    }
+
+    fn run_until_done(
+        &'static self,
+        context: &Context,
+        policy: LockPolicy,
+        work: &Work,
+        deadline: Deadline,
+    ) -> Result<WorkResult> {
+        let (storage, id, visibility) = (storage::get()?, context.id, &Visibility::of(context, deadline)?);
+        loop {
+            storage.check_lease();
+            let rows = BoxRows { all: self, storage, tables: storage.served_tables(), context, visibility, deadline };
+            self.check_definitions(id, &rows.tables)?;
+            let attempt = Attempt {
+                participants: &self.participants,
+                committed: &rows,
+                id,
+                horizon: visibility.horizon,
+                locks_reads: context.locks_reads,
+                is_serializable: context.is_serializable,
+                interruption: RefCell::default(),
+                events: RefCell::default(),
+            };
+            let start = self.participants.borrow_mut().active(id)?.position().intents;
+            let answer = execute(&attempt, work, policy.wait);
+            let Some(interruption) =
+                attempt.interruption.take().or(visibility.awaited.take().map(Interruption::Commit))
+            else {
+                let events = attempt.events.take().into_iter().map(|(_, event)| changed_row(event)).collect();
+                return Ok(WorkResult { answer: answer?.into(), events });
+            };
+            attempt.undo_intents(start);
+            match interruption {
+                Interruption::Lock(name, mode) => self.wait_for_lock(id, (&name, mode), policy, deadline)?,
+                Interruption::Commit(other) => self.await_commit(other, deadline)?,
+                Interruption::Failure(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Checks that the tables in which a transaction has intents are as they were then.
+    ///
+    /// Errors: `Conflict`.
+    pub(super) fn check_definitions(&self, id: model::TransactionId, tables: &TableSet) -> Result<()> {
+        for (table, intents) in &self.participants.borrow_mut().get(id)?.intents {
+            let rows = intents.rows.borrow();
+            let is_same = tables.layout(*table).is_some_and(|now| now.table.version == rows.layout().table.version);
+            if !is_same || intents.truncation != truncation_of(*table)? {
+                let name = &rows.layout().table.name;
+                return Err(serialization_error(&format!(
+                    "table \"{name}\" was changed after the transaction wrote it"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn changed_row(RowEvent { table, old, new }: RowEvent) -> ChangedRow {
+    let bytes = |tuple: Rc<[u8]>| ByteBuf::from(&*tuple);
+    ChangedRow { table, old: old.map(bytes), new: new.map(bytes) }
+}
+
+fn execute(attempt: &BoxAttempt<'_>, work: &Work, wait: LockWait) -> Result<Vec<u8>> {
+    let rows = attempt.committed;
+    let operate = |operation: &[u8]| {
+        let mut answer = Vec::new();
+        Batch::new(attempt, &*rows.tables, &rows.storage.guard).run_in_own_transaction(operation, &mut answer);
+        rows.storage.operation_ended.notify_all();
+        answer
+    };
+    match work {
+        Work::Operation(operation) => Ok(operate(operation)),
+        Work::Fragment(request) => Ok(rows.storage.run_fragment_in_transaction(request, rows.visibility, &operate)),
+        Work::Select(args) => select::execute(args, rows.visibility, rows.deadline),
+        Work::Lock(locks) => lock_rows(attempt, locks, wait),
+        Work::LockValues { table, index, mode, values } => {
+            for (bucket, key) in values {
+                rows.check_lockable(*bucket)?;
+                let name = LockName { bucket: *bucket, table: *table, index: *index, key };
+                attempt.lock(name.encode(), *mode)?;
+            }
+            Ok(Vec::new())
+        }
+        Work::Probe(request) => probe::run(attempt, request),
+        Work::SetGlobalRows(changes) => set_global_rows(attempt, changes).map(|()| Vec::new()),
+    }
+}
+
+fn set_global_rows(attempt: &BoxAttempt<'_>, changes: &[ChangedRow]) -> Result<()> {
+    let mut tables: BTreeMap<TableId, SharedOverlay> = BTreeMap::new();
+    for ChangedRow { table, old, new } in changes {
+        let (layout, Some(tuple)) = (attempt.committed.table(*table)?.0, new.as_ref().or(old.as_ref())) else {
+            continue;
+        };
+        let mut rows = tables.entry(*table).or_insert_with(|| Rc::new(Overlay::new(layout).into())).borrow_mut();
+        let key = rows.primary().of_tuple(tuple);
+        rows.set(key.into(), Some(Version { tuple: tuple[..].into(), exists: new.is_some() }));
+    }
+    attempt.participants.borrow_mut().active(attempt.id)?.global_rows = tables;
+    Ok(())
+}
+
+fn lock_rows(attempt: &BoxAttempt<'_>, locks: &RowLocks, wait: LockWait) -> Result<Vec<u8>> {
+    let rows = attempt.committed;
+    let layout = rows.layout(locks.table, locks.version)?;
+    let (mut answers, mut count, mut buckets) = (Vec::new(), 0, Vec::new());
+    for (key, mode) in &locks.keys {
+        if count == locks.count_max {
+            break;
+        }
+        let bucket = if layout.is_sharded() { bucket_of_stored(key)? } else { 0 };
+        if layout.is_sharded() {
+            rows.check_lockable(bucket)?;
+        }
+        match attempt.lock_row((locks.table, key), (*mode, wait), locks.is_blind)? {
+            _ if locks.is_blind => continue,
+            Some(Some(tuple)) => {
+                count += 1;
+                answers.extend_from_slice(&tuple);
+            }
+            Some(None) => msgpack::write_nil(&mut answers),
+            None => msgpack::write_bool(&mut answers, false),
+        }
+        buckets.push(BucketRange::new(bucket, bucket));
+    }
+    if layout.is_replicated() {
+        rows.storage.await_replicated(&buckets)?;
+    }
+    Ok(answers)
+}

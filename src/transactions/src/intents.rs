@@ -1,0 +1,355 @@
+//! The store on which a transaction's operations run: it locks rows and keeps their new versions in memory.
+//!
+//! `crud::Batch` runs over it as it does over box, so types and constraints are checked by the same code. The store
+//! never waits. When it meets a lock it fails the operation and leaves an `Interruption`; the caller undoes the
+//! operation's intents, waits, and runs it again on the newest rows.
+
+use crate::locks::LockName;
+use crate::participant::{Horizon, Participants, ReadScope, UndoPosition};
+use crud::Layout;
+use crud::batch::{RowRef, Store};
+use crud::compare::field_of;
+use crud::ordered_key::KeyFormat;
+use crud::overlay::{SharedOverlay, Version};
+use crud::row::bucket_of_stored;
+use model::{BucketId, Code, Durability, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack};
+use std::cell::RefCell;
+use std::ops::Bound;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The committed rows of a master. Any method may yield.
+pub trait CommittedRows {
+    /// Returns a table's layout and its last TRUNCATE. Errors: `SchemaChanged` when it is not served.
+    fn table(&self, table: TableId) -> Result<(Arc<Layout>, u64)>;
+    /// Returns the newest tuple with this key of a unique index.
+    fn get(&self, table: TableId, index: u32, key: &[u8]) -> Result<Option<Rc<[u8]>>>;
+    /// Applies Tarantool's update operations to a copy of a tuple.
+    fn updated(&self, tuple: &[u8], operations: &[u8]) -> Result<Vec<u8>>;
+    /// Checks that box would accept the tuple, because a commit must not fail for that later.
+    fn check_storable(&self, layout: &Layout, tuple: &[u8]) -> Result<()>;
+    /// Called after a lock is taken. Waits for writes outside transactions that began before it.
+    fn on_lock(&self, name: &[u8]) -> Result<()>;
+    /// Whether the transaction may write a bucket that is closed for a move.
+    fn is_admitted(&self, bucket: BucketId) -> bool;
+    /// The old versions of the table's rows in the transaction's snapshot; None at READ COMMITTED.
+    fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>>;
+    fn wait_confirmed(&self) -> Result<()>;
+}
+
+/// The reason why an operation cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    /// It needs a lock that it must wait for.
+    Lock(Vec<u8>, LockMode),
+    /// It must see the rows of a transaction that is committing.
+    Commit(TransactionId),
+    /// The statement fails, whatever its operation would do with an error.
+    Failure(Error),
+}
+
+/// The old and the new tuple of a row that an operation has changed.
+#[derive(Clone, Debug)]
+pub struct RowEvent {
+    pub table: TableId,
+    pub old: Option<Rc<[u8]>>,
+    pub new: Option<Rc<[u8]>>,
+}
+
+/// One attempt at one operation of a transaction.
+pub struct Attempt<'a, C> {
+    pub participants: &'a RefCell<Participants>,
+    pub committed: &'a C,
+    pub id: TransactionId,
+    pub horizon: Horizon,
+    /// Whether reads lock their rows, as in a transaction that is sent as one text.
+    pub locks_reads: bool,
+    /// Whether reads are recorded, for validation at commit.
+    pub is_serializable: bool,
+    pub interruption: RefCell<Option<Interruption>>,
+    /// The changes that the coordinator must know: those of global tables, and of tables with constraints between rows.
+    /// Each has its position among the intents.
+    pub events: RefCell<Vec<(usize, RowEvent)>>,
+}
+
+/// A row that an operation addresses.
+struct Row {
+    layout: Arc<Layout>,
+    truncation: u64,
+    bucket: BucketId,
+    /// The key in the primary index, as a MessagePack array and as an ordered key.
+    stored_key: Vec<u8>,
+    key: Vec<u8>,
+}
+
+impl Row {
+    fn lock_name(&self) -> Vec<u8> {
+        LockName { bucket: self.bucket, table: self.layout.table.id, index: 0, key: &self.key }.encode()
+    }
+}
+
+/// The error for a transaction that cannot be serialized with another one.
+pub fn serialization_error(cause: &str) -> Error {
+    Error::new(Code::Conflict, format!("could not serialize access: {cause}")).with_hint("run the transaction again")
+}
+
+impl<C: CommittedRows> Attempt<'_, C> {
+    /// Records an interruption, and returns an error that ends the operation.
+    pub fn interrupt(&self, interruption: Interruption) -> Error {
+        self.interruption.borrow_mut().get_or_insert(interruption);
+        Error::new(Code::RowLocked, "the row is locked by another transaction")
+    }
+
+    pub fn fail(&self, error: Error) -> Error {
+        self.interrupt(Interruption::Failure(error))
+    }
+
+    fn row(&self, table: TableId, row: RowRef<'_>) -> Result<Row> {
+        let (layout, truncation) = self.committed.table(table)?;
+        let stored_key = match row {
+            RowRef::Key(key) => key.to_vec(),
+            RowRef::Tuple(tuple) => {
+                let mut key = Vec::new();
+                crud::RowWriter::new(&layout, 0).key_of_stored(tuple, &mut key).map(|()| key)?
+            }
+        };
+        let bucket = if layout.is_sharded() { bucket_of_stored(&stored_key)? } else { 0 };
+        let key = KeyFormat::of_primary_key(&layout).of_array(&stored_key)?;
+        Ok(Row { layout, truncation, bucket, stored_key, key })
+    }
+
+    fn own_rows(&self, table: TableId) -> Option<SharedOverlay> {
+        self.participants.borrow().find(self.id)?.rows_of(table).cloned()
+    }
+
+    fn own_version(&self, row: &Row) -> Option<Version> {
+        self.own_rows(row.layout.table.id)?.borrow().get(&row.key).cloned()
+    }
+
+    /// The row's version in the transaction's snapshot, if it has changed since.
+    fn old_version(&self, row: &Row) -> Result<Option<Version>> {
+        let old_versions = self.committed.snapshot(&row.layout, row.bucket).map_err(|error| self.fail(error))?;
+        Ok(old_versions.and_then(|versions| versions.borrow().get(&row.key).cloned()))
+    }
+
+    /// Reads a row without a lock.
+    fn read(&self, row: &Row) -> Result<Option<Rc<[u8]>>> {
+        if let Some(own) = self.own_version(row) {
+            return Ok(own.row().cloned());
+        }
+        let table = row.layout.table.id;
+        if let Some(commit) = self.participants.borrow().awaited_commit(table, ReadScope::Key(&row.key), self.horizon) {
+            return Err(self.interrupt(Interruption::Commit(commit)));
+        }
+        if self.is_serializable {
+            self.participants.borrow_mut().get(self.id)?.reads.add_key(table, &row.key);
+        }
+        // The newest row is read first, because that may yield.
+        let newest = self.committed.get(table, 0, &row.stored_key)?;
+        Ok(self.old_version(row)?.map_or(newest, |old| old.row().cloned()))
+    }
+
+    /// Takes a lock, or interrupts the operation.
+    pub fn lock(&self, name: Vec<u8>, mode: LockMode) -> Result<()> {
+        let is_taken = self.participants.borrow_mut().try_lock(self.id, &name, mode);
+        match is_taken.map_err(|error| self.fail(error))? {
+            true => self.committed.on_lock(&name),
+            false => Err(self.interrupt(Interruption::Lock(name, mode))),
+        }
+    }
+
+    /// Locks a row's key and returns its newest version.
+    fn lock_key(&self, row: &Row, mode: LockMode) -> Result<Option<Rc<[u8]>>> {
+        if row.layout.is_sharded() {
+            self.lock(row.lock_name(), mode)?;
+        }
+        if let Some(own) = self.own_version(row) {
+            return Ok(own.row().cloned());
+        }
+        let newest = self.committed.get(row.layout.table.id, 0, &row.stored_key)?;
+        // A foreign key needs only the row's existence, which an update of other columns leaves as it was.
+        let is_harmless = |old: &Version| mode == LockMode::KeyShare && old.exists && newest.is_some();
+        if self.old_version(row)?.is_some_and(|old| !is_harmless(&old)) {
+            let table = &row.layout.table.name;
+            let cause = format!("a row of table \"{table}\" has changed since the transaction's snapshot");
+            return Err(self.fail(serialization_error(&cause)));
+        }
+        Ok(newest)
+    }
+
+    /// Like `lock_key`, but a row that the transaction cannot see is neither locked nor waited for.
+    fn lock_existing(&self, row: &Row, mode: LockMode) -> Result<Option<Rc<[u8]>>> {
+        if !self.locks_reads && self.read(row)?.is_none() { Ok(None) } else { self.lock_key(row, mode) }
+    }
+
+    /// Locks the row with a primary key, and returns its newest version. With `is_absent_locked`, the key is locked
+    /// even if there is no row. The outer None means that the row was skipped.
+    pub fn lock_row(
+        &self,
+        (table, key): (TableId, &[u8]),
+        (mode, wait): (LockMode, LockWait),
+        is_absent_locked: bool,
+    ) -> Result<Option<Option<Rc<[u8]>>>> {
+        let row = self.row(table, RowRef::Key(key))?;
+        // A transaction that is committing may be acknowledged already, so its locks are waited for.
+        let is_running = |id| self.participants.borrow().find(id).is_some_and(|other| other.prepared_at.is_none());
+        if wait == LockWait::SkipLocked && self.blockers(&row, mode).into_iter().any(is_running) {
+            return Ok(None);
+        }
+        if is_absent_locked { self.lock_key(&row, mode) } else { self.lock_existing(&row, mode) }.map(Some)
+    }
+
+    fn blockers(&self, row: &Row, mode: LockMode) -> Vec<TransactionId> {
+        let participants = self.participants.borrow();
+        participants.locks.get(&row.lock_name()).map_or_else(Vec::new, |lock| lock.nearest_blockers(self.id, mode))
+    }
+
+    /// Replaces the newest version of a locked row.
+    fn write(&self, row: &Row, old: Option<Rc<[u8]>>, new: Option<&[u8]>) -> Result<()> {
+        new.into_iter().try_for_each(|tuple| self.committed.check_storable(&row.layout, tuple))?;
+        let table = &row.layout.table;
+        let is_key =
+            |index: &&Index| index.unique || table.constraints.global_unique.iter().any(|of| of.index == index.id);
+        for index in table.indexes.iter().filter(is_key) {
+            self.change_unique_value(row, index, old.as_deref(), new)?;
+        }
+        let new: Option<Rc<[u8]>> = new.map(Rc::from);
+        let Some(tuple) = new.clone().or_else(|| old.clone()) else { return Ok(()) };
+        let mut participants = self.participants.borrow_mut();
+        let participant = participants.active(self.id).map_err(|error| self.fail(error))?;
+        let position = participant.position().intents;
+        let version = Version { tuple, exists: new.is_some() };
+        participant
+            .write(&row.layout, row.truncation, row.key[..].into(), version)
+            .map_err(|error| self.fail(error))?;
+        if !table.constraints.is_empty() || table.is_global() {
+            self.events.borrow_mut().push((position, RowEvent { table: table.id, old, new }));
+        }
+        Ok(())
+    }
+
+    /// If a write changes the value of a unique index, locks the old and the new value, and checks the new one. The
+    /// coordinator does that for an index that is unique across replicasets.
+    fn change_unique_value(&self, row: &Row, index: &Index, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
+        let (format, table) = (KeyFormat::of_columns(&row.layout, &index.columns), row.layout.table.id);
+        let value = |tuple: Option<&[u8]>| tuple.filter(|it| !format.has_null(it)).map(|it| format.of_tuple(it));
+        let (old_value, new_value) = (value(old), value(new));
+        if old_value == new_value {
+            return Ok(());
+        }
+        if row.layout.is_sharded() {
+            self.lock(row.lock_name(), LockMode::Update)?;
+            for key in old_value.iter().chain(&new_value).filter(|_| index.unique) {
+                let name = LockName { bucket: row.bucket, table, index: index.id, key };
+                self.lock(name.encode(), LockMode::Update)?;
+            }
+        }
+        let (Some(tuple), Some(value), true) = (new, new_value, index.unique) else { return Ok(()) };
+        let mut stored_value = Vec::new();
+        msgpack::write_array_len(&mut stored_value, index.columns.len());
+        let fields = index.columns.iter().map(|column| column + row.layout.table.first_column_field());
+        fields.for_each(|field| stored_value.extend_from_slice(field_of(tuple, field).unwrap_or(&[0xc0])));
+        let (committed, own) = (self.committed.get(table, index.id, &stored_value)?, self.own_rows(table));
+        let mut is_taken = committed.is_some_and(|other| own.as_ref().is_none_or(|own| !own.borrow().replaces(&other)));
+        if let Some(own) = own {
+            let first = own.borrow_mut().first_from(index.id, Bound::Included(&value), false)?;
+            is_taken |= first.is_some_and(|(entry, _)| entry.starts_with(&value));
+        }
+        if is_taken { Err(crud::batch::duplicate_key_error(&row.layout.table.name, Some(&index.name))) } else { Ok(()) }
+    }
+
+    /// Undoes the intents after a position. The locks stay.
+    pub fn undo_intents(&self, position: usize) {
+        self.events.borrow_mut().retain(|(at, _)| *at < position);
+        if let Ok(participant) = self.participants.borrow_mut().active(self.id) {
+            participant.undo_intents(position, usize::MAX);
+        }
+    }
+}
+
+fn append(tuple: Option<Rc<[u8]>>, out: &mut Vec<u8>) -> bool {
+    tuple.inspect(|tuple| out.extend_from_slice(tuple)).is_some()
+}
+
+impl<C: CommittedRows> Store for &Attempt<'_, C> {
+    type Savepoint = UndoPosition;
+
+    fn begin(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Nothing is replicated before the transaction commits, which checks the members.
+    fn check_members(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, _: Durability) -> Result<()> {
+        Ok(())
+    }
+
+    fn wait_confirmed(&mut self) -> Result<()> {
+        self.committed.wait_confirmed()
+    }
+
+    fn rollback(&mut self) {}
+
+    fn savepoint(&mut self) -> Result<UndoPosition> {
+        let position = self.participants.borrow_mut().active(self.id).map(|participant| participant.position());
+        position.map_err(|error| self.fail(error))
+    }
+
+    fn rollback_to(&mut self, savepoint: UndoPosition) -> Result<()> {
+        self.undo_intents(savepoint.intents);
+        Ok(())
+    }
+
+    fn access(&mut self, _: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+        Ok(is_write && self.committed.is_admitted(bucket_of_stored(row.bytes())?))
+    }
+
+    fn get(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        let row = self.row(space, RowRef::Key(key))?;
+        Ok(append(if self.locks_reads { self.lock_key(&row, LockMode::NoKeyUpdate) } else { self.read(&row) }?, out))
+    }
+
+    fn get_for_update(&mut self, space: TableId, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        Ok(append(self.lock_existing(&self.row(space, RowRef::Key(key))?, LockMode::NoKeyUpdate)?, out))
+    }
+
+    fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
+        let row = self.row(space, RowRef::Tuple(tuple))?;
+        // A row that nobody is deleting is a duplicate at once, even if it is locked.
+        let is_there = self.blockers(&row, LockMode::KeyShare).is_empty()
+            && self.read(&row)?.is_some()
+            && self.old_version(&row)?.is_none();
+        match is_there || self.lock_key(&row, LockMode::Update)?.is_some() {
+            true => Err(crud::batch::duplicate_key_error(&row.layout.table.name, None)),
+            false => self.write(&row, None, Some(tuple)),
+        }
+    }
+
+    fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
+        let row = self.row(space, RowRef::Tuple(tuple))?;
+        let old = self.lock_key(&row, LockMode::NoKeyUpdate)?;
+        self.write(&row, old, Some(tuple))
+    }
+
+    fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool> {
+        let row = self.row(space, RowRef::Key(key))?;
+        let Some(old) = self.lock_existing(&row, LockMode::Update)? else { return Ok(false) };
+        out.into_iter().for_each(|out| out.extend_from_slice(&old));
+        self.write(&row, Some(old), None).map(|()| true)
+    }
+
+    fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        let row = self.row(space, RowRef::Key(key))?;
+        let Some(old) = self.lock_existing(&row, LockMode::NoKeyUpdate)? else { return Ok(false) };
+        let new = self.committed.updated(&old, operations)?;
+        if KeyFormat::of_primary_key(&row.layout).of_tuple(&new) != row.key {
+            return Err(Error::new(Code::Argument, "an update by key cannot change the primary key"));
+        }
+        self.write(&row, Some(old), Some(&new))?;
+        out.extend(new);
+        Ok(true)
+    }
+}

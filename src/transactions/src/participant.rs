@@ -1,0 +1,313 @@
+//! What a master keeps in memory for each transaction: its locks, its intents, its snapshots and its place in the
+//! commit protocol.
+//!
+//! Locks and intents are logged with the number of the command that made them, so that a failed statement or ROLLBACK
+//! TO can undo them. Undoing goes in bounded steps, because a transaction may have millions.
+
+use crate::commit::Holdings;
+use crate::locks::{Acquisition, LockTable};
+use crate::protocol::Home;
+use crate::read_set::ReadSet;
+use crud::Layout;
+use crud::overlay::{Key, Overlay, SharedOverlay, Version};
+use foldhash::HashMap;
+use model::{Code, Error, LockMode, Result, TableId, Timestamp, TransactionId};
+use sharding::BucketRange;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The maximum memory of one transaction's intents on one master.
+pub const INTENT_BYTES_MAX: usize = 256 << 20;
+
+/// A participant's place in the commit protocol.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// It runs statements, and may be aborted at any time.
+    #[default]
+    Active,
+    /// The home has fixed the lower bound of the commit timestamp, in memory only. It may still abort.
+    Marked,
+    /// A fiber is writing its record, its decision or its rows. Only that fiber may end it.
+    Writing,
+    /// Its record is durable, and only the outcome at the home ends it.
+    Prepared { home: Home },
+    /// It has ended, and its locks are being released.
+    Ending,
+}
+
+/// The uncommitted rows of one table.
+#[derive(Clone, Debug)]
+pub struct TableIntents {
+    pub rows: SharedOverlay,
+    /// The table's last TRUNCATE when the first of them was written.
+    pub truncation: u64,
+}
+
+/// A position in a participant's logs of locks and intents.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UndoPosition {
+    pub locks: usize,
+    pub intents: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct Participant {
+    /// The coordinator's wall clock at BEGIN. It only selects the victim of a deadlock.
+    pub started_us: i64,
+    pub phase: Phase,
+    /// Set from the start of the commit on: the commit timestamp will not be lower.
+    pub prepared_at: Option<Timestamp>,
+    /// Whether some of its rows are in their tables and others are not.
+    pub is_partly_applied: bool,
+    pub intents: BTreeMap<TableId, TableIntents>,
+    /// Copies of its uncommitted rows of global tables, on an instance other than the coordinator.
+    pub global_rows: BTreeMap<TableId, SharedOverlay>,
+    pub locked_tables: BTreeSet<TableId>,
+    pub reads: ReadSet,
+    /// The lock that it is waiting for.
+    pub waiting: Option<(Key, LockMode)>,
+    /// Requests with a lower command number were given up by the coordinator.
+    pub command_min: u32,
+    lock_log: Vec<(Key, Option<LockMode>)>,
+    intent_log: Vec<(TableId, Key, Option<Version>)>,
+    commands: Vec<(u32, UndoPosition)>,
+}
+
+impl Participant {
+    pub fn position(&self) -> UndoPosition {
+        UndoPosition { locks: self.lock_log.len(), intents: self.intent_log.len() }
+    }
+
+    /// Notes that the locks and intents from here on belong to this command or a later one.
+    pub fn begin_command(&mut self, command: u32) {
+        if self.commands.last().is_none_or(|(last, _)| *last < command) {
+            self.commands.push((command, self.position()));
+        }
+    }
+
+    /// Returns the position before a command. Unless `keeps_locks`, the commands from there on are forgotten.
+    pub fn rewind_to(&mut self, command: u32, keeps_locks: bool) -> UndoPosition {
+        let at = self.commands.partition_point(|(earlier, _)| *earlier < command);
+        let before = self.commands.get(at).map_or(self.position(), |(_, position)| *position);
+        self.commands.truncate(at + usize::from(keeps_locks));
+        UndoPosition { locks: if keeps_locks { self.lock_log.len() } else { before.locks }, ..before }
+    }
+
+    /// The names of its locks from a position in their log on. None stands for a lock that was only strengthened.
+    pub fn lock_names(&self, from: usize) -> impl Iterator<Item = Option<&Key>> {
+        self.lock_log.iter().skip(from).map(|(name, previous)| previous.is_none().then_some(name))
+    }
+
+    pub fn rows_of(&self, table: TableId) -> Option<&SharedOverlay> {
+        let rows = self.intents.get(&table).map(|intents| &intents.rows).or_else(|| self.global_rows.get(&table));
+        rows.filter(|rows| !rows.borrow().is_empty())
+    }
+
+    /// The intents that this master commits. Those of global tables are committed through the Raft log.
+    pub fn sharded_intents(&self) -> impl Iterator<Item = &TableIntents> {
+        self.intents.values().filter(|intents| intents.rows.borrow().layout().is_sharded())
+    }
+
+    pub fn holdings(&self) -> Holdings {
+        Holdings {
+            intent_bytes: self.sharded_intents().map(|intents| intents.rows.borrow().bytes()).sum(),
+            has_locks: !self.lock_log.is_empty(),
+            has_reads: !self.reads.is_empty(),
+            has_global_rows: !self.global_rows.is_empty() || self.sharded_intents().count() < self.intents.len(),
+        }
+    }
+
+    fn intent_bytes(&self) -> usize {
+        self.intents.values().map(|intents| intents.rows.borrow().bytes()).sum()
+    }
+
+    /// Sets the uncommitted version of a row.
+    ///
+    /// Errors: `LimitExceeded`.
+    pub fn write(&mut self, layout: &Arc<Layout>, truncation: u64, key: Key, version: Version) -> Result<()> {
+        if self.intent_bytes() + version.tuple.len() > INTENT_BYTES_MAX {
+            let mib = INTENT_BYTES_MAX >> 20;
+            let message = format!("the transaction changes more than {mib} MiB of rows on one replicaset");
+            return Err(Error::new(Code::LimitExceeded, message).with_hint("split the work into several transactions"));
+        }
+        let table = layout.table.id;
+        let new = || TableIntents { rows: Rc::new(RefCell::new(Overlay::new(Arc::clone(layout)))), truncation };
+        let previous = self.intents.entry(table).or_insert_with(new).rows.borrow_mut().set(key.clone(), Some(version));
+        self.intent_log.push((table, key, previous));
+        Ok(())
+    }
+
+    /// Undoes up to `steps` intents after a position. Returns whether it has reached the position.
+    pub fn undo_intents(&mut self, position: usize, steps: usize) -> bool {
+        let end = position.max(self.intent_log.len().saturating_sub(steps)).min(self.intent_log.len());
+        for (table, key, previous) in self.intent_log.drain(end..).rev() {
+            self.intents
+                .get(&table)
+                .into_iter()
+                .for_each(|of| drop(of.rows.borrow_mut().set(key.clone(), previous.clone())));
+        }
+        self.intents.retain(|_, intents| !intents.rows.borrow().is_empty());
+        end <= position
+    }
+}
+
+/// The transactions of one master, and their locks.
+#[derive(Debug, Default)]
+pub struct Participants {
+    pub locks: LockTable,
+    open: HashMap<TransactionId, Participant>,
+    /// Those with a `prepared_at`.
+    committing: Vec<TransactionId>,
+}
+
+/// The rows of a table that a read may return.
+#[derive(Clone, Copy, Debug)]
+pub enum ReadScope<'a> {
+    /// An ordered key of the primary index.
+    Key(&'a [u8]),
+    Buckets(&'a [BucketRange]),
+    Table,
+}
+
+/// Which commits a read must see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Horizon {
+    /// The newest rows, with every commit that may have been acknowledged before this time on the master's clock.
+    Latest(Timestamp),
+    Snapshot(Timestamp),
+}
+
+/// The error for a transaction that a master does not know any more.
+pub fn lost_error() -> Error {
+    Error::new(Code::Conflict, "the transaction has lost its locks or its snapshot on a replicaset, and is rolled back")
+        .with_hint("run the transaction again; a master has changed, or could not reach the transaction's instance")
+}
+
+impl Participants {
+    pub fn iter(&self) -> impl Iterator<Item = (TransactionId, &Participant)> {
+        self.open.iter().map(|(id, participant)| (*id, participant))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub fn find(&self, id: TransactionId) -> Option<&Participant> {
+        self.open.get(&id)
+    }
+
+    /// Errors: `Conflict` when the transaction has ended here.
+    pub fn get(&mut self, id: TransactionId) -> Result<&mut Participant> {
+        self.open.get_mut(&id).ok_or_else(lost_error)
+    }
+
+    /// Like `get`, for a transaction that has not begun to commit or end.
+    pub fn active(&mut self, id: TransactionId) -> Result<&mut Participant> {
+        self.open.get_mut(&id).filter(|participant| participant.phase == Phase::Active).ok_or_else(lost_error)
+    }
+
+    pub fn join(&mut self, id: TransactionId, started_us: i64) -> &mut Participant {
+        self.open.entry(id).or_insert_with(|| Participant { started_us, ..Participant::default() })
+    }
+
+    /// Takes a lock if nothing blocks it; returns whether the transaction has it.
+    ///
+    /// Errors: `Conflict` when the transaction has ended.
+    pub fn try_lock(&mut self, id: TransactionId, name: &[u8], mode: LockMode) -> Result<bool> {
+        let participant = self.open.get_mut(&id).filter(|it| it.phase == Phase::Active).ok_or_else(lost_error)?;
+        Ok(match self.locks.try_acquire(name, id, mode) {
+            Acquisition::Held => true,
+            Acquisition::Blocked => false,
+            Acquisition::Granted(name, previous) => {
+                participant.lock_log.push((name, previous));
+                true
+            }
+        })
+    }
+
+    /// Joins the queue of a lock, until `end_wait`.
+    ///
+    /// Errors: `Conflict` when the transaction has ended.
+    pub fn begin_wait(&mut self, id: TransactionId, name: &[u8], mode: LockMode) -> Result<()> {
+        self.end_wait(id);
+        self.active(id)?.waiting = Some((name.into(), mode));
+        self.locks.enqueue(name, id, mode);
+        Ok(())
+    }
+
+    pub fn end_wait(&mut self, id: TransactionId) {
+        if let Some((name, _)) = self.open.get_mut(&id).and_then(|participant| participant.waiting.take()) {
+            self.locks.dequeue(&name, id);
+        }
+    }
+
+    /// Undoes up to `steps` intents and then locks after a position. Returns whether it has reached the position.
+    pub fn undo(&mut self, id: TransactionId, position: UndoPosition, steps: usize) -> bool {
+        let Some(participant) = self.open.get_mut(&id) else { return true };
+        if !participant.undo_intents(position.intents, steps) {
+            return false;
+        }
+        let log = &mut participant.lock_log;
+        let end = position.locks.max(log.len().saturating_sub(steps)).min(log.len());
+        log.drain(end..).rev().for_each(|(name, previous)| self.locks.restore(&name, id, previous));
+        end <= position.locks
+    }
+
+    /// Makes readers wait for a transaction's rows, if they must see commits from this timestamp on.
+    ///
+    /// Errors: `Conflict` when the transaction has ended.
+    pub fn mark(&mut self, id: TransactionId, at: Timestamp) -> Result<Timestamp> {
+        let prepared_at = *self.get(id)?.prepared_at.get_or_insert(at);
+        if !self.committing.contains(&id) {
+            self.committing.push(id);
+        }
+        Ok(prepared_at)
+    }
+
+    /// Ends a transaction in steps: its rows must be applied or given up. Returns whether it is gone.
+    pub fn end(&mut self, id: TransactionId, steps: usize) -> bool {
+        self.end_wait(id);
+        self.committing.retain(|other| *other != id);
+        let Some(participant) = self.open.get_mut(&id) else { return true };
+        (participant.phase, participant.prepared_at) = (Phase::Ending, None);
+        participant.intent_log.truncate(participant.intent_log.len().saturating_sub(steps));
+        participant.intents.retain(|_, intents| {
+            // A scan of a cancelled statement may still have the rows.
+            let is_large = Rc::strong_count(&intents.rows) == 1 && intents.rows.borrow().len() > steps;
+            is_large && intents.rows.borrow_mut().shrink(steps)
+        });
+        let is_freed = participant.intents.is_empty() && participant.intent_log.is_empty();
+        let position = UndoPosition { locks: 0, intents: participant.intent_log.len() };
+        let is_gone = self.undo(id, position, steps) && is_freed;
+        if is_gone {
+            self.open.remove(&id);
+        }
+        is_gone
+    }
+
+    pub fn has_commits(&self) -> bool {
+        !self.committing.is_empty()
+    }
+
+    /// The transactions that have begun to commit, each with the lower bound of its timestamp.
+    pub fn commits(&self) -> impl Iterator<Item = (TransactionId, Timestamp, &Participant)> {
+        self.committing.iter().filter_map(|id| self.open.get(id).and_then(|it| Some((*id, it.prepared_at?, it))))
+    }
+
+    /// Returns a commit that a read must wait for.
+    pub fn awaited_commit(&self, table: TableId, scope: ReadScope<'_>, horizon: Horizon) -> Option<TransactionId> {
+        let is_due = |at: Timestamp, participant: &Participant| match horizon {
+            Horizon::Latest(arrival) => at <= arrival || participant.is_partly_applied,
+            Horizon::Snapshot(snapshot) => at <= snapshot,
+        };
+        let changes = |rows: &SharedOverlay| match scope {
+            ReadScope::Key(key) => rows.borrow().get(key).is_some(),
+            ReadScope::Buckets(buckets) => buckets.iter().any(|range| rows.borrow().has_rows_in(*range)),
+            ReadScope::Table => true,
+        };
+        let mut commits = self.commits();
+        commits.find(|(_, at, it)| is_due(*at, it) && it.rows_of(table).is_some_and(changes)).map(|(id, ..)| id)
+    }
+}

@@ -1,0 +1,280 @@
+//! The messages between coordinators and participants. All travel through one RPC, and carry the sender's clock.
+
+use crate::commit::Holdings;
+use crate::deadlock::Wait;
+use model::{BucketId, Code, Error, InstanceName, LockMode, LockWait, ReplicasetName, Result, TableId};
+use model::{Timestamp, TransactionId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+/// A snapshot that a coordinator has pinned on some instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotRef {
+    /// `TRANSACTION_SNAPSHOT`, or a number of a statement's snapshot that is unique in its transaction.
+    pub number: u32,
+    pub at: Timestamp,
+}
+
+/// The number of the snapshot of a whole transaction, at REPEATABLE READ and above.
+pub const TRANSACTION_SNAPSHOT: u32 = 0;
+
+/// Says for which transaction a request is made, and which rows it sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Context {
+    pub id: TransactionId,
+    pub started_us: i64,
+    pub command: u32,
+    /// Whether the transaction holds something on the receiver, so that a receiver which does not know it has lost it.
+    pub is_member: bool,
+    /// None for the newest rows.
+    pub snapshot: Option<SnapshotRef>,
+    pub is_serializable: bool,
+    pub locks_reads: bool,
+}
+
+/// Where a transaction's outcome is decided.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Home {
+    Replicaset(ReplicasetName),
+    /// The transaction changes global tables.
+    RaftLog,
+}
+
+impl std::fmt::Display for Home {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Replicaset(name) => name.fmt(f),
+            Self::RaftLog => f.write_str("the Raft log"),
+        }
+    }
+}
+
+/// How long a request waits for each lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockPolicy {
+    pub wait: LockWait,
+    pub timeout_ms: Option<u64>,
+}
+
+/// A part of a statement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Work {
+    /// An operation of `crud::wire`, answered in its format.
+    Operation(ByteBuf),
+    /// A request of the light executor, answered in its format.
+    Fragment(ByteBuf),
+    /// The arguments of `picodata.peer.select`, answered with its result.
+    Select(ByteBuf),
+    Lock(RowLocks),
+    /// Locks values of a cluster-wide unique index, or rows of a global table, each in the bucket of its key's hash.
+    LockValues {
+        table: TableId,
+        index: u32,
+        mode: LockMode,
+        values: Vec<(BucketId, ByteBuf)>,
+    },
+    Probe(Probe),
+    /// Replaces the receiver's copy of the transaction's uncommitted rows of global tables.
+    SetGlobalRows(Vec<ChangedRow>),
+}
+
+/// Rows to lock, in order. The answer has, for each, its newest tuple, nil if it is absent, or false if it is skipped.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RowLocks {
+    pub table: TableId,
+    pub version: u64,
+    /// Keys of the primary index, each with its mode.
+    pub keys: Vec<(ByteBuf, LockMode)>,
+    /// The number of locked rows after which the other keys are left out.
+    pub count_max: usize,
+    /// Whether only the locks are wanted, also of keys without a row. The answer is empty then.
+    pub is_blind: bool,
+}
+
+/// Searches an index for the newest rows with given values, for a constraint. The answer has an array of tuples for each
+/// search.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Probe {
+    pub table: TableId,
+    pub version: u64,
+    pub index: u32,
+    /// Prefixes of the index's key, as MessagePack arrays. For the primary index of a sharded table they lack the bucket.
+    pub searches: Vec<(ByteBuf, Option<BucketId>)>,
+    /// The buckets to search where a search names none, as pairs of the first and the last.
+    pub buckets: Vec<(BucketId, BucketId)>,
+    pub rows_max: usize,
+    pub lock: Option<LockMode>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// With `commits`, the work is the whole transaction, which ends with it.
+    Work {
+        context: Context,
+        policy: LockPolicy,
+        work: Work,
+        commits: bool,
+    },
+    /// Begins to keep old versions for a snapshot, of all tables if none are named. The answer's clock is a lower bound
+    /// of the snapshot's timestamp, and is that timestamp if `is_last`.
+    Pin {
+        context: Context,
+        number: u32,
+        tables: Option<Vec<TableId>>,
+        is_last: bool,
+    },
+    SetTimestamp {
+        id: TransactionId,
+        snapshot: SnapshotRef,
+    },
+    Unpin {
+        id: TransactionId,
+        number: u32,
+    },
+    /// Undoes the commands from `command` on. Requests with numbers below the context's are refused afterwards.
+    RollbackTo {
+        context: Context,
+        command: u32,
+        keeps_locks: bool,
+    },
+    /// Ends a transaction that has not written anything here, or that the coordinator will not ask the home to commit.
+    Release {
+        id: TransactionId,
+    },
+    /// Stores the intents durably. Without a home, the receiver is the home and only marks them.
+    Prepare {
+        id: TransactionId,
+        home: Option<Home>,
+    },
+    /// Checks the locks and, with `validates`, the reads. Ends the transaction here unless it is prepared.
+    Confirm {
+        id: TransactionId,
+        at: Timestamp,
+        validates: bool,
+    },
+    /// Commits at the home. Without a timestamp, the home chooses one above the message's clock.
+    Decide {
+        id: TransactionId,
+        at: Option<Timestamp>,
+        participants: Vec<ReplicasetName>,
+    },
+    /// Applies a prepared transaction.
+    Finish {
+        id: TransactionId,
+        at: Timestamp,
+    },
+    /// Asks the home about a prepared transaction.
+    Outcome {
+        id: TransactionId,
+    },
+    /// Asks a coordinator which of these transactions it still runs.
+    AreOpen(Vec<TransactionId>),
+    Waits,
+    /// Fails a wait, to break a deadlock.
+    FailWait {
+        id: TransactionId,
+        number: u64,
+    },
+    /// Lists the locks, for operators.
+    Locks,
+    /// Lists the transactions that the receiver coordinates, for operators.
+    Transactions,
+    /// Ends a transaction that the receiver coordinates, if it belongs to the user or no user is named.
+    Cancel {
+        id: TransactionId,
+        user: Option<u32>,
+    },
+}
+
+/// The result of a part of a statement.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct WorkResult {
+    /// The answer in the format of the work. It may be a refusal, after which the work has left no intents.
+    pub answer: ByteBuf,
+    /// The changed rows of tables with constraints between rows.
+    pub events: Vec<ChangedRow>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ChangedRow {
+    pub table: TableId,
+    pub old: Option<ByteBuf>,
+    pub new: Option<ByteBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Committed(Timestamp),
+    Open,
+    Aborted,
+}
+
+/// One row of `_pico_lock`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LockInfo {
+    pub id: TransactionId,
+    pub instance: InstanceName,
+    pub table: String,
+    pub key: String,
+    pub mode: LockMode,
+    /// None for a lock that is granted.
+    pub blockers: Option<Vec<TransactionId>>,
+}
+
+/// One row of `_pico_transaction`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TransactionInfo {
+    pub id: TransactionId,
+    pub coordinator: InstanceName,
+    pub user: u32,
+    pub isolation: model::IsolationLevel,
+    pub state: String,
+    pub started_us: i64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Response {
+    Done,
+    Work(WorkResult),
+    Timestamp(Timestamp),
+    Outcome(Outcome),
+    Open(Vec<TransactionId>),
+    Waits(Vec<Wait>),
+    Locks(Vec<LockInfo>),
+    Transactions(Vec<TransactionInfo>),
+}
+
+/// A response with the state that every response reports.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reply {
+    pub clock: Timestamp,
+    /// What the request's transaction holds on the receiver now.
+    pub holdings: Holdings,
+    pub response: Result<Response>,
+}
+
+impl Request {
+    /// The transaction whose holdings the reply reports.
+    pub fn holder(&self) -> Option<TransactionId> {
+        match self {
+            Self::Work { context, .. } | Self::RollbackTo { context, .. } => Some(context.id),
+            _ => None,
+        }
+    }
+}
+
+pub fn unexpected_response() -> Error {
+    Error::internal("another instance sent a response of the wrong kind")
+}
+
+/// Encodes a message without the names of its fields. All instances of a cluster with transactions have the same ones.
+pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>> {
+    rmp_serde::to_vec(message).map_err(|error| Error::internal(format!("a message cannot be encoded: {error}")))
+}
+
+/// Errors: `Argument` when the bytes are something else.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    rmp_serde::from_slice(bytes)
+        .map_err(|error| Error::new(Code::Argument, format!("a message about a transaction cannot be read: {error}")))
+}

@@ -69,6 +69,14 @@ impl State {
         }
     }
 
+    /// A schema change may empty global tables without changing their definitions.
+    pub(crate) fn note_schema_commit(&mut self, index: u64) {
+        let tables: Vec<_> = self.schema.tables.values().filter(|it| it.is_global()).map(|it| it.id).collect();
+        if self.format >= crate::op::FORMAT_WITH_TRANSACTIONS {
+            self.global_commits.make_mut().last_writes = tables.into_iter().map(|table| (table, index)).collect();
+        }
+    }
+
     pub(crate) fn commit_global_rows(
         &mut self,
         index: u64,

@@ -79,6 +79,16 @@ impl<'a> RowRef<'a> {
         bytes
     }
 
+    /// Returns the row's key in the primary index, as a MessagePack array.
+    pub fn stored_key(self, layout: &Layout) -> Result<Vec<u8>> {
+        let mut key = Vec::new();
+        match self {
+            Self::Key(given) => key.extend_from_slice(given),
+            Self::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,
+        }
+        Ok(key)
+    }
+
     /// Returns the row's `ordered_key`, given the format of its table's primary index.
     pub fn ordered_key(self, primary: &KeyFormat) -> Result<Vec<u8>> {
         match self {

@@ -93,6 +93,23 @@ impl Layout {
         })
     }
 
+    /// Whether every tuple that was valid for an earlier definition is valid for this one, and needs no further locks.
+    pub fn accepts_tuples_of(&self, earlier: &Layout) -> bool {
+        let (new, old) = (&self.table, &earlier.table);
+        let is_same =
+            |(a, b): (&model::Column, &model::Column)| (a.ty, a.hidden) == (b.ty, b.hidden) && a.nullable >= b.nullable;
+        let is_new_unique = |index: &model::Index| index.unique && !old.indexes.contains(index);
+        new.columns.len() >= old.columns.len()
+            && new.columns.iter().zip(&old.columns).all(is_same)
+            && self.fill_values[old.columns.len()..].iter().all(|fill| !fill.is_empty())
+            && new.columns[old.columns.len()..]
+                .iter()
+                .all(|it| it.nullable || it.added.as_ref().is_some_and(|fill| !fill.is_null()))
+            && !new.indexes.iter().any(is_new_unique)
+            && new.checks.iter().all(|check| old.checks.contains(check))
+            && (&new.rewrites, &new.location, &new.constraints) == (&old.rewrites, &old.location, &old.constraints)
+    }
+
     /// Whether scans show a stored tuple.
     #[inline]
     pub fn is_visible(&self, tuple: &[u8]) -> bool {

@@ -17,6 +17,7 @@ pub mod ordered_key;
 pub mod overlay;
 pub mod read_view;
 pub mod rebucket;
+pub mod references;
 pub mod report;
 pub mod request;
 pub mod result_set;

@@ -69,6 +69,12 @@ impl Overlay {
         &self.layout
     }
 
+    /// Switches to a later definition of the table, which must accept the same tuples.
+    pub fn set_layout(&mut self, layout: Arc<Layout>) {
+        self.indexes.retain(|built| layout.table.indexes.iter().any(|index| index.id == built.id));
+        self.layout = layout;
+    }
+
     pub fn primary(&self) -> &KeyFormat {
         &self.primary
     }

@@ -9,6 +9,7 @@ use crate::replication::acks;
 use crate::replication::history;
 use crate::router;
 use crate::schema::reconciler;
+use crate::storage::transactions::recovery;
 use catalog::State;
 use model::Result;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ fn exit_if_expelled(node: &Node, state: &State) {
 /// this instance has written, and a member that has the first row also has everything before it.
 fn become_master(node: &Node, term: u64) -> Result<()> {
     history::become_master(node, term)?;
-    crate::storage::transactions::recovery::restore()?;
+    recovery::restore()?;
     // Reads that begin before the row is in the log wait for this commit first.
     let commit = acks::begin_commit()?;
     box_cfg::set_read_only(false)?;
@@ -92,6 +93,9 @@ fn apply_mastership(node: &'static Node) -> Result<()> {
         log::info!("mastership: this instance is {}", if is_master { "the master" } else { "a replica" });
         node.status.changed.notify_all();
         node.storage_changed.notify_all();
+    } else if is_master && !recovery::is_restored() {
+        // It was deposed and appointed again before it became read-only.
+        recovery::restore()?;
     }
     // A new master, even of a new replicaset, may lack spaces that were created while it was not the master. Tables
     // that are ready are served even if another one fails; the caller retries that one.

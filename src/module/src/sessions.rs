@@ -210,7 +210,7 @@ impl Interactive {
     /// Executes a control statement.
     pub fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
         let done = match control {
-            Control::Commit => self.commit(deadline),
+            Control::Commit => self.commit(session, deadline),
             Control::Rollback => self.claim().map(|()| self.end()),
             Control::RollbackTo(name) => {
                 self.call(session, deadline, |statement| self.rollback_to(statement, &name, deadline))
@@ -231,12 +231,12 @@ impl Interactive {
     /// Commits and ends the transaction.
     ///
     /// Errors: `Unknown` when the outcome is not known. After any other, the transaction is rolled back.
-    pub fn commit(&self, deadline: Deadline) -> Result<()> {
+    fn commit(&self, session: &Session, deadline: Deadline) -> Result<()> {
         self.claim()?;
         let aborted =
             |_| Error::new(Code::TransactionAborted, "the transaction was rolled back, because of an earlier error");
         let commit = || self.transaction.begin_call().commit(deadline);
-        self.transaction.lock_timeout.set(self.lock_timeout.get());
+        self.transaction.lock_timeout.set(session.settings().lock_timeout.or(self.lock_timeout.get()));
         let committed = self.check_not_aborted().map_err(aborted).and_then(|()| guard::catch_panic(commit));
         self.end();
         committed
@@ -245,7 +245,7 @@ impl Interactive {
     /// Commits before a statement that changes the catalog. An aborted or read-only transaction refuses it instead.
     pub fn commit_before_schema_change(&self, session: &Session, deadline: Deadline) -> Result<()> {
         self.call(session, deadline, |statement| self.check_not_aborted().and_then(|()| statement.check_writable()))?;
-        self.commit(deadline)
+        self.commit(session, deadline)
     }
 
     fn end(&self) {

@@ -11,6 +11,7 @@ use crud::batch::{RowRef, Store};
 use crud::compare::field_of;
 use crud::ordered_key::KeyFormat;
 use crud::overlay::{SharedOverlay, Version};
+use crud::references::required_parents;
 use crud::row::bucket_of_stored;
 use model::{BucketId, Code, Durability, Error, Index, LockMode, LockWait, Result, TableId, TransactionId, msgpack};
 use std::cell::RefCell;
@@ -32,6 +33,8 @@ pub trait CommittedRows {
     fn on_lock(&self, name: &[u8]) -> Result<()>;
     /// Whether the transaction may write a bucket that is closed for a move.
     fn is_admitted(&self, bucket: BucketId) -> bool;
+    /// Errors: `BucketLocked` for a bucket that is closed to the transaction; `WrongBucket`, `NoMaster`.
+    fn check_lockable(&self, bucket: BucketId) -> Result<()>;
     /// The old versions of the table's rows in the transaction's snapshot; None at READ COMMITTED.
     fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>>;
     fn wait_confirmed(&self) -> Result<()>;
@@ -106,13 +109,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
 
     fn row(&self, table: TableId, row: RowRef<'_>) -> Result<Row> {
         let (layout, truncation) = self.committed.table(table)?;
-        let stored_key = match row {
-            RowRef::Key(key) => key.to_vec(),
-            RowRef::Tuple(tuple) => {
-                let mut key = Vec::new();
-                crud::RowWriter::new(&layout, 0).key_of_stored(tuple, &mut key).map(|()| key)?
-            }
-        };
+        let stored_key = row.stored_key(&layout)?;
         let bucket = if layout.is_sharded() { bucket_of_stored(&stored_key)? } else { 0 };
         let key = KeyFormat::of_primary_key(&layout).of_array(&stored_key)?;
         Ok(Row { layout, truncation, bucket, stored_key, key })
@@ -141,7 +138,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
         if let Some(commit) = self.participants.borrow().awaited_commit(table, ReadScope::Key(&row.key), self.horizon) {
             return Err(self.interrupt(Interruption::Commit(commit)));
         }
-        if self.is_serializable {
+        if self.is_serializable && !row.layout.table.is_internal() {
             self.participants.borrow_mut().get(self.id)?.reads.add_key(table, &row.key);
         }
         // The newest row is read first, because that may yield.
@@ -161,6 +158,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
     /// Locks a row's key and returns its newest version.
     fn lock_key(&self, row: &Row, mode: LockMode) -> Result<Option<Rc<[u8]>>> {
         if row.layout.is_sharded() {
+            self.committed.check_lockable(row.bucket)?;
             self.lock(row.lock_name(), mode)?;
         }
         if let Some(own) = self.own_version(row) {
@@ -168,8 +166,8 @@ impl<C: CommittedRows> Attempt<'_, C> {
         }
         let newest = self.committed.get(row.layout.table.id, 0, &row.stored_key)?;
         // A foreign key needs only the row's existence, which an update of other columns leaves as it was.
-        let is_harmless = |old: &Version| mode == LockMode::KeyShare && old.exists && newest.is_some();
-        if self.old_version(row)?.is_some_and(|old| !is_harmless(&old)) {
+        let is_harmless = mode == LockMode::KeyShare && newest.is_some();
+        if !is_harmless && self.old_version(row)?.is_some() {
             let table = &row.layout.table.name;
             let cause = format!("a row of table \"{table}\" has changed since the transaction's snapshot");
             return Err(self.fail(serialization_error(&cause)));
@@ -213,6 +211,7 @@ impl<C: CommittedRows> Attempt<'_, C> {
         for index in table.indexes.iter().filter(is_key) {
             self.change_unique_value(row, index, old.as_deref(), new)?;
         }
+        let is_reported = table.is_global() || !self.check_references(&row.layout, old.as_deref(), new)?;
         let new: Option<Rc<[u8]>> = new.map(Rc::from);
         let Some(tuple) = new.clone().or_else(|| old.clone()) else { return Ok(()) };
         let mut participants = self.participants.borrow_mut();
@@ -222,10 +221,31 @@ impl<C: CommittedRows> Attempt<'_, C> {
         participant
             .write(&row.layout, row.truncation, row.key[..].into(), version)
             .map_err(|error| self.fail(error))?;
-        if !table.constraints.is_empty() || table.is_global() {
+        if is_reported {
             self.events.borrow_mut().push((position, RowEvent { table: table.id, old, new }));
         }
         Ok(())
+    }
+
+    /// Checks a change against the constraints between rows, if the rows of its own bucket are enough for that. Returns
+    /// false if the coordinator must do it.
+    fn check_references(&self, layout: &Layout, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<bool> {
+        let constraints = &layout.table.constraints;
+        if constraints.is_empty() {
+            return Ok(true);
+        }
+        let layouts: Vec<_> =
+            constraints.foreign_keys.iter().filter_map(|key| self.committed.table(key.parent).ok()).collect();
+        let table_of = |id| layouts.iter().map(|(parent, _)| &*parent.table).find(|parent| parent.id == id);
+        let Some(parents) = required_parents(layout, (old, new), table_of) else { return Ok(false) };
+        for parent in parents {
+            // A missing parent is the coordinator's too: an action of this statement may still create it.
+            let row = self.row(parent.foreign_key.parent, RowRef::Key(&parent.key))?;
+            if self.read(&row)?.is_none() || self.lock_key(&row, LockMode::KeyShare)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// If a write changes the value of a unique index, locks the old and the new value, and checks the new one. The

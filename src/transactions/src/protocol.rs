@@ -23,6 +23,7 @@ pub const TRANSACTION_SNAPSHOT: u32 = 0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Context {
     pub id: TransactionId,
+    /// Of the transactions in a deadlock, the one with the largest value fails.
     pub started_us: i64,
     pub command: u32,
     /// Whether the transaction holds something on the receiver, so that a receiver which does not know it has lost it.
@@ -105,6 +106,8 @@ pub struct Probe {
     pub buckets: Vec<(BucketId, BucketId)>,
     pub rows_max: usize,
     pub lock: Option<LockMode>,
+    /// Whether a row that only the transaction's snapshot still has is a serialization failure, as a parent is.
+    pub requires_rows: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -36,7 +36,10 @@ pub struct Decision {
 pub fn write_entry(participants: &Participants, id: TransactionId, name: &[u8], out: &mut Vec<u8>) {
     let LockName { table, index, key, .. } = LockName::decode(name);
     let Some(mode) = participants.locks.get(name).and_then(|lock| lock.mode_of(id)) else { return };
-    let rows = participants.find(id).and_then(|participant| participant.rows_of(table)).filter(|_| index == 0);
+    let rows = participants
+        .find(id)
+        .and_then(|participant| participant.rows_of(table))
+        .filter(|rows| index == 0 && rows.borrow().layout().is_sharded());
     let version = rows.and_then(|rows| rows.borrow().get(key).cloned());
     write_uint(out, if version.is_some() { table.into() } else { LOCK });
     write_uint(out, mode as u64);

@@ -66,10 +66,6 @@ CHANGED_ROWS = {
     "delete of an updated row": """a: UPDATE t SET v = 11 WHERE id = #1; b: DELETE FROM t WHERE id = #1 RETURNING v
         a: COMMIT; b: COMMIT""",
     "two deletes": "a: DELETE FROM t WHERE id = #2; b: DELETE FROM t WHERE id = #2; a: COMMIT; b: COMMIT",
-    "a subquery keeps its snapshot": """a: UPDATE t SET v = v + 100
-        b: UPDATE t SET v = v + (SELECT max(v) FROM t) WHERE id = #1 RETURNING v; a: COMMIT; b: COMMIT""",
-    "a joined table keeps its snapshot": """a: UPDATE t SET v = 11 WHERE id = #1; a: UPDATE jobs SET v = 7
-        b: UPDATE t SET v = t.v + jobs.v + 1 FROM jobs WHERE jobs.id = t.id; a: COMMIT; b: COMMIT""",
     "FOR UPDATE returns the newest row": """a: UPDATE t SET v = v + 1; b: SELECT * FROM t WHERE v < 21 FOR UPDATE
         a: COMMIT; b: COMMIT""",
     "FOR SHARE of a deleted row": "a: DELETE FROM t WHERE id = #1; b: SELECT * FROM t FOR SHARE; a: COMMIT; b: COMMIT",

@@ -185,7 +185,7 @@ def test_a_handle_is_valid_only_on_its_connection_and_until_its_end(cluster, db,
         for text in ("SELECT * FROM t", "COMMIT", "ROLLBACK"):
             expect_error("NO_SUCH_TRANSACTION", other.sql, text, transaction=handle)
         expect_error("NO_SUCH_TRANSACTION", other.crud, "get", "t", keys[0], transaction=handle)
-    expect_error("ACCESS_DENIED", other.call, "cancel", handle)
+    assert other.call("cancel", handle) is False
     expect_error("ARGUMENT", other.sql, "SELECT 1", transaction="nonsense")
     owner.sql("COMMIT")
     expect_error("NO_SUCH_TRANSACTION", owner.sql, "COMMIT", transaction=handle)
@@ -469,7 +469,7 @@ def test_a_move_ends_a_transaction_that_keeps_its_locks(cluster, db, keys, conne
         move_all_buckets(db, REPLICASETS[0], 1)
 
 
-def test_a_snapshot_reads_the_same_rows_after_they_have_moved(db, keys, connect):
+def test_a_snapshot_fails_to_read_rows_that_have_moved(db, keys, connect):
     reader = connect().begin(REPEATABLE_READ, idle_timeout=300)
     assert values_of(reader) == [10, 20]
     owned = db.replicaset(REPLICASETS[0])["buckets"]
@@ -477,8 +477,8 @@ def test_a_snapshot_reads_the_same_rows_after_they_have_moved(db, keys, connect)
         db.call("set_weight", REPLICASETS[0], 0)
         wait_until(lambda: db.replicaset(REPLICASETS[0])["buckets"] < owned, "the first move")
         db.sql("UPDATE t SET v = 0")
-        assert values_of(reader) == [10, 20]
-        reader.sql("COMMIT")
+        expect_error("CONFLICT", values_of, reader)
+        reader.sql("ROLLBACK")
     finally:
         move_all_buckets(db, REPLICASETS[0], 1)
 
@@ -498,3 +498,23 @@ def test_a_transaction_above_256_mib_on_one_master_is_refused(db, keys, connect)
     wait_no_locks(db)
     assert db.sql("SELECT count(*) FROM large") == [[0]]
     assert db.sql(ADD, keys[0]) == 1
+
+
+def test_the_second_pass_of_an_update_reads_a_new_snapshot_and_changes_only_the_rows_of_the_first(db, keys, connect):
+    # PostgreSQL keeps the first snapshot for the subquery, and would add 20.
+    holder, writer = connect().begin(), connect()
+    holder.sql("UPDATE t SET v = v + 100")
+    updated = writer.start(writer.sql, "UPDATE t SET v = v + (SELECT max(v) FROM t) WHERE v = 10 OR v > 100")
+    wait_blocked(db)
+    holder.sql("COMMIT")
+    assert (updated(), values_of(db)) == (1, [110 + 120, 120])
+
+
+@pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
+def test_a_transaction_with_a_snapshot_can_submit_a_task(db, keys, connect, level):
+    session = connect().begin(level)
+    session.sql(ADD, keys[0])
+    task = {"task": "w.double", "table": "t", "key": keys[0]}
+    submitted = session.call("task.submit", task, {"transaction": session.handle})
+    session.sql("COMMIT")
+    wait_until(lambda: values_of(db) == [22, 20], f"task {submitted['id']} to run")

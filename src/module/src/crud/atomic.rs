@@ -103,9 +103,7 @@ pub unsafe extern "C-unwind" fn await_blocker(l: *mut lua_State) -> c_int {
             let Some(name) = BLOCKER.with_borrow_mut(|blockers| blockers.remove(&fiber::id())) else {
                 return Ok(Vec::new());
             };
-            let waiter = router::coordinator::Transaction::new(model::access::ADMIN, false)?;
-            waiter.begin_call().open(deadline)?;
-            match locks::await_turn(waiter.id, &name, deadline) {
+            match router::coordinator::await_turn(&name, deadline) {
                 Err(error) if error.code == Code::Cancelled => Err(error),
                 // The next attempt shows whether the row is free.
                 _ => Ok(Vec::new()),
@@ -178,6 +176,11 @@ pub fn run_task_handler<T>(
     body: impl FnOnce() -> T,
 ) -> Result<(T, Vec<Task>)> {
     run_registered(steps, Some(TaskScope { bucket, follow_ups: RefCell::default() }), body)
+}
+
+/// Marks the running fiber's transaction for rollback, even if its function catches the error. Returns the error.
+pub fn abort(error: Error) -> Error {
+    running().map_or(error.clone(), |running| running.abort(error))
 }
 
 #[inline]

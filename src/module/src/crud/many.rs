@@ -207,7 +207,7 @@ fn stage_rows(
     let elements = rows.spans[positions].iter().map(|(place, bucket)| (*bucket, &rows.bytes[place.clone()]));
     if rows.verb != OpKind::Upsert {
         let changes = elements.map(|(bucket, tuple)| (bucket, [&[0x92, rows.verb as u8], tuple].concat())).collect();
-        return statement.stage(table, changes, deadline).and_then(|_| statement.check_constraints(deadline));
+        return statement.stage(table, (changes, 0), deadline).and_then(|_| statement.check_constraints(deadline));
     }
     for (bucket, element) in elements {
         let mut reader = Reader::new(element);

@@ -42,6 +42,7 @@ fn find_in_task(route: &TableRoute, selection: &Selection) -> Result<FoundRows> 
         .with_hint("add conditions with == on its columns, or search in the task's `compute`")
     })?;
     atomic::check_bucket(table, bucket)?;
+    storage::transactions::locks::check_bucket_committed(&route.layout, bucket).map_err(atomic::abort)?;
     let walk = &mut BoxCursor::non_yielding(table.id, selection.index);
     crud::scan::find(walk, &route.layout, selection, &[BucketRange { first: bucket, last: bucket }], false)
 }

@@ -269,9 +269,8 @@ fn run_as_point(
         Some(plan) => {
             access::check(session, &plan.layout.table, point::rights(plan))?;
             match point::execute(plan, &snapshot, params, statement, deadline) {
-                // Nothing was executed, so fall back to the worker threads, which compile the statement for the new
-                // schema.
-                Err(error) if error.code == Code::SchemaChanged => Ok(None),
+                // Nothing is committed, so the worker threads can compile the statement for the new schema.
+                Err(error) if error.code == Code::SchemaChanged => statement.undo_call(deadline).map(|()| None),
                 result => result,
             }
         }

@@ -200,7 +200,7 @@ fn insert_atomically(
 ) -> Result<StatementResult> {
     let change = |(tuple, bucket): (&[u8], _)| (bucket, [&[0x92, verb as u8], tuple].concat());
     let changes = (0..bound.len()).map(|at| change(bound.item(at))).collect();
-    router::get()?.write_encoded(statement, route, changes, deadline).map(StatementResult::Count)
+    router::get()?.write_encoded(statement, route, (changes, 0), deadline).map(StatementResult::Count)
 }
 
 /// Inserts rows of several buckets, all or none on each replicaset, while the cluster has no transactions yet.

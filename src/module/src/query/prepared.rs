@@ -156,7 +156,9 @@ impl Invocation<'_> {
         let refused = |error| AttemptFailure::Refused(error, 0);
         if let Some(table) = prepared.target() {
             self.statement.check_writable().map_err(refused)?;
-            if !table.constraints.is_empty() {
+            if !table.constraints.is_empty()
+                && !host.snapshot.table_by_id(table.id).is_ok_and(|it| it.is_checked_by_masters)
+            {
                 self.statement.open(self.deadline).map_err(refused)?;
             }
         }
@@ -184,6 +186,10 @@ impl Invocation<'_> {
                         log::warn!("sql: the light executor failed, so DataFusion runs the statement: {error}");
                     }
                     Ok(Attempt::Declined(*error))
+                }
+                Err(Abort::Failed(failure)) if failure.error().code == Code::NeedsTransaction => {
+                    self.statement.open(self.deadline).map_err(refused)?;
+                    continue;
                 }
                 Err(Abort::Failed(failure)) => Err(*failure),
             };

@@ -61,14 +61,14 @@ impl Router {
         if may_commit && route.tier.is_none() {
             let mut list = Vec::new();
             write_list(encoded.iter(), &mut list);
-            return global::write(table, list, deadline).map(|count| count - rekeyed);
+            return global::write(table, list, deadline).map(|count| count - rekeyed as u64);
         }
         if may_commit && !logical_clock::is_shared() && (rekeyed == 0 || has_one_owner(&route, &encoded)) {
             return self
                 .write_by_replicaset(Rc::clone(&route), encoded, are_whole, deadline)
-                .map(|count| count - rekeyed);
+                .map(|count| count - rekeyed as u64);
         }
-        self.write_encoded(statement, &route, encoded, deadline).map(|count| count - rekeyed)
+        self.write_encoded(statement, &route, (encoded, rekeyed), deadline)
     }
 
     /// Like `write_changes`, in a cluster that has transactions.
@@ -76,21 +76,23 @@ impl Router {
         &self,
         statement: &Statement,
         route: &TableRoute,
-        changes: Vec<EncodedChange>,
+        (changes, rekeyed): (Vec<EncodedChange>, usize),
         deadline: Deadline,
     ) -> Result<u64> {
         let table = &route.layout.table;
-        let may_commit = !statement.is_open() && table.constraints.is_empty();
+        let may_commit = !statement.is_open() && route.is_checked_by_masters;
         if may_commit && changes.len() <= DIRECT_CHANGES_MAX && has_one_owner(route, &changes) {
             self.check_sizes(table.id, changes.iter().map(|(bucket, bytes)| (*bucket, bytes.len())), deadline)?;
             if let Some(count) = self.write_directly(statement, route, &changes, deadline)? {
-                return Ok(count);
+                return Ok(count - rekeyed as u64);
             }
         }
         let bucket = changes.first().map_or(0, |(bucket, _)| *bucket);
         statement.open(deadline)?;
         let command = statement.transaction.next_command();
-        let count = statement.stage(table, changes, deadline).map_err(|error| table.add_tier_context(bucket, error))?;
+        let count = statement
+            .stage(table, (changes, rekeyed), deadline)
+            .map_err(|error| table.add_tier_context(bucket, error))?;
         // An upsert that meets a duplicate is computed again, so nothing of it may be left.
         let undo = |error| statement.rollback_to(command, true, deadline).and(Err(error));
         statement.check_constraints(deadline).map(|()| count).or_else(undo)
@@ -107,9 +109,7 @@ impl Router {
     ) -> Result<Option<u64>> {
         let (table, operation) = (&route.layout.table, operation(&route.layout.table, changes.iter()));
         let attempt = || {
-            let routes = self.snapshot();
-            let present = routes.table_by_id(table.id).and_then(|it| it.check_not_relocated_since(table).map(|()| it));
-            let present = routes.check_request(table).and(present).map_err(AttemptFailure::NotSent)?;
+            let present = self.route_for_encoded(table).map_err(AttemptFailure::NotSent)?;
             let mut owners = changes.iter().map(|(bucket, _)| present.bucket_owner(*bucket));
             let Some(Some(target)) = owners.next() else { return Ok(None) };
             if !owners.all(|owner| owner.is_some_and(|owner| Rc::ptr_eq(owner, target))) {
@@ -301,9 +301,10 @@ fn write_list<'c>(changes: impl ExactSizeIterator<Item = &'c EncodedChange>, out
     changes.for_each(|(_, bytes)| out.extend_from_slice(bytes));
 }
 
-/// Encodes changes, and yields in between. A change of a key becomes a deletion in its place and an insertion at the end;
-/// the number of those is returned too.
-pub(super) fn encode_changes(route: &TableRoute, changes: Vec<RowChange>) -> Result<(Vec<EncodedChange>, u64)> {
+/// Encodes changes, and yields in between. A change of a key becomes a deletion at the start and an insertion at the
+/// end; the number of such changes is returned too.
+pub(super) fn encode_changes(route: &TableRoute, changes: Vec<RowChange>) -> Result<(Vec<EncodedChange>, usize)> {
+    let mut deletions = Vec::new();
     let (mut encoded, mut insertions, mut work) = (Vec::with_capacity(changes.len()), Vec::new(), 0);
     let mut encode = |change: RowChange| {
         let mut out = Vec::new();
@@ -320,10 +321,11 @@ pub(super) fn encode_changes(route: &TableRoute, changes: Vec<RowChange>) -> Res
             encoded.push(encode(change)?);
             continue;
         };
-        encoded.push(encode(RowChange::Delete { key, expected })?);
+        deletions.push(encode(RowChange::Delete { key, expected })?);
         insertions.push(encode(RowChange::Insert { row })?);
     }
-    let rekeyed = insertions.len() as u64;
+    let rekeyed = insertions.len();
+    encoded.splice(..0, deletions);
     encoded.append(&mut insertions);
     Ok((encoded, rekeyed))
 }

@@ -55,17 +55,22 @@ impl Router {
     /// a write was sent and got no response.
     pub fn execute(&self, request: &Request<'_>) -> Result<Reply> {
         let table = &request.route.layout.table;
-        if request.is_write && !table.constraints.is_empty() || request.route.tier.is_none() {
-            return Statement::opened(request.within, request.deadline, |statement| {
-                statement.run_step(table, request.bucket, (request.operation, false), request.deadline).map(Reply::new)
+        let is_open = request.within.is_some_and(Statement::is_open);
+        if request.route.tier.is_some() && (!request.is_write || request.route.is_checked_by_masters || is_open) {
+            let mut known = request.route.bucket_owner(request.bucket);
+            let reply = self.with_retries(request.deadline, request.is_write, || match known.take() {
+                Some(target) => self.attempt(request, target),
+                None => self.attempt_with_current_catalog(request).map_err(AttemptFailure::NotSent)?,
             });
+            match (reply, request.within) {
+                (Err(error), _) if error.code == Code::NeedsTransaction => {}
+                (Ok(reply), Some(statement)) => return statement.check_constraints(request.deadline).map(|()| reply),
+                (reply, _) => return reply.map_err(|error| table.add_tier_context(request.bucket, error)),
+            }
         }
-        let mut known = request.route.bucket_owner(request.bucket);
-        let reply = self.with_retries(request.deadline, request.is_write, || match known.take() {
-            Some(target) => self.attempt(request, target),
-            None => self.attempt_with_current_catalog(request).map_err(AttemptFailure::NotSent)?,
-        });
-        reply.map_err(|error| request.route.layout.table.add_tier_context(request.bucket, error))
+        Statement::opened(request.within, request.deadline, |statement| {
+            statement.run_step(table, request.bucket, (request.operation, false), request.deadline).map(Reply::new)
+        })
     }
 
     /// Makes an attempt using the current catalog. The outer error means that the request could not be sent.

@@ -49,7 +49,7 @@ pub fn write(table: &Table, changes: Vec<u8>, deadline: Deadline) -> Result<u64>
 }
 
 /// Waits until the rows of a committed entry are written here, and the entry is applied on every instance that has a
-/// lease. So whoever learns of the write can read it through any of them.
+/// lease. So a client that learns of the write can read it through any of them.
 ///
 /// Errors: `Unknown`.
 pub(super) fn await_written(index: u64, deadline: Deadline) -> Result<()> {
@@ -59,7 +59,8 @@ pub(super) fn await_written(index: u64, deadline: Deadline) -> Result<()> {
     }
     let includes = latest::may_still_authorize_requests;
     let all = ClusterWait { rpc: CATCH_UP_RPC, what: "the write", includes, local: wait_applied };
-    if logical_clock::is_shared() { wait_everywhere(node, &all, index, deadline) } else { Ok(()) }
+    let waited = if logical_clock::is_shared() { wait_everywhere(node, &all, index, deadline) } else { Ok(()) };
+    waited.map_err(|error| Error { code: Code::Unknown, ..error })
 }
 
 /// Inserts or replaces rows, all or none; `rows` are stored tuples.

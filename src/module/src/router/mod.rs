@@ -71,6 +71,9 @@ pub struct TableRoute {
     pub tier: Option<Rc<TierRoute>>,
     /// The table's own tier and the tiers of its placement rules; all tiers for the task table.
     pub tiers: Vec<Rc<TierRoute>>,
+    /// Whether a master can check the constraints of a new row alone, so that writes are first tried without a
+    /// transaction.
+    pub is_checked_by_masters: bool,
 }
 
 impl TableRoute {
@@ -191,7 +194,13 @@ impl RoutingSnapshot {
             let names =
                 if layout.table.is_internal() { state.placement.maps.keys().collect() } else { layout.table.tiers() };
             let tiers = names.into_iter().filter_map(|name| snapshot.tiers.get(name).cloned()).collect();
-            let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier, tiers });
+            let (table, constraints) = (&layout.table, &layout.table.constraints);
+            let is_local = |key: &model::ForeignKey| {
+                tables.get(key.parent).is_some_and(|it| crud::references::is_within_bucket(table, key, &it.table))
+            };
+            let is_checked_by_masters =
+                tier.is_some() && constraints.global_unique.is_empty() && constraints.foreign_keys.iter().all(is_local);
+            let route = Rc::new(TableRoute { layout: Arc::clone(layout), tier, tiers, is_checked_by_masters });
             if layout.table.is_internal() {
                 snapshot.tasks = Some(Rc::clone(&route));
             } else {

@@ -91,8 +91,10 @@ impl Router {
 
     /// Whether operations can be tried as one box transaction.
     pub(super) fn may_commit_directly(&self, statement: &Statement, operations: &[Operation]) -> bool {
-        let is_plain =
-            |op: &Operation| op.table.constraints.is_empty() || op.bytes.get(1) == Some(&(wire::OpKind::Get as u8));
+        let routes = self.snapshot();
+        let is_checked =
+            |op: &Operation| routes.table_by_id(op.table.id).is_ok_and(|route| route.is_checked_by_masters);
+        let is_plain = |op: &Operation| op.table.constraints.is_empty() || is_checked(op);
         !statement.is_open() && operations.iter().all(is_plain)
     }
 

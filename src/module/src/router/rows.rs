@@ -53,6 +53,15 @@ impl Router {
         reply.decode()?.first.map(|tuple| route.layout.values_of_stored(tuple)).transpose()
     }
 
+    /// Returns the present route of a table, for rows and keys that were encoded for an earlier definition.
+    ///
+    /// Errors: `SchemaChanged` when they must be encoded again.
+    pub(super) fn route_for_encoded(&self, table: &Table) -> Result<Rc<TableRoute>> {
+        let snapshot = self.snapshot();
+        let route = snapshot.check_request(table).and_then(|()| snapshot.table_by_id(table.id))?;
+        route.check_not_relocated_since(table).map(|()| Rc::clone(route))
+    }
+
     /// Returns the route of the table that a statement was planned on.
     ///
     /// Errors: `SchemaChanged` when the table was dropped or altered: the statement must be planned again.

@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod bucket_audit;
 pub mod columns;
+mod constraints;
 mod fragments;
 pub mod global;
 mod in_flight;
@@ -41,8 +42,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+pub use constraints::{locked_as_needs_transaction, needs_transaction_error};
 use in_flight::{Barrier, InFlightWrites};
-pub use store::{BoxCursor, BoxStore, locked_as_needs_transaction, needs_transaction_error};
+pub use store::{BoxCursor, BoxStore};
 use truncation::Truncations;
 
 /// The tables of one catalog version, ready for use.
@@ -368,7 +370,9 @@ impl Storage {
         *self.served_tables.borrow_mut() = served;
         let Some(instance) = state.topology.instances.get(me) else { return };
         let replicaset = state.topology.replicasets.get(&instance.replicaset);
-        let is_master = is_writable && replicaset.is_some_and(|r| r.master.as_ref() == Some(me));
+        let is_master = is_writable
+            && transactions::recovery::is_restored()
+            && replicaset.is_some_and(|r| r.master.as_ref() == Some(me));
         let tables = self.tables();
         columns::apply_catalog(state, |table| {
             let layout = tables.get(table).filter(|layout| is_master || !layout.is_sharded());

@@ -1,17 +1,17 @@
 //! Implements the traits of the crate `crud` on box: `Store` for the operations of a batch, `IndexCursor` for an index.
 
-use super::index_build;
 use super::transactions::locks::{self, VinylWrite};
 use super::undo::{self, UndoRecord};
+use super::{constraints, index_build};
 use crate::host::txn::Savepoint;
-use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber, logical_clock};
+use crate::host::{IteratorKind, Space, Transaction, TupleIterator, fiber, logical_clock, tuple};
 use crate::local::memory;
 use crate::replication::acks;
+use crud::Layout;
 use crud::batch::{RowRef, Store, duplicate_key_error};
 use crud::scan::{Direction, IndexCursor, ROWS_PER_YIELD};
 use crud::selection::PRIMARY_INDEX_NAME;
 use crud::update::FIRST_FIELD_NUMBER;
-use crud::{Layout, RowWriter};
 use model::{Code, Durability, Engine, Error, Result, TableId, msgpack};
 use std::sync::Arc;
 
@@ -25,6 +25,8 @@ pub struct BoxStore {
     /// Whether the rows may use the reserve of memory.
     uses_reserve: bool,
     vinyl_writes: Vec<VinylWrite>,
+    /// The table of the running operation, if it has constraints between rows.
+    constrained: Option<Arc<Layout>>,
 }
 
 impl Store for BoxStore {
@@ -82,8 +84,11 @@ impl Store for BoxStore {
 
     #[inline]
     fn access(&mut self, layout: &Layout, row: RowRef<'_>, is_write: bool) -> Result<bool> {
+        self.constrained = None;
         if is_write && !layout.table.constraints.is_empty() {
-            return Err(needs_transaction_error(&layout.table.name));
+            self.constrained =
+                super::get()?.tables().get(layout.table.id).filter(|_| layout.table.engine == Engine::Memtx).cloned();
+            self.constrained.as_ref().ok_or_else(|| constraints::needs_transaction_error(&layout.table.name))?;
         }
         locks::check_access(layout, row, is_write)?;
         if is_write && layout.table.engine == Engine::Vinyl {
@@ -97,6 +102,8 @@ impl Store for BoxStore {
     }
 
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
+        // A duplicate is reported or skipped, whatever else is wrong with the row.
+        self.check_constraints(space, RowRef::Tuple(tuple), |old| Ok(Some(old.unwrap_or(tuple).to_vec())))?;
         self.note_write(space);
         self.check_memory(space, tuple)?;
         self.save_for_undo(space, RowRef::Tuple(tuple))?;
@@ -104,6 +111,7 @@ impl Store for BoxStore {
     }
 
     fn replace(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
+        self.check_constraints(space, RowRef::Tuple(tuple), |_| Ok(Some(tuple.to_vec())))?;
         self.note_write(space);
         self.check_memory(space, tuple)?;
         self.save_for_undo(space, RowRef::Tuple(tuple))?;
@@ -111,6 +119,7 @@ impl Store for BoxStore {
     }
 
     fn delete(&mut self, space: TableId, key: &[u8], out: Option<&mut Vec<u8>>) -> Result<bool> {
+        self.check_constraints(space, RowRef::Key(key), |_| Ok(None))?;
         self.note_write(space);
         self.save_for_undo(space, RowRef::Key(key))?;
         let old = Space(space).delete(0, key).map_err(translate_error)?;
@@ -121,21 +130,13 @@ impl Store for BoxStore {
     }
 
     fn update(&mut self, space: TableId, key: &[u8], operations: &[u8], out: &mut Vec<u8>) -> Result<bool> {
+        self.check_constraints(space, RowRef::Key(key), |old| {
+            old.map(|old| tuple::updated(old, operations)).transpose()
+        })?;
         self.note_write(space);
         self.save_for_undo(space, RowRef::Key(key))?;
         append(Space(space).update(0, key, operations, FIRST_FIELD_NUMBER).map_err(translate_error)?, out)
     }
-}
-
-/// The error for a write outside a transaction to a table with foreign keys or cluster-wide unique indexes.
-pub fn needs_transaction_error(table: &str) -> Error {
-    let message = format!("table \"{table}\" has a foreign key or a unique index that only a transaction can check");
-    Error::new(Code::NeedsTransaction, message).with_hint("write it with SQL, picodata.crud or picodata.transaction")
-}
-
-/// Makes the router of work that has met a lock run it again in an open transaction, where it can wait.
-pub fn locked_as_needs_transaction(error: Error) -> Error {
-    if error.code == Code::RowLocked { Error { code: Code::NeedsTransaction, ..error } } else { error }
 }
 
 impl BoxStore {
@@ -157,6 +158,22 @@ impl BoxStore {
         written.and(committed)
     }
 
+    /// Checks a write of the running operation before it is made. `new` computes the new tuple from the old one.
+    #[inline]
+    fn check_constraints(
+        &self,
+        space: TableId,
+        row: RowRef<'_>,
+        new: impl FnOnce(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
+    ) -> Result<()> {
+        let Some(layout) = self.constrained.as_ref().filter(|layout| layout.table.id == space) else { return Ok(()) };
+        let old = Space(space).get(0, &row.stored_key(layout)?).map_err(translate_error)?.map(|old| old.to_vec());
+        match (old.as_deref(), new(old.as_deref())?) {
+            (None, None) => Ok(()),
+            (old, new) => constraints::check_change(layout, old, new.as_deref()),
+        }
+    }
+
     #[inline]
     fn note_write(&mut self, space: TableId) {
         self.has_written = true;
@@ -174,12 +191,7 @@ impl BoxStore {
         let Some(layout) = tables.get(space).filter(|layout| layout.table.engine == Engine::Memtx) else {
             return Ok(());
         };
-        let mut key = Vec::new();
-        match row {
-            RowRef::Key(given) => key.extend_from_slice(given),
-            RowRef::Tuple(tuple) => RowWriter::new(layout, 0).key_of_stored(tuple, &mut key)?,
-        }
-        undo.push(UndoRecord::read(Space(space), key)?);
+        undo.push(UndoRecord::read(Space(space), row.stored_key(layout)?)?);
         Ok(())
     }
 

@@ -13,7 +13,7 @@
 use super::master::{self, TaskMaster};
 use super::{compute, journal};
 use crate::host::lua::watchdog;
-use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, random, txn};
+use crate::host::{Deadline, Event, clock, failpoint, fiber, guard, inbox, random, txn};
 use crate::replication::acks;
 use crate::router::{self, TableRoute};
 use crate::storage::{BoxStore, TableSet, procedure::mark_not_retryable};
@@ -35,6 +35,8 @@ const SLICE_BYTES: usize = 4 << 20;
 /// The pause before a task is checked again after its job could not write.
 pub const RETRY_US: i64 = 100 * MILLISECOND_US;
 const STALE_OFFERS_MAX: usize = 256;
+/// How long a task waits for a row lock before it is looked at again.
+const LOCK_WAIT_MS: u64 = 10_000;
 const ISOLATION_MS: u64 = 1_000;
 /// The bytes by which a task's row may grow regardless of the memory limit, so that its error message fits.
 const GROWTH_BYTES_FREE: usize = 2 << 10;
@@ -172,6 +174,26 @@ impl BatchEffects {
 
     pub fn requeue_last(&mut self) {
         self.put_back(self.picked.len().saturating_sub(1), RETRY_US);
+    }
+
+    /// Offers the last picked task again when it is its turn at a row lock. It loses no attempt.
+    pub fn requeue_last_after(&mut self, lock: Vec<u8>) {
+        let Some(id) = self.picked.pop() else { return };
+        // Starting a fiber would yield, and so roll the transaction back.
+        inbox::post(move || {
+            let offer = move || {
+                let Ok(master) = master::get() else { return };
+                master.index.borrow_mut().timers.set(clock::wall_us(), id);
+                master.notify_workers();
+            };
+            let wait = move || {
+                _ = router::coordinator::await_turn(&lock, Deadline::after_ms(LOCK_WAIT_MS));
+                offer();
+            };
+            if fiber::spawn("pico_task_lock", wait).is_err() {
+                offer();
+            }
+        });
     }
 
     /// Records which task's handler yielded inside the transaction. If that is unknown, makes each handler run in its

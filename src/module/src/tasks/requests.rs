@@ -235,6 +235,11 @@ impl Job {
             statements: None,
             is_irrevocable: task.at_most_once,
         };
+        let bucket = task.table.as_ref().filter(|_| task.at_most_once).map(|_| batch.effects.bucket(task.id()));
+        if bucket.and_then(crate::storage::transactions::locks::any_lock_in).is_some() && task.state != TaskState::Done
+        {
+            return Err(Error::new(Code::RowLocked, "a row in the bucket of the task is locked by a transaction"));
+        }
         let begin = || self.has_started_once.set(task.at_most_once);
         match (&self.procedure, runner::role_of(&task.name)) {
             _ if task.state == TaskState::Done => Ok(ending.attempt),

@@ -11,6 +11,7 @@ use super::report;
 use crate::host::{Deadline, failpoint, random};
 use crate::roles::{self, LoadedRole};
 use crate::router::{self, submission::is_procedure};
+use crate::storage::transactions::locks;
 use catalog::State;
 use catalog::programs::HandlerKind;
 use model::{Code, Result};
@@ -78,7 +79,16 @@ fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<TaskToken>> 
             statements: None,
             is_irrevocable: false,
         };
-        return ending.run(batch, |task| loaded.run_task_transaction(task, None)).map(|_| None);
+        return match ending.run(batch, |task| loaded.run_task_transaction(task, None)) {
+            Err(error) if error.code == Code::RowLocked => Ok(batch.effects.requeue_last_after(locks::last_blocker())),
+            result => result.map(drop),
+        }
+        .map(|()| None);
+    }
+    // A claimed task may not be able to run twice, so it starts only while nothing in its bucket is locked.
+    if let Some(lock) = task.table.as_ref().and_then(|_| locks::any_lock_in(batch.effects.bucket(task.id()))) {
+        batch.effects.requeue_last_after(lock);
+        return Ok(None);
     }
     batch.run_subtransaction(|part| {
         let started =

@@ -16,6 +16,7 @@ use crate::router::{self, RoutingSnapshot};
 use crud::Layout;
 use crud::change::{RowChange, coerce_to_column};
 use crud::ordered_key::KeyFormat;
+use crud::references::missing_parent_error;
 use model::{Code, Deferral, Error, ForeignKey, LockMode, ReferentialAction, Result, TableId, Value};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -63,6 +64,15 @@ impl Checks {
         self.settings.borrow_mut().retain(|(of, ..)| *of < command);
     }
 
+    /// Turns the deletions of rows whose primary key a command has changed into updates, so that ON UPDATE applies to
+    /// them. `new_tuples` has each new row by its old ordered key. The insertions stay, and are checked as new children.
+    pub fn mark_rekeyed(&self, command: u32, layout: &Layout, mut new_tuples: BTreeMap<Vec<u8>, Vec<u8>>) {
+        let format = KeyFormat::of_primary_key(layout);
+        for (_, row) in self.changed.borrow_mut().iter_mut().filter(|(of, row)| *of >= command && row.new.is_none()) {
+            row.new = row.old.as_ref().and_then(|old| new_tuples.remove(&format.of_tuple(old))).map(Into::into);
+        }
+    }
+
     fn is_deferred(&self, key: &ForeignKey) -> bool {
         let settings = self.settings.borrow();
         let set =
@@ -93,25 +103,18 @@ fn is_complete(values: &[Value]) -> bool {
 }
 
 impl Relation<'_> {
+    /// The message has no values: they may be those of a row that the user cannot read.
     fn violation(&self, values: &[Value], is_of_parent: bool) -> Error {
-        let (child, parent, name) = (&self.child.table, &self.parent.table, &self.key.name);
-        let (table, columns) =
-            if is_of_parent { (parent, &self.key.parent_columns) } else { (child, &self.key.columns) };
-        let names: Vec<&str> = columns.iter().map(|at| table.columns[*at].name.as_str()).collect();
-        // The values may be those of a row that a referential action has changed, which the user may not read.
-        let (names, child, parent) = (names.join(", "), &child.name, &parent.name);
-        let message = match is_of_parent {
-            true => format!(
-                "update or delete on table \"{parent}\" violates foreign key \"{name}\": rows of table \"{child}\" still reference its ({names})"
+        let (child, parent, name) = (&self.child.table.name, &self.parent.table.name, &self.key.name);
+        let (change, fault) = match is_of_parent {
+            true => (
+                format!("update or delete on table \"{parent}\""),
+                format!("rows of table \"{child}\" still reference it"),
             ),
-            false if is_complete(values) => format!(
-                "insert or update on table \"{child}\" violates foreign key \"{name}\": its ({names}) is not present in table \"{parent}\""
-            ),
-            false => format!(
-                "insert or update on table \"{child}\" violates foreign key \"{name}\": MATCH FULL does not allow only some of ({names}) to be null"
-            ),
+            false if is_complete(values) => return missing_parent_error(&self.child.table, self.key, parent),
+            false => (format!("insert or update on table \"{child}\""), "MATCH FULL needs all values or none".into()),
         };
-        Error::new(Code::ForeignKeyViolation, message)
+        Error::new(Code::ForeignKeyViolation, format!("{change} violates foreign key \"{name}\": {fault}"))
     }
 }
 
@@ -211,8 +214,10 @@ impl Statement {
         self.lock_values((table.id, index.id), changed.flatten().flatten().collect(), LockMode::Update, deadline)?;
         let new = transitions(layout, rows, &index.columns)?.into_iter().filter_map(|(_, new)| new);
         let values: Vec<_> = new.filter(|values| is_complete(values)).collect();
-        let found = self
-            .search(&Search { table, columns: &index.columns, values: &values, rows_max: 2, lock: None }, deadline)?;
+        let found = self.search(
+            &Search { table, columns: &index.columns, values: &values, rows_max: 2, lock: None, requires_rows: false },
+            deadline,
+        )?;
         match found.iter().any(|rows| rows.len() > 1) {
             true => Err(crud::batch::duplicate_key_error(&table.name, Some(&index.name))),
             false => Ok(()),
@@ -268,8 +273,8 @@ impl Statement {
                     changes.push(relation.follow(child.values_of_stored(tuple)?, new.as_deref(), *action)?);
                 }
             }
-            let (changes, _) = encode_changes(&*router::get()?.route_of(&child.table)?, changes)?;
-            self.stage(&child.table, changes, deadline)?;
+            let (changes, rekeyed) = encode_changes(&*router::get()?.route_of(&child.table)?, changes)?;
+            self.stage(&child.table, (changes, rekeyed), deadline)?;
             let mut has_more = found.iter().map(|children| children.len() >= rows_max);
             parents.retain(|_| has_more.next() == Some(true));
         }
@@ -317,8 +322,17 @@ impl Statement {
             for values in all.chunks(ROWS_PER_ROUND) {
                 self.lock_global_parents(&relation, values.iter(), LockMode::KeyShare, deadline)?;
                 let (table, lock) = (&relation.parent.table, Some(LockMode::KeyShare));
-                let parents =
-                    self.search(&Search { table, columns: &key.parent_columns, values, rows_max: 1, lock }, deadline)?;
+                let parents = self.search(
+                    &Search {
+                        table,
+                        columns: &key.parent_columns,
+                        values,
+                        rows_max: 1,
+                        lock,
+                        requires_rows: !is_of_parent,
+                    },
+                    deadline,
+                )?;
                 let missing: Vec<_> =
                     values.iter().zip(parents).filter(|(_, it)| it.is_empty()).map(|(it, _)| it.clone()).collect();
                 // The child may have been changed or deleted since.
@@ -365,7 +379,14 @@ impl Statement {
 
 impl Relation<'_> {
     fn children<'s>(&'s self, values: &'s [Vec<Value>], rows_max: usize, lock: LockMode) -> Search<'s> {
-        Search { table: &self.child.table, columns: &self.key.columns, values, rows_max, lock: Some(lock) }
+        Search {
+            table: &self.child.table,
+            columns: &self.key.columns,
+            values,
+            rows_max,
+            lock: Some(lock),
+            requires_rows: false,
+        }
     }
 
     /// Returns the change that an action makes to a child, whose parent has a new key or is deleted.

@@ -7,7 +7,7 @@ use crate::router::changes::EncodedChange;
 use crate::router::{self, TableRoute};
 use crud::ordered_key::KeyFormat;
 use crud::retry::AttemptFailure;
-use crud::wire::{self, OpKind};
+use crud::wire::OpKind;
 use model::msgpack::Reader;
 use model::{BucketId, Code, Error, LockMode, Result, TableId};
 use serde_bytes::ByteBuf;
@@ -18,9 +18,7 @@ use transactions::protocol::{ChangedRow, RowLocks, Work};
 
 /// Returns the key of the row that a change addresses, and the lock that the change needs.
 fn key_of_change(route: &TableRoute, change: &[u8]) -> Result<(Vec<u8>, LockMode)> {
-    let mut change = Reader::new(change);
-    change.array_len()?;
-    let (verb, row, mut key) = (wire::read_op_kind(&mut change)?, change.raw()?, Vec::new());
+    let ((verb, row), mut key) = (super::staging::read_change(change)?, Vec::new());
     match verb {
         OpKind::Update | OpKind::Delete => key.extend_from_slice(row),
         _ => route.writer().key_of_stored(row, &mut key)?,
@@ -176,6 +174,15 @@ impl Statement {
             Ok(())
         })
     }
+}
+
+/// Waits for one turn in the queue of a lock on this instance, for work that cannot hold locks and is then run again.
+///
+/// Errors: `Timeout`, `Cancelled`.
+pub fn await_turn(lock: &[u8], deadline: Deadline) -> Result<()> {
+    let waiter = super::Transaction::new(model::access::ADMIN, false)?;
+    waiter.begin_call().open(deadline)?;
+    crate::storage::transactions::locks::await_turn(waiter.id, lock, deadline)
 }
 
 /// Lets other fibers run after a chunk that is not the only one: a local request does not yield by itself.

@@ -17,6 +17,7 @@ mod requests;
 mod snapshot;
 mod staging;
 
+pub use locking::await_turn;
 pub use requests::{Site, WorkOptions};
 pub use snapshot::StatementSnapshot;
 
@@ -228,7 +229,12 @@ impl Statement {
             let result = send(&transaction.begin_call());
             transaction.release(false);
             let cause = transaction.lost.take().or(transaction.failure.take());
-            return result.map_err(|failure| cause.map_or(failure, |cause| AttemptFailure::Refused(cause, 0)));
+            return result.map_err(|failure| {
+                match cause.filter(|_| failure.error().code == Code::TransactionAborted) {
+                    Some(cause) => AttemptFailure::Refused(cause, 0),
+                    None => failure,
+                }
+            });
         };
         send(statement)
     }

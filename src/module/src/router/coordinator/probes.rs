@@ -20,6 +20,8 @@ pub(super) struct Search<'s> {
     /// The most rows to return for each list, from each replicaset.
     pub rows_max: usize,
     pub lock: Option<LockMode>,
+    /// See `Probe::requires_rows`.
+    pub requires_rows: bool,
 }
 
 /// The index that a search uses, and for each list of values its key and, if the values determine it, its bucket.
@@ -104,6 +106,7 @@ impl Statement {
                 buckets: target.iter().flat_map(|target| &target.ranges).map(|it| (it.first, it.last)).collect(),
                 rows_max: search.rows_max,
                 lock: search.lock,
+                requires_rows: search.requires_rows,
             };
             let answer = self.work(target.map(Rc::as_ref), Work::Probe(probe), WorkOptions::default(), deadline)?;
             let mut answer = Reader::new(&answer);

@@ -41,7 +41,8 @@ impl Transaction {
     pub(super) fn context(&self, member: &Member, snapshot: Option<SnapshotRef>) -> Context {
         Context {
             id: self.id,
-            started_us: self.started_us,
+            // A statement by itself is run again unnoticed, so it is the better victim of a deadlock.
+            started_us: self.started_us + if self.is_interactive { 0 } else { i64::MAX / 2 },
             command: self.command.get(),
             is_member: member.is_known_there(),
             snapshot: self.snapshot.get().or(snapshot),
@@ -185,7 +186,7 @@ impl Statement {
             }
             Err(failure) => return Err(failure),
         };
-        if !commits || reply.response.is_err() {
+        if !commits || reply.response.as_ref().is_err_and(|error| error.code != Code::Unknown) {
             self.check().map_err(AttemptFailure::NotSent)?;
         }
         // A master that has lost the transaction holds nothing, but must go on being asked for what it had.
@@ -214,7 +215,9 @@ impl Statement {
         let refusal = AttemptFailure::Refused(error, 0);
         match retry::decide(refusal.clone(), true) {
             RetryDecision::Wait { .. } => refusal,
-            RetryDecision::Fail(error) if error.code == Code::Unknown => AttemptFailure::Refused(error, 0),
+            RetryDecision::Fail(error) if matches!(error.code, Code::Unknown | Code::NeedsTransaction) => {
+                AttemptFailure::Refused(error, 0)
+            }
             RetryDecision::Fail(error) => AttemptFailure::Refused(self.fail(error), 0),
         }
     }

@@ -10,6 +10,7 @@ use crate::host::concurrently::{self, Task};
 use crate::router::changes::{EncodedChange, operation, read_count};
 use crate::router::{self, ReplicasetRoute, TableRoute};
 use crate::storage::transactions::messages::TARGETS_MAX;
+use crud::ordered_key::KeyFormat;
 use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::wire::{self, Op, OpResponse};
 use model::msgpack::Reader;
@@ -55,6 +56,22 @@ pub(super) fn chunks(mut positions: &[usize], size_of: impl Fn(usize) -> usize) 
     })
 }
 
+/// Returns the new tuple of each row whose primary key changes, by its old ordered key.
+fn rekeyed_tuples(route: &TableRoute, changes: &[EncodedChange], rekeyed: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    let (format, insertions) = (KeyFormat::of_primary_key(&route.layout), &changes[changes.len() - rekeyed..]);
+    let pair = |((_, deletion), (_, insertion)): (&EncodedChange, &EncodedChange)| {
+        Ok((format.of_array(read_change(deletion)?.1)?, read_change(insertion)?.1.to_vec()))
+    };
+    changes.iter().zip(insertions).map(pair).collect()
+}
+
+/// Returns the verb of an encoded change, and its key or tuple.
+pub(super) fn read_change(change: &[u8]) -> Result<(wire::OpKind, &[u8])> {
+    let mut change = Reader::new(change);
+    change.array_len()?;
+    Ok((wire::read_op_kind(&mut change)?, change.raw()?))
+}
+
 impl Statement {
     /// Runs an operation of `crud::wire` at a site, once, and returns its response.
     pub fn operate(
@@ -86,8 +103,7 @@ impl Statement {
     ) -> Result<Vec<u8>> {
         let router = router::get()?;
         let attempt = || {
-            let route = router.route_of(table).map_err(AttemptFailure::NotSent)?;
-            route.check_not_relocated_since(table).map_err(AttemptFailure::NotSent)?;
+            let route = router.route_for_encoded(table).map_err(AttemptFailure::NotSent)?;
             let response =
                 self.operate(route.bucket_owner(bucket).map(Rc::as_ref), operation, locks_reads, deadline)?;
             match wire::read_response(&mut Reader::new(&response)).map_err(AttemptFailure::NoAnswer)? {
@@ -98,15 +114,19 @@ impl Statement {
         router.with_retries(deadline, false, attempt).map_err(|error| table.add_tier_context(bucket, error))
     }
 
-    /// Stages the changes of one table, all or none, and returns the number of changed rows.
+    /// Stages the changes of one table, as `encode_changes` returns them, all or none. Returns the number of changed rows.
     ///
     /// Errors: `Conflict` when rows lack their expected values; all rows are locked then. Those of the changes.
-    pub fn stage(&self, table: &Arc<Table>, changes: Vec<EncodedChange>, deadline: Deadline) -> Result<u64> {
+    pub fn stage(
+        &self,
+        table: &Arc<Table>,
+        (changes, rekeyed): (Vec<EncodedChange>, usize),
+        deadline: Deadline,
+    ) -> Result<u64> {
         self.check_writable()?;
         let (router, changes) = (router::get()?, Rc::<[EncodedChange]>::from(changes));
         router.with_retries(deadline, false, || {
-            let route = router.route_of(table).map_err(AttemptFailure::NotSent)?;
-            route.check_not_relocated_since(table).map_err(AttemptFailure::NotSent)?;
+            let route = router.route_for_encoded(table).map_err(AttemptFailure::NotSent)?;
             let parts =
                 group_by_owner(&route, changes.iter().map(|(bucket, _)| *bucket)).map_err(AttemptFailure::NotSent)?;
             let parts: Vec<Rc<Part>> = parts.into_iter().map(Rc::new).collect();
@@ -128,7 +148,11 @@ impl Statement {
             {
                 undo(code(&staged) == Some(Code::Conflict))?;
             }
-            staged
+            if staged.is_ok() && rekeyed > 0 && !route.layout.table.constraints.referenced_by.is_empty() {
+                let new_tuples = rekeyed_tuples(&route, &changes, rekeyed).map_err(AttemptFailure::NotSent)?;
+                self.transaction.checks.mark_rekeyed(command, &route.layout, new_tuples);
+            }
+            staged.map(|count| count - rekeyed as u64)
         })
     }
 

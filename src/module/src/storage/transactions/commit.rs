@@ -1,7 +1,7 @@
 //! A participant's steps of a commit: prepare, confirm, decide and finish.
 //!
 //! Each step that writes first sets the phase to `Writing`, so that nothing else ends the transaction while it waits
-//! for the log. Locks are released as soon as the local log has the rows. Whoever reads them next waits for the
+//! for the log. Locks are released as soon as the local log has the rows. The next reader waits for the
 //! replicas, because their buckets count as written until then.
 
 use super::work::truncation_of;

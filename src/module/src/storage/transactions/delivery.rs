@@ -35,7 +35,7 @@ impl Deliveries {
 impl Transactions {
     /// Starts one attempt to deliver a decision.
     pub(super) fn deliver(&'static self, id: TransactionId, decision: Decision) {
-        self.upkeep_after_idle();
+        self.resume_maintenance();
         let (epoch, unsent) = (self.epoch.get(), decision.clone());
         self.deliveries.pending.borrow_mut().insert(id, None);
         let spawned = fiber::spawn("pico_finish", move || {
@@ -78,7 +78,7 @@ impl Transactions {
 /// Tells the participants, and removes from the decision those that are done.
 fn send_finish(id: TransactionId, decision: &mut Decision) -> Result<()> {
     // Nobody may act on a decision that a failover could lose.
-    acks::await_in_sync()?;
+    acks::await_visible_rows_replicated().and_then(|()| acks::await_in_sync())?;
     let (mut asked, mut requests, mut left) = (Vec::new(), Vec::new(), Vec::new());
     for replicaset in &decision.participants {
         match messages::master_of(replicaset) {

@@ -11,7 +11,7 @@ use crud::batch::RowRef;
 use crud::ordered_key::KeyFormat;
 use crud::row::bucket_of_stored;
 use foldhash::HashMap;
-use model::{Code, Engine, Error, LockMode, LockWait, Result, Timestamp, TransactionId};
+use model::{BucketId, Code, Engine, Error, LockMode, LockWait, Result, Timestamp, TransactionId};
 use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -191,8 +191,39 @@ fn check_locks(all: &Transactions, layout: &Layout, row: RowRef<'_>, is_write: b
     Err(row_locked_error(&layout.table.name))
 }
 
+/// Checks that no transaction is inserting or deleting the row with a key, for a child outside a transaction.
+///
+/// Errors: `RowLocked`.
+pub fn check_key_unlocked(layout: &Layout, key: &[u8]) -> Result<()> {
+    let Some(all) = existing().filter(|all| !all.participants.borrow().locks.is_empty()) else { return Ok(()) };
+    let (name, participants) = (row_lock_name(layout, RowRef::Key(key))?, all.participants.borrow());
+    let mut holders = participants.locks.get(&name).into_iter().flat_map(|lock| &lock.holders);
+    if !holders.any(|(_, mode)| mode.conflicts_with(LockMode::KeyShare)) {
+        return Ok(());
+    }
+    LAST_BLOCKER.set(name);
+    Err(row_locked_error(&layout.table.name))
+}
+
+/// Checks that no commit is under way that a search of one bucket outside a transaction would have to wait for.
+///
+/// Errors: `RowLocked`.
+pub fn check_bucket_committed(layout: &Layout, bucket: BucketId) -> Result<()> {
+    let buckets = [BucketRange::new(bucket, bucket)];
+    let checked = super::reads::Visibility::latest().check_commits(layout, ReadScope::Buckets(&buckets));
+    checked.inspect_err(|_| LAST_BLOCKER.set(any_lock_in(bucket).unwrap_or_default()))
+}
+
 pub fn row_locked_error(table: &str) -> Error {
     Error::new(Code::RowLocked, format!("a row of table \"{table}\" is locked by a transaction"))
+}
+
+/// Returns the name of a lock that is held in a bucket.
+pub fn any_lock_in(bucket: BucketId) -> Option<Vec<u8>> {
+    let participants = existing()?.participants.borrow();
+    let mut locks =
+        participants.locks.from(&bucket.to_be_bytes()).take_while(|(name, _)| LockName::decode(name).bucket == bucket);
+    locks.find(|(_, lock)| !lock.holders.is_empty()).map(|(name, _)| name.to_vec())
 }
 
 /// Returns the name of the lock behind the last `RowLocked` of `check_access`.

@@ -42,7 +42,7 @@ pub struct Transactions {
     epoch: Cell<u64>,
     /// Fires when a transaction ends or changes its phase.
     changed: Event,
-    upkeep: WorkSignal,
+    maintenance: WorkSignal,
 }
 
 struct Tracked {
@@ -74,10 +74,10 @@ pub fn get() -> Result<&'static Transactions> {
         deliveries: delivery::Deliveries::default(),
         epoch: Cell::new(0),
         changed: Event::new()?,
-        upkeep: WorkSignal::new()?,
+        maintenance: WorkSignal::new()?,
     }));
     TRANSACTIONS.with(|cell| _ = cell.set(new));
-    fiber::spawn("pico_transactions", || new.run_upkeep())?;
+    fiber::spawn("pico_transactions", || new.run_maintenance())?;
     fiber::spawn("pico_deadlocks", || new.detect_deadlocks())?;
     Ok(new)
 }
@@ -96,6 +96,7 @@ impl Drop for RunningRequest {
         let Self(all, id) = *self;
         all.tracked.borrow_mut().get_mut(&id).into_iter().for_each(|it| it.requests = it.requests.saturating_sub(1));
         all.forget_if_empty(id);
+        all.changed.notify_all();
     }
 }
 
@@ -117,7 +118,7 @@ impl Transactions {
                 Ok(Response::Done)
             }
             Request::RollbackTo { context, command, keeps_locks } => {
-                self.rollback_to(&context, command, keeps_locks).map(done)
+                self.rollback_to(&context, command, keeps_locks, deadline).map(done)
             }
             Request::Release { id } => self.release(id).map(done),
             Request::Prepare { id, home } => self.prepare(id, home, deadline).map(Response::Timestamp),
@@ -149,19 +150,24 @@ impl Transactions {
         if !context.is_member {
             participants.join(context.id, context.started_us);
         }
-        let participant = participants.active(context.id)?;
-        if context.command < participant.command_min {
-            return Err(rolled_back_error());
-        }
-        participant.begin_command(context.command);
+        drop(participants);
+        self.check_current(context)?;
+        self.participants.borrow_mut().active(context.id)?.begin_command(context.command);
         self.track(context.id, |tracked| tracked.requests += 1);
         Ok(RunningRequest(self, context.id))
+    }
+
+    /// Returns the transaction's undo position, unless the request belongs to a command that was rolled back.
+    fn check_current(&self, context: &Context) -> Result<transactions::participant::UndoPosition> {
+        let mut participants = self.participants.borrow_mut();
+        let participant = participants.active(context.id)?;
+        if context.command < participant.command_min { Err(rolled_back_error()) } else { Ok(participant.position()) }
     }
 
     fn track(&self, id: TransactionId, change: impl FnOnce(&mut Tracked)) {
         let mut tracked = self.tracked.borrow_mut();
         if tracked.is_empty() {
-            self.upkeep_after_idle();
+            self.resume_maintenance();
         }
         change(tracked.entry(id).or_insert_with(|| Tracked {
             requests: 0,
@@ -190,15 +196,20 @@ impl Transactions {
         Ok(())
     }
 
-    fn rollback_to(&'static self, context: &Context, command: u32, keeps_locks: bool) -> Result<()> {
+    fn rollback_to(
+        &'static self,
+        context: &Context,
+        command: u32,
+        keeps_locks: bool,
+        deadline: Deadline,
+    ) -> Result<()> {
         let (id, _request) = (context.id, self.enter(context)?);
-        let position = {
-            let mut participants = self.participants.borrow_mut();
-            let participant = participants.active(id)?;
-            participant.command_min = context.command;
-            participant.rewind_to(command, keeps_locks)
-        };
+        self.participants.borrow_mut().active(id)?.command_min = context.command;
+        // A request that the coordinator has given up may still be running, and must not write after the undo.
         self.waits.fail(id, None, rolled_back_error());
+        let is_alone = || self.tracked.borrow().get(&id).is_none_or(|tracked| tracked.requests == 1).then_some(());
+        self.changed.wait_until(deadline, "an earlier request of the transaction", is_alone)?;
+        let position = self.participants.borrow_mut().active(id)?.rewind_to(command, keeps_locks);
         while !self.step(|participants| participants.undo(id, position, ROWS_PER_SLICE)) {
             fiber::sleep_zero();
         }
@@ -234,7 +245,7 @@ impl Transactions {
             if self.set_phase(id, Phase::Ending).is_ok() {
                 // A new fiber would run at once, which is not allowed in a trigger or a box transaction.
                 self.waits.fail(id, None, transactions::participant::lost_error());
-                self.upkeep.wake();
+                self.maintenance.wake();
             }
         }
     }
@@ -260,6 +271,9 @@ pub fn on_failed_commit() {
 
 /// Called after the storage has applied a catalog state.
 pub fn on_catalog_change(has_lost_mastership: bool) {
+    if has_lost_mastership {
+        recovery::require_restore();
+    }
     let Some(all) = existing() else { return };
     if has_lost_mastership {
         all.reset();

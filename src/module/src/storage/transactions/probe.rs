@@ -7,12 +7,15 @@ use super::work::BoxAttempt;
 use crate::storage::BoxCursor;
 use crud::ordered_key::KeyFormat;
 use crud::overlay::MergeCursor;
+use crud::overlay::SharedOverlay;
 use crud::row::bucket_of_stored;
 use crud::scan::{Direction, IndexCursor, contains};
 use crud::{Layout, RowWriter};
 use model::msgpack::{self, Reader};
 use model::{BucketId, LockWait, Result};
 use sharding::BucketRange;
+use std::collections::BTreeSet;
+use transactions::intents::serialization_error;
 use transactions::participant::ReadScope;
 use transactions::protocol::Probe;
 
@@ -25,7 +28,7 @@ pub(super) fn run(attempt: &BoxAttempt<'_>, probe: &Probe) -> Result<Vec<u8>> {
         super::await_applied(crate::host::logical_clock::now(), rows.deadline)?;
     }
     let all: Vec<BucketRange> = probe.buckets.iter().map(|(first, last)| BucketRange::new(*first, *last)).collect();
-    let (latest, mut answer) = (Visibility::latest(), Vec::new());
+    let (latest, mut answer, mut read) = (Visibility::latest(), Vec::new(), BTreeSet::new());
     for (values, bucket) in &probe.searches {
         let one = bucket.map(|bucket| [BucketRange::new(bucket, bucket)]);
         let buckets = one.as_ref().map_or(&all[..], |one| one);
@@ -34,25 +37,39 @@ pub(super) fn run(attempt: &BoxAttempt<'_>, probe: &Probe) -> Result<Vec<u8>> {
             rows.storage.check_lease();
             rows.storage.guard.borrow_mut().begin_reads(buckets)?;
         }
-        let mut found = search(attempt, (layout, probe), values, buckets)?;
+        let own = rows.visibility.own_rows(probe.table);
+        let mut found = search((layout, probe), own.iter(), values, buckets)?;
+        if found.is_empty() && probe.requires_rows {
+            let old = rows.visibility.old_versions(layout, buckets)?;
+            if old.is_some() && !search((layout, probe), old.iter().chain(&own), values, buckets)?.is_empty() {
+                let cause =
+                    format!("a row of table \"{}\" was deleted after the transaction's snapshot", layout.table.name);
+                return Err(serialization_error(&cause));
+            }
+        }
+        read.extend(buckets);
         if let Some(mode) = probe.lock {
             found = lock(attempt, layout, found, mode)?;
         }
         msgpack::write_array_len(&mut answer, found.len());
         found.iter().for_each(|tuple| answer.extend_from_slice(tuple));
     }
+    // The transaction may commit on other replicasets only, so a failover here must not undo what it has found.
+    if layout.is_replicated() {
+        rows.storage.await_replicated(&read.into_iter().collect::<Vec<_>>())?;
+    }
     Ok(answer)
 }
 
-fn search(
-    attempt: &BoxAttempt<'_>,
+fn search<'o>(
     (layout, probe): (&Layout, &Probe),
+    overlays: impl Iterator<Item = &'o SharedOverlay>,
     values: &[u8],
     buckets: &[BucketRange],
 ) -> Result<Vec<Vec<u8>>> {
     let mut cursor: Box<dyn IndexCursor> = Box::new(BoxCursor::new(probe.table, probe.index));
-    if let Some(own) = attempt.committed.visibility.own_rows(probe.table) {
-        cursor = Box::new(MergeCursor::new(cursor, own, probe.index)?);
+    for overlay in overlays {
+        cursor = Box::new(MergeCursor::new(cursor, overlay.clone(), probe.index)?);
     }
     let (format, mut values) = (KeyFormat::of_index(layout, probe.index)?, Reader::new(values));
     let (parts, mut found) = (values.array_len()?, Vec::new());
@@ -87,9 +104,7 @@ fn lock(attempt: &BoxAttempt<'_>, layout: &Layout, found: Vec<Vec<u8>>, mode: mo
     for tuple in found {
         let mut key = Vec::new();
         RowWriter::new(layout, 0).key_of_stored(&tuple, &mut key)?;
-        if layout.is_sharded() {
-            attempt.committed.check_lockable(bucket_of_stored(&key)?)?;
-        }
+
         locked.extend(
             attempt.lock_row((layout.table.id, &key), (mode, LockWait::Wait), true)?.flatten().map(|it| it.to_vec()),
         );

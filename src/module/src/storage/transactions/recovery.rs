@@ -21,11 +21,12 @@ use transactions::record::{PreparedHead, restore_entry};
 pub(super) const CHECK_MS: u64 = 1_000;
 /// How long a transaction outlives the first question that its coordinator did not answer.
 const SILENCE_MS: u64 = 3_000;
-/// The pause between rounds of upkeep, and so between two questions to a home.
+/// The pause between rounds of maintenance, and so between two questions to a home.
 const ROUND_MS: u64 = 50;
 const APPLY_MS: u64 = 10_000;
 
 thread_local! {
+    static IS_RESTORED: Cell<bool> = const { Cell::new(true) };
     static IS_IDLE: Cell<bool> = const { Cell::new(true) };
     /// The transactions whose records were left unfinished by an earlier master.
     static UNFINISHED: Cell<Vec<TransactionId>> = const { Cell::new(Vec::new()) };
@@ -42,6 +43,19 @@ pub struct InDoubt {
 ///
 /// Errors: `Corrupted`; any Tarantool error.
 pub fn restore() -> Result<()> {
+    restore_records().inspect(|()| IS_RESTORED.set(true))
+}
+
+/// Whether the transactions in memory match the records, so that this instance may serve as the master.
+pub fn is_restored() -> bool {
+    IS_RESTORED.get()
+}
+
+pub(super) fn require_restore() {
+    IS_RESTORED.set(false);
+}
+
+fn restore_records() -> Result<()> {
     use crate::local::notes::DECISIONS_SPACE;
     super::existing().into_iter().for_each(Transactions::reset);
     // Data of an older format gets the spaces only when this instance can write.
@@ -58,7 +72,7 @@ pub fn restore() -> Result<()> {
         head.map_or(Ok(()), |head| all.restore_prepared(id, head))?;
     }
     all.deliveries.reset(decisions);
-    all.upkeep_after_idle();
+    all.resume_maintenance();
     Ok(())
 }
 
@@ -109,17 +123,17 @@ impl Transactions {
         self.set_phase(id, Phase::Prepared { home: head.home })
     }
 
-    /// Makes the upkeep run, if it has stopped for lack of work.
-    pub(super) fn upkeep_after_idle(&self) {
+    /// Makes the maintenance run, if it has stopped for lack of work.
+    pub(super) fn resume_maintenance(&self) {
         if IS_IDLE.replace(false) {
-            self.upkeep.wake();
+            self.maintenance.wake();
         }
     }
 
     /// The body of the fiber that checks on transactions while there are any.
-    pub(super) fn run_upkeep(&'static self) {
+    pub(super) fn run_maintenance(&'static self) {
         while !fiber::is_cancelled() {
-            self.upkeep.wait_until(if IS_IDLE.get() { Deadline::NEVER } else { Deadline::after_ms(ROUND_MS) });
+            self.maintenance.wait_until(if IS_IDLE.get() { Deadline::NEVER } else { Deadline::after_ms(ROUND_MS) });
             if let Err(error) = self.check_transactions() {
                 log::debug!("transactions: {error}");
             }

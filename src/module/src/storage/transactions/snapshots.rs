@@ -20,7 +20,7 @@ use transactions::intents::serialization_error;
 use transactions::participant::{Horizon, ReadScope, lost_error};
 use transactions::protocol::{Context, SnapshotRef, TRANSACTION_SNAPSHOT};
 
-/// How long a table keeps its trigger after its last use, so that it is not set anew for each transaction.
+/// How long a table keeps its trigger after its last use, so that it is not set again for each transaction.
 const LINGER_MS: u64 = 2_000;
 
 #[derive(Default)]

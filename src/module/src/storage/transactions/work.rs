@@ -86,9 +86,15 @@ impl CommittedRows for BoxRows<'_> {
         self.storage.closed_range(bucket).is_some_and(|range| self.all.holds_lock_in(self.context.id, range))
     }
 
+    fn check_lockable(&self, bucket: BucketId) -> Result<()> {
+        let guard = self.storage.guard.borrow();
+        if self.is_admitted(bucket) { guard.check_read(bucket, false) } else { guard.check_write(bucket) }
+    }
+
     fn snapshot(&self, layout: &Layout, bucket: BucketId) -> Result<Option<SharedOverlay>> {
         let is_of_transaction = self.context.snapshot.is_some_and(|it| it.number == TRANSACTION_SNAPSHOT);
-        if is_of_transaction {
+        // The rows of new tasks are the only ones that a transaction writes to an internal table.
+        if is_of_transaction && !layout.table.is_internal() {
             self.visibility.old_versions(layout, &[BucketRange::new(bucket, bucket)])
         } else {
             Ok(None)
@@ -107,12 +113,6 @@ impl BoxRows<'_> {
         crud::batch::check_tiering_version(layout, version)?;
         crud::batch::check_version(layout, version)?;
         layout.for_request(version, || false)
-    }
-
-    /// Checks that a lock may be taken in a bucket.
-    pub fn check_lockable(&self, bucket: BucketId) -> Result<()> {
-        let guard = self.storage.guard.borrow();
-        if self.is_admitted(bucket) { guard.check_read(bucket, false) } else { guard.check_write(bucket) }
     }
 }
 
@@ -133,6 +133,10 @@ impl Transactions {
             }
             let has_rows = self.holdings(context.id).intent_bytes > 0;
             let result = result.and_then(|result| match has_rows {
+                // The table has got a constraint since the router chose this way.
+                true if !result.events.is_empty() => {
+                    Err(Error::new(Code::NeedsTransaction, "the write affects a constraint"))
+                }
                 true => self.decide(context.id, None, Vec::new(), deadline).map(|()| result),
                 // The answer may come from rows that the lock's last holder has not replicated yet.
                 false => acks::await_visible_rows_replicated().map(|()| result),
@@ -167,7 +171,7 @@ impl Transactions {
                 interruption: RefCell::default(),
                 events: RefCell::default(),
             };
-            let start = self.participants.borrow_mut().active(id)?.position().intents;
+            let start = self.check_current(context)?.intents;
             let answer = execute(&attempt, work, policy.wait);
             let Some(interruption) =
                 attempt.interruption.take().or(visibility.awaited.take().map(Interruption::Commit))
@@ -178,19 +182,33 @@ impl Transactions {
             attempt.undo_intents(start);
             match interruption {
                 Interruption::Lock(name, mode) => self.wait_for_lock(id, (&name, mode), policy, deadline)?,
-                Interruption::Commit(other) => self.await_commit(other, deadline)?,
+                Interruption::Commit(other) => {
+                    // To a writer, a commit that is in doubt is a lock like any other.
+                    let until = policy.timeout_ms.map_or(deadline, |ms| deadline.min(Deadline::after_ms(ms)));
+                    let is_lock_timeout = |error: &Error| error.code == Code::Timeout && until < deadline;
+                    let waited = self.await_commit(other, until);
+                    waited.map_err(|it| {
+                        if is_lock_timeout(&it) { Error { code: Code::LockNotAvailable, ..it } } else { it }
+                    })?;
+                }
                 Interruption::Failure(error) => return Err(error),
             }
         }
     }
 
-    /// Checks that the tables in which a transaction has intents are as they were then.
+    /// Checks that a transaction's intents are valid for the present definitions of their tables.
     ///
     /// Errors: `Conflict`.
     pub(super) fn check_definitions(&self, id: model::TransactionId, tables: &TableSet) -> Result<()> {
         for (table, intents) in &self.participants.borrow_mut().get(id)?.intents {
-            let rows = intents.rows.borrow();
-            let is_same = tables.layout(*table).is_some_and(|now| now.table.version == rows.layout().table.version);
+            let mut rows = intents.rows.borrow_mut();
+            let now = tables.get(*table).filter(|_| tables.layout(*table).is_some());
+            if let Some(now) = now
+                .filter(|now| now.table.version != rows.layout().table.version && now.accepts_tuples_of(rows.layout()))
+            {
+                rows.set_layout(Arc::clone(now));
+            }
+            let is_same = now.is_some_and(|now| now.table.version == rows.layout().table.version);
             if !is_same || intents.truncation != truncation_of(*table)? {
                 let name = &rows.layout().table.name;
                 return Err(serialization_error(&format!(
@@ -257,7 +275,7 @@ fn lock_rows(attempt: &BoxAttempt<'_>, locks: &RowLocks, wait: LockWait) -> Resu
         }
         let bucket = if layout.is_sharded() { bucket_of_stored(key)? } else { 0 };
         if layout.is_sharded() {
-            rows.check_lockable(bucket)?;
+            rows.storage.guard.borrow().check_read(bucket, false)?;
         }
         match attempt.lock_row((locks.table, key), (*mode, wait), locks.is_blind)? {
             _ if locks.is_blind => continue,

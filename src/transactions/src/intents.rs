@@ -318,8 +318,9 @@ impl<C: CommittedRows> Store for &Attempt<'_, C> {
 
     fn insert(&mut self, space: TableId, tuple: &[u8]) -> Result<()> {
         let row = self.row(space, RowRef::Tuple(tuple))?;
-        // A row that nobody is deleting is a duplicate at once, even if it is locked.
-        let is_there = self.blockers(&row, LockMode::KeyShare).is_empty()
+        // A row that nobody is deleting is a duplicate at once, even if it is locked, unless reads must lock.
+        let is_there = !self.locks_reads
+            && self.blockers(&row, LockMode::KeyShare).is_empty()
             && self.read(&row)?.is_some()
             && self.old_version(&row)?.is_none();
         match is_there || self.lock_key(&row, LockMode::Update)?.is_some() {

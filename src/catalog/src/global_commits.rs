@@ -115,3 +115,6 @@ impl State {
         Ok(vec![Change::TransactionOutcomes])
     }
 }
+
+#[cfg(test)]
+mod tests;

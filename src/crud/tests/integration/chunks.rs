@@ -1,6 +1,6 @@
 //! Tests that scans through the chunk cache see their read views under concurrent writes and other scans.
 
-use crate::memory::{BUCKETS, MemoryCursor, USERS, change, users};
+use crate::memory::{BUCKETS, MemoryCursor, change, users};
 use crate::read_views::{Write, tuple};
 use crud::Layout;
 use crud::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkPosition};

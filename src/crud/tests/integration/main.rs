@@ -4,6 +4,8 @@ mod batch;
 mod chunks;
 mod constraints;
 mod memory;
+mod ordered_keys;
+mod overlays;
 mod read_views;
 mod result_sets;
 mod rows;

@@ -1,12 +1,13 @@
 //! Tests that a scan returns the rows of its read view despite concurrent writes.
 
-use crate::memory::{BUCKETS, MemoryCursor, USERS, change, int, pack, show, text, users};
-use crud::read_view::{BYTES_MAX, ReadView, ReadViewScan};
+use crate::memory::{BUCKETS, MemoryCursor, USERS, change, int, pack, show, text, user, users};
+use crate::overlays::{merged, overlay_of};
+use crud::read_view::{BYTES_MAX, Change, ReadView, ReadViewScan};
 use crud::scan::{Direction, IndexCursor};
 use crud::selection::{Condition, Operator};
 use crud::slice::{SLICE_ROWS_MAX, SliceRange, SliceRequest};
 use crud::{Layout, RowWriter};
-use model::{Code, Result, msgpack};
+use model::{Code, Result, Timestamp, msgpack};
 use proptest::prelude::*;
 use sharding::BucketRange;
 use std::cell::RefCell;
@@ -248,4 +249,114 @@ fn a_read_view_over_its_memory_limit_is_invalidated() {
     let rows: Vec<Vec<u8>> = live.borrow().rows.values().cloned().collect();
     let mut walk = MemoryCursor::new(&layout, 0, &rows);
     assert_eq!(read(&mut scan, &mut walk, || ()).unwrap_err().code, Code::Conflict);
+}
+
+proptest! {
+    #[test]
+    fn a_scan_sees_its_own_rows_over_its_read_view(
+        rows in proptest::collection::btree_map(0i64..12, 0i64..12, 0..12),
+        own in proptest::collection::vec((0i64..12, proptest::option::of(0i64..12)), 0..8),
+        before in proptest::collection::vec(any_write(), 0..6),
+        during in proptest::collection::vec(any_write(), 0..40),
+        index in 0u32..2,
+        descending in any::<bool>(),
+        lower in proptest::option::of(0i64..12),
+        first_bucket in 1..=BUCKETS / 2,
+        slice_rows in 1usize..6,
+    ) {
+        let live = LiveTable::new(rows.into_iter());
+        let lower = lower.map(|value| bound(Operator::Greater, if index == 0 { 0 } else { 2 }, value));
+        let request = SliceRequest {
+            ranges: vec![SliceRange { lower: lower.clone(), ..SliceRange::default() }],
+            buckets: vec![BucketRange::new(first_bucket, BUCKETS)],
+            ..live.borrow().request(index, descending)
+        };
+        let own: Vec<_> = own.into_iter().map(|(id, age)| (id, age.map(|age| user(id, "own", int(age))))).collect();
+        let committed: Vec<_> = live.borrow().rows.iter().map(|(id, tuple)| (*id, Some(tuple.clone()))).collect();
+        let mut expected: Vec<String> = merged(committed.iter().chain(&own)).iter()
+            .filter(|tuple| crud::row::bucket_of_stored(tuple).unwrap() >= first_bucket)
+            .filter(|tuple| lower.iter().all(|lower| lower.accepts(&request.layout, tuple)))
+            .map(|tuple| show(tuple))
+            .collect();
+        expected.sort();
+        before.iter().for_each(|write| live.borrow_mut().write(write));
+        let scan = live.borrow().scan(request, true);
+        let mut scan = scan.with_own_rows(Some(overlay_of(&own))).with_slice_rows(slice_rows);
+        prop_assert_eq!(read(&mut scan, &mut LiveCursor::new(&live, index, during), || ()).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_read_view_has_the_changes_up_to_its_timestamp_whenever_that_is_set(
+        writes in proptest::collection::vec((0u64..4, 0u64..3, proptest::option::of(0i64..12)), 0..16),
+        buffered in 0usize..16,
+        timestamp in 0u64..6,
+        keeps_later_changes in any::<bool>(),
+    ) {
+        let (live, timestamp) = (LiveTable::new([].into_iter()), Timestamp::of_entry(timestamp));
+        let mut view = ReadView::awaiting_timestamp(0, keeps_later_changes);
+        view.watch(Arc::new(users()));
+        // Timestamps grow for each row, but not across rows.
+        let (mut clocks, mut included, mut later) = ([0; 4], Vec::new(), Vec::new());
+        for (position, (id, ticks, age)) in writes.into_iter().enumerate() {
+            if position == buffered {
+                view.set_timestamp(timestamp);
+            }
+            clocks[id as usize] += ticks;
+            let (at, id, rows) = (Timestamp::of_entry(clocks[id as usize]), id as i64, &mut live.borrow_mut().rows);
+            let (old, new) = (rows.remove(&id), age.map(|age| user(id, "a", int(age))));
+            rows.extend(new.clone().map(|new| (id, new)));
+            view.record_change(&Change { at, ..change(old.as_deref(), new.as_deref()) });
+            if at <= timestamp {
+                included.push((id, new));
+            } else if keeps_later_changes {
+                later.push(at);
+            }
+        }
+        view.set_timestamp(timestamp);
+        prop_assert_eq!(view.later_changes().iter().map(|change| change.at).collect::<Vec<_>>(), later);
+        live.borrow().read_view.replace(view);
+        let mut expected: Vec<String> = merged(&included).iter().map(|tuple| show(tuple)).collect();
+        expected.sort();
+        let mut scan = live.borrow().scan(live.borrow().request(0, false), true);
+        prop_assert_eq!(read(&mut scan, &mut LiveCursor::new(&live, 0, Vec::new()), || ()).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_scan_with_own_rows_does_not_use_the_chunk_cache() {
+    let live = LiveTable::new((0..3).map(|id| (id, id)));
+    let scan = || live.borrow().scan(live.borrow().request(0, false), false);
+    assert!(scan().with_own_rows(None).is_full());
+    assert!(!scan().with_own_rows(Some(overlay_of(&[(1, None)]))).is_full());
+}
+
+#[test]
+fn the_timestamp_of_a_read_view_is_set_only_once() {
+    let mut view = ReadView::awaiting_timestamp(0, false);
+    view.watch(Arc::new(users()));
+    view.set_timestamp(Timestamp::of_entry(5));
+    view.set_timestamp(Timestamp::of_entry(9));
+    let insert = |index| Change { at: Timestamp::of_entry(index), ..change(None, Some(&user(1, "a", int(1)))) };
+    view.record_change(&insert(5));
+    assert!(!view.has_changes(USERS));
+    view.record_change(&insert(6));
+    assert!(view.has_changes(USERS));
+}
+
+#[test]
+fn buffered_changes_count_against_the_memory_limit_until_the_timestamp_includes_them() {
+    let large = Change { at: Timestamp::of_entry(1), ..change(None, Some(&vec![0; BYTES_MAX / 64])) };
+    let buffering = |count| {
+        let mut view = ReadView::awaiting_timestamp(0, true);
+        view.watch(Arc::new(users()));
+        (0..count).for_each(|_| view.record_change(&large));
+        view.set_timestamp(large.at);
+        view
+    };
+    assert_eq!(buffering(64).check(USERS).unwrap_err().code, Code::Conflict);
+    let mut view = buffering(63);
+    // These would exceed the limit if the buffered changes still counted.
+    let small = change(None, Some(&user(1, "a", int(1))));
+    (0..BYTES_MAX / 64 / size_of::<Change>()).for_each(|_| view.record_change(&small));
+    assert_eq!(view.check(USERS), Ok(()));
 }

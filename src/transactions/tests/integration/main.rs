@@ -1,0 +1,8 @@
+//! Tests of the crate's public API, over committed rows in memory that replace box.
+
+mod commit_waits;
+mod interleavings;
+mod memory;
+mod read_sets;
+mod records;
+mod reference;

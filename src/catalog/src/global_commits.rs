@@ -123,3 +123,6 @@ impl State {
         Ok(vec![Change::TransactionOutcomes])
     }
 }
+
+#[cfg(test)]
+mod tests;

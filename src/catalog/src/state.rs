@@ -84,14 +84,14 @@ impl State {
         Ok(state)
     }
 
-    /// A fingerprint of everything but the log index and the positions of sequences: equal on instances at the same
-    /// version.
+    /// A fingerprint of everything but the log index, the positions of sequences and the commits of global rows: equal
+    /// on instances at the same version.
     ///
     /// Errors: as `to_bytes`.
     pub fn digest(&self) -> Result<u64> {
         let sequences = Shared::new(self.sequences.without_next_values());
         let programs = Shared::new(self.programs.without_files());
-        let comparable = Self { index: 0, sequences, programs, ..self.clone() };
+        let comparable = Self { index: 0, sequences, programs, global_commits: Shared::default(), ..self.clone() };
         Ok(xxh3_64(&comparable.to_bytes()?))
     }
 

@@ -26,6 +26,7 @@ pub mod row;
 pub mod scan;
 pub mod selection;
 pub mod slice;
+mod store;
 pub mod update;
 pub mod wire;
 

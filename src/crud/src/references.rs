@@ -1,8 +1,8 @@
 //! Decides which changes of a table with constraints between rows a master can check alone.
 //!
-//! Many changes affect no constraint. And a foreign key whose columns carry the sharding key over to its parent's primary
-//! key has the parent in the child's own bucket, so one lookup checks it. Anything else is left to the coordinator of a
-//! transaction.
+//! Many changes affect no constraint. And a foreign key whose columns carry the sharding key over to its parent's
+//! primary key has the parent in the child's own bucket, so one lookup checks it. Anything else is left to the
+//! coordinator of a transaction.
 
 use crate::compare::field_of;
 use crate::layout::Layout;

@@ -93,14 +93,15 @@ pub struct RowLocks {
     pub is_blind: bool,
 }
 
-/// Searches an index for the newest rows with given values, for a constraint. The answer has an array of tuples for each
-/// search.
+/// Searches an index for the newest rows with given values, for a constraint. The answer has an array of tuples for
+/// each search.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Probe {
     pub table: TableId,
     pub version: u64,
     pub index: u32,
-    /// Prefixes of the index's key, as MessagePack arrays. For the primary index of a sharded table they lack the bucket.
+    /// Prefixes of the index's key, as MessagePack arrays. For the primary index of a sharded table they lack the
+    /// bucket.
     pub searches: Vec<(ByteBuf, Option<BucketId>)>,
     /// The buckets to search where a search names none, as pairs of the first and the last.
     pub buckets: Vec<(BucketId, BucketId)>,

@@ -91,7 +91,8 @@ pub unsafe extern "C-unwind" fn atomic(l: *mut lua_State) -> c_int {
     unsafe { with_function_arg(l, run) }
 }
 
-/// `core.await_blocker(seconds)`: waits in the queue of the lock that has made this fiber's last `picodata.atomic` fail.
+/// `core.await_blocker(seconds)`: waits in the queue of the lock that has made this fiber's last `picodata.atomic`
+/// fail.
 ///
 /// # Safety
 /// Called by Lua only, on the tx thread.

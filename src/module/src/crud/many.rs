@@ -169,8 +169,8 @@ fn read_row(
     Ok(tuple)
 }
 
-/// Writes rows that only an open transaction can write. All are tried together first. If that fails, and the options let
-/// rows fail by themselves, each is written alone.
+/// Writes rows that only an open transaction can write. All are tried together first. If that fails, and the options
+/// let rows fail by themselves, each is written alone.
 fn write_in_transactions(route: &TableRoute, rows: &EncodedRows, deadline: Deadline) -> Result<Vec<FailedRow>> {
     let (count, within) = (rows.spans.len(), rows.within.as_ref());
     let write = |positions: Range<usize>| {

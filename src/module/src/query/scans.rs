@@ -52,7 +52,8 @@ type Opened = (Option<TupleBatch>, Option<CursorHandle>);
 fn try_open(request: &ScanRequest, view: &cluster::ReadView, context: Option<Context>) -> Result<Option<Opened>> {
     let (storage, deadline) = (storage::get()?, Deadline::after_ms(COMMIT_WAIT_MS));
     let visibility = &context.map_or_else(|| Ok(Visibility::latest()), |it| Visibility::of(&it, deadline))?;
-    // A read view that begins here is shared by all scans of the query, so it must wait for commits to all their tables.
+    // A read view that begins here is shared by all scans of the query, so it must wait for commits to all their
+    // tables.
     let is_first = || visibility.read_view().is_none() && read_views::find(view.number).is_none();
     let (tables, own) = (storage.tables(), (request.table.id, ReadScope::Buckets(&request.buckets)));
     let others = view.tables.iter().filter(|_| view.scans > 1 && is_first()).map(|table| (*table, ReadScope::Table));

@@ -98,8 +98,8 @@ impl Router {
         statement.check_constraints(deadline).map(|()| count).or_else(undo)
     }
 
-    /// Sends changes to the one replicaset that owns them all. Returns None, with nothing changed, if they need locks or
-    /// no longer have one owner.
+    /// Sends changes to the one replicaset that owns them all. Returns None, with nothing changed, if they need locks
+    /// or no longer have one owner.
     fn write_directly(
         &self,
         statement: &Statement,

@@ -334,8 +334,8 @@ impl Router {
         Rc::clone(&self.snapshot.borrow())
     }
 
-    /// Waits before a statement that is a transaction by itself runs again. The pause is random, so that the transactions
-    /// of a conflict do not meet again. Returns false if the deadline has passed.
+    /// Waits before a statement that is a transaction by itself runs again. The pause is random, so that the
+    /// transactions of a conflict do not meet again. Returns false if the deadline has passed.
     fn pause_before_restart(&self, attempts: u32, deadline: Deadline) -> bool {
         let longest_ms = (1 << attempts.min(8)).min(execute::PAUSE_MAX_MS);
         self.wait_for_change(0, crate::host::random::number().unsigned_abs() % longest_ms, deadline)

@@ -1,5 +1,5 @@
-//! Runs the operations on keys of a transaction that is sent as one text. If one replicaset owns all keys, they travel as
-//! a single operation that commits by itself.
+//! Runs the operations on keys of a transaction that is sent as one text. If one replicaset owns all keys, they travel
+//! as a single operation that commits by itself.
 
 use super::coordinator::Statement;
 use super::execute::run_on_master;
@@ -21,8 +21,8 @@ pub(super) fn encode_transaction(operations: &[Operation]) -> Vec<u8> {
 }
 
 /// Runs `Get` operations on a memtx table, those for one replicaset as one transaction. Returns their tuples in the
-/// order of the operations. Makes one attempt: None when a replicaset refuses or does not answer, or when the reads need
-/// a snapshot of several.
+/// order of the operations. Makes one attempt: None when a replicaset refuses or does not answer, or when the reads
+/// need a snapshot of several.
 pub fn get_batch(route: &TableRoute, gets: &[(BucketId, Vec<u8>)], deadline: Deadline) -> Option<Vec<Option<Vec<u8>>>> {
     let mut groups: Vec<(&ReplicasetRoute, Vec<usize>)> = Vec::new();
     for (position, (bucket, _)) in gets.iter().enumerate() {

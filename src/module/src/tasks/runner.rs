@@ -79,11 +79,11 @@ fn run_next(batch: &mut Batch<'_>, suspects: bool) -> Result<Option<TaskToken>> 
             statements: None,
             is_irrevocable: false,
         };
-        return match ending.run(batch, |task| loaded.run_task_transaction(task, None)) {
-            Err(error) if error.code == Code::RowLocked => Ok(batch.effects.requeue_last_after(locks::last_blocker())),
-            result => result.map(drop),
+        match ending.run(batch, |task| loaded.run_task_transaction(task, None)) {
+            Err(error) if error.code == Code::RowLocked => batch.effects.requeue_last_after(locks::last_blocker()),
+            result => drop(result?),
         }
-        .map(|()| None);
+        return Ok(None);
     }
     // A claimed task may not be able to run twice, so it starts only while nothing in its bucket is locked.
     if let Some(lock) = task.table.as_ref().and_then(|_| locks::any_lock_in(batch.effects.bucket(task.id()))) {

@@ -230,6 +230,10 @@ impl CommittedRows for Master {
         Ok(())
     }
 
+    fn check_lockable(&self, _: BucketId) -> Result<()> {
+        Ok(())
+    }
+
     fn is_admitted(&self, _: BucketId) -> bool {
         false
     }

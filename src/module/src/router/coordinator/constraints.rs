@@ -33,9 +33,11 @@ pub(super) struct Checks {
     /// The changed rows whose constraints are not handled yet, each with its command.
     changed: RefCell<std::collections::VecDeque<(u32, ChangedRow)>>,
     deferred: RefCell<Vec<(u32, Reference)>>,
-    /// What SET CONSTRAINTS has said, in order: its command, the names or None for all, and whether they are deferred.
-    settings: RefCell<Vec<(u32, Option<Vec<String>>, bool)>>,
+    settings: RefCell<Vec<Setting>>,
 }
+
+/// A SET CONSTRAINTS: its command, the names or None for all, and whether they are deferred.
+type Setting = (u32, Option<Vec<String>>, bool);
 
 /// Values of a foreign key that must have a parent if they have a child.
 #[derive(Clone)]
@@ -65,7 +67,8 @@ impl Checks {
     }
 
     /// Turns the deletions of rows whose primary key a command has changed into updates, so that ON UPDATE applies to
-    /// them. `new_tuples` has each new row by its old ordered key. The insertions stay, and are checked as new children.
+    /// them. `new_tuples` has each new row by its old ordered key. The insertions stay, and are checked as new
+    /// children.
     pub fn mark_rekeyed(&self, command: u32, layout: &Layout, mut new_tuples: BTreeMap<Vec<u8>, Vec<u8>>) {
         let format = KeyFormat::of_primary_key(layout);
         for (_, row) in self.changed.borrow_mut().iter_mut().filter(|(of, row)| *of >= command && row.new.is_none()) {

@@ -1,5 +1,5 @@
-//! A transaction's changes of global tables. They are intents on the coordinator, are copied to the masters that run its
-//! queries, and are committed by one Raft entry (`catalog::global_commits`).
+//! A transaction's changes of global tables. They are intents on the coordinator, are copied to the masters that run
+//! its queries, and are committed by one Raft entry (`catalog::global_commits`).
 //!
 //! Rows of global tables have no locks: a row that another transaction has changed meanwhile is a `Conflict` at COMMIT.
 
@@ -29,7 +29,8 @@ const FINISH_PAUSE_MS: u64 = 200;
 
 #[derive(Default)]
 pub(super) struct GlobalRows {
-    /// The changes in order, each with its command and its table's layout. A row that was only locked has equal versions.
+    /// The changes in order, each with its command and its table's layout. A row that was only locked has equal
+    /// versions.
     log: RefCell<Vec<(u32, Arc<Layout>, ChangedRow)>>,
     /// Grows with each change of the log.
     version: Cell<u64>,
@@ -95,8 +96,8 @@ impl TableChanges {
         storage::global::check_replacements(table.id, rows)
     }
 
-    /// Encodes the changes for `storage::global::write`. All old rows are deleted first, because values of a unique index
-    /// may change places.
+    /// Encodes the changes for `storage::global::write`. All old rows are deleted first, because values of a unique
+    /// index may change places.
     fn encode(&self) -> Vec<u8> {
         let changed = || self.rows.values().filter(|(_, row)| row.old != row.new);
         let deleted = || changed().filter(|(_, row)| row.old.is_some());

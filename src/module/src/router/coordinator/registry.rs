@@ -21,7 +21,7 @@ pub fn next_id() -> Result<TransactionId> {
     // A restored backup can repeat an incarnation, so the counter does not start at the same number each time.
     let first = || (clock::wall_us().cast_unsigned() / 1_000) % (1 << (COUNTER_BITS - 1));
     LAST.set(if LAST.get() == 0 { first() } else { LAST.get() } + 1);
-    let number = node.status.incarnation.get() << COUNTER_BITS | LAST.get() % (1 << COUNTER_BITS);
+    let number = (node.status.incarnation.get() << COUNTER_BITS) | (LAST.get() % (1 << COUNTER_BITS));
     Ok(TransactionId { coordinator: node.me.raft_id, number })
 }
 

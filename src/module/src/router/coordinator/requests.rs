@@ -51,8 +51,8 @@ impl Transaction {
         }
     }
 
-    /// Ends the transaction on all masters that have not ended it themselves. With `waits`, its locks are free when this
-    /// returns.
+    /// Ends the transaction on all masters that have not ended it themselves. With `waits`, its locks are free when
+    /// this returns.
     pub fn release(&self, waits: bool) {
         self.is_ended.set(true);
         self.release_members(waits);

@@ -110,8 +110,8 @@ impl Statement {
         Ok(snapshot)
     }
 
-    /// Takes the snapshot of the whole transaction, on all masters. All of them learn its timestamp before any statement
-    /// answers, so that it includes nothing that is written afterwards.
+    /// Takes the snapshot of the whole transaction, on all masters. All of them learn its timestamp before any
+    /// statement answers, so that it includes nothing that is written afterwards.
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {
         self.open(deadline)?;
         let (routes, id, deadline) =

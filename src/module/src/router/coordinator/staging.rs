@@ -114,7 +114,8 @@ impl Statement {
         router.with_retries(deadline, false, attempt).map_err(|error| table.add_tier_context(bucket, error))
     }
 
-    /// Stages the changes of one table, as `encode_changes` returns them, all or none. Returns the number of changed rows.
+    /// Stages the changes of one table, as `encode_changes` returns them, all or none. Returns the number of changed
+    /// rows.
     ///
     /// Errors: `Conflict` when rows lack their expected values; all rows are locked then. Those of the changes.
     pub fn stage(

@@ -1,5 +1,5 @@
-//! Breaks deadlocks. A master on which a transaction has waited for a while collects the waits of all masters, and fails
-//! the youngest transaction of each cycle.
+//! Breaks deadlocks. A master on which a transaction has waited for a while collects the waits of all masters, and
+//! fails the youngest transaction of each cycle.
 
 use super::{Transactions, messages};
 use crate::host::{Deadline, fiber};

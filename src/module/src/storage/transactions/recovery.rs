@@ -79,7 +79,7 @@ fn restore_records() -> Result<()> {
 /// Whether a replicaset has an instance that is not expelled.
 pub(super) fn has_members(replicaset: &ReplicasetName) -> bool {
     let is_member = |it: &catalog::Instance| it.replicaset == *replicaset && it.state != InstanceState::Expelled;
-    node::get().map_or(true, |node| node.state().topology.instances.values().any(|instance| is_member(instance)))
+    node::get().map_or(true, |node| node.state().topology.instances.values().any(is_member))
 }
 
 pub fn in_doubt() -> Vec<InDoubt> {

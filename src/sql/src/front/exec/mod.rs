@@ -1,7 +1,7 @@
 //! Executes one statement on a worker thread: from SQL text, parameters and a deadline to rows or a row count.
 //!
-//! Prepared statements and point statements run on the tx thread; only their compilation comes through here (`prepare`).
-//! One that cannot be finished there arrives like any other statement, and runs on DataFusion.
+//! Prepared statements and point statements run on the tx thread; only their compilation comes through here
+//! (`prepare`). One that cannot be finished there arrives like any other statement, and runs on DataFusion.
 
 pub(crate) mod access;
 pub(crate) mod explain;

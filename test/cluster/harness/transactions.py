@@ -19,7 +19,7 @@ REPLICASETS = ("default_1", "default_2")
 DISCONNECTED = "DISCONNECTED"
 
 _NAMES = {code: name for name, code in CODES.items()}
-_SQLSTATES = {
+SQLSTATES = {
     "22012": "DIVISION_BY_ZERO",
     "23502": "NULL_VIOLATION",
     "23503": "FOREIGN_KEY_VIOLATION",
@@ -45,9 +45,9 @@ def outcome(action, *args, **options):
     except tarantool.error.DatabaseError as error:
         return _NAMES.get(error.args[0]) or repr(error)
     except psycopg.Error as error:
-        if error.sqlstate not in _SQLSTATES:
+        if error.sqlstate not in SQLSTATES:
             raise
-        return _SQLSTATES[error.sqlstate]
+        return SQLSTATES[error.sqlstate]
 
 
 def is_error(result):

@@ -21,6 +21,8 @@ ANOMALIES = {
         b: SELECT * FROM t WHERE v = 20; b: COMMIT""",
     "P4 lost update": """a: SELECT v FROM t WHERE id = #1; b: SELECT v FROM t WHERE id = #1
         a: UPDATE t SET v = 11 WHERE id = #1; b: UPDATE t SET v = 12 WHERE id = #1; a: COMMIT; b: COMMIT""",
+    "P4 with equal values": """a: SELECT v FROM t WHERE id = #1; b: SELECT v FROM t WHERE id = #1
+        a: UPDATE t SET v = 11 WHERE id = #1; b: UPDATE t SET v = 11 WHERE id = #1; a: COMMIT; b: COMMIT""",
     "G-single read skew": """a: SELECT v FROM t WHERE id = #1; b: SELECT * FROM t
         b: UPDATE t SET v = 12 WHERE id = #1; b: UPDATE t SET v = 18 WHERE id = #2; b: COMMIT
         a: SELECT v FROM t WHERE id = #2; a: COMMIT""",
@@ -28,6 +30,8 @@ ANOMALIES = {
         a: SELECT * FROM t WHERE v % 3 = 0; a: COMMIT""",
     "G-single in a write": """a: SELECT v FROM t WHERE id = #1; b: UPDATE t SET v = 12 WHERE id = #1
         b: UPDATE t SET v = 18 WHERE id = #2; b: COMMIT; a: DELETE FROM t WHERE v = 20; a: COMMIT""",
+    "G-single in a write that is undone": """a: SELECT v FROM t WHERE id = #1; b: UPDATE t SET v = 12 WHERE id = #1
+        a: DELETE FROM t WHERE v = 20; b: UPDATE t SET v = 18 WHERE id = #2; a: ROLLBACK; b: COMMIT""",
     "G2-item write skew": """a: SELECT * FROM t WHERE id IN (#1, #2); b: SELECT * FROM t WHERE id IN (#1, #2)
         a: UPDATE t SET v = 11 WHERE id = #1; b: UPDATE t SET v = 21 WHERE id = #2; a: COMMIT; b: COMMIT""",
     "G2 phantoms": """a: SELECT * FROM t WHERE v % 3 = 0; b: SELECT * FROM t WHERE v % 3 = 0

@@ -1,0 +1,115 @@
+"""Sessions on PostgreSQL and on picodata that take the same statements, and whose outcomes can be compared.
+
+An outcome is a list of rows, a number of rows, None, or a `Failure`.
+"""
+
+import contextlib
+import dataclasses
+import decimal
+import pathlib
+import re
+import tempfile
+
+import psycopg
+import tarantool
+from psycopg.pq import TransactionStatus
+
+from harness import Cluster
+from harness.errors import CODES
+from harness.transactions import SQLSTATES, PostgresSession, Session
+from tools.postgres_suites.text import starts_with
+
+BEGIN = "BEGIN|START TRANSACTION"
+COMMIT = "(COMMIT|END)(?! PREPARED)"
+END = f"{COMMIT}|ABORT|ROLLBACK(?! PREPARED|( WORK| TRANSACTION)? TO)"
+WRITE = "INSERT|UPDATE|DELETE"
+# The errors with which picodata refuses what it does not support.
+REFUSALS = {"UNSUPPORTED", "SYNTAX", "NO_SUCH_FUNCTION"}
+
+_NAMES = {code: name for name, code in CODES.items()}
+_KINDS = SQLSTATES | {
+    "22001": "VALUE_OUT_OF_RANGE",
+    "22003": "VALUE_OUT_OF_RANGE",
+    "2BP01": "IN_USE",
+    "42601": "SYNTAX",
+    "42701": "ALREADY_EXISTS",
+    "42703": "NO_SUCH_COLUMN",
+    "42710": "ALREADY_EXISTS",
+    "42804": "WRONG_TYPE",
+    "42883": "NO_SUCH_FUNCTION",
+    "42P01": "NO_SUCH_TABLE",
+    "42P07": "ALREADY_EXISTS",
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Failure:
+    # The name of picodata's error code, or a SQLSTATE that has no counterpart.
+    kind: str
+    message: str = dataclasses.field(default="", compare=False)
+
+
+def kind_of(outcome):
+    return outcome.kind if isinstance(outcome, Failure) else None
+
+
+def _value(value):
+    is_number = isinstance(value, int | float | decimal.Decimal) and not isinstance(value, bool)
+    return f"{decimal.Decimal(str(value)).normalize():f}" if is_number else value
+
+
+def _comparable(statement, result):
+    if not isinstance(result, list):
+        return result if starts_with(WRITE, statement) else None
+    rows = [[_value(value) for value in row] for row in result]
+    return rows if re.search(r"ORDER BY [^()]*$", statement, re.IGNORECASE) else sorted(rows, key=repr)
+
+
+class OnPostgres(PostgresSession):
+    def is_open(self):
+        return self.connection.info.transaction_status != TransactionStatus.IDLE
+
+    def is_aborted(self):
+        return self.connection.info.transaction_status == TransactionStatus.INERROR
+
+    def run(self, statement):
+        # PostgreSQL reports this with the command tag ROLLBACK, and picodata with an error.
+        is_failed_commit = self.is_aborted() and starts_with(COMMIT, statement)
+        try:
+            result = _comparable(statement, self.sql(statement))
+        except psycopg.Error as error:
+            return Failure(_KINDS.get(error.sqlstate, error.sqlstate), str(error).partition("\n")[0])
+        return Failure("TRANSACTION_ABORTED") if is_failed_commit else result
+
+    def tables(self):
+        return [row[0] for row in self.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1")]
+
+
+class OnPicodata(Session):
+    def is_open(self):
+        return self.handle is not None
+
+    def run(self, statement):
+        is_end = starts_with(END, statement)
+        # PostgreSQL only warns about these. A client of picodata knows from its handle that they are not needed.
+        if starts_with(BEGIN, statement) if self.is_open() else re.fullmatch(END, statement, re.IGNORECASE):
+            return None
+        try:
+            result = _comparable(statement, self.sql(statement))
+        except tarantool.error.NetworkError:
+            raise
+        except tarantool.error.DatabaseError as error:
+            result = Failure(_NAMES.get(error.args[0], str(error.args[0])), error.args[1])
+        if is_end and kind_of(result) not in REFUSALS:
+            self.handle = None
+        return result
+
+
+@contextlib.contextmanager
+def running_cluster(replicasets):
+    with tempfile.TemporaryDirectory(prefix="picodata-suite-") as folder:
+        cluster = Cluster(pathlib.Path(folder), replicasets)
+        try:
+            yield cluster.start().wait_balanced()
+        finally:
+            cluster.kill()

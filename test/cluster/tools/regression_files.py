@@ -1,0 +1,152 @@
+"""Runs files of PostgreSQL's regression tests on PostgreSQL and on picodata, and compares them statement by statement.
+
+python -m tools.regression_files FOLDER [NAME ...]     FOLDER is src/test/regress/sql of PostgreSQL 15's sources
+
+A statement that picodata refuses is undone in PostgreSQL, so that both keep the same tables and rows. After each write
+and each end of a transaction, the rows of the tables that have changed in either database must be the same.
+"""
+
+import argparse
+import collections
+import contextlib
+import pathlib
+import re
+import sys
+
+from harness import postgres
+from tools.postgres_suites.sessions import END, REFUSALS, WRITE, OnPicodata, OnPostgres, kind_of, running_cluster
+from tools.postgres_suites.text import PARTITIONS, Adaptation, adapt, split, starts_with
+
+FILES = ("foreign_key", "transactions", "constraints", "insert_conflict")
+ADAPTATIONS = [
+    *PARTITIONS,
+    Adaptation("no EXPLAIN", r"^EXPLAIN\b.*"),
+    Adaptation("no COPY", r"^COPY\b.*"),
+    Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE"),
+    Adaptation("uuid instead of inet and cidr", r"\b(inet|cidr)\b", "uuid"),
+    Adaptation("one schema", r"(?<=\S) (CREATE TABLE (?!.*\$\$))", r"; \1"),
+    Adaptation("one schema", r"\bfkpart\d+\.|^CREATE SCHEMA \w+|^(SET|RESET) search_path.*"),
+    *PARTITIONS,
+]
+SCHEMA_CHANGE = "CREATE|ALTER|DROP|TRUNCATE|COMMENT"
+# If these differ, so does the reason for which an application would handle the error.
+DATA_ERRORS = {"FOREIGN_KEY_VIOLATION", "DUPLICATE_KEY", "NULL_VIOLATION", "CHECK_VIOLATION", "TRANSACTION_ABORTED"}
+VERDICTS = ("same", "same error", "both reject", "no such table", "after a refusal", "refused", "WRONG")
+SAME, SAME_ERROR, BOTH_REJECT, NO_TABLE, AFTER_REFUSAL, REFUSED, WRONG = VERDICTS
+
+
+def statements_of(path, used):
+    """Leaves out the commands of psql and the data of COPY."""
+    text = re.sub(r"(?ims)(FROM stdin[^\n]*\n).*?^\\\.$", r"\1", path.read_text())
+    text = re.sub(r"(?m)^\\.*", "", text).replace("\\;", ";")
+    return adapt(split(text), ADAPTATIONS, used)
+
+
+def is_refusal(statement, outcome):
+    """An error that is not about the rows counts as a refusal, unless PostgreSQL has one too."""
+    is_about_rows = kind_of(outcome) in DATA_ERRORS or starts_with(END, statement)
+    return kind_of(outcome) in REFUSALS or (kind_of(outcome) is not None and not is_about_rows)
+
+
+class Comparison:
+    def __init__(self, theirs, ours):
+        self.theirs, self.ours = theirs, ours
+        # Whether the open transaction is aborted only because picodata has refused a statement.
+        self.is_after_refusal = False
+
+    def on_both(self, statement):
+        return self.theirs.run(statement), self.ours.run(statement)
+
+    def drop_tables(self):
+        self.on_both("ROLLBACK")
+        views = self.theirs.sql("SELECT viewname FROM pg_views WHERE schemaname = 'public'")
+        for (view,) in views:
+            self.on_both(f'DROP VIEW IF EXISTS "{view}" CASCADE')
+        for table in self.theirs.tables():
+            self.on_both(f'DROP TABLE IF EXISTS "{table}" CASCADE')
+
+    def try_in_postgres(self, statement):
+        """Returns the outcome of a statement that has failed in picodata, and leaves PostgreSQL in the same state."""
+        if self.theirs.is_open():
+            outcome = None if starts_with(END, statement) else self.theirs.run(statement)
+            self.theirs.run("SELECT 1 / 0")
+            return outcome
+        self.theirs.run("BEGIN")
+        outcome = self.theirs.run(statement)
+        self.theirs.run("ROLLBACK")
+        return outcome
+
+    def run(self, statement):
+        """Returns the verdict and both outcomes."""
+        if starts_with("DROP SCHEMA", statement):
+            self.drop_tables()
+        is_writable = self.theirs.is_open() and self.theirs.run("SHOW transaction_read_only") == [["off"]]
+        if is_writable and starts_with(SCHEMA_CHANGE, statement):
+            # In picodata a schema change ends the transaction.
+            expected, found = self.on_both("COMMIT")
+            result = self.compare(statement) if expected == found else (WRONG, expected, found)
+            self.on_both("BEGIN")
+            return result
+        return self.compare(statement)
+
+    def compare(self, statement):
+        self.is_after_refusal &= self.theirs.is_aborted()
+        found = self.ours.run(statement)
+        is_refused = is_refusal(statement, found)
+        expected = self.try_in_postgres(statement) if is_refused else self.theirs.run(statement)
+        if self.is_after_refusal and kind_of(expected) and kind_of(found):
+            return AFTER_REFUSAL, expected, found
+        if is_refused and not kind_of(expected):
+            self.is_after_refusal = self.theirs.is_open()
+            return REFUSED, expected, found
+        if is_refused and expected != found:
+            return REFUSED if kind_of(expected) in DATA_ERRORS else BOTH_REJECT, expected, found
+        if expected != found:
+            return WRONG, expected, found
+        if kind_of(found):
+            return NO_TABLE if kind_of(found) == "NO_SUCH_TABLE" else SAME_ERROR, expected, found
+        if starts_with(f"{WRITE}|{END}|ROLLBACK|TRUNCATE", statement):
+            for table in self.theirs.tables():
+                rows = self.on_both(f'SELECT * FROM "{table}"')
+                if rows[0] != rows[1]:
+                    return WRONG, (table, rows[0]), (table, rows[1])
+        return SAME, expected, found
+
+
+def run_file(comparison, path, is_verbose):
+    """Prints the report of a file, and returns the number of wrong answers."""
+    counts, refusals, adaptations = collections.Counter(), collections.defaultdict(list), set()
+    print(path.name)
+    for statement in statements_of(path, adaptations):
+        verdict, expected, found = comparison.run(statement)
+        counts[verdict] += 1
+        if verdict == REFUSED:
+            refusals[f"{found.kind}: {found.message.splitlines()[0][:150]}"].append(statement)
+        if verdict == WRONG or is_verbose:
+            print(f"  {verdict}: {statement}", flush=True)
+        if verdict == WRONG or (is_verbose and expected != found):
+            print(f"    PostgreSQL: {str(expected)[:400]}\n    picodata: {str(found)[:400]}")
+    comparison.drop_tables()
+    for message, statements in sorted(refusals.items()):
+        print(f"  refused {len(statements)}: {message}\n    {statements[0][:200]}")
+    print(f"  adaptations: {'; '.join(sorted(adaptations))}; a schema change commits and begins a new transaction")
+    print(f"  {counts.total()} statements: {', '.join(f'{counts[verdict]} {verdict}' for verdict in VERDICTS)}")
+    return counts[WRONG]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("folder", type=pathlib.Path)
+    parser.add_argument("names", nargs="*", default=FILES, help=f"of the files; by default {', '.join(FILES)}")
+    parser.add_argument("--verbose", action="store_true", help="print each statement with its verdict")
+    options = parser.parse_args()
+    with contextlib.ExitStack() as stack:
+        server = postgres.Server()
+        stack.callback(server.stop)
+        comparison = Comparison(OnPostgres(server.start()), OnPicodata(stack.enter_context(running_cluster(2))[0]))
+        wrong = sum(run_file(comparison, options.folder / f"{name}.sql", options.verbose) for name in options.names)
+    return 1 if wrong else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -41,6 +41,7 @@ OF_ONE_SPEC = {
         Adaptation("no objects that only omitted permutations use", r"^(CREATE|DROP) FUNCTION .*|.* INHERITS .*"),
         Adaptation("no objects that only omitted permutations use", r"^INSERT INTO c\d .*"),
     ],
+    "tuplelock-update": [Adaptation("no sequences, whose values differ", "SET data = DEFAULT", "SET data = data + 1")],
 }
 # What picodata lacks. A permutation that uses one of these is left out.
 MISSING = {

@@ -254,6 +254,14 @@ ledger: deps-python build ## run 100,000 tasks under faults and count the effect
 fuzz: deps-python build ## run mutated SQL statements for MINUTES
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.fuzz --minutes $(MINUTES) $(FUZZ)
 
+# The folder of PostgreSQL 15's sources, such as `apt-get source postgresql-15` unpacks.
+POSTGRES_SOURCES ?= $(error set POSTGRES_SOURCES to the folder of PostgreSQL's sources)
+isolation-specs: deps-python build ## compare with PostgreSQL on its isolation specs; POSTGRES_SOURCES=folder
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.isolation_specs $(abspath $(POSTGRES_SOURCES))/src/test/isolation/specs
+
+regression-files: deps-python build ## compare with PostgreSQL on its tests of constraints and transactions; POSTGRES_SOURCES=folder
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.regression_files $(abspath $(POSTGRES_SOURCES))/src/test/regress/sql
+
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.
 DECODERS ?=
 fuzz-decoders: ## fuzz each decoder with malformed input for MINUTES; DECODERS='frames ...'

@@ -8,8 +8,10 @@ coordinators. The report lists the adaptations of each spec, and the permutation
 
 import argparse
 import collections
+import itertools
 import pathlib
 import random
+import re
 import sys
 
 from harness import postgres
@@ -20,8 +22,12 @@ from tools.postgres_suites.specs import Spec
 from tools.postgres_suites.text import starts_with
 
 SAME, OTHER_VICTIM, DOCUMENTED, REFUSED, WRONG = VERDICTS = ("same", "other victim", "documented", "refused", "WRONG")
-# Differences that docs/transactions.md states: the specs, the steps that a permutation must all have, and the reason.
-DIFFERENCES = []
+# The differences that docs/transactions.md states: a spec, and a pattern of the permutations that show it.
+DIFFERENCES = {
+    "a row whose primary key was changed counts as deleted": [("lock-committed-keyupdate", "s2b1")],
+    "a locked row has its newest version in all parts of a query": [("eval-plan-qual", "partiallock")],
+    "inserting a key that was deleted after the snapshot is a conflict": [("partition-key-update-3", "s2beginrr")],
+}
 
 
 def has_other_victim(reference, spec, expected, found):
@@ -52,8 +58,9 @@ def judge(reference, spec, permutation, expected, found):
         return SAME
     if any(failure.kind in REFUSALS for failure in found.failures()):
         return REFUSED
-    if any(spec.name in names and steps <= set(permutation) for names, steps, _ in DIFFERENCES):
-        return DOCUMENTED
+    for name, pattern in itertools.chain(*DIFFERENCES.values()):
+        if name == spec.name and re.search(pattern, " ".join(permutation)):
+            return DOCUMENTED
     return OTHER_VICTIM if has_other_victim(reference, spec, expected, found) else WRONG
 
 

@@ -3,7 +3,7 @@
 python -m tools.regression_files FOLDER [NAME ...]     FOLDER is src/test/regress/sql of PostgreSQL 15's sources
 
 A statement that picodata refuses is undone in PostgreSQL, so that both keep the same tables and rows. After each write
-and each end of a transaction, the rows of the tables that have changed in either database must be the same.
+and each end of a transaction, all tables must have the same rows.
 """
 
 import argparse
@@ -14,13 +14,18 @@ import re
 import sys
 
 from harness import postgres
-from tools.postgres_suites.sessions import END, REFUSALS, WRITE, OnPicodata, OnPostgres, kind_of, running_cluster
+from tools.postgres_suites.sessions import END, WRITE, OnPicodata, OnPostgres, is_chained, kind_of, running_cluster
 from tools.postgres_suites.text import PARTITIONS, Adaptation, adapt, split, starts_with
 
 FILES = ("foreign_key", "transactions", "constraints", "insert_conflict")
 ADAPTATIONS = [
     *PARTITIONS,
     Adaptation("no EXPLAIN", r"^EXPLAIN\b.*"),
+    Adaptation("no SHOW", r"^SHOW\b.*"),
+    Adaptation("no system columns", r"\btableoid::regclass, |^SELECT .*\bxmin\b.*"),
+    Adaptation("no queries of system catalogs", r"^SELECT .* FROM (pg_catalog\.)?pg_(constraint|class)\b.*"),
+    Adaptation("no test of the grammar of DEFAULT", r"^(CREATE|DROP) TABLE error_tbl\b.*"),
+    Adaptation("functions are STABLE, since a statement never sees its own changes", r" volatile$", " stable"),
     Adaptation("no COPY", r"^COPY\b.*"),
     Adaptation("a temporary table is a plain one", r"^CREATE TEMP(ORARY)? TABLE", "CREATE TABLE"),
     Adaptation("uuid instead of inet and cidr", r"\b(inet|cidr)\b", "uuid"),
@@ -45,7 +50,7 @@ def statements_of(path, used):
 def is_refusal(statement, outcome):
     """An error that is not about the rows counts as a refusal, unless PostgreSQL has one too."""
     is_about_rows = kind_of(outcome) in DATA_ERRORS or starts_with(END, statement)
-    return kind_of(outcome) in REFUSALS or (kind_of(outcome) is not None and not is_about_rows)
+    return kind_of(outcome) is not None and (is_chained(statement) or not is_about_rows)
 
 
 class Comparison:
@@ -71,6 +76,8 @@ class Comparison:
             outcome = None if starts_with(END, statement) else self.theirs.run(statement)
             self.theirs.run("SELECT 1 / 0")
             return outcome
+        if starts_with("SAVEPOINT", statement):
+            return self.theirs.run(statement)
         self.theirs.run("BEGIN")
         outcome = self.theirs.run(statement)
         self.theirs.run("ROLLBACK")

@@ -53,9 +53,16 @@ def kind_of(outcome):
     return outcome.kind if isinstance(outcome, Failure) else None
 
 
+def is_chained(statement):
+    return statement.upper().endswith("AND CHAIN")
+
+
 def _value(value):
-    is_number = isinstance(value, int | float | decimal.Decimal) and not isinstance(value, bool)
-    return f"{decimal.Decimal(str(value)).normalize():f}" if is_number else value
+    if isinstance(value, float):
+        # PostgreSQL rounds a REAL to its shortest text, and picodata has no negative zero.
+        return f"{value + 0.0:.6g}"
+    is_exact = isinstance(value, int | decimal.Decimal) and not isinstance(value, bool)
+    return f"{decimal.Decimal(value).normalize():f}" if is_exact else value
 
 
 def _comparable(statement, result):
@@ -90,7 +97,6 @@ class OnPicodata(Session):
         return self.handle is not None
 
     def run(self, statement):
-        is_end = starts_with(END, statement)
         # PostgreSQL only warns about these. A client of picodata knows from its handle that they are not needed.
         if starts_with(BEGIN, statement) if self.is_open() else re.fullmatch(END, statement, re.IGNORECASE):
             return None
@@ -100,7 +106,7 @@ class OnPicodata(Session):
             raise
         except tarantool.error.DatabaseError as error:
             result = Failure(_NAMES.get(error.args[0], str(error.args[0])), error.args[1])
-        if is_end and kind_of(result) not in REFUSALS:
+        if starts_with(END, statement) and not is_chained(statement):
             self.handle = None
         return result
 

@@ -23,9 +23,7 @@ ADAPTATIONS = [
     Adaptation("a hash index is a tree", r" USING hash\b"),
     Adaptation("a partial index is a full one", r"^(CREATE INDEX .*) WHERE .*", r"\1"),
     Adaptation("no parentheses around the query of an INSERT", r"^(INSERT INTO \w+) \((SELECT .*)\)$", r"\1 \2"),
-    Adaptation(
-        "a primary key is not added to a table with rows", r"^(ALTER TABLE \w+ ADD) PRIMARY KEY", r"\1 UNIQUE"
-    ),
+    Adaptation("a primary key is not added to a table with rows", r"^(ALTER TABLE \w+ ADD) PRIMARY KEY", r"\1 UNIQUE"),
     Adaptation("no generated columns", r", \w+ \w+ GENERATED ALWAYS AS \([^)]*\) STORED"),
     Adaptation("no query of the default isolation level", r"^SELECT current_setting\('default_transaction_iso.*"),
     Adaptation("advisory locks are row locks", r"^SELECT pg_advisory_unlock_all\(\)$"),
@@ -55,7 +53,7 @@ MISSING = {
     "PREPARE and PREPARE TRANSACTION": r"^PREPARE\b",
     "temporary tables and schemas": r"^CREATE (TEMP|TEMPORARY|SCHEMA)\b",
     "GIN, GiST and expression indexes": r"\bUSING (gin|gist)\b|^CREATE (UNIQUE )?INDEX [^(]*\(\w+\(",
-    "functions that write or are in PL/pgSQL": r"^CREATE (OR REPLACE )?FUNCTION\b|^DO\b|\b(noisy_oper|update_checking)\(",
+    "PL/pgSQL and functions that write": r"^CREATE (OR REPLACE )?FUNCTION\b|^DO\b|\b(noisy_oper|update_checking)\(",
     "system catalogs and columns": r"\b(pg_(?!advisory_(un)?lock\()\w+|ctid|xmin|tableoid)\b",
     "SET ROLE": r"^SET ROLE\b",
     "SET statement_timeout": r"^SET statement_timeout\b",

@@ -211,7 +211,11 @@ fn check_definition(key: &ForeignKey, child: &Table, parent: &Table) -> Result<(
 /// Whether a value of one type is either the same value in the other type, or out of its range.
 fn are_comparable(own: ColumnType, its: ColumnType) -> bool {
     let is_text = |ty| matches!(ty, ColumnType::Text | ColumnType::Varchar { .. });
-    own == its || own.is_integer() && its.is_integer() || is_text(own) && is_text(its)
+    let scale = |ty: ColumnType| match ty {
+        ColumnType::Decimal { scale, .. } => Some(scale),
+        _ => ty.is_integer().then_some(0),
+    };
+    own == its || scale(own).is_some() && scale(own) == scale(its) || is_text(own) && is_text(its)
 }
 
 fn describe(key: &ForeignKey, child: &Table) -> String {

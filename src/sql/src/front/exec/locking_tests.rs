@@ -66,6 +66,13 @@ fn the_rewritten_text_returns_keys_and_takes_the_limit_last() {
 }
 
 #[test]
+fn for_key_share_keeps_the_values_that_it_read() {
+    let (mut locking, _) = start("FOR KEY SHARE");
+    assert_locks(read(&mut locking, &[(1, 10)]), &[1], 1);
+    assert_returns(locking.on_locks(vec![locked(1, 11)]).unwrap(), &[10]);
+}
+
+#[test]
 fn the_strongest_clause_for_a_table_applies() {
     let query = rewrite("SELECT 1 FROM t a, t b, t c FOR KEY SHARE OF a, b NOWAIT FOR UPDATE OF b");
     let targets: Vec<_> = query.targets.iter().map(|it| (it.qualifier.as_str(), it.mode, it.wait)).collect();

@@ -126,7 +126,8 @@ impl Locking {
         for (at, lock) in requested.into_iter().zip(locks) {
             let (id, read) = &self.candidates[at].rows[target];
             if let RowLock::Locked(row) = &lock {
-                let mut columns = self.targets[target].columns.iter().zip(read);
+                let target = &self.targets[target];
+                let mut columns = target.columns.iter().zip(read).filter(|(column, _)| target.protects(**column));
                 self.is_stale |= columns.any(|(column, value)| row.get(*column) != Some(value));
             }
             self.is_held.insert(id.clone(), matches!(lock, RowLock::Locked(_)));

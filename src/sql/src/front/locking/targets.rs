@@ -21,6 +21,13 @@ pub struct Target {
     pub(super) columns: Vec<usize>,
 }
 
+impl Target {
+    /// Whether the lock conflicts with changes of a column. Only such a change makes the query read the newest row.
+    pub(super) fn protects(&self, column: usize) -> bool {
+        self.mode != LockMode::KeyShare || self.table.unique_indexes().any(|index| index.columns.contains(&column))
+    }
+}
+
 /// An item of FROM other than a join.
 struct Item<'q> {
     factor: &'q TableFactor,

@@ -390,7 +390,7 @@ impl CreateTableBuilder<'_, '_> {
         let indexes = self.unique_indexes(constraints)?;
         let distribution = match clauses.distribution {
             Some(draft) => Some(draft.resolve(|name| self.position(name))?),
-            None if own_key.is_none() => by_unique_columns(&indexes),
+            None if own_key.is_none() => by_unique_columns(&indexes, &self.columns),
             None => None,
         };
         let primary_key = match own_key {
@@ -533,12 +533,13 @@ impl CreateTableBuilder<'_, '_> {
     }
 }
 
-/// Chooses the distribution of a table that has unique keys but no primary key: by the columns common to all unique
-/// keys, so that each replicaset can enforce uniqueness by itself.
-fn by_unique_columns(indexes: &[Index]) -> Option<Distribution> {
+/// Chooses the distribution of a table that has unique keys but no primary key: by the NOT NULL columns common to all
+/// unique keys, so that each replicaset can enforce uniqueness by itself. A sharding key cannot be NULL.
+fn by_unique_columns(indexes: &[Index], columns: &[ColumnDraft]) -> Option<Distribution> {
     let (first, others) = indexes.split_first()?;
     let is_in_all = |column: &&usize| others.iter().all(|index| index.columns.contains(column));
-    let key: Vec<usize> = first.columns.iter().filter(is_in_all).copied().collect();
+    let is_not_null = |column: &&usize| columns[**column].nullable == Some(false);
+    let key: Vec<usize> = first.columns.iter().filter(is_in_all).filter(is_not_null).copied().collect();
     (!key.is_empty()).then(|| Distribution::Sharded { key, tier: DEFAULT_TIER.into() })
 }
 

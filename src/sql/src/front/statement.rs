@@ -285,6 +285,7 @@ pub enum AlterDraft {
     AddUnique { name: Option<Name>, columns: Vec<Name> },
     AddForeignKey { key: ForeignKeyDraft, not_valid: bool },
     ValidateConstraint { name: Name },
+    AlterConstraint { name: Name, deferral: model::Deferral },
     DropConstraint { name: Name, if_exists: bool },
     AddPrimaryKey { name: Option<String>, columns: Vec<Name> },
     SetDurability { durability: Durability },

@@ -6,9 +6,10 @@
 use crate::cluster::Schema;
 use crate::front::names::NameResolver;
 use crate::front::statement::ForeignKeyDraft;
+use crate::syntax::Name;
 use crate::syntax::position::error_at;
 use model::table::NAME_BYTES_MAX;
-use model::{Alteration, Code, Error, ForeignKey, Index, Result, SchemaChange, Table, TableId};
+use model::{Alteration, Code, Deferral, Error, ForeignKey, Index, Result, SchemaChange, Table, TableId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -139,6 +140,30 @@ pub(in crate::front) fn drop_foreign_key(table: &Table, key: &ForeignKey) -> Vec
         changes.push(SchemaChange::DropIndex { table: table.name.clone(), index });
     }
     changes
+}
+
+/// ALTER CONSTRAINT: replaces a foreign key in one batch, so that it is enforced throughout and stays valid.
+///
+/// Errors: `NoSuchIndex`; `InvalidStatement` for another kind of constraint.
+pub(super) fn set_deferral(
+    table: &Table,
+    name: &Name,
+    deferral: Deferral,
+    names: NameResolver<'_>,
+) -> Result<SchemaChange> {
+    let Some(old) = table.foreign_key(&name.text) else {
+        let is_other = table.has_constraint(&name.text) || table.key_name().as_ref() == Some(&name.text);
+        let code = if is_other { Code::InvalidStatement } else { Code::NoSuchIndex };
+        let message = format!("table \"{}\" has no foreign key \"{}\"", table.name, name.text);
+        return Err(error_at(code, message, names.text, name.at).with_hint("only foreign keys can be altered"));
+    };
+    let parent = table_by_id(names.schema, old.parent).ok_or_else(|| Error::internal("a parent table is missing"))?;
+    let mut alterations = vec![
+        Alteration::DropForeignKey { name: old.name.clone() },
+        Alteration::AddForeignKey { key: ForeignKey { deferral, ..old.clone() }, parent: parent.name.clone() },
+    ];
+    alterations.extend(old.is_valid.then(|| Alteration::MarkValid { name: old.name.clone() }));
+    Ok(batch(alterations.into_iter().map(|alteration| altered(&table.name, alteration)).collect(), names.schema))
 }
 
 /// Returns the changes that add a unique index that box cannot enforce.

@@ -215,6 +215,9 @@ fn alter(table: &Table, original: &Table, draft: &AlterDraft, names: NameResolve
             return Ok(constraints::batch(constraints::add_foreign_key(table, key, !not_valid, names)?, names.schema));
         }
         AlterDraft::ValidateConstraint { name } => Alteration::RequestValidation { name: name.text.clone() },
+        AlterDraft::AlterConstraint { name, deferral } => {
+            return constraints::set_deferral(table, name, *deferral, names);
+        }
         AlterDraft::DropConstraint { name, .. } => return drop_constraint(table, name, names),
     };
     Ok(SchemaChange::AlterTable { table: table.name.clone(), alteration })

@@ -30,18 +30,30 @@ pub(in crate::front) fn alter_table(source: &mut StatementParser) -> Result<Sche
     let table = source.object_name()?;
     let mut actions = Vec::new();
     loop {
-        let operation = source.parse_with(Parser::parse_alter_table_operation)?;
-        let drafts = match operation {
-            AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
-                add_column(source, &column_def, if_not_exists)?
-            }
-            operation => vec![draft(source, operation, actions.len())?],
-        };
+        let drafts = next_drafts(source, actions.len())?;
         let action = |draft| SchemaAction::AlterTable { table: table.clone(), if_exists, alteration: Box::new(draft) };
         actions.extend(drafts.into_iter().map(action));
         if !source.parser.consume_token(&Token::Comma) {
             return finish_multi_action_statement(source, actions);
         }
+    }
+}
+
+/// Parses one action of ALTER TABLE.
+fn next_drafts(source: &mut StatementParser, actions_before: usize) -> Result<Vec<AlterDraft>> {
+    if source.parser.parse_keywords(&[Keyword::ALTER, Keyword::CONSTRAINT]) {
+        let name = source.name()?;
+        let Some(characteristics) = source.parse_with(Parser::parse_constraint_characteristics)? else {
+            return source.expected("DEFERRABLE, NOT DEFERRABLE or INITIALLY");
+        };
+        let deferral = constraint::deferral(source, Some(&characteristics))?;
+        return Ok(vec![AlterDraft::AlterConstraint { name, deferral }]);
+    }
+    match source.parse_with(Parser::parse_alter_table_operation)? {
+        AlterTableOperation::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
+            add_column(source, &column_def, if_not_exists)
+        }
+        operation => Ok(vec![draft(source, operation, actions_before)?]),
     }
 }
 

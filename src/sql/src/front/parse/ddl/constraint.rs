@@ -104,7 +104,11 @@ fn action(written: Option<ast::ReferentialAction>) -> ReferentialAction {
     }
 }
 
-fn deferral(source: &StatementParser, characteristics: Option<&ConstraintCharacteristics>) -> Result<Deferral> {
+/// Errors: `Unsupported`, `InvalidStatement`.
+pub(super) fn deferral(
+    source: &StatementParser,
+    characteristics: Option<&ConstraintCharacteristics>,
+) -> Result<Deferral> {
     let Some(ConstraintCharacteristics { deferrable, initially, enforced }) = characteristics else {
         return Ok(Deferral::NotDeferrable);
     };

@@ -47,7 +47,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
 .PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance functions verify fix bench tpch chaos ledger fuzz fuzz-decoders clean
+	random-crud conformance functions verify fix bench tpch chaos ledger fuzz fuzz-decoders isolation-specs regression-files clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -259,7 +259,7 @@ POSTGRES_SOURCES ?= $(error set POSTGRES_SOURCES to the folder of PostgreSQL's s
 isolation-specs: deps-python build ## compare with PostgreSQL on its isolation specs; POSTGRES_SOURCES=folder
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.isolation_specs $(abspath $(POSTGRES_SOURCES))/src/test/isolation/specs
 
-regression-files: deps-python build ## compare with PostgreSQL on its tests of constraints and transactions; POSTGRES_SOURCES=folder
+regression-files: deps-python build ## the same on its regression files; POSTGRES_SOURCES=folder
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.regression_files $(abspath $(POSTGRES_SOURCES))/src/test/regress/sql
 
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.

@@ -39,6 +39,7 @@ OF_ONE_SPEC = {
         Adaptation("no objects that only omitted permutations use", r"^(CREATE|DROP) FUNCTION .*|.* INHERITS .*"),
         Adaptation("no objects that only omitted permutations use", r"^INSERT INTO c\d .*"),
     ],
+    "multiple-row-versions": [Adaptation("10,000 rows instead of a million", r"\b(10|5)00000\b", r"\g<1>000")],
     "tuplelock-update": [Adaptation("no sequences, whose values differ", "SET data = DEFAULT", "SET data = data + 1")],
 }
 # What picodata lacks. A permutation that uses one of these is left out.

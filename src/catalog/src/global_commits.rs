@@ -54,6 +54,11 @@ impl GlobalCommits {
         self.last_writes.get(&table).copied().unwrap_or(0)
     }
 
+    /// The committed transactions whose sharded rows may not be applied yet, each with the index of its entry.
+    pub fn committed(&self) -> &[(TransactionId, u64)] {
+        &self.committed
+    }
+
     /// The index of the entry that has committed a prepared transaction.
     pub fn commit_index(&self, id: TransactionId) -> Option<u64> {
         self.committed.iter().find(|(other, _)| *other == id).map(|(_, index)| *index)

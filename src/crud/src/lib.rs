@@ -11,6 +11,7 @@ pub mod column_codec;
 pub mod compare;
 pub mod conditions;
 pub mod guard;
+pub mod history;
 pub mod json;
 pub mod layout;
 pub mod ordered_key;

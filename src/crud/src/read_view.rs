@@ -12,8 +12,8 @@
 //! 3. The scan skips row 3 in the index and returns row 4.
 //! 4. At the end of the index, the scan returns the old version of row 3.
 //!
-//! A read view that is part of a cluster-wide snapshot begins before the snapshot's timestamp is known. It buffers the
-//! changes until `set_timestamp`, and from then on records only those that are stamped above the timestamp.
+//! A read view that is part of a cluster-wide snapshot has a timestamp, and records only the changes that are stamped
+//! above it. They reach it through `history`.
 
 use crate::chunks::{CachedChunk, ChunkCache, ChunkContent, ChunkLookup, ChunkPosition};
 use crate::compare::TupleOrder;
@@ -44,7 +44,7 @@ impl Change {
         self.old.iter().chain(&self.new)
     }
 
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>() + self.tuples().map(|tuple| tuple.len()).sum::<usize>()
     }
 }
@@ -58,10 +58,8 @@ pub struct ReadView {
     began: u64,
     /// The read view includes the changes that are stamped up to here, even if they happen after it began.
     timestamp: Timestamp,
-    /// The changes so far, while the timestamp is not known.
-    buffered: Option<Vec<Change>>,
-    /// All changes above the timestamp, if they are kept for validating a serializable transaction.
-    later_changes: Option<Vec<Change>>,
+    /// The tables that can no longer be read in the read view, each with the reason.
+    invalid_tables: Vec<(TableId, Error)>,
     /// The reason why the read view is no longer valid.
     invalidated_by: Option<Error>,
 }
@@ -71,8 +69,6 @@ pub struct ReadView {
 struct ChangedRows {
     old_versions: SharedOverlay,
     scans: Vec<Weak<RefCell<ScanProgress>>>,
-    /// The reason why this table can no longer be read in the read view.
-    invalidated_by: Option<Error>,
 }
 
 /// The progress of a scan.
@@ -104,25 +100,20 @@ impl ReadView {
         Self { began, ..Self::default() }
     }
 
-    /// Creates a read view that cannot be read before `set_timestamp`.
-    pub fn awaiting_timestamp(began: u64, keeps_later_changes: bool) -> Self {
-        let later_changes = keeps_later_changes.then(Vec::new);
-        Self { began, buffered: Some(Vec::new()), later_changes, ..Self::default() }
+    /// Makes the read view include the changes that are stamped up to a timestamp. Must precede all changes.
+    pub fn set_timestamp(&mut self, timestamp: Timestamp) {
+        self.timestamp = timestamp;
     }
 
-    /// Sets the timestamp of a read view that awaits it. Does nothing otherwise.
-    pub fn set_timestamp(&mut self, timestamp: Timestamp) {
-        let Some(buffered) = self.buffered.take() else { return };
-        (self.timestamp, self.bytes) = (timestamp, 0);
-        buffered.iter().for_each(|change| self.record_change(change));
+    pub fn timestamp(&self) -> Timestamp {
+        self.timestamp
     }
 
     /// Starts recording the changes of this table.
-    pub fn watch(&mut self, layout: Arc<Layout>) {
+    pub fn watch(&mut self, layout: &Arc<Layout>) {
         self.tables.entry(layout.table.id).or_insert_with(|| ChangedRows {
-            old_versions: Rc::new(RefCell::new(Overlay::new(layout))),
+            old_versions: Rc::new(RefCell::new(Overlay::new(Arc::clone(layout)))),
             scans: Vec::new(),
-            invalidated_by: None,
         });
     }
 
@@ -138,23 +129,11 @@ impl ReadView {
         self.check(table).map(|()| self.tables.get(&table).map(|rows| &rows.old_versions))
     }
 
-    /// The changes above the timestamp, if the read view keeps them.
-    pub fn later_changes(&self) -> &[Change] {
-        self.later_changes.as_deref().unwrap_or_default()
-    }
-
     /// Records a row change. Must be called for every change of a watched table, before or right after it happens.
     pub fn record_change(&mut self, change: &Change) {
         let Some(rows) = self.tables.get_mut(&change.table).filter(|_| self.invalidated_by.is_none()) else { return };
-        if let Some(buffered) = &mut self.buffered {
-            self.bytes += change.bytes();
-            buffered.push(change.clone());
-        } else if change.at > self.timestamp {
+        if change.at > self.timestamp {
             self.bytes += rows.remember(change);
-            if let Some(later) = &mut self.later_changes {
-                self.bytes += change.bytes();
-                later.push(change.clone());
-            }
         }
         if self.bytes > BYTES_MAX {
             let message = format!("more than {} MiB of rows changed while a query read them", BYTES_MAX >> 20);
@@ -167,18 +146,20 @@ impl ReadView {
     /// Invalidates the read view: its scans return `cause` from now on.
     pub fn invalidate(&mut self, cause: Error) {
         self.invalidated_by.get_or_insert(cause);
-        (self.bytes, self.buffered, self.later_changes) = (0, None, None);
+        self.bytes = 0;
         self.tables.clear();
     }
 
     /// Like `invalidate`, for one table.
     pub fn invalidate_table(&mut self, table: TableId, cause: Error) {
-        self.tables.get_mut(&table).into_iter().for_each(|rows| rows.invalidated_by = Some(cause.clone()));
+        if self.check(table).is_ok() {
+            self.invalid_tables.push((table, cause));
+        }
     }
 
     /// Errors: the reason why the table can no longer be read in this read view.
     pub fn check(&self, table: TableId) -> Result<()> {
-        let of_table = || self.tables.get(&table)?.invalidated_by.as_ref();
+        let of_table = || self.invalid_tables.iter().find(|(other, _)| *other == table).map(|(_, cause)| cause);
         self.invalidated_by.as_ref().or_else(of_table).cloned().map_or(Ok(()), Err)
     }
 
@@ -272,7 +253,7 @@ impl ReadViewScan {
         let (table, progress) = (request.layout.table.id, Rc::new(RefCell::new(progress)));
         {
             let mut read_view = read_view.borrow_mut();
-            read_view.watch(Arc::clone(&request.layout));
+            read_view.watch(&request.layout);
             if let Some(remembered) = read_view.tables.get_mut(&table) {
                 remembered.scans.push(Rc::downgrade(&progress));
             }

@@ -59,6 +59,8 @@ pub struct Participant {
     pub phase: Phase,
     /// Set from the start of the commit on: the commit timestamp will not be lower.
     pub prepared_at: Option<Timestamp>,
+    /// Whether it is prepared with the Raft log as its home.
+    pub is_decided_by_raft: bool,
     /// Whether some of its rows are in their tables and others are not.
     pub is_partly_applied: bool,
     pub intents: BTreeMap<TableId, TableIntents>,

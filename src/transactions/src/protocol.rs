@@ -121,12 +121,11 @@ pub enum Request {
         commits: bool,
     },
     /// Begins to keep old versions for a snapshot, of all tables if none are named. The answer's clock is a lower bound
-    /// of the snapshot's timestamp, and is that timestamp if `is_last`.
+    /// of the snapshot's timestamp.
     Pin {
         context: Context,
         number: u32,
         tables: Option<Vec<TableId>>,
-        is_last: bool,
     },
     SetTimestamp {
         id: TransactionId,
@@ -174,6 +173,8 @@ pub enum Request {
     },
     /// Asks a coordinator which of these transactions it still runs.
     AreOpen(Vec<TransactionId>),
+    /// Waits until no transaction has locks on the receiver, and lets none begin there for a while.
+    Drain,
     Waits,
     /// Fails a wait, to break a deadlock.
     FailWait {

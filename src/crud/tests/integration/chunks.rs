@@ -145,7 +145,7 @@ impl World {
     fn open(&mut self, fills: bool) {
         let layout = Arc::clone(&self.table.borrow().layout);
         let mut read_view = ReadView::starting_at(self.now);
-        read_view.watch(layout);
+        read_view.watch(&layout);
         let read_view = Rc::new(RefCell::new(read_view));
         self.read_views.push(Rc::clone(&read_view));
         let request = SliceRequest {

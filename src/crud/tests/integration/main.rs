@@ -3,6 +3,7 @@
 mod batch;
 mod chunks;
 mod constraints;
+mod history;
 mod memory;
 mod ordered_keys;
 mod overlays;

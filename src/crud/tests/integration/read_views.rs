@@ -39,7 +39,7 @@ impl LiveTable {
     fn new(rows: impl Iterator<Item = (i64, i64)>) -> Rc<RefCell<Self>> {
         let layout = Arc::new(users());
         let mut read_view = ReadView::default();
-        read_view.watch(Arc::clone(&layout));
+        read_view.watch(&layout);
         let rows = rows.map(|(id, age)| (id, tuple(&layout, id, age))).collect();
         Rc::new(RefCell::new(Self { layout, rows, read_view: Rc::new(RefCell::new(read_view)) }))
     }
@@ -286,21 +286,17 @@ proptest! {
     }
 
     #[test]
-    fn a_read_view_has_the_changes_up_to_its_timestamp_whenever_that_is_set(
+    fn a_read_view_has_the_changes_up_to_its_timestamp(
         writes in proptest::collection::vec((0u64..4, 0u64..3, proptest::option::of(0i64..12)), 0..16),
-        buffered in 0usize..16,
         timestamp in 0u64..6,
-        keeps_later_changes in any::<bool>(),
     ) {
         let (live, timestamp) = (LiveTable::new([].into_iter()), Timestamp::of_entry(timestamp));
-        let mut view = ReadView::awaiting_timestamp(0, keeps_later_changes);
-        view.watch(Arc::new(users()));
+        let mut view = ReadView::default();
+        view.set_timestamp(timestamp);
+        view.watch(&Arc::new(users()));
         // Timestamps grow for each row, but not across rows.
-        let (mut clocks, mut included, mut later) = ([0; 4], Vec::new(), Vec::new());
-        for (position, (id, ticks, age)) in writes.into_iter().enumerate() {
-            if position == buffered {
-                view.set_timestamp(timestamp);
-            }
+        let (mut clocks, mut included) = ([0; 4], Vec::new());
+        for (id, ticks, age) in writes {
             clocks[id as usize] += ticks;
             let (at, id, rows) = (Timestamp::of_entry(clocks[id as usize]), id as i64, &mut live.borrow_mut().rows);
             let (old, new) = (rows.remove(&id), age.map(|age| user(id, "a", int(age))));
@@ -308,12 +304,8 @@ proptest! {
             view.record_change(&Change { at, ..change(old.as_deref(), new.as_deref()) });
             if at <= timestamp {
                 included.push((id, new));
-            } else if keeps_later_changes {
-                later.push(at);
             }
         }
-        view.set_timestamp(timestamp);
-        prop_assert_eq!(view.later_changes().iter().map(|change| change.at).collect::<Vec<_>>(), later);
         live.borrow().read_view.replace(view);
         let mut expected: Vec<String> = merged(&included).iter().map(|tuple| show(tuple)).collect();
         expected.sort();
@@ -328,35 +320,4 @@ fn a_scan_with_own_rows_does_not_use_the_chunk_cache() {
     let scan = || live.borrow().scan(live.borrow().request(0, false), false);
     assert!(scan().with_own_rows(None).is_full());
     assert!(!scan().with_own_rows(Some(overlay_of(&[(1, None)]))).is_full());
-}
-
-#[test]
-fn the_timestamp_of_a_read_view_is_set_only_once() {
-    let mut view = ReadView::awaiting_timestamp(0, false);
-    view.watch(Arc::new(users()));
-    view.set_timestamp(Timestamp::of_entry(5));
-    view.set_timestamp(Timestamp::of_entry(9));
-    let insert = |index| Change { at: Timestamp::of_entry(index), ..change(None, Some(&user(1, "a", int(1)))) };
-    view.record_change(&insert(5));
-    assert!(!view.has_changes(USERS));
-    view.record_change(&insert(6));
-    assert!(view.has_changes(USERS));
-}
-
-#[test]
-fn buffered_changes_count_against_the_memory_limit_until_the_timestamp_includes_them() {
-    let large = Change { at: Timestamp::of_entry(1), ..change(None, Some(&vec![0; BYTES_MAX / 64])) };
-    let buffering = |count| {
-        let mut view = ReadView::awaiting_timestamp(0, true);
-        view.watch(Arc::new(users()));
-        (0..count).for_each(|_| view.record_change(&large));
-        view.set_timestamp(large.at);
-        view
-    };
-    assert_eq!(buffering(64).check(USERS).unwrap_err().code, Code::Conflict);
-    let mut view = buffering(63);
-    // These would exceed the limit if the buffered changes still counted.
-    let small = change(None, Some(&user(1, "a", int(1))));
-    (0..BYTES_MAX / 64 / size_of::<Change>()).for_each(|_| view.record_change(&small));
-    assert_eq!(view.check(USERS), Ok(()));
 }

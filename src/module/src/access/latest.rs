@@ -120,7 +120,7 @@ pub fn latest_access_view() -> Result<AccessView> {
 }
 
 /// Catches up with the Raft log. Returns whether that succeeded in time.
-fn catch_up(node: &Node) -> bool {
+pub fn catch_up(node: &Node) -> bool {
     let lease = lease::acquisition_count();
     let is_done = node.catch_up(Deadline::after_ms(WAIT_MS)).is_ok();
     if is_done {

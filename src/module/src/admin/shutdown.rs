@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use wire::message::encode;
 
 /// The timeouts for handing over the replicaset and the Raft leadership.
-const REPLICASET_MS: u64 = 2_000;
+const REPLICASET_MS: u64 = 3_000;
 const RAFT_MS: u64 = 1_000;
 /// The minimum time for each later shutdown step, even when `role_drain_s` is used up.
 const STEP: Duration = Duration::from_secs(1);

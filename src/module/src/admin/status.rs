@@ -62,22 +62,28 @@ fn write_status(node: &Node, state: &State, out: &mut Vec<u8>) -> Result<()> {
     texts(out, "unserved", &reasons);
     let warnings = single_voter(state, &raft).into_iter().chain(UNOPTIMIZED_BUILD_WARNING.map(str::to_owned));
     texts(out, "warnings", &warnings.collect::<Vec<_>>());
-    let in_doubt = crate::storage::transactions::recovery::in_doubt();
-    write_str(out, "transactions_in_doubt");
-    write_array_len(out, in_doubt.len());
-    for transaction in in_doubt {
-        write_map_len(out, 4);
-        text(out, "id", Some(&transaction.id.to_string()));
-        text(out, "instance", Some(node.me.name.as_str()));
-        text(out, "home", Some(&transaction.home.to_string()));
-        write_str(out, "seconds");
-        model::msgpack::write_double(out, transaction.seconds);
-    }
+    write_in_doubt(node, state, out);
     write_str(out, "moves");
     write_array_len(out, state.placement.moves.len());
     state.placement.moves.values().for_each(|m| write_move(m, out));
     write_str(out, "work");
     wire::message::encode(&report.work).map(|work| out.extend(work))
+}
+
+fn write_in_doubt(node: &Node, state: &State, out: &mut Vec<u8>) {
+    let of_master = |name| progress::lag(node, name).in_doubt.into_iter().map(move |it| (name, it));
+    let masters = state.topology.replicasets.values().filter_map(|replicaset| replicaset.master.as_ref());
+    let in_doubt: Vec<_> = masters.flat_map(of_master).collect();
+    write_str(out, "transactions_in_doubt");
+    write_array_len(out, in_doubt.len());
+    for (instance, transaction) in in_doubt {
+        write_map_len(out, 4);
+        text(out, "id", Some(&transaction.id));
+        text(out, "instance", Some(instance.as_str()));
+        text(out, "home", Some(&transaction.home));
+        write_str(out, "seconds");
+        model::msgpack::write_double(out, transaction.waited_ms as f64 / 1e3);
+    }
 }
 
 /// Returns the number of a replicaset's buckets that cannot be read now, and the reason; None when all can.

@@ -1,10 +1,15 @@
 //! `picodata.switchover` and `picodata.set_setting`.
 
-use crate::host::{Call, Deadline};
+use crate::host::{Call, Deadline, logical_clock};
 use crate::node::{self, Node, TIMEOUT_DEFAULT};
+use crate::storage::transactions::messages;
 use catalog::{Instance, Op, PlacementOp};
 use model::msgpack::{Reader, write_str, write_uint};
 use model::{Code, Error, InstanceName, ReplicasetName, Result};
+use transactions::protocol::Request;
+
+/// How long a switchover waits for the transactions that have locks on the master.
+const DRAIN_MS: u64 = 1_000;
 
 /// `picodata.switchover(replicaset[, instance])`: makes another in-sync member, or the named one, the master of a
 /// replicaset. Returns the name of the new master.
@@ -52,6 +57,10 @@ pub fn switch_master(
     };
     if replicaset.master.as_ref() == Some(&to) {
         return Ok(to);
+    }
+    if let Some(master) = replicaset.master.as_ref().filter(|_| logical_clock::is_shared()) {
+        // Transactions that take longer lose their locks, as in a failover.
+        _ = messages::ask(master, Request::Drain, Deadline::after_ms(DRAIN_MS.min((deadline.left_s() * 500.0) as u64)));
     }
     let op = match is_chosen && state.has_tiers() {
         true => Op::Placement(PlacementOp::ChooseMaster { replicaset: name.clone(), master: to.clone() }),

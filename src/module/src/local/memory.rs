@@ -55,6 +55,13 @@ fn full_error() -> Error {
     error.with_hint("delete rows, add instances, or start this instance with more memtx_memory")
 }
 
+/// Checks that there is memory for many rows of this total size.
+///
+/// Errors: `Storage` when memory is short.
+pub fn check_rows_fit(bytes: usize) -> Result<()> {
+    if bytes == 0 || fetch_stats()?.bytes_left_for_rows() > bytes as i64 { Ok(()) } else { Err(full_error()) }
+}
+
 /// Checks whether there is memory for a row of the given size before it is written. `is_on_disk` says whether its table
 /// is on vinyl, which keeps rows elsewhere.
 ///

@@ -40,6 +40,7 @@ pub struct LocalStatus {
     pub lacks_memory_until: Cell<Deadline>,
     /// The number of buckets that it owns as a master but does not have in its data.
     pub missing_buckets: Cell<u32>,
+    pub in_doubt: RefCell<Vec<super::progress::InDoubt>>,
     /// Fires when any field of the local status changes.
     pub changed: Event,
 }
@@ -58,6 +59,7 @@ impl LocalStatus {
             fenced: RefCell::new(None),
             lacks_memory_until: Cell::new(Deadline::after_ms(0)),
             missing_buckets: Cell::new(0),
+            in_doubt: RefCell::default(),
             changed: Event::new()?,
         })
     }

@@ -41,6 +41,16 @@ pub struct ProgressReport {
     /// The number of buckets that it owns as a master but does not have in its data.
     #[serde(default)]
     pub missing_buckets: u32,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub in_doubt: Vec<InDoubt>,
+}
+
+/// A prepared transaction whose outcome a master cannot learn or cannot apply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InDoubt {
+    pub id: String,
+    pub home: String,
+    pub waited_ms: u64,
 }
 
 /// The picodata build that an instance runs.
@@ -73,6 +83,8 @@ pub struct Lag {
     pub lacks_memory: bool,
     #[serde(default)]
     pub missing_buckets: u32,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub in_doubt: Vec<InDoubt>,
 }
 
 impl Lag {
@@ -113,10 +125,10 @@ pub fn lag(node: &Node, name: &InstanceName) -> Lag {
         let build = reported.build.clone().or_else(|| reported.entries.map(|_| BuildInfo::current()));
         return Lag { build, ..reported };
     }
-    let ProgressReport { applied, error, build, schema, lacks_memory, missing_buckets, .. } = progress(node);
+    let ProgressReport { applied, error, build, schema, lacks_memory, missing_buckets, in_doubt, .. } = progress(node);
     let known = || node.raft.status().commit.saturating_sub(applied);
     let entries = reported.map_or_else(|| Some(known()), |reported| reported.entries);
-    Lag { entries, error, build, schema, lacks_memory, missing_buckets }
+    Lag { entries, error, build, schema, lacks_memory, missing_buckets, in_doubt }
 }
 
 /// Returns this instance's own progress.
@@ -128,6 +140,7 @@ pub fn progress(node: &Node) -> ProgressReport {
         memory_bytes: Some(node.config.memtx_memory_bytes),
         lacks_memory: memory::is_full() || !node.status.lacks_memory_until.get().has_passed(),
         missing_buckets: node.status.missing_buckets.get(),
+        in_doubt: node.status.in_doubt.borrow().clone(),
         build: Some(BuildInfo::current()),
         schema: node.status.inspection.borrow().clone(),
     }
@@ -186,8 +199,8 @@ impl LastProgressReport {
         let stuck_message = || format!("it has applied no entries after {} for {still_s:.0} s", self.progress.applied);
         let error = self.progress.error.clone();
         let error = error.or_else(|| (self.entries > 0 && still_s >= SLOW_S).then(stuck_message));
-        let ProgressReport { schema, lacks_memory, missing_buckets, .. } = self.progress.clone();
-        Lag { entries: Some(self.entries), error, build: None, schema, lacks_memory, missing_buckets }
+        let ProgressReport { schema, lacks_memory, missing_buckets, in_doubt, .. } = self.progress.clone();
+        Lag { entries: Some(self.entries), error, build: None, schema, lacks_memory, missing_buckets, in_doubt }
     }
 
     pub fn build_info(&self) -> Option<&BuildInfo> {

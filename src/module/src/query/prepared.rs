@@ -60,7 +60,6 @@ struct Invocation<'i> {
     attempts: RefCell<Attempts>,
     arguments: Vec<Value>,
     is_forced: bool,
-    applied_index: u64,
     /// The end of the wait for storages, and the statement's own deadline.
     wait_deadline: Deadline,
     deadline: Deadline,
@@ -89,7 +88,6 @@ pub fn execute(
     let has_time = |ms| Deadline::after_ms(ms) < deadline;
     let wait_deadline =
         if !is_forced && has_time(2 * WAIT_MS_MAX) { Deadline::after_ms(WAIT_MS_MAX) } else { deadline };
-    let applied_index = node::get()?.raft.applied();
     let invocation = Invocation {
         sql,
         session,
@@ -98,7 +96,6 @@ pub fn execute(
         text,
         arguments,
         is_forced,
-        applied_index,
         wait_deadline,
         deadline,
     };
@@ -131,8 +128,11 @@ impl Invocation<'_> {
             Err(reason) => return Ok(Attempt::Declined(reason)),
         };
         let is_replicated = prepared.target().is_none_or(|table| table.durability == Durability::Replicated);
+        if prepared.tables().any(|table| table.is_global()) {
+            router::global::await_acknowledged_writes();
+        }
         let options = SendOptions {
-            applied_index: self.applied_index,
+            applied_index: node::raft::applied::applied_index(),
             durability: if is_replicated { Durability::Replicated } else { Durability::Local },
             read_deadline: if self.statement.is_open() || prepared.target().is_some() {
                 self.deadline

@@ -13,13 +13,11 @@ use crud::report::WriteReport;
 use crud::retry::{self, AttemptFailure, RetryDecision};
 use crud::wire::{self, OpKind, OpResponse};
 use model::msgpack::{self, Reader};
-use model::{BucketId, Code, Engine, Error, Result, Table};
+use model::{BucketId, Code, Error, Result, Table};
 use sql::cluster::RowChange;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use tasks::TaskId;
-use tasks::request::Request;
 
 /// Maximum number of replicasets that one statement writes to concurrently.
 const TARGETS_MAX: usize = 64;
@@ -170,65 +168,6 @@ impl Router {
         // The remaining changes were not applied.
         report.record_skipped(remaining.len());
         report.into_result(result.err().map(|error| explain_error(&route, &remaining, error)))
-    }
-
-    /// Applies changes to a sharded table bucket by bucket. Each bucket stores `receipt`, an idempotency marker, and
-    /// buckets that already have it are skipped, so a repeated statement changes no row twice.
-    ///
-    /// Errors: the first error of any bucket; `Unsupported` for vinyl, which cannot share a transaction with the
-    /// markers.
-    pub fn write_once(
-        &'static self,
-        table: &Table,
-        changes: Vec<RowChange>,
-        receipt: i64,
-        deadline: Deadline,
-    ) -> Result<u64> {
-        if table.engine == Engine::Vinyl {
-            let message = format!("table \"{}\" is on vinyl: a migration cannot change its rows", table.name);
-            return Err(Error::new(Code::Unsupported, message).with_hint("run the statement by itself"));
-        }
-        if table.is_relocating() {
-            return Err(Error::new(
-                Code::InUse,
-                format!("rows of table \"{}\" are moving to another tier", table.name),
-            ));
-        }
-        self.ensure_task_table(deadline)?;
-        let mut by_bucket: HashMap<BucketId, Vec<EncodedChange>> = HashMap::new();
-        let (count, (changes, _)) = (changes.len(), encode_changes(&*self.route_of(table)?, changes)?);
-        for change in changes {
-            by_bucket.entry(change.0).or_default().push(change);
-        }
-        let request = |(bucket, changes): (BucketId, Vec<EncodedChange>)| Request::Once {
-            receipt: TaskId::in_bucket(bucket, receipt),
-            operation: operation(table, changes.iter()).into(),
-        };
-        let answers = self.run_task_requests(by_bucket.into_iter().map(request).collect(), deadline)?;
-        answers.into_iter().find_map(Result::err).map_or(Ok(count as u64), Err)
-    }
-
-    /// Like `write_once`, for changes that need an open transaction. It has the one receipt.
-    pub fn write_once_in_transaction(
-        &'static self,
-        statement: &Statement,
-        (table, changes): (&Table, Vec<RowChange>),
-        receipt: i64,
-        deadline: Deadline,
-    ) -> Result<u64> {
-        self.ensure_task_table(deadline)?;
-        statement.open(deadline)?;
-        let row = tasks::rules::deduplication_receipt(
-            TaskId { home: receipt, number: receipt },
-            crate::host::clock::wall_us(),
-        );
-        let (command, count) = (statement.transaction.next_command(), changes.len() as u64);
-        if read_count(&self.stage_task_row(statement, row, OpKind::InsertOrSkip, deadline)?) == Ok(0) {
-            return Ok(count);
-        }
-        // After a conflict the statement comes here again, and must not find its own receipt.
-        self.write_changes(statement, table, changes, deadline)
-            .or_else(|error| statement.rollback_to(command, true, deadline).and(Err(error)))
     }
 
     fn send_changes(

@@ -1,7 +1,7 @@
 //! Global tables: read from this instance's own copy, written through the Raft log.
 
 use crate::access::latest;
-use crate::host::{Deadline, logical_clock};
+use crate::host::{Deadline, logical_clock, txn};
 use crate::node;
 use crate::node::schema_change::{CATCH_UP_RPC, ClusterWait, wait_applied, wait_everywhere};
 use crate::storage::{self, global};
@@ -15,11 +15,21 @@ use model::{Code, Error, Result, Table};
 /// Maximum attempts at a read-modify-write change whose row keeps changing concurrently.
 const ATTEMPTS_MAX: usize = 20;
 
+/// Makes this instance's global tables include every acknowledged write. Writes wait only for the instances that have a
+/// lease, so one without it catches up first. If it cannot reach a Raft leader, it serves the rows that it has.
+#[inline]
+pub fn await_acknowledged_writes() {
+    if latest::local_privileges_version().is_none() && logical_clock::is_shared() && !txn::is_active() {
+        _ = node::get().map(|node| node.raft.leader().is_some() && latest::catch_up(node));
+    }
+}
+
 /// Appends the stored row with this key to `out`; returns whether it exists. Waits while this instance is still
 /// receiving the table's rows.
 ///
 /// Errors: `Timeout`; any Tarantool error.
 pub fn read(layout: &Layout, key: &[u8], out: &mut Vec<u8>, deadline: Deadline) -> Result<bool> {
+    await_acknowledged_writes();
     let router = super::get()?;
     router.with_retries(deadline, false, || {
         router.snapshot().check_request(&layout.table).map_err(AttemptFailure::NotSent)?;

@@ -9,6 +9,7 @@ pub mod coordinator;
 pub mod execute;
 pub mod fragments;
 pub mod global;
+mod migrations;
 pub mod operations;
 pub mod outage;
 pub mod peer;

@@ -69,6 +69,7 @@ pub fn start_node(config: Config, me: LocalIdentity, bootstrap: bool, joined_in:
         storage_changed: Rc::new(Event::new()?),
     })?;
     internal::TRIGGERS.call_msgpack("install", &[0x90])?;
+    crate::storage::watching::choose_trigger();
     node.pool.subscribe(|_, event| {
         if event == LinkEvent::Up {
             router::wake_waiters();

@@ -1,4 +1,4 @@
-//! The registry of read views (`ReadView`) of the queries that run on this instance.
+//! The registry of read views (`ReadView`) of the queries that read only this instance.
 //!
 //! A registered read view is notified of every row change in its tables (`watching`), so that it can keep the old row.
 //! Everything here runs on the tx thread.
@@ -6,10 +6,9 @@
 use super::{Storage, watching};
 use crud::Layout;
 use crud::read_view::{Change, ReadView};
-use crud::row::bucket_of_stored;
-use model::{Code, Error, Result, TableId, Timestamp};
+use foldhash::HashMap;
+use model::{Code, Error, Result, TableId};
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -63,7 +62,7 @@ pub fn watch(storage: &Storage, number: u64, view: &SharedReadView, tables: &[Ta
         views.by_number.insert(number, (Rc::clone(view), held));
         for layout in layouts {
             views.by_table.entry(layout.table.id).or_default().push(Rc::clone(view));
-            view.borrow_mut().watch(layout);
+            view.borrow_mut().watch(&layout);
         }
     });
     Ok(())
@@ -88,32 +87,20 @@ pub fn end(number: u64) {
 
 /// Invalidates the read views of a table, or of all tables, after a truncation or a rollback that did not fire the
 /// trigger. Their queries restart.
-pub fn invalidate(table: Option<TableId>) {
+pub fn invalidate(table: Option<TableId>, cause: &Error) {
     READ_VIEWS.with_borrow(|views| {
         for (watched, watching) in &views.by_table {
             if table.is_none_or(|table| table == *watched) {
-                let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
                 watching.iter().for_each(|view| view.borrow_mut().invalidate_table(*watched, cause.clone()));
             }
         }
     });
 }
 
-/// Reports a row change to the table's read views. Rows of buckets that are not served here belong to a move, and are
-/// in no read view.
-pub fn on_row_change(table: TableId, at: Timestamp, old: Option<&[u8]>, new: Option<&[u8]>) -> Result<()> {
-    let storage = super::get()?;
+/// Reports a row change to the table's read views.
+pub fn on_row_change(change: &Change) {
     READ_VIEWS.with_borrow(|views| {
-        let Some(watching) = views.by_table.get(&table) else { return Ok(()) };
-        let is_sharded = storage.tables().get(table).is_some_and(|layout| layout.is_sharded());
-        if let (true, Some(tuple)) = (is_sharded, old.or(new)) {
-            let bucket = bucket_of_stored(tuple)?;
-            if !storage.guard.borrow().is_readable(bucket) {
-                return Ok(());
-            }
-        }
-        let change = Change { table, at, old: old.map(Rc::from), new: new.map(Rc::from) };
-        watching.iter().for_each(|view| view.borrow_mut().record_change(&change));
-        Ok(())
-    })
+        let watching = views.by_table.get(&change.table).into_iter().flatten();
+        watching.for_each(|view| view.borrow_mut().record_change(change));
+    });
 }

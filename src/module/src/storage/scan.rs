@@ -1,6 +1,7 @@
 //! Scans of this instance's rows for the crate `sql`: slices of raw tuples, copied on the tx thread.
 
 use super::select::ScanRegistration;
+use super::transactions::history::Attachment;
 use super::transactions::reads::Visibility;
 use super::{BoxCursor, Storage, columns};
 use crate::host::Space;
@@ -24,6 +25,8 @@ pub struct ScanCursor {
     /// The table definition used to read the rows.
     table: Arc<Table>,
     scan: ReadViewScan,
+    /// Keeps the read view of a snapshot up to date.
+    _attachment: Option<Attachment>,
     walk: BoxCursor,
     /// The position in the table's columnar copy, while the scan uses the copy.
     copy_position: Option<ChunkPosition>,
@@ -116,6 +119,7 @@ impl Storage {
             storage: self,
             table: Arc::clone(&request.table),
             scan,
+            _attachment: visibility.attachment(),
             walk: BoxCursor::new(id, request.index),
             copy_position: place,
             columns: request.columns.clone(),

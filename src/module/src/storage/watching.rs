@@ -1,27 +1,33 @@
-//! Reports every row change on this instance, from any source, to the read views of running queries (`read_views`),
-//! the columnar copies (`columns`) and the trackers of moving rows (`tracker`).
+//! Reports every row change on this instance, from any source, to snapshots (`transactions::history`), the read views
+//! of running queries (`read_views`), the columnar copies (`columns`) and the trackers of moving rows (`tracker`). It
+//! also refuses writes through Tarantool's own functions that would bypass a lock or a constraint.
 //!
-//! A table has the Tarantool trigger only while it has subscribers, so writes pay for it only then. Everything here
-//! runs on the tx thread.
+//! A table has the trigger only while it is needed, because it makes writes to vinyl read first. The trigger is native
+//! (`row_trigger`), or in Lua on a Tarantool with unknown structures. Everything here runs on the tx thread.
 
-use super::transactions::locks;
+use super::transactions::{history, locks};
 use super::{TableSet, columns, read_views, tracker};
 use crate::host::lua as host_lua;
 use crate::host::lua::internal;
-use crate::host::{Transaction, Tuple, error, fiber, guard, inbox, logical_clock, txn};
+use crate::host::{Space, Transaction, Tuple, error, fiber, guard, inbox, logical_clock, row_trigger, txn};
 use crate::local::notes;
+use crud::read_view::Change;
+use crud::row::bucket_of_stored;
+use foldhash::{HashMap, HashSet};
 use model::msgpack::{Reader, write_array_len, write_uint};
-use model::{Result, TableId};
+use model::{Code, Error, Result, TableId};
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, HashSet};
 use std::ffi::c_int;
+use std::rc::Rc;
 use tlua::ffi::lua_State;
 
 /// The key of a dummy local record. Committing it waits until all earlier transactions have ended.
 const MARK: &str = "settled";
 
 thread_local! {
-    /// The number of subscribers of each table.
+    /// For each table with the trigger, the number of its users.
+    static TRIGGERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
+    /// For each table, the number of those users that want its changed rows.
     static SUBSCRIBERS: RefCell<HashMap<TableId, usize>> = RefCell::default();
     static CONSTRAINED: RefCell<HashSet<TableId>> = RefCell::default();
     /// A logical clock: counts the reported row changes.
@@ -38,34 +44,67 @@ pub fn last_change_time() -> u64 {
     CLOCK.get()
 }
 
+/// Chooses between the native trigger and the one in Lua. Must precede all subscriptions.
+pub fn choose_trigger() {
+    let mut row = vec![0x92];
+    model::msgpack::write_str(&mut row, MARK);
+    model::msgpack::write_bin(&mut row, &[]);
+    if let Err(error) = row_trigger::probe(notes::LOCAL_STATE_SPACE, || notes::LOCAL_STATE_SPACE.replace(&row)) {
+        log::warn!("row triggers run in Lua, so writes beside queries and transactions are slower: {error}");
+    }
+}
+
 /// Subscribes to the changes of a table, until `unsubscribe`.
 ///
 /// Errors: any Tarantool error.
 pub fn subscribe(table: TableId) -> Result<()> {
-    if SUBSCRIBERS.with_borrow(|subscribers| !subscribers.contains_key(&table)) {
-        set_trigger("watch_rows", table)?;
-    }
+    acquire_trigger(table)?;
     SUBSCRIBERS.with_borrow_mut(|subscribers| *subscribers.entry(table).or_default() += 1);
     Ok(())
 }
 
 /// Cancels one `subscribe`. Must not be called inside the trigger.
 pub fn unsubscribe(table: TableId) {
-    let is_last = SUBSCRIBERS.with_borrow_mut(|subscribers| {
-        let Some(count) = subscribers.get_mut(&table) else { return false };
-        *count -= 1;
-        let is_last = *count == 0;
-        if is_last {
-            subscribers.remove(&table);
-        }
-        is_last
-    });
-    if is_last && let Err(error) = set_trigger("unwatch_rows", table) {
+    SUBSCRIBERS.with_borrow_mut(|subscribers| decrement(subscribers, table));
+    release_trigger(table);
+}
+
+/// Keeps the trigger on a table until `release_trigger`. That is enough for locks, constraints and snapshots.
+///
+/// Errors: any Tarantool error.
+pub fn acquire_trigger(table: TableId) -> Result<()> {
+    match TRIGGERS.with_borrow(|users| users.contains_key(&table)) {
+        true => {}
+        false if !row_trigger::is_available() => set_lua_trigger("watch_rows", table)?,
+        false if row_trigger::add(Space(table), |space, change| on_write(space.0, || change.tuples())) => {}
+        false => return Err(Error::new(Code::SchemaChanged, "a table does not exist on this instance")),
+    }
+    TRIGGERS.with_borrow_mut(|users| *users.entry(table).or_default() += 1);
+    Ok(())
+}
+
+/// Cancels one `acquire_trigger`. Must not be called inside the trigger.
+pub fn release_trigger(table: TableId) {
+    if !TRIGGERS.with_borrow_mut(|users| decrement(users, table)) {
+        return;
+    }
+    if row_trigger::is_available() {
+        row_trigger::remove(Space(table));
+    } else if let Err(error) = set_lua_trigger("unwatch_rows", table) {
         log::warn!("the trigger on table {table} could not be removed: {error}");
     }
 }
 
-fn set_trigger(function: &str, table: TableId) -> Result<()> {
+/// Returns whether the count has reached zero.
+fn decrement(counts: &mut HashMap<TableId, usize>, table: TableId) -> bool {
+    match counts.get_mut(&table) {
+        Some(count @ 2..) => *count -= 1,
+        _ => return counts.remove(&table).is_some(),
+    }
+    false
+}
+
+fn set_lua_trigger(function: &str, table: TableId) -> Result<()> {
     let mut args = Vec::new();
     write_array_len(&mut args, 1);
     write_uint(&mut args, table.into());
@@ -123,7 +162,9 @@ fn settle() -> Result<()> {
 /// is None when the table is unknown.
 pub fn invalidate_views_and_caches(table: Option<TableId>) {
     CLOCK.set(CLOCK.get() + 1);
-    read_views::invalidate(table);
+    let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
+    read_views::invalidate(table, &cause);
+    history::invalidate(table, &cause);
     columns::invalidate(table);
 }
 
@@ -131,35 +172,65 @@ pub fn invalidate_views_and_caches(table: Option<TableId>) {
 pub fn watch_constrained_tables(tables: &TableSet, is_master: bool) {
     let is_wanted = |table: TableId| is_master && tables.get(table).is_some_and(|it| !it.table.constraints.is_empty());
     CONSTRAINED.with_borrow_mut(|watched| {
-        watched.extract_if(|table| !is_wanted(*table)).for_each(unsubscribe);
+        watched.extract_if(|table| !is_wanted(*table)).for_each(release_trigger);
         let wanted: Vec<_> =
             tables.iter().map(|it| it.table.id).filter(|id| is_wanted(*id) && !watched.contains(id)).collect();
         // A space that does not exist yet is tried again after it is created.
-        watched.extend(wanted.into_iter().filter(|table| subscribe(*table).is_ok()));
+        watched.extend(wanted.into_iter().filter(|table| acquire_trigger(*table).is_ok()));
     });
 }
 
 /// Errors: the reason why a write through Tarantool's own functions is refused.
-fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Result<Result<()>> {
-    let (old, new) = (old.map(Tuple::to_vec), new.map(Tuple::to_vec));
+fn report_change(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option<Tuple>)) -> Result<Result<()>> {
+    let (is_external, is_pinned) = (txn::is_started_externally(), history::is_pinned(table));
+    if !is_external && !is_pinned && !SUBSCRIBERS.with_borrow(|subscribers| subscribers.contains_key(&table)) {
+        return Ok(Ok(()));
+    }
+    let (storage, (old, new)) = (super::get()?, tuples());
+    let (tables, old, new) = (storage.tables(), old.as_ref().map(shared_bytes), new.as_ref().map(shared_bytes));
     let Some(tuple) = new.as_ref().or(old.as_ref()) else { return Ok(Ok(())) };
-    if txn::is_started_externally() {
-        let tables = super::get()?.tables();
-        if let Some(Err(refusal)) = tables.get(table).map(|layout| locks::check_external_write(layout, tuple)) {
-            return Ok(Err(refusal));
-        }
+    let layout = tables.get(table);
+    if let Some(Err(refusal)) = layout.filter(|_| is_external).map(|it| locks::check_external_write(it, tuple)) {
+        return Ok(Err(refusal));
     }
     let now = CLOCK.get() + 1;
     CLOCK.set(now);
-    if txn::is_started_externally() {
+    if is_external {
         mark_external_txns_in_flight();
     }
     tracker::on_row_change(table, tuple);
     columns::on_row_change(table, old.as_deref(), new.as_deref(), now);
-    read_views::on_row_change(table, logical_clock::stamp_change(table), old.as_deref(), new.as_deref()).map(Ok)
+    let at = logical_clock::stamp_change(table);
+    // Rows of buckets that are not served here belong to a move, and are in no read view.
+    if layout.is_some_and(|it| it.is_sharded()) && !storage.guard.borrow().is_readable(bucket_of_stored(tuple)?) {
+        return Ok(Ok(()));
+    }
+    let change = Change { table, at, old, new };
+    read_views::on_row_change(&change);
+    if is_pinned {
+        history::on_row_change(&change);
+    }
+    Ok(Ok(()))
 }
 
-/// `core.row_changed(table, old, new)`, called by Tarantool's triggers. Returns true if the write must be refused with
+fn shared_bytes(tuple: &Tuple) -> Rc<[u8]> {
+    tuple.to_vec().into()
+}
+
+/// Handles an event of the trigger. Returns nonzero if the write must be refused with the error that it has set.
+fn on_write(table: TableId, tuples: impl FnOnce() -> (Option<Tuple>, Option<Tuple>)) -> c_int {
+    match guard::catch_panic(|| report_change(table, tuples)) {
+        Ok(Ok(())) => 0,
+        Ok(Err(refusal)) => error::raise(&refusal),
+        Err(error) => {
+            log::error!("a running query was not notified of a change: {error}");
+            invalidate_views_and_caches(None);
+            0
+        }
+    }
+}
+
+/// `core.row_changed(table, old, new)`, called by the trigger in Lua. Returns true if the write must be refused with
 /// the error that it has set. It never raises.
 ///
 /// # Safety
@@ -167,21 +238,10 @@ fn report_change(table: TableId, old: Option<&Tuple>, new: Option<&Tuple>) -> Re
 pub unsafe extern "C-unwind" fn row_changed(l: *mut lua_State) -> c_int {
     // SAFETY: the state is the one that Tarantool passed in; the tuples stay on its stack until this function returns.
     let (table, old, new) = unsafe { (host_lua::uint_arg(l, 1), host_lua::tuple_arg(l, 2), host_lua::tuple_arg(l, 3)) };
-    let notified = guard::catch_panic(|| {
-        let table = table.and_then(|table| TableId::try_from(table).ok());
-        table.map_or(Ok(Ok(())), |table| report_change(table, old.as_ref(), new.as_ref()))
-    });
-    match notified {
-        Ok(Ok(())) => return 0,
-        Ok(Err(refusal)) => _ = error::raise(&refusal),
-        Err(error) => {
-            log::error!("a running query was not notified of a change: {error}");
-            invalidate_views_and_caches(None);
-            return 0;
-        }
-    }
+    let table = table.and_then(|table| TableId::try_from(table).ok());
+    let is_refused = table.is_some_and(|table| on_write(table, || (old, new)) != 0);
     // SAFETY: as above.
-    unsafe { tlua::ffi::lua_pushboolean(l, 1) };
+    unsafe { tlua::ffi::lua_pushboolean(l, is_refused.into()) };
     1
 }
 

@@ -20,6 +20,7 @@ pub struct Symbols {
     ev_default_loop_ptr: *const *mut c_void,
     ev_prepare_start: unsafe extern "C" fn(*mut c_void, *mut c_void),
     box_is_ro: unsafe extern "C" fn() -> bool,
+    space_by_id: Option<unsafe extern "C" fn(u32) -> usize>,
     of_stored_functions: Option<[usize; 3]>,
 }
 
@@ -60,6 +61,7 @@ pub fn resolve_all() -> Result<()> {
             ev_default_loop_ptr: address(c"ev_default_loop_ptr")? as *const _,
             ev_prepare_start: as_function_pointer(address(c"ev_prepare_start")?),
             box_is_ro: as_function_pointer(address(c"box_is_ro")?),
+            space_by_id: exported_address(c"space_by_id").map(|address| as_function_pointer(address)),
             of_stored_functions: of_stored_functions(),
         }
     };
@@ -84,6 +86,18 @@ pub fn exported_address(name: &CStr) -> Option<usize> {
     // SAFETY: only looks up a name.
     let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
     (!address.is_null()).then_some(address as usize)
+}
+
+/// Whether an address is in Tarantool's executable.
+pub fn is_in_executable(address: usize) -> bool {
+    let base_of = |address: usize| {
+        // SAFETY: the structure consists of pointers, and the function only compares the address with loaded objects.
+        unsafe {
+            let mut found: libc::Dl_info = std::mem::zeroed();
+            (libc::dladdr(address as *const c_void, &raw mut found) != 0).then_some(found.dli_fbase)
+        }
+    };
+    base_of(address).is_some_and(|base| exported_address(Table::ANCHOR).and_then(base_of) == Some(base))
 }
 
 /// The executable's symbol table, read on first use.
@@ -158,6 +172,12 @@ pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
 /// The addresses of `func_by_name`, `port_c_create` and `port_msgpack_dump_lua`. The module works without them.
 pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
     symbols().of_stored_functions
+}
+
+/// The address of a `struct space`, which is valid until the fiber yields or alters the space.
+pub fn space_by_id(id: u32) -> Option<usize> {
+    // SAFETY: looks the id up in the cache of spaces.
+    symbols().space_by_id.map(|find| unsafe { find(id) }).filter(|address| *address != 0)
 }
 
 /// Whether this instance refuses writes.

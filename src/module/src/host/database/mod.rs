@@ -3,6 +3,7 @@
 pub mod logical_clock;
 pub mod readahead;
 pub mod relays;
+pub mod row_trigger;
 pub mod space;
 pub mod tuple;
 pub mod txn;

@@ -27,14 +27,10 @@ impl DataWriter for ClusterAdapter {
         let (table, once) = (Arc::clone(table), self.once.clone());
         self.in_statement(move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
-            let changes_keys = changes.iter().any(|change| matches!(change, RowChange::Rekey { .. }));
             match once {
-                Some(once)
-                    if statement.is_open() || !table.constraints.is_empty() || changes_keys && !table.is_global() =>
-                {
-                    router.write_once_in_transaction(statement, (&table, changes), once.receipt, deadline)
+                Some(once) if !table.is_global() || statement.is_open() || !table.constraints.is_empty() => {
+                    router.write_once(statement, (&table, changes), once.receipt, deadline)
                 }
-                Some(once) if !table.is_global() => router.write_once(&table, changes, once.receipt, deadline),
                 once => propose::with_cas_guard(once.map(|once| once.guard), || {
                     router.write_changes(statement, &table, changes, deadline)
                 }),

@@ -8,7 +8,7 @@ use super::{Member, Statement, WorkOptions};
 use crate::host::{Deadline, failpoint, fiber, logical_clock};
 use crate::node;
 use crate::router::{self, global};
-use crate::storage::{self, transactions::messages};
+use crate::storage::{self, transactions::messages, transactions::recovery};
 use catalog::Op;
 use catalog::global_commits::{GlobalTableWrite, PreparedTransaction};
 use crud::ordered_key::KeyFormat;
@@ -26,6 +26,11 @@ use transactions::protocol::{ChangedRow, Home, Request, Work};
 /// How long the coordinator tells the participants of a commit. They also find its outcome by themselves.
 const FINISH_MS: u64 = 60_000;
 const FINISH_PAUSE_MS: u64 = 200;
+const ABANDONED_AFTER_ENTRIES: u64 = 1_000;
+
+thread_local! {
+    static IS_FINISHING_ABANDONED: Cell<bool> = const { Cell::new(false) };
+}
 
 #[derive(Default)]
 pub(super) struct GlobalRows {
@@ -176,7 +181,10 @@ impl Statement {
         failpoint::trigger("commit.decided");
         let replicasets: Vec<_> = prepares.iter().filter_map(|(_, member)| member.replicaset.clone()).collect();
         if !replicasets.is_empty() {
-            _ = fiber::spawn("pico_finish", move || finish(id, index, replicasets));
+            _ = fiber::spawn("pico_finish", move || {
+                finish(id, index, replicasets);
+                _ = finish_abandoned(index);
+            });
         }
         global::await_written(index, deadline)
     }
@@ -222,4 +230,18 @@ fn finish(id: TransactionId, index: u64, mut replicasets: Vec<ReplicasetName>) {
         }
         _ = router::get().map(|router| router.changed.wait(Deadline::after_ms(FINISH_PAUSE_MS)));
     }
+}
+
+/// Finishes the commits that are much older than an index, because their coordinators have failed. Their participants
+/// have found the outcome by themselves, but nobody else would remove it from the catalog.
+fn finish_abandoned(index: u64) -> Result<()> {
+    let state = node::get()?.state();
+    let is_abandoned = |(_, at): &&(TransactionId, u64)| at + ABANDONED_AFTER_ENTRIES < index;
+    let abandoned = state.global_commits.committed().iter().find(is_abandoned);
+    if let Some((id, at)) = abandoned.filter(|_| !IS_FINISHING_ABANDONED.replace(true)) {
+        let replicasets = state.topology.replicasets.keys().filter(|name| recovery::has_members(name));
+        finish(*id, *at, replicasets.cloned().collect());
+        IS_FINISHING_ABANDONED.set(false);
+    }
+    Ok(())
 }

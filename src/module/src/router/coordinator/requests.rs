@@ -160,6 +160,7 @@ impl Statement {
         let (name, member) = self.member_at(site)?;
         let member = self.copy_global_rows(&name, member, deadline)?;
         if site.is_none() {
+            crate::router::global::await_acknowledged_writes();
             self.note_global_read();
         }
         self.send_work((&name, &member), work, options, deadline)

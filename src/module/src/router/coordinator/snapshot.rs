@@ -50,7 +50,8 @@ impl Transaction {
 }
 
 impl Statement {
-    /// Pins the instances of some sites, and returns the answer of each. A single remote one fixes the timestamp.
+    /// Pins the instances of some sites, and returns the answer of each. This instance is first, so that
+    /// the answer of a single remote one is the largest.
     fn pin_all(
         &self,
         sites: &[Site<'_>],
@@ -65,16 +66,15 @@ impl Statement {
             }
         }
         self.check()?;
-        let request = |context, is_last| Request::Pin { context, number, tables: tables.clone(), is_last };
+        let request = |context| Request::Pin { context, number, tables: tables.clone() };
         let (local, remote): (Vec<_>, Vec<_>) = members.into_iter().partition(|(name, _)| name == me);
         let pin_local = |(name, context): (InstanceName, Context)| {
-            let answer = pin(&name, request(context, false), deadline);
+            let answer = pin(&name, request(context), deadline);
             (name, answer)
         };
         let mut answers: Vec<_> = local.into_iter().map(pin_local).collect();
-        let is_last = remote.len() == 1;
         let task = |(name, context): (InstanceName, Context)| -> Task<_> {
-            let request = request(context, is_last);
+            let request = request(context);
             Box::new(move || (name.clone(), pin(&name, request, deadline)))
         };
         answers.extend(concurrently::run("pico_pin", TARGETS_MAX, remote.into_iter().map(task).collect())?);
@@ -114,6 +114,16 @@ impl Statement {
     /// statement answers, so that it includes nothing that is written afterwards.
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {
         self.open(deadline)?;
+        while !self.try_take_snapshot(deadline)? {
+            if deadline.has_passed() {
+                return Err(Error::new(Code::Timeout, "timed out waiting for commits that change global tables"));
+            }
+        }
+        self.check()
+    }
+
+    /// Returns false if a master wants the snapshot to be taken again.
+    fn try_take_snapshot(&self, deadline: Deadline) -> Result<bool> {
         let (routes, id, deadline) =
             (router::get()?.snapshot(), self.transaction.id, deadline.min(Deadline::after_ms(PIN_MS)));
         let targets: Vec<Rc<ReplicasetRoute>> = routes.replicasets().cloned().collect();
@@ -129,12 +139,15 @@ impl Statement {
         let unfixed: Vec<InstanceName> = unfixed.collect();
         let requests = unfixed.iter().map(|name| (name.clone(), Request::SetTimestamp { id, snapshot })).collect();
         let delivered = messages::ask_all(requests, Deadline::after_ms(PIN_MS))?;
+        if delivered.iter().any(|answer| answer.as_ref().is_err_and(|error| error.code == Code::NotReady)) {
+            return Ok(false);
+        }
         let failed = unfixed.into_iter().zip(delivered).filter(|(_, answer)| answer.is_err()).map(|(name, _)| name);
         for name in missing.into_iter().map(|(name, _)| name).chain(failed) {
             self.change_member(&name, |member| member.is_left_out = true);
         }
         self.transaction.snapshot.set(Some(snapshot));
-        self.check()
+        Ok(true)
     }
 
     /// Returns what a fragment of a query needs to read at a site; None if it reads the newest committed rows.

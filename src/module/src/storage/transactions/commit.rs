@@ -6,7 +6,8 @@
 
 use super::work::truncation_of;
 use super::{ROWS_PER_SLICE, Transactions, await_applied, records, recovery};
-use crate::host::{Deadline, Space, failpoint, fiber, logical_clock};
+use crate::host::{Deadline, failpoint, fiber, logical_clock};
+use crate::local::memory;
 use crate::node;
 use crate::replication::acks;
 use crate::storage::{self, BoxStore, Storage};
@@ -21,7 +22,7 @@ use std::collections::BTreeSet;
 use transactions::Phase;
 use transactions::intents::serialization_error;
 use transactions::participant::{TableIntents, lost_error};
-use transactions::protocol::{Home, Outcome, TRANSACTION_SNAPSHOT};
+use transactions::protocol::{Home, Outcome};
 use transactions::record::Decision;
 
 /// The size of the rows after which a slice of a large transaction ends.
@@ -164,6 +165,16 @@ impl Transactions {
         if self.epoch.get() == epoch { Ok(result) } else { Err(lost_error()) }
     }
 
+    /// Writes the record, and checks that the rows will fit beside it: applying them must not fail. Those of a small
+    /// transaction fit in the reserve.
+    fn write_prepared(&self, id: TransactionId, home: &Home, at: Timestamp) -> Result<()> {
+        records::write_prepared(self, id, home, at)?;
+        let intents = self.intents(id)?;
+        let in_memory =
+            intents.iter().map(|it| it.rows.borrow()).filter(|it| it.layout().table.engine == Engine::Memtx);
+        if Self::is_small(&intents) { Ok(()) } else { memory::check_rows_fit(in_memory.map(|it| it.bytes()).sum()) }
+    }
+
     fn set_prepared(&self, id: TransactionId, home: Home) -> Result<()> {
         self.track(id, |tracked| tracked.check_at = Deadline::after_ms(recovery::CHECK_MS));
         self.set_phase(id, Phase::Prepared { home })
@@ -176,7 +187,8 @@ impl Transactions {
         failpoint::trigger("participant.preparing");
         self.check_committable(id, true)?;
         let at = self.mark(id, Phase::Writing)?;
-        let written = self.in_epoch(|| records::write_prepared(self, id, &home, at))?;
+        self.participants.borrow_mut().get(id)?.is_decided_by_raft = home == Home::RaftLog;
+        let written = self.in_epoch(|| self.write_prepared(id, &home, at))?;
         // Even after an error some of the record may exist, and only an abort removes it.
         self.set_prepared(id, home)?;
         written.and_then(|()| acks::await_in_sync())?;
@@ -186,6 +198,9 @@ impl Transactions {
 
     pub(super) fn confirm(&self, id: TransactionId, at: Timestamp, validates: bool, deadline: Deadline) -> Result<()> {
         await_applied(at, deadline)?;
+        if validates {
+            self.validate_most_reads(id, at)?;
+        }
         let phase = self.phase(id).filter(|phase| *phase != Phase::Ending).ok_or_else(lost_error)?;
         let storage = storage::get()?;
         // A coordinator that is no master has only reads of global tables.
@@ -197,48 +212,6 @@ impl Transactions {
         }
         if phase == Phase::Active {
             self.end(id);
-        }
-        Ok(())
-    }
-
-    /// Checks that the transaction's reads would return the same rows at its commit timestamp.
-    ///
-    /// Errors: `Conflict`.
-    fn validate_reads(&self, id: TransactionId, at: Timestamp) -> Result<()> {
-        let participants = self.participants.borrow();
-        let reads = &participants.find(id).ok_or_else(lost_error)?.reads;
-        if reads.is_empty() {
-            return Ok(());
-        }
-        let (snapshot, tables) =
-            (self.snapshots.find(id, TRANSACTION_SNAPSHOT).ok_or_else(lost_error)?, storage::get()?.tables());
-        snapshot.check_no_buckets_lost()?;
-        for table in reads.tables() {
-            let layout = tables.get(table).ok_or_else(|| serialization_error("a table that was read is dropped"))?;
-            snapshot.old_versions(layout, &[])?;
-            let check = |tuple: &[u8]| match reads.covers(layout, tuple)? {
-                false => Ok(()),
-                true => Err(serialization_error(&format!(
-                    "another transaction has changed rows of table \"{}\" that this one has read",
-                    layout.table.name
-                ))),
-            };
-            let view = snapshot.view.borrow();
-            let changes = view.later_changes().iter().filter(|change| change.table == table && change.at <= at);
-            changes.flat_map(|change| change.tuples()).try_for_each(|tuple| check(tuple))?;
-            let commits = participants.commits().filter(|(other, from, _)| *other != id && *from <= at);
-            for rows in commits.filter_map(|(.., other)| other.rows_of(table)) {
-                // Reading vinyl yields, so its old versions are unknown here.
-                if layout.table.engine == Engine::Vinyl || rows.borrow().len() > ROWS_PER_SLICE {
-                    return Err(serialization_error("another transaction is committing to a table that was read"));
-                }
-                for (_, version) in rows.borrow().after(&[]) {
-                    let mut key = Vec::new();
-                    RowWriter::new(layout, 0).key_of_stored(&version.tuple, &mut key)?;
-                    check(&version.tuple)?;
-                    Space(table).get(0, &key)?.map_or(Ok(()), |old| check(&old.to_vec()))?;
-                }
-            }
         }
         Ok(())
     }
@@ -259,6 +232,7 @@ impl Transactions {
         }
         if !participants.is_empty() || self.holdings(id).has_reads {
             await_applied(logical_clock::now(), deadline)?;
+            self.validate_most_reads(id, at.unwrap_or(Timestamp::MAX))?;
         }
         let intents = self.intents(id)?;
         let is_small = Self::is_small(&intents);
@@ -320,7 +294,7 @@ impl Transactions {
         decision.participants.push(home.clone());
         let home = Home::Replicaset(home);
         let logged = self.in_epoch(|| {
-            records::write_prepared(self, id, &home, prepared_at)?;
+            self.write_prepared(id, &home, prepared_at)?;
             self.participants.borrow_mut().get(id)?;
             BoxStore::default().atomically(|store| records::write_decision(store, id, &decision))
         });
@@ -347,6 +321,9 @@ impl Transactions {
             return acks::await_visible_rows_replicated().and_then(|()| acks::await_in_sync());
         };
         self.snapshots.unpin(id, 0..=u32::MAX);
+        if home == Home::RaftLog {
+            self.snapshots.last_raft_commit.update(|last| last.max(at));
+        }
         self.set_phase(id, Phase::Writing)?;
         let mut written = WrittenBuckets::new()?;
         if let Err(error) = self.in_epoch(|| logical_clock::with_stamp(at, || self.apply_prepared(id, &mut written)))? {

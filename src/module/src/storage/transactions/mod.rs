@@ -6,6 +6,7 @@
 pub mod commit;
 mod deadlocks;
 mod delivery;
+pub mod history;
 pub mod listing;
 pub mod locks;
 pub mod messages;
@@ -14,6 +15,7 @@ pub mod reads;
 pub mod records;
 pub mod recovery;
 pub mod snapshots;
+mod validation;
 mod work;
 
 use crate::host::{Deadline, Event, WorkSignal, fiber, logical_clock};
@@ -29,6 +31,8 @@ use transactions::{Participant, Participants, Phase};
 
 /// The number of rows or locks that are handled between two yields.
 const ROWS_PER_SLICE: usize = 1_024;
+/// How long a master that has let its transactions end waits to be deposed.
+const SWITCHOVER_MS: u64 = 500;
 
 /// The transactions that this instance takes part in. There is one per process, on the tx thread.
 pub struct Transactions {
@@ -40,6 +44,8 @@ pub struct Transactions {
     deliveries: delivery::Deliveries,
     /// Grows whenever all transactions are forgotten, so that a fiber that has waited can tell.
     epoch: Cell<u64>,
+    /// Until then no transaction gets its first lock here, because this master is about to be replaced.
+    draining_until: Cell<Deadline>,
     /// Fires when a transaction ends or changes its phase.
     changed: Event,
     maintenance: WorkSignal,
@@ -73,6 +79,7 @@ pub fn get() -> Result<&'static Transactions> {
         snapshots: snapshots::Snapshots::default(),
         deliveries: delivery::Deliveries::default(),
         epoch: Cell::new(0),
+        draining_until: Cell::new(Deadline::after_ms(0)),
         changed: Event::new()?,
         maintenance: WorkSignal::new()?,
     }));
@@ -108,10 +115,10 @@ impl Transactions {
             Request::Work { context, policy, work, commits } => {
                 self.run_work(&context, policy, &work, commits, deadline).map(Response::Work)
             }
-            Request::Pin { context, number, tables, is_last } => {
-                self.pin(&context, number, tables, is_last, deadline).map(Response::Timestamp)
+            Request::Pin { context, number, tables } => {
+                self.pin(&context, number, tables, deadline).map(Response::Timestamp)
             }
-            Request::SetTimestamp { id, snapshot } => self.snapshot(id, snapshot).map(|_| Response::Done),
+            Request::SetTimestamp { id, snapshot } => self.set_timestamp(id, snapshot).map(done),
             Request::Unpin { id, number } => {
                 self.snapshots.unpin(id, number..=number);
                 self.forget_if_empty(id);
@@ -126,6 +133,7 @@ impl Transactions {
             Request::Decide { id, at, participants } => self.decide(id, at, participants, deadline).map(done),
             Request::Finish { id, at } => self.finish(id, at, deadline).map(done),
             Request::Outcome { id } => self.outcome(id).map(Response::Outcome),
+            Request::Drain => self.drain(deadline).map(done),
             Request::Waits => Ok(Response::Waits(self.list_waits()?)),
             Request::FailWait { id, number } => {
                 self.waits.fail(id, Some(number), deadlocks::deadlock_error());
@@ -250,6 +258,15 @@ impl Transactions {
         }
     }
 
+    /// Lets the transactions with locks end before a switchover, and keeps others from taking locks meanwhile.
+    ///
+    /// Errors: `Timeout`.
+    fn drain(&self, deadline: Deadline) -> Result<()> {
+        self.draining_until.set(Deadline::after_ms((deadline.left_s() * 1e3) as u64 + SWITCHOVER_MS));
+        let is_free = || self.participants.borrow().locks.is_empty().then_some(());
+        self.changed.wait_until(deadline, "transactions with locks", is_free)
+    }
+
     /// Forgets all transactions, because this instance has become or stopped being the master.
     fn reset(&self) {
         self.epoch.update(|epoch| epoch + 1);
@@ -259,6 +276,7 @@ impl Transactions {
             self.snapshots.unpin(id, 0..=u32::MAX);
         }
         self.tracked.take();
+        self.draining_until.set(Deadline::after_ms(0));
         self.deliveries.reset(BTreeMap::new());
         self.changed.notify_all();
     }

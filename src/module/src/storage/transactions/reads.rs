@@ -1,5 +1,6 @@
 //! The rows that one read sees: those in box, or a snapshot's, and over them the transaction's own.
 
+use super::history::Attachment;
 use super::snapshots::PinnedSnapshot;
 use super::{Transactions, existing, locks};
 use crate::host::{Deadline, logical_clock};
@@ -20,6 +21,7 @@ pub struct Visibility {
     pub(super) horizon: Horizon,
     transaction: Option<TransactionId>,
     snapshot: Option<Rc<PinnedSnapshot>>,
+    attachment: Option<Attachment>,
     records_reads: bool,
     /// The commit behind the last `RowLocked`.
     pub(super) awaited: Cell<Option<TransactionId>>,
@@ -30,7 +32,14 @@ impl Visibility {
     #[inline]
     pub fn latest() -> Self {
         let horizon = Horizon::Latest(logical_clock::now());
-        Self { horizon, transaction: None, snapshot: None, records_reads: false, awaited: Cell::new(None) }
+        Self {
+            horizon,
+            transaction: None,
+            snapshot: None,
+            attachment: None,
+            records_reads: false,
+            awaited: Cell::new(None),
+        }
     }
 
     /// The rows that a request of a transaction sees. May yield.
@@ -39,13 +48,16 @@ impl Visibility {
     pub fn of(context: &Context, deadline: Deadline) -> Result<Self> {
         let all = super::get()?;
         context.snapshot.iter().try_for_each(|snapshot| super::await_applied(snapshot.at, deadline))?;
+        let snapshot = context.snapshot.map(|snapshot| all.snapshot(context.id, snapshot)).transpose()?;
+        let attachment = snapshot.as_ref().map(|snapshot| snapshot.rows.attach());
         if context.is_member {
             all.participants.borrow_mut().active(context.id)?;
         }
         Ok(Self {
             horizon: context.snapshot.map_or(Horizon::Latest(logical_clock::now()), |it| Horizon::Snapshot(it.at)),
             transaction: Some(context.id),
-            snapshot: context.snapshot.map(|snapshot| all.snapshot(context.id, snapshot)).transpose()?,
+            snapshot,
+            attachment,
             records_reads: context.is_serializable,
             awaited: Cell::new(None),
         })
@@ -64,7 +76,12 @@ impl Visibility {
     }
 
     pub fn read_view(&self) -> Option<&Rc<RefCell<ReadView>>> {
-        self.snapshot.as_ref().map(|snapshot| &snapshot.view)
+        self.snapshot.as_ref().map(|snapshot| &snapshot.rows.view)
+    }
+
+    /// Keeps `read_view` up to date for a reader that outlives the request.
+    pub fn attachment(&self) -> Option<Attachment> {
+        self.attachment.clone()
     }
 
     /// Errors: `RowLocked` when the read must wait for a commit.

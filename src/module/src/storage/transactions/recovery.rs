@@ -7,6 +7,7 @@
 use super::{ROWS_PER_SLICE, Transactions, messages, records};
 use crate::host::{Deadline, clock, fiber};
 use crate::node;
+use crate::node::progress::InDoubt;
 use crate::storage::{self, BoxStore};
 use catalog::{InstanceState, Op};
 use model::msgpack::Reader;
@@ -24,19 +25,14 @@ const SILENCE_MS: u64 = 3_000;
 /// The pause between rounds of maintenance, and so between two questions to a home.
 const ROUND_MS: u64 = 50;
 const APPLY_MS: u64 = 10_000;
+/// The list of transactions in doubt travels with every report to the Raft leader.
+const IN_DOUBT_LISTED_MAX: usize = 100;
 
 thread_local! {
     static IS_RESTORED: Cell<bool> = const { Cell::new(true) };
     static IS_IDLE: Cell<bool> = const { Cell::new(true) };
     /// The transactions whose records were left unfinished by an earlier master.
     static UNFINISHED: Cell<Vec<TransactionId>> = const { Cell::new(Vec::new()) };
-}
-
-/// A prepared transaction whose home does not answer.
-pub struct InDoubt {
-    pub id: TransactionId,
-    pub home: Home,
-    pub seconds: f64,
 }
 
 /// Restores the state of two-phase commit on an instance that is about to become the master.
@@ -77,20 +73,9 @@ fn restore_records() -> Result<()> {
 }
 
 /// Whether a replicaset has an instance that is not expelled.
-pub(super) fn has_members(replicaset: &ReplicasetName) -> bool {
+pub fn has_members(replicaset: &ReplicasetName) -> bool {
     let is_member = |it: &catalog::Instance| it.replicaset == *replicaset && it.state != InstanceState::Expelled;
     node::get().map_or(true, |node| node.state().topology.instances.values().any(is_member))
-}
-
-pub fn in_doubt() -> Vec<InDoubt> {
-    let Some(all) = super::existing() else { return Vec::new() };
-    let doubt = |(id, tracked): (&TransactionId, &super::Tracked)| match all.phase(*id)? {
-        Phase::Prepared { home } => {
-            Some(InDoubt { id: *id, home, seconds: clock::now_s() - tracked.in_doubt_since_s? })
-        }
-        _ => None,
-    };
-    all.tracked.borrow().iter().filter_map(doubt).collect()
 }
 
 impl Transactions {
@@ -118,9 +103,21 @@ impl Transactions {
         self.participants.borrow_mut().mark(id, head.prepared_at)?;
         // The earlier master may have applied some rows of a large transaction.
         self.participants.borrow_mut().get(id)?.is_partly_applied = true;
+        self.participants.borrow_mut().get(id)?.is_decided_by_raft = head.home == Home::RaftLog;
         let in_flight = Some(storage.in_flight.begin_transaction());
         self.track(id, |tracked| (tracked.check_at, tracked.in_flight) = (Deadline::after_ms(0), in_flight));
         self.set_phase(id, Phase::Prepared { home: head.home })
+    }
+
+    /// Puts the transactions whose home does not answer into the status that this instance reports.
+    fn publish_in_doubt(&self) {
+        let describe = |(id, tracked): (&TransactionId, &super::Tracked)| {
+            let waited_ms = ((clock::now_s() - tracked.in_doubt_since_s?) * 1e3) as u64;
+            let Phase::Prepared { home } = self.phase(*id)? else { return None };
+            Some(InDoubt { id: id.to_string(), home: home.to_string(), waited_ms })
+        };
+        let in_doubt = self.tracked.borrow().iter().filter_map(describe).take(IN_DOUBT_LISTED_MAX).collect();
+        _ = node::get().map(|node| node.status.in_doubt.replace(in_doubt));
     }
 
     /// Makes the maintenance run, if it has stopped for lack of work.
@@ -137,6 +134,8 @@ impl Transactions {
             if let Err(error) = self.check_transactions() {
                 log::debug!("transactions: {error}");
             }
+            self.publish_in_doubt();
+            super::history::trim();
             let has_locks = |table| self.participants.borrow().iter().any(|(_, it)| it.locked_tables.contains(&table));
             let is_watching = self.snapshots.unwatch_idle(has_locks);
             IS_IDLE.set(!is_watching && self.participants.borrow().is_empty() && self.deliveries.is_empty());

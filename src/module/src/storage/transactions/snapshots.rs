@@ -4,8 +4,9 @@
 //! timestamp, and every request that reads the snapshot brings it along.
 
 use super::Transactions;
+use super::history::{self, Coverage, SnapshotView};
 use crate::host::{Deadline, logical_clock};
-use crate::storage::{self, read_views, watching};
+use crate::storage::{self, TableSet, watching};
 use crud::Layout;
 use crud::overlay::SharedOverlay;
 use crud::read_view::ReadView;
@@ -15,7 +16,7 @@ use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use transactions::intents::serialization_error;
 use transactions::participant::{Horizon, ReadScope, lost_error};
 use transactions::protocol::{Context, SnapshotRef, TRANSACTION_SNAPSHOT};
@@ -26,17 +27,19 @@ const LINGER_MS: u64 = 2_000;
 #[derive(Default)]
 pub(super) struct Snapshots {
     pinned: RefCell<BTreeMap<(TransactionId, u32), Rc<PinnedSnapshot>>>,
-    count: Cell<u64>,
     /// The readable buckets, until they may have changed.
     readable: RefCell<Option<Rc<[BucketRange]>>>,
     /// The tables whose changes are watched for transactions, each with the time until which it stays so.
     watched: RefCell<HashMap<TableId, Deadline>>,
+    /// A set of tables that are all among `watched`, if it is not outdated.
+    watched_set: RefCell<Weak<TableSet>>,
+    /// The timestamp of the last commit here that the Raft log has decided.
+    pub last_raft_commit: Cell<Timestamp>,
 }
 
 pub struct PinnedSnapshot {
-    pub view: Rc<RefCell<ReadView>>,
-    /// Its number in `read_views`.
-    registration: u64,
+    pub(super) rows: Rc<SnapshotView>,
+    is_serializable: bool,
     is_of_transaction: bool,
     /// The buckets that have been here ever since the pin.
     buckets: RefCell<Rc<[BucketRange]>>,
@@ -53,8 +56,8 @@ impl PinnedSnapshot {
     ///
     /// Errors: `Conflict` or `SchemaChanged` when the snapshot does not have the rows of these buckets.
     pub fn old_versions(&self, layout: &Layout, buckets: &[BucketRange]) -> Result<SharedOverlay> {
-        let (view, table) = (self.view.borrow(), &layout.table);
-        let versions = view.old_versions(table.id).map_err(|error| match self.is_of_transaction {
+        let table = &layout.table;
+        let versions = self.rows.old_versions(table.id).map_err(|error| match self.is_of_transaction {
             true => serialization_error(&error.message),
             false => error,
         })?;
@@ -65,7 +68,7 @@ impl PinnedSnapshot {
         if layout.is_sharded() && !buckets.iter().all(is_here) {
             return Err(self.unusable(&format!("rows of table \"{}\" moved after the snapshot was taken", table.name)));
         }
-        versions.cloned().ok_or_else(changed)
+        versions.ok_or_else(changed)
     }
 
     /// Errors: `Conflict` when rows that were read here may have been changed elsewhere.
@@ -109,9 +112,7 @@ impl Snapshots {
         while let Some((_, snapshot)) =
             pinned.range(keys.clone()).next().map(|(key, _)| *key).and_then(|key| pinned.remove_entry(&key))
         {
-            read_views::end(snapshot.registration);
-            // A scan that still has the view must not take it for complete.
-            snapshot.view.borrow_mut().invalidate(lost_error());
+            snapshot.rows.end(lost_error());
         }
     }
 
@@ -119,17 +120,40 @@ impl Snapshots {
     pub fn watch(&self, table: TableId) -> Result<()> {
         let is_new = self.watched.borrow_mut().insert(table, Deadline::after_ms(LINGER_MS)).is_none();
         if is_new {
-            watching::subscribe(table).inspect_err(|_| _ = self.watched.borrow_mut().remove(&table))
+            watching::acquire_trigger(table).inspect_err(|_| _ = self.watched.borrow_mut().remove(&table))
         } else {
             Ok(())
         }
     }
 
+    /// Like `watch`, for all tables of a snapshot.
+    fn watch_all(&self, coverage: &Coverage) -> Result<()> {
+        let (layouts, is_whole) = (&coverage.layouts, coverage.only.is_none() && coverage.has_sharded);
+        if is_whole && self.watched_set.borrow().as_ptr() == Rc::as_ptr(layouts) {
+            return Ok(());
+        }
+        let all = || layouts.iter().map(|layout| layout.table.id).collect();
+        let tables = coverage.only.clone().unwrap_or_else(all).into_iter();
+        tables.filter(|table| coverage.layout(*table).is_some()).try_for_each(|table| self.watch(table))?;
+        if is_whole {
+            self.watched_set.replace(Rc::downgrade(layouts));
+        }
+        Ok(())
+    }
+
     /// Removes the triggers that are not needed any more; returns whether some remain.
     pub fn unwatch_idle(&self, has_locks: impl Fn(TableId) -> bool) -> bool {
         let mut watched = self.watched.borrow_mut();
-        let idle: Vec<_> = watched.extract_if(|table, until| until.has_passed() && !has_locks(*table)).collect();
-        idle.into_iter().for_each(|(table, _)| watching::unsubscribe(table));
+        let is_idle = |table: &TableId, until: &mut Deadline| {
+            if until.has_passed() && (history::is_pinned(*table) || has_locks(*table)) {
+                *until = Deadline::after_ms(LINGER_MS);
+            }
+            until.has_passed()
+        };
+        for (table, _) in watched.extract_if(is_idle) {
+            self.watched_set.take();
+            watching::release_trigger(table);
+        }
         !watched.is_empty()
     }
 }
@@ -141,7 +165,6 @@ impl Transactions {
         context: &Context,
         number: u32,
         tables: Option<Vec<TableId>>,
-        is_last: bool,
         deadline: Deadline,
     ) -> Result<Timestamp> {
         let (_request, storage) = (self.enter(context)?, storage::get()?);
@@ -151,31 +174,45 @@ impl Transactions {
         for table in tables.iter().flatten() {
             self.await_commits(*table, ReadScope::Table, arrival, deadline)?;
         }
-        let served = storage.served_tables();
-        let of_users = || served.iter().filter(|it| !it.table.is_internal()).map(|it| it.table.id).collect();
-        let tables: Vec<TableId> = tables.unwrap_or_else(of_users);
-        // An instance that is not a master can serve only global tables.
-        let is_master = storage.guard.borrow().is_master();
-        let is_served = |table: &TableId| served.get(*table).is_some_and(|layout| is_master || !layout.is_sharded());
-        let tables: Vec<TableId> = tables.into_iter().filter(is_served).collect();
-        tables.iter().try_for_each(|table| self.snapshots.watch(*table))?;
-        self.participants.borrow_mut().active(context.id)?;
         let is_of_transaction = number == TRANSACTION_SNAPSHOT;
-        let view =
-            ReadView::awaiting_timestamp(watching::last_change_time(), is_of_transaction && context.is_serializable);
-        // The numbers of queries' own read views count up from 1.
-        self.snapshots.count.update(|count| count + 1);
-        let (view, registration) = (Rc::new(RefCell::new(view)), u64::MAX - self.snapshots.count.get());
-        read_views::watch(storage, registration, &view, &tables)?;
-        if is_last {
-            view.borrow_mut().set_timestamp(logical_clock::now());
+        let is_serializable = is_of_transaction && context.is_serializable;
+        while let Some(id) = self.raft_commit_from(Timestamp::MAX).filter(|_| is_serializable) {
+            self.await_commit(id, deadline)?;
         }
+        let is_master = storage.guard.borrow().is_master();
+        let coverage = Coverage { layouts: storage.served_tables(), only: tables, has_sharded: is_master };
+        self.snapshots.watch_all(&coverage)?;
+        self.participants.borrow_mut().active(context.id)?;
+        let rows = SnapshotView::begin(ReadView::starting_at(watching::last_change_time()), coverage, is_serializable);
         let buckets = RefCell::new(if is_master { self.snapshots.readable() } else { Rc::from([]) });
         let snapshot =
-            PinnedSnapshot { view, registration, is_of_transaction, buckets, has_lost_buckets: Cell::new(false) };
+            PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_lost_buckets: Cell::new(false) };
         self.snapshots.unpin(context.id, number..=number);
         self.snapshots.pinned.borrow_mut().insert((context.id, number), Rc::new(snapshot));
         Ok(logical_clock::now())
+    }
+
+    /// Returns a transaction that awaits its decision by the Raft log, and was prepared here at or below a timestamp.
+    fn raft_commit_from(&self, at: Timestamp) -> Option<TransactionId> {
+        let participants = self.participants.borrow();
+        participants.commits().find(|(_, from, it)| it.is_decided_by_raft && *from <= at).map(|(id, ..)| id)
+    }
+
+    /// Takes note of a snapshot's timestamp.
+    ///
+    /// A transaction that changes global tables validates its reads before it gets its timestamp from the Raft log. A
+    /// serializable snapshot between the two could show a later change of those rows without that transaction, which
+    /// fits no serial order.
+    ///
+    /// Errors: `NotReady` when the snapshot must be taken again; as `snapshot`.
+    pub(super) fn set_timestamp(&self, id: TransactionId, snapshot: SnapshotRef) -> Result<()> {
+        let is_serializable = self.snapshot(id, snapshot)?.is_serializable;
+        let is_between =
+            self.raft_commit_from(snapshot.at).is_some() || self.snapshots.last_raft_commit.get() > snapshot.at;
+        if is_serializable && is_between {
+            return Err(Error::new(Code::NotReady, "a transaction that changes global tables is committing"));
+        }
+        Ok(())
     }
 
     /// Returns a pinned snapshot, with its timestamp set.
@@ -190,7 +227,7 @@ impl Transactions {
                 _ => Error::new(Code::SchemaChanged, cause),
             }
         })?;
-        pinned.view.borrow_mut().set_timestamp(snapshot.at);
+        pinned.rows.view.borrow_mut().set_timestamp(snapshot.at);
         Ok(pinned)
     }
 

@@ -125,6 +125,9 @@ impl Transactions {
         commits: bool,
         deadline: Deadline,
     ) -> Result<WorkResult> {
+        if !commits && !self.draining_until.get().has_passed() && !self.holdings(context.id).has_locks {
+            return Err(Error::new(Code::NotReady, "the replicaset is changing its master"));
+        }
         loop {
             let _request = self.enter(context)?;
             let result = self.run_until_done(context, policy, work, deadline);
@@ -156,10 +159,20 @@ impl Transactions {
         work: &Work,
         deadline: Deadline,
     ) -> Result<WorkResult> {
-        let (storage, id, visibility) = (storage::get()?, context.id, &Visibility::of(context, deadline)?);
+        let (storage, id, mut horizon) = (storage::get()?, context.id, None);
         loop {
+            let mut visibility = Visibility::of(context, deadline)?;
+            // Commits that begin while the request waits need not be waited for.
+            visibility.horizon = *horizon.get_or_insert(visibility.horizon);
             storage.check_lease();
-            let rows = BoxRows { all: self, storage, tables: storage.served_tables(), context, visibility, deadline };
+            let rows = BoxRows {
+                all: self,
+                storage,
+                tables: storage.served_tables(),
+                context,
+                visibility: &visibility,
+                deadline,
+            };
             self.check_definitions(id, &rows.tables)?;
             let attempt = Attempt {
                 participants: &self.participants,
@@ -180,6 +193,9 @@ impl Transactions {
                 return Ok(WorkResult { answer: answer?.into(), events });
             };
             attempt.undo_intents(start);
+            // A snapshot that is not being read costs writers nothing.
+            drop(attempt);
+            drop(visibility);
             match interruption {
                 Interruption::Lock(name, mode) => self.wait_for_lock(id, (&name, mode), policy, deadline)?,
                 Interruption::Commit(other) => {

@@ -12,9 +12,17 @@ import time
 import traceback
 
 from bench.operations import machine
-from bench.transactions.parts import PARTS
+from bench.transactions.instructions import instructions
+from bench.transactions.parts import bulk, commit, constraints, hot_row, tpcb, tpcc
 from bench.transactions.servers import Servers
+from bench.transactions.statements import statements
+from bench.transactions.waits import deadlock, in_doubt
 from harness import ROOT
+
+PARTS = {
+    part.__name__: part
+    for part in (instructions, tpcb, hot_row, tpcc, statements, commit, constraints, bulk, deadlock, in_doubt)
+}
 
 
 def parse_arguments():
@@ -24,10 +32,13 @@ def parse_arguments():
     parser.add_argument("--seconds", type=float, help="duration of a turn of TPC-B; other turns are in proportion")
     parser.add_argument("--turns", type=int)
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build", help="the folder with picodata.so")
-    parser.add_argument("--old-build", type=pathlib.Path, help="such a folder, with which the part bulk compares")
+    parser.add_argument(
+        "--old-build", type=pathlib.Path, help="such a folder, which instructions and bulk compare with"
+    )
+    parser.add_argument("--perf", type=pathlib.Path, metavar="FOLDER", help="record a further turn of each load there")
     args = parser.parse_args()
     if args.seconds is None:
-        args.seconds = 1 if args.quick else 3
+        args.seconds = 1 if args.quick else 2
     if args.turns is None:
         args.turns = 3 if args.quick else 5
     if not set(args.parts) <= set(PARTS):
@@ -37,6 +48,8 @@ def parse_arguments():
     for build in filter(None, [args.build, args.old_build]):
         if not (build / "picodata.so").exists():
             parser.error(f"{build} has no picodata.so")
+    if args.perf:
+        args.perf.mkdir(parents=True, exist_ok=True)
     return args
 
 
@@ -49,7 +62,7 @@ def main():
     for name in args.parts or PARTS:
         started = time.monotonic()
         try:
-            with Servers(args.build) as servers:
+            with Servers(args.build, args.perf and args.perf / name) as servers:
                 print(f"\n{PARTS[name](servers, args)}", flush=True)
         except Exception:
             traceback.print_exc()

@@ -1,27 +1,36 @@
-"""The parts of the benchmark. Each takes the servers and the settings, and returns a section in Markdown."""
+"""The parts that measure a load. Each takes the servers and the settings, and returns a section in Markdown."""
 
 import functools
 import itertools
 import random
-import select
 import statistics
 import time
 
-from bench.operations import Pinger, table
-from bench.transactions import sessions
+from bench.operations import table
 from bench.transactions import tpcb as tpcb_workload
-from bench.transactions.servers import CLIENTS, alternate
-from bench.transactions.sessions import Call, execute
+from bench.transactions.servers import CLIENTS, cpu_s
+from bench.transactions.sessions import Call
 from harness import tpcc as tpcc_workload
-from harness.errors import CODES
 from harness.programs import keys_on
 
 BULK_ROWS = 1_000_000
 PARENTS = 10_000
-VALUE = "x" * 100
-HEADINGS = {"cpu_us": "CPU us", "latency_us": "median us"}
+RATIOS = {"cpu_us": "ratio of CPU time", "latency_us": "ratio of the last call"}
 KEYED_TABLE = "CREATE TABLE t (id INT PRIMARY KEY, v TEXT)"
 UPDATE = "UPDATE t SET v = $2 WHERE id = $1"
+# Records the longest turn of the event loop. Its CPU time does not depend on what else runs on the machine.
+WATCH_STALLS = """
+    local fiber, clock, stalls = require('fiber'), require('clock'), {cpu = 0, elapsed = 0}
+    rawset(_G, 'stalls', stalls)
+    fiber.create(function()
+        while not stalls.is_over do
+            local cpu, now = clock.thread(), clock.monotonic()
+            fiber.sleep(0.001)
+            stalls.cpu = math.max(stalls.cpu, clock.thread() - cpu)
+            stalls.elapsed = math.max(stalls.elapsed, clock.monotonic() - now)
+        end
+    end)
+"""
 
 
 def errors_of(loads):
@@ -37,12 +46,12 @@ def comparison(title, figure, baseline, subjects):
     """`subjects` are loads, each with the largest ratio to the baseline that is required."""
 
     def row(load, target):
-        ratio = load.median(figure) / baseline.median(figure)
-        rate, errors = load.median("rate"), load.errors.total()
-        return load.name, f"{load.median(figure):.0f}", f"{ratio:.2f}", target, f"{rate:.0f}", errors
+        ratio = statistics.median(a / b for a, b in zip(load.turns[figure], baseline.turns[figure], strict=True))
+        medians = [f"{load.median(name):.0f}" for name in ("cpu_us", "latency_us", "rate")]
+        return load.name, *medians, load.errors.total(), f"{ratio:.2f}", target
 
     rows = [row(baseline, ""), *itertools.starmap(row, subjects)]
-    header = ["", HEADINGS[figure], "ratio", "target", "per second", "errors"]
+    header = ["", "CPU us", "last call us", "per second", "errors", RATIOS[figure], "target"]
     return f"### {title}\n\n{table(header, rows)}{errors_of([baseline, *(load for load, _ in subjects)])}"
 
 
@@ -52,11 +61,11 @@ def workload_on(servers, name, database, workload):
 
 
 def tpcb(servers, settings):
-    workload = tpcb_workload.Workload(branches=CLIENTS, accounts=50_000 if settings.quick else 1_000_000)
+    workload = tpcb_workload.Workload(branches=CLIENTS, accounts=50_000 if settings.quick else 200_000)
     databases = {"PostgreSQL": servers.postgres(), "1 replicaset": servers.picodata(1)}
     databases["2 replicasets"] = servers.picodata(2)
     theirs, one, two = loads = [workload_on(servers, *each, workload) for each in databases.items()]
-    alternate(loads, settings.seconds, settings.turns)
+    servers.alternate(loads, settings.seconds, settings.turns)
     for database in databases.values():
         tpcb_workload.check(database)
     title = f"TPC-B: {workload.branches} branches, {workload.accounts:,} accounts, {CLIENTS} clients"
@@ -67,11 +76,13 @@ def hot_row(servers, settings):
     workload = tpcb_workload.Workload(branches=1, accounts=10_000)
     shapes = {"1 replicaset of 2": 1, "2 replicasets of 2": 2}
     loads = [workload_on(servers, name, servers.picodata(count, 2), workload) for name, count in shapes.items()]
-    alternate(loads, settings.seconds, settings.turns)
+    servers.alternate(loads, settings.seconds, settings.turns)
     for load in loads:
         tpcb_workload.check(load.database)
-    rows = [(load.name, f"{load.median('rate'):.0f}", load.errors.total()) for load in loads]
-    report = table(["", "per second", "errors (target 0)"], rows)
+    rows = [
+        (load.name, f"{load.median('cpu_us'):.0f}", f"{load.median('rate'):.0f}", load.errors.total()) for load in loads
+    ]
+    report = table(["", "CPU us", "per second", "errors (target 0)"], rows)
     return f"### TPC-B on a single branch row, {CLIENTS} clients\n\n{report}{errors_of(loads)}"
 
 
@@ -90,15 +101,15 @@ def check_under_load(servers, load, seconds):
 
 
 def tpcc(servers, settings):
-    workload = tpcc_workload.Workload() if settings.quick else tpcc_workload.Workload(16, 300, 10_000)
+    workload = tpcc_workload.Workload() if settings.quick else tpcc_workload.Workload(16, 90, 5000)
     databases = {"PostgreSQL": servers.postgres(), "2 replicasets": servers.picodata(2)}
     theirs, ours = loads = [workload_on(servers, *each, workload) for each in databases.items()]
-    snapshots = 0
-    for _ in range(settings.turns):
-        snapshots += [check_under_load(servers, load, settings.seconds / 2) for load in loads][-1]
-        for load in loads:
-            load.measure(settings.seconds * 2)
-    title = f"TPC-C with foreign keys: {workload.warehouses} warehouses, {workload.items:,} items, {CLIENTS} clients"
+    # The first run also prepares the rare statements in each session.
+    snapshots = [check_under_load(servers, load, settings.seconds) for load in loads][-1]
+    servers.alternate(loads, settings.seconds, settings.turns)
+    snapshots += check_under_load(servers, ours, settings.seconds / 3)
+    scale = f"{workload.warehouses} warehouses, {workload.customers} customers a district, {workload.items:,} items"
+    title = f"TPC-C with foreign keys: {scale}, {CLIENTS} clients"
     checked = f"Consistency conditions 1 to 4 held in {snapshots} snapshots under load."
     return f"{comparison(title, 'cpu_us', theirs, [(ours, 1.0)])}\n\n{checked}"
 
@@ -126,7 +137,7 @@ def commit(servers, settings):
 
     programs = {"put": put, "COMMIT on 1 replicaset": lambda: transaction(1), "COMMIT on 2": lambda: transaction(2)}
     baseline, one, two = loads = [servers.load(name, database, make, clients=1) for name, make in programs.items()]
-    alternate(loads, settings.seconds / 2, settings.turns)
+    servers.alternate(loads, settings.seconds / 2, settings.turns)
     title = "Latency of COMMIT: one client at the master of the first row, replicasets of 2"
     return comparison(title, "latency_us", baseline, [(one, 1.2), (two, 2.3)])
 
@@ -158,61 +169,42 @@ def constraints(servers, settings):
         (load("a remote foreign key", "crud.insert", "remote"), 5),
         (load("a unique index without the sharding key", "crud.insert", "with_unique"), 5),
     ]
-    alternate([baseline, *(load for load, _ in subjects)], settings.seconds / 2, settings.turns)
+    servers.alternate([baseline, *(load for load, _ in subjects)], settings.seconds / 2, settings.turns)
     return comparison(f"Inserts with constraints: 2 replicasets, {CLIENTS} clients", "cpu_us", baseline, subjects)
+
+
+def insert_in_bulk(database):
+    """Returns the rows per second, the CPU us per row, and the longest stall in ms of CPU time and of elapsed time."""
+    database.load(["DROP TABLE IF EXISTS t", KEYED_TABLE])
+    for master in database.masters:
+        master.eval(WATCH_STALLS)
+    started, before_s = time.perf_counter(), cpu_s(database)
+    database.sql(f"INSERT INTO t SELECT n, 'row ' || CAST(n AS TEXT) FROM generate_series(1, {BULK_ROWS}) AS s(n)")
+    rate = BULK_ROWS / (time.perf_counter() - started)
+    # The query waits for replicasets that are still applying their rows.
+    if (found := database.sql("SELECT count(*) FROM t")) != [[BULK_ROWS]]:
+        raise RuntimeError(f"{found} rows were inserted")
+    cpu_us = (cpu_s(database) - before_s) * 1e6 / BULK_ROWS
+    stalls = [master.eval("stalls.is_over = true return stalls.cpu, stalls.elapsed") for master in database.masters]
+    return rate, cpu_us, *(max(seconds) * 1000 for seconds in zip(*stalls, strict=True))
 
 
 def bulk(servers, settings):
     databases = {"this build": servers.picodata(2)}
     if settings.old_build:
         databases["the old build"] = servers.picodata(2, build=settings.old_build)
-    rates, stalls = {name: [] for name in databases}, {name: [] for name in databases}
-    text = f"INSERT INTO t SELECT n, 'row ' || CAST(n AS TEXT) FROM generate_series(1, {BULK_ROWS}) AS series(n)"
-    for _ in range(1 if settings.quick else settings.turns):
-        for name, database in databases.items():
-            database.load(["DROP TABLE IF EXISTS t", KEYED_TABLE])
-            with Pinger(database.masters) as pinger:
-                started = time.perf_counter()
-                database.sql(text)
-                rates[name].append(BULK_ROWS / (time.perf_counter() - started))
-            stalls[name].append(pinger.longest_ms())
-            if (found := database.sql("SELECT count(*) FROM t")) != [[BULK_ROWS]]:
-                raise RuntimeError(f"{name} inserted {found} rows")
-    rows = [(name, f"{statistics.median(rates[name]):.0f}", f"{max(stalls[name]):.1f}") for name in databases]
+    turns = [list(map(insert_in_bulk, databases.values())) for _ in range(1 if settings.quick else 3)]
+    with servers.profile("this build", databases["this build"]) as is_profiled:
+        if is_profiled:
+            insert_in_bulk(databases["this build"])
+    rows = []
+    for name, results in zip(databases, zip(*turns, strict=True), strict=True):
+        rates, cpu_us, *stalls = zip(*results, strict=True)
+        medians = f"{statistics.median(rates):.0f}", f"{statistics.median(cpu_us):.2f}"
+        rows.append((name, *medians, *(f"{max(each):.1f}" for each in stalls)))
     if settings.old_build:
-        new, old = map(statistics.median, rates.values())
-        rows.append(("ratio (target 0.4)", f"{new / old:.2f}", ""))
-    report = table(["", "rows per second", "longest stall of the tx thread, ms (target 10)"], rows)
-    return f"### INSERT ... SELECT of {BULK_ROWS:,} rows on 2 replicasets\n\n{report}"
-
-
-def break_deadlock_s(pair, keys):
-    """Makes two sessions wait for each other. Returns the time until one of them has the error."""
-    for session, key in zip(pair, keys, strict=True):
-        execute(session, "BEGIN")
-        execute(session, UPDATE, key, VALUE)
-    for session, key in zip(pair, reversed(keys), strict=True):
-        session.send((UPDATE, key, VALUE))
-    started, waiting, failures = time.perf_counter(), list(pair), []
-    while waiting:
-        session = (select.select(waiting, [], [], sessions.ANSWER_TIMEOUT_S)[0] or waiting)[0]
-        waiting.remove(session)
-        try:
-            sessions.wait(session)
-        except sessions.Failure as failure:
-            failures.append((failure.args, time.perf_counter() - started))
-        execute(session, "ROLLBACK")
-    if [code for (code, _), _ in failures] != [CODES["DEADLOCK"]]:
-        raise RuntimeError(f"a deadlock must have one victim: {failures}")
-    return failures[0][1]
-
-
-def deadlock(servers, settings):
-    database = servers.picodata(2)
-    keys, pair = key_on_each(database), servers.sessions(database, 2)
-    times = [break_deadlock_s(pair, keys) for _ in range(2 * settings.turns)]
-    rows = [(len(times), f"{statistics.median(times):.2f}", f"{max(times):.2f}", 0.4)]
-    return f"### A deadlock across 2 replicasets\n\n{table(['deadlocks', 'median s', 'longest s', 'target'], rows)}"
-
-
-PARTS = {part.__name__: part for part in (tpcb, hot_row, tpcc, commit, constraints, bulk, deadlock)}
+        rows.append(
+            ("ratio (target 0.4)", f"{statistics.median(new[0] / old[0] for new, old in turns):.2f}", *[""] * 3)
+        )
+    header = ["", "rows per second", "CPU us per row", "longest stall, CPU ms (target 10)", "longest stall, elapsed ms"]
+    return f"### INSERT ... SELECT of {BULK_ROWS:,} rows on 2 replicasets\n\n{table(header, rows)}"

@@ -8,7 +8,10 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import re
+import signal
 import statistics
+import subprocess
 import tempfile
 from collections.abc import Callable
 
@@ -19,6 +22,7 @@ from harness.programs import Client
 
 CLIENTS = 32
 WARM_UP_S = 0.3
+START_S = 120
 
 
 class Picodata:
@@ -55,20 +59,27 @@ class Postgres:
         return sessions.PostgresSession(self.server)
 
 
+def cpu_s(database):
+    return sum(map(tree_cpu_s, database.pids))
+
+
 class Servers(contextlib.ExitStack):
     """Stops the databases on exit. Each part has its own, so that idle ones do not compete for the processors."""
 
-    def __init__(self, build):
+    def __init__(self, build, profile_prefix=None):
         super().__init__()
-        self.build = build
+        self.build, self.profile_prefix = build, profile_prefix
 
-    def picodata(self, replicasets, members=1, build=None):
+    def picodata(self, replicasets, members=1, build=None, prefix=(), env=()):
         build = (build or self.build).resolve()
-        env = {"LUA_CPATH": f"{build}/?.so;;", "LUA_PATH": f"{build.parent}/lua/?.lua;{ROOT}/lua/?.lua;;"}
+        env = {"LUA_CPATH": f"{build}/?.so;;", "LUA_PATH": f"{build.parent}/lua/?.lua;{ROOT}/lua/?.lua;;", **dict(env)}
         folder = self.enter_context(tempfile.TemporaryDirectory(prefix="picodata-bench-"))
         cluster = Cluster(folder, replicasets * members, members, memtx_memory=1 << 30, env=env)
         self.callback(cluster.kill)
-        cluster.start().wait_balanced().wait_in_sync()
+        for instance in cluster:
+            instance.prefix = prefix
+            instance.start()
+        cluster.wait_ready(START_S).wait_balanced(START_S).wait_in_sync()
         return Picodata(cluster)
 
     def postgres(self):
@@ -79,8 +90,36 @@ class Servers(contextlib.ExitStack):
     def sessions(self, database, count):
         return [self.enter_context(contextlib.closing(database.session(number))) for number in range(count)]
 
+    def connect(self, instance):
+        return self.enter_context(contextlib.closing(sessions.PicodataSession(instance)))
+
     def load(self, name, database, make_program, clients=CLIENTS):
         return Load(name, database, self.sessions(database, clients), make_program)
+
+    def alternate(self, loads, seconds, turns):
+        for load in loads:
+            load.run(min(WARM_UP_S, seconds))
+        for _ in range(turns):
+            for load in loads:
+                load.measure(seconds)
+        for load in loads:
+            with self.profile(load.name, load.database) as is_profiled:
+                if is_profiled:
+                    load.run(2 * seconds)
+
+    @contextlib.contextmanager
+    def profile(self, name, database):
+        """Yields whether profiles are wanted of this database, and if so records one during the block."""
+        if self.profile_prefix is None or isinstance(database, Postgres):
+            yield False
+            return
+        path = f"{self.profile_prefix}-{re.sub(r'[^a-zA-Z0-9]+', '-', name)}.data"
+        pids = ",".join(map(str, database.pids))
+        with subprocess.Popen(["perf", "record", "--quiet", "-g", "-o", path, "-p", pids]) as perf:
+            try:
+                yield True
+            finally:
+                perf.send_signal(signal.SIGINT)
 
 
 @dataclasses.dataclass
@@ -105,20 +144,12 @@ class Load:
         return outcome
 
     def measure(self, seconds):
-        before_s = sum(map(tree_cpu_s, self.database.pids))
+        before_s = cpu_s(self.database)
         outcome = self.run(seconds)
-        used_s = sum(map(tree_cpu_s, self.database.pids)) - before_s
+        used_s = cpu_s(self.database) - before_s
         self.turns["cpu_us"].append(used_s * 1e6 / outcome.completed())
         self.turns["rate"].append(outcome.completed() / outcome.seconds)
         self.turns["latency_us"].append(statistics.median(outcome.latencies_s) * 1e6)
 
     def median(self, figure):
         return statistics.median(self.turns[figure])
-
-
-def alternate(loads, seconds, turns):
-    for load in loads:
-        load.run(min(WARM_UP_S, seconds))
-    for _ in range(turns):
-        for load in loads:
-            load.measure(seconds)

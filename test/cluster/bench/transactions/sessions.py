@@ -56,7 +56,10 @@ class PicodataSession:
     def is_in_transaction(self):
         return self.options is not None
 
-    def send(self, request):
+    def send(self, *requests):
+        self.socket.sendall(b"".join(map(self._encode, requests)))
+
+    def _encode(self, request):
         if isinstance(request, Call):
             function, arguments = f"picodata.{request.function}", request.arguments
         else:
@@ -64,16 +67,19 @@ class PicodataSession:
             if request[0] in ENDS:
                 self.options = None
         packet = CALL_HEADER + self.pack({KEY_FUNCTION: function, KEY_TUPLE: arguments})
-        self.socket.sendall(b"\xce" + len(packet).to_bytes(4) + packet)
+        return b"\xce" + len(packet).to_bytes(4) + packet
 
     def receive(self):
         if not (received := self.socket.recv(1 << 16)):
             raise ConnectionError("the instance closed the connection")
         self.unpacker.feed(received)
         self.parts.extend(self.unpacker)
+        return self.take_answer()
+
+    def take_answer(self):
         if len(self.parts) < 3:
             return PENDING
-        (_, header, body), self.parts = self.parts, []
+        (_, header, body), self.parts = self.parts[:3], self.parts[3:]
         if header[KEY_TYPE] & IPROTO_ERROR_BIT:
             raise Failure(header[KEY_TYPE] - IPROTO_ERROR_BIT, body[KEY_ERROR])
         result = body[KEY_DATA][0]
@@ -141,6 +147,14 @@ def wait(session):
 def execute(session, *request):
     session.send(request)
     return wait(session)
+
+
+def execute_batch(session, requests):
+    """Sends requests to picodata in one write, and waits for all their answers."""
+    session.send(*requests)
+    for _ in requests:
+        if session.take_answer() is PENDING:
+            wait(session)
 
 
 @dataclasses.dataclass

@@ -14,8 +14,6 @@ columns of these tables are added and dropped. At the end global rows must be eq
 
 With `--tiers` there are two tiers, and weights, rules and the tables' tier change continuously.
 
-With `--tpcc` clients also run TPC-C, whose consistency conditions 1 to 4 must hold in every snapshot.
-
 A run is void when too few operations were acknowledged: faults that stop everything prove nothing.
 `python -m tools.chaos --minutes 10 --seed 4` runs by itself and prints its figures, and
 `--faults 'kills=100 partitions=50 pauses=50'` injects exactly these faults. A short run is part of the tests.
@@ -26,19 +24,15 @@ import collections
 import contextlib
 import dataclasses
 import itertools
-import pathlib
 import random
-import shutil
 import sys
-import tempfile
 import threading
 import time
 
 import tarantool
 
-from harness import Cluster, network, tpcc, wait_until
-from harness.placement import start_with_tier
-from harness.power import Power
+from harness import network, wait_until
+from tools.faults import SETTLE_S, Faults, kept_on_failure, parse_faults, random_faults, running_cluster
 from tools.linearizability import READ, WRITE, Operation, is_linearizable
 
 # Error codes after which the outcome of a request is unknown.
@@ -51,7 +45,6 @@ REGISTER_OPERATIONS_MAX = 300
 ACCOUNTS = 8
 BALANCE = 100
 CALL_TIMEOUT_S = 20
-SETTLE_S = 60
 COUNT_PAUSE_S = 0.05
 # A replica that was offline replays each schema change, and scans the whole vinyl table for it.
 SCHEMA_PAUSE_S = 0.2
@@ -72,19 +65,6 @@ end
 """
 
 
-# The kinds of faults, each with the names of the methods that inject them.
-KINDS = {
-    "kills": ["kill_master", "kill_any", "kill_leader"],
-    "pauses": ["pause_master"],
-    "power": ["lose_power"],
-    "planned": ["stop", "hand_over"],
-    "stops": ["stop"],
-    "members": ["exchange"],
-    "folders": ["wipe", "restore"],
-    "partitions": ["part_master", "part_one_way", "part_minority", "part_from_raft"],
-}
-
-
 @dataclasses.dataclass
 class Report:
     """The outcome of a run."""
@@ -103,12 +83,9 @@ class Report:
     counts: int = 0
     wrong_counts: list = dataclasses.field(default_factory=list)
     errors_from_stops: list = dataclasses.field(default_factory=list)
-    tpcc_transactions: int = 0
-    tpcc_snapshots: int = 0
-    tpcc_violations: list = dataclasses.field(default_factory=list)
 
     def violations(self):
-        wrong = self.broken_registers + self.wrong_sums + self.wrong_counts + self.tpcc_violations
+        wrong = self.broken_registers + self.wrong_sums + self.wrong_counts
         return self.lost + self.invented + wrong + self.errors_from_stops
 
     def __str__(self):
@@ -121,8 +98,7 @@ class Report:
             f"wrong sums {len(self.wrong_sums)}",
             f"counts judged {self.counts}, wrong {len(self.wrong_counts)}",
             f"errors from orderly stops {len(self.errors_from_stops)}",
-            f"TPC-C: {self.tpcc_transactions} transactions, {self.tpcc_snapshots} snapshots judged",
-            *map(str, (self.tpcc_violations + self.wrong_counts + self.errors_from_stops)[:10]),
+            *map(str, (self.wrong_counts + self.errors_from_stops)[:10]),
         ]
         return "\n".join(lines)
 
@@ -360,35 +336,6 @@ class BankClient(Client):
             self.count("acknowledged")
 
 
-class TpccClient(Client):
-    """Runs TPC-C's transactions, and checks its consistency conditions in snapshots."""
-
-    WORKLOAD = tpcc.Workload()
-
-    def work(self):
-        violations, is_check = self.chaos.report.tpcc_violations, self.rng.random() < 0.03
-        try:
-            self.transact(tpcc.check(violations) if is_check else self.WORKLOAD.transaction(self.rng))
-        except (OutcomeUnknown, Refused) as failure:
-            # Closing the connection rolls the transaction back.
-            self.disconnect()
-            self.count("refused" if isinstance(failure, Refused) else "unknown")
-        except (IndexError, ValueError) as error:
-            self.disconnect()
-            violations.append(f"a row that must exist was not found: {error!r}")
-        else:
-            self.count("tpcc_snapshots" if is_check else "tpcc_transactions")
-
-    def transact(self, program):
-        options = answer = None
-        with contextlib.suppress(StopIteration):
-            while True:
-                text, *params = program.send(answer)
-                result = self.call("sql", text, params, options)
-                options = options or {"transaction": result["transaction"]}
-                answer = result.get("rows", result.get("row_count"))
-
-
 class Mover(Client):
     """Keeps relocations and moves running. Many requests are refused because an earlier one is still in progress."""
 
@@ -411,22 +358,19 @@ class Mover(Client):
                 self.count("changes_of_tier" if function == "sql" else "changes_of_weight")
 
 
-class Chaos:
+class Chaos(Faults):
     """A cluster under load and faults."""
 
-    def __init__(self, cluster, net=None, seed=1, is_heavy=False, has_tpcc=False):
-        self.cluster, self.net, self.seed, self.is_heavy = cluster, net, seed, is_heavy
-        self.has_tpcc = has_tpcc
-        self.rng = random.Random(seed)
-        self.report = Report()
+    def __init__(self, cluster, net=None, seed=1, is_heavy=False):
+        super().__init__(cluster, net, seed)
+        self.is_heavy = is_heavy
+        self.report = Report(faults=self.injected)
         self.lock = threading.Lock()
         self.is_over = threading.Event()
         self.values = itertools.count(1)
         self.histories = collections.defaultdict(list)
         self.generation = [0] * REGISTERS
         self.clients = []
-        # The instance that was sent SIGTERM and has not been restarted yet.
-        self.stopping = None
         self.has_tiers = any("tier" in instance.config for instance in cluster)
 
     def prepare(self):
@@ -444,8 +388,6 @@ class Chaos:
                 gateway.call("crud.insert", "everywhere", [-1 - n, n, "x" * LARGE_BYTES_MAX])
         rows = [[branch, account, BALANCE] for branch in range(4) for account in range(ACCOUNTS)]
         gateway.call("crud.insert_many", "accounts", rows)
-        for text in TpccClient.WORKLOAD.setup() if self.has_tpcc else []:
-            gateway.sql(text)
         for instance in self.cluster:
             instance.eval(TRANSFER)
         self.cluster.wait_in_sync(SETTLE_S)
@@ -471,8 +413,6 @@ class Chaos:
             kinds += [DiskClient, LargeClient, GlobalClient, SchemaClient]
         if self.has_tiers:
             kinds.append(Mover)
-        if self.has_tpcc:
-            kinds += [TpccClient] * clients
         threads = self.clients = [kind(self, n) for n, kind in enumerate(kinds)]
         for thread in threads:
             thread.start()
@@ -487,154 +427,10 @@ class Chaos:
         self.check_results(threads)
         return self.report
 
-    def inject_fault(self, kind=None):
-        """Injects one fault and waits for the cluster to recover."""
-        possible = [k for k in KINDS if self.net or k != "partitions"]
-        name = self.rng.choice(KINDS[kind] if kind else [name for k in possible for name in KINDS[k]])
-        self.report.faults[name] += 1
-        getattr(self, name)()
-        self.settle()
-
     def settle(self):
-        self.cluster.wait_ready(SETTLE_S)
+        super().settle()
         for instance in self.cluster:
             wait_until(lambda i=instance: i.eval(TRANSFER) is not None, "the function to be there", SETTLE_S)
-        self.cluster.wait_in_sync(SETTLE_S)
-
-    def master(self):
-        status = self.cluster.running()[0].status()
-        return self.cluster.by_name(self.rng.choice([r["master"] for r in status["replicasets"] if r["master"]]))
-
-    def sleep_during_fault(self):
-        time.sleep(self.rng.uniform(0.5, 3.0))
-
-    def kill_master(self):
-        self.kill(self.master())
-
-    def kill_any(self):
-        self.kill(self.rng.choice(self.cluster.instances))
-
-    def kill_leader(self):
-        self.kill(self.cluster.leader())
-
-    def kill(self, victim):
-        victim.kill()
-        self.sleep_during_fault()
-        victim.start()
-
-    def lose_power(self):
-        """Simulates a power loss on a random instance, which loses its latest WAL writes."""
-        victim = self.rng.choice(self.cluster.instances)
-        power = Power(victim)
-        time.sleep(self.rng.uniform(0.05, 0.5))
-        victim.kill()
-        self.sleep_during_fault()
-        power.lose()
-        victim.start()
-
-    def stop(self):
-        victim = self.rng.choice(self.cluster.instances)
-        self.stop_in_order(victim)
-        victim.start()
-
-    def stop_in_order(self, victim):
-        self.stopping = victim
-        victim.stop()
-        self.sleep_during_fault()
-        self.stopping = None
-
-    def wipe(self):
-        """An instance loses its folder and starts with only itself in `peers`, as if to bootstrap; it must be
-        refused."""
-        victim = self.rng.choice(self.cluster.instances)
-        victim.kill()
-        shutil.rmtree(victim.config["data_dir"])
-        self.sleep_during_fault()
-        peers, victim.config["peers"] = victim.config["peers"], [victim.address]
-        logged = len(victim.log())
-        assert victim.start().exit_code(SETTLE_S) == 1
-        assert "exists with another data folder" in victim.log()[logged:]
-        victim.config["peers"] = peers
-        self.replace_itself(victim)
-
-    def replace_itself(self, victim):
-        """Restarts an instance that has lost its data with `replaces`, as the guide describes."""
-        gateway = self.cluster.running()[0]
-        wait_until(lambda: gateway.state_of(victim) != "Online", f"{victim.name} to be missed", SETTLE_S)
-        shutil.rmtree(victim.config["data_dir"])
-        victim.config["replaces"] = victim.name
-        victim.start()
-        del victim.config["replaces"]
-
-    def restore(self):
-        """An instance restarts from a copy of its folder that lacks the writes of the last seconds."""
-        victim = self.rng.choice(self.cluster.instances)
-        folder, copy = victim.config["data_dir"], victim.folder / "copy"
-        self.stop_in_order(victim)
-        shutil.copytree(folder, copy)
-        victim.start()
-        self.settle()
-        self.sleep_during_fault()
-        victim.kill()
-        shutil.rmtree(folder)
-        copy.rename(folder)
-        logged = len(victim.log())
-        victim.start()
-        wait_until(lambda: not victim.is_running() or "is online" in victim.log()[logged:], "its start", SETTLE_S)
-        if not victim.is_running():
-            # It had discarded its data and rejoined after the copy was made.
-            assert "the cluster has replaced" in victim.log()[logged:]
-            self.replace_itself(victim)
-
-    def hand_over(self):
-        gateway = self.cluster[0]
-        gateway.call("switchover", self.rng.choice(gateway.status()["replicasets"])["name"])
-
-    def exchange(self):
-        """Expels an instance and starts a new one on its host."""
-        victim, gateway = self.rng.sample(self.cluster.instances, 2)
-        # Under faults the outcome can be unknown; repeating the expel is harmless.
-        wait_until(lambda: gateway.call("expel", victim.name) or True, "the expulsion", SETTLE_S)
-        victim.exit_code(SETTLE_S)
-        new = self.cluster.replace(victim).start()
-        self.cluster.wait_ready(SETTLE_S)
-        new.eval(TRANSFER)
-
-    def pause_master(self):
-        victim = self.master()
-        victim.pause()
-        self.sleep_during_fault()
-        victim.resume()
-
-    def hosts(self, *instances):
-        return [self.cluster.instances.index(i) for i in instances]
-
-    def part(self, group, one_way=False):
-        others = [h for h in range(len(self.cluster)) if h not in group]
-        if one_way:
-            for a, b in itertools.product(group, others):
-                self.net.cut(a, b)
-        else:
-            self.net.partition(group, others)
-        self.sleep_during_fault()
-        self.net.heal()
-
-    def part_master(self):
-        self.part(self.hosts(self.master()))
-
-    def part_one_way(self):
-        self.part(self.hosts(self.master()), one_way=True)
-
-    def part_minority(self):
-        self.part(self.hosts(*self.rng.sample(self.cluster.instances, 2)))
-
-    def part_from_raft(self):
-        """Partitions a replicaset from all others; its members still reach each other and their clients."""
-        status = self.cluster[0].status()
-        name = self.rng.choice(status["replicasets"])["name"]
-        present = [i for i in status["instances"] if i["state"] != "Expelled"]
-        members = [self.cluster.by_name(i["name"]) for i in present if i["replicaset"] == name]
-        self.part(self.hosts(*members))
 
     def check_results(self, threads):
         for key, history in self.histories.items():
@@ -658,8 +454,6 @@ class Chaos:
             self.check_global_rows()
         if self.has_tiers:
             self.check_no_stale_rows()
-        if self.has_tpcc:
-            TpccClient(self, len(threads)).transact(tpcc.check(self.report.tpcc_violations))
         for branch in range(4):
             rows = gateway.call("crud.select", "accounts", [["==", "branch", branch]])["rows"]
             if sum(row[2] for row in rows) != ACCOUNTS * BALANCE:
@@ -696,7 +490,6 @@ def main():
     )
     parser.add_argument("--heavy", action="store_true", help="vinyl, large rows, large global tables and DDL too")
     parser.add_argument("--tiers", action="store_true", help="rows move within and between two tiers")
-    parser.add_argument("--tpcc", action="store_true", help="TPC-C with its foreign keys too")
     options = parser.parse_args()
     began = time.monotonic()
     reason = network.unavailable_reason()
@@ -706,63 +499,21 @@ def main():
     with kept_on_failure("picodata-chaos-") as folder:
         random.Random(options.seed).shuffle(options.faults or [])
         faults = options.faults or random_faults(options.minutes * 60)
-        report = run(folder, faults, options.seed, not reason, options.heavy, options.tiers, options.tpcc)
+        report = run(folder, faults, options.seed, not reason, options.heavy, options.tiers)
         print(report)
         if report.violations():
             sys.exit(1)
     if report.acknowledged < OPERATIONS_PER_S_MIN * (time.monotonic() - began):
         print(f"void: fewer than {OPERATIONS_PER_S_MIN} operations a second were acknowledged")
         sys.exit(2)
-    if options.tpcc and not (report.tpcc_transactions and report.tpcc_snapshots):
-        print("void: TPC-C had no transaction or no snapshot")
-        sys.exit(2)
 
 
-@contextlib.contextmanager
-def kept_on_failure(prefix):
-    """Yields a temporary folder that is kept, with its logs, if the block raises."""
-    folder = tempfile.mkdtemp(prefix=prefix)
-    try:
-        yield pathlib.Path(folder)
-    except BaseException:
-        print(f"the logs are in {folder}", flush=True)
-        raise
-    shutil.rmtree(folder)
-
-
-def random_faults(seconds, kind=None):
-    """Yields a kind of fault until `seconds` have passed. None means any kind."""
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        yield kind
-
-
-def parse_faults(text):
-    """Parses `kind=count` words into a list of faults, grouped by kind."""
-    counts = dict(word.split("=") for word in text.split())
-    if unknown := counts.keys() - KINDS:
-        raise argparse.ArgumentTypeError(f"no such faults: {', '.join(unknown)}; there are {', '.join(KINDS)}")
-    return [kind for kind, count in counts.items() for _ in range(int(count))]
-
-
-@contextlib.contextmanager
-def running_cluster(folder, with_network, has_tiers, **config):
-    """Starts two replicasets of three, or two tiers of two pairs each. Yields the cluster and its network."""
-    size, factor = (8, 2) if has_tiers else (6, 3)
-    with contextlib.ExitStack() as stack:
-        net = stack.enter_context(contextlib.closing(network.Network(size))) if with_network else None
-        cluster = Cluster(folder, size, replication_factor=factor, network=net, **config)
-        stack.callback(cluster.kill)
-        (start_with_tier(cluster, size // 2) if has_tiers else cluster.start().wait_balanced()).wait_in_sync()
-        yield cluster, net
-
-
-def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False, has_tpcc=False):
+def run(folder, faults, seed, with_network, is_heavy=False, has_tiers=False):
     """Runs a complete chaos test in a folder and returns its report."""
     # Tarantool keeps a 16 MiB slab for each size class that large rows have ever used.
-    memory = {"memtx_memory": 3 << 30} if is_heavy or has_tpcc else {}
+    memory = {"memtx_memory": 3 << 30} if is_heavy else {}
     with running_cluster(folder, with_network, has_tiers, **memory) as (cluster, net):
-        chaos = Chaos(cluster, net, seed, is_heavy, has_tpcc)
+        chaos = Chaos(cluster, net, seed, is_heavy)
         chaos.prepare()
         return chaos.run(faults)
 

@@ -12,7 +12,8 @@ import time
 
 from harness import network, wait_until
 from harness.programs import CRASH, deploy, task_spec, wait_idle
-from tools.chaos import KINDS, SETTLE_S, Chaos, Client, OutcomeUnknown, Refused, kept_on_failure, running_cluster
+from tools.chaos import Chaos, Client, OutcomeUnknown, Refused
+from tools.faults import KINDS, SETTLE_S, kept_on_failure, running_cluster
 
 ACCOUNTS, CLIENTS = 1000, 6
 FAULTS = ["kill_master", "kill_leader", "pause_master", "hand_over", "move", "set_tier", "upgrade", "crash", "hang"]

@@ -16,14 +16,13 @@ from harness.transactions import (
     LEVELS,
     READ_COMMITTED,
     REPEATABLE_READ,
-    REPLICASETS,
     SERIALIZABLE,
     PostgresSession,
     Session,
-    move_all_buckets,
     run_together,
     wait_no_locks,
 )
+from tools.faults import SETTLE_S, TRANSACTION_KINDS, Faults, running_cluster, unavailable_kinds
 
 CLIENTS = 4
 CONTENTION = {READ_COMMITTED: {"DEADLOCK"}} | dict.fromkeys(LEVELS[1:], {"DEADLOCK", "CONFLICT"})
@@ -107,79 +106,57 @@ def test_postgresql_has_the_anomalies_that_its_levels_allow(server, level):
         check_without_faults(connect, level, 50)
 
 
-@pytest.fixture(scope="module")
-def cluster(shared_factory):
-    return shared_factory.pairs()
-
-
 @short_and_long("rounds", 30, 3000)
 @pytest.mark.parametrize("level", LEVELS)
 def test_picodata_has_the_anomalies_that_its_levels_allow(connect, level, rounds):
     check_without_faults(connect, level, rounds)
 
 
-def kill_a_master(cluster, chance):
-    name, master, replica, _ = cluster.pick(with_leader=chance.random() < 0.5)
-    master.kill()
-    replica.wait_for_failover(name, master)
-    master.start()
-
-
-def pause_a_master(cluster, chance):
-    name, master, replica, _ = cluster.pick(with_leader=chance.random() < 0.5)
-    master.pause()
-    try:
-        replica.wait_for_failover(name, master)
-    finally:
-        master.resume()
-
-
-def restart_any_instance(cluster, chance):
-    instance = chance.choice(cluster.instances)
-    instance.kill()
-    instance.start()
-
-
-def move_buckets(cluster, chance):
-    name = chance.choice(REPLICASETS)
-    for weight in (0, 1):
-        move_all_buckets(cluster[0], name, weight)
-
-
-ALL_FAULTS = [kill_a_master, pause_a_master, restart_any_instance, move_buckets]
 NOT_CAUSED_BY_FAULTS = {"INTERNAL", "CORRUPTED", "DUPLICATE_KEY", "ROW_LOCKED", "NEEDS_TRANSACTION"}
+SOAK_S = 180
 
 
 @pytest.mark.parametrize(
-    ("level", "faults"),
+    ("level", "seconds"),
     [
-        pytest.param(SERIALIZABLE, [kill_a_master, move_buckets], id="short"),
-        *(pytest.param(level, ALL_FAULTS * 8, id=level, marks=pytest.mark.soak) for level in LEVELS),
+        pytest.param(SERIALIZABLE, None, id="short"),
+        *(pytest.param(level, SOAK_S, id=level, marks=pytest.mark.soak) for level in LEVELS),
     ],
 )
-def test_faults_cause_no_anomaly(cluster, level, faults):
-    cluster[0].sql("DROP TABLE IF EXISTS lists")
-    cluster[0].sql(TABLE)
-    history, chance, sessions = History(level), random.Random(level), []
+def test_faults_cause_no_anomaly(tmp_path, level, seconds):
+    """The short form has one fault of each of a few kinds."""
+    lacking = unavailable_kinds()
+    if seconds and lacking:
+        pytest.skip("; ".join(lacking.values()))
+    with running_cluster(tmp_path, "partitions" not in lacking, has_tiers=False, is_instrumented=True) as running:
+        faults = Faults(*running, seed=level, kinds=TRANSACTION_KINDS)
+        short = [kind for kind in ("clocks", "moves", "commits", "partitions") if kind not in lacking]
+        history = record_history(faults, level, faults.shuffled_kinds(seconds) if seconds else short)
+        wait_no_locks(faults.cluster[0])
+        found = history.anomalies(faults.cluster[0])
+    print(f"{history.committed_count()} committed; {history.errors}; {faults.injected}; anomalies {list(found)}")
+    assert set(found) <= ALLOWED[level], found
+    assert not NOT_CAUSED_BY_FAULTS.intersection(history.errors), history.errors
+
+
+def record_history(faults, level, kinds):
+    faults.cluster[0].sql(TABLE)
+    history, sessions = History(level), []
 
     def connect():
-        sessions.append(Session(random.choice(cluster.running())))
+        sessions.append(Session(random.choice(faults.cluster.running())))
         return sessions[-1]
 
     def wait_for_commits():
         goal = history.committed_count() + 20
-        wait_until(lambda: history.committed_count() >= goal, "transactions to commit", 60)
+        wait_until(lambda: history.committed_count() >= goal, "transactions to commit", SETTLE_S)
 
     with contextlib.ExitStack() as stack:
         stack.callback(lambda: [session.close() for session in sessions])
         for seed in range(CLIENTS):
             stack.enter_context(Loop(history.client(connect, seed)))
         wait_for_commits()
-        for fault in faults:
-            fault(cluster, chance)
-            cluster.wait_ready(60).wait_in_sync(60)
+        for kind in kinds:
+            faults.inject_fault(kind)
             wait_for_commits()
-    wait_no_locks(cluster[0])
-    found = history.anomalies(cluster[0])
-    assert set(found) <= ALLOWED[level], found
-    assert not NOT_CAUSED_BY_FAULTS.intersection(history.errors), history.errors
+    return history

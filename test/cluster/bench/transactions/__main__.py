@@ -32,9 +32,7 @@ def parse_arguments():
     parser.add_argument("--seconds", type=float, help="duration of a turn of TPC-B; other turns are in proportion")
     parser.add_argument("--turns", type=int)
     parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build", help="the folder with picodata.so")
-    parser.add_argument(
-        "--old-build", type=pathlib.Path, help="such a folder, which instructions and bulk compare with"
-    )
+    parser.add_argument("--old-build", type=pathlib.Path, help="such a folder, for the parts instructions and bulk")
     parser.add_argument("--perf", type=pathlib.Path, metavar="FOLDER", help="record a further turn of each load there")
     args = parser.parse_args()
     if args.seconds is None:

@@ -15,10 +15,13 @@ from bench.transactions.servers import CLIENTS
 from bench.transactions.sessions import Call
 
 KEYS = 1024
+# With few buckets, the balancer's periodic work is small beside the requests.
+BUCKETS = 16
 BATCHES = 60
 IDLE_S = 1
+# Values are short, because Tarantool compresses writes of its log from 2 KiB on.
 OPERATIONS = {
-    "put": lambda key, number: Call("crud.replace", ("t", (key, f"{number:100}"))),
+    "put": lambda key, number: Call("crud.replace", ("t", (key, f"{number:10}"))),
     "get": lambda key, _: Call("crud.get", ("t", key)),
 }
 CALLGRIND = ["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=callgrind"]
@@ -28,7 +31,7 @@ class Counted:
     """Two replicasets under callgrind. All requests go to one instance, which forwards half of them."""
 
     def __init__(self, servers, build):
-        self.database = servers.picodata(2, build=build, prefix=CALLGRIND)
+        self.database = servers.picodata(2, build=build, prefix=CALLGRIND, bucket_count=BUCKETS)
         self.database.sql("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")
         (self.session,), self.numbers = servers.sessions(self.database, 1), itertools.count()
         self.send("put", KEYS // CLIENTS)

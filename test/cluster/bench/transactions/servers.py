@@ -70,11 +70,11 @@ class Servers(contextlib.ExitStack):
         super().__init__()
         self.build, self.profile_prefix = build, profile_prefix
 
-    def picodata(self, replicasets, members=1, build=None, prefix=(), env=()):
+    def picodata(self, replicasets, members=1, build=None, prefix=(), env=(), **config):
         build = (build or self.build).resolve()
         env = {"LUA_CPATH": f"{build}/?.so;;", "LUA_PATH": f"{build.parent}/lua/?.lua;{ROOT}/lua/?.lua;;", **dict(env)}
         folder = self.enter_context(tempfile.TemporaryDirectory(prefix="picodata-bench-"))
-        cluster = Cluster(folder, replicasets * members, members, memtx_memory=1 << 30, env=env)
+        cluster = Cluster(folder, replicasets * members, members, memtx_memory=1 << 30, env=env, **config)
         self.callback(cluster.kill)
         for instance in cluster:
             instance.prefix = prefix

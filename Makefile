@@ -47,7 +47,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
 .PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance functions verify fix bench tpch chaos ledger fuzz fuzz-decoders clean
+	random-crud conformance functions verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -174,7 +174,7 @@ test-cluster: ## run the tests on real processes; needs `make deps-tests build-t
 .PHONY: soak soak-cluster soak-balance
 # The simulator's seeds in `make soak`, and its parts. Each part runs even if an earlier one has failed.
 SOAK_SEEDS ?= 2000
-SOAK ?= soak-cluster soak-balance sim differential random-crud chaos ledger fuzz
+SOAK ?= soak-cluster soak-balance sim differential random-crud chaos chaos-tpcc ledger fuzz
 soak: deps-tests build-tests ## run the long tests, for an hour or more; SOAK='sim chaos' selects parts
 	@failed=; for part in $(SOAK); do $(MAKE) -s $$part SEEDS=$(SOAK_SEEDS) || failed+=" $$part"; done; \
 	test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
@@ -247,6 +247,9 @@ FUZZ ?=
 chaos: deps-python build ## inject faults under load for MINUTES and check the results; then time the recovery of writes
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.chaos --minutes $(MINUTES) $(CHAOS)
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.recovery
+
+chaos-tpcc: deps-python build ## run TPC-C and writers of constraints under faults for MINUTES, and check snapshots
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.tpcc_chaos --minutes $(MINUTES) $(CHAOS)
 
 ledger: deps-python build ## run 100,000 tasks under faults and count the effects of each
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.ledger

@@ -80,6 +80,8 @@ class Servers(contextlib.ExitStack):
             instance.prefix = prefix
             instance.start()
         cluster.wait_ready(START_S).wait_balanced(START_S).wait_in_sync()
+        # Loading makes the replicasets uneven, and a move would be measured too.
+        cluster[0].call("set_setting", "balance", False)
         return Picodata(cluster)
 
     def postgres(self):

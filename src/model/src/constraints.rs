@@ -29,6 +29,9 @@ pub struct ForeignKey {
     /// For each of `columns`, the position of the column that it references. Together they are a unique key.
     pub parent_columns: Vec<usize>,
     pub on_delete: ReferentialAction,
+    /// The positions within `columns` that ON DELETE SET NULL or SET DEFAULT changes; empty for all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delete_set_parts: Vec<usize>,
     pub on_update: ReferentialAction,
     /// MATCH FULL: the columns must be all NULL or none. Otherwise one NULL exempts the row.
     pub is_match_full: bool,

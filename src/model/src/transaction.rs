@@ -48,6 +48,8 @@ pub struct Validity {
 
 impl Validity {
     pub const ALWAYS: Self = Self { from: Timestamp { index: 0, counter: 0 }, until: Timestamp::MAX };
+    /// Of a read that has seen no single state of its instance.
+    pub const NEVER: Self = Self { from: Timestamp::MAX, until: Timestamp { index: 0, counter: 0 } };
 
     pub fn intersection(self, other: Self) -> Self {
         Self { from: self.from.max(other.from), until: self.until.min(other.until) }

@@ -1,8 +1,10 @@
 //! The row locks of one master, with a first-in, first-out queue for each.
 //!
 //! A lock is named by a row's primary key, or by a value of a unique index. It exists only while a transaction holds it
-//! or waits for it. A request is granted when it conflicts neither with a holder nor with an earlier waiter. A holder
-//! that strengthens its lock passes the queue, because the waiters may be waiting for it.
+//! or waits for it. A request that conflicts with a holder joins the queue, and is granted when it conflicts neither
+//! with a holder nor with an earlier waiter. As in PostgreSQL, one that is compatible with all holders passes the queue:
+//! otherwise a waiting DELETE of a parent would stop all inserts of its children. A holder that strengthens its lock
+//! passes it too, because the waiters may be waiting for it.
 
 use crud::overlay::Key;
 use model::{BucketId, LockMode, TableId, TransactionId};
@@ -56,8 +58,10 @@ impl Lock {
 
     /// The transactions that must release the lock or leave its queue before this request can be granted.
     pub fn blockers(&self, id: TransactionId, mode: LockMode) -> impl Iterator<Item = TransactionId> {
-        let is_holder = self.mode_of(id).is_some();
-        let ahead = self.queue.iter().take_while(move |(waiter, _)| !is_holder && *waiter != id);
+        // A lock without holders belongs to the first waiter, which has been woken.
+        let is_new = !self.holders.is_empty() && self.queue.iter().all(|(waiter, _)| *waiter != id);
+        let passes = is_new || self.mode_of(id).is_some();
+        let ahead = self.queue.iter().take_while(move |(waiter, _)| !passes && *waiter != id);
         let claims = self.holders.iter().chain(ahead);
         claims.filter(move |(other, held)| *other != id && held.conflicts_with(mode)).map(|(other, _)| *other)
     }
@@ -173,17 +177,25 @@ mod tests {
     #[test]
     fn waiters_get_the_lock_in_the_order_of_their_requests() {
         let mut table = LockTable::default();
-        assert!(matches!(table.try_acquire(b"k", id(1), Share), Acquisition::Granted(_, None)));
+        assert!(matches!(table.try_acquire(b"k", id(1), Update), Acquisition::Granted(_, None)));
         table.enqueue(b"k", id(2), Update);
-        assert_eq!(table.try_acquire(b"k", id(3), Share), Acquisition::Blocked, "it would starve the writer");
         table.enqueue(b"k", id(3), Share);
         table.restore(b"k", id(1), None);
         assert_eq!(table.take_woken(), [id(2)]);
+        assert_eq!(table.try_acquire(b"k", id(4), Share), Acquisition::Blocked, "the lock is the woken waiter's");
         assert!(matches!(table.try_acquire(b"k", id(2), Update), Acquisition::Granted(..)));
         table.restore(b"k", id(2), None);
         assert_eq!(table.take_woken(), [id(3)]);
         table.dequeue(b"k", id(3));
         assert!(table.is_empty());
+    }
+
+    #[test]
+    fn a_request_that_is_compatible_with_all_holders_passes_the_queue() {
+        let mut table = LockTable::default();
+        table.try_acquire(b"k", id(1), KeyShare);
+        table.enqueue(b"k", id(2), Update);
+        assert!(matches!(table.try_acquire(b"k", id(3), KeyShare), Acquisition::Granted(_, None)));
     }
 
     #[test]

@@ -107,7 +107,8 @@ pub struct Probe {
     pub buckets: Vec<(BucketId, BucketId)>,
     pub rows_max: usize,
     pub lock: Option<LockMode>,
-    /// Whether a row that only the transaction's snapshot still has is a serialization failure, as a parent is.
+    /// Whether the rows must also be in the transaction's snapshot, as parents must. One that only the snapshot still
+    /// has is a serialization failure.
     pub requires_rows: bool,
 }
 
@@ -126,6 +127,10 @@ pub enum Request {
         context: Context,
         number: u32,
         tables: Option<Vec<TableId>>,
+        /// Whether the receiver must be a master that serves, because its clock stands for its replicaset.
+        as_master: bool,
+        /// Whether a snapshot of all tables lacks a replicaset, which may be the home of a prepared transaction.
+        is_partial: bool,
     },
     SetTimestamp {
         id: TransactionId,

@@ -5,7 +5,9 @@
 //! later changes do not matter. Otherwise the read view is registered to track them.
 
 use crate::bridge;
+use crate::host::logical_clock;
 use crate::host::{Deadline, inbox};
+use crate::storage::read_views::SharedReadView;
 use crate::storage::scan::ScanCursor;
 use crate::storage::transactions::reads::Visibility;
 use crate::storage::{self, read_views};
@@ -16,6 +18,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use transactions::participant::Horizon;
 use transactions::participant::ReadScope;
 use transactions::protocol::Context;
 
@@ -51,27 +54,13 @@ type Opened = (Option<TupleBatch>, Option<CursorHandle>);
 /// Returns None if a commit that the scan must see has not ended yet.
 fn try_open(request: &ScanRequest, view: &cluster::ReadView, context: Option<Context>) -> Result<Option<Opened>> {
     let (storage, deadline) = (storage::get()?, Deadline::after_ms(COMMIT_WAIT_MS));
-    let visibility = &context.map_or_else(|| Ok(Visibility::latest()), |it| Visibility::of(&it, deadline))?;
-    // A read view that begins here is shared by all scans of the query, so it must wait for commits to all their
-    // tables.
-    let is_first = || visibility.read_view().is_none() && read_views::find(view.number).is_none();
-    let (tables, own) = (storage.tables(), (request.table.id, ReadScope::Buckets(&request.buckets)));
-    let others = view.tables.iter().filter(|_| view.scans > 1 && is_first()).map(|table| (*table, ReadScope::Table));
-    let awaited: Vec<_> =
-        [own].into_iter().chain(others).filter_map(|(id, scope)| Some((tables.get(id)?, scope))).collect();
-    if visibility.read_view().is_some() || is_first() {
-        match awaited.iter().try_for_each(|(layout, scope)| visibility.await_commits(layout, *scope, deadline)) {
-            Err(error) if error.code == Code::Timeout => return Ok(None),
-            result => result?,
-        }
-        // While one table was awaited, a large commit may have begun to change another.
-        if awaited.iter().any(|(layout, scope)| visibility.check_commits(layout, *scope).is_err()) {
-            return Ok(None);
-        }
-    }
-    let known = visibility.read_view().cloned().or_else(|| read_views::find(view.number));
+    let mut visibility = context.map_or_else(|| Ok(Visibility::latest()), |it| Visibility::of(&it, deadline))?;
+    let known = match find_read_view(request, view, &mut visibility, deadline) {
+        Err(error) if error.code == Code::Timeout => return Ok(None),
+        result => result?,
+    };
     let own = known.clone().unwrap_or_else(read_views::create);
-    let mut cursor = storage.open_scan(request, Rc::clone(&own), visibility)?;
+    let mut cursor = storage.open_scan(request, Rc::clone(&own), &visibility)?;
     // A vinyl read may yield, so its changes are tracked from the start.
     let (first, has_more) = match request.table.engine {
         Engine::Vinyl => (None, true),
@@ -81,6 +70,38 @@ fn try_open(request: &ScanRequest, view: &cluster::ReadView, context: Option<Con
         read_views::watch(storage, view.number, &own, &view.tables)?;
     }
     Ok(Some((first, has_more.then(|| register(cursor)))))
+}
+
+/// Waits for the commits that a scan must see. Returns its read view, unless it can begin with the rows as they are.
+fn find_read_view(
+    request: &ScanRequest,
+    view: &cluster::ReadView,
+    visibility: &mut Visibility,
+    deadline: Deadline,
+) -> Result<Option<SharedReadView>> {
+    let storage = storage::get()?;
+    let (tables, own) = (storage.tables(), (request.table.id, ReadScope::Buckets(&request.buckets)));
+    let is_first = || visibility.read_view().is_none() && read_views::find(view.number).is_none();
+    if is_first() {
+        // The read view is shared by all scans of the query, so it must have the acknowledged commits of all of them.
+        let others = view.tables.iter().filter(|_| view.scans > 1).map(|table| (*table, ReadScope::Table));
+        let awaited: Vec<_> =
+            [own].into_iter().chain(others).filter_map(|(id, scope)| Some((tables.get(id)?, scope))).collect();
+        awaited.iter().try_for_each(|(layout, scope)| visibility.await_commits(layout, *scope, deadline))?;
+        let now = Visibility::latest();
+        if is_first() && awaited.iter().all(|(layout, scope)| now.check_commits(layout, *scope).is_ok()) {
+            return Ok(None);
+        }
+        // Other commits have begun meanwhile. A timestamp decides which of them the read view has.
+        if is_first() {
+            let stamped = read_views::create();
+            stamped.borrow_mut().set_timestamp(logical_clock::now());
+            read_views::watch(storage, view.number, &stamped, &view.tables)?;
+        }
+    }
+    let known = visibility.read_view().cloned().or_else(|| read_views::find(view.number));
+    visibility.horizon = Horizon::Snapshot(known.as_ref().map(|view| view.borrow().timestamp()).unwrap_or_default());
+    tables.get(own.0).map_or(Ok(()), |layout| visibility.await_commits(layout, own.1, deadline)).map(|()| known)
 }
 
 /// How many scans are open here.

@@ -55,7 +55,7 @@ impl Reads {
     fn add(&mut self, site: Site, validity: Validity) -> bool {
         self.has_several_sites |= *self.first_site.get_or_insert(site) != site;
         self.validity = self.validity.intersection(validity);
-        !self.has_several_sites || !self.validity.is_empty()
+        validity != Validity::NEVER && (!self.has_several_sites || !self.validity.is_empty())
     }
 }
 

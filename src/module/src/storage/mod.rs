@@ -408,7 +408,7 @@ impl Storage {
         }
         self.has_unserved_rows.set(has_moves);
         drop(guard);
-        transactions::on_catalog_change(has_lost_mastership);
+        transactions::on_catalog_change(state, has_lost_mastership);
         watching::watch_constrained_tables(&self.served_tables(), is_master);
         if let Some(tenure) = begins {
             settle_inherited(tenure);
@@ -446,7 +446,9 @@ impl Storage {
         self.reassigned.notify_all();
         transactions::locks::await_unlocked(buckets, aborts, deadline)?;
         let is_quiet = || (self.guard.borrow().writes_in_flight(buckets) == 0).then_some(());
-        self.operation_ended.wait_until(deadline, "the last writes to buckets that move", is_quiet)
+        self.operation_ended.wait_until(deadline, "the last writes to buckets that move", is_quiet)?;
+        // Rows that a failover could still undo here must not leave: the rest of their commit would be undone alone.
+        self.await_replicated(&[buckets])
     }
 
     /// The closed buckets of the outgoing move that has this bucket.

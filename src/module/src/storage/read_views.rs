@@ -12,7 +12,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-type SharedReadView = Rc<RefCell<ReadView>>;
+pub type SharedReadView = Rc<RefCell<ReadView>>;
 
 #[derive(Default)]
 struct ReadViews {

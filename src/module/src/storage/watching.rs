@@ -162,6 +162,7 @@ fn settle() -> Result<()> {
 /// is None when the table is unknown.
 pub fn invalidate_views_and_caches(table: Option<TableId>) {
     CLOCK.set(CLOCK.get() + 1);
+    logical_clock::stamp_all_tables();
     let cause = Error::new(Code::SchemaChanged, "rows of a table were removed while a query read them");
     read_views::invalidate(table, &cause);
     history::invalidate(table, &cause);

@@ -45,6 +45,7 @@ fn drop_index(table: &str, index: &str) -> SchemaChange {
 /// Adds the foreign key "fk" to the table "child".
 fn reference(column: usize, parent: &str, parent_column: usize) -> SchemaChange {
     let key = ForeignKey {
+        delete_set_parts: Vec::new(),
         name: "fk".into(),
         columns: vec![column],
         parent: 0,

@@ -83,6 +83,11 @@ pub fn stamp_change(table: TableId) -> Timestamp {
     stamp
 }
 
+/// Notes that any table may have changed up to now, in a way that was not stamped.
+pub fn stamp_all_tables() {
+    LAST_CHANGES.with(|slots| slots.iter().for_each(|slot| slot.set(now())));
+}
+
 /// A timestamp at or above that of the table's last change.
 pub fn last_change(table: TableId) -> Timestamp {
     LAST_CHANGES.with(|slots| slots[table as usize % CHANGE_SLOTS].get())

@@ -407,7 +407,10 @@ impl Relation<'_> {
         if action == ReferentialAction::Cascade && new.is_none() {
             return Ok(RowChange::Delete { key, expected: Vec::new() });
         }
-        let set: Vec<(usize, Value)> = self.key.columns.iter().enumerate().map(value_of).collect::<Result<_>>()?;
+        let only = &self.key.delete_set_parts;
+        let is_set = |(at, _): &(usize, &usize)| new.is_some() || only.is_empty() || only.contains(at);
+        let set: Vec<(usize, Value)> =
+            self.key.columns.iter().enumerate().filter(is_set).map(value_of).collect::<Result<_>>()?;
         if !set.iter().any(|(column, _)| table.primary_key.contains(column)) {
             return Ok(RowChange::Update { key, expected: Vec::new(), set });
         }

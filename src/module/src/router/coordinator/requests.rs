@@ -219,6 +219,10 @@ impl Statement {
             RetryDecision::Fail(error) if matches!(error.code, Code::Unknown | Code::NeedsTransaction) => {
                 AttemptFailure::Refused(error, 0)
             }
+            // A short statement waits only briefly, and then DataFusion runs it.
+            RetryDecision::Fail(error) if error.code == Code::Timeout && !self.is_open() => {
+                AttemptFailure::Refused(error, 0)
+            }
             RetryDecision::Fail(error) => AttemptFailure::Refused(self.fail(error), 0),
         }
     }

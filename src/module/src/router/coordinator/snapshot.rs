@@ -55,28 +55,23 @@ impl Statement {
     fn pin_all(
         &self,
         sites: &[Site<'_>],
-        (number, tables): (u32, Option<Vec<TableId>>),
+        (number, tables, is_partial): (u32, Option<Vec<TableId>>, bool),
         deadline: Deadline,
     ) -> Result<Vec<(InstanceName, PinResult)>> {
         let me = &crate::node::get()?.me.name;
-        let mut members: Vec<(InstanceName, Context)> = Vec::new();
+        let mut members: Vec<(InstanceName, Request)> = Vec::new();
         for (name, member) in sites.iter().filter_map(|site| self.member_at(*site).ok()) {
             if members.iter().all(|(known, _)| *known != name) {
-                members.push((name, Context { snapshot: None, ..self.transaction.context(&member, None) }));
+                let context = Context { snapshot: None, ..self.transaction.context(&member, None) };
+                let as_master = tables.is_none() && member.replicaset.is_some();
+                members.push((name, Request::Pin { context, number, tables: tables.clone(), as_master, is_partial }));
             }
         }
         self.check()?;
-        let request = |context| Request::Pin { context, number, tables: tables.clone() };
         let (local, remote): (Vec<_>, Vec<_>) = members.into_iter().partition(|(name, _)| name == me);
-        let pin_local = |(name, context): (InstanceName, Context)| {
-            let answer = pin(&name, request(context), deadline);
-            (name, answer)
-        };
-        let mut answers: Vec<_> = local.into_iter().map(pin_local).collect();
-        let task = |(name, context): (InstanceName, Context)| -> Task<_> {
-            let request = request(context);
-            Box::new(move || (name.clone(), pin(&name, request, deadline)))
-        };
+        let send = move |(name, request): (InstanceName, Request)| (name.clone(), pin(&name, request, deadline));
+        let mut answers: Vec<_> = local.into_iter().map(send).collect();
+        let task = |member| -> Task<_> { Box::new(move || send(member)) };
         answers.extend(concurrently::run("pico_pin", TARGETS_MAX, remote.into_iter().map(task).collect())?);
         Ok(answers)
     }
@@ -94,7 +89,7 @@ impl Statement {
         let transaction = &self.transaction;
         transaction.snapshots_taken.update(|count| count + 1);
         let number = transaction.snapshots_taken.get();
-        let answers = self.pin_all(sites, (number, Some(tables)), deadline)?;
+        let answers = self.pin_all(sites, (number, Some(tables), false), deadline)?;
         let at = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).max().copied().unwrap_or_default();
         let pinned = answers.iter().map(|(name, _)| name.clone()).collect();
         let snapshot = StatementSnapshot { id: transaction.id, reference: SnapshotRef { number, at }, pinned };
@@ -114,37 +109,48 @@ impl Statement {
     /// statement answers, so that it includes nothing that is written afterwards.
     pub(super) fn take_snapshot(&self, deadline: Deadline) -> Result<()> {
         self.open(deadline)?;
-        while !self.try_take_snapshot(deadline)? {
-            if deadline.has_passed() {
-                return Err(Error::new(Code::Timeout, "timed out waiting for commits that change global tables"));
+        let mut targets: Vec<Rc<ReplicasetRoute>> = router::get()?.snapshot().replicasets().cloned().collect();
+        let (me, mut is_partial) = (&crate::node::get()?.me.name, false);
+        while !deadline.has_passed() {
+            let is_left_out = self.transaction.members.borrow().get(me).is_some_and(|member| member.is_left_out);
+            let sites: Vec<Site<'_>> =
+                targets.iter().map(|target| Some(&**target)).chain((!is_left_out).then_some(None)).collect();
+            let until = deadline.min(Deadline::after_ms(PIN_MS));
+            let answers = self.pin_all(&sites, (TRANSACTION_SNAPSHOT, None, is_partial), until)?;
+            for (name, answer) in &answers {
+                self.change_member(name, |member| (member.needs_release, member.is_left_out) = (true, answer.is_err()));
+            }
+            let (count, members) = (targets.len(), self.transaction.members.borrow().clone());
+            let pinned =
+                || answers.iter().filter(|(_, answer)| answer.is_ok()).filter_map(|(name, _)| members.get(name));
+            targets.retain(|target| pinned().any(|member| member.replicaset.as_ref() == Some(&target.replicaset)));
+            // The others must now wait for their prepared transactions, whose home may be one that has not answered.
+            if targets.len() < count && !std::mem::replace(&mut is_partial, true) {
+                continue;
+            }
+            if self.deliver_timestamp(answers)? {
+                return self.check();
             }
         }
-        self.check()
+        Err(Error::new(Code::Timeout, "timed out taking the transaction's snapshot"))
     }
 
-    /// Returns false if a master wants the snapshot to be taken again.
-    fn try_take_snapshot(&self, deadline: Deadline) -> Result<bool> {
-        let (routes, id, deadline) =
-            (router::get()?.snapshot(), self.transaction.id, deadline.min(Deadline::after_ms(PIN_MS)));
-        let targets: Vec<Rc<ReplicasetRoute>> = routes.replicasets().cloned().collect();
-        let sites: Vec<Site<'_>> = targets.iter().map(|target| Some(&**target)).chain([None]).collect();
-        let answers = self.pin_all(&sites, (TRANSACTION_SNAPSHOT, None), deadline)?;
-        answers.iter().for_each(|(name, _)| self.change_member(name, |member| member.needs_release = true));
-        let at = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).max().copied();
-        let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at: at.unwrap_or_else(logical_clock::now) };
-        let me = &crate::node::get()?.me.name;
-        let is_fixed = answers.iter().filter(|(name, _)| name != me).count() == 1;
-        let (pinned, missing): (Vec<_>, Vec<_>) = answers.into_iter().partition(|(_, answer)| answer.is_ok());
-        let unfixed = pinned.iter().filter(|(name, _)| name == me || !is_fixed).map(|(name, _)| name.clone());
-        let unfixed: Vec<InstanceName> = unfixed.collect();
-        let requests = unfixed.iter().map(|name| (name.clone(), Request::SetTimestamp { id, snapshot })).collect();
+    /// Fixes the timestamp of the transaction's snapshot. Returns false if a master wants it to be taken again.
+    fn deliver_timestamp(&self, answers: Vec<(InstanceName, PinResult)>) -> Result<bool> {
+        let (id, me) = (self.transaction.id, &crate::node::get()?.me.name);
+        let pinned: Vec<_> = answers.into_iter().filter_map(|(name, answer)| Some((name, answer.ok()?))).collect();
+        let at = pinned.iter().map(|(_, at)| *at).max().unwrap_or_else(logical_clock::now);
+        let snapshot = SnapshotRef { number: TRANSACTION_SNAPSHOT, at };
+        // The clock of the instance that has answered with the timestamp is there already.
+        let behind: Vec<_> =
+            pinned.into_iter().filter(|(name, own)| *own < at || name == me).map(|(name, _)| name).collect();
+        let requests = behind.iter().map(|name| (name.clone(), Request::SetTimestamp { id, snapshot })).collect();
         let delivered = messages::ask_all(requests, Deadline::after_ms(PIN_MS))?;
         if delivered.iter().any(|answer| answer.as_ref().is_err_and(|error| error.code == Code::NotReady)) {
             return Ok(false);
         }
-        let failed = unfixed.into_iter().zip(delivered).filter(|(_, answer)| answer.is_err()).map(|(name, _)| name);
-        for name in missing.into_iter().map(|(name, _)| name).chain(failed) {
-            self.change_member(&name, |member| member.is_left_out = true);
+        for (name, _) in behind.iter().zip(delivered).filter(|(_, answer)| answer.is_err()) {
+            self.change_member(name, |member| member.is_left_out = true);
         }
         self.transaction.snapshot.set(Some(snapshot));
         Ok(true)

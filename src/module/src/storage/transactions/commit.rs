@@ -313,6 +313,10 @@ impl Transactions {
     pub(super) fn finish(&self, id: TransactionId, at: Timestamp, deadline: Deadline) -> Result<()> {
         logical_clock::observe(at);
         failpoint::trigger("participant.finishing");
+        // The transaction's global rows must be visible here no later than its sharded ones.
+        if self.participants.borrow().find(id).is_some_and(|it| it.is_decided_by_raft) {
+            await_applied(at, deadline)?;
+        }
         let is_settled = || (self.phase(id) != Some(Phase::Writing)).then_some(());
         self.changed.wait_until(deadline, "another step of the commit", is_settled)?;
         storage::get()?.check_serving()?;

@@ -115,8 +115,8 @@ impl Transactions {
             Request::Work { context, policy, work, commits } => {
                 self.run_work(&context, policy, &work, commits, deadline).map(Response::Work)
             }
-            Request::Pin { context, number, tables } => {
-                self.pin(&context, number, tables, deadline).map(Response::Timestamp)
+            Request::Pin { context, number, tables, as_master, is_partial } => {
+                self.pin(&context, (number, tables), (as_master, is_partial), deadline).map(Response::Timestamp)
             }
             Request::SetTimestamp { id, snapshot } => self.set_timestamp(id, snapshot).map(done),
             Request::Unpin { id, number } => {
@@ -188,7 +188,9 @@ impl Transactions {
 
     fn forget_if_empty(&self, id: TransactionId) {
         let is_idle = self.tracked.borrow().get(&id).is_some_and(|tracked| tracked.requests == 0);
-        let is_active = self.phase(id) == Some(Phase::Active);
+        // A request that was rolled back may still be on its way, and must be refused.
+        let is_active =
+            self.participants.borrow().find(id).is_some_and(|it| it.phase == Phase::Active && it.command_min == 0);
         if is_idle && is_active && self.holdings(id) == Holdings::default() && !self.snapshots.has_any(id) {
             self.end(id);
         }
@@ -288,7 +290,7 @@ pub fn on_failed_commit() {
 }
 
 /// Called after the storage has applied a catalog state.
-pub fn on_catalog_change(has_lost_mastership: bool) {
+pub fn on_catalog_change(state: &catalog::State, has_lost_mastership: bool) {
     if has_lost_mastership {
         recovery::require_restore();
     }
@@ -297,6 +299,7 @@ pub fn on_catalog_change(has_lost_mastership: bool) {
         all.reset();
     }
     all.snapshots.on_buckets_changed();
+    all.on_masters_changed(state);
 }
 
 /// Waits until this instance has applied the Raft entries up to a timestamp, and so has the global rows and the schema

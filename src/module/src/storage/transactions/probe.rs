@@ -39,12 +39,18 @@ pub(super) fn run(attempt: &BoxAttempt<'_>, probe: &Probe) -> Result<Vec<u8>> {
         }
         let own = rows.visibility.own_rows(probe.table);
         let mut found = search((layout, probe), own.iter(), values, buckets)?;
-        if found.is_empty() && probe.requires_rows {
-            let old = rows.visibility.old_versions(layout, buckets)?;
-            if old.is_some() && !search((layout, probe), old.iter().chain(&own), values, buckets)?.is_empty() {
-                let cause =
-                    format!("a row of table \"{}\" was deleted after the transaction's snapshot", layout.table.name);
-                return Err(serialization_error(&cause));
+        if let Some(old) =
+            probe.requires_rows.then(|| rows.visibility.old_versions(layout, buckets)).transpose()?.flatten()
+        {
+            match search((layout, probe), [&old].into_iter().chain(&own), values, buckets)?.is_empty() {
+                // A child must not reference a parent that its own snapshot lacks.
+                true => found.clear(),
+                false if found.is_empty() => {
+                    let table = &layout.table.name;
+                    let cause = format!("a row of table \"{table}\" was deleted after the transaction's snapshot");
+                    return Err(serialization_error(&cause));
+                }
+                false => {}
             }
         }
         read.extend(buckets);

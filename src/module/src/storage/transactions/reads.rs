@@ -18,7 +18,10 @@ use transactions::participant::{Horizon, ReadScope};
 use transactions::protocol::Context;
 
 pub struct Visibility {
-    pub(super) horizon: Horizon,
+    pub horizon: Horizon,
+    /// Whether the read has passed rows of a commit that began after `horizon`. What it returns may then include later
+    /// writes without that commit.
+    has_passed_commit: Cell<bool>,
     transaction: Option<TransactionId>,
     snapshot: Option<Rc<PinnedSnapshot>>,
     attachment: Option<Attachment>,
@@ -38,6 +41,7 @@ impl Visibility {
             snapshot: None,
             attachment: None,
             records_reads: false,
+            has_passed_commit: Cell::new(false),
             awaited: Cell::new(None),
         }
     }
@@ -59,6 +63,7 @@ impl Visibility {
             snapshot,
             attachment,
             records_reads: context.is_serializable,
+            has_passed_commit: Cell::new(false),
             awaited: Cell::new(None),
         })
     }
@@ -87,9 +92,15 @@ impl Visibility {
     /// Errors: `RowLocked` when the read must wait for a commit.
     #[inline]
     pub fn check_commits(&self, layout: &Layout, scope: ReadScope<'_>) -> Result<()> {
-        let awaited =
-            |all: &Transactions| all.participants.borrow().awaited_commit(layout.table.id, scope, self.horizon);
-        self.awaited.set(existing().and_then(awaited));
+        let Some(all) = existing() else { return Ok(()) };
+        let find = |horizon| all.participants.borrow().awaited_commit(layout.table.id, scope, horizon);
+        self.awaited.set(find(self.horizon));
+        if let (None, Horizon::Latest(_)) = (self.awaited.get(), self.horizon)
+            && let Some(later) = find(Horizon::Latest(Timestamp::MAX))
+        {
+            // A scan that waited for each new commit might never run.
+            if let ReadScope::Key(_) = scope { self.awaited.set(Some(later)) } else { self.has_passed_commit.set(true) }
+        }
         self.awaited.get().map_or(Ok(()), |_| Err(locks::row_locked_error(&layout.table.name)))
     }
 
@@ -157,6 +168,9 @@ impl Visibility {
     pub fn validity(&self, layout: &Layout) -> Validity {
         if self.snapshot.is_some() {
             return Validity::ALWAYS;
+        }
+        if self.has_passed_commit.get() {
+            return Validity::NEVER;
         }
         let (table, applied) = (layout.table.id, crate::node::raft::applied::applied_index());
         let latest =

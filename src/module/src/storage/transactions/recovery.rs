@@ -23,7 +23,7 @@ pub(super) const CHECK_MS: u64 = 1_000;
 /// How long a transaction outlives the first question that its coordinator did not answer.
 const SILENCE_MS: u64 = 3_000;
 /// The pause between rounds of maintenance, and so between two questions to a home.
-const ROUND_MS: u64 = 50;
+const ROUND_MS: u64 = 25;
 const APPLY_MS: u64 = 10_000;
 /// The list of transactions in doubt travels with every report to the Raft leader.
 const IN_DOUBT_LISTED_MAX: usize = 100;
@@ -31,6 +31,8 @@ const IN_DOUBT_LISTED_MAX: usize = 100;
 thread_local! {
     static IS_RESTORED: Cell<bool> = const { Cell::new(true) };
     static IS_IDLE: Cell<bool> = const { Cell::new(true) };
+    /// The sum of the terms of all masters, which changes with any of them.
+    static MASTER_TERMS: Cell<u64> = const { Cell::new(0) };
     /// The transactions whose records were left unfinished by an earlier master.
     static UNFINISHED: Cell<Vec<TransactionId>> = const { Cell::new(Vec::new()) };
 }
@@ -39,6 +41,7 @@ thread_local! {
 ///
 /// Errors: `Corrupted`; any Tarantool error.
 pub fn restore() -> Result<()> {
+    crate::host::logical_clock::stamp_all_tables();
     restore_records().inspect(|()| IS_RESTORED.set(true))
 }
 
@@ -118,6 +121,23 @@ impl Transactions {
         };
         let in_doubt = self.tracked.borrow().iter().filter_map(describe).take(IN_DOUBT_LISTED_MAX).collect();
         _ = node::get().map(|node| node.status.in_doubt.replace(in_doubt));
+    }
+
+    /// Makes the prepared transactions whose home has got a new master ask it at once.
+    pub(super) fn on_masters_changed(&self, state: &catalog::State) {
+        let serving = state.topology.replicasets.values().filter(|replicaset| replicaset.master.is_some());
+        let terms = serving.map(|replicaset| replicaset.master_term).sum();
+        if MASTER_TERMS.replace(terms) == terms {
+            return;
+        }
+        for (id, ..) in self.participants.borrow().commits() {
+            // One that is being asked about has no time for its next check.
+            let mut tracked = self.tracked.borrow_mut();
+            if let Some(tracked) = tracked.get_mut(&id).filter(|it| it.check_at != Deadline::NEVER) {
+                tracked.check_at = Deadline::after_ms(0);
+                self.maintenance.wake();
+            }
+        }
     }
 
     /// Makes the maintenance run, if it has stopped for lack of work.

@@ -14,7 +14,7 @@ use foldhash::HashMap;
 use model::{Code, Error, Result, TableId, Timestamp, TransactionId};
 use sharding::BucketRange;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::rc::{Rc, Weak};
 use transactions::intents::serialization_error;
@@ -23,6 +23,8 @@ use transactions::protocol::{Context, SnapshotRef, TRANSACTION_SNAPSHOT};
 
 /// How long a table keeps its trigger after its last use, so that it is not set again for each transaction.
 const LINGER_MS: u64 = 2_000;
+/// How long a snapshot that lacks a replicaset waits for prepared transactions.
+const IN_DOUBT_MS: u64 = 500;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
@@ -163,33 +165,50 @@ impl Transactions {
     pub(super) fn pin(
         &'static self,
         context: &Context,
-        number: u32,
-        tables: Option<Vec<TableId>>,
+        (number, tables): (u32, Option<Vec<TableId>>),
+        (as_master, is_partial): (bool, bool),
         deadline: Deadline,
     ) -> Result<Timestamp> {
         let (_request, storage) = (self.enter(context)?, storage::get()?);
         // The home of a prepared transaction may have acknowledged it with a timestamp that is not known here yet. A
-        // snapshot of all tables asks all masters, so it asks that home too.
+        // snapshot of all tables asks all masters, so it asks that home too, unless it is partial.
         let arrival = Horizon::Latest(logical_clock::now());
         for table in tables.iter().flatten() {
             self.await_commits(*table, ReadScope::Table, arrival, deadline)?;
         }
+        let in_doubt = if is_partial { self.tables_in_doubt(arrival, deadline) } else { Vec::new() };
         let is_of_transaction = number == TRANSACTION_SNAPSHOT;
         let is_serializable = is_of_transaction && context.is_serializable;
         while let Some(id) = self.raft_commit_from(Timestamp::MAX).filter(|_| is_serializable) {
             self.await_commit(id, deadline)?;
         }
+        if as_master {
+            storage.check_serving()?;
+        }
         let is_master = storage.guard.borrow().is_master();
         let coverage = Coverage { layouts: storage.served_tables(), only: tables, has_sharded: is_master };
         self.snapshots.watch_all(&coverage)?;
         self.participants.borrow_mut().active(context.id)?;
-        let rows = SnapshotView::begin(ReadView::starting_at(watching::last_change_time()), coverage, is_serializable);
+        let mut view = ReadView::starting_at(watching::last_change_time());
+        let undecided = || Error::new(Code::Conflict, "a commit to a table was in doubt when the snapshot was taken");
+        in_doubt.into_iter().for_each(|table| view.invalidate_table(table, undecided()));
+        let rows = SnapshotView::begin(view, coverage, is_serializable);
         let buckets = RefCell::new(if is_master { self.snapshots.readable() } else { Rc::from([]) });
         let snapshot =
             PinnedSnapshot { rows, is_serializable, is_of_transaction, buckets, has_lost_buckets: Cell::new(false) };
         self.snapshots.unpin(context.id, number..=number);
         self.snapshots.pinned.borrow_mut().insert((context.id, number), Rc::new(snapshot));
         Ok(logical_clock::now())
+    }
+
+    /// Waits a while for the transactions that are prepared, and returns the tables of those that remain.
+    fn tables_in_doubt(&self, arrival: Horizon, deadline: Deadline) -> Vec<TableId> {
+        let (until, mut tables) = (deadline.min(Deadline::after_ms(IN_DOUBT_MS)), BTreeSet::new());
+        tables.extend(self.participants.borrow().commits().flat_map(|(.., it)| it.intents.keys()));
+        tables
+            .into_iter()
+            .filter(|table| self.await_commits(*table, ReadScope::Table, arrival, until).is_err())
+            .collect()
     }
 
     /// Returns a transaction that awaits its decision by the Raft log, and was prepared here at or below a timestamp.

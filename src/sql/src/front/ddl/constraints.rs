@@ -94,6 +94,7 @@ pub(super) fn add_foreign_key(
         changes.push(SchemaChange::CreateIndex { table: table.name.clone(), index });
     }
     let key = ForeignKey {
+        delete_set_parts: Vec::new(),
         name: name.clone(),
         columns,
         parent: 0,

@@ -111,6 +111,11 @@ function transaction.run(sql, body, given)
     local options = read_options('picodata.transaction', body, given, TRANSACTION_OPTIONS)
     local begin = 'BEGIN' .. (options.isolation and ' ISOLATION LEVEL ' .. level_of(options.isolation):upper() or '')
         .. (options.read_only and ' READ ONLY' or '')
+    if core.is_in_callers_transaction() then
+        -- A conflict aborts the caller's transaction, so only the caller can retry.
+        local results = core.subtransaction(function() return packed(body()) end, begin)
+        return unpack(results, 1, results.count)
+    end
     local deadline = clock.monotonic() + (options.timeout or DEFAULT_TIMEOUT_S)
     for attempts = 1, math.huge do
         local outcome, may_retry = attempt(sql, begin, body)
@@ -127,6 +132,7 @@ function transaction.atomic(body, given)
         if options.timeout then raise(ARGUMENT, 'the option "timeout" of picodata.atomic needs retry = true') end
         return core.atomic(body)
     end
+    if core.is_in_callers_transaction() then return core.atomic(body) end
     local deadline = clock.monotonic() + (options.timeout or DEFAULT_TIMEOUT_S)
     for attempts = 1, math.huge do
         local is_committed, result = pcall(core.atomic, body)

@@ -13,7 +13,7 @@
 //! | `roles` | `picodata.role.*`, and the applications' Lua on this instance |
 //! | `query` | `picodata.sql` and the fragments of queries |
 //! | `crud` | `picodata.crud.*`, `picodata.call` |
-//! | `sessions` | interactive transactions: handles, savepoints, BEGIN and COMMIT |
+//! | `sessions` | interactive transactions: handles, streams, savepoints, BEGIN and COMMIT |
 //! | `schema` | keeps spaces and indexes in line with the catalog; rows of global tables |
 //! | `placement` | passes the leader's placement plan on to operators |
 //! | `moving` | bucket moves between replicasets, sender and receiver |
@@ -81,7 +81,13 @@ pub unsafe extern "C-unwind" fn luaopen_picodata_core(l: *mut lua_State) -> c_in
                 (c"execute", query::iproto::execute),
                 (c"atomic", crud::atomic::atomic),
                 (c"await_blocker", crud::atomic::await_blocker),
-                (c"bind_transaction", sessions::bind_transaction),
+                (c"bind_transaction", sessions::binding::bind_transaction),
+                (c"subtransaction", sessions::binding::subtransaction),
+                (c"is_in_callers_transaction", sessions::binding::is_in_callers_transaction),
+                (c"begin_stream", sessions::streams::begin_stream),
+                (c"end_stream", sessions::streams::end_stream),
+                (c"current_stream", sessions::streams::current_stream),
+                (c"outside_of_stream", sessions::streams::outside_of_stream),
                 (c"connection_closed", sessions::connection_closed),
                 (c"call_in_task", crud::atomic::call_in_task),
                 (c"check_outside_of_task", crud::atomic::check_outside_of_task),

@@ -1,12 +1,17 @@
 //! Interactive transactions: their handles, their savepoints, and the statements that control them.
 //!
 //! Tarantool 2.6 has no streams, and connectors share and reopen connections without notice. So BEGIN returns a handle,
-//! which later calls pass as an option. It is valid on its own connection, for one call at a time. A Lua fiber can be
-//! bound to a handle instead, which is how `picodata.transaction` works.
+//! which later calls pass as an option. It is valid on its own connection, for one call at a time. A fiber can be
+//! bound to a transaction instead (`binding`), which is how `picodata.transaction`, Lua procedures and `streams` work.
 
-use crate::host::lua::{bytes_arg, return_bytes};
+pub mod binding;
+pub mod streams;
+
+pub use binding::check_not_bound;
+
 use crate::host::{Deadline, Session, WorkSignal, fiber, guard, session};
 use crate::router::coordinator::{Statement, Transaction};
+use binding::Binding;
 use model::{Code, Error, Result, TransactionId, TransactionModes};
 use sql::front::control::Control;
 use sql::result::StatementResult;
@@ -30,6 +35,10 @@ pub struct Interactive {
     idle_timeout: Duration,
     /// When it ends unless another call comes; NEVER while a call runs.
     expires_at: Cell<Deadline>,
+    /// When it ends even if it is not idle.
+    ends_at: Deadline,
+    /// Whether COMMIT or ROLLBACK has ended it.
+    is_ended: Cell<bool>,
     savepoints: RefCell<Vec<Savepoint>>,
     /// The code of the error after which it accepts only ROLLBACK.
     aborted_by: Cell<Option<Code>>,
@@ -47,8 +56,6 @@ struct Savepoint {
 
 thread_local! {
     static OPEN: RefCell<BTreeMap<TransactionId, Rc<Interactive>>> = const { RefCell::new(BTreeMap::new()) };
-    /// The transactions that fibers are bound to, by fiber, each with the fiber's connection.
-    static BOUND: RefCell<BTreeMap<usize, (TransactionId, u64)>> = const { RefCell::new(BTreeMap::new()) };
     static EXPIRY: OnceCell<&'static WorkSignal> = const { OnceCell::new() };
     /// When the fiber that ends idle transactions next looks at them.
     static NEXT_EXPIRY: Cell<Deadline> = const { Cell::new(Deadline::NEVER) };
@@ -64,39 +71,84 @@ fn aborted_error() -> Error {
         .with_hint("send ROLLBACK, or ROLLBACK TO a savepoint")
 }
 
-/// The transaction that the running fiber is bound to.
-#[inline]
-fn bound_id() -> Option<TransactionId> {
-    let (id, connection) =
-        BOUND.with_borrow(|bound| if bound.is_empty() { None } else { bound.get(&fiber::id()).copied() })?;
-    if connection == session::id() {
-        return Some(id);
-    }
-    // A fiber that was interrupted has left this behind, and Tarantool has reused its memory.
-    BOUND.with_borrow_mut(|bound| bound.remove(&fiber::id()));
-    None
+fn timeout_error() -> Error {
+    Error::new(Code::Timeout, "the transaction was idle or open for too long, and was rolled back")
+}
+
+/// The transaction that a call belongs to.
+pub enum CallScope {
+    Client(Rc<Interactive>),
+    /// The statement that has called the running Lua procedure.
+    Procedure(Statement),
 }
 
 /// Returns the transaction of a call: the one that it names, or else the one that its fiber is bound to.
 ///
 /// Errors: `NoSuchTransaction`.
 #[inline]
-pub fn find(session: &Session, handle: Option<TransactionId>) -> Result<Option<Rc<Interactive>>> {
-    let Some(id) = handle.or_else(bound_id) else { return Ok(None) };
+pub fn find(session: &Session, handle: Option<TransactionId>) -> Result<Option<CallScope>> {
+    let open = |id| (id, OPEN.with_borrow(|open| open.get(&id).cloned()));
+    let (id, found) = match (handle, binding::current()) {
+        (None, None) => return Ok(None),
+        (None, Some(Binding::Procedure { caller, .. })) => return Ok(Some(CallScope::Procedure(caller))),
+        (None, Some(Binding::Stream(interactive))) => (interactive.transaction.id, Some(interactive)),
+        (Some(id), _) | (None, Some(Binding::Function(id, _))) => open(id),
+    };
     let is_own = |it: &Rc<Interactive>| it.connection == session.origin().id && it.transaction.user == session.user();
-    OPEN.with_borrow(|open| open.get(&id).cloned()).filter(is_own).map(Some).ok_or_else(|| no_such_transaction(id))
+    found.filter(is_own).map(|it| Some(CallScope::Client(it))).ok_or_else(|| no_such_transaction(id))
 }
 
 /// Whether a call could belong to a transaction.
 #[inline]
 pub fn may_have_transaction() -> bool {
-    OPEN.with_borrow(|open| !open.is_empty()) || BOUND.with_borrow(|bound| !bound.is_empty())
+    OPEN.with_borrow(|open| !open.is_empty()) || binding::is_any_bound()
 }
 
-/// Errors: `InvalidStatement` when a function that cannot be part of a transaction is called in `picodata.transaction`.
-pub fn check_not_bound(function: &str) -> Result<()> {
-    let message = || format!("{function} cannot be called within picodata.transaction, because it commits by itself");
-    bound_id().map_or(Ok(()), |_| Err(Error::new(Code::InvalidStatement, message())))
+impl CallScope {
+    /// Runs a call that reads or writes rows. An error aborts the transaction.
+    ///
+    /// Errors: `TransactionAborted`; `InvalidStatement` while another call runs; those of `work`.
+    pub fn run<T>(
+        &self,
+        session: &Session,
+        deadline: Deadline,
+        work: impl FnOnce(&Statement) -> Result<T>,
+    ) -> Result<T> {
+        match self {
+            Self::Client(interactive) => interactive.run(session, deadline, work),
+            Self::Procedure(caller) => caller.run_nested(session.settings().lock_timeout, deadline, || work(caller)),
+        }
+    }
+
+    /// Executes a control statement.
+    pub fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
+        let message = "a procedure that is called within a transaction cannot control that transaction";
+        let hint = "use picodata.transaction in its body, which works with and without a caller's transaction";
+        match (self, control) {
+            (Self::Client(interactive), control) => interactive.control(session, control, deadline),
+            (_, Control::SetConstraints { names, is_deferred }) => self
+                .run(session, deadline, |caller| caller.set_constraints(names, is_deferred, deadline))
+                .map(|()| StatementResult::Count(0)),
+            _ => self.fail(session, Error::new(Code::InvalidStatement, message).with_hint(hint)),
+        }
+    }
+
+    /// Aborts the transaction for an error in a call that could not be executed at all.
+    pub fn fail<T>(&self, session: &Session, error: Error) -> Result<T> {
+        match self {
+            Self::Client(interactive) => interactive.call(session, Deadline::NEVER, |_| Err(error)),
+            Self::Procedure(caller) => caller.run_nested(None, Deadline::NEVER, || Err(error)),
+        }
+    }
+
+    /// Commits before a statement that changes the catalog. An aborted or read-only transaction refuses it instead, and
+    /// so does one without a handle, whose owner does not expect it to end.
+    pub fn commit_before_schema_change(&self, session: &Session, deadline: Deadline) -> Result<()> {
+        check_not_bound("a schema change").or_else(|error| self.fail(session, error))?;
+        let Self::Client(it) = self else { return Err(Error::internal("the fiber of a procedure is not bound")) };
+        it.call(session, deadline, |statement| it.check_not_aborted().and_then(|()| statement.check_writable()))?;
+        it.commit(session, deadline)
+    }
 }
 
 /// Executes a control statement of a call without a transaction.
@@ -104,7 +156,8 @@ pub fn check_not_bound(function: &str) -> Result<()> {
 /// Errors: `NotReady` while the cluster is being upgraded; `InvalidStatement` for anything but BEGIN.
 pub fn control_outside(session: &Session, control: &Control, deadline: Deadline) -> Result<StatementResult> {
     match control {
-        Control::Begin(modes) => begin(session, *modes, deadline),
+        Control::Begin(modes) => open_interactive(session, *modes, Deadline::NEVER, deadline)
+            .map(|it| StatementResult::Begun(it.transaction.id)),
         Control::SetLockTimeout(_) => {
             let error = Error::new(Code::InvalidStatement, "SET lock_timeout has no effect outside a transaction");
             Err(error.with_hint("pass the option `lock_timeout` of picodata.sql"))
@@ -114,7 +167,13 @@ pub fn control_outside(session: &Session, control: &Control, deadline: Deadline)
     }
 }
 
-fn begin(session: &Session, modes: TransactionModes, deadline: Deadline) -> Result<StatementResult> {
+/// Begins a transaction. If it has a fixed end, that replaces the idle timeout.
+fn open_interactive(
+    session: &Session,
+    modes: TransactionModes,
+    ends_at: Deadline,
+    deadline: Deadline,
+) -> Result<Rc<Interactive>> {
     crate::access::caller(session)?;
     if OPEN.with_borrow(BTreeMap::len) >= TRANSACTIONS_MAX {
         return Err(Error::new(Code::LimitExceeded, format!("this instance has {TRANSACTIONS_MAX} open transactions")));
@@ -128,25 +187,19 @@ fn begin(session: &Session, modes: TransactionModes, deadline: Deadline) -> Resu
         connection: session.origin().id,
         idle_timeout: settings.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
         expires_at: Cell::new(Deadline::NEVER),
+        ends_at,
+        is_ended: Cell::new(false),
         savepoints: RefCell::default(),
         aborted_by: Cell::new(None),
         lock_timeout: Cell::new(settings.lock_timeout),
     });
     let id = interactive.transaction.id;
     OPEN.with_borrow_mut(|open| open.insert(id, Rc::clone(&interactive)));
-    interactive.become_idle().map(|()| StatementResult::Begun(id))
+    interactive.become_idle().map(|()| interactive)
 }
 
 impl Interactive {
-    /// Runs a call that reads or writes rows. An error aborts the transaction.
-    ///
-    /// Errors: `TransactionAborted`; `InvalidStatement` while another call runs; those of `work`.
-    pub fn run<T>(
-        &self,
-        session: &Session,
-        deadline: Deadline,
-        work: impl FnOnce(&Statement) -> Result<T>,
-    ) -> Result<T> {
+    fn run<T>(&self, session: &Session, deadline: Deadline, work: impl FnOnce(&Statement) -> Result<T>) -> Result<T> {
         self.call(session, deadline, |statement| {
             self.check_not_aborted()?;
             statement.begin_statement(deadline).and_then(|()| work(statement))
@@ -199,7 +252,8 @@ impl Interactive {
 
     fn become_idle(&self) -> Result<()> {
         self.transaction.state.set(if self.aborted_by.get().is_some() { "aborted" } else { "idle" });
-        self.expires_at.set(Deadline::after(self.idle_timeout));
+        let has_fixed_end = self.ends_at != Deadline::NEVER;
+        self.expires_at.set(if has_fixed_end { self.ends_at } else { Deadline::after(self.idle_timeout) });
         if self.expires_at.get() < NEXT_EXPIRY.get() {
             NEXT_EXPIRY.set(self.expires_at.get());
             expiry_signal()?.wake();
@@ -207,8 +261,12 @@ impl Interactive {
         Ok(())
     }
 
-    /// Executes a control statement.
-    pub fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
+    /// When the transaction is rolled back, if nothing else happens.
+    fn expiry(&self) -> Deadline {
+        if self.transaction.is_committing() { Deadline::NEVER } else { self.expires_at.get().min(self.ends_at) }
+    }
+
+    fn control(&self, session: &Session, control: Control, deadline: Deadline) -> Result<StatementResult> {
         let done = match control {
             Control::Commit => self.commit(session, deadline),
             Control::Rollback => self.claim().map(|()| self.end()),
@@ -221,11 +279,6 @@ impl Interactive {
             }),
         };
         done.map(|()| StatementResult::Count(0))
-    }
-
-    /// Aborts the transaction for an error in a call that could not be executed at all.
-    pub fn fail<T>(&self, session: &Session, error: Error) -> Result<T> {
-        self.call(session, Deadline::NEVER, |_| Err(error))
     }
 
     /// Commits and ends the transaction.
@@ -242,13 +295,8 @@ impl Interactive {
         committed
     }
 
-    /// Commits before a statement that changes the catalog. An aborted or read-only transaction refuses it instead.
-    pub fn commit_before_schema_change(&self, session: &Session, deadline: Deadline) -> Result<()> {
-        self.call(session, deadline, |statement| self.check_not_aborted().and_then(|()| statement.check_writable()))?;
-        self.commit(session, deadline)
-    }
-
     fn end(&self) {
+        self.is_ended.set(true);
         OPEN.with_borrow_mut(|open| open.remove(&self.transaction.id));
         self.transaction.release(true);
     }
@@ -310,7 +358,12 @@ fn abandon_all(cause: &Error, is_selected: impl Fn(&Interactive) -> bool) {
     let ended: Vec<_> = OPEN.with_borrow_mut(|open| open.extract_if(.., is_ended).collect());
     for (_, interactive) in ended {
         let cause = cause.clone();
-        _ = fiber::spawn("pico_rollback", move || interactive.transaction.abandon(cause));
+        _ = fiber::spawn("pico_rollback", move || {
+            // A stream keeps its transaction, and may have begun to commit it meanwhile.
+            if !interactive.transaction.is_committing() {
+                interactive.transaction.abandon(cause);
+            }
+        });
     }
 }
 
@@ -322,11 +375,9 @@ fn expiry_signal() -> Result<&'static WorkSignal> {
     fiber::spawn("pico_idle_transactions", move || {
         while !fiber::is_cancelled() {
             signal.wait_until(NEXT_EXPIRY.get());
-            abandon_all(&Error::new(Code::Timeout, "the transaction was idle for too long"), |it| {
-                it.expires_at.get().has_passed()
-            });
+            abandon_all(&timeout_error(), |it| it.expiry().has_passed());
             let earliest = |open: &BTreeMap<_, Rc<Interactive>>| {
-                open.values().map(|it| it.expires_at.get()).fold(Deadline::NEVER, Deadline::min)
+                open.values().map(|it| it.expiry()).fold(Deadline::NEVER, Deadline::min)
             };
             NEXT_EXPIRY.set(OPEN.with_borrow(earliest));
         }
@@ -343,29 +394,8 @@ pub unsafe extern "C-unwind" fn connection_closed(_: *mut lua_State) -> c_int {
         let (connection, cause) =
             (session::id(), Error::new(Code::Cancelled, "the transaction's connection was closed"));
         abandon_all(&cause, |interactive| interactive.connection == connection);
+        streams::forget_connection(connection);
         Ok(())
     });
     0
-}
-
-/// `core.bind_transaction(handle)`: makes the running fiber's calls part of a transaction. With nil it undoes that, and
-/// returns the number of the error that has aborted the transaction, as text.
-///
-/// # Safety
-/// Called by Lua only, on the tx thread.
-pub unsafe extern "C-unwind" fn bind_transaction(l: *mut lua_State) -> c_int {
-    // SAFETY: the string is the first argument and stays on the stack until this function returns.
-    unsafe {
-        return_bytes(l, || {
-            let Some(handle) = bytes_arg(l, 1) else {
-                let bound = BOUND.with_borrow_mut(|bound| bound.remove(&fiber::id()));
-                let cause = bound.and_then(|(id, _)| OPEN.with_borrow(|open| open.get(&id)?.aborted_by.get()));
-                return Ok(cause.map_or_else(Vec::new, |code| (code as u32).to_string().into_bytes()));
-            };
-            check_not_bound("picodata.transaction")?;
-            let id = String::from_utf8_lossy(handle).parse()?;
-            BOUND.with_borrow_mut(|bound| bound.insert(fiber::id(), (id, session::id())));
-            Ok(Vec::new())
-        })
-    }
 }

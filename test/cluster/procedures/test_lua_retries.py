@@ -19,6 +19,7 @@ local function step(name)
 end
 package.loaded['picodata.core'] = {
     check_outside_of_task = function() end,
+    is_in_callers_transaction = function() return false end,
     throttle_after_wake = function() end,
     bind_transaction = function(handle) return tostring(not handle and table.remove(case.caught, 1) or '') end,
     atomic = function(body) return (body()) end,

@@ -5,9 +5,10 @@ use crate::host::lua::{bytes_arg, return_bytes, with_function_arg};
 use crate::host::{Deadline, endpoint, fiber, txn};
 use crate::replication::lease;
 use crate::router::{self, execute::has_no_leader};
+use crate::sessions::binding;
 use crate::storage::{self, transactions::locks};
 use crud::batch::StepRunner;
-use model::{BucketId, Code, Engine, Error, Result, Rights, Table};
+use model::{BucketId, Code, Engine, Error, Result, Rights, Table, TransactionModes};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::c_int;
@@ -124,7 +125,10 @@ fn run(body: &mut dyn FnMut() -> bool) -> Result<()> {
         Some(_) => return Err(Error::new(Code::InvalidStatement, "picodata.atomic was called within picodata.atomic")),
         None => endpoint::check_no_transaction("picodata.atomic")?,
     }
-    crate::sessions::check_not_bound("picodata.atomic")?;
+    if let Some(result) = binding::run_subtransaction(TransactionModes::default(), true, &mut body) {
+        return result;
+    }
+    binding::check_not_bound("picodata.atomic")?;
     await_lease()?;
     let ended = storage::get()?.run_steps(|steps| run_registered(steps, None, body)?.0);
     ended.map_err(|error| match txn::has_yielded(&error) {

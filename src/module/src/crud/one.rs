@@ -5,14 +5,17 @@ use crate::host::{Call, Deadline};
 use crate::router::coordinator::Statement;
 use crate::router::execute::{Reply, Request};
 use crate::router::{self, TableRoute, global};
+use crate::sessions::binding;
 use crud::request::Args;
 use crud::result_set::write_result;
 use crud::update;
 use crud::wire::{FLAG_CHECK_TYPES, FLAG_NO_RETURN, OpKind, write_op_head};
 use model::msgpack::Reader;
-use model::{BucketId, Result, Rights};
+use model::{BucketId, LockMode, LockWait, Result, Rights, Value};
+use sql::cluster::LockRequest;
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The initial capacity of a request's buffer.
 const OPERATION_BYTES: usize = 256;
@@ -147,9 +150,28 @@ pub fn get(call: &mut Call<'_>) -> Result<()> {
             let is_found = global::read(layout, &prepared.operation[key], &mut row, prepared.deadline)?;
             return prepared.reply(call, is_found.then_some(row.as_slice()));
         }
+        if let Some(statement) = within.filter(|_| binding::locks_reads()) {
+            lock_row(statement, &prepared.route, &prepared.operation[key], prepared.deadline)?;
+        }
         let answer = prepared.execute(false)?;
         prepared.reply(call, answer.decode()?.first)
     })
+}
+
+/// Locks the row of a stored key, so that `picodata.atomic` in a caller's transaction is as isolated as by itself.
+fn lock_row(statement: &Statement, route: &TableRoute, key: &[u8], deadline: Deadline) -> Result<()> {
+    if route.tier.is_none() || statement.transaction.is_read_only() {
+        return Ok(());
+    }
+    let (table, mut reader) = (Arc::clone(&route.layout.table), Reader::new(key));
+    // A stored key begins with the bucket.
+    for _ in table.primary_key.len()..reader.array_len()? {
+        reader.raw()?;
+    }
+    let key = table.primary_key.iter().map(|at| Value::read_stored(&mut reader, table.columns[*at].ty));
+    let keys = vec![key.collect::<Result<_>>()?];
+    let request = LockRequest { table, keys, mode: LockMode::NoKeyUpdate, wait: LockWait::Wait, count_max: 1 };
+    statement.lock_rows(&request, deadline).map(drop)
 }
 
 /// `delete(table, key[, opts])`

@@ -29,6 +29,9 @@ pub type TransactionCheck = fn(&str) -> Result<()>;
 /// A callback that receives the session, name and arguments of each call of a user-facing function.
 pub type CallObserver = fn(&Session, &'static str, &[u8]);
 
+/// Runs a call of a user-facing function in the transaction that it belongs to, with the closure that it is given.
+pub type CallWrapper = fn(&mut Call<'_>, &dyn Fn(&mut Call<'_>) -> Result<()>) -> Result<()>;
+
 /// A registered function. The first field is the binary interface to the crate `trampolines`. An `Endpoint` lives as
 /// long as the process.
 #[repr(C)]
@@ -65,8 +68,16 @@ impl Endpoint {
 }
 
 impl Endpoint {
-    /// Checks access, then runs the handler.
+    #[inline]
     fn enter(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
+        match WRAPPER.get().filter(|_| self.access_check.is_some()) {
+            Some(wrapper) => wrapper(call, &|call| self.check_and_run(handler, call)),
+            None => self.check_and_run(handler, call),
+        }
+    }
+
+    /// Checks access, then runs the handler.
+    fn check_and_run(&self, handler: Handler, call: &mut Call<'_>) -> Result<()> {
         let _tracked = self.work.get().map(drain::admit).transpose()?;
         if let (Some(observer), Some(_)) = (OBSERVER.get(), self.access_check) {
             observer(call.session, self.name, call.args);
@@ -96,6 +107,7 @@ const REPLY_BYTES_MAX: usize = (2 << 30) - 1024;
 thread_local! {
     static ENDPOINTS: RefCell<HashMap<&'static str, &'static Endpoint>> = RefCell::new(HashMap::new());
     static OBSERVER: Cell<Option<CallObserver>> = const { Cell::new(None) };
+    static WRAPPER: Cell<Option<CallWrapper>> = const { Cell::new(None) };
     static RESTRICTION: Cell<Option<TransactionCheck>> = const { Cell::new(None) };
     static PEER_CHECK: Cell<Option<AccessCheck>> = const { Cell::new(None) };
 }
@@ -119,6 +131,10 @@ pub fn check_no_transaction(function: &str) -> Result<()> {
 /// Sets a check that replaces `check_no_transaction` for all user-facing functions; None restores the default.
 pub fn override_transaction_check(restriction: Option<TransactionCheck>) {
     RESTRICTION.set(restriction);
+}
+
+pub fn set_call_wrapper(wrapper: CallWrapper) {
+    WRAPPER.set(Some(wrapper));
 }
 
 /// Sets or clears the observer of user-facing calls.

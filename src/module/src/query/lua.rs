@@ -4,8 +4,10 @@ use super::scripts::{routine_of, schema_at_version};
 use super::{lua_calls, schema};
 use crate::access;
 use crate::host::{Call, Deadline, Session, audit};
+use crate::router::coordinator::Statement;
 use crate::router::{self, execute::RemoteFunction};
-use crate::storage::{self, programs};
+use crate::sessions::binding;
+use crate::storage::{self, procedure::mark_not_retryable, programs};
 use model::access::ADMIN;
 use model::msgpack::{self, Reader};
 use model::routine::{Language, Routine};
@@ -48,6 +50,30 @@ pub fn run(routine: &Routine, definitions: u64, values: &[Value], role: RoleId, 
         Code::Conflict => Error { code: Code::SchemaChanged, ..error },
         _ => error,
     })
+}
+
+/// Runs a procedure as a part of the statement that calls it, in an open transaction. It runs on this instance whatever
+/// its ON TABLE says, because the coordinator of the transaction must make its calls.
+///
+/// Errors: those of its body, which fail the statement; `SchemaChanged` when the schema version has changed.
+pub fn run_in_transaction(
+    caller: &Statement,
+    (routine, definitions): (&Routine, u64),
+    values: Vec<Value>,
+    role: RoleId,
+    deadline: Deadline,
+) -> Result<Vec<u8>> {
+    if schema::current().is_none_or(|schema| schema.state.schema.version != definitions) {
+        return Err(Error::new(Code::SchemaChanged, "the schema has changed since the call was authorized"));
+    }
+    let (mut args, bound) = (Vec::new(), caller.clone());
+    Value::Array(values).write_external(&mut args);
+    let result =
+        programs::run_on_new_fiber(routine, &args, role, deadline, |body| binding::run_procedure(bound, body))?;
+    // The changes of an interrupted body are rolled back, so its outcome is known.
+    let code = if deadline.has_passed() { Code::Timeout } else { Code::Cancelled };
+    let result = result.map_err(|error| if error.code == Code::Unknown { Error { code, ..error } } else { error });
+    result.map_err(|error| caller.fail_if_open(error)).and_then(|rows| caller.check().map(|()| rows))
 }
 
 /// Calls a Lua procedure without using worker threads. Returns None when the name is not a Lua procedure, or when the
@@ -125,7 +151,8 @@ fn execute(args: &[u8]) -> Result<Vec<u8>> {
     let arguments = reader.raw()?;
     // Older builds send no timeout.
     let deadline = if reader.is_empty() { Deadline::NEVER } else { Deadline::after_ms(reader.uint()?) };
-    let run = || programs::run_on_new_fiber(&routine, arguments, role, deadline);
+    let run =
+        || programs::run_on_new_fiber(&routine, arguments, role, deadline, |body| body())?.map_err(mark_not_retryable);
     let client = if has_client && !reader.take_nil() { Some(audit::Client::from_bytes(reader.bin()?)) } else { None };
     let run = || audit::with_client(client.clone(), run);
     match bucket {

@@ -153,8 +153,6 @@ pub fn execute(session: &Session, text: &str, params: &[u8]) -> Result<Statement
         (Some(transaction), Some(Ok(control))) => transaction.control(session, control, deadline),
         (Some(transaction), Some(Err(error))) => transaction.fail(session, error),
         (Some(transaction), None) if control::is_schema_change(text) => {
-            // The function of `picodata.transaction` may be run again, so nothing in it may commit.
-            sessions::check_not_bound("a schema change").or_else(|error| transaction.fail(session, error))?;
             transaction.commit_before_schema_change(session, deadline)?;
             run_alone(session, deadline, run)
         }

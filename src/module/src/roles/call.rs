@@ -166,7 +166,6 @@ pub fn serve_call_by_key(call: &mut Call<'_>) -> Result<()> {
 
 /// `picodata.role.call(name[, args[, {on=, timeout=}]])`
 pub fn serve_role_call(call: &mut Call<'_>) -> Result<()> {
-    crate::sessions::check_not_bound(call.name())?;
     let (node, bytes) = (node::get()?, call.copy_args());
     let mut given = Args::new(call.name(), &bytes)?;
     let (name, args) = (given.text("the name of a function")?, given.optional()?.unwrap_or(EMPTY_ARRAY));

@@ -1,5 +1,6 @@
 -- Users' programs other than roles: global functions, and the bodies of procedures, each in a sandbox of its own.
 local internal, script, sandbox = ...
+local core = require('picodata.core')
 local fiber = require('fiber')
 local json = require('picodata.json')
 local msgpack = require('msgpack')
@@ -98,8 +99,22 @@ function programs.global(name, args)
     end
 end
 
+--- `box` without spaces for the calls within a transaction. Their writes would commit by themselves, and a procedure
+--- with ON TABLE does not run where its rows are.
+local GUARDED_BOX = setmetatable({}, {__newindex = box, __index = function(_, name)
+    if name == 'space' and core.is_in_callers_transaction() then
+        script.raise('INVALID_STATEMENT', 'box.space cannot be used by a procedure that is called within a transaction'
+            .. ' (hint: use picodata.crud or picodata.sql)')
+    end
+    return box[name]
+end})
+
 --- Runs a procedure. Returns its result as rows of `width` columns, or as one JSON value if `width` is 0.
 function programs.run(key, args, width, may_yield)
+    local env = sandbox.get(key).env
+    if core.is_in_callers_transaction() and rawget(env, 'box') == nil then
+        rawset(env, 'box', GUARDED_BOX)
+    end
     local result = bounded((sandbox.run(sandbox.get(key).program, key, script.unpack(args))))
     local is_packed, bytes = pcall(packed, result, width, may_yield and yield)
     if not is_packed then

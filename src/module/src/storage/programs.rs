@@ -24,6 +24,8 @@ static LUA: Script = Script {
 
 const KIND: &str = "procedure";
 
+type BodyResult = Result<Vec<u8>, LuaError>;
+
 /// One version of a procedure in its sandbox.
 struct CompiledProcedure {
     name: String,
@@ -139,23 +141,25 @@ pub fn run(routine: &Routine, args: &[u8]) -> Result<Vec<u8>, LuaError> {
     rows.map_err(|raised| with_program_name(raised, format_args!("procedure \"{}\"", routine.name)))
 }
 
-/// Like `run`, but on a new fiber and with the privileges of a role.
+/// Like `run`, but on a new fiber and with the privileges of a role. That fiber calls `enter` with the body.
 ///
 /// Errors: as `run`; `Unknown` when it was interrupted at the deadline or because this fiber was cancelled; `NotReady`
-/// when Lua had too little free memory to start it.
-pub fn run_on_new_fiber(routine: &Routine, args: &[u8], role: RoleId, deadline: Deadline) -> Result<Vec<u8>> {
+/// when Lua had too little free memory to start it. The outer error means that the body has not begun.
+pub fn run_on_new_fiber(
+    routine: &Routine,
+    args: &[u8],
+    role: RoleId,
+    deadline: Deadline,
+    enter: impl FnOnce(&dyn Fn() -> BodyResult) -> BodyResult + 'static,
+) -> Result<Result<Vec<u8>>> {
     memory_limit::await_free_memory(deadline)?;
     let body = body_of(routine)?;
     let (key, args, width, client) = (Arg::Number(body.group.0), args.to_vec(), width_of(routine), audit::client());
     let may_yield = Arg::Number(1);
     let call = move || LUA.call(c"run", &[key, Arg::Bytes(&args), width, may_yield]);
-    let program = move || audit::with_client(client, || session::acting_as(role, call));
+    let program = move || audit::with_client(client, || session::acting_as(role, || enter(&call)));
     let rows = watchdog::run_on_new_fiber(body.group, deadline, program);
-    rows.map_err(|raised| {
-        super::procedure::mark_not_retryable(
-            with_program_name(raised, format_args!("procedure \"{}\"", routine.name)).error,
-        )
-    })
+    Ok(rows.map_err(|raised| with_program_name(raised, format_args!("procedure \"{}\"", routine.name)).error))
 }
 
 /// Prefixes the program's name to an error that it raised or was interrupted with. An error with an application-defined

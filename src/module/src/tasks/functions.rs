@@ -80,7 +80,6 @@ pub fn submit(call: &mut Call<'_>) -> Result<()> {
 
 /// `run(task[, {timeout=}])`: submits and waits.
 pub fn run(call: &mut Call<'_>) -> Result<()> {
-    crate::sessions::check_not_bound(call.name())?;
     let bytes = call.copy_args();
     let mut args = Args::new(call.name(), &bytes)?;
     let map = args.required("the task")?;

@@ -21,6 +21,7 @@ pub struct Symbols {
     ev_prepare_start: unsafe extern "C" fn(*mut c_void, *mut c_void),
     box_is_ro: unsafe extern "C" fn() -> bool,
     of_stored_functions: Option<[usize; 3]>,
+    of_streams: Option<[usize; 3]>,
 }
 
 // SAFETY: the addresses never change, and their targets are accessed only on the tx thread.
@@ -49,6 +50,11 @@ pub fn resolve_all() -> Result<()> {
     let of_stored_functions = || {
         Some([address(c"func_by_name").ok()?, address(c"port_c_create").ok()?, address(c"port_msgpack_dump_lua").ok()?])
     };
+    let of_streams = || {
+        // Only versions with streams export this, and the others need not read the symbol table.
+        let set_isolation = exported_address(c"box_txn_set_isolation")?;
+        Some([address(c"txn_detach").ok()?, address(c"txn_attach").ok()?, set_isolation])
+    };
     // SAFETY: the names are of functions and variables of these types, in every version that has them.
     let symbols = unsafe {
         Symbols {
@@ -61,6 +67,7 @@ pub fn resolve_all() -> Result<()> {
             ev_prepare_start: as_function_pointer(address(c"ev_prepare_start")?),
             box_is_ro: as_function_pointer(address(c"box_is_ro")?),
             of_stored_functions: of_stored_functions(),
+            of_streams: of_streams(),
         }
     };
     let _ = SYMBOLS.set(symbols);
@@ -158,6 +165,11 @@ pub unsafe fn ev_prepare_start(watcher: *mut c_void) {
 /// The addresses of `func_by_name`, `port_c_create` and `port_msgpack_dump_lua`. The module works without them.
 pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
     symbols().of_stored_functions
+}
+
+/// The addresses of `txn_detach`, `txn_attach` and `box_txn_set_isolation`, which transactions in streams need.
+pub fn stream_api_addresses() -> Option<[usize; 3]> {
+    symbols().of_streams
 }
 
 /// Whether this instance refuses writes.

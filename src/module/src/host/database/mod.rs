@@ -4,5 +4,6 @@ pub mod logical_clock;
 pub mod readahead;
 pub mod relays;
 pub mod space;
+pub mod stream_txn;
 pub mod tuple;
 pub mod txn;

@@ -11,6 +11,7 @@ mod commit;
 mod constraints;
 mod global_rows;
 mod locking;
+mod nested;
 mod probes;
 pub mod registry;
 mod requests;
@@ -49,6 +50,8 @@ pub struct Transaction {
     command: Cell<u32>,
     /// The first command of the running call.
     call_start: Cell<u32>,
+    /// The command at which a user's program has last begun; 0 if none has.
+    last_program: Cell<u32>,
     pub lock_timeout: Cell<Option<Duration>>,
     pub state: Cell<&'static str>,
     members: RefCell<BTreeMap<InstanceName, Member>>,
@@ -104,6 +107,7 @@ impl Transaction {
             call: Cell::new(0),
             command: Cell::new(0),
             call_start: Cell::new(0),
+            last_program: Cell::new(0),
             lock_timeout: Cell::new(None),
             state: Cell::new("active"),
             members: RefCell::default(),
@@ -194,7 +198,7 @@ impl Statement {
             match result {
                 Err(error) if matches!(error.code, Code::Conflict | Code::Deadlock) && !is_own_error => {
                     attempts += 1;
-                    if !super::get()?.pause_before_restart(attempts, deadline) {
+                    if transaction.last_program.get() > 0 || !super::get()?.pause_before_restart(attempts, deadline) {
                         return Err(error);
                     }
                 }
@@ -320,6 +324,11 @@ impl Statement {
     /// Undoes what the call has done, so that it can be executed again.
     pub fn undo_call(&self, deadline: Deadline) -> Result<()> {
         self.check()?;
+        if self.transaction.last_program.get() > self.transaction.call_start.get() {
+            let error =
+                Error::new(Code::Conflict, "the statement cannot be restarted, because it has run a Lua procedure");
+            return Err(self.fail(error.with_hint("run the transaction again")));
+        }
         if self.is_open() { self.rollback_to(self.transaction.call_start.get(), false, deadline) } else { Ok(()) }
     }
 }

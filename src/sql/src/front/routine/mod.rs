@@ -43,16 +43,12 @@ pub struct Procedure {
 impl Procedure {
     /// Parses a body and checks it against the schema.
     ///
-    /// Errors: `Syntax` and any other error in the body; `Unsupported` for a call of a Lua procedure beside
-    /// other steps.
+    /// Errors: `Syntax` and any other error in the body.
     pub fn compile(routine: Arc<Routine>, schema: &dyn Schema) -> Result<Procedure> {
         let body = read(&routine, schema)?;
         let mut counts = Counts::default();
         counts.add(&body, (schema, &routine.name), 0)?;
         let is_single = counts.steps == 1;
-        if let Some(callee) = counts.lua.as_ref().filter(|_| !is_single) {
-            return Err(lua_in_transaction_error(callee));
-        }
         let transaction = if is_single { None } else { tasks::statements_if_submits_task(&routine, &body, schema) };
         let script = match compile::compile_procedure(&routine, schema) {
             _ if transaction.is_some() || (counts.writes == 0 && counts.statements != 1) => None,
@@ -66,17 +62,12 @@ impl Procedure {
     }
 }
 
-pub(super) fn lua_in_transaction_error(routine: &Routine) -> Error {
-    let message = format!("procedure \"{}\" is in Lua and cannot be part of an SQL transaction", routine.name);
-    Error::new(Code::Unsupported, message).with_hint("CALL it by itself")
-}
-
 /// Parses a body and resolves its names.
 ///
 /// Errors: `Unsupported` for a Lua procedure, and any error in the body.
 fn read(routine: &Routine, schema: &dyn Schema) -> Result<Body> {
     if routine.language == Language::Lua {
-        return Err(lua_in_transaction_error(routine));
+        return Err(Error::new(Code::Unsupported, format!("procedure \"{}\" is in Lua, not in SQL", routine.name)));
     }
     let in_routine = |mut error: Error| {
         error.message = format!("{} \"{}\": {}", routine.kind, routine.name, error.message);
@@ -131,8 +122,6 @@ struct Counts {
     statements: usize,
     writes: usize,
     bodies: usize,
-    /// A Lua procedure that is called.
-    lua: Option<Arc<Routine>>,
 }
 
 impl Counts {
@@ -167,7 +156,6 @@ impl Counts {
                             }
                             if callee.language == Language::Lua {
                                 (self.steps, self.writes) = (self.steps + 1, self.writes + 1);
-                                self.lua = Some(callee);
                                 continue;
                             }
                             self.add(&read(&callee, schema)?, (schema, outermost), depth + 1)?;

@@ -35,5 +35,5 @@ pub static TRIGGERS: Script =
 static CHECKPOINTS: Script =
     Script { name: c"=picodata.internal.checkpoints", source: include_str!("checkpoints.lua"), uses: &[] };
 static IPROTO_SQL: Script =
-    Script { name: c"=picodata.internal.iproto_sql", source: include_str!("iproto_sql.lua"), uses: &[&USERS] };
+    Script { name: c"=picodata.internal.iproto_sql", source: include_str!("iproto_sql.lua"), uses: &[] };
 static USERS: Script = Script { name: c"=picodata.internal.users", source: include_str!("users.lua"), uses: &[] };

@@ -8,9 +8,7 @@ use crate::front::params::substitute;
 use crate::front::parse::template::select_expression;
 use crate::front::program::{Form, compile_over_variables};
 use crate::front::routine::typed::with_types;
-use crate::front::routine::{
-    Procedure, Script, coerce_argument, coerce_variable, column_count_error, lua_in_transaction_error, procedure,
-};
+use crate::front::routine::{Procedure, Script, coerce_argument, coerce_variable, column_count_error, procedure};
 use crate::front::statement::{Call, Insert, InsertSource, Statement};
 use crate::front::submission::as_task_insert;
 use crate::result::{ResultColumns, RowSet, StatementResult};
@@ -39,9 +37,6 @@ impl Execution<'_> {
             arguments.push(coerce_argument(value, parameter)?);
         }
         if routine.language == Language::Lua {
-            if self.transaction.is_some() {
-                return Err(lua_in_transaction_error(&routine));
-            }
             return self.call_lua(&routine, arguments, schema.definitions_version()).await;
         }
         let procedure = self.executor.procedure(&routine, &*schema)?;

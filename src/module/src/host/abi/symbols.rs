@@ -22,6 +22,7 @@ pub struct Symbols {
     box_is_ro: unsafe extern "C" fn() -> bool,
     space_by_id: Option<unsafe extern "C" fn(u32) -> usize>,
     of_stored_functions: Option<[usize; 3]>,
+    of_streams: Option<[usize; 3]>,
 }
 
 // SAFETY: the addresses never change, and their targets are accessed only on the tx thread.
@@ -50,6 +51,11 @@ pub fn resolve_all() -> Result<()> {
     let of_stored_functions = || {
         Some([address(c"func_by_name").ok()?, address(c"port_c_create").ok()?, address(c"port_msgpack_dump_lua").ok()?])
     };
+    let of_streams = || {
+        // Only versions with streams export this, and the others need not read the symbol table.
+        let set_isolation = exported_address(c"box_txn_set_isolation")?;
+        Some([address(c"txn_detach").ok()?, address(c"txn_attach").ok()?, set_isolation])
+    };
     // SAFETY: the names are of functions and variables of these types, in every version that has them.
     let symbols = unsafe {
         Symbols {
@@ -63,6 +69,7 @@ pub fn resolve_all() -> Result<()> {
             box_is_ro: as_function_pointer(address(c"box_is_ro")?),
             space_by_id: exported_address(c"space_by_id").map(|address| as_function_pointer(address)),
             of_stored_functions: of_stored_functions(),
+            of_streams: of_streams(),
         }
     };
     let _ = SYMBOLS.set(symbols);
@@ -174,10 +181,16 @@ pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
     symbols().of_stored_functions
 }
 
+<<<<<<< HEAD
 /// The address of a `struct space`, which is valid until the fiber yields or alters the space.
 pub fn space_by_id(id: u32) -> Option<usize> {
     // SAFETY: looks the id up in the cache of spaces.
     symbols().space_by_id.map(|find| unsafe { find(id) }).filter(|address| *address != 0)
+=======
+/// The addresses of `txn_detach`, `txn_attach` and `box_txn_set_isolation`, which transactions in streams need.
+pub fn stream_api_addresses() -> Option<[usize; 3]> {
+    symbols().of_streams
+>>>>>>> t34-streams
 }
 
 /// Whether this instance refuses writes.

@@ -5,5 +5,6 @@ pub mod readahead;
 pub mod relays;
 pub mod row_trigger;
 pub mod space;
+pub mod stream_txn;
 pub mod tuple;
 pub mod txn;

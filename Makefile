@@ -47,7 +47,7 @@ export LUA_PATH := $(ROOT)/lua/?.lua;;
 export LUA_CPATH := $(BUILD)/?.so;$(QUICK)/?.so;;
 
 .PHONY: help deps deps-python deps-tests build quick build-tests first-build previous-build install install-module install-strip uninstall env run stop test test-unit test-cluster sim differential \
-	random-crud conformance functions verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders clean
+	random-crud conformance functions verify fix bench tpch chaos chaos-tpcc ledger fuzz fuzz-decoders isolation-specs regression-files clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' $(ROOT)/Makefile | expand -t 22
@@ -256,6 +256,14 @@ ledger: deps-python build ## run 100,000 tasks under faults and count the effect
 
 fuzz: deps-python build ## run mutated SQL statements for MINUTES
 	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.fuzz --minutes $(MINUTES) $(FUZZ)
+
+# The folder of PostgreSQL 15's sources, such as `apt-get source postgresql-15` unpacks.
+POSTGRES_SOURCES ?= $(error set POSTGRES_SOURCES to the folder of PostgreSQL's sources)
+isolation-specs: deps-python build ## compare with PostgreSQL on its isolation specs; POSTGRES_SOURCES=folder
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.isolation_specs $(abspath $(POSTGRES_SOURCES))/src/test/isolation/specs
+
+regression-files: deps-python build ## the same on its regression files; POSTGRES_SOURCES=folder
+	cd $(ROOT)/test/cluster && $(PYTHON) -m tools.regression_files $(abspath $(POSTGRES_SOURCES))/src/test/regress/sql
 
 # Decoders to fuzz (all by default), such as DECODERS='frames texts'.
 DECODERS ?=

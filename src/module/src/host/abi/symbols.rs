@@ -181,16 +181,15 @@ pub fn stored_function_api_addresses() -> Option<[usize; 3]> {
     symbols().of_stored_functions
 }
 
-<<<<<<< HEAD
 /// The address of a `struct space`, which is valid until the fiber yields or alters the space.
 pub fn space_by_id(id: u32) -> Option<usize> {
     // SAFETY: looks the id up in the cache of spaces.
     symbols().space_by_id.map(|find| unsafe { find(id) }).filter(|address| *address != 0)
-=======
+}
+
 /// The addresses of `txn_detach`, `txn_attach` and `box_txn_set_isolation`, which transactions in streams need.
 pub fn stream_api_addresses() -> Option<[usize; 3]> {
     symbols().of_streams
->>>>>>> t34-streams
 }
 
 /// Whether this instance refuses writes.

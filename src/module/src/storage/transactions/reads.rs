@@ -2,7 +2,7 @@
 
 use super::history::Attachment;
 use super::snapshots::PinnedSnapshot;
-use super::{Transactions, existing, locks};
+use super::{existing, locks};
 use crate::host::{Deadline, logical_clock};
 use crate::storage::BoxCursor;
 use crud::Layout;

@@ -346,6 +346,19 @@ def test_a_migration_can_change_more_rows_than_fit_in_one_write(db):
     assert db.call("crud.len", "many") == 60000
 
 
+@pytest.mark.parametrize("engine", ["memtx", "vinyl"])
+def test_each_statement_of_a_migration_is_atomic_and_may_generate_keys(db, engine):
+    db.sql(f"CREATE TABLE drawn_{engine} (id SERIAL PRIMARY KEY, v INT CHECK (v < 100)) USING {engine}")
+
+    def filling(last):
+        return {"migrations/1.sql": f"INSERT INTO drawn_{engine} (v) SELECT * FROM generate_series(1, {last})"}
+
+    assert "may stay so" not in expect_error("ROLE_FAILED", deploy, db, f"draw_{engine}", more=filling(100))
+    assert db.sql(f"SELECT count(*) FROM drawn_{engine}") == [[0]]
+    deploy(db, f"draw_{engine}", version="2", more=filling(99))
+    assert db.sql(f"SELECT count(*) FROM drawn_{engine}") == [[99]]
+
+
 @pytest.mark.parametrize("up", ["SELECT 1; {fail}; {change}", "{change}; {fail}"])
 def test_a_partly_applied_migration_is_undone_only_as_far_as_it_ran(db, up):
     db.sql(
@@ -364,13 +377,7 @@ def test_a_partly_applied_migration_is_undone_only_as_far_as_it_ran(db, up):
     [
         ("1_down.sql", "SELECT 1", "CONFIG", "NAME.down.sql"),
         ("1.sql", "SELECT 1;\n-- down: undo it\nSELECT 2", "CONFIG", "`-- down` alone"),
-        (
-            "1.sql",
-            "CREATE TABLE drawn (id SERIAL PRIMARY KEY, v INT); INSERT INTO drawn (v) VALUES (1)",
-            "ROLE_FAILED",
-            "give the keys",
-        ),
-        ("1.sql", "INSERT INTO t VALUES (-1, 1), (-1, 1)", "ROLE_FAILED", "may stay so"),
+        ("1.sql", "DELETE FROM t WHERE id = -1; INSERT INTO t VALUES (-1, 1), (-1, 1)", "ROLE_FAILED", "may stay so"),
     ],
 )
 def test_a_risky_migration_fails_with_an_explanation(db, file, text, code, words):

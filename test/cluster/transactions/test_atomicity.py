@@ -193,7 +193,8 @@ class Crashes:
         wait_no_locks(db)
         self.wait_no_records()
         assert db.sql("SELECT * FROM t ORDER BY id FOR UPDATE NOWAIT") == rows
-        assert not any(instance.status().get("transactions_in_doubt") for instance in self.cluster.running())
+        for instance in self.cluster.running():
+            self.cluster.wait_on(instance, lambda one: not one.status()["transactions_in_doubt"], "no doubt to be left")
         return rows
 
 
@@ -236,7 +237,12 @@ class TestRestart:
     def test_rows_stay_in_doubt_while_their_home_is_down(self, unreplicated):
         _, committed = unreplicated.commit_and_crash("home.deciding")
         participant = unreplicated.cluster.master_of(REPLICASETS[1])
-        wait_until(lambda: len(participant.status()["transactions_in_doubt"]) == 1, "a transaction in doubt")
+        for instance in unreplicated.cluster.running():
+            [doubt] = wait_until(lambda one=instance: one.status()["transactions_in_doubt"], "a transaction in doubt")
+            assert (doubt["instance"], doubt["home"]) == (participant.name, REPLICASETS[0])
+        reader = Session(participant).begin(REPEATABLE_READ)
+        assert "in doubt" in expect_error("CONFLICT", reader.sql, "SELECT v FROM t WHERE id = ?", unreplicated.keys[1])
+        reader.close()
         result = outcome(participant.sql, "DELETE FROM t WHERE id = ?", unreplicated.keys[1], lock_timeout=0.05)
         assert result == "LOCK_NOT_AVAILABLE"
         unreplicated.revive()

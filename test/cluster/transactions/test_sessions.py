@@ -458,6 +458,30 @@ def test_a_switchover_fails_the_transactions_whose_locks_it_drops(cluster, db, k
     cluster.wait_ready().wait_in_sync()
 
 
+def test_a_switchover_lets_a_running_transaction_commit(cluster, db, keys, connect):
+    holder, operator, probe = connect(), connect(), connect()
+
+    def commit_during_a_switchover():
+        old = cluster.master_of(REPLICASETS[0]).name
+        holder.begin().sql(ADD, keys[0])
+        switched = operator.start(operator.call, "switchover", REPLICASETS[0])
+
+        def has_begun():
+            result = outcome(probe.begin().sql, "SELECT * FROM t WHERE id = ? FOR KEY SHARE", keys[0], timeout=0.1)
+            probe.sql("ROLLBACK")
+            return isinstance(result, str) or db.replicaset(REPLICASETS[0])["master"] != old
+
+        wait_until(has_begun, "the master to refuse new transactions")
+        result = outcome(holder.sql, "COMMIT")
+        assert switched() != old
+        cluster.wait_ready().wait_in_sync()
+        return result
+
+    # A slow machine may miss the second for which a switchover waits.
+    assert any(commit_during_a_switchover() == 0 for _ in range(10))
+    assert values_of(db) == [11, 20]
+
+
 def test_a_move_ends_a_transaction_that_keeps_its_locks(cluster, db, keys, connect):
     holder = connect().begin(idle_timeout=300)
     holder.sql("UPDATE t SET v = 0")

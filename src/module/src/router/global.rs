@@ -20,7 +20,7 @@ const ATTEMPTS_MAX: usize = 20;
 #[inline]
 pub fn await_acknowledged_writes() {
     if latest::local_privileges_version().is_none() && logical_clock::is_shared() && !txn::is_active() {
-        _ = node::get().map(|node| node.raft.leader().is_some() && latest::catch_up(node));
+        _ = node::get().map(latest::catch_up);
     }
 }
 

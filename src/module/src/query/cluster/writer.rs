@@ -21,14 +21,12 @@ const WRITES: Rights = Rights::INSERT.with(Rights::UPDATE).with(Rights::DELETE);
 impl DataWriter for ClusterAdapter {
     async fn write(&self, table: &Arc<Table>, changes: Vec<RowChange>, deadline: Instant) -> Result<u64> {
         self.admission.check(table.id, WRITES)?;
-        if self.once.is_some() && self.has_generated_values.load(Ordering::Relaxed) {
-            check_repeatable(table, &changes)?;
-        }
+        let has_generated_values = self.has_generated_values.load(Ordering::Relaxed);
         let (table, once) = (Arc::clone(table), self.once.clone());
         self.in_statement(move |statement| {
             let (router, deadline) = (router::get()?, shortly_before(deadline));
-            match once {
-                Some(once) if !table.is_global() || statement.is_open() || !table.constraints.is_empty() => {
+            if once.is_some() && has_generated_values && !crate::host::logical_clock::is_shared() { check_repeatable(&table, &changes)?; }
+ match once { Some(once) if !table.is_global() || statement.is_open() || !table.constraints.is_empty() => {
                     router.write_once(statement, (&table, changes), once.receipt, deadline)
                 }
                 once => propose::with_cas_guard(once.map(|once| once.guard), || {
